@@ -58,6 +58,13 @@ impl Mounted {
         rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, take)?;
         Ok(path)
     }
+
+    /// Leaves no space for the next start of a stopped node. A starting data plane replaces its file of counters, and
+    /// the control plane could take the space of the old file in between. A hard link keeps that space in use.
+    fn crowd_next_start(&self, name: &str) -> Result<PathBuf> {
+        std::fs::hard_link(self.path().join("data/run/counters"), self.path().join(format!("{name}-counters")))?;
+        self.crowd(name, 0)
+    }
 }
 
 impl Drop for Mounted {
@@ -124,7 +131,7 @@ fn start_on_the_reserve(node: &mut Pollux, mounted: &Mounted, topic: &mut Filled
     let reserve = || Ok::<_, std::io::Error>(std::fs::metadata(mounted.reserve())?.len());
     let whole = reserve()?;
     node.kill(ProcessesToKill::Everything)?;
-    let crowd = mounted.crowd("all-of-it", 0)?;
+    let crowd = mounted.crowd_next_start("all-of-it")?;
     node.start().map_err(|fault| format!("no start on a full file system: {fault}\n{}", node.log_tail()))?;
     goes_on(topic, 3)?;
     topic.verify()?;
@@ -178,9 +185,10 @@ fn start_without_reserve(node: &mut Pollux, mounted: &Mounted) -> Result<()> {
     node.kill(ProcessesToKill::Everything)?;
     // The control plane may not have made the reserve again yet.
     let _gone = std::fs::remove_file(mounted.reserve());
-    let crowd = mounted.crowd("the-rest", 0)?;
+    let crowd = mounted.crowd_next_start("the-rest")?;
     node.launch()?;
-    wait::until("a start without room to say so", PATIENCE, || Ok((told(&node.logged()?) > before).then_some(())))?;
+    wait::until("a start without room to say so", PATIENCE, || Ok((told(&node.logged()?) > before).then_some(())))
+        .map_err(|fault| format!("{fault}\n{}", node.log_tail()))?;
     std::fs::remove_file(crowd)?;
     node.wait_until_ready()?;
     println!("started without room or reserve: it serves once there is some");
