@@ -10,6 +10,7 @@ use crate::producer::{
 };
 use crate::routes::{Owner, Routes};
 use base::{Monotonic, Now, Random};
+use std::collections::VecDeque;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,8 +30,10 @@ pub(crate) struct Producers {
     routes: Routes,
     background: Background,
     next_check: Monotonic,
-    /// The producer that gets the next record.
-    turn: usize,
+    /// The producers that may have memory for a record. The first gets the next one.
+    turns: VecDeque<usize>,
+    /// The producers that had no memory for a record. They get none until the next `advance`.
+    full: Vec<usize>,
 }
 
 fn format(
@@ -83,7 +86,8 @@ impl Producers {
             routes: Routes::new(count),
             background,
             next_check: Monotonic::ZERO,
-            turn: 0,
+            turns: (0..count).collect(),
+            full: Vec::new(),
         })
     }
 
@@ -112,12 +116,12 @@ impl Producers {
 
     /// Gives a record to the next producer that has memory for it. Returns false if none has.
     pub fn append(&mut self, now: Now, record: &NewRecord<'_>) -> bool {
-        for _ in 0..self.producers.len() {
-            let turn = self.turn;
-            self.turn = if turn + 1 == self.producers.len() { 0 } else { turn + 1 };
+        while let Some(turn) = self.turns.pop_front() {
             if self.producers[turn].append(now, record) {
+                self.turns.push_back(turn);
                 return true;
             }
+            self.full.push(turn);
         }
         false
     }
@@ -142,6 +146,7 @@ impl Producers {
         now: Monotonic,
         sink: &mut impl DeliverySink,
     ) -> Result<Monotonic, PerfError> {
+        self.turns.extend(self.full.drain(..));
         while let Some(answer) = self.background.answer() {
             self.learn(answer, now)?;
         }
