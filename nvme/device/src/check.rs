@@ -10,7 +10,7 @@ pub(crate) const EOPNOTSUPP: u32 = 95;
 pub(crate) const EIO: u32 = 5;
 pub(crate) const EROFS: u32 = 30;
 
-/// Returns the blocks of an operation. A flush has none.
+/// Returns the blocks of an operation. A flush and an eviction have none.
 pub(crate) fn range_of(operation: &Operation) -> Option<BlockRange> {
     match operation {
         Operation::Write { range, .. }
@@ -18,7 +18,7 @@ pub(crate) fn range_of(operation: &Operation) -> Option<BlockRange> {
         | Operation::WriteZeroes { range }
         | Operation::Trim { range }
         | Operation::Grow { range } => Some(*range),
-        Operation::Flush => None,
+        Operation::Flush | Operation::Evict { .. } => None,
     }
 }
 
@@ -63,7 +63,7 @@ fn assert_shape(operation: &Operation, geometry: &Geometry) {
         Operation::WriteZeroes { range } => {
             assert!(range.count <= geometry.transfer_max, "zeroing {range} is above the device's transfer size");
         }
-        Operation::Flush | Operation::Trim { .. } | Operation::Grow { .. } => {}
+        Operation::Flush | Operation::Evict { .. } | Operation::Trim { .. } | Operation::Grow { .. } => {}
     }
 }
 

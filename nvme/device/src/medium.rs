@@ -24,7 +24,7 @@ pub(crate) fn written(operation: &Operation) -> Vec<Contents> {
     match operation {
         Operation::Write { bytes, .. } => bytes.chunks_exact(BLOCK_SIZE).map(contents_of).collect(),
         Operation::WriteZeroes { range } | Operation::Trim { range } => vec![None; range.count as usize],
-        Operation::Read { .. } | Operation::Flush | Operation::Grow { .. } => Vec::new(),
+        Operation::Read { .. } | Operation::Flush | Operation::Evict { .. } | Operation::Grow { .. } => Vec::new(),
     }
 }
 

@@ -65,7 +65,7 @@ impl MemoryDisk {
         match operation {
             Operation::Write { range, bytes, .. } => self.file.write_all_at(bytes, at(range)),
             Operation::Read { range, into } => self.file.read_exact_at(into, at(range)),
-            Operation::Flush => Ok(()),
+            Operation::Flush | Operation::Evict { .. } => Ok(()),
             Operation::WriteZeroes { range } | Operation::Trim { range } => {
                 sys::punch_hole(&self.file, at(range), range.bytes())
             }

@@ -10,7 +10,7 @@ use crate::in_flight::{InFlight, Slot};
 use crate::sys;
 use crate::wake::{Sleeper, Wake};
 use crate::zeroes::zero_pieces;
-use base::{Monotonic, Now};
+use base::{BLOCK_SIZE, Monotonic, Now};
 use nvme_plan::{Class, Completion, DeviceRequest, Geometry, Namespace, Operation, Promise};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -56,6 +56,7 @@ enum Task {
     Write { at: u64, bytes: Bytes, promise: Promise },
     Read { at: u64, into: Bytes },
     Flush,
+    Evict { at: u64 },
     WriteZeroes { at: u64, bytes: u64 },
     PunchHole { at: u64, bytes: u64 },
     Grow { at: u64, bytes: u64 },
@@ -211,6 +212,7 @@ fn carry_out(file: &NamespaceFile, flusher: &File, task: Task) -> Outcome {
         // SAFETY: the queue keeps the request until the thread answers.
         Task::Read { at, mut into } => file.descriptor().read_exact_at(unsafe { into.as_mut_slice() }, at),
         Task::Flush => flusher.sync_data(),
+        Task::Evict { at } => sys::evict(file.descriptor(), at),
         Task::WriteZeroes { at, bytes } => sys::write_pieces(file.descriptor(), &zero_pieces(bytes), at, false),
         Task::PunchHole { at, bytes } => sys::punch_hole(file.descriptor(), at, bytes),
         Task::Grow { at, bytes } => {
@@ -239,6 +241,7 @@ fn task_of(operation: &mut Operation, fills: bool) -> Task {
             Task::Read { at, into: Bytes { start: into.as_mut_ptr(), len } }
         }
         Operation::Flush => Task::Flush,
+        Operation::Evict { from } => Task::Evict { at: from.0 * BLOCK_SIZE as u64 },
         Operation::WriteZeroes { range } => Task::WriteZeroes { at, bytes: range.bytes() },
         Operation::Trim { range } => Task::PunchHole { at, bytes: range.bytes() },
         // For file systems without `fallocate`.
@@ -322,7 +325,7 @@ mod tests {
     use super::*;
     use crate::file_options::FileOptions;
     use arena::Arena;
-    use base::{BLOCK_SIZE, Block, BlockRange, CoreId, WallMillis};
+    use base::{Block, BlockRange, CoreId, WallMillis};
     use nvme_plan::{DeviceError, Token};
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::sync::mpsc::{Sender, channel};

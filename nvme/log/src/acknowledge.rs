@@ -5,7 +5,6 @@
 use crate::api::{LogEvent, SlabPoolRequest};
 use crate::commit_effects::CommitEffect;
 use crate::device_requests::Purpose;
-use crate::journal::Journal;
 use crate::partition_table::PartitionTable;
 use crate::resources::Resources;
 use base::{Durability, Monotonic, Now};
@@ -78,6 +77,7 @@ impl Acknowledgements {
     /// A periodic flush up to this commit is complete. Carries out the effects that waited for it.
     pub fn on_flush(&mut self, sequence: u64, resources: &mut Resources) {
         self.is_flushing = false;
+        resources.page_cache.on_flushed(&mut resources.requests);
         while let Some(effect) = self.release(sequence) {
             carry_out(effect, resources);
         }
@@ -93,21 +93,28 @@ impl Acknowledgements {
         !self.held.is_empty()
     }
 
-    /// Begins a flush when it is due. Returns whether it has.
-    pub fn poll(&mut self, now: Now, resources: &mut Resources) -> bool {
-        let Resources { journal, requests, .. } = resources;
-        let is_due = self.next_deadline(journal).is_some_and(|due| due <= now.monotonic);
-        if is_due {
-            (self.is_flushing, self.is_flush_wanted, self.last_flush) = (true, false, now.monotonic);
-            let sequence = journal.commits().durable();
-            requests.flush(now, Class::Background, Purpose::PeriodicFlush { sequence });
+    /// Begins a flush when it is due.
+    pub fn poll(&mut self, now: Now, resources: &mut Resources) {
+        if self.next_deadline(resources).is_none_or(|due| due > now.monotonic) {
+            return;
         }
-        is_due
+        let Resources { journal, requests, page_cache, backpressure, .. } = resources;
+        (self.is_flushing, self.is_flush_wanted, self.last_flush) = (true, false, now.monotonic);
+        requests.flush(now, Class::Background, Purpose::PeriodicFlush { sequence: journal.commits().durable() });
+        page_cache.on_flush_begun();
+        backpressure.on_freed();
     }
 
     /// When the next flush is due.
-    pub fn next_deadline(&self, journal: &Journal) -> Option<Monotonic> {
-        let is_needed = self.flushes && !self.is_flushing && journal.commits().durable() > journal.commits().flushed();
+    pub fn next_deadline(&self, resources: &Resources) -> Option<Monotonic> {
+        if !self.flushes || self.is_flushing {
+            return None;
+        }
+        if resources.page_cache.is_full() {
+            return Some(Monotonic::ZERO);
+        }
+        let commits = resources.journal.commits();
+        let is_needed = commits.durable() > commits.flushed();
         is_needed.then(|| if self.is_flush_wanted { Monotonic::ZERO } else { self.last_flush + self.flush_interval })
     }
 }

@@ -1,7 +1,6 @@
 //! Appends batches: small ones to the journal, large ones directly to their extent (nvme/README.md#write-once-blocks).
 
 use crate::api::{AppendError, AppendMode, Appended, LogSlot};
-use crate::cached_data::CachedData;
 use crate::changes::change_reserved;
 use crate::device_requests::{ExtentWrite, Purpose};
 use crate::journal::{NoRoom, RingShare};
@@ -38,7 +37,6 @@ pub struct Appender {
     /// For `segment.jitter.ms`.
     random: Random,
     direct_writes: u32,
-    cached_data: CachedData,
     /// Partitions whose records are ready, but found no room in the journal.
     stalled: BTreeSet<LogSlot>,
 }
@@ -71,13 +69,8 @@ struct AppendCall<'a> {
 }
 
 impl Appender {
-    pub fn new(map: RegionMap, direct_from: usize, random: Random, cached_data: CachedData) -> Appender {
-        Appender { map, direct_from, random, direct_writes: 0, cached_data, stalled: BTreeSet::new() }
-    }
-
-    /// For the flushes under `Durability::Cache`.
-    pub fn cached_data_mut(&mut self) -> &mut CachedData {
-        &mut self.cached_data
+    pub fn new(map: RegionMap, direct_from: usize, random: Random) -> Appender {
+        Appender { map, direct_from, random, direct_writes: 0, stalled: BTreeSet::new() }
     }
 
     /// Appends a batch at the end of the log.
@@ -224,10 +217,11 @@ impl AppendCall<'_> {
     /// Returns a buffer of whole blocks for `len` bytes that go to the new extent, or else to the active one. `None` if
     /// a direct write has to wait.
     fn direct_buffer(&mut self, extent: Option<ExtentAddress>, len: usize) -> Option<Buffer> {
-        let Resources { partitions, shards, memory, .. } = &mut *self.resources;
+        let Resources { partitions, shards, memory, page_cache, .. } = &mut *self.resources;
         let partition = partitions.get(self.slot)?;
         let address = extent.or_else(|| partition.bytes().active_extent().map(|active| active.state().address))?;
-        if self.appender.direct_writes >= DIRECT_WRITES_MAX || !shards.is_writable(partition.shard(), address) {
+        let is_device_behind = self.appender.direct_writes >= DIRECT_WRITES_MAX || page_cache.is_full();
+        if is_device_behind || !shards.is_writable(partition.shard(), address) {
             return None;
         }
         let len = len.next_multiple_of(BLOCK_SIZE);
@@ -306,7 +300,7 @@ impl AppendCall<'_> {
     /// Writes the whole blocks of a batch to its extent, with the bytes before it that were not written yet. The
     /// journal record follows when they are written. Returns the position of the batch.
     fn append_direct(&mut self, incoming: &Incoming<'_>, mut buffer: Buffer) -> u64 {
-        let Resources { partitions, shards, journal, requests, .. } = &mut *self.resources;
+        let Resources { partitions, shards, journal, requests, page_cache, .. } = &mut *self.resources;
         let (slot, random) = (self.slot, &mut self.appender.random);
         let partition = partitions.get_mut(slot).expect("checked before");
         let (shard, header) = (partition.shard(), &incoming.header);
@@ -329,7 +323,7 @@ impl AppendCall<'_> {
             direct_block: block,
             direct_from: Position(start + write.range.start),
             direct_len: direct.len() as u64,
-            direct_crc: Sum::of(&direct[..batch.start]).then(write.written).crc,
+            direct_crc: Sum::of(&direct[..batch.start]).then(write.written).crc(),
             entries: write.entries,
             headers: &header.to_bytes(),
             remainder: &buffer[direct.len()..batch.end],
@@ -340,7 +334,7 @@ impl AppendCall<'_> {
         record.encode(&mut encoded);
         let (tenancy, version) = (facts.tenancy, link.version);
         let extent = partition.bytes_mut().extent_mut(tenancy).expect("an extent was taken");
-        let promise = self.appender.cached_data.promise(direct.len());
+        let promise = page_cache.promise(direct.len());
         let writes = requests.write(self.now, Class::Commit, block, &direct, promise, |range| {
             let (from, to) = extent.submit(range);
             Purpose::DirectWrite(ExtentWrite { slot, tenancy, from, to }, version)

@@ -18,7 +18,7 @@ use nvme_format::record::{JournalRecord, JournalRecordView};
 use nvme_format::region::RegionMap;
 use nvme_format::root::Root;
 use nvme_format::{ExtentAddress, ExtentOrder, crc};
-use nvme_plan::{Class, Promise};
+use nvme_plan::Class;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Bytes of blobs, or of directories, that are written in one turn.
@@ -466,6 +466,6 @@ impl Round {
 fn write(now: Now, start: Block, bytes: &[u8], mut buffer: Buffer, resources: &mut Resources) -> u32 {
     buffer[..bytes.len()].copy_from_slice(bytes);
     buffer[bytes.len()..].fill(0);
-    let (class, promise) = (Class::Background, Promise::Accepted);
+    let (class, promise) = (Class::Background, resources.page_cache.promise(buffer.len()));
     resources.requests.write(now, class, start, &buffer.freeze(), promise, |_| Purpose::Checkpoint)
 }

@@ -7,10 +7,12 @@ use crate::partition::log_bytes::CopyOutStep;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, Block, Now};
 use nvme_format::blob::IndexPlace;
-use nvme_plan::{Class, Promise};
+use nvme_plan::Class;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
 const IN_FLIGHT_MAX: u32 = 16;
+/// A turn begins no further copy-out after it has copied so many bytes (dataplane/README.md rule 1).
+const BYTES_A_TURN: usize = 256 << 10;
 
 #[derive(Default)]
 pub struct CopyOut {
@@ -20,24 +22,26 @@ pub struct CopyOut {
 impl CopyOut {
     /// Copies whole blocks of the partitions in `Resources::copy_outs`.
     pub fn poll(&mut self, now: Now, resources: &mut Resources) {
+        let mut copied = 0;
         for _ in 0..resources.copy_outs.len() {
-            if self.in_flight >= IN_FLIGHT_MAX {
+            if self.in_flight >= IN_FLIGHT_MAX || copied >= BYTES_A_TURN {
                 return;
             }
             let Some(slot) = resources.copy_outs.pop() else { return };
-            if self.copy_next(now, slot, resources) {
+            if self.copy_next(now, slot, &mut copied, resources) {
                 resources.copy_outs.push(slot);
             }
         }
     }
 
-    /// Begins the partition's next copy-out. Returns whether to try again in the next turn.
-    fn copy_next(&mut self, now: Now, slot: LogSlot, resources: &mut Resources) -> bool {
-        let Resources { partitions, shards, memory, requests, .. } = resources;
+    /// Begins the partition's next copy-out, and adds its bytes to `copied`. Returns whether to try again in the
+    /// next turn.
+    fn copy_next(&mut self, now: Now, slot: LogSlot, copied: &mut usize, resources: &mut Resources) -> bool {
+        let Resources { partitions, shards, memory, requests, page_cache, .. } = resources;
         let Some(partition) = partitions.get_mut(slot) else { return false };
         let shard = partition.shard();
-        let (tenancy, start, buffer, index) = match partition.bytes().next_copy_out(|at| shards.is_writable(shard, at))
-        {
+        let may_write = |extent| shards.is_writable(shard, extent);
+        let (tenancy, start, buffer, index) = match partition.bytes_mut().next_copy_out(may_write) {
             CopyOutStep::Nothing => return false,
             CopyOutStep::Wait => return true,
             CopyOutStep::Data { tenancy, range } => {
@@ -55,11 +59,14 @@ impl CopyOut {
         };
         let extent = partition.bytes_mut().extent_mut(tenancy).expect("an extent of this partition");
         let start = Block(extent.state().address.start.0 + start);
-        self.in_flight += requests.write(now, Class::CopyOut, start, &buffer.freeze(), Promise::Accepted, |range| {
+        let promise = page_cache.promise(buffer.len());
+        *copied += buffer.len();
+        self.in_flight += requests.write(now, Class::CopyOut, start, &buffer.freeze(), promise, |range| {
             let (from, to) = extent.submit(range);
             Purpose::CopyOut(ExtentWrite { slot, tenancy, from, to }, index)
         });
-        true
+        // Under load, the next turn would always find a few new blocks, and write them alone.
+        partition.bytes_mut().next_copy_out(may_write) != CopyOutStep::Nothing
     }
 
     pub fn on_written(&mut self, write: ExtentWrite, index: Option<IndexPlace>, resources: &mut Resources) {

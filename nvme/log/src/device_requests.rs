@@ -32,6 +32,8 @@ pub enum Purpose {
     Checkpoint,
     /// Zeroes for the ring, ahead of its first use.
     RingZeroes,
+    /// Drops flushed data from the page cache.
+    Eviction,
 }
 
 /// A write of whole blocks to an extent. The bytes are counted from the start of the extent.
@@ -52,7 +54,8 @@ impl Purpose {
         }
     }
 
-    /// Why the namespace stops if the request has failed (nvme/README.md rule 6). `None` if it has stopped before.
+    /// Why the namespace stops if the request has failed (nvme/README.md rule 6). `None` if it has stopped before,
+    /// or if the request was only a hint.
     pub fn stop_reason(&self, error: DeviceError) -> Option<StopReason> {
         Some(match self {
             Purpose::Commit { .. } => StopReason::Commit(error),
@@ -61,7 +64,7 @@ impl Purpose {
             }
             Purpose::CommitFlush { .. } | Purpose::PeriodicFlush { .. } => StopReason::Flush(error),
             Purpose::Checkpoint => StopReason::Checkpoint(error),
-            Purpose::Withdrawal => return None,
+            Purpose::Withdrawal | Purpose::Eviction => return None,
         })
     }
 }
@@ -129,6 +132,10 @@ impl DeviceRequests {
 
     pub fn write_zeroes(&mut self, now: Now, class: Class, range: BlockRange, purpose: Purpose) {
         self.push(purpose, class, Some(now.monotonic + self.write_deadline), Operation::WriteZeroes { range });
+    }
+
+    pub fn evict(&mut self, from: Block) {
+        self.push(Purpose::Eviction, Class::Background, None, Operation::Evict { from });
     }
 
     pub fn read(&mut self, class: Class, deadline: Option<Monotonic>, plan: ReadPlan, range: BlockRange, into: Buffer) {

@@ -100,7 +100,7 @@ impl OpenCommit {
 
     /// Adds the bytes up to the index `end` to the sum.
     fn sum_until(&mut self, end: usize) {
-        self.sum = self.sum.then_bytes(&self.buffer[COMMIT_HEADER_SIZE + self.sum.len..end]);
+        self.sum = self.sum.then_bytes(&self.buffer[COMMIT_HEADER_SIZE + self.sum.len()..end]);
     }
 
     /// Fills the last block with zeroes, and returns the sum of the records.
@@ -317,6 +317,7 @@ impl Journal {
     pub fn drop_unused(&mut self) {
         let is_unused = |open: &mut OpenCommit| open.used == COMMIT_HEADER_SIZE && open.kind == CommitKind::Records;
         if let Some(open) = self.open.take_if(is_unused) {
+            self.commits.reuse_effects(open.effects);
             self.rest = Some(open.buffer);
         }
     }
@@ -380,8 +381,8 @@ impl Journal {
             sequence: self.next.next_sequence,
             position: self.next.position,
             blocks,
-            payload_len: payload.len as u32,
-            payload_crc: payload.crc,
+            payload_len: payload.len() as u32,
+            payload_crc: payload.crc(),
             previous: self.next.previous,
             flushed: self.commits.flushed(),
         }

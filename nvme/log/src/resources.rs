@@ -6,6 +6,7 @@ use crate::backpressure::Backpressure;
 use crate::device_requests::DeviceRequests;
 use crate::journal::Journal;
 use crate::memory::Memory;
+use crate::page_cache::PageCache;
 use crate::partition_table::{PartitionQueue, PartitionTable};
 use crate::read_cache::ReadCache;
 use crate::shards::Shards;
@@ -20,6 +21,7 @@ pub struct Resources {
     pub journal: Journal,
     pub memory: Memory,
     pub requests: DeviceRequests,
+    pub page_cache: PageCache,
     pub read_cache: ReadCache,
     pub backpressure: Backpressure,
     /// Events for the owner of the store, since it last took them.

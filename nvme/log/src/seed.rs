@@ -84,6 +84,7 @@ pub fn load(seed: StoreSeed, options: &StoreOptions, arena: Arena) -> LoadedStor
             journal: Journal::new(seed.namespace, seed.journal, ring, policy, options.marker_delay),
             memory: Memory::new(arena),
             requests: DeviceRequests::new(seed.geometry.transfer_max, options.write_deadline),
+            page_cache: Default::default(),
             read_cache: ReadCache::new(options.read_cache, options.index_cache),
             backpressure: Default::default(),
             events: Vec::new(),

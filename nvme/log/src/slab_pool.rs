@@ -49,7 +49,7 @@ pub struct SlabPool {
     grows: bool,
     transfer_max: u64,
     /// Number of rings that are still being filled with zeroes. They share the write rate with a growth. `None` if
-    /// nothing is filled with zeroes ahead of use.
+    /// no growth is filled with zeroes.
     rings_to_zero: Option<u16>,
     growth: Growth,
     /// Blocks of the last growth, and when it began.
@@ -62,7 +62,7 @@ pub struct SlabPool {
 }
 
 impl SlabPool {
-    /// `rings_to_zero` is `None` if nothing is filled with zeroes ahead of use.
+    /// `rings_to_zero` is `None` if no growth is filled with zeroes.
     pub fn new(
         map: RegionMap,
         geometry: &Geometry,
@@ -157,7 +157,9 @@ impl SlabPool {
         match (self.growth, completion.result) {
             (Growth::Growing(range), Ok(())) => {
                 let (done, until) = (range.start.0, range.end().0);
-                let done = if self.rings_to_zero.is_some() { done } else { until };
+                // A larger growth means that appends are faster than the zeroes. These would only take their bandwidth.
+                let zeroes = self.rings_to_zero.is_some() && u64::from(range.count) <= self.least_step();
+                let done = if zeroes { done } else { until };
                 self.growth = Growth::Zeroing { done, until, in_flight: false, next: now.monotonic };
             }
             (Growth::Growing(range), Err(_)) if u64::from(range.count) > self.least_step() => {
@@ -399,6 +401,18 @@ mod tests {
                 Ok(()) => assert!(matches!(reply, Some(SlabPoolReply::Slab { .. })), "{reply:?}"),
                 Err(_) => assert_eq!(reply, Some(SlabPoolReply::Full { shard: ShardId(0) })),
             }
+        }
+    }
+
+    #[test]
+    fn a_growth_for_fast_appends_gets_no_zeroes() {
+        for (steps, gets_zeroes) in [(1, true), (2, false)] {
+            let (mut pool, mut plan) = (pool(1 << 17, 1 << 24), Plan::new());
+            let range = BlockRange::new(Block(pool.blocks), steps * pool.least_step() as u32);
+            (pool.rings_to_zero, pool.growth) = (Some(0), Growth::Growing(range));
+            pool.on_completion(NOW, &Completion { token: GROWTH_TOKEN, operation: None, result: Ok(()) });
+            pool.poll(NOW, &mut plan);
+            assert_eq!((plan.len() == 1, pool.blocks < range.end().0), (gets_zeroes, gets_zeroes));
         }
     }
 }

@@ -4,13 +4,13 @@
 use crate::acknowledge::Acknowledgements;
 use crate::api::*;
 use crate::append::Appender;
-use crate::cached_data::CachedData;
 use crate::changes::{self, HighWatermarks};
 use crate::checkpointer::Checkpointer;
 use crate::config::{LogConfig, StoreOptions};
 use crate::copy_out::CopyOut;
 use crate::device_requests::Purpose;
 use crate::locate::{SearchedLog, give_back_lease, locate, relocate};
+use crate::page_cache::PageCache;
 use crate::partition::Partition;
 use crate::read_scheduler::ReadScheduler;
 use crate::resources::Resources;
@@ -55,10 +55,11 @@ impl Store {
     pub fn from_seed(seed: StoreSeed, options: StoreOptions, arena: Arena, random: Random) -> Store {
         let (cores, map, new_ring) = (seed.cores, seed.map, seed.new_ring);
         let LoadedStore { mut resources, checkpointer, tail_cache } = load(seed, &options, arena);
+        resources.page_cache = PageCache::new(options.durability, cores, map.slabs);
         let ring_zeroes = RingZeroes::new(new_ring, &mut resources.journal);
         Store {
             resources,
-            appender: Appender::new(map, options.direct_write_from, random, CachedData::new(options.durability, cores)),
+            appender: Appender::new(map, options.direct_write_from, random),
             copy_out: CopyOut::default(),
             tail_cache,
             reads: ReadScheduler::new(cores, options.read_deadline),
@@ -111,9 +112,7 @@ impl Store {
         let resources = &mut self.resources;
         let had_staged = resources.journal.has_staged();
         if self.stop_reason.is_none() {
-            if self.acknowledgements.poll(now, resources) {
-                self.appender.cached_data_mut().on_flush_begun();
-            }
+            self.acknowledgements.poll(now, resources);
             self.tail_cache.poll(now.monotonic, resources);
             self.copy_out.poll(now, resources);
             if resources.shards.poll_quarantine(now, &resources.requests) {
@@ -157,7 +156,7 @@ impl Store {
         let Resources { journal, shards, requests, backpressure, .. } = &self.resources;
         let deadlines = [
             journal.marker_deadline(),
-            self.acknowledgements.next_deadline(journal),
+            self.acknowledgements.next_deadline(&self.resources),
             self.high_watermarks.next_deadline(),
             shards.quarantine_deadline(),
             self.ring_zeroes.next_deadline(self.is_stopping, journal),
@@ -173,6 +172,7 @@ impl Store {
         let Some(purpose) = self.resources.requests.on_completion(completion.token) else { return };
         match (purpose, completion.result) {
             (Purpose::Read(plan), _) => self.reads.on_read(now, plan, completion, &mut self.resources),
+            (Purpose::Eviction, _) => self.resources.page_cache.on_evicted(),
             (purpose, Ok(())) => self.on_written(now, purpose),
             (purpose, Err(error)) => {
                 if let Purpose::Commit { sequence } | Purpose::CommitFlush { sequence } = purpose {
@@ -199,7 +199,6 @@ impl Store {
             }
             Purpose::PeriodicFlush { sequence } => {
                 resources.journal.commits_mut().on_periodic_flush(now, sequence);
-                self.appender.cached_data_mut().on_flushed();
                 self.acknowledgements.on_flush(sequence, resources);
             }
             Purpose::DirectWrite(write, version) => self.appender.on_direct_written(write, version, resources),
@@ -207,7 +206,7 @@ impl Store {
             Purpose::Checkpoint => self.checkpointer.on_written(),
             Purpose::RingZeroes => self.ring_zeroes.on_written(resources),
             Purpose::Withdrawal => {}
-            Purpose::Read(_) => unreachable!("the caller handles reads"),
+            Purpose::Read(_) | Purpose::Eviction => unreachable!("the caller handles what writes nothing"),
         }
     }
 

@@ -7,13 +7,21 @@ use nvme_format::crc;
 /// The length of some bytes, and their CRC.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sum {
-    pub len: usize,
-    pub crc: u32,
+    len: usize,
+    crc: u32,
 }
 
 impl Sum {
     pub fn of(bytes: &[u8]) -> Sum {
         Sum { len: bytes.len(), crc: crc::crc32c(bytes) }
+    }
+
+    pub fn len(self) -> usize {
+        self.len
+    }
+
+    pub fn crc(self) -> u32 {
+        self.crc
     }
 
     /// The sum of a batch with this header, whose CRC was checked. Reads only the bytes that this CRC does not cover.

@@ -10,7 +10,7 @@
 #![forbid(unsafe_code)]
 
 use arena::{Buffer, BufferRef};
-use base::{BlockRange, Monotonic, Now};
+use base::{Block, BlockRange, Monotonic, Now};
 use std::collections::VecDeque;
 use std::fmt;
 
@@ -78,6 +78,11 @@ pub enum Operation {
     },
     Trim {
         range: BlockRange,
+    },
+    /// Drops the blocks from `from` on from the kernel's page cache, as far as they are flushed (POSIX_FADV_DONTNEED).
+    /// This hint changes no contents. A device without a page cache does nothing.
+    Evict {
+        from: Block,
     },
     /// Grows a file by this range, which begins at its present end. When the request is complete, the new size is
     /// durable, and writes into the range need no more space in the file system.

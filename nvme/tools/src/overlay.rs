@@ -93,7 +93,7 @@ impl Overlay {
                 into.copy_from_slice(&self.read_blocks(*range)?);
                 Ok(())
             }
-            Operation::Flush => Ok(()),
+            Operation::Flush | Operation::Evict { .. } => Ok(()),
             Operation::Trim { range } if self.is_inside(range) => Ok(()),
             Operation::Grow { .. } => Err(DeviceError::NoSpace),
             _ => Err(DeviceError::Failed(EINVAL)),

@@ -65,10 +65,10 @@ impl<N: Namespace> Recording<N> {
     }
 }
 
-/// Returns the operation for the recording. Reads change nothing, so they are not recorded.
+/// Returns the operation for the recording. Reads and evictions change nothing, so they are not recorded.
 fn recorded(operation: &Operation) -> Option<RecordedOperation> {
     let (range, promise) = match operation {
-        Operation::Read { .. } => return None,
+        Operation::Read { .. } | Operation::Evict { .. } => return None,
         Operation::Flush => return Some(RecordedOperation::Flush),
         Operation::Grow { range } => return Some(RecordedOperation::Grow { range: *range }),
         Operation::Write { range, promise, .. } => (*range, *promise),

@@ -321,6 +321,7 @@ impl State {
             }
             Operation::Write { .. } | Operation::WriteZeroes { .. } => self.apply_write(index),
             Operation::Flush => self.apply_flush(index, None),
+            Operation::Evict { .. } => {}
             Operation::Trim { range } => {
                 if matches!(fate, Fate::Normal) {
                     let late = Late::Deallocate { range: *range, trim: id, completed_before: None };

@@ -69,6 +69,11 @@ pub(crate) fn write_pieces(file: &File, pieces: &[&[u8]], mut at: u64, durable: 
     Ok(())
 }
 
+/// Drops the flushed pages from byte `at` on from the page cache.
+pub(crate) fn evict(file: &File, at: u64) -> io::Result<()> {
+    Ok(rustix::fs::fadvise(file, at, None, rustix::fs::Advice::DontNeed)?)
+}
+
 /// Frees the space of the bytes. They read as zeroes from then on.
 pub(crate) fn punch_hole(file: &File, at: u64, bytes: u64) -> io::Result<()> {
     let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;

@@ -44,6 +44,10 @@ pub(crate) fn write_pieces(file: &File, pieces: &[&[u8]], mut at: u64, durable: 
     if durable { file.sync_data() } else { Ok(()) }
 }
 
+pub(crate) fn evict(_file: &File, _at: u64) -> io::Result<()> {
+    Ok(())
+}
+
 pub(crate) fn punch_hole(file: &File, at: u64, bytes: u64) -> io::Result<()> {
     write_pieces(file, &crate::zeroes::zero_pieces(bytes), at, false)
 }

@@ -123,6 +123,7 @@ impl UringNamespace {
             request.operation,
             Operation::Flush
                 | Operation::Write { promise: Promise::Flushed, .. }
+                | Operation::Evict { .. }
                 | Operation::Trim { .. }
                 | Operation::Grow { .. }
         );

@@ -8,6 +8,7 @@
 use crate::check::range_of;
 use crate::file::{FILL_STEP, offset};
 use crate::zeroes::zero_pieces;
+use base::BLOCK_SIZE;
 use io_uring::types::{Fixed, FsyncFlags};
 use io_uring::{opcode, squeue};
 use nvme_plan::{Operation, Promise};
@@ -105,7 +106,7 @@ impl Transfer {
                 self.unfilled = range.bytes();
                 self.fill_on();
             }
-            Operation::Flush | Operation::Trim { .. } | Operation::Grow { .. } => {}
+            Operation::Flush | Operation::Evict { .. } | Operation::Trim { .. } | Operation::Grow { .. } => {}
         }
     }
 
@@ -173,6 +174,10 @@ impl Transfer {
                 opcode::Writev::new(TRANSFERS, pieces, count).offset(at).rw_flags(libc::RWF_DSYNC).build()
             }
             Operation::Grow { range } => opcode::Fallocate::new(TRANSFERS, range.bytes()).offset(at).build(),
+            Operation::Evict { from } => {
+                // The length 0 stands for the rest of the file.
+                opcode::Fadvise::new(TRANSFERS, 0, libc::POSIX_FADV_DONTNEED).offset(from.0 * BLOCK_SIZE as u64).build()
+            }
             Operation::Trim { range } => {
                 let mode = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE;
                 opcode::Fallocate::new(TRANSFERS, range.bytes()).offset(at).mode(mode).build()
@@ -265,7 +270,7 @@ fn piece_of(start: *mut u8, len: usize) -> libc::iovec {
 mod tests {
     use super::*;
     use arena::Arena;
-    use base::{BLOCK_SIZE, Block, BlockRange, CoreId};
+    use base::{Block, BlockRange, CoreId};
 
     fn begun(mut operation: Operation) -> (Operation, Transfer) {
         let mut transfer = Transfer::default();

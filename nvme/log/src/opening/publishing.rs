@@ -13,7 +13,7 @@ use crate::ring_zeroes::{NewRing, pace};
 use crate::seed::{LoadedStore, ShardSeed, StoreSeed, add_partition, load};
 use crate::slab_pool::SlabPool;
 use arena::Arena;
-use base::{CoreId, LaneId, Now, ShardId};
+use base::{CoreId, Durability, LaneId, Now, ShardId};
 use nvme_format::{ExtentAddress, SlabId, Superblock};
 use nvme_plan::{Completion, Geometry, Plan, Token};
 use std::collections::{BTreeMap, HashMap};
@@ -43,7 +43,9 @@ impl Publishing {
         arena: &Arena,
     ) -> Publishing {
         let (cores, map) = (superblock.cores, superblock.map);
-        let rings_to_zero = options.zero_ahead.then(|| cores.saturating_sub(superblock.lanes_written));
+        // Zeroes in new slabs make flushes faster. Under `Durability::Cache`, no producer waits for those.
+        let zeroes_slabs = options.zero_ahead && options.durability == Durability::Flush;
+        let rings_to_zero = zeroes_slabs.then(|| cores.saturating_sub(superblock.lanes_written));
         let every = pace(rings_to_zero.unwrap_or(0) + u16::from(geometry.grows));
         let mut by_core: Vec<_> = (0..cores).map(|_| (Vec::new(), Vec::new())).collect();
         let mut previous_storage = Vec::new();

@@ -209,7 +209,7 @@ impl Extent {
 
     /// Adds a batch with this sum to the index. Its bytes are copied out later.
     pub fn append(&mut self, header: &BatchHeader, bytes: &[u8], sum: Sum) {
-        let len = sum.len as u64;
+        let len = sum.len() as u64;
         if len > STRETCH_MAX {
             self.append_in_pieces(header, bytes, sum, u64::MAX);
             return;
@@ -231,10 +231,10 @@ impl Extent {
     /// Adds a batch whose whole blocks are written now, together with all bytes before it that were not written yet.
     /// The bytes behind the last whole block get a stretch of their own, since they stay in memory.
     pub fn append_direct(&mut self, header: &BatchHeader, bytes: &[u8], sum: Sum) -> DirectWrite {
-        let batch_end = self.state.len + sum.len as u64;
+        let batch_end = self.state.len + sum.len() as u64;
         let end = batch_end / BLOCK * BLOCK;
         let (range, before) = (self.state.submitted..end, self.state.entries.len());
-        let written = if end < batch_end || sum.len as u64 > STRETCH_MAX {
+        let written = if end < batch_end || sum.len() as u64 > STRETCH_MAX {
             self.append_in_pieces(header, bytes, sum, end)
         } else {
             self.append(header, bytes, sum);
@@ -386,6 +386,11 @@ impl Extent {
             Some(last) => self.state.entries[last].end(),
             None => self.state.entries.first().map_or(closed.min(written), |entry| u64::from(entry.position)),
         }
+    }
+
+    /// Returns whether all data and the index are written. Only a truncation changes that.
+    pub fn is_complete(&self) -> bool {
+        self.state.sealed && self.is_submitted() && self.in_flight.is_empty() && !self.needs_index()
     }
 
     pub fn needs_index(&self) -> bool {

@@ -20,6 +20,9 @@ pub struct LogBytes {
     extents: VecDeque<Extent>,
     tail: Tail,
     end: u64,
+    /// Extents that end below this position need no more writes. A log of 1 TB has 16,000 extents, so a copy-out must
+    /// not look at all of them.
+    complete_below: u64,
 }
 
 /// The next write that brings bytes from memory to their extent.
@@ -203,12 +206,20 @@ impl LogBytes {
         }
         self.tail.truncate(at);
         self.end = at;
+        self.complete_below = self.complete_below.min(at);
         freed
     }
 
+    /// The extents that may need writes, and the one before them.
+    fn incomplete_extents(&self) -> impl Iterator<Item = &Extent> {
+        self.extents.range(self.extents.partition_point(|extent| extent.end() < self.complete_below)..)
+    }
+
     /// Returns the next copy-out. `may_write` tells whether the slab of an extent may be written.
-    pub fn next_copy_out(&self, may_write: impl Fn(ExtentAddress) -> bool) -> CopyOutStep {
-        for extent in &self.extents {
+    pub fn next_copy_out(&mut self, may_write: impl Fn(ExtentAddress) -> bool) -> CopyOutStep {
+        let complete = self.incomplete_extents().take_while(|extent| extent.is_complete()).last();
+        self.complete_below = complete.map_or(self.complete_below, Extent::end);
+        for extent in self.incomplete_extents() {
             let tenancy = extent.state().tenancy;
             if !may_write(extent.state().address) {
                 return CopyOutStep::Wait;
@@ -257,7 +268,7 @@ impl LogBytes {
             return TailEviction::Dropped;
         }
         // Extents that were freed or truncated have taken the batch with them.
-        if !self.extents.iter().any(|extent| extent.end() >= range.end && extent.position() < range.end) {
+        if self.extent_at(range.end - 1).is_none() {
             return TailEviction::Dropped;
         }
         let Some(extent) = self.first_unreadable() else {
@@ -288,7 +299,7 @@ impl LogBytes {
     /// What has to be on the device before a checkpoint of this moment is valid: of each extent, the bytes below a
     /// position.
     pub fn writes_wanted(&self) -> Vec<(Tenancy, u64)> {
-        self.extents.iter().filter_map(|extent| Some((extent.state().tenancy, extent.write_wanted()?))).collect()
+        self.incomplete_extents().filter_map(|extent| Some((extent.state().tenancy, extent.write_wanted()?))).collect()
     }
 
     /// The bytes that a checkpoint has to contain, because no extent will. `staged` is the buffer of the commit that is
@@ -339,7 +350,7 @@ impl LogBytes {
             });
             at = next;
         }
-        let mut log = LogBytes { partition, extents, tail, end };
+        let mut log = LogBytes { partition, extents, tail, end, complete_below: 0 };
         log.reopen_stretch()?;
         Ok(log)
     }

@@ -1,0 +1,122 @@
+//! How a store uses the kernel's page cache under `Durability::Cache` (nvme/README.md#the-page-cache).
+//!
+//! Commits go to the page cache, and so do large batches, copy-outs and checkpoints. Recent kernels let a write to the
+//! page cache wait for all direct transfers of the same file (`inode_dio_wait` in ext4). So a copy-out with O_DIRECT
+//! would stop the loop at its next commit, until the device has answered.
+
+use crate::device_requests::DeviceRequests;
+use base::{Block, Durability};
+use nvme_plan::Promise;
+
+/// Bytes that may wait in the page cache for a flush: one half for the present flush, and one for the next. The cores
+/// share them, because each flush writes what all cores have there. With this limit, the kernel never has so much to
+/// write that it stops the loop (`balance_dirty_pages`).
+const UNFLUSHED_MAX: u64 = 128 << 20;
+/// To copy a larger write to the page cache would hold up the loop (dataplane/README.md rule 1).
+const WRITE_MAX: usize = 1 << 20;
+/// The store evicts flushed data from the page cache when there are so many bytes of it.
+const EVICT_FROM: u64 = 4 << 20;
+
+/// The default writes nothing to the page cache.
+#[derive(Default)]
+pub struct PageCache {
+    /// This core's share of the bytes of one flush. `None` if nothing is written to the page cache.
+    flush_max: Option<u64>,
+    /// The first block of the slabs. The rings lie before it. They stay in the page cache, since commits reuse them.
+    slabs: Block,
+    /// Bytes that were written since the last flush began.
+    written: u64,
+    /// Bytes that the present flush covers. 0 if there is none.
+    flushing: u64,
+    /// Bytes that were flushed since the last eviction began.
+    flushed: u64,
+    is_evicting: bool,
+}
+
+impl PageCache {
+    pub fn new(durability: Durability, cores: u16, slabs: Block) -> PageCache {
+        let flush_max = (durability == Durability::Cache).then(|| UNFLUSHED_MAX / 2 / u64::from(cores.max(1)));
+        PageCache { flush_max, slabs, ..PageCache::default() }
+    }
+
+    /// Chooses the promise for a write, and counts its bytes. The caller has to submit it.
+    pub fn promise(&mut self, len: usize) -> Promise {
+        if self.flush_max.is_none() || len > WRITE_MAX {
+            return Promise::Accepted;
+        }
+        self.written += len as u64;
+        Promise::Cached
+    }
+
+    /// Returns whether the next flush is due at once. Large batches wait until it has begun.
+    pub fn is_full(&self) -> bool {
+        self.flush_max.is_some_and(|max| self.written >= max)
+    }
+
+    pub fn on_flush_begun(&mut self) {
+        self.flushing = std::mem::take(&mut self.written);
+    }
+
+    /// Evicts flushed data if there is enough of it. Reads bypass the page cache, so the data would only take memory
+    /// from other programs. The next writes also get these pages faster than pages that the kernel has to find.
+    pub fn on_flushed(&mut self, requests: &mut DeviceRequests) {
+        self.flushed += std::mem::take(&mut self.flushing);
+        if self.flushed >= EVICT_FROM && !self.is_evicting {
+            (self.flushed, self.is_evicting) = (0, true);
+            requests.evict(self.slabs);
+        }
+    }
+
+    /// The eviction has ended. If it has failed, the pages stay until the next one.
+    pub fn on_evicted(&mut self) {
+        self.is_evicting = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use nvme_plan::{Operation, Plan};
+    use std::time::Duration;
+
+    /// Returns the bytes that were written.
+    fn fill(cache: &mut PageCache) -> u64 {
+        let mut written = 0;
+        while !cache.is_full() {
+            assert_eq!(cache.promise(WRITE_MAX), Promise::Cached);
+            written += WRITE_MAX as u64;
+        }
+        written
+    }
+
+    #[test]
+    fn a_core_fills_one_half_of_its_share_while_the_other_is_flushed() {
+        let mut cache = PageCache::new(Durability::Cache, 4, Block(9));
+        assert_eq!(cache.promise(WRITE_MAX + 1), Promise::Accepted);
+        assert_eq!(fill(&mut cache), UNFLUSHED_MAX / 8);
+        cache.on_flush_begun();
+        assert_eq!(fill(&mut cache), UNFLUSHED_MAX / 8);
+        let mut unused = PageCache::new(Durability::Flush, 1, Block(9));
+        assert_eq!((unused.promise(1), unused.is_full()), (Promise::Accepted, false));
+    }
+
+    #[test]
+    fn flushed_data_is_evicted_by_one_request_at_a_time() {
+        let mut cache = PageCache::new(Durability::Cache, 1, Block(9));
+        let evicts = |cache: &mut PageCache| {
+            let (mut requests, mut plan) = (DeviceRequests::new(1, Duration::ZERO), Plan::new());
+            cache.on_flush_begun();
+            cache.on_flushed(&mut requests);
+            requests.submit(&mut plan);
+            plan.iter().any(|request| matches!(request.operation, Operation::Evict { from: Block(9) }))
+        };
+        cache.promise(WRITE_MAX);
+        assert!(!evicts(&mut cache), "too little is flushed");
+        fill(&mut cache);
+        assert!(evicts(&mut cache));
+        fill(&mut cache);
+        assert!(!evicts(&mut cache), "the first eviction has not ended");
+        cache.on_evicted();
+        assert!(evicts(&mut cache));
+    }
+}
