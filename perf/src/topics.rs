@@ -4,14 +4,16 @@ use crate::client::{CallError, Connection};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use wire::messages::metadata_request::MetadataRequestTopic;
-use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
+use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, ListOffsetsRequest};
 use wire::{ErrorCode, KafkaString};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 /// The newest version that names topics in a plain list.
 const DELETE_TOPICS_VERSION: i16 = 5;
-const METADATA_VERSION: i16 = 12;
+const LIST_OFFSETS_VERSION: i16 = 7;
+/// The timestamp that asks for the end of a log.
+const LATEST: i64 = -1;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A request that creates a topic without replicas. `configs` are its settings.
@@ -47,13 +49,21 @@ pub fn prepare_topic(
     wait_for_leaders(&mut connection, name, partitions)
 }
 
+/// A request for the end offsets of a topic. Metadata may name a leader before that leader accepts requests, but this
+/// request fails until it does.
+pub fn end_offsets(name: &str, partitions: i32) -> ListOffsetsRequest {
+    let one = |index| ListOffsetsPartition { partition_index: index, timestamp: LATEST, ..Default::default() };
+    let partitions = (0..partitions).map(one).collect();
+    let topic = ListOffsetsTopic { name: KafkaString::from(name), partitions, ..Default::default() };
+    ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() }
+}
+
 fn wait_for_leaders(connection: &mut Connection, topic: &str, partitions: i32) -> Result<(), CallError> {
-    let topic = MetadataRequestTopic { name: Some(KafkaString::from(topic)), ..Default::default() };
-    let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
+    let request = end_offsets(topic, partitions);
     let until = Instant::now() + PATIENCE;
     loop {
-        let response = connection.call(METADATA_VERSION, &request)?;
-        let led = response.topics.iter().flat_map(|topic| &topic.partitions).filter(|p| p.leader_id >= 0).count();
+        let response = connection.call(LIST_OFFSETS_VERSION, &request)?;
+        let led = response.topics.iter().flat_map(|topic| &topic.partitions).filter(|p| p.error_code == 0).count();
         if led as i32 >= partitions {
             return Ok(());
         }

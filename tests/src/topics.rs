@@ -6,12 +6,8 @@ use base::Uuid;
 use perf::topics::creation;
 use serde_json::Value;
 use std::time::Duration;
-use wire::KafkaString;
-use wire::messages::ListOffsetsRequest;
-use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 const PATIENCE: Duration = Duration::from_secs(30);
-const LATEST: i64 = -1;
 
 /// Creates a topic and waits until every partition accepts requests. Returns the topic id.
 pub fn create(raw: &mut RawConnection, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<Uuid> {
@@ -27,13 +23,7 @@ pub fn create(raw: &mut RawConnection, name: &str, partitions: i32, configs: &[(
 
 /// Metadata may name a leader before that leader accepts requests, so this asks each partition for its end offset.
 pub fn wait_until_usable(raw: &mut RawConnection, name: &str, partitions: i32) -> Result<()> {
-    let one = |index| ListOffsetsPartition { partition_index: index, timestamp: LATEST, ..Default::default() };
-    let topic = ListOffsetsTopic {
-        name: KafkaString::from(name),
-        partitions: (0..partitions).map(one).collect(),
-        ..Default::default()
-    };
-    let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() }.into();
+    let request = perf::topics::end_offsets(name, partitions).into();
     wait::until(&format!("the partitions of {name}"), PATIENCE, || {
         let answer = raw.ask(7, &request)?;
         let listed = answer["answer"]["Topics"][0]["Partitions"].as_array().map_or(&[][..], Vec::as_slice);
