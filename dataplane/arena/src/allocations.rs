@@ -269,6 +269,15 @@ impl State {
 }
 
 impl Reference {
+    /// The number of references to the allocation. One on another core counts until the arena has taken it back.
+    pub(crate) fn count(&self) -> usize {
+        Rc::strong_count(&self.0) - UNUSED + self.0.sent.get() as usize
+    }
+
+    pub(crate) fn has_allocation_of(&self, other: &Reference) -> bool {
+        Rc::ptr_eq(&self.0, &other.0)
+    }
+
     /// The same reference, ready to leave this core.
     pub(crate) fn send(self) -> SentReference {
         let slot = &self.0;

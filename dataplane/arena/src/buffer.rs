@@ -48,8 +48,8 @@ enum ParcelHold {
     Arena(SentReference),
 }
 
-// SAFETY: a parcel only reads its bytes. They are frozen: a `Buffer` is consumed by `freeze`, and no other way leads
-// from a view back to writing while any reference is counted. The parcel is counted in its slot until `SentReference`
+// SAFETY: a parcel only reads its bytes. They are frozen: a `Buffer` is consumed by `freeze`, and `rejoin` makes
+// no bytes writable again while a parcel of them is counted. The parcel is counted in its slot until `SentReference`
 // is dropped, which any thread may do. The memory lives at least as long as the `SentReference`. `Arc<Vec<u8>>` is
 // `Send`.
 unsafe impl Send for Parcel {}
@@ -76,6 +76,28 @@ impl Buffer {
         self.bytes = unsafe { self.bytes.add(len) };
         self.len -= len;
         front
+    }
+
+    /// Whether no other view of this buffer's allocation is left.
+    pub fn is_alone(&self) -> bool {
+        self.reference.count() == 1
+    }
+
+    /// Whether `next` begins where this buffer ends, in the same allocation.
+    pub fn is_followed_by(&self, next: &BufferRef) -> bool {
+        matches!(&next.hold, Hold::Arena(reference) if reference.has_allocation_of(&self.reference))
+            && self.bytes.addr().get() + self.len == next.bytes.addr().get()
+    }
+
+    /// Undoes `split_to` and `freeze`: adds the bytes of `next` to this buffer, and empties `next`. Returns false, and
+    /// changes nothing, unless `next` follows this buffer and the allocation has no third view.
+    pub fn rejoin(&mut self, next: &mut BufferRef) -> bool {
+        let may_write = self.is_followed_by(next) && self.reference.count() == 2;
+        if may_write {
+            // The only other view of these bytes ends here, so `deref_mut` stays exclusive.
+            self.len += std::mem::replace(next, BufferRef::empty()).len;
+        }
+        may_write
     }
 
     /// Ends all writing, so that the bytes can be shared.

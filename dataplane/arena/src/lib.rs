@@ -1,7 +1,7 @@
 //! Buffers in the memory of one core, and how they travel to other cores.
 //!
 //! Every crate of the data path allocates its buffers here. The arena does not know what the bytes mean. Invariants:
-//! each byte belongs to at most one buffer, and a buffer's bytes never change after `freeze`. Reference counts are
+//! each byte belongs to at most one buffer, and bytes never change while they are shared. Reference counts are
 //! plain numbers that only the owning core changes. References that were sent to other cores come back through a
 //! lock-free stack. That wakes nobody, so a core that waits for memory must poll. `unsafe` stands in `region` (mapping
 //! memory), `buffer` (views of memory) and `shared_pages` only. Tests: beside each module and in `tests/`. Tests that

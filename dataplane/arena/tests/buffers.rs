@@ -243,3 +243,23 @@ fn idle_memory_is_given_back_to_the_system() {
     assert!(arena.try_allocate(1 << 20).is_some());
     assert_eq!(arena.capacity(), 1 << 20);
 }
+
+#[test]
+fn frozen_bytes_become_writable_again_only_without_other_views() {
+    let arena = Arena::heap(CoreId(0), 1 << 20);
+    let mut back = arena.try_allocate(8192).unwrap();
+    let mut neighbour = arena.try_allocate(8192).unwrap().freeze();
+    back.fill(7);
+    let mut front = back.split_to(100);
+    let mut back = back.freeze();
+    let part = back.slice(5..9);
+    assert!(front.is_followed_by(&back) && !front.is_followed_by(&part));
+    assert!(!front.rejoin(&mut back), "a slice reads them");
+    let parcel = part.into_parcel();
+    assert!(!front.rejoin(&mut back), "another thread may read them");
+    drop(parcel);
+    arena.poll_returns(usize::MAX);
+    assert!(!front.is_alone() && front.rejoin(&mut back) && front.is_alone());
+    assert!(back.is_empty() && front[..] == [7; 8192]);
+    assert!(!front.is_followed_by(&neighbour) && !front.rejoin(&mut neighbour), "it is another allocation");
+}

@@ -67,6 +67,7 @@ metrics! {
     ReceiveCapacity "receive_capacity_bytes" "Receive memory of this core.",
     ProduceBatches "produce_batches_total" "Batches appended for clients.",
     ProduceDirect "produce_direct_total" "Batches that the core of their connection appended directly.",
+    ProduceInPlace "produce_in_place_total" "Batches that were written from the buffer in which they arrived.",
     ProduceBytes "produce_bytes_total" "Bytes appended for clients.",
     ProduceRefused "produce_refused_total" "Batches refused.",
     FetchBytes "fetch_bytes_total" "Record bytes sent to clients and replicas.",

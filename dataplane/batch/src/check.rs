@@ -91,6 +91,11 @@ impl ValidationResult {
         self.header.size as usize
     }
 
+    /// Whether the leader changes neither the codec nor the timestamps of the batch.
+    pub fn is_stored_as_sent(&self) -> bool {
+        self.rebuild.is_none() && self.timestamp == TimestampStamp::AsSent
+    }
+
     /// Returns the batch at the start of `bytes`, which are those that were checked. None if the leader has to change
     /// its timestamps first: `stamp` does that in a copy.
     pub fn as_sent<'a>(&self, bytes: &'a [u8]) -> Option<CheckedBatch<'a>> {

@@ -5,12 +5,13 @@ use crate::jobs::JobOwner;
 use crate::message::{ClientsMessage, CoreMessage, MovedClient, NewClient, NodeMessage};
 use crate::socket_drain::SocketDrain;
 use crate::watchdog::Step;
+use arena::Buffer;
 use base::counters::{CoreCounters, Counter};
 use base::{CoreId, Monotonic, Now, RepeatedEvents, Work};
 use handoff::{DirectAnswer, Outcome, PendingRequestId};
 use net::{StreamEvent, StreamId, Streams};
 use offload::Offload;
-use session::{EndReason, Gate, HelperJob, SessionOutputs, Sessions};
+use session::{ArrivingBatch, EndReason, Gate, HelperJob, SessionOutputs, Sessions};
 use settings::BrokerSettings;
 use std::mem::{Discriminant, discriminant};
 use std::net::IpAddr;
@@ -96,8 +97,17 @@ impl Clients {
         true
     }
 
-    /// Called before each poll of the network.
-    pub(crate) fn before_poll(&mut self, net: &impl Streams) {
+    /// Called before each poll of the network. `lend` may give a buffer of the log for a request that is arriving.
+    pub(crate) fn before_poll(
+        &mut self,
+        net: &mut impl Streams,
+        mut lend: impl FnMut(ArrivingBatch) -> Option<Buffer>,
+    ) {
+        for (stream, batch) in self.sessions.outputs().arriving.drain(..) {
+            if let Some(buffer) = lend(batch) {
+                net.replace_target(stream, buffer);
+            }
+        }
         if let Some(drain) = self.drain.as_mut().filter(|_| self.sessions.has_left_over()) {
             drain.skip_poll(net.complete_polls());
         }

@@ -6,6 +6,7 @@ use crate::jobs::JobOwner;
 use crate::log_event_queue::LogEventQueue;
 use crate::message::{CoreMessage, NodeMessage, StorageMessage};
 use crate::partition_report::PartitionReport;
+use arena::Buffer;
 use base::counters::{CoreCounters, Counter, Histogram};
 use base::{Monotonic, Now, PartitionId, Uuid, Work};
 use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice};
@@ -15,6 +16,7 @@ use nvme_log::{LogEvent, PressureLevel, ReadError, StopReason, Store};
 use nvme_plan::{Completion, Plan};
 use offload::Offload;
 use partition::{JobId, NamespaceSpace, PartitionOutputs, Partitions};
+use session::ArrivingBatch;
 use settings::BrokerSettings;
 
 pub(crate) struct Storage {
@@ -56,6 +58,11 @@ impl Storage {
     /// The outputs are sent with the next `send_outputs`.
     pub(crate) fn on_command(&mut self, now: Now, command: Command) {
         self.partitions.on_command(now, &mut self.store, command);
+    }
+
+    /// A buffer in which to receive the request, if the log can write the batch from there.
+    pub(crate) fn lend_buffer(&mut self, batch: ArrivingBatch) -> Option<Buffer> {
+        self.store.lend_buffer(batch.partition, batch.frame_len, batch.records)
     }
 
     /// Appends a batch for a session of this core.
@@ -131,6 +138,7 @@ impl Storage {
         match &event {
             LogEvent::Committed { bytes, took } => {
                 core.counters.add(Counter::Commits, 1);
+                core.counters.add(Counter::ProduceInPlace, self.store.take_appends_in_place());
                 core.counters.add(Counter::CommitBytes, *bytes as u64);
                 core.counters.record(Histogram::Commit, *took + core.watchdog.elapsed());
             }

@@ -230,7 +230,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         let gate = self.gate();
         let core = &mut self.context;
         self.clients.set_gate(core, gate);
-        self.clients.before_poll(&core.net);
+        self.clients.before_poll(&mut core.net, |batch| self.storage.lend_buffer(batch));
         let mut events = std::mem::take(&mut self.stream_events);
         let count = core.net.poll(core.now, NET_OPERATIONS_A_TURN, &mut events);
         if count > 0 {

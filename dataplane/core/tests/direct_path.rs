@@ -114,9 +114,10 @@ impl World {
         act(&mut self.sessions, &mut turn)
     }
 
-    fn turn(&mut self) {
+    /// Returns whether the network had something.
+    fn poll_network(&mut self) -> bool {
         let mut events = Vec::new();
-        self.net.poll(self.node.now, 64, &mut events);
+        let count = self.net.poll(self.node.now, 64, &mut events);
         for event in events {
             self.with(|sessions, turn| match event {
                 StreamEvent::Opened { stream, listener, peer } => sessions.on_opened(turn.now, stream, listener, peer),
@@ -125,6 +126,12 @@ impl World {
             });
         }
         self.with(|sessions, turn| sessions.on_events_taken(turn));
+        count > 0
+    }
+
+    fn turn(&mut self) {
+        // The number of polls for a large request depends on the room that earlier ones left in the receive memory.
+        while self.poll_network() {}
         self.exchange();
         self.node.turn();
         self.exchange();

@@ -171,6 +171,21 @@ pub trait Streams {
         self.table_mut().set_target(stream, buffer, filled);
     }
 
+    /// The stream has brought a frame of this length. After a long one, it receives only the first bytes of the next,
+    /// so that the rest can go into a buffer of `set_target`.
+    #[inline]
+    fn note_frame(&mut self, stream: StreamId, len: usize) {
+        if len >= stream::LONG {
+            self.table_mut().limit_head(stream);
+        }
+    }
+
+    /// Replaces the buffer of `set_target` with one that is at least as long, and copies the bytes that it has. Does
+    /// nothing if the stream has ended or was closed.
+    fn replace_target(&mut self, stream: StreamId, buffer: Buffer) {
+        self.table_mut().replace_target(stream, buffer);
+    }
+
     /// Bytes in the buffer of `set_target`. 0 if the stream has none.
     fn filled(&self, stream: StreamId) -> usize {
         self.table().filled(stream)

@@ -41,8 +41,8 @@ const SEND_BYTES_PER_CALL: usize = 512 << 10;
 
 /// Streams that receive less at a time can receive together.
 const SHORT: usize = 4 << 10;
-/// Bytes that a stream receives at the beginning of a frame, if the one before had a long buffer of its own. They are
-/// copied into the buffer of this one.
+/// Bytes that a stream receives at the beginning of a frame, if the one before was long. They are copied into the
+/// buffer of this one.
 pub(crate) const HEAD_BYTES: usize = 512;
 /// To copy a shorter frame costs less than another system call.
 pub(crate) const LONG: usize = 16 << 10;

@@ -201,6 +201,18 @@ impl<S: Socket> StreamTable<S> {
         stream.target = Some(Target { buffer, filled });
     }
 
+    pub(crate) fn limit_head(&mut self, id: StreamId) {
+        if let Some(stream) = self.streams.get_mut(id.0).filter(|stream| stream.head == Head::Unlimited) {
+            stream.head = Head::Limited;
+        }
+    }
+
+    pub(crate) fn replace_target(&mut self, id: StreamId, mut buffer: Buffer) {
+        let Some(old) = self.streams.get_mut(id.0).and_then(|stream| stream.target.take()) else { return };
+        buffer[..old.filled].copy_from_slice(&old.buffer[..old.filled]);
+        self.set_target(id, buffer, old.filled);
+    }
+
     pub(crate) fn filled(&self, id: StreamId) -> usize {
         self.streams.get(id.0).and_then(|stream| stream.target.as_ref()).map_or(0, |target| target.filled)
     }

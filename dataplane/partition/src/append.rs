@@ -243,18 +243,22 @@ impl Appender {
                 Err(error) => return Some(Err(error)),
             }
         }
-        let batch = match bytes {
-            BatchBytes::Rebuilt(rebuilt) => checked.stamp(rebuilt, now.wall),
-            received => match checked.as_sent(received.as_slice()) {
-                Some(batch) => batch,
-                None => {
+        let mode = AppendMode::Leader { epoch };
+        let result = match bytes {
+            BatchBytes::InFrame(frame, range) if checked.is_stored_as_sent() => {
+                store.append_from_request(*now, log, &checked.header, (frame, range.start), mode)
+            }
+            BatchBytes::Rebuilt(rebuilt) => store.append_batch(*now, log, &checked.stamp(rebuilt, now.wall), mode),
+            received => {
+                let batch = checked.as_sent(received.as_slice()).unwrap_or_else(|| {
                     self.scratch.clear();
                     self.scratch.extend_from_slice(&received.as_slice()[..checked.size()]);
                     checked.stamp(&mut self.scratch, now.wall)
-                }
-            },
+                });
+                store.append_batch(*now, log, &batch, mode)
+            }
         };
-        match store.append_batch(*now, log, &batch, AppendMode::Leader { epoch }) {
+        match result {
             Ok(appended) => {
                 let is_append_time = replica.rules().timestamp_type == TimestampType::LogAppendTime;
                 let append_time = is_append_time.then_some(now.wall.0);

@@ -4,7 +4,7 @@
 use crate::tokens::RequestToken;
 use arena::{BufferRef, Parcel};
 use base::{Call, WallMillis, Work};
-use batch::check::check_and_rebuild;
+use batch::check::{check_and_rebuild, check_batch};
 use batch::{AppendOrigin, AppendRules, BatchRefusal, ValidationResult};
 use bytes::Bytes;
 use handoff::{Acks, DirectRequestId, EntryIndex};
@@ -78,10 +78,13 @@ impl AsRef<[u8]> for SharedParcel {
 
 #[derive(Debug)]
 pub(crate) enum BatchState {
-    /// A helper thread checks the batch.
-    Checking,
+    /// A helper thread checks the batch. A batch in a request of this core also stays here, so that it needs no copy.
+    Checking(Option<BatchBytes>),
     Ready(BatchBytes, ValidationResult),
 }
+
+/// The result of a helper thread. It has no bytes if the queue has kept the batch, and the leader does not change it.
+type CheckOutcome = Result<(Option<Vec<u8>>, ValidationResult), BatchRefusal>;
 
 #[derive(Debug)]
 pub(crate) struct QueuedBatch {
@@ -115,9 +118,19 @@ impl AppendQueue {
         let (state, job) = match checked {
             Some(checked) if checked.rebuild.is_none() => (BatchState::Ready(bytes, checked), None),
             checked => {
-                let (bytes, rules) = (bytes.into_shared(), *rules);
-                let job = Call::boxed(move || check_and_rebuild(&bytes, checked, &rules, now));
-                (BatchState::Checking, Some((number, job)))
+                let kept = match &bytes {
+                    BatchBytes::InFrame(frame, range) => Some(BatchBytes::InFrame(frame.clone(), range.clone())),
+                    _ => None,
+                };
+                let (bytes, rules, is_kept) = (bytes.into_shared(), *rules, kept.is_some());
+                let job = Call::boxed(move || -> CheckOutcome {
+                    let checked = checked.map_or_else(|| check_batch(&bytes, &rules, now), Ok)?;
+                    if is_kept && checked.is_stored_as_sent() {
+                        return Ok((None, checked));
+                    }
+                    check_and_rebuild(&bytes, Some(checked), &rules, now).map(|(batch, checked)| (Some(batch), checked))
+                });
+                (BatchState::Checking(kept), Some((number, job)))
             }
         };
         self.batches.push_back(QueuedBatch { number, owner, state });
@@ -128,9 +141,14 @@ impl AppendQueue {
     /// and is returned.
     pub(crate) fn finish_check(&mut self, number: u64, job: Box<dyn Work>) -> Option<(AppendOwner, BatchRefusal)> {
         let place = self.batches.iter().position(|batch| batch.number == number)?;
-        match Call::result(job) {
-            Ok((batch, checked)) => {
-                self.batches[place].state = BatchState::Ready(BatchBytes::Rebuilt(batch), checked);
+        let outcome: CheckOutcome = Call::result(job);
+        match outcome {
+            Ok((rebuilt, checked)) => {
+                let state = &mut self.batches[place].state;
+                let BatchState::Checking(kept) = state else { unreachable!("a batch has one job") };
+                let bytes =
+                    rebuilt.map(BatchBytes::Rebuilt).or(kept.take()).expect("the job or the queue has the batch");
+                *state = BatchState::Ready(bytes, checked);
                 None
             }
             Err(refusal) => self.batches.remove(place).map(|batch| (batch.owner, refusal)),

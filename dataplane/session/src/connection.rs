@@ -4,6 +4,7 @@
 
 use crate::admission::Admission;
 use crate::affinity::Affinity;
+use crate::arriving_batch::ArrivingBatch;
 use crate::context::Context;
 use crate::direct_produce::DirectProduce;
 use crate::end_reason::EndReason;
@@ -249,10 +250,17 @@ impl Connection {
         match self.assembler.next_step(context.arena).map_err(ConnectionStep::End)? {
             ReceiveStep::Frame(frame) => {
                 self.frame_since = None;
+                context.net.note_frame(self.stream, frame.len());
                 Request::parse(self.client.listener, frame).map_err(ConnectionStep::End)
             }
             ReceiveStep::Incomplete => Err(self.read_on(context)),
-            ReceiveStep::FillBuffer { buffer, filled } => {
+            ReceiveStep::FillBuffer { buffer, filled, size } => {
+                // Another buffer gains little if much has to be copied into it.
+                if filled <= size / 2
+                    && let Some(batch) = ArrivingBatch::find(&context.node.view, &buffer[..filled], size)
+                {
+                    context.effects.outputs.arriving.push((self.stream, batch));
+                }
                 self.note_frame_part(context.now, &mut context.effects.timers);
                 self.frame_bytes = filled;
                 context.net.set_target(self.stream, buffer, filled);

@@ -28,8 +28,8 @@ const USUAL_BYTES_MAX: usize = 256 << 10;
 pub enum ReceiveStep {
     /// A whole request: header and body, without the size.
     Frame(BufferRef),
-    /// Receive the next bytes into this buffer, from position `filled` on.
-    FillBuffer { buffer: Buffer, filled: usize },
+    /// Receive the next bytes into this buffer, from position `filled` on. The whole frame has `size` bytes.
+    FillBuffer { buffer: Buffer, filled: usize, size: usize },
     /// The receive memory is used up. Stop reading from the client, and call `next_step` again later.
     NoMemory,
     /// The frame is a large request to the control plane, and the memory for those is used up. Stop reading from the
@@ -265,7 +265,7 @@ impl FrameAssembler {
             return None;
         }
         self.state = State::Filling { size };
-        Some(ReceiveStep::FillBuffer { buffer, filled })
+        Some(ReceiveStep::FillBuffer { buffer, filled, size })
     }
 
     /// The API key is in the first two bytes of a frame.
@@ -350,7 +350,7 @@ mod tests {
             loop {
                 match assembler.next_step(arena).unwrap() {
                     ReceiveStep::Frame(frame) => frames.push(frame.to_vec()),
-                    ReceiveStep::FillBuffer { buffer, filled } => {
+                    ReceiveStep::FillBuffer { buffer, filled, .. } => {
                         target = Some((buffer, filled));
                         break;
                     }
@@ -400,7 +400,7 @@ mod tests {
         let mut assembler = FrameAssembler::new(1 << 20, 2 << 20, 8 << 20);
         assembler.push(BufferRef::from_vec((1i32 << 20).to_be_bytes().to_vec()));
         assembler.push(BufferRef::from_vec(vec![1; 10]));
-        let ReceiveStep::FillBuffer { buffer, filled } = assembler.next_step(&arena).unwrap() else {
+        let ReceiveStep::FillBuffer { buffer, filled, .. } = assembler.next_step(&arena).unwrap() else {
             panic!("a buffer to fill")
         };
         assert_eq!((buffer.len(), filled), (PARTIAL_FRAME_BYTES_FIRST, 10));

@@ -10,6 +10,7 @@
 mod admission;
 mod affinity;
 mod api;
+mod arriving_batch;
 mod client_view;
 mod connection;
 mod connections;
@@ -47,6 +48,7 @@ mod unavailable_response;
 mod view_requests;
 
 pub use admission::Gate;
+pub use arriving_batch::ArrivingBatch;
 pub use context::{NodeFacts, Turn};
 pub use end_reason::EndReason;
 pub use errors::produce_error_code;

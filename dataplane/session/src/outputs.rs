@@ -1,5 +1,6 @@
 //! What the sessions leave to be done: messages that their core carries away, and timers.
 
+use crate::arriving_batch::ArrivingBatch;
 use crate::direct_produce::DirectProduce;
 use crate::end_reason::EndReason;
 use crate::limits::SPARE_PRODUCES_MAX;
@@ -63,6 +64,9 @@ pub struct SessionOutputs {
     pub commands: Vec<(CoreId, Command)>,
     /// Batches for partitions of this core. They have to be appended before any later command is carried out.
     pub appends: Vec<DirectAppend>,
+    /// Batches that these streams are receiving. The core takes them before it polls the network again, since the
+    /// streams may be at other frames afterwards.
+    pub arriving: Vec<(StreamId, ArrivingBatch)>,
     /// Connections that should move to another core, since that leads the partitions of their requests.
     pub moves: Vec<(CoreId, StreamId)>,
     /// Requests with such batches whose time for replicas is over, each with one of its partitions.
@@ -83,7 +87,7 @@ pub struct SessionOutputs {
 }
 
 impl SessionOutputs {
-    /// Whether there is nothing to carry away but `appends` and `overdue`, which the partitions of this core get.
+    /// Whether there is nothing to carry away but `appends`, `arriving` and `overdue`, which stay on this core.
     pub fn is_empty(&self) -> bool {
         let SessionOutputs { commands, moves, up, bodies, work, producer_ids_wanted, answered, fetched, ended, .. } =
             self;

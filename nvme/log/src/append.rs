@@ -4,6 +4,7 @@ use crate::api::{AppendError, AppendMode, Appended, LogSlot};
 use crate::changes::change_reserved;
 use crate::device_requests::{ExtentWrite, Purpose};
 use crate::journal::{NoRoom, RingShare};
+use crate::lent_buffers::LentBuffers;
 use crate::partition::extent::{Extent, STRETCH_MAX};
 use crate::partition::pending_records::PendingRecord;
 use crate::partition::producers::transaction_ended;
@@ -13,12 +14,14 @@ use crate::sum::Sum;
 use crate::tail_cache::TailCache;
 use arena::{Buffer, BufferRef};
 use base::{BLOCK_SIZE, Block, LeaderEpoch, Now, Offset, Position, Random};
-use batch::{BatchHeader, BatchView, CheckedBatch, EndTransaction};
+use batch::{BatchHeader, BatchView, EndTransaction};
+use nvme_format::index::IndexEntry;
 use nvme_format::record::*;
 use nvme_format::region::RegionMap;
 use nvme_format::{ExtentAddress, ExtentOrder};
 use nvme_plan::Class;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
 /// Direct writes in flight. With more, another one has to wait.
@@ -37,24 +40,44 @@ pub struct Appender {
     /// For `segment.jitter.ms`.
     random: Random,
     direct_writes: u32,
+    /// A list for the index entries in the record of a direct write. Each one uses its memory again.
+    spare_entries: Vec<IndexEntry>,
+    lent: LentBuffers,
+    /// Batches that were written from the buffer in which they arrived, since `take_in_place`.
+    in_place: u64,
     /// Partitions whose records are ready, but found no room in the journal.
     stalled: BTreeSet<LogSlot>,
+}
+
+/// Where the bytes of a checked batch are.
+pub enum BatchSource<'a> {
+    Borrowed(&'a [u8]),
+    /// In this range of a request. If `Appender::lend` gave its buffer, the append may take the request away.
+    InRequest(&'a mut BufferRef, Range<usize>),
+}
+
+impl BatchSource<'_> {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            BatchSource::Borrowed(bytes) => bytes,
+            BatchSource::InRequest(request, range) => &request[range.clone()],
+        }
+    }
 }
 
 /// A batch as it will be in the log.
 struct Incoming<'a> {
     header: BatchHeader,
-    bytes: &'a [u8],
+    source: BatchSource<'a>,
     /// A leader writes its epoch and the offset into the batch.
     leader_epoch: Option<LeaderEpoch>,
     marker: Option<EndTransaction>,
 }
 
 impl Incoming<'_> {
-    fn copy_to(&self, into: &mut [u8]) {
-        into.copy_from_slice(self.bytes);
+    fn stamp(&self, batch: &mut [u8]) {
         if let Some(epoch) = self.leader_epoch {
-            batch::stamp_offset(into, self.header.base_offset, epoch);
+            batch::stamp_offset(batch, self.header.base_offset, epoch);
         }
     }
 }
@@ -70,7 +93,33 @@ struct AppendCall<'a> {
 
 impl Appender {
     pub fn new(map: RegionMap, direct_from: usize, random: Random) -> Appender {
-        Appender { map, direct_from, random, direct_writes: 0, stalled: BTreeSet::new() }
+        Appender {
+            map,
+            direct_from,
+            random,
+            direct_writes: 0,
+            spare_entries: Vec::new(),
+            lent: LentBuffers::default(),
+            in_place: 0,
+            stalled: BTreeSet::new(),
+        }
+    }
+
+    /// Returns a buffer for a request whose bytes `batch` will be written directly (`lent_buffers.rs`).
+    pub fn lend(
+        &mut self,
+        slot: LogSlot,
+        request_len: usize,
+        batch: Range<usize>,
+        resources: &Resources,
+    ) -> Option<Buffer> {
+        let partition = resources.partitions.get(slot).filter(|_| batch.len() >= self.direct_from)?;
+        let unsubmitted = partition.bytes().active_extent().map_or(0, Extent::unsubmitted);
+        self.lent.lend(resources.memory.arena(), (slot, unsubmitted as usize), request_len, batch)
+    }
+
+    pub fn take_in_place(&mut self) -> u64 {
+        std::mem::take(&mut self.in_place)
     }
 
     /// Appends a batch at the end of the log.
@@ -78,13 +127,13 @@ impl Appender {
         &mut self,
         now: Now,
         slot: LogSlot,
-        (batch, mode): (&CheckedBatch<'_>, AppendMode),
+        (header, source, mode): (&BatchHeader, BatchSource<'_>, AppendMode),
         resources: &mut Resources,
         tail_cache: &mut TailCache,
     ) -> Result<Appended, AppendError> {
         let mut call = AppendCall { appender: self, resources, tail_cache, now, slot };
-        let result = call.check(mode, *batch.header(), batch.bytes()).and_then(|incoming| {
-            call.append(&incoming)?;
+        let result = call.check(mode, *header, source).and_then(|mut incoming| {
+            call.append(&mut incoming)?;
             Ok(Appended { first: incoming.header.base_offset, last: incoming.header.last_offset() })
         });
         if matches!(result, Err(AppendError::Pressure | AppendError::Full)) {
@@ -110,8 +159,9 @@ impl Appender {
         self.stalled.is_empty()
     }
 
-    /// Stages records that found no room in the journal before.
+    /// Stages records that found no room in the journal before, and frees lent buffers that nobody uses.
     pub fn poll(&mut self, resources: &mut Resources) {
+        self.lent.forget_dropped();
         if self.is_at_rest() {
             return;
         }
@@ -134,11 +184,11 @@ impl AppendCall<'_> {
         &self,
         mode: AppendMode,
         mut header: BatchHeader,
-        bytes: &'a [u8],
+        source: BatchSource<'a>,
     ) -> Result<Incoming<'a>, AppendError> {
         let partition = self.resources.partitions.get(self.slot).ok_or(AppendError::Unknown)?;
         let marker = if header.attributes.is_control() {
-            let (view, _) = BatchView::parse(bytes).map_err(|_| AppendError::Malformed)?;
+            let (view, _) = BatchView::parse(source.bytes()).map_err(|_| AppendError::Malformed)?;
             EndTransaction::from_batch(&view).map_err(|_| AppendError::Malformed)?
         } else {
             None
@@ -158,10 +208,10 @@ impl AppendCall<'_> {
         if u64::from(header.size) > limit {
             return Err(AppendError::TooLarge { limit });
         }
-        Ok(Incoming { header, bytes, leader_epoch, marker })
+        Ok(Incoming { header, source, leader_epoch, marker })
     }
 
-    fn append(&mut self, incoming: &Incoming<'_>) -> Result<(), AppendError> {
+    fn append(&mut self, incoming: &mut Incoming<'_>) -> Result<(), AppendError> {
         if self.tail_cache.is_window_full() {
             return Err(AppendError::Pressure);
         }
@@ -190,7 +240,7 @@ impl AppendCall<'_> {
         })?;
         let extent = if needs_extent { Some(self.find_extent(size)?) } else { None };
         let buffer = match (is_direct, is_waiting) {
-            (true, _) => self.direct_buffer(extent, (unsubmitted + size) as usize),
+            (true, _) => self.direct_buffer(extent, unsubmitted as usize, &mut incoming.source),
             (false, true) => self.resources.memory.allocate_large(record, record),
             (false, false) => None,
         };
@@ -206,7 +256,7 @@ impl AppendCall<'_> {
             Some(buffer) if is_direct => self.append_direct(incoming, buffer),
             buffer => self.append_inline(incoming, buffer),
         };
-        self.tail_cache.add(self.slot, position, incoming.bytes.len(), !is_direct);
+        self.tail_cache.add(self.slot, position, size as usize, !is_direct);
         if let Some(marker) = incoming.marker {
             let change = JournalChange::TransactionEnded(transaction_ended(header, &marker));
             change_reserved(self.resources, self.slot, change);
@@ -214,9 +264,14 @@ impl AppendCall<'_> {
         Ok(())
     }
 
-    /// Returns a buffer of whole blocks for `len` bytes that go to the new extent, or else to the active one. `None` if
-    /// a direct write has to wait.
-    fn direct_buffer(&mut self, extent: Option<ExtentAddress>, len: usize) -> Option<Buffer> {
+    /// Returns a buffer with room for `before` bytes, followed by the batch. It is for the new extent, or else for the
+    /// active one. `None` if a direct write has to wait.
+    fn direct_buffer(
+        &mut self,
+        extent: Option<ExtentAddress>,
+        before: usize,
+        source: &mut BatchSource<'_>,
+    ) -> Option<Buffer> {
         let Resources { partitions, shards, memory, page_cache, .. } = &mut *self.resources;
         let partition = partitions.get(self.slot)?;
         let address = extent.or_else(|| partition.bytes().active_extent().map(|active| active.state().address))?;
@@ -224,8 +279,18 @@ impl AppendCall<'_> {
         if is_device_behind || !shards.is_writable(partition.shard(), address) {
             return None;
         }
-        let len = len.next_multiple_of(BLOCK_SIZE);
-        memory.allocate_large(len, len)
+        if let BatchSource::InRequest(request, batch) = source {
+            // A helper thread that has checked the batch has dropped its view by now.
+            memory.arena().poll_returns(usize::MAX);
+            if let Some(buffer) = self.appender.lent.take_back(request, batch.start, before) {
+                self.appender.in_place += 1;
+                return Some(buffer);
+            }
+        }
+        let len = before + source.bytes().len();
+        let mut buffer = memory.allocate_large(len, len)?;
+        buffer[before..].copy_from_slice(source.bytes());
+        Some(buffer)
     }
 
     /// Returns a free extent for the next batches of the partition.
@@ -258,12 +323,13 @@ impl AppendCall<'_> {
         let Resources { partitions, shards, journal, copy_outs, .. } = &mut *self.resources;
         let (slot, random) = (self.slot, &mut self.appender.random);
         let partition = partitions.get_mut(slot).expect("checked before");
-        let (shard, header, size) = (partition.shard(), &incoming.header, incoming.bytes.len());
+        let (shard, header, size) = (partition.shard(), &incoming.header, incoming.header.size as usize);
         let (link, facts) = partition.begin_append(shards.take_version(shard), header, self.now.wall, random);
         let (len, range) = (inline_len(size), INLINE_BATCHES_AT..INLINE_BATCHES_AT + size);
         let fill = |into: &mut [u8]| {
             encode_inline_around(into, shard, link, &facts, size);
-            incoming.copy_to(&mut into[range.clone()]);
+            into[range.clone()].copy_from_slice(incoming.source.bytes());
+            incoming.stamp(&mut into[range.clone()]);
         };
         let (version, up_to) = (link.version, header.next_offset());
         match buffer {
@@ -298,49 +364,53 @@ impl AppendCall<'_> {
     }
 
     /// Writes the whole blocks of a batch to its extent, with the bytes before it that were not written yet. The
-    /// journal record follows when they are written. Returns the position of the batch.
+    /// journal record follows when they are written. `buffer` is from `direct_buffer`. Returns the position of the
+    /// batch.
     fn append_direct(&mut self, incoming: &Incoming<'_>, mut buffer: Buffer) -> u64 {
-        let Resources { partitions, shards, journal, requests, page_cache, .. } = &mut *self.resources;
+        let Resources { partitions, shards, journal, requests, page_cache, memory, .. } = &mut *self.resources;
         let (slot, random) = (self.slot, &mut self.appender.random);
         let partition = partitions.get_mut(slot).expect("checked before");
         let (shard, header) = (partition.shard(), &incoming.header);
         let (link, facts) = partition.begin_append(shards.take_version(shard), header, self.now.wall, random);
         let extent = partition.bytes().active_extent().expect("an extent was taken");
         let (address, start) = (extent.state().address, extent.position());
-        let batch = extent.unsubmitted() as usize..extent.unsubmitted() as usize + incoming.bytes.len();
+        let batch = extent.unsubmitted() as usize..extent.unsubmitted() as usize + header.size as usize;
         let (before, into) = buffer.split_at_mut(batch.start);
         let are_there = partition.bytes().tail().copy(facts.position.0 - batch.start as u64, before, journal.staged());
         assert!(are_there, "bytes that are not on the device are in memory");
-        // What follows in the buffer is neither written nor read.
-        incoming.copy_to(&mut into[..incoming.bytes.len()]);
+        incoming.stamp(&mut into[..batch.len()]);
         let buffer = buffer.freeze();
         let bytes = buffer.slice(batch.clone());
         let sum = Sum::of_batch(&bytes, header);
         let write = partition.append_direct(header, (bytes, sum), &facts);
         let direct = buffer.slice(0..(write.range.end - write.range.start) as usize);
         let block = Block(address.start.0 + write.range.start / BLOCK);
+        let (tenancy, version) = (facts.tenancy, link.version);
+        let extent = partition.bytes_mut().extent_mut(tenancy).expect("an extent was taken");
+        let mut entries = std::mem::take(&mut self.appender.spare_entries);
+        extent.state().entries[write.first_entry..].clone_into(&mut entries);
         let done = AppendDirect {
             direct_block: block,
             direct_from: Position(start + write.range.start),
             direct_len: direct.len() as u64,
             direct_crc: Sum::of(&direct[..batch.start]).then(write.written).crc(),
-            entries: write.entries,
+            entries,
             headers: &header.to_bytes(),
             remainder: &buffer[direct.len()..batch.end],
         };
         let record = JournalRecord::Partition(link, JournalChange::AppendDirect { facts, done });
         let record = JournalRecordView { shard, record };
-        let mut encoded = Vec::with_capacity(record.encoded_len());
-        record.encode(&mut encoded);
-        let (tenancy, version) = (facts.tenancy, link.version);
-        let extent = partition.bytes_mut().extent_mut(tenancy).expect("an extent was taken");
+        let encoded = memory.encode(&record);
+        if let JournalRecord::Partition(_, JournalChange::AppendDirect { done, .. }) = record.record {
+            self.appender.spare_entries = done.entries;
+        }
         let promise = page_cache.promise(direct.len());
         let writes = requests.write(self.now, Class::Commit, block, &direct, promise, |range| {
             let (from, to) = extent.submit(range);
             Purpose::DirectWrite(ExtentWrite { slot, tenancy, from, to }, version)
         });
         self.appender.direct_writes += writes;
-        let (record, appended) = (BufferRef::from_vec(encoded), Some(header.next_offset()));
+        let (record, appended) = (encoded, Some(header.next_offset()));
         let record = PendingRecord { version, record, appended, effects: Vec::new(), writes, needs_flush: true };
         partition.pending_mut().push(record);
         facts.position.0

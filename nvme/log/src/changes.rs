@@ -7,7 +7,6 @@ use crate::partition::Partition;
 use crate::partition::pending_records::PendingRecord;
 use crate::partition_table::PartitionTable;
 use crate::resources::Resources;
-use arena::BufferRef;
 use base::{Monotonic, Now, Offset, PartitionId};
 use nvme_format::record::{JournalChange, JournalRecord, JournalRecordView, Link, Version};
 use std::collections::VecDeque;
@@ -111,9 +110,7 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
     if partition.pending().is_empty() {
         return journal.stage(&record, effects);
     }
-    let mut bytes = Vec::with_capacity(record.encoded_len());
-    record.encode(&mut bytes);
-    let (record, effects) = (BufferRef::from_vec(bytes), effects.collect());
+    let (record, effects) = (resources.memory.encode(&record), effects.collect());
     let record = PendingRecord { version, record, appended: None, effects, writes: 0, needs_flush: false };
     partition.pending_mut().push(record);
 }

@@ -29,6 +29,7 @@ mod extent_allocator;
 mod formatting;
 mod io_batch;
 mod journal;
+mod lent_buffers;
 mod locate;
 mod memory;
 mod opening;

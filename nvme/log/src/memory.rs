@@ -1,7 +1,8 @@
 //! The memory of a store. It notes when an allocation fails, and whether records are in use, so that the caches can
 //! give memory back.
 
-use arena::{Arena, Buffer};
+use arena::{Arena, Buffer, BufferRef};
+use nvme_format::record::JournalRecordView;
 
 /// At most this part of an arena is kept free by `allocate_for_read`.
 const KEPT_PART: usize = 16;
@@ -48,6 +49,17 @@ impl Memory {
         let buffer = (self.arena.free_bytes() >= wanted).then(|| self.arena.try_allocate(len)).flatten();
         self.is_short |= buffer.is_none();
         buffer
+    }
+
+    /// Returns the bytes of a record whose change was made. That must not fail, so a full arena leaves it to the heap.
+    pub fn encode(&mut self, record: &JournalRecordView<'_>) -> BufferRef {
+        let Some(mut buffer) = self.allocate(record.encoded_len()) else {
+            let mut bytes = Vec::new();
+            record.encode(&mut bytes);
+            return BufferRef::from_vec(bytes);
+        };
+        record.encode(&mut &mut buffer[..]);
+        buffer.freeze()
     }
 
     /// Records were written or read.

@@ -3,7 +3,7 @@
 
 use crate::acknowledge::Acknowledgements;
 use crate::api::*;
-use crate::append::Appender;
+use crate::append::{Appender, BatchSource};
 use crate::changes::{self, HighWatermarks};
 use crate::checkpointer::Checkpointer;
 use crate::config::{LogConfig, StoreOptions};
@@ -20,12 +20,13 @@ use crate::seed::{LoadedStore, StoreSeed, load};
 use crate::tail_cache::TailCache;
 use crate::truncations::Truncations;
 use crate::view_snapshot::SavedView;
-use arena::Arena;
+use arena::{Arena, Buffer, BufferRef};
 use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, Tenancy, WallMillis};
-use batch::CheckedBatch;
+use batch::{BatchHeader, CheckedBatch};
 use nvme_format::blob::GivenUp;
 use nvme_format::record::JournalChange;
 use nvme_plan::{Completion, Plan};
+use std::ops::Range;
 use std::time::Duration;
 
 pub struct Store {
@@ -264,6 +265,39 @@ impl Store {
         batch: &CheckedBatch<'_>,
         mode: AppendMode,
     ) -> Result<Appended, AppendError> {
+        self.append(now, slot, (batch.header(), BatchSource::Borrowed(batch.bytes()), mode))
+    }
+
+    /// Returns a buffer in which to receive a request of `request_len` bytes. The bytes `batch` of the request are a
+    /// batch for this partition. `None` if the store would copy the batch anyway, or has lent too much.
+    pub fn lend_buffer(&mut self, partition: PartitionId, request_len: usize, batch: Range<usize>) -> Option<Buffer> {
+        self.appender.lend(self.find(partition)?, request_len, batch, &self.resources)
+    }
+
+    /// As `append_batch`, for the checked batch with this header at byte `at` of a request. If the request is in a
+    /// buffer of `lend_buffer`, a successful append may keep that buffer. Then `request` is empty.
+    pub fn append_from_request(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        header: &BatchHeader,
+        (request, at): (&mut BufferRef, usize),
+        mode: AppendMode,
+    ) -> Result<Appended, AppendError> {
+        self.append(now, slot, (header, BatchSource::InRequest(request, at..at + header.size as usize), mode))
+    }
+
+    /// Returns how many batches were written from a buffer of `lend_buffer` since the last call.
+    pub fn take_appends_in_place(&mut self) -> u64 {
+        self.appender.take_in_place()
+    }
+
+    fn append(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        batch: (&BatchHeader, BatchSource<'_>, AppendMode),
+    ) -> Result<Appended, AppendError> {
         if self.is_stopping || self.stop_reason.is_some() {
             return Err(AppendError::Stopped);
         }
@@ -271,7 +305,7 @@ impl Store {
             self.resources.backpressure.on_refused();
             return Err(AppendError::Pressure);
         }
-        self.appender.append_batch(now, slot, (batch, mode), &mut self.resources, &mut self.tail_cache)
+        self.appender.append_batch(now, slot, batch, &mut self.resources, &mut self.tail_cache)
     }
 
     /// Creates an empty partition. `created_at` is the offset of its creation in the metadata log.

@@ -10,3 +10,4 @@ mod recording;
 mod settings;
 mod simulation;
 mod space;
+mod writes;

@@ -13,7 +13,12 @@ pub struct Stage {
 pub const STAGES: &[Stage] = &[
     Stage {
         name: "receive, cut frames",
-        places: &["dataplane/net/", "dataplane/session/src/connection.rs", "dataplane/session/src/frame_assembler.rs"],
+        places: &[
+            "dataplane/net/",
+            "dataplane/session/src/arriving_batch.rs",
+            "dataplane/session/src/connection.rs",
+            "dataplane/session/src/frame_assembler.rs",
+        ],
     },
     Stage { name: "decode, find partitions", places: &["dataplane/session/", "dataplane/view/"] },
     Stage { name: "validate", places: &["dataplane/batch/", "dataplane/partition/src/sequence.rs"] },
@@ -22,6 +27,7 @@ pub const STAGES: &[Stage] = &[
         places: &[
             "dataplane/partition/",
             "nvme/log/src/append.rs",
+            "nvme/log/src/lent_buffers.rs",
             "nvme/log/src/partition/",
             "nvme/log/src/partition_table.rs",
         ],

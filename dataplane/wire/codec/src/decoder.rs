@@ -140,7 +140,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// A length, or `None` for null: the counterpart of `put_length`.
-    fn length(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
+    pub fn length(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
         let length = match flexible {
             true => (self.uvarint()? as i32).wrapping_sub(1),
             false => self.i32()?,

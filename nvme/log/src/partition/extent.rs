@@ -63,8 +63,8 @@ pub struct DirectWrite {
     pub range: Range<u64>,
     /// The sum of the batch's bytes in the range.
     pub written: Sum,
-    /// Index entries of the batch, and of the stretch that it ended.
-    pub entries: Vec<IndexEntry>,
+    /// The extent's index entries from this one on are new: those of the batch, and of the stretch that it ended.
+    pub first_entry: usize,
 }
 
 impl Extent {
@@ -241,7 +241,7 @@ impl Extent {
             self.close_stretch();
             sum
         };
-        DirectWrite { range, written, entries: self.state.entries[before..].to_vec() }
+        DirectWrite { range, written, first_entry: before }
     }
 
     /// Adds a batch as stretches of its own, one of which ends at `cut`. Less than a block lies behind `cut`. Returns

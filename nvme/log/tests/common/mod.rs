@@ -6,7 +6,7 @@ use base::*;
 use batch::{BatchBuilder, BatchProducer, Batches, CheckedBatch, EndTransaction};
 use nvme_device::sim::{SimDisk, SimNamespace};
 use nvme_format::Superblock;
-use nvme_plan::{Class, Completion, DeviceRequest, Namespace, Operation, Plan};
+use nvme_plan::{Class, Completion, DeviceRequest, Namespace, Operation, Plan, Promise};
 use pollux_nvme_log::*;
 use std::time::Duration;
 
@@ -78,6 +78,8 @@ pub struct Node {
     pub now: Now,
     /// Number of blocks that the device had to fill with zeroes.
     pub zeroed: u64,
+    /// Number of writes of core 0 that bypassed the page cache.
+    pub uncached: usize,
     /// The writes of core 0 in the order of their submission.
     pub writes: Vec<(Class, BlockRange)>,
 }
@@ -157,6 +159,7 @@ impl Node {
             view: opened.view,
             now,
             zeroed: 0,
+            uncached: 0,
             writes: Vec::new(),
         }
     }
@@ -183,6 +186,8 @@ impl Node {
         }
         slab_pool.poll(now, &mut cores[0].plan);
         superblock_writer.poll(now, &mut cores[0].plan);
+        let is_uncached = |request: &&DeviceRequest| matches!(request.operation, Operation::Write { promise, .. } if promise != Promise::Cached);
+        self.uncached += cores[0].plan.iter().filter(is_uncached).count();
         writes.extend(cores[0].plan.iter().filter_map(|request| match request.operation {
             Operation::Write { range, .. } | Operation::WriteZeroes { range } => Some((request.class, range)),
             _ => None,

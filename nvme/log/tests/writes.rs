@@ -1,0 +1,103 @@
+//! Tests of the writes that appends cause: their size, their way to the device, and the memory that they come from.
+
+use crate::common;
+
+use base::*;
+use common::*;
+use nvme_device::sim::{SimDisk, SimOptions};
+use nvme_plan::Class;
+use pollux_nvme_log::*;
+use std::time::Duration;
+
+const LEADER: AppendMode = AppendMode::Leader { epoch: LeaderEpoch(3) };
+
+/// A node with one partition, on a device whose flushes take this long.
+fn start(durability: Durability, flush: Duration) -> (Node, LogSlot, Random) {
+    let mut disk = SimOptions::new((512 << 20) / BLOCK_SIZE as u64);
+    disk.latency.flush = flush;
+    let (disk, mut random, mut now) = (SimDisk::new(disk, Random::from_seed(1)), Random::from_seed(2), START);
+    format(&disk, 1, 0, &mut random, &mut now);
+    let mut options = options(1);
+    options.store.durability = durability;
+    let mut node = open(&disk, &options, &mut random, &mut now);
+    let slot = node.store().create(now, partition(1), 0, LogConfig::default()).expect("created");
+    (node, slot, random)
+}
+
+/// Appends 10 KB in each turn, 10 MB in all.
+fn load_with_small_batches() -> Node {
+    let (mut node, slot, mut random) = start(Durability::Cache, Duration::from_micros(100));
+    let bytes = batch(&mut random, 1, 5000, START.wall);
+    for _ in 0..1000 {
+        node.append(slot, &bytes, 0).expect("appended");
+        node.append(slot, &bytes, 0).expect("appended");
+        node.turn();
+    }
+    node
+}
+
+#[test]
+fn copy_outs_stay_large_when_every_turn_appends() {
+    let copy_outs = load_with_small_batches().writes.iter().filter(|(class, _)| *class == Class::CopyOut).count();
+    assert!((30..100).contains(&copy_outs), "{copy_outs} copy-outs for 10 MB");
+}
+
+#[test]
+fn with_durability_cache_no_copy_out_or_checkpoint_bypasses_the_page_cache() {
+    let mut node = load_with_small_batches();
+    node.store().checkpoint();
+    node.turns(1000);
+    assert_eq!((node.store().is_checkpointing(), node.uncached), (false, 0));
+}
+
+#[test]
+fn large_batches_wait_for_a_slow_flush_when_the_page_cache_is_full() {
+    let flush = Duration::from_secs(5);
+    let (mut node, slot, mut random) = start(Durability::Cache, flush);
+    let (bytes, began) = (batch(&mut random, 1, 1_000_000, START.wall), node.now.monotonic);
+    let append = |_| {
+        node.append(slot, &bytes, 0).expect("appended");
+        node.now.monotonic.since(began)
+    };
+    let at_once = (0..140).map(append).filter(|waited| *waited < flush).count();
+    assert!((64..137).contains(&at_once) && node.uncached == 0, "{at_once} MB without a flush");
+}
+
+#[test]
+fn batches_in_lent_buffers_survive_a_power_cut_in_whatever_order_they_come() {
+    let (mut node, slot, mut random) = start(Durability::Flush, Duration::from_micros(100));
+    let (mut expected, mut arriving, mut appended) = (Vec::new(), Vec::new(), 0);
+    for _ in 0..600 {
+        let (size, at) = (random.below(60_000) as usize, random.below(300) as usize);
+        let bytes = batch(&mut random, 1, size, START.wall);
+        let records = at..at + bytes.len();
+        let Some(mut buffer) = node.store().lend_buffer(partition(1), records.end + 3, records.clone()) else {
+            expected.extend(stamped(&bytes, node.append(slot, &bytes, 3).expect("appended").first, 3));
+            continue;
+        };
+        buffer[records].copy_from_slice(&bytes);
+        arriving.push((buffer.freeze(), at, bytes));
+        while !arriving.is_empty() && random.chance(3, 4) {
+            let index = random.below(arriving.len() as u64) as usize;
+            let ((request, at, bytes), now) = (&mut arriving[index], node.now);
+            match node.store().append_from_request(now, slot, checked(bytes).header(), (request, *at), LEADER) {
+                Ok(done) => {
+                    expected.extend(stamped(&arriving.remove(index).2, done.first, 3));
+                    appended += 1;
+                }
+                Err(error) => assert_eq!(error, AppendError::Pressure),
+            }
+            node.turns(3);
+        }
+    }
+    let in_place = node.store().take_appends_in_place();
+    assert!(in_place > 100 && appended > in_place + 50, "{in_place} of {appended} needed no copy");
+    node.settle();
+    let end = node.store().partition(slot).end();
+    assert!(node.read_all(0, slot, end, 1 << 20) == expected);
+    let (disk, mut now) = node.kill();
+    disk.power_loss(&mut random);
+    let mut node = open(&disk, &options(1), &mut random, &mut now);
+    let slot = node.store().find(partition(1)).expect("recovered");
+    assert!(node.read_all(0, slot, end, 1 << 20) == expected);
+}
