@@ -18,14 +18,11 @@ const SPIN_TIME: Duration = Duration::from_micros(30);
 /// thousand requests a second.
 const SPIN_WHEN_PAUSE_BELOW: Duration = Duration::from_micros(300);
 
-// Tried and not kept: to rest for 300 us after each turn under load, so that the next turn serves several requests.
-// With 64 clients and 25,000 requests a second, on a virtual machine whose host limits its CPU time, the p99 fell from
-// 10 to 0.6 ms, and the CPU time of a request from 26 to 20 us. But the median rose from 34 to 184 us, and a client
-// that sends one request after the other would get a quarter of its speed.
 /// Runs a core until it has stopped or failed.
 pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), DataplaneError> {
     let mut now = clock::now();
     let mut pauses = Pauses::new(now.monotonic);
+    let coalesce = shared.options.config.network.coalesce;
     let mut signalled = false;
     let mut counted = Monotonic::ZERO;
     loop {
@@ -47,6 +44,9 @@ pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), Data
         if until.is_some_and(|until| until <= now.monotonic) {
             now = clock::now();
             continue;
+        }
+        if worked && !coalesce.is_zero() {
+            rest(&mut core, now.monotonic + coalesce);
         }
         // A core that shares its CPU with other threads never spins.
         if !shared.plan.crowded && pauses.are_short() && spin(&mut core, &mut now, pauses.last_work) {
@@ -102,6 +102,23 @@ fn spin(core: &mut KernelCore, now: &mut Now, last_work: Monotonic) -> bool {
     }
 }
 
+/// Lets requests collect, so that one turn serves them together (`network.coalesce_us`). Nothing wakes the loop
+/// meanwhile. After a long turn, `until` has passed, so a loop at its limit does not rest.
+fn rest(core: &mut KernelCore, until: Monotonic) {
+    let before = clock::monotonic();
+    if before < until {
+        core.context().watchdog.before_sleep();
+        std::thread::sleep(until.since(before));
+        count_sleep(core, clock::monotonic().since(before));
+    }
+}
+
+fn count_sleep(core: &mut KernelCore, slept: Duration) {
+    let core = core.context();
+    core.counters.add(Counter::SleptNanos, slept.as_nanos() as u64);
+    core.watchdog.note_slept(slept);
+}
+
 /// Copies counts that are kept outside the loop, as often as gauges are set.
 fn count_process(core: &mut KernelCore, shared: &Shared) {
     let punted = core.namespace().counts().punted;
@@ -133,9 +150,7 @@ fn sleep(
     core.announce_sleep(false);
     let after = clock::now();
     if let Some(before) = before {
-        let (core, slept) = (core.context(), after.monotonic.since(before));
-        core.counters.add(Counter::SleptNanos, slept.as_nanos() as u64);
-        core.watchdog.note_slept(slept);
+        count_sleep(core, after.monotonic.since(before));
     }
     after
 }

@@ -52,6 +52,46 @@ fn produce_and_fetch_work_also_without_the_control_plane() {
     }
 }
 
+#[test]
+fn large_batches_are_written_from_the_buffer_in_which_they_arrive() {
+    // The loop checks the smaller batches, and a helper thread the larger ones.
+    for size in [30_000, 300_000] {
+        let directory = Directory::new("in-place");
+        let dataplane = start(&directory.0, false, &["cores=[0]", "size=\"256MiB\""]);
+        let mut plane = ControlPlane::connect(&directory.0);
+        plane.state(10, 0, 1);
+        let mut client = Client::connect(&dataplane);
+        let value = |offset: i64| format!("{offset:10}").repeat(size / 10);
+        for offset in 0..20 {
+            assert_eq!(client.produce(0, records(&[&value(offset)])).base_offset, offset);
+        }
+        for offset in 0..20 {
+            assert!(values(&client.fetch(0, offset, 500))[0] == (offset, value(offset)));
+        }
+        let words: counters::Words =
+            std::sync::Arc::new(arena::SharedPages::open(&directory.0.join("counters")).unwrap());
+        let in_place = counters::readings(&words)[0].get(counters::Counter::ProduceInPlace);
+        // The first batch of each extent is copied.
+        assert!(in_place >= 10, "{in_place} of 20 batches of {size} bytes");
+        plane.stop(dataplane);
+    }
+}
+
+#[test]
+fn a_core_that_coalesces_requests_answers_once_in_each_interval() {
+    let directory = Directory::new("coalesce");
+    let dataplane = start(&directory.0, true, &["cores=[0]", "coalesce_us=1000"]);
+    let mut plane = ControlPlane::connect(&directory.0);
+    plane.state(10, 0, 1);
+    let (mut client, began) = (Client::connect(&dataplane), Instant::now());
+    for offset in 0..200 {
+        assert_eq!(client.produce(0, records(&["a"])).base_offset, offset);
+    }
+    // A turn that leaves work over is followed by another one at once.
+    assert!(began.elapsed() >= Duration::from_millis(150), "{:?}", began.elapsed());
+    plane.stop(dataplane);
+}
+
 /// The superblock of a stopped node, and the numbers of its copies that differ.
 fn superblock(directory: &Path) -> (Superblock, Vec<usize>) {
     let namespace = std::fs::read(directory.join("namespace")).unwrap();

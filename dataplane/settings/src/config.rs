@@ -66,7 +66,10 @@ pub struct DataOptions {
     pub sync: SyncMethod,
 }
 
-/// Memory budgets in bytes for the whole node. The cores share them.
+/// Largest `coalesce_us`. Timers have a resolution of 1 ms, and must not be much later than that.
+const COALESCE_MICROS_MAX: i64 = 1000;
+
+/// The sizes are memory budgets in bytes for the whole node. The cores share them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NetworkOptions {
     pub receive_budget: u64,
@@ -74,6 +77,8 @@ pub struct NetworkOptions {
     pub tail_cache: u64,
     pub read_cache: u64,
     pub index_budget: u64,
+    /// How long a core collects requests before it serves them.
+    pub coalesce: std::time::Duration,
 }
 
 #[derive(Clone, Debug)]
@@ -297,7 +302,12 @@ impl OwnSettings {
     }
 
     fn network(&self) -> Result<NetworkOptions, ConfigError> {
+        let coalesce = self.item("coalesce_us");
+        let Written::Integer(micros @ 0..=COALESCE_MICROS_MAX) = coalesce.value else {
+            return coalesce.refuse(format!("coalesce_us has to be a number from 0 to {COALESCE_MICROS_MAX}"));
+        };
         Ok(NetworkOptions {
+            coalesce: std::time::Duration::from_micros(micros.unsigned_abs()),
             receive_budget: self.size("receive_budget", BUDGET_MIN)?,
             copy_out_window: self.size("copy_out_window", BUDGET_MIN)?,
             tail_cache: self.size("tail_cache", BUDGET_MIN)?,
@@ -413,6 +423,7 @@ mod tests {
         assert!(reason("[network]\ntail_cache = \"5MB\"\n", &[]).contains("units are KiB"));
         assert!(reason("[data]\nslab = \"5MiB\"\n", &[]).contains("power of two"));
         assert!(reason("[data]\ndurability = \"none\"\n", &[]).contains("one of flush, cache"));
+        assert!(reason("", &["coalesce_us=1001"]).contains("from 0 to 1000"));
         assert!(reason("", &["id=-1"]).starts_with("--set id=-1: id is between"));
         assert!(reason("", &["node.id=1", "id=2"]).contains("contradicts --set node.id=1"));
         assert!(reason("[network]\nlisten = \"0.0.0.0:9092\"\n", &[]).starts_with("f.toml:2: "));
