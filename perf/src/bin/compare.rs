@@ -57,7 +57,7 @@ enum Load {
 enum Reference {
     /// Kafka, with these settings of the topic.
     Kafka(&'static [(&'static str, &'static str)]),
-    /// Sequential writes to the device without a broker. `flushes`: each is flushed.
+    /// Sequential writes to the device without a broker. `flushes`: each is flushed, and not only the last.
     Device { flushes: bool },
 }
 
@@ -86,7 +86,8 @@ impl Target {
 
 struct Scenario {
     name: &'static str,
-    durability: &'static str,
+    /// The settings of Pollux.
+    settings: &'static [&'static str],
     reference: Reference,
     load: Load,
     /// Seconds, if that is part of the scenario.
@@ -94,6 +95,9 @@ struct Scenario {
     targets: &'static [Target],
 }
 
+const CACHE: &[&str] = &["durability=\"cache\""];
+const FLUSH: &[&str] = &["durability=\"flush\""];
+const COALESCED: &[&str] = &[CACHE[0], "coalesce_us=400"];
 const DEFAULTS: Reference = Reference::Kafka(&[]);
 const FLUSHED: Reference = Reference::Kafka(&[("flush.messages", "1")]);
 const SMALL: Load = Load::Highest { connections: 64, size: 1024, in_flight: 1 };
@@ -104,22 +108,22 @@ const fn large(connections: usize) -> Load {
 
 const fn scenario(
     name: &'static str,
-    durability: &'static str,
+    settings: &'static [&'static str],
     reference: Reference,
     load: Load,
     targets: &'static [Target],
 ) -> Scenario {
-    Scenario { name, durability, reference, load, duration: None, targets }
+    Scenario { name, settings, reference, load, duration: None, targets }
 }
 
 const SCENARIOS: &[Scenario] = &[
-    scenario("cache-requests", "cache", DEFAULTS, SMALL, &[Target::AtLeast("records/s", 3.0)]),
-    scenario("cache-batches", "cache", DEFAULTS, large(4), &[Target::AtLeast("MiB/s", 1.5)]),
+    scenario("cache-requests", CACHE, DEFAULTS, SMALL, &[Target::AtLeast("records/s", 3.0)]),
+    scenario("cache-batches", CACHE, DEFAULTS, large(4), &[Target::AtLeast("MiB/s", 1.5)]),
     Scenario {
         duration: Some(60),
         ..scenario(
             "cache-minute",
-            "cache",
+            CACHE,
             Reference::Device { flushes: false },
             large(4),
             &[Target::AtLeast("MiB/s", 0.8)],
@@ -127,46 +131,53 @@ const SCENARIOS: &[Scenario] = &[
     },
     scenario(
         "cache-java",
-        "cache",
+        CACHE,
         DEFAULTS,
         Load::KafkasTool,
         &[Target::AtLeast("records/s", 1.2), Target::AtMost("p99 ms", 0.5)],
     ),
-    scenario("cache-at-10", "cache", DEFAULTS, Load::Share(0.1), &[Target::AtMost("p99 ms", 0.4)]),
-    scenario("cache-at-30", "cache", DEFAULTS, Load::Share(0.3), &[Target::AtMost("p99 ms", 0.4)]),
+    scenario("cache-at-10", CACHE, DEFAULTS, Load::Share(0.1), &[Target::AtMost("p99 ms", 0.4)]),
+    scenario("cache-at-30", CACHE, DEFAULTS, Load::Share(0.3), &[Target::AtMost("p99 ms", 0.4)]),
     scenario(
         "cache-at-70",
-        "cache",
+        CACHE,
+        DEFAULTS,
+        Load::Share(0.7),
+        &[Target::AtMost("p99 ms", 0.2), Target::AtMost("cpu us/record", 0.333)],
+    ),
+    scenario("coalesced-at-30", COALESCED, DEFAULTS, Load::Share(0.3), &[Target::AtMost("p99 ms", 0.4)]),
+    scenario(
+        "coalesced-at-70",
+        COALESCED,
         DEFAULTS,
         Load::Share(0.7),
         &[Target::AtMost("p99 ms", 0.2), Target::AtMost("cpu us/record", 0.333)],
     ),
     // Kafka acknowledges from its cache here, while Pollux flushes first.
-    scenario("flush-requests", "flush", DEFAULTS, SMALL, &[Target::AtLeast("records/s", 2.2)]),
-    scenario("flush-both", "flush", FLUSHED, SMALL, &[Target::AtLeast("records/s", 35.0)]),
-    scenario(
-        "flush-batches",
-        "flush",
-        Reference::Device { flushes: false },
-        large(16),
-        &[Target::AtLeast("MiB/s", 0.7)],
-    ),
+    scenario("flush-requests", FLUSH, DEFAULTS, SMALL, &[Target::AtLeast("records/s", 2.2)]),
+    scenario("flush-both", FLUSH, FLUSHED, SMALL, &[Target::AtLeast("records/s", 35.0)]),
+    scenario("flush-batches", FLUSH, Reference::Device { flushes: false }, large(16), &[Target::AtLeast("MiB/s", 0.7)]),
     // What the device allows a broker that flushes.
-    scenario("flush-limit", "flush", Reference::Device { flushes: true }, large(16), &[]),
-    scenario("flush-at-10", "flush", DEFAULTS, Load::Share(0.1), &[Target::AtMost("p99 ms", 1.2)]),
-    scenario("flush-at-30", "flush", DEFAULTS, Load::Share(0.3), &[Target::AtMost("p99 ms", 0.9)]),
-    scenario("flush-at-70", "flush", DEFAULTS, Load::Share(0.7), &[Target::AtMost("p99 ms", 0.3)]),
+    scenario("flush-limit", FLUSH, Reference::Device { flushes: true }, large(16), &[]),
+    scenario("flush-at-10", FLUSH, DEFAULTS, Load::Share(0.1), &[Target::AtMost("p99 ms", 1.2)]),
+    scenario("flush-at-30", FLUSH, DEFAULTS, Load::Share(0.3), &[Target::AtMost("p99 ms", 0.9)]),
+    scenario("flush-at-70", FLUSH, DEFAULTS, Load::Share(0.7), &[Target::AtMost("p99 ms", 0.3)]),
 ];
+
+/// Batches that each producer keeps ready, beside those in flight.
+const BATCHES_QUEUED: usize = 4;
 
 /// Sends records to the topic. Kafka's tool sends a fixed number, and `pollux perf` sends for so many seconds.
 fn produce(broker: SocketAddr, topic: &str, load: Load, seconds: u64, kafkas_highest: f64) -> Result<ProduceSummary> {
     let seconds = seconds.to_string();
     let ours = |connections: usize, size: usize, rate: f64, in_flight: usize| {
         let properties = one_record_a_request(size);
+        // The default of 32 MiB does not fit the caches of the CPU, and the client would be the limit.
+        let memory = format!("buffer.memory={}", connections * (in_flight + BATCHES_QUEUED) * size);
         let in_flight = format!("max.in.flight.requests.per.connection={in_flight}");
         let (connections, size, rate) = (connections.to_string(), size.to_string(), rate.to_string());
         let mut words = vec!["--topic", topic, "--duration", &seconds, "--spin", "--connections", &connections];
-        words.extend(["--record-size", &size, "--throughput", &rate, "--command-property", &in_flight]);
+        words.extend(["--record-size", &size, "--throughput", &rate, "--command-property", &in_flight, &memory]);
         words.extend(properties.iter().map(String::as_str));
         producer_test::produce(broker, &words)
     };
@@ -203,18 +214,18 @@ const SETTLED: f64 = 1.05;
 const SETTLED_WINDOWS: usize = 3;
 const PARTITIONS: i32 = 4;
 /// How long the device is written to before and after each window.
-const DEVICE_TIME: Duration = Duration::from_secs(8);
+const DEVICE_TIME: Duration = Duration::from_secs(4);
 
 impl BrokerPair {
-    fn start(arguments: &Arguments, durability: &str) -> Result<BrokerPair> {
+    fn start(arguments: &Arguments, settings: &[&str]) -> Result<BrokerPair> {
         let cores = [arguments.broker_core, arguments.client_core];
         let steady =
-            if arguments.steady && durability == "cache" { AwakeCores::begin(&cores)? } else { AwakeCores::default() };
+            if arguments.steady && settings != FLUSH { AwakeCores::begin(&cores)? } else { AwakeCores::default() };
         let prefix: Vec<String> = ["taskset", "-c", &arguments.broker_core.to_string()].map(str::to_owned).to_vec();
         let options = BrokerOptions {
             prefix,
             jvm_options: Some(java::kafka_options()),
-            own: vec![format!("durability=\"{durability}\"")],
+            own: settings.iter().map(ToString::to_string).collect(),
             // Kafka's default interval, and a session that does not expire while the broker is stopped. Deleted topics
             // make room at once.
             settings: [
@@ -285,8 +296,8 @@ impl BrokerPair {
         let _brokers = PausedProcesses::begin(self.pids()?)?;
         rustix::fs::sync();
         let speed = floor::write_speed(&std::env::temp_dir(), DEVICE_TIME, flushes)?;
-        println!("  device MiB/s {speed:.1}{}", if flushes { ", flushed" } else { "" });
-        Ok(speed)
+        println!("  device MiB/s {:.1}, or {:.1} without the last flush", speed.stored, speed.accepted);
+        Ok(speed.stored)
     }
 
     fn stop(mut self) -> Result<()> {
@@ -347,7 +358,7 @@ fn measure(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -> Res
 
 /// Runs a scenario. Returns how many targets were missed.
 fn run_scenario(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -> Result<usize> {
-    println!("{} (durability {})", scenario.name, scenario.durability);
+    println!("{} ({})", scenario.name, scenario.settings.join(", "));
     let rows = measure(arguments, scenario, pair)?;
     for Comparison { name, reference, subject, ratio } in &rows {
         println!(
@@ -381,9 +392,9 @@ fn run(arguments: &Arguments) -> Result<usize> {
     };
     let mut missed = 0;
     let chosen: Vec<&Scenario> = SCENARIOS.iter().filter(chosen).collect();
-    // Scenarios with the same durability share their brokers and the warm-up.
-    for scenarios in chosen.chunk_by(|a, b| a.durability == b.durability) {
-        let pair = BrokerPair::start(arguments, scenarios[0].durability)?;
+    // Scenarios with the same settings share their brokers and the warm-up.
+    for scenarios in chosen.chunk_by(|a, b| a.settings == b.settings) {
+        let pair = BrokerPair::start(arguments, scenarios[0].settings)?;
         for scenario in scenarios {
             missed += run_scenario(arguments, scenario, &pair)?;
         }
