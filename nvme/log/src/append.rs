@@ -40,10 +40,10 @@ pub struct Appender {
     /// For `segment.jitter.ms`.
     random: Random,
     direct_writes: u32,
-    /// A list for the index entries in the record of a direct write. Each one uses its memory again.
+    /// The index entries in the record of a direct write. Every such write reuses the list, to avoid an allocation.
     spare_entries: Vec<IndexEntry>,
     lent: LentBuffers,
-    /// Batches that were written from the buffer in which they arrived, since `take_in_place`.
+    /// Batches that were written from the buffer in which they arrived, since `take_in_place_count`.
     in_place: u64,
     /// Partitions whose records are ready, but found no room in the journal.
     stalled: BTreeSet<LogSlot>,
@@ -105,7 +105,7 @@ impl Appender {
         }
     }
 
-    /// Returns a buffer for a request whose bytes `batch` will be written directly (`lent_buffers.rs`).
+    /// Returns a buffer for a request whose batch, in the range `batch`, gets a direct write (`lent_buffers.rs`).
     pub fn lend(
         &mut self,
         slot: LogSlot,
@@ -118,7 +118,7 @@ impl Appender {
         self.lent.lend(resources.memory.arena(), (slot, unsubmitted as usize), request_len, batch)
     }
 
-    pub fn take_in_place(&mut self) -> u64 {
+    pub fn take_in_place_count(&mut self) -> u64 {
         std::mem::take(&mut self.in_place)
     }
 
@@ -282,7 +282,7 @@ impl AppendCall<'_> {
         if let BatchSource::InRequest(request, batch) = source {
             // A helper thread that has checked the batch has dropped its view by now.
             memory.arena().poll_returns(usize::MAX);
-            if let Some(buffer) = self.appender.lent.take_back(request, batch.start, before) {
+            if let Some(buffer) = self.appender.lent.take_back(request, batch.clone(), before) {
                 self.appender.in_place += 1;
                 return Some(buffer);
             }

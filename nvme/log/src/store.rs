@@ -268,7 +268,7 @@ impl Store {
         self.append(now, slot, (batch.header(), BatchSource::Borrowed(batch.bytes()), mode))
     }
 
-    /// Returns a buffer in which to receive a request of `request_len` bytes. The bytes `batch` of the request are a
+    /// Returns a buffer in which to receive a request of `request_len` bytes. `batch` is the byte range of its
     /// batch for this partition. `None` if the store would copy the batch anyway, or has lent too much.
     pub fn lend_buffer(&mut self, partition: PartitionId, request_len: usize, batch: Range<usize>) -> Option<Buffer> {
         self.appender.lend(self.find(partition)?, request_len, batch, &self.resources)
@@ -289,7 +289,7 @@ impl Store {
 
     /// Returns how many batches were written from a buffer of `lend_buffer` since the last call.
     pub fn take_appends_in_place(&mut self) -> u64 {
-        self.appender.take_in_place()
+        self.appender.take_in_place_count()
     }
 
     fn append(
