@@ -8,7 +8,7 @@ use perf::compare::{self, Comparison, MeasuredWindow, spread};
 use perf::floor;
 use perf::nodes::reference::Kafka;
 use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, Result, java};
+use perf::nodes::{BrokerOptions, BrokerProcess, Result, Scratch, java};
 use perf::process::{self, PausedProcesses};
 use perf::producer_test::{self, ProduceSummary, one_record_a_request};
 use perf::topics::{delete_topic, prepare_topic};
@@ -48,8 +48,9 @@ enum Load {
     Highest { connections: usize, size: usize, in_flight: usize },
     /// Records of 1 KiB over 64 connections, each in a request of its own, at this share of the highest rate of Kafka.
     Share(f64),
-    /// `kafka-producer-perf-test` with its defaults, and records of 1 KiB without a rate limit.
-    KafkasTool,
+    /// `kafka-producer-perf-test` with its defaults, and records of 1 KiB without a rate limit. `from_file`: it
+    /// reads the value from a file. Otherwise it draws each letter at random, which takes much of its core.
+    KafkasTool { from_file: bool },
 }
 
 /// With what Pollux is compared.
@@ -133,7 +134,14 @@ const SCENARIOS: &[Scenario] = &[
         "cache-java",
         CACHE,
         DEFAULTS,
-        Load::KafkasTool,
+        Load::KafkasTool { from_file: false },
+        &[Target::AtLeast("records/s", 1.2), Target::AtMost("p99 ms", 0.5)],
+    ),
+    scenario(
+        "cache-java-file",
+        CACHE,
+        DEFAULTS,
+        Load::KafkasTool { from_file: true },
         &[Target::AtLeast("records/s", 1.2), Target::AtMost("p99 ms", 0.5)],
     ),
     scenario("cache-at-10", CACHE, DEFAULTS, Load::Share(0.1), &[Target::AtMost("p99 ms", 0.4)]),
@@ -184,9 +192,13 @@ fn produce(broker: SocketAddr, topic: &str, load: Load, seconds: u64, kafkas_hig
     match load {
         Load::Highest { connections, size, in_flight } => ours(connections, size, -1.0, in_flight),
         Load::Share(share) => ours(64, 1024, (share * kafkas_highest).round(), 5),
-        Load::KafkasTool => {
+        Load::KafkasTool { from_file } => {
+            let scratch = Scratch::new("payload")?;
+            let file = scratch.path().join("value").display().to_string();
+            std::fs::write(&file, [b'A'; 1024])?;
+            let (flag, value) = if from_file { ("--payload-file", file.as_str()) } else { ("--record-size", "1024") };
             // Its JVM compiles the client while the first records are sent.
-            let words = ["--topic", topic, "--record-size", "1024", "--throughput", "-1"];
+            let words = ["--topic", topic, flag, value, "--throughput", "-1"];
             let counts = ["--num-records", "2500000", "--warmup-records", "1000000"];
             producer_test::produce_with_kafkas_tool(broker, &[&words[..], &counts[..]].concat())
         }
