@@ -15,7 +15,7 @@ pub struct Buffer {
     reference: Reference,
 }
 
-/// A shared view of bytes that no longer change. Cloning and slicing count with a plain number. Not `Send`.
+/// A shared view of bytes that do not change while it exists. Clones and slices count with a plain number. Not `Send`.
 #[derive(Clone)]
 pub struct BufferRef {
     bytes: NonNull<u8>,
@@ -100,7 +100,7 @@ impl Buffer {
         may_write
     }
 
-    /// Ends all writing, so that the bytes can be shared.
+    /// Makes the bytes read-only, so that they can be shared. `rejoin` can undo this.
     #[inline]
     pub fn freeze(self) -> BufferRef {
         BufferRef { bytes: self.bytes, len: self.len, hold: Hold::Arena(self.reference) }
@@ -197,8 +197,8 @@ impl Deref for BufferRef {
     type Target = [u8];
     #[inline]
     fn deref(&self) -> &[u8] {
-        // SAFETY: `hold` keeps the bytes alive (a counted slot, an `Arc`, or static), they are initialised, and since
-        // `freeze` nobody writes them.
+        // SAFETY: `hold` keeps the bytes alive (a counted slot, an `Arc`, or static), they are initialised, and nobody
+        // writes them while this view exists.
         unsafe { std::slice::from_raw_parts(self.bytes.as_ptr(), self.len) }
     }
 }

@@ -46,7 +46,7 @@ pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), Data
             continue;
         }
         if worked && !coalesce.is_zero() {
-            rest(&mut core, now.monotonic + coalesce);
+            sleep_to_coalesce(&mut core, now.monotonic + coalesce);
         }
         // A core that shares its CPU with other threads never spins.
         if !shared.plan.crowded && pauses.are_short() && spin(&mut core, &mut now, pauses.last_work) {
@@ -103,8 +103,8 @@ fn spin(core: &mut KernelCore, now: &mut Now, last_work: Monotonic) -> bool {
 }
 
 /// Lets requests collect, so that one turn serves them together (`network.coalesce_us`). Nothing wakes the loop
-/// meanwhile. After a long turn, `until` has passed, so a loop at its limit does not rest.
-fn rest(core: &mut KernelCore, until: Monotonic) {
+/// meanwhile. After a long turn, `until` has passed, so a fully loaded loop does not sleep.
+fn sleep_to_coalesce(core: &mut KernelCore, until: Monotonic) {
     let before = clock::monotonic();
     if before < until {
         core.context().watchdog.before_sleep();

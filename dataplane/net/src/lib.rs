@@ -180,8 +180,8 @@ pub trait Streams {
         }
     }
 
-    /// Replaces the buffer of `set_target` with one that is at least as long, and copies the bytes that it has. Does
-    /// nothing if the stream has ended or was closed.
+    /// Replaces the buffer of `set_target` with one that is at least as long, and copies the bytes received so far.
+    /// Does nothing if the stream has ended or was closed.
     fn replace_target(&mut self, stream: StreamId, buffer: Buffer) {
         self.table_mut().replace_target(stream, buffer);
     }

@@ -83,7 +83,7 @@ pub(crate) enum BatchState {
     Ready(BatchBytes, ValidationResult),
 }
 
-/// The result of a helper thread. It has no bytes if the queue has kept the batch, and the leader does not change it.
+/// The result of a helper thread. The bytes are `None` if the queue has kept the batch and it is stored unchanged.
 type CheckOutcome = Result<(Option<Vec<u8>>, ValidationResult), BatchRefusal>;
 
 #[derive(Debug)]

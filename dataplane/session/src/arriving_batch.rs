@@ -39,7 +39,7 @@ impl ArrivingBatch {
     }
 }
 
-/// Most bytes of the frame beside the batch.
+/// Maximum number of bytes in the frame besides the batch.
 const OTHER_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]

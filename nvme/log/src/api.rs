@@ -30,7 +30,7 @@ pub enum AppendError {
     #[error("there is no such partition here")]
     Unknown,
     /// Nothing was appended. `LogEvent::Room` tells when to try again.
-    #[error("the journal or the memory of the store is full for the moment")]
+    #[error("the journal, the memory or the device cannot take more for the moment")]
     Pressure,
     #[error("the namespace is full")]
     Full,
@@ -52,7 +52,7 @@ pub enum ChangeError {
     #[error("the partition exists already")]
     Exists,
     /// Nothing was changed. `LogEvent::Room` tells when to try again.
-    #[error("the journal or the memory of the store is full for the moment")]
+    #[error("the journal, the memory or the device cannot take more for the moment")]
     Pressure,
     /// Nothing was changed. Only deletions or a growth of the namespace help. `LogEvent::Room` tells when to try again.
     #[error("the namespace is full")]

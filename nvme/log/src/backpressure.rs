@@ -39,7 +39,7 @@ impl Backpressure {
         self.anyone_waits = true;
     }
 
-    /// Memory, ring space or an extent was freed.
+    /// Memory, ring space or an extent was freed, or a flush has made room in the page cache.
     pub fn on_freed(&mut self) {
         self.was_freed = true;
     }

@@ -72,7 +72,8 @@ pub struct StoreOptions {
     pub read_deadline: Duration,
     /// Time from the change of a high watermark to its journal record.
     pub high_watermark_interval: Duration,
-    /// New parts of the journal and of a growing file are filled with zeroes before use (nvme/README.md rule 13).
+    /// New rings are filled with zeroes before use. Under `Durability::Flush`, so is the new space of a file that grows
+    /// slowly (nvme/README.md rule 13).
     pub zero_ahead: bool,
 }
 

@@ -65,7 +65,7 @@ impl CopyOut {
             let (from, to) = extent.submit(range);
             Purpose::CopyOut(ExtentWrite { slot, tenancy, from, to }, index)
         });
-        // Under load, the next turn would always find a few new blocks, and write them alone.
+        // The partition stays in the queue only if work is left now. Otherwise every turn would make a tiny write.
         partition.bytes_mut().next_copy_out(may_write) != CopyOutStep::Nothing
     }
 

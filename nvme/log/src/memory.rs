@@ -51,7 +51,7 @@ impl Memory {
         buffer
     }
 
-    /// Returns the bytes of a record whose change was made. That must not fail, so a full arena leaves it to the heap.
+    /// Encodes a record. Its change is applied already, so this must not fail: it uses the heap if the arena is full.
     pub fn encode(&mut self, record: &JournalRecordView<'_>) -> BufferRef {
         let Some(mut buffer) = self.allocate(record.encoded_len()) else {
             let mut bytes = Vec::new();

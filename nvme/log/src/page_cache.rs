@@ -1,7 +1,7 @@
 //! How a store uses the kernel's page cache under `Durability::Cache` (nvme/README.md#the-page-cache).
 //!
-//! Commits go to the page cache, and so do large batches, copy-outs and checkpoints. Recent kernels let a write to the
-//! page cache wait for all direct transfers of the same file (`inode_dio_wait` in ext4). So a copy-out with O_DIRECT
+//! Commits go to the page cache, and so do large batches, copy-outs and checkpoints. Recent kernels make a write to the
+//! page cache wait for all O_DIRECT transfers of the file (`inode_dio_wait` in ext4). So a copy-out with O_DIRECT
 //! would stop the loop at its next commit, until the device has answered.
 
 use crate::device_requests::DeviceRequests;
@@ -9,13 +9,14 @@ use base::{Block, Durability};
 use nvme_plan::Promise;
 
 /// Bytes that may wait in the page cache for a flush: one half for the present flush, and one for the next. The cores
-/// share them, because each flush writes what all cores have there. With this limit, the kernel never has so much to
-/// write that it stops the loop (`balance_dirty_pages`).
+/// share them, because each flush writes what all cores have there. Large batches wait at this limit, because the
+/// kernel stops a thread that writes too much (`balance_dirty_pages`). Copy-outs and checkpoints count, but do not
+/// wait. The size of the ring limits those, and the commits.
 const UNFLUSHED_MAX: u64 = 128 << 20;
 /// To copy a larger write to the page cache would hold up the loop (dataplane/README.md rule 1).
 const WRITE_MAX: usize = 1 << 20;
 /// The store evicts flushed data from the page cache when there are so many bytes of it.
-const EVICT_FROM: u64 = 4 << 20;
+const EVICT_AFTER_BYTES: u64 = 4 << 20;
 
 /// The default writes nothing to the page cache.
 #[derive(Default)]
@@ -58,10 +59,10 @@ impl PageCache {
     }
 
     /// Evicts flushed data if there is enough of it. Reads bypass the page cache, so the data would only take memory
-    /// from other programs. The next writes also get these pages faster than pages that the kernel has to find.
+    /// from other programs. Later writes are also faster when they reuse the freed pages.
     pub fn on_flushed(&mut self, requests: &mut DeviceRequests) {
         self.flushed += std::mem::take(&mut self.flushing);
-        if self.flushed >= EVICT_FROM && !self.is_evicting {
+        if self.flushed >= EVICT_AFTER_BYTES && !self.is_evicting {
             (self.flushed, self.is_evicting) = (0, true);
             requests.evict(self.slabs);
         }

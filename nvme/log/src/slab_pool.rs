@@ -157,7 +157,7 @@ impl SlabPool {
         match (self.growth, completion.result) {
             (Growth::Growing(range), Ok(())) => {
                 let (done, until) = (range.start.0, range.end().0);
-                // A larger growth means that appends are faster than the zeroes. These would only take their bandwidth.
+                // A larger growth means that zeroing cannot keep up. It would only take bandwidth from the appends.
                 let zeroes = self.rings_to_zero.is_some() && u64::from(range.count) <= self.least_step();
                 let done = if zeroes { done } else { until };
                 self.growth = Growth::Zeroing { done, until, in_flight: false, next: now.monotonic };

@@ -79,7 +79,7 @@ pub enum Operation {
     Trim {
         range: BlockRange,
     },
-    /// Drops the blocks from `from` on from the kernel's page cache, as far as they are flushed (POSIX_FADV_DONTNEED).
+    /// Removes the flushed blocks at or after `from` from the kernel's page cache (POSIX_FADV_DONTNEED).
     /// This hint changes no contents. A device without a page cache does nothing.
     Evict {
         from: Block,
