@@ -43,9 +43,7 @@ impl Publishing {
         arena: &Arena,
     ) -> Publishing {
         let (cores, map) = (superblock.cores, superblock.map);
-        // Zeroes in new slabs make flushes faster. Under `Durability::Cache`, no producer waits for those.
-        let zeroes_slabs = options.zero_ahead && options.durability == Durability::Flush;
-        let rings_to_zero = zeroes_slabs.then(|| cores.saturating_sub(superblock.lanes_written));
+        let rings_to_zero = options.zero_ahead.then(|| cores.saturating_sub(superblock.lanes_written));
         let every = pace(rings_to_zero.unwrap_or(0) + u16::from(geometry.grows));
         let mut by_core: Vec<_> = (0..cores).map(|_| (Vec::new(), Vec::new())).collect();
         let mut previous_storage = Vec::new();
@@ -72,7 +70,9 @@ impl Publishing {
             };
             stores.push(RecoveryStore::new(seed, partitions, options, arena.clone()));
         }
-        let slab_pool = SlabPool::new(map, geometry, cores, owners, rings_to_zero);
+        // Zeroes in new slabs make flushes faster. Under `Durability::Cache`, no producer waits for those.
+        let zeroes_slabs = options.durability == Durability::Flush;
+        let slab_pool = SlabPool::new(map, geometry, cores, owners, rings_to_zero.filter(|_| zeroes_slabs));
         Publishing { cores, stores, slab_pool, requests: HashMap::new(), next_token: FIRST_TOKEN, previous_storage }
     }
 
