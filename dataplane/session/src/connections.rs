@@ -37,6 +37,8 @@ pub struct Connections {
     reads: Slots<StreamId>,
     /// Connections to look at in `begin_requests`: the client has sent something, or the last turn did not get to it.
     ready: Vec<StreamId>,
+    /// An empty list. It takes the place of `ready` in `begin_requests`, so that a turn allocates no memory.
+    spare_ready: Vec<StreamId>,
     /// How many requests began in this turn.
     begun: usize,
     /// Connections whose frame waits for receive memory, first come first served.
@@ -70,6 +72,7 @@ impl Connections {
             large_requests_bytes_max,
             reads: Slots::default(),
             ready: Vec::new(),
+            spare_ready: Vec::new(),
             begun: 0,
             awaiting_memory: VecDeque::new(),
             paused: PausedConnections::new(receive_share),
@@ -147,14 +150,13 @@ impl Connections {
     /// memory is used again.
     pub fn begin_requests(&mut self) -> Vec<StreamId> {
         self.begun = 0;
-        std::mem::take(&mut self.ready)
+        std::mem::replace(&mut self.ready, std::mem::take(&mut self.spare_ready))
     }
 
     /// Returns how many requests began since `begin_requests`.
     pub fn end_requests(&mut self, mut looked_at: Vec<StreamId>) -> usize {
         looked_at.clear();
-        looked_at.append(&mut self.ready);
-        self.ready = looked_at;
+        self.spare_ready = looked_at;
         self.begun
     }
 

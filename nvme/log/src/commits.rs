@@ -87,8 +87,8 @@ pub struct Commits {
     /// All commits up to this sequence survive a power cut.
     flushed: u64,
     last_activity: Monotonic,
-    /// The emptied list of the last durable commit. The next commit takes it over, and so allocates no memory.
-    spare_effects: Vec<CommitEffect>,
+    /// The emptied lists of durable commits. New commits take them over, and so allocate no memory.
+    spare_effects: Vec<Vec<CommitEffect>>,
 }
 
 impl Commits {
@@ -235,13 +235,16 @@ impl Commits {
 
     /// Returns an empty list for the effects of a new commit.
     pub fn take_effects(&mut self) -> Vec<CommitEffect> {
-        std::mem::take(&mut self.spare_effects)
+        self.spare_effects.pop().unwrap_or_default()
     }
 
-    /// Keeps the list of a durable commit, so that the next one allocates no memory for it.
+    /// Keeps the list of a durable commit, so that a later one allocates no memory for it.
     pub fn reuse_effects(&mut self, mut effects: Vec<CommitEffect>) {
-        effects.clear();
-        self.spare_effects = effects;
+        // One for each commit in flight, and one for the open commit.
+        if self.spare_effects.len() <= self.policy.depth() {
+            effects.clear();
+            self.spare_effects.push(effects);
+        }
     }
 
     /// A flush made all commits up to this sequence durable, under `Durability::Cache`.
@@ -381,5 +384,12 @@ mod tests {
         assert_eq!([written(6), written(6)], [vec![], vec![]]);
         assert_eq!([written(5), written(5), written(7), written(7)], [vec![], vec![5, 6], vec![], vec![7]]);
         assert_eq!((commits.durable(), commits.flushed(), commits.is_idle()), (7, 7, true));
+    }
+
+    #[test]
+    fn the_open_commit_and_the_one_in_flight_both_find_a_used_list() {
+        let mut commits = Commits::new(policy(Durability::Flush, true, false), 0);
+        (0..3).for_each(|_| commits.reuse_effects(Vec::with_capacity(4)));
+        assert_eq!([(); 3].map(|()| commits.take_effects().capacity()), [4, 4, 0]);
     }
 }

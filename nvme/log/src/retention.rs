@@ -42,7 +42,7 @@ impl Retention {
         }
         let begins = self.queue.is_empty();
         if begins {
-            self.queue = resources.partitions.iter().map(|(slot, _)| slot).collect();
+            self.queue.extend(resources.partitions.iter().map(|(slot, _)| slot));
         }
         let wall = self.clock.look(now);
         for slot in self.queue.drain(self.queue.len().saturating_sub(BATCH)..) {
