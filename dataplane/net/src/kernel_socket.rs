@@ -1,24 +1,11 @@
 //! Streams over non-blocking kernel sockets. The system reports each change of readiness once (edge-triggered epoll).
 //!
-//! If several streams receive or send in a turn, io_uring calls their sockets with one system call. This was measured
-//! with a server that reads 1,100 bytes and answers 100, over loopback on Linux 6.18 (medians of 11 alternating
-//! windows). With 64 connections, a request took 14.7 us of CPU time with a system call for each socket, 13.3 us if
-//! only the sends were made together, and 12.4 us if the receives were, too. A single stream takes the plain calls.
-//!
-//! In the broker itself, the gain is not shown yet. On a machine that was busy with other work, 64 connections got 1.02
-//! times as many requests per second at saturation (16 pairs, 0.80 to 1.34), and single requests had 0.99 times the
-//! median latency (9 pairs, 0.80 to 1.35). Repeat this on a quiet machine, and remove `socket_ring` if nothing is
-//! gained.
-//!
-//! Multishot receives with buffers that the kernel chooses, and without epoll, are worse: 13.1 us with 64 connections.
-//! With one connection, the median latency was 41.6 us instead of 37.6.
+//! Each socket gets a system call of its own. io_uring was no faster: tests/README.md#measuring has the figures.
 
 mod listener;
-mod socket_ring;
 
 use crate::stream::Socket;
 use crate::stream_table::{MovingStream, Readiness, StreamTable};
-use crate::together::OneByOne;
 use crate::{StreamEvent, StreamId, Streams};
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now, SlotToken};
@@ -27,7 +14,6 @@ pub use listener::SocketOptions;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use rustix::net::{RecvFlags, SendFlags, Shutdown};
-use socket_ring::SocketRing;
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -62,8 +48,6 @@ pub struct KernelStreams {
     poller: Poller,
     ready: Events,
     table: StreamTable<OwnedFd>,
-    /// None if the system provides no io_uring.
-    ring: Option<SocketRing>,
     listeners: BTreeMap<ListenerId, Listener>,
     /// Clients may wait in the system's queue of a listener.
     clients_wait: bool,
@@ -100,7 +84,6 @@ impl KernelStreams {
             poller,
             ready: Events::with_capacity(EVENTS),
             table: StreamTable::new(arena, now.monotonic),
-            ring: SocketRing::new(),
             listeners: BTreeMap::new(),
             clients_wait: false,
             options,
@@ -235,19 +218,13 @@ impl Streams for KernelStreams {
             self.collect(Some(Duration::ZERO));
         }
         let told_all = std::mem::take(&mut self.told_all);
-        let done = match &mut self.ring {
-            Some(ring) => self.table.poll(now, budget, told_all, ring, events),
-            None => self.table.poll(now, budget, told_all, &mut OneByOne, events),
-        };
+        let done = self.table.poll(now, budget, told_all, events);
         // Accept last: nothing may be read from a new client before its core is chosen.
         done + self.accept(now, budget - done, events)
     }
 
     fn flush(&mut self, now: Now) {
-        match &mut self.ring {
-            Some(ring) => self.table.flush(now, ring),
-            None => self.table.flush(now, &mut OneByOne),
-        }
+        self.table.flush(now);
     }
 
     fn detach(&mut self, stream: StreamId) -> Option<MovingStream<OwnedFd>> {

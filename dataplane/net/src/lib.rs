@@ -4,9 +4,8 @@
 //! non-blocking sockets, and `sim` a simulated network. A user-space TCP stack and TLS will implement `Streams`, too.
 //! Invariants: an idle stream holds no buffer. A stream that was opened or attached ends with exactly one `Closed`
 //! event, or is detached. The bytes of a stream arrive and leave in order, also when it is paused or moves to another
-//! core. Both implementations share `stream_table.rs`, so the simulator runs the production code. `unsafe` stands in
-//! `kernel_socket/socket_ring.rs` only. Tests: `tests/`.
-#![deny(unsafe_code)]
+//! core. Both implementations share `stream_table.rs`, so the simulator runs the production code. Tests: `tests/`.
+#![forbid(unsafe_code)]
 
 pub mod kernel_socket;
 mod receive_memory;
@@ -14,7 +13,6 @@ mod send_queue;
 pub mod sim;
 mod stream;
 mod stream_table;
-mod together;
 
 use arena::{Buffer, BufferRef};
 use base::{ListenerId, Monotonic, Now, SlotToken};

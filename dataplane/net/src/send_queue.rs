@@ -70,7 +70,7 @@ impl SendQueue {
     }
 
     /// The whole queue, if it is one piece.
-    pub(crate) fn single_piece(&self) -> Option<&[u8]> {
+    fn single_piece(&self) -> Option<&[u8]> {
         match (self.buffers.front(), self.buffers.len()) {
             (None, _) => Some(&self.copied),
             (Some(buffer), 1) if self.copied.is_empty() => Some(&buffer[self.first_sent..]),

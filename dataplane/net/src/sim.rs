@@ -5,7 +5,6 @@
 
 use crate::stream::Socket;
 use crate::stream_table::{MovingStream, Readiness, StreamTable};
-use crate::together::OneByOne;
 use crate::{StreamEvent, StreamId, Streams};
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now, Random, SlotToken, Slots};
@@ -412,12 +411,12 @@ impl Streams for SimStreams {
 
     fn poll(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
         self.look();
-        let done = self.table.poll(now, budget, true, &mut OneByOne, events);
+        let done = self.table.poll(now, budget, true, events);
         done + self.accept(budget - done, events)
     }
 
     fn flush(&mut self, now: Now) {
-        self.table.flush(now, &mut OneByOne);
+        self.table.flush(now);
     }
 
     fn detach(&mut self, stream: StreamId) -> Option<MovingStream<SlotToken>> {

@@ -39,8 +39,6 @@ impl Phase {
 /// Bytes that one stream sends in a turn before other streams get their share.
 const SEND_BYTES_PER_CALL: usize = 512 << 10;
 
-/// Streams that receive less at a time can receive together.
-const SHORT: usize = 4 << 10;
 /// Bytes that a stream receives at the beginning of a frame, if the one before was long. They are copied into the
 /// buffer of this one.
 pub(crate) const HEAD_BYTES: usize = 512;
@@ -87,8 +85,6 @@ pub(crate) struct Stream<S> {
     pub(crate) essential: bool,
     pub(crate) target: Option<Target>,
     pub(crate) head: Head,
-    /// About the size of the largest of the last receives.
-    pub(crate) expected: usize,
     pub(crate) queue: SendQueue,
     /// Whether the table's lists of streams to receive from and to send to contain this stream.
     pub(crate) in_receiving: bool,
@@ -121,7 +117,6 @@ impl<S: Socket> Stream<S> {
             essential: false,
             target: None,
             head: Head::Unlimited,
-            expected: 0,
             queue: SendQueue::default(),
             in_receiving: false,
             in_sending: false,
@@ -136,13 +131,6 @@ impl<S: Socket> Stream<S> {
             Phase::Sending(_) => false,
             Phase::Lingering(_) => true,
         }
-    }
-
-    /// Room for the next bytes, if they will probably be few.
-    pub(crate) fn short_room(&self) -> Option<usize> {
-        let is_short = self.phase == Phase::Open && self.target.is_none() && (1..SHORT).contains(&self.expected);
-        // One byte more shows that the socket is empty.
-        (is_short && self.is_read()).then(|| (self.expected + 1).next_multiple_of(64))
     }
 
     /// Whether the stream has to be added to the list of streams to receive from. Notes that it is.
@@ -161,16 +149,14 @@ impl<S: Socket> Stream<S> {
         joins
     }
 
-    /// Sends from the queue until it is empty, the socket is full, or the stream has had its share. `first` is the
-    /// result of the first call to the socket, if there was one.
-    pub(crate) fn send_queued(&mut self, mut first: Option<io::Result<usize>>) -> Sent {
+    /// Sends from the queue until it is empty, the socket is full, or the stream has had its share.
+    pub(crate) fn send_queued(&mut self) -> Sent {
         let mut left = SEND_BYTES_PER_CALL;
         while self.queue.len() > 0 {
             if left == 0 {
                 return Sent::ShareUsed;
             }
-            let result = first.take().unwrap_or_else(|| self.queue.send_with(|pieces| self.socket.send(pieces)));
-            match result {
+            match self.queue.send_with(|pieces| self.socket.send(pieces)) {
                 Ok(0) => return Sent::Failed(CloseReason::Failed(None)),
                 Ok(sent) => {
                     self.queue.remove_sent(sent);

@@ -4,7 +4,6 @@
 use crate::receive_memory::ReceiveMemory;
 use crate::send_queue::SendQueue;
 use crate::stream::{HEAD_BYTES, Head, LONG, Phase, Sent, Socket, Stream, Target, reason};
-use crate::together::{Pieces, Rooms, TOGETHER_MAX, Together};
 use crate::{Close, CloseReason, StreamEvent, StreamId, Traffic};
 use arena::{Arena, Buffer, BufferRef, Parcel};
 use base::{Monotonic, Now, Slots, TimerWheel};
@@ -20,9 +19,6 @@ const LINGER_TIME_MAX: Duration = Duration::from_secs(1);
 const STARVED_PAUSE: Duration = Duration::from_millis(1);
 /// Bytes that one receive call on a lingering stream drops.
 const DISCARD: usize = 16 << 10;
-
-/// Fewer streams take a call each, which costs no more.
-const TOGETHER_MIN: usize = 3;
 
 /// News about a socket. `false` means no news.
 #[derive(Clone, Copy, Debug, Default)]
@@ -277,14 +273,7 @@ impl<S: Socket> StreamTable<S> {
 
     /// Sends bytes that are left, ends streams that took too long, receives, and reports ended streams. `knows_all`
     /// says that `on_ready` has reported all ready sockets.
-    pub(crate) fn poll(
-        &mut self,
-        now: Now,
-        budget: usize,
-        knows_all: bool,
-        sockets: &mut impl Together<S>,
-        events: &mut Vec<StreamEvent>,
-    ) -> usize {
+    pub(crate) fn poll(&mut self, now: Now, budget: usize, knows_all: bool, events: &mut Vec<StreamEvent>) -> usize {
         self.now = now.monotonic;
         // Send before looking at timers: after a pause of this process, the peers of late streams may have room again.
         let mut done = self.send_left(budget, events);
@@ -293,7 +282,7 @@ impl<S: Socket> StreamTable<S> {
         for id in late {
             self.on_timer(id);
         }
-        for id in std::mem::take(&mut self.heads) {
+        for id in self.heads.drain(..) {
             if let Some(stream) = self.streams.get_mut(id.0) {
                 if stream.head == Head::Received {
                     stream.head = Head::Unlimited;
@@ -301,7 +290,6 @@ impl<S: Socket> StreamTable<S> {
                 self.ready.add(id, stream);
             }
         }
-        done += self.receive_together(budget - done, sockets, events);
         done += self.receive_in_turn(budget - done, events);
         let streams = &self.streams;
         let open = self.finishing.drain(..).filter(|id| streams.get(id.0).is_some_and(|s| s.phase == Phase::Open));
@@ -321,24 +309,11 @@ impl<S: Socket> StreamTable<S> {
         }
     }
 
-    pub(crate) fn flush(&mut self, now: Now, sockets: &mut impl Together<S>) {
+    pub(crate) fn flush(&mut self, now: Now) {
         self.now = now.monotonic;
-        let mut left = self.ready.sending.len();
-        while left >= TOGETHER_MIN {
-            let ids = take_ids(&mut self.ready.sending, left);
-            left -= left.min(TOGETHER_MAX);
-            let pieces: Pieces<'_, S> = ids.map(|id| {
-                let stream = self.streams.get(id?.0).filter(|stream| !stream.left_behind)?;
-                Some((&stream.socket, stream.queue.single_piece()?))
-            });
-            let results = sockets.send(&pieces);
-            for (id, result) in ids.into_iter().flatten().zip(results) {
-                self.send_to(id, None, result);
-            }
-        }
         for _ in 0..self.ready.sending.len() {
             let Some(id) = self.ready.sending.pop_front() else { break };
-            self.send_to(id, None, None);
+            self.send_to(id, None);
         }
     }
 
@@ -346,14 +321,13 @@ impl<S: Socket> StreamTable<S> {
         let count = self.ready.sending.len().min(budget);
         for _ in 0..count {
             let Some(id) = self.ready.sending.pop_front() else { break };
-            self.send_to(id, Some(events), None);
+            self.send_to(id, Some(events));
         }
         count
     }
 
-    /// Sends the queued bytes of a stream that the caller has taken off the list. `first` is the result of the first
-    /// call to the socket, if there was one.
-    fn send_to(&mut self, id: StreamId, events: Option<&mut Vec<StreamEvent>>, first: Option<io::Result<usize>>) {
+    /// Sends the queued bytes of a stream that the caller has taken off the list.
+    fn send_to(&mut self, id: StreamId, events: Option<&mut Vec<StreamEvent>>) {
         let Some(stream) = self.streams.get_mut(id.0) else { return };
         if stream.left_behind && events.is_none() {
             // Only `poll` can report that the stream has sent more.
@@ -362,7 +336,7 @@ impl<S: Socket> StreamTable<S> {
         }
         stream.in_sending = false;
         let before = stream.queue.len();
-        let sent = stream.send_queued(first);
+        let sent = stream.send_queued();
         let queued = stream.queue.len();
         if !stream.essential {
             self.traffic.sent += (before - queued) as u64;
@@ -391,47 +365,6 @@ impl<S: Socket> StreamTable<S> {
         }
         stream.phase = Phase::Lingering(self.timers.insert(self.now + LINGER_TIME_MAX, id));
         self.enlist(id);
-    }
-
-    /// Receives from streams that will probably send little. Others stay in the list.
-    fn receive_together(
-        &mut self,
-        budget: usize,
-        sockets: &mut impl Together<S>,
-        events: &mut Vec<StreamEvent>,
-    ) -> usize {
-        let (mut left, mut done) = (self.ready.receiving.len().min(budget), 0);
-        while left >= TOGETHER_MIN {
-            let Some(mut room) = self.memory.room(false) else { break };
-            let (mut is_full, mut refused, before) = (false, 0, done);
-            let ids = take_ids(&mut self.ready.receiving, left);
-            left -= left.min(TOGETHER_MAX);
-            let mut rooms: Rooms<'_, S> = ids.map(|id| {
-                let stream = self.streams.get(id?.0)?;
-                let size = stream.short_room()?;
-                is_full |= size > room.len();
-                let (first, rest) = std::mem::take(&mut room).split_at_mut_checked(size)?;
-                room = rest;
-                Some((&stream.socket, first))
-            });
-            let results = sockets.receive(&mut rooms);
-            let sizes = rooms.map(|room| room.map(|(_, room)| room.len()));
-            for ((id, result), size) in ids.into_iter().flatten().zip(results).zip(sizes) {
-                let (Some(result), Some(size)) = (result, size) else {
-                    refused += 1;
-                    self.ready.receiving.push_back(id);
-                    continue;
-                };
-                done += 1;
-                let piece = self.memory.take(size);
-                self.on_received(id, size, result, Some(piece), events);
-            }
-            if is_full && done > before {
-                // The next chunk has room for them.
-                left += refused;
-            }
-        }
-        done
     }
 
     fn receive_in_turn(&mut self, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
@@ -475,22 +408,14 @@ impl<S: Socket> StreamTable<S> {
         };
         let asked = room.len();
         let result = stream.socket.receive(room);
-        self.on_received(id, asked, result, None, events);
+        self.on_received(id, asked, result, events);
         Received::Something
     }
 
-    /// Handles the result of a receive call with room for `asked` bytes: in `piece`, or else in the stream's own buffer
-    /// or the receive memory.
-    fn on_received(
-        &mut self,
-        id: StreamId,
-        asked: usize,
-        result: io::Result<usize>,
-        piece: Option<Buffer>,
-        events: &mut Vec<StreamEvent>,
-    ) {
+    /// Handles the result of a receive call with room for `asked` bytes, in the stream's own buffer or the receive
+    /// memory.
+    fn on_received(&mut self, id: StreamId, asked: usize, result: io::Result<usize>, events: &mut Vec<StreamEvent>) {
         let Some(stream) = self.streams.get_mut(id.0) else { return };
-        stream.in_receiving = false;
         match result {
             Ok(0) => {
                 stream.peer_finished = true;
@@ -502,7 +427,6 @@ impl<S: Socket> StreamTable<S> {
                 // bytes. That saves a system call for each request. But the system does not report the peer's end
                 // twice.
                 stream.readable = count == asked || stream.finish_announced;
-                stream.expected = count.max(stream.expected - stream.expected / 8);
                 if !stream.essential {
                     self.traffic.received += count as u64;
                 }
@@ -511,7 +435,6 @@ impl<S: Socket> StreamTable<S> {
                     if target.filled == target.buffer.len()
                         && let Some(Target { buffer, .. }) = stream.target.take()
                     {
-                        stream.expected = stream.expected.max(buffer.len());
                         events.push(StreamEvent::Filled { stream: id, buffer });
                     }
                 } else {
@@ -519,9 +442,7 @@ impl<S: Socket> StreamTable<S> {
                         stream.head = Head::Received;
                         self.heads.push(id);
                     }
-                    let mut bytes = piece.unwrap_or_else(|| self.memory.take(count));
-                    bytes.truncate(count);
-                    events.push(StreamEvent::Received { stream: id, bytes: bytes.freeze() });
+                    events.push(StreamEvent::Received { stream: id, bytes: self.memory.take(count).freeze() });
                 }
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.readable = false,
@@ -565,11 +486,4 @@ impl<S: Socket> StreamTable<S> {
         let memory = (!self.ready.receiving.is_empty()).then(|| self.now + STARVED_PAUSE);
         memory.into_iter().chain(self.timers.next_deadline()).min()
     }
-}
-
-/// Takes up to `count` streams off a list.
-fn take_ids(list: &mut VecDeque<StreamId>, count: usize) -> [Option<StreamId>; TOGETHER_MAX] {
-    let mut ids = [None; TOGETHER_MAX];
-    ids[..count.min(TOGETHER_MAX)].fill_with(|| list.pop_front());
-    ids
 }

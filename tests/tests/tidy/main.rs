@@ -93,7 +93,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const FREE: &[&str] = &["pollux", "tests", "perf", "instructions", "sim", "fuzz-targets"];
 
 /// Rooms where unsafe code has a place; each block of it carries its reason.
-const UNSAFE_ALLOWED: &[&str] = &["dpdk-sys", "spdk-sys", "arena", "handoff", "net", "nvme-device"];
+const UNSAFE_ALLOWED: &[&str] = &["dpdk-sys", "spdk-sys", "arena", "handoff", "nvme-device"];
 
 /// Tests that change their whole process, such as its limit of file descriptors, have an executable of their own.
 const OWN_PROCESS: &[(&str, &str)] = &[("net", "descriptors")];
