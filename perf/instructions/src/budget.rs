@@ -10,6 +10,8 @@ const TOLERANCE: f64 = 0.1;
 /// less than this number of allocations or system calls neither.
 const NOISE: f64 = 0.01;
 const NOISE_CALLS: f64 = 0.2;
+/// A MB consists of many requests. So its noise is this number of allocations or system calls for each instruction.
+const NOISE_CALLS_PER_INSTRUCTION: f64 = 2e-6;
 /// For large batches, the loop sleeps while the device works. How often it is woken depends on the device, and changes
 /// the number of system calls for each MB by up to this share.
 const NOISE_OF_MANY_CALLS: f64 = 0.3;
@@ -82,7 +84,8 @@ impl Budget {
     /// Whether `one` is more than `other` by more than the tolerance and the noise.
     fn is_more(&self, case: &str, name: &str, one: f64, other: f64) -> bool {
         let all: f64 = names().filter(|name| is_stage(name)).filter_map(|name| self.of(case, name)).sum();
-        let noise = if is_stage(name) { all * NOISE } else { NOISE_CALLS.max((other - 10.0) * NOISE_OF_MANY_CALLS) };
+        let calls = NOISE_CALLS.max(all * NOISE_CALLS_PER_INSTRUCTION);
+        let noise = if is_stage(name) { all * NOISE } else { calls.max((other - 10.0) * NOISE_OF_MANY_CALLS) };
         one > other * (1.0 + TOLERANCE) && one > other + noise
     }
 }
@@ -111,7 +114,8 @@ mod tests {
         let exceeded = |amounts: &[(&'static str, f64)]| budget.excesses(&costs("alone", amounts)).len();
         assert_eq!(exceeded(&[(first, 10_990.0), (OTHER, 110.0), (ALLOCATIONS, 0.1), (SYSTEM_CALLS, 4.4)]), 0);
         assert_eq!(exceeded(&[(first, 11_010.0), (OTHER, 130.0), (ALLOCATIONS, 0.3), (SYSTEM_CALLS, 4.5)]), 4);
-        budget.update(&[costs("large", &[(SYSTEM_CALLS, 60.0)])]);
+        budget.update(&[costs("large", &[(first, 1e6), (ALLOCATIONS, 0.0), (SYSTEM_CALLS, 60.0)])]);
+        assert_eq!([1.9, 2.1].map(|count| budget.excesses(&costs("large", &[(ALLOCATIONS, count)])).len()), [0, 1]);
         let calls = [75.0, 76.0].map(|calls| budget.excesses(&costs("large", &[(SYSTEM_CALLS, calls)])).len());
         assert_eq!(calls, [0, 1]);
         assert!(!budget.is_generous(&costs("alone", &[(first, 9_200.0), (SYSTEM_CALLS, 3.7)])));

@@ -104,7 +104,8 @@ impl Cost {
             })
             .collect();
         functions.sort_by(|a, b| b.amount.total_cmp(&a.amount).then_with(|| a.name.cmp(&b.name)));
-        Cost { name, amount: functions.iter().map(|function| function.amount).sum(), functions }
+        // The `sum` of nothing would be printed as -0.0.
+        Cost { name, amount: functions.iter().fold(0.0, |sum, function| sum + function.amount), functions }
     }
 }
 

@@ -34,6 +34,9 @@ pub const LOADS: [Load; 3] = [
 /// windows is the most exact one. Of two runs, the totals then differ by 2 to 3 %.
 const WINDOWS: usize = 5;
 const WARM_UP_ROUNDS: usize = 8;
+/// While its tail cache fills, a new node takes pages from the system, and allocates a reference count for each further
+/// buffer. A node in service does neither. So this load comes first, and is more than the default cache of 96 MiB.
+const CACHE_FILLER: Load = Load { name: "", connections: 16, size: 65_000, rounds: 110, per_megabyte: true };
 
 const TOPIC: &str = "instructions";
 const PARTITIONS: i32 = 4;
@@ -54,18 +57,26 @@ pub fn run(durability: &str, settings: &[String], loads: &[&'static Load]) -> Re
     let prefix = callgrind::prefix(counts.path());
     let mut node = Pollux::start_new(&BrokerOptions { own, prefix, ..BrokerOptions::default() })?;
     let mut counter = Counter::new(node.dataplane()?, counts.path());
+    prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
+    warm_up(&node, &CACHE_FILLER, CACHE_FILLER.rounds)?;
     let windows = loads.iter().map(|load| windows(&node, &mut counter, load)).collect::<Result<_>>()?;
     node.stop()?;
     Ok(windows)
 }
 
-fn windows(node: &Pollux, counter: &mut Counter, load: &Load) -> Result<Vec<Profile>> {
-    prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
+/// Opens the connections of a load, and sends rounds that are not counted.
+fn warm_up(node: &Pollux, load: &Load, rounds: usize) -> Result<Lockstep> {
     let core = DataCore::new(node.dataplane()?);
     let mut lockstep = Lockstep::open(node.address(), core, (TOPIC, PARTITIONS), load.connections, load.size)?;
-    for _ in 0..WARM_UP_ROUNDS {
+    for _ in 0..rounds {
         lockstep.round()?;
     }
+    Ok(lockstep)
+}
+
+fn windows(node: &Pollux, counter: &mut Counter, load: &Load) -> Result<Vec<Profile>> {
+    let core = DataCore::new(node.dataplane()?);
+    let mut lockstep = warm_up(node, load, WARM_UP_ROUNDS)?;
     let window = |_| {
         core.wait_until_asleep()?;
         counter.reset()?;
