@@ -3,10 +3,12 @@
 
 use crate::build::KernelCore;
 use crate::clock;
+use crate::flush_yield::FlushYield;
 use crate::open::Shared;
 use crate::options::DataplaneError;
 use base::counters::Counter;
 use base::{CoreId, Monotonic, Now};
+use nvme_plan::Namespace;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -23,6 +25,7 @@ pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), Data
     let mut now = clock::now();
     let mut pauses = Pauses::new(now.monotonic);
     let coalesce = shared.options.config.network.coalesce;
+    let mut flush_yield = FlushYield::new(&shared.plan, shared.options.config.data.durability);
     let mut signalled = false;
     let mut counted = Monotonic::ZERO;
     loop {
@@ -33,12 +36,18 @@ pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), Data
         if let Some(reason) = core.failure(now) {
             return Err(DataplaneError::Stopped(reason));
         }
-        let worked = core.turn(now) > 0;
+        let work = core.turn(now);
+        let worked = work > 0;
         if core.is_done(worked) {
             return Ok(());
         }
         if worked {
             pauses.on_work(now.monotonic);
+        }
+        if flush_yield.is_due(now.monotonic, work) && core.namespace().in_flight() > 0 {
+            let began = clock::monotonic();
+            std::thread::yield_now();
+            flush_yield.on_yielded(began, clock::monotonic());
         }
         let until = core.next_deadline(now);
         if until.is_some_and(|until| until <= now.monotonic) {

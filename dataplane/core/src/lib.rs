@@ -26,6 +26,7 @@ mod cpus;
 mod device_requests;
 mod driver;
 mod effective_settings;
+mod flush_yield;
 mod jobs;
 mod log_event_queue;
 mod mesh;

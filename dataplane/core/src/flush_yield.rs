@@ -1,0 +1,71 @@
+//! Lets a flush begin on a node that has no CPU beside its data cores, such as a container with one CPU.
+//!
+//! A worker thread begins the flush behind a commit. On such a node, that thread usually runs only when the loop
+//! sleeps, so the device and the loop take turns instead of working at the same time. Therefore the loop yields its CPU
+//! (sched_yield(2)) after a long turn. tests/README.md#measuring has the gain, and the alternatives.
+
+use crate::cpus::CpuPlan;
+use base::{Durability, Monotonic};
+use std::time::Duration;
+
+/// The work of a long turn, as `Core::turn` counts it: about ten requests. After less, the loop soon sleeps anyway.
+const LONG_TURN: usize = 16;
+/// A worker begins a flush within microseconds. If a yield takes this long, another thread has used a whole time slice.
+const SLOW_YIELD: Duration = Duration::from_micros(500);
+/// The loop does not yield for this long after a slow yield. That limits the time that it gives away.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Decides when the loop yields.
+pub(crate) struct FlushYield {
+    /// The loop may yield from this time on. `None` if it never yields.
+    allowed_from: Option<Monotonic>,
+}
+
+impl FlushYield {
+    pub(crate) fn new(plan: &CpuPlan, durability: Durability) -> FlushYield {
+        let helps = plan.others.is_empty() && durability == Durability::Flush;
+        FlushYield { allowed_from: helps.then_some(Monotonic::ZERO) }
+    }
+
+    /// Whether the loop should yield after a turn with so much work, provided that the device has requests.
+    pub(crate) fn is_due(&self, now: Monotonic, work: usize) -> bool {
+        work >= LONG_TURN && self.allowed_from.is_some_and(|from| from <= now)
+    }
+
+    /// The loop has yielded at `began`, and has got its CPU back at `ended`.
+    pub(crate) fn on_yielded(&mut self, began: Monotonic, ended: Monotonic) {
+        if ended.since(began) >= SLOW_YIELD {
+            self.allowed_from = Some(ended + PAUSE);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Monotonic = Monotonic(1_000);
+
+    fn with_other_cpus(others: &[usize], durability: Durability) -> FlushYield {
+        FlushYield::new(&CpuPlan { data: vec![1], others: others.to_vec(), crowded: true }, durability)
+    }
+
+    #[test]
+    fn the_loop_yields_only_where_it_would_delay_a_flush_that_clients_wait_for() {
+        assert!(with_other_cpus(&[], Durability::Flush).is_due(NOW, LONG_TURN));
+        assert!(!with_other_cpus(&[], Durability::Flush).is_due(NOW, LONG_TURN - 1));
+        assert!(!with_other_cpus(&[0], Durability::Flush).is_due(NOW, LONG_TURN));
+        assert!(!with_other_cpus(&[], Durability::Cache).is_due(NOW, LONG_TURN));
+    }
+
+    #[test]
+    fn the_loop_keeps_its_cpu_for_a_while_after_a_slow_yield() {
+        let mut policy = with_other_cpus(&[], Durability::Flush);
+        let (fast, slow) = (NOW + SLOW_YIELD / 2, NOW + SLOW_YIELD * 2);
+        policy.on_yielded(NOW, fast);
+        assert!(policy.is_due(fast, LONG_TURN));
+        policy.on_yielded(fast, slow);
+        assert!(!policy.is_due(slow + PAUSE / 2, LONG_TURN));
+        assert!(policy.is_due(slow + PAUSE, LONG_TURN));
+    }
+}
