@@ -149,20 +149,26 @@ impl NamespaceFile {
             }
             return;
         };
-        self.tell_refusal(refusal);
+        self.tell_refusal(range, refusal);
         if let Err(error) = self.file.set_len(offset(range)) {
             tracing::warn!(path = %self.path.display(), %error, "the disk space of a failed growth could not be freed");
         }
     }
 
     /// Logs the reason of a refused growth, if it is a new one. The store tries again every few seconds.
-    fn tell_refusal(&self, refusal: DeviceError) {
+    fn tell_refusal(&self, range: BlockRange, refusal: DeviceError) {
         let code = match refusal {
             DeviceError::Failed(code) => code,
             DeviceError::NoSpace | DeviceError::Gone | DeviceError::TimedOut => u32::MAX,
         };
         if self.refusal.swap(code, Ordering::Relaxed) != code {
-            tracing::warn!(path = %self.path.display(), reason = %refusal, "the namespace cannot grow");
+            tracing::warn!(
+                path = %self.path.display(),
+                bytes = range.bytes(),
+                reason = %refusal,
+                "the namespace cannot grow by this many bytes; the node keeps trying with its smallest step. Check the \
+                 free space of the file system"
+            );
         }
     }
 
@@ -185,7 +191,7 @@ impl NamespaceFile {
         if let Operation::Grow { range } = operation
             && !self.has_room(range.bytes())
         {
-            self.tell_refusal(DeviceError::NoSpace);
+            self.tell_refusal(*range, DeviceError::NoSpace);
             return Some(Err(DeviceError::NoSpace));
         }
         let Operation::Write { range, bytes, promise: Promise::Cached } = operation else { return None };
