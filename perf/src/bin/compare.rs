@@ -2,10 +2,11 @@
 //! one core and the client on another. The broker that is not measured is paused (SIGSTOP).
 #![forbid(unsafe_code)]
 
+use base::Durability;
 use clap::Parser;
 use perf::awake_cores::AwakeCores;
-use perf::compare::{self, Comparison, MeasuredWindow, spread};
-use perf::floor;
+use perf::compare::{self, Comparison, MeasuredWindow, Spread, spread};
+use perf::floor::{self, IdealBroker};
 use perf::nodes::reference::Kafka;
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerOptions, BrokerProcess, Result, Scratch, java};
@@ -58,8 +59,8 @@ enum Load {
 enum Reference {
     /// Kafka, with these settings of the topic.
     Kafka(&'static [(&'static str, &'static str)]),
-    /// Sequential writes to the device without a broker. `flushes`: each is flushed, and not only the last.
-    Device { flushes: bool },
+    /// Sequential writes to the device without a broker. A flush follows every `flush_mib` MiB, and the last write.
+    Device { flush_mib: Option<u64> },
 }
 
 /// A limit for the median of all pairs: Pollux's figure as a multiple of the reference's.
@@ -99,6 +100,7 @@ struct Scenario {
 const CACHE: &[&str] = &["durability=\"cache\""];
 const FLUSH: &[&str] = &["durability=\"flush\""];
 const COALESCED: &[&str] = &[CACHE[0], "coalesce_us=400"];
+const COALESCED_FLUSH: &[&str] = &[FLUSH[0], COALESCED[1]];
 const DEFAULTS: Reference = Reference::Kafka(&[]);
 const FLUSHED: Reference = Reference::Kafka(&[("flush.messages", "1")]);
 const SMALL: Load = Load::Highest { connections: 64, size: 1024, in_flight: 1 };
@@ -125,7 +127,7 @@ const SCENARIOS: &[Scenario] = &[
         ..scenario(
             "cache-minute",
             CACHE,
-            Reference::Device { flushes: false },
+            Reference::Device { flush_mib: None },
             large(4),
             &[Target::AtLeast("MiB/s", 0.8)],
         )
@@ -164,13 +166,25 @@ const SCENARIOS: &[Scenario] = &[
     // Kafka acknowledges from its cache here, while Pollux flushes first.
     scenario("flush-requests", FLUSH, DEFAULTS, SMALL, &[Target::AtLeast("records/s", 2.2)]),
     scenario("flush-both", FLUSH, FLUSHED, SMALL, &[Target::AtLeast("records/s", 35.0)]),
-    scenario("flush-batches", FLUSH, Reference::Device { flushes: false }, large(16), &[Target::AtLeast("MiB/s", 0.7)]),
-    // What the device allows a broker that flushes.
-    scenario("flush-limit", FLUSH, Reference::Device { flushes: true }, large(16), &[]),
+    scenario(
+        "flush-batches",
+        FLUSH,
+        Reference::Device { flush_mib: None },
+        large(16),
+        &[Target::AtLeast("MiB/s", 0.7)],
+    ),
+    // These producers have 16 * 5 * 64 KiB = 5 MiB in flight, so no broker can flush less often.
+    scenario("flush-limit", FLUSH, Reference::Device { flush_mib: Some(5) }, large(16), &[]),
     scenario("flush-at-10", FLUSH, DEFAULTS, Load::Share(0.1), &[Target::AtMost("p99 ms", 1.2)]),
     scenario("flush-at-30", FLUSH, DEFAULTS, Load::Share(0.3), &[Target::AtMost("p99 ms", 0.9)]),
     scenario("flush-at-70", FLUSH, DEFAULTS, Load::Share(0.7), &[Target::AtMost("p99 ms", 0.3)]),
+    scenario("coalesced-flush-at-30", COALESCED_FLUSH, DEFAULTS, Load::Share(0.3), &[Target::AtMost("p99 ms", 0.9)]),
+    scenario("coalesced-flush-at-70", COALESCED_FLUSH, DEFAULTS, Load::Share(0.7), &[Target::AtMost("p99 ms", 0.3)]),
 ];
+
+fn durability(settings: &[&str]) -> Durability {
+    if settings.starts_with(FLUSH) { Durability::Flush } else { Durability::Cache }
+}
 
 /// Batches that each producer keeps ready, beside those in flight.
 const BATCHES_QUEUED: usize = 4;
@@ -225,14 +239,17 @@ const SETTLED: f64 = 1.05;
 /// The warm-up ends after so many windows without a rise.
 const SETTLED_WINDOWS: usize = 3;
 const PARTITIONS: i32 = 4;
-/// How long the device is written to before and after each window.
+/// How long a measurement without a broker takes.
 const DEVICE_TIME: Duration = Duration::from_secs(4);
 
 impl BrokerPair {
     fn start(arguments: &Arguments, settings: &[&str]) -> Result<BrokerPair> {
         let cores = [arguments.broker_core, arguments.client_core];
-        let steady =
-            if arguments.steady && settings != FLUSH { AwakeCores::begin(&cores)? } else { AwakeCores::default() };
+        let steady = if arguments.steady && durability(settings) == Durability::Cache {
+            AwakeCores::begin(&cores)?
+        } else {
+            AwakeCores::default()
+        };
         let prefix: Vec<String> = ["taskset", "-c", &arguments.broker_core.to_string()].map(str::to_owned).to_vec();
         let options = BrokerOptions {
             prefix,
@@ -304,12 +321,22 @@ impl BrokerPair {
     }
 
     /// Measures the device alone.
-    fn device(&self, flushes: bool) -> Result<f64> {
+    fn device(&self, flush_mib: Option<u64>) -> Result<f64> {
         let _brokers = PausedProcesses::begin(self.pids()?)?;
         rustix::fs::sync();
-        let speed = floor::write_speed(&std::env::temp_dir(), DEVICE_TIME, flushes)?;
+        let speed = floor::write_speed(&std::env::temp_dir(), DEVICE_TIME, flush_mib)?;
         println!("  device MiB/s {:.1}, or {:.1} without the last flush", speed.stored, speed.accepted);
         Ok(speed.stored)
+    }
+
+    /// Measures the p99 of `IdealBroker` in milliseconds, at this share of the highest rate of Kafka.
+    fn ideal_p99(&self, arguments: &Arguments, durability: Durability, share: f64) -> Result<f64> {
+        let _brokers = PausedProcesses::begin(self.pids()?)?;
+        rustix::fs::sync();
+        let Arguments { broker_core, client_core, .. } = *arguments;
+        let records_per_second = share * self.kafkas_highest;
+        let ideal = IdealBroker { durability, broker_core, client_core, records_per_second, record_size: 1024 };
+        Ok(ideal.p99(&std::env::temp_dir(), DEVICE_TIME)?.as_secs_f64() * 1e3)
     }
 
     fn stop(mut self) -> Result<()> {
@@ -327,7 +354,11 @@ fn measure(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -> Res
     let seconds = scenario.duration.unwrap_or(arguments.duration);
     let ours = || pair.window(arguments, &pair.pollux, &[], (scenario.load, seconds));
     let (mut kept, mut speeds, mut dropped) = (Vec::new(), Vec::new(), 0);
+    let mut ideals = Vec::new();
     for number in 0..arguments.pairs {
+        if let Load::Share(share) = scenario.load {
+            ideals.push(pair.ideal_p99(arguments, durability(scenario.settings), share)?);
+        }
         match scenario.reference {
             Reference::Kafka(configs) => {
                 let kafka = || pair.window(arguments, &pair.kafka, configs, (scenario.load, seconds));
@@ -344,13 +375,16 @@ fn measure(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -> Res
                     kept.push((theirs, ours));
                 }
             }
-            Reference::Device { flushes } => {
+            Reference::Device { flush_mib } => {
                 // The speed of a shared device changes, so it is measured before and after.
-                let before = pair.device(flushes)?;
+                let before = pair.device(flush_mib)?;
                 let ours = ours()?;
-                speeds.push(((before + pair.device(flushes)?) / 2.0, ours.sent.mib_per_second));
+                speeds.push(((before + pair.device(flush_mib)?) / 2.0, ours.sent.mib_per_second));
             }
         }
+    }
+    if let Some(Spread { median, min, max }) = spread(&ideals) {
+        println!("  p99 ms of a broker that only wakes up and writes: {median:.3} ({min:.3} to {max:.3})");
     }
     if dropped > 0 {
         println!("  {dropped} pairs were dropped because others took more than 1 % of a core");
