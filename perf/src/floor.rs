@@ -16,9 +16,11 @@ const MIB: usize = 1 << 20;
 /// The file of `write_speed` gets space in these steps.
 const SPACE: u64 = 1 << 30;
 /// The size of the file that `IdealBroker` overwrites again and again.
-const RING: u64 = 64 << 20;
+const RING_BYTES: u64 = 64 << 20;
 /// Pollux flushes this often with `durability = "cache"`.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
+/// The first record is due after this time. Meanwhile the device recovers from the preparation of the file.
+const START_DELAY: Duration = Duration::from_millis(500);
 
 /// A file that is written from its start on, without the page cache. Its space is free again when it is dropped.
 struct SequentialFile {
@@ -51,9 +53,9 @@ impl SequentialFile {
         Ok(())
     }
 
-    /// Writes and flushes. Goes back to the start of the file where the bytes would reach beyond `RING`.
+    /// Writes and flushes. Goes back to the start of the file where the bytes would reach beyond `RING_BYTES`.
     fn commit_to_ring(&mut self, bytes: usize) -> io::Result<()> {
-        if self.position + bytes as u64 > RING {
+        if self.position + bytes as u64 > RING_BYTES {
             self.position = 0;
         }
         self.write(bytes)?;
@@ -107,15 +109,14 @@ impl IdealBroker {
     /// Returns the 99th percentile of the time from when a record is due until it could be acknowledged.
     pub fn p99(&self, folder: &Path, duration: Duration) -> io::Result<Duration> {
         let mut ring = SequentialFile::create(folder)?;
-        ring.commit_to_ring(RING as usize)?;
+        ring.commit_to_ring(RING_BYTES as usize)?;
         let count = (duration.as_secs_f64() * self.records_per_second).ceil().max(1.0) as u32;
         let (sender, records) = channel();
         let mut latencies = std::thread::scope(|scope| {
             let broker = scope.spawn(move || self.serve(&records, ring));
             let client = scope.spawn(move || {
                 pin_to(self.client_core)?;
-                // The broker has time to reach its core.
-                let began = Instant::now() + FLUSH_INTERVAL;
+                let began = Instant::now() + START_DELAY;
                 for due in (0..count).map(|number| began + duration * number / count) {
                     while Instant::now() < due {}
                     // A broker that has failed reports its own error.
@@ -142,7 +143,7 @@ impl IdealBroker {
             }
             return Ok(latencies);
         }
-        // Another thread on the same core writes, as the kernel does for its page cache.
+        // No record waits for its write. Another thread on the same core writes and flushes in the background.
         let (sender, amounts) = channel();
         let writer = std::thread::spawn(move || amounts.iter().try_for_each(|bytes| ring.commit_to_ring(bytes)));
         let per_flush = (FLUSH_INTERVAL.as_secs_f64() * self.records_per_second).ceil() as usize;
@@ -183,10 +184,10 @@ mod tests {
     fn commits_take_whole_blocks_and_stay_in_the_ring() {
         let Some(folder) = folder() else { return };
         let mut ring = SequentialFile::create(folder.path()).unwrap();
-        ring.position = RING - BLOCK_SIZE as u64;
+        ring.position = RING_BYTES - BLOCK_SIZE as u64;
         ring.commit_to_ring(1).unwrap();
         ring.commit_to_ring(MIB + 1).unwrap();
-        assert_eq!((ring.position, ring.file.metadata().unwrap().len()), ((MIB + BLOCK_SIZE) as u64, RING));
+        assert_eq!((ring.position, ring.file.metadata().unwrap().len()), ((MIB + BLOCK_SIZE) as u64, RING_BYTES));
     }
 
     #[test]

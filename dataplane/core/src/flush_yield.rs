@@ -1,14 +1,17 @@
-//! Lets a flush begin on a node that has no CPU beside its data cores, such as a container with one CPU.
+//! Lets a flush begin on a node that has no CPU beside its data cores, such as a virtual machine with one CPU.
 //!
-//! A worker thread begins the flush behind a commit. On such a node, that thread usually runs only when the loop
-//! sleeps, so the device and the loop take turns instead of working at the same time. Therefore the loop yields its CPU
-//! (sched_yield(2)) after a long turn. tests/README.md#measuring has the gain, and the alternatives.
+//! A worker thread of io_uring, or the node's I/O thread, begins the flush behind a commit. On such a node, that thread
+//! usually runs only when the loop sleeps, so the device and the loop take turns instead of working at the same time.
+//! Therefore the loop yields its CPU (sched_yield(2)) after a long turn.
+//!
+//! With 64 connections, this gave 1.12 times the requests per second (15 alternating pairs, 0.97 to 1.30). It gave 0.92
+//! times while another process kept the same CPU busy (11 pairs, 0.84 to 1.17).
 
 use crate::cpus::CpuPlan;
 use base::{Durability, Monotonic};
 use std::time::Duration;
 
-/// The work of a long turn, as `Core::turn` counts it: about ten requests. After less, the loop soon sleeps anyway.
+/// The work of a long turn, as `Core::turn` counts it: a handful of requests. After less, the loop soon sleeps anyway.
 const LONG_TURN: usize = 16;
 /// A worker begins a flush within microseconds. If a yield takes this long, another thread has used a whole time slice.
 const SLOW_YIELD: Duration = Duration::from_micros(500);
@@ -51,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn the_loop_yields_only_where_it_would_delay_a_flush_that_clients_wait_for() {
+    fn a_yield_needs_a_long_turn_durability_flush_and_a_node_without_other_cpus() {
         assert!(with_other_cpus(&[], Durability::Flush).is_due(NOW, LONG_TURN));
         assert!(!with_other_cpus(&[], Durability::Flush).is_due(NOW, LONG_TURN - 1));
         assert!(!with_other_cpus(&[0], Durability::Flush).is_due(NOW, LONG_TURN));

@@ -37,9 +37,9 @@ impl ReceiveMemory {
 
     /// Takes `count` bytes, which were received into the beginning of the room.
     #[inline]
-    pub(crate) fn take(&mut self, count: usize) -> Buffer {
+    pub(crate) fn take(&mut self, count: usize) -> BufferRef {
         let chunk = self.chunk.as_mut().expect("the bytes were received into the chunk");
-        let bytes = chunk.split_to(count);
+        let bytes = chunk.split_to(count).freeze();
         if chunk.is_empty() {
             self.chunk = None;
         }

@@ -407,16 +407,7 @@ impl<S: Socket> StreamTable<S> {
             },
         };
         let asked = room.len();
-        let result = stream.socket.receive(room);
-        self.on_received(id, asked, result, events);
-        Received::Something
-    }
-
-    /// Handles the result of a receive call with room for `asked` bytes, in the stream's own buffer or the receive
-    /// memory.
-    fn on_received(&mut self, id: StreamId, asked: usize, result: io::Result<usize>, events: &mut Vec<StreamEvent>) {
-        let Some(stream) = self.streams.get_mut(id.0) else { return };
-        match result {
+        match stream.socket.receive(room) {
             Ok(0) => {
                 stream.peer_finished = true;
                 stream.readable = false;
@@ -442,14 +433,18 @@ impl<S: Socket> StreamTable<S> {
                         stream.head = Head::Received;
                         self.heads.push(id);
                     }
-                    events.push(StreamEvent::Received { stream: id, bytes: self.memory.take(count).freeze() });
+                    events.push(StreamEvent::Received { stream: id, bytes: self.memory.take(count) });
                 }
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.readable = false,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return self.end(id, reason(&error)),
+            Err(error) => {
+                self.end(id, reason(&error));
+                return Received::Something;
+            }
         }
         self.ready.add(id, stream);
+        Received::Something
     }
 
     /// Drops received bytes of a lingering stream until its peer has finished.

@@ -166,8 +166,8 @@ impl NamespaceFile {
                 path = %self.path.display(),
                 bytes = range.bytes(),
                 reason = %refusal,
-                "the namespace cannot grow by this many bytes; the node keeps trying with its smallest step. Check the \
-                 free space of the file system"
+                "the namespace cannot grow by this many bytes; the node keeps trying with its smallest step. If \
+                 the file system is full, free some space"
             );
         }
     }

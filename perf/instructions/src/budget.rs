@@ -10,7 +10,7 @@ const TOLERANCE: f64 = 0.1;
 /// less than this number of allocations or system calls neither.
 const NOISE: f64 = 0.01;
 const NOISE_CALLS: f64 = 0.2;
-/// A MB consists of many requests. So its noise is this number of allocations or system calls for each instruction.
+/// Scales `NOISE_CALLS` up for a case of many requests: about two calls for a MB, which takes a million instructions.
 const NOISE_CALLS_PER_INSTRUCTION: f64 = 2e-6;
 /// For large batches, the loop sleeps while the device works. How often it is woken depends on the device, and changes
 /// the number of system calls for each MB by up to this share.

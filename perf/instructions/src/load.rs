@@ -34,8 +34,8 @@ pub const LOADS: [Load; 3] = [
 /// windows is the most exact one. Of two runs, the totals then differ by 2 to 3 %.
 const WINDOWS: usize = 5;
 const WARM_UP_ROUNDS: usize = 8;
-/// While its tail cache fills, a new node takes pages from the system, and allocates a reference count for each further
-/// buffer. A node in service does neither. So this load comes first, and is more than the default cache of 96 MiB.
+/// While its tail cache fills, a new node takes pages from the system, and allocates a reference count for each buffer.
+/// Later it reuses both. So this load comes first. It fills the default cache of 96 MiB, but no much larger one.
 const CACHE_FILLER: Load = Load { name: "", connections: 16, size: 65_000, rounds: 110, per_megabyte: true };
 
 const TOPIC: &str = "instructions";

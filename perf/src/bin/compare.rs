@@ -183,7 +183,7 @@ const SCENARIOS: &[Scenario] = &[
 ];
 
 fn durability(settings: &[&str]) -> Durability {
-    if settings.starts_with(FLUSH) { Durability::Flush } else { Durability::Cache }
+    if settings.contains(&CACHE[0]) { Durability::Cache } else { Durability::Flush }
 }
 
 /// Batches that each producer keeps ready, beside those in flight.
@@ -239,7 +239,7 @@ const SETTLED: f64 = 1.05;
 /// The warm-up ends after so many windows without a rise.
 const SETTLED_WINDOWS: usize = 3;
 const PARTITIONS: i32 = 4;
-/// How long a measurement without a broker takes.
+/// How long the device is written to before and after each window.
 const DEVICE_TIME: Duration = Duration::from_secs(4);
 
 impl BrokerPair {
@@ -336,7 +336,7 @@ impl BrokerPair {
         let Arguments { broker_core, client_core, .. } = *arguments;
         let records_per_second = share * self.kafkas_highest;
         let ideal = IdealBroker { durability, broker_core, client_core, records_per_second, record_size: 1024 };
-        Ok(ideal.p99(&std::env::temp_dir(), DEVICE_TIME)?.as_secs_f64() * 1e3)
+        Ok(ideal.p99(&std::env::temp_dir(), Duration::from_secs(arguments.duration))?.as_secs_f64() * 1e3)
     }
 
     fn stop(mut self) -> Result<()> {
