@@ -128,7 +128,7 @@ pub trait Streams {
     fn next_deadline(&self) -> Option<Monotonic>;
 
     /// Counts the polls that have read all sockets with unread bytes. Sockets that are paused or have no memory to
-    /// receive into do not matter.
+    /// receive into do not matter. Neither do bytes beyond what one poll takes from a stream.
     fn complete_polls(&self) -> u64 {
         self.table().complete_polls()
     }

@@ -4,6 +4,7 @@ use crate::CloseReason;
 use crate::send_queue::SendQueue;
 use arena::Buffer;
 use base::TimerToken;
+use base::limits::RECEIVE_CHUNK;
 use std::io::{self, IoSlice};
 
 /// A socket of any kind. Calls never block. After `WouldBlock`, the socket's readiness is reported later.
@@ -41,7 +42,10 @@ const SEND_BYTES_PER_CALL: usize = 512 << 10;
 
 /// Bytes that a stream receives at the beginning of a frame, if the one before was long. They are copied into the
 /// buffer of this one.
-pub(crate) const HEAD_BYTES: usize = 512;
+const HEAD_BYTES: usize = 512;
+/// Bytes that one poll receives from a client without a buffer of `set_target`. The owner can pause a stream only
+/// between polls, and has to keep what has arrived. Further bytes wait in the socket, where TCP slows the client down.
+const READ_AHEAD_MAX: usize = RECEIVE_CHUNK;
 /// To copy a shorter frame costs less than another system call.
 pub(crate) const LONG: usize = 16 << 10;
 /// Bytes of one receive call into the buffer of `set_target`.
@@ -67,7 +71,7 @@ pub(crate) enum Head {
     Unlimited,
     /// At most `HEAD_BYTES`. The last frame was long, so the next one probably gets a buffer of its own too.
     Limited,
-    /// Nothing until the next poll. Before it, the session sees these first bytes, and may provide a buffer.
+    /// Nothing until the next poll. Before it, the session sees the bytes, and may provide a buffer or pause.
     Received,
 }
 
@@ -85,6 +89,8 @@ pub(crate) struct Stream<S> {
     pub(crate) essential: bool,
     pub(crate) target: Option<Target>,
     pub(crate) head: Head,
+    /// Bytes received without a target since the socket was empty, or since the stream had to wait for the next poll.
+    read_ahead: usize,
     pub(crate) queue: SendQueue,
     /// Whether the table's lists of streams to receive from and to send to contain this stream.
     pub(crate) in_receiving: bool,
@@ -117,6 +123,7 @@ impl<S: Socket> Stream<S> {
             essential: false,
             target: None,
             head: Head::Unlimited,
+            read_ahead: 0,
             queue: SendQueue::default(),
             in_receiving: false,
             in_sending: false,
@@ -131,6 +138,30 @@ impl<S: Socket> Stream<S> {
             Phase::Sending(_) => false,
             Phase::Lingering(_) => true,
         }
+    }
+
+    /// The part of the shared receive memory that the next receive call may fill.
+    pub(crate) fn share_of<'a>(&self, room: &'a mut [u8]) -> &'a mut [u8] {
+        let most = if self.head == Head::Limited { HEAD_BYTES } else { READ_AHEAD_MAX - self.read_ahead };
+        let len = room.len().min(most);
+        &mut room[..len]
+    }
+
+    /// Notes a receive into the shared memory. Returns whether the stream now waits for the next poll.
+    pub(crate) fn on_shared_receive(&mut self, count: usize) -> bool {
+        if self.readable && !self.essential {
+            self.read_ahead += count;
+        }
+        let waits = self.head == Head::Limited || self.read_ahead >= READ_AHEAD_MAX;
+        if waits {
+            (self.head, self.read_ahead) = (Head::Received, 0);
+        }
+        waits
+    }
+
+    /// The socket has no more bytes for now.
+    pub(crate) fn on_empty(&mut self) {
+        (self.readable, self.read_ahead) = (false, 0);
     }
 
     /// Whether the stream has to be added to the list of streams to receive from. Notes that it is.

@@ -3,7 +3,7 @@
 
 use crate::receive_memory::ReceiveMemory;
 use crate::send_queue::SendQueue;
-use crate::stream::{HEAD_BYTES, Head, LONG, Phase, Sent, Socket, Stream, Target, reason};
+use crate::stream::{Head, LONG, Phase, Sent, Socket, Stream, Target, reason};
 use crate::{Close, CloseReason, StreamEvent, StreamId, Traffic};
 use arena::{Arena, Buffer, BufferRef, Parcel};
 use base::{Monotonic, Now, Slots, TimerWheel};
@@ -43,7 +43,7 @@ pub struct StreamTable<S> {
     memory: ReceiveMemory,
     streams: Slots<Stream<S>>,
     ready: ReadyStreams,
-    /// Streams that have received the first bytes of a frame. More follows in the next poll (`Head::Received`).
+    /// Streams whose owner has to see the received bytes first. More follows in the next poll (`Head::Received`).
     heads: Vec<StreamId>,
     /// Paused streams whose peers have finished. The next poll reports them.
     finishing: Vec<StreamId>,
@@ -401,8 +401,7 @@ impl<S: Socket> StreamTable<S> {
         let room = match &mut stream.target {
             Some(target) => target.room(),
             None => match self.memory.room(stream.essential) {
-                Some(room) if stream.head == Head::Limited => &mut room[..HEAD_BYTES],
-                Some(room) => room,
+                Some(room) => stream.share_of(room),
                 None => return Received::NoMemory,
             },
         };
@@ -417,7 +416,9 @@ impl<S: Socket> StreamTable<S> {
                 // If the socket had fewer bytes than there was room for, it is empty, and the system reports later
                 // bytes. That saves a system call for each request. But the system does not report the peer's end
                 // twice.
-                stream.readable = count == asked || stream.finish_announced;
+                if count < asked && !stream.finish_announced {
+                    stream.on_empty();
+                }
                 if !stream.essential {
                     self.traffic.received += count as u64;
                 }
@@ -429,14 +430,13 @@ impl<S: Socket> StreamTable<S> {
                         events.push(StreamEvent::Filled { stream: id, buffer });
                     }
                 } else {
-                    if stream.head == Head::Limited {
-                        stream.head = Head::Received;
+                    if stream.on_shared_receive(count) {
                         self.heads.push(id);
                     }
                     events.push(StreamEvent::Received { stream: id, bytes: self.memory.take(count) });
                 }
             }
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.readable = false,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.on_empty(),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => {
                 self.end(id, reason(&error));
@@ -452,7 +452,7 @@ impl<S: Socket> StreamTable<S> {
         let Some(stream) = self.streams.get_mut(id.0) else { return };
         match stream.socket.receive(&mut [0; DISCARD]) {
             Ok(1..) => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.readable = false,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.on_empty(),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Ok(0) | Err(_) => return self.end(id, CloseReason::Local),
         }

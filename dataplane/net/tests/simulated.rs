@@ -3,6 +3,7 @@
 use crate::common;
 
 use arena::{Arena, BufferRef};
+use base::limits::RECEIVE_CHUNK;
 use base::{CoreId, ListenerId, Monotonic, Now, Random, WallMillis};
 use common::{LISTENER, Node, pattern};
 use pollux_net::sim::{PeerState, SimFaults, SimNetwork, SimStreams};
@@ -310,4 +311,23 @@ fn simulated_listeners_pause_and_end() {
     network.kill_nodes();
     assert_eq!(waiting.state(), PeerState::Finished);
     assert!(network.connect(ADDRESS, peer_address(2)).is_none(), "the listener has ended");
+}
+
+/// The owner can pause a stream only between polls, and has to keep all that has arrived until then.
+#[test]
+fn a_poll_reads_only_one_chunk_ahead_of_the_owner() {
+    let (network, mut node) = listening(1, SimFaults::none());
+    let mut peer = network.connect(ADDRESS, peer_address(1)).unwrap();
+    node.turn_at(at(0), 64);
+    let stream = node.opened[0].0;
+    let sent = pattern(1, 100 + 3 * RECEIVE_CHUNK);
+    peer.write(&sent[..100]);
+    node.turn_at(at(1), 64);
+    peer.write(&sent[100..]);
+    for polls in 1..=3 {
+        node.turn_at(at(2), 64);
+        assert_eq!(node.received(stream).len(), 100 + polls * RECEIVE_CHUNK);
+        assert_eq!(node.streams.next_deadline(), Some(at(2).monotonic), "the loop does not sleep");
+    }
+    assert_eq!(node.received(stream), sent);
 }

@@ -33,8 +33,8 @@ pub enum EndReason {
     #[error("the client sent and received nothing for connections.max.idle.ms ({max_ms} ms)")]
     Idle { max_ms: i64 },
     #[error(
-        "the client sent more requests without reading the responses, and half of [network] receive_budget was used \
-         up by such requests"
+        "requests that cannot begin yet have used up half of [network] receive_budget, and this client has waited \
+         longest. It does not read its responses, or the node is overloaded and needs a larger budget"
     )]
     UnreadResponses,
     #[error(
