@@ -8,11 +8,11 @@ use crate::message::{CoreMessage, NodeMessage, StorageMessage};
 use crate::partition_report::PartitionReport;
 use arena::Buffer;
 use base::counters::{CoreCounters, Counter, Histogram};
-use base::{Monotonic, Now, PartitionId, Uuid, Work};
+use base::{Monotonic, Now, PartitionId, RepeatedEvents, Uuid, Work};
 use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice};
 use link::ToControlPlane;
 use net::Streams;
-use nvme_log::{LogEvent, PressureLevel, ReadError, StopReason, Store};
+use nvme_log::{LogEvent, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
 use nvme_plan::{Completion, Plan};
 use offload::Offload;
 use partition::{JobId, NamespaceSpace, PartitionOutputs, Partitions};
@@ -31,6 +31,8 @@ pub(crate) struct Storage {
     assignments: Option<AssignmentsInProgress>,
     report: Option<PartitionReport>,
     pressure: PressureLevel,
+    /// Keeps a full namespace from filling the log with warnings.
+    refused_slabs: RepeatedEvents,
     is_stopping: bool,
     /// When everything was durable after a stop.
     stopped_at: Option<Monotonic>,
@@ -49,6 +51,7 @@ impl Storage {
             assignments: None,
             report: None,
             pressure: PressureLevel::None,
+            refused_slabs: RepeatedEvents::default(),
             is_stopping: false,
             stopped_at: None,
             failed: None,
@@ -95,7 +98,15 @@ impl Storage {
                 self.assignments = Some(AssignmentsInProgress::begin(assignments, &mut target));
             }
             StorageMessage::ReportPartitions { number } => self.report = Some(PartitionReport::new(number)),
-            StorageMessage::Slabs(reply) => self.store.on_slab_reply(now, reply),
+            StorageMessage::Slabs(reply) => {
+                if matches!(reply, SlabPoolReply::Full { .. }) && self.refused_slabs.begins(now.monotonic, ()) {
+                    tracing::warn!(
+                        "the namespace has no free slab, so producers get KAFKA_STORAGE_ERROR when their partitions need \
+                         more space; delete topics, lower retention, or enlarge data.size or the file system"
+                    );
+                }
+                self.store.on_slab_reply(now, reply);
+            }
             StorageMessage::SaveView { bytes, metadata_offset } => {
                 if let Err(error) = self.store.save_view(bytes, metadata_offset) {
                     tracing::warn!(%error, "cannot store the cluster's metadata; after a restart, clients wait for the control plane");
