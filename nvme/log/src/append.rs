@@ -220,6 +220,9 @@ impl AppendCall<'_> {
         let partition = partitions.get(self.slot).expect("checked before");
         let (header, size) = (&incoming.header, u64::from(incoming.header.size));
         let (shard, is_waiting) = (partition.shard(), !partition.pending().is_empty());
+        if !shards.admits_append(self.now, shard) {
+            return Err(AppendError::Full);
+        }
         let active = partition.bytes().active_extent().filter(|extent| extent.fits(header));
         let needs_extent = active.is_none();
         let (partial, unsubmitted) = active.map_or((0, 0), |active| (active.state().len % BLOCK, active.unsubmitted()));

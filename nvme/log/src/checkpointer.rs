@@ -54,6 +54,23 @@ struct Chunk {
     blobs: Vec<(Option<LogSlot>, usize, usize)>,
 }
 
+impl Chunk {
+    /// Returns how many bytes to write now. Extents are powers of two, so a last blob that crosses `chunk_max` would
+    /// leave its extent half empty. It begins the next chunk instead.
+    fn len_to_write(&self, chunk_max: usize) -> usize {
+        match self.blobs[..] {
+            [.., _, (_, at, _)] if self.bytes.len() > chunk_max => at,
+            _ => self.bytes.len(),
+        }
+    }
+
+    /// Takes off the last blob if it lies behind the `written` bytes.
+    fn take_rest(&mut self, written: usize) -> Option<Chunk> {
+        let (owner, at, len) = self.blobs.pop_if(|(_, at, _)| *at == written)?;
+        Some(Chunk { shard: self.shard, bytes: self.bytes.split_off(at), blobs: vec![(owner, 0, len)] })
+    }
+}
+
 #[derive(Default)]
 struct Round {
     phase: Phase,
@@ -246,10 +263,13 @@ impl Checkpointer {
         let mut budget = SLICE;
         let chunk_max = SLICE.min(self.map.slab_bytes() as usize / 16);
         loop {
-            if let Some(chunk) = &round.chunk {
+            while let Some(chunk) = &round.chunk {
                 let next = round.queue.front().and_then(|slot| resources.partitions.get(*slot)).map(Partition::shard);
                 let is_full = chunk.bytes.len() >= chunk_max || next.is_some_and(|shard| shard != chunk.shard);
-                if (is_full || round.queue.is_empty()) && !self.write_chunk(now, round, resources) {
+                if !is_full && !round.queue.is_empty() {
+                    break;
+                }
+                if !self.write_chunk(now, chunk.len_to_write(chunk_max), round, resources) {
                     return false;
                 }
             }
@@ -266,13 +286,14 @@ impl Checkpointer {
         }
     }
 
-    /// Writes the chunk to an extent of its own. Returns false if there is no space or memory yet.
-    fn write_chunk(&mut self, now: Now, round: &mut Round, resources: &mut Resources) -> bool {
+    /// Writes `len` bytes of the chunk to an extent of their own. Returns false if there is no space or memory yet.
+    fn write_chunk(&mut self, now: Now, len: usize, round: &mut Round, resources: &mut Resources) -> bool {
         let Some(chunk) = &round.chunk else { return true };
         let index = self.shards.iter().position(|storage| storage.shard() == chunk.shard).expect("an own shard");
-        let Some((extent, buffer)) = self.allocate(now, index, chunk.bytes.len(), resources) else { return false };
-        round.in_flight += write(now, extent.start, &chunk.bytes, buffer, resources);
-        let chunk = round.chunk.take().expect("it is there");
+        let Some((extent, buffer)) = self.allocate(now, index, len, resources) else { return false };
+        round.in_flight += write(now, extent.start, &chunk.bytes[..len], buffer, resources);
+        let mut chunk = round.chunk.take().expect("it is there");
+        round.chunk = chunk.take_rest(len);
         for (owner, at, len) in chunk.blobs {
             let place = BlobPlace {
                 block: Block(extent.start.0 + (at / BLOCK_SIZE) as u64),
@@ -393,10 +414,11 @@ impl Checkpointer {
     fn publish(&mut self, round: Round, resources: &mut Resources) {
         let (sequence, start) = (round.start.next_sequence - 1, round.start.position);
         for (storage, (_, needed)) in self.shards.iter_mut().zip(round.directories) {
+            let units = needed.iter().map(|extent| extent.order.units()).sum();
+            resources.shards.on_checkpoint_published(storage.shard(), units);
             storage.publish(needed);
         }
         self.free_unused(resources);
-        resources.shards.on_checkpoint_published();
         resources.journal.trim(self.last_start);
         self.last_start = start;
         resources.backpressure.on_freed();
@@ -468,4 +490,20 @@ fn write(now: Now, start: Block, bytes: &[u8], mut buffer: Buffer, resources: &m
     buffer[bytes.len()..].fill(0);
     let (class, promise) = (Class::Background, resources.page_cache.promise(buffer.len()));
     resources.requests.write(now, class, start, &buffer.freeze(), promise, |_| Purpose::Checkpoint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_blob_that_crosses_the_limit_of_a_chunk_begins_the_next_one() {
+        let mut chunk =
+            Chunk { shard: ShardId(1), bytes: vec![1, 1, 1, 2, 2], blobs: vec![(None, 0, 3), (None, 3, 2)] };
+        assert_eq!([5, 4].map(|limit| chunk.len_to_write(limit)), [5, 3]);
+        assert!(chunk.take_rest(5).is_none());
+        let rest = chunk.take_rest(3).expect("one blob is left");
+        assert_eq!(rest.len_to_write(1), 2, "a single blob is never cut");
+        assert_eq!((chunk.blobs.len(), rest.bytes, rest.blobs), (1, vec![2, 2], vec![(None, 0, 2)]));
+    }
 }

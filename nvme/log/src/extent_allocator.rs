@@ -33,7 +33,7 @@ impl ExtentAllocator {
     /// Adds a slab, except for the parts that hold copies of the superblock.
     pub fn add(&mut self, slab: SlabId, writable: bool) {
         let start = self.map.slab_start(slab);
-        let units = (self.map.slab_blocks / EXTENT_UNIT_BLOCKS) as u32;
+        let units = self.slab_units() as u32;
         let mut added = Slab { start, units, free: units, taken: vec![0; (units as usize).div_ceil(64)], writable };
         for unit in 0..units {
             let range =
@@ -67,6 +67,10 @@ impl ExtentAllocator {
 
     pub fn free_units(&self) -> u64 {
         self.slabs.values().map(|slab| u64::from(slab.free)).sum()
+    }
+
+    pub fn slab_units(&self) -> u64 {
+        self.map.slab_blocks / EXTENT_UNIT_BLOCKS
     }
 
     pub fn total_units(&self) -> u64 {

@@ -74,6 +74,10 @@ impl PartitionQueue {
         self.queue.len()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
     pub fn push(&mut self, slot: LogSlot) {
         let index = slot.0.index();
         if index >= self.queued.len() {

@@ -24,6 +24,12 @@ const QUARANTINE_BATCH: usize = 256;
 /// Expected size of a partition in a checkpoint. There are two checkpoints, and a third while it is written.
 const CHECKPOINT_BYTES: u64 = 24 * 1024;
 const CHECKPOINT_UNITS_MIN: u64 = 4;
+/// A blob also holds the index of its partition's newest extent: 32 bytes for a stretch of 8 KiB.
+const DATA_PER_INDEX_BYTE: u64 = 256;
+/// And it lists the full extents and the segments, in less than 1 KiB for 64 MiB.
+const DATA_PER_LIST_BYTE: u64 = 64 * 1024;
+/// Space for a byte of these indexes and lists: three checkpoints, whose extents may be half empty.
+const SPACE_PER_BLOB_BYTE: u64 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SlabRequest {
@@ -36,6 +42,8 @@ struct Shard {
     id: ShardId,
     extents: ExtentAllocator,
     partitions: usize,
+    /// Units of the newest checkpoint of this run. With many producers, it is larger than expected.
+    newest_checkpoint: u64,
     next_version: u64,
     next_tenancy: u64,
     slab_request: SlabRequest,
@@ -74,6 +82,7 @@ impl Shards {
             id,
             extents,
             partitions: 0,
+            newest_checkpoint: 0,
             next_version,
             next_tenancy,
             slab_request: SlabRequest::None,
@@ -169,8 +178,20 @@ impl Shards {
         self.shard_mut(shard).extents.free(extent);
     }
 
-    /// Old checkpoints were freed, so a slab may be empty.
-    pub fn on_checkpoint_published(&mut self) {
+    /// Returns whether the shard may take an append. Appends make checkpoints larger, for example by new producers. So
+    /// in a full namespace they end while the next start still has room for its checkpoint.
+    pub fn admits_append(&mut self, now: Now, shard: ShardId) -> bool {
+        let is_short = |own: &Shard| own.extents.free_units() < own.newest_checkpoint;
+        let refuses = self.is_full && is_short(self.shard(shard));
+        if refuses {
+            self.request_slab(now, shard, SlabNeed::Data);
+        }
+        !refuses
+    }
+
+    /// The shard has a new checkpoint of so many units. An old one is freed, so a slab may be empty.
+    pub fn on_checkpoint_published(&mut self, shard: ShardId, units: u64) {
+        self.shard_mut(shard).newest_checkpoint = units;
         self.look_for_empty = true;
     }
 
@@ -364,7 +385,7 @@ impl Shards {
             let empty = shard.extents.empty_slabs();
             let keeps_last = shard.partitions > 0 || shard.keeps_ahead;
             let kept = usize::from(keeps_last && empty.len() == shard.extents.slabs().len());
-            if empty.len() <= kept {
+            if empty.len() <= kept || !shard.can_spare_a_slab() {
                 continue;
             }
             self.look_for_empty = true;
@@ -388,12 +409,20 @@ impl Shard {
     /// Units that the checkpoints of the partitions may need.
     fn checkpoint_units(&self) -> u64 {
         let live = (self.partitions as u64 * CHECKPOINT_BYTES).div_ceil(EXTENT_UNIT) + 1;
-        2 * live + CHECKPOINT_UNITS_MIN
+        let all = self.extents.total_units();
+        let newest = all.min(self.partitions as u64 * ExtentOrder::LARGEST.units().min(self.extents.slab_units()));
+        let describing = newest / DATA_PER_INDEX_BYTE + all / DATA_PER_LIST_BYTE;
+        2 * live.max(self.newest_checkpoint) + SPACE_PER_BLOB_BYTE * describing + CHECKPOINT_UNITS_MIN
     }
 
     /// Units that data may not use.
     fn kept_units(&self) -> u64 {
         self.checkpoint_units().min(self.extents.total_units() / 2)
+    }
+
+    /// Returns whether the checkpoints still have their room without an empty slab.
+    fn can_spare_a_slab(&self) -> bool {
+        self.partitions == 0 || self.extents.free_units() >= self.kept_units() + self.extents.slab_units()
     }
 
     fn has_room_for_partition(&self) -> bool {
@@ -483,5 +512,31 @@ mod tests {
         assert_eq!(shards.quarantine_deadline(), Some(at(50).monotonic));
         assert!(shards.poll_quarantine(at(50), &requests) && !shards.is_quarantined(Tenancy(5)));
         assert_eq!(shards.space_use(), free);
+    }
+
+    #[test]
+    fn data_leaves_room_for_checkpoints_with_the_index_of_a_largest_extent() {
+        let blocks = 4 << 20;
+        let plan = FormatPlan { blocks, blocks_max: blocks, cpus: 1, ring_bytes: RING_DEFAULT };
+        let (mut shards, shard) = (Shards::new(1), ShardId(0));
+        shards.add(shard, RegionMap::compute(plan).expect("large enough"), &[SlabId(20), SlabId(21)], 1, 1);
+        shards.on_partition_added(shard);
+        while shards.allocate_data(at(0), shard, ExtentOrder::LARGEST, ExtentOrder::SMALLEST).is_ok() {}
+        // 8,192 entries of 32 bytes, and the rest of the blob.
+        let blob = ExtentOrder::holding(280 << 10).expect("it is small");
+        for order in [blob, ExtentOrder::SMALLEST].repeat(3) {
+            assert!(shards.allocate_for_checkpoint(at(0), shard, order).is_some());
+        }
+    }
+
+    #[test]
+    fn an_empty_slab_stays_if_it_is_the_room_for_checkpoints() {
+        let (mut shards, map) = shards();
+        let shard = shards.shard_mut(ShardId(0));
+        shard.partitions = 1;
+        (1..=2).for_each(|slab| shard.extents.add(SlabId(slab), true));
+        assert!(shard.can_spare_a_slab());
+        shard.allocate_data(map.largest_extent(), map.largest_extent()).expect("the slab is empty");
+        assert!(shard.extents.empty_slabs().len() == 1 && !shard.can_spare_a_slab());
     }
 }

@@ -242,12 +242,12 @@ fn fill(node: &mut Node, random: &mut Random) -> LogSlot {
 }
 
 /// Returns a node that no record fits into any more, except small ones in some partitions.
-fn filled(seed: u64, options: &OpenOptions, config: &LogConfig) -> (Node, Random, Vec<LogSlot>) {
+fn filled(seed: u64, partitions: u128, options: &OpenOptions, config: &LogConfig) -> (Node, Random, Vec<LogSlot>) {
     let (mut node, mut random) = growing(48, 63, seed, options);
     node.disk.set_faults(FaultPlan { growth_refused: PerMillion::ALWAYS, ..FaultPlan::none() });
     node.turns(200);
     let mut slots = Vec::new();
-    for number in 0..96 {
+    for number in 0..partitions {
         let now = node.now;
         slots.push(node.store().create(now, partition(number), 0, config.clone()).expect("created"));
     }
@@ -293,7 +293,7 @@ fn retention_runs_early_when_the_namespace_is_full() {
 #[test]
 fn a_full_namespace_refuses_new_partitions_and_can_be_opened() {
     let options = options(1);
-    let (mut node, mut random, _) = filled(70, &options, &LogConfig::default());
+    let (mut node, mut random, _) = filled(70, 96, &options, &LogConfig::default());
     let mut created = 0u128;
     let refusal = loop {
         let now = node.now;
@@ -416,13 +416,10 @@ fn a_slab_that_one_core_frees_goes_to_another_that_was_refused() {
     }
 }
 
-/// Producer states, with a snapshot for each segment, take more space in a checkpoint than in the journal. So an
-/// opening may have to grow the file.
-#[test]
-fn an_opening_grows_the_file_if_its_checkpoints_need_space() {
-    let options = options(1);
+/// Returns a full node in which new producers have written until an append was refused.
+fn filled_with_producers(partitions: u128, options: &OpenOptions) -> (Node, Random) {
     let config = LogConfig { segment_bytes: 2_000, ..LogConfig::default() };
-    let (mut node, mut random, slots) = filled(71, &options, &config);
+    let (mut node, mut random, slots) = filled(71, partitions, options, &config);
     let shard = node.store().partition(slots[0]).shard();
     let slots: Vec<LogSlot> =
         slots.into_iter().filter(|slot| node.cores[0].store.partition(*slot).shard() == shard).collect();
@@ -436,6 +433,25 @@ fn an_opening_grows_the_file_if_its_checkpoints_need_space() {
         }
     }
     node.settle();
+    (node, random)
+}
+
+#[test]
+fn appends_of_new_producers_end_while_a_full_namespace_can_still_be_opened() {
+    let options = options(1);
+    for partitions in (60..120).step_by(6) {
+        let (node, mut random) = filled_with_producers(partitions, &options);
+        let (disk, mut now) = node.kill();
+        assert_eq!(open(&disk, &options, &mut random, &mut now).store().partition_count() as u128, partitions + 1);
+    }
+}
+
+/// Producer states, with a snapshot for each segment, take more space in a checkpoint than in the journal. So an
+/// opening may have to grow the file.
+#[test]
+fn an_opening_grows_the_file_if_its_checkpoints_need_space() {
+    let options = options(1);
+    let (mut node, mut random) = filled_with_producers(66, &options);
     let held = |store: &Store| -> Vec<(PartitionId, Offset)> {
         let mut held: Vec<_> = store.slots().map(|(slot, id)| (id, store.partition(slot).end())).collect();
         held.sort();
@@ -465,4 +481,29 @@ fn an_opening_grows_the_file_if_its_checkpoints_need_space() {
     node.turns(2_000);
     let (disk, mut now) = node.kill();
     assert_eq!(held(open(&disk, &options, &mut random, &mut now).store()), ends);
+}
+
+/// The journal does not say that the index of a full extent was written. If the first checkpoint took all these indexes
+/// along, it would grow with the replayed data, and a full namespace would not open.
+#[test]
+fn the_checkpoint_of_a_recovery_does_not_hold_the_indexes_of_full_extents() {
+    let options = options(1);
+    let (mut node, mut random) = growing(256, 0, 95, &options);
+    node.turns(2_000);
+    let slot = create(&mut node, 1);
+    // Each batch fills whole blocks, so its journal record is short, and no checkpoint becomes due.
+    let sizes = 16_200..16_384;
+    let bytes = sizes.map(|size| batch(&mut random, 1, size, START.wall)).find(|bytes| bytes.len() == 16_384).unwrap();
+    for _ in 0..2_600 {
+        node.append(slot, &bytes, 0).expect("appended");
+    }
+    node.settle();
+    let used = |node: &mut Node| {
+        let (free, all) = node.store().space_use();
+        all - free
+    };
+    let before = used(&mut node);
+    let (disk, mut now) = node.kill();
+    let mut node = open(&disk, &options, &mut random, &mut now);
+    assert_eq!(used(&mut node) - before, 2 * nvme_format::EXTENT_UNIT, "one unit for the blob, one for the directory");
 }

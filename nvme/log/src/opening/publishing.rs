@@ -198,7 +198,11 @@ impl RecoveryStore {
     fn poll(&mut self, now: Now, plan: &mut Plan) {
         let LoadedStore { resources, checkpointer, .. } = &mut self.loaded;
         if self.stop_reason.is_none() {
-            checkpointer.poll(now, resources);
+            // A blob holds each index that is not on the device yet. So the checkpoint begins when the full extents
+            // have their index blocks. Otherwise it might need more space than a full namespace keeps for it.
+            if checkpointer.is_running() || resources.copy_outs.is_empty() && resources.requests.is_idle() {
+                checkpointer.poll(now, resources);
+            }
             self.copy_out.poll(now, resources);
         }
         resources.requests.submit(plan);
