@@ -286,12 +286,13 @@ impl BrokerPair {
     ) -> Result<MeasuredWindow> {
         self.windows.set(self.windows.get() + 1);
         let topic = format!("window-{}", self.windows.get());
-        prepare_topic(broker.address(), &topic, PARTITIONS, configs)?;
+        let with_log = |fault: &dyn std::fmt::Display| format!("{}: {fault}\n{}", broker.name(), broker.log_tail());
+        prepare_topic(broker.address(), &topic, PARTITIONS, configs).map_err(|fault| with_log(&fault))?;
         let window = compare::window(broker, &self.pids()?, arguments.broker_core, &self.steady, |address| {
             produce(address, &topic, load, seconds, self.kafkas_highest)
         });
-        let window = window.map_err(|fault| format!("{}: {fault}\n{}", broker.name(), broker.log_tail()))?;
-        delete_topic(broker.address(), &topic)?;
+        let window = window.map_err(|fault| with_log(&fault))?;
+        delete_topic(broker.address(), &topic).map_err(|fault| with_log(&fault))?;
         let figures: Vec<String> =
             window.figures().iter().map(|(name, value)| format!("{name} {value:.*}", decimals(*value))).collect();
         println!(
