@@ -70,6 +70,8 @@ fn a_heartbeat_that_came_during_a_pause_keeps_the_member() {
         let code = heartbeat_over_a_pause(&node, &mut client, parts);
         assert_eq!(code, 0, "{:?} after a pause of {parts:?}", ErrorCode::from_code(code));
     }
-    assert!(node.log().contains("the control plane stood still"), "{}", node.log());
+    // Another thread writes the log. A pause that begins in the middle of an event is reported as a slow event.
+    let warnings = ["the control plane stood still", "handling an event took long"];
+    until("a warning about the pause", || warnings.iter().find(|warning| node.log().contains(*warning)));
     assert!(node.stop().success());
 }
