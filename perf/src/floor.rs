@@ -7,7 +7,6 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
@@ -25,15 +24,14 @@ const START_DELAY: Duration = Duration::from_millis(500);
 /// A file that is written from its start on, without the page cache. Its space is free again when it is dropped.
 struct SequentialFile {
     file: File,
-    /// Random bytes, because a virtual disk may compress others.
+    /// The bytes to write. They are random, so that a virtual disk cannot compress them.
     memory: Vec<u8>,
     position: u64,
 }
 
 impl SequentialFile {
     fn create(folder: &Path) -> io::Result<SequentialFile> {
-        static FILES: AtomicU32 = AtomicU32::new(0);
-        let path = folder.join(format!("device-{}-{}", std::process::id(), FILES.fetch_add(1, Ordering::Relaxed)));
+        let path = folder.join(format!("device-{}", std::process::id()));
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::DIRECT | OFlags::CLOEXEC;
         let file = open(&path, flags, Mode::RUSR | Mode::WUSR)?.into();
         std::fs::remove_file(&path)?;

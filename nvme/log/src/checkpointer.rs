@@ -55,8 +55,8 @@ struct Chunk {
 }
 
 impl Chunk {
-    /// Returns how many bytes to write now. Extents are powers of two, so a last blob that crosses `chunk_max` would
-    /// leave its extent half empty. It begins the next chunk instead.
+    /// Returns how many bytes to write now. A last blob that crosses `chunk_max` is left for the next chunk. With that
+    /// blob, the chunk would need an extent of twice the size.
     fn len_to_write(&self, chunk_max: usize) -> usize {
         match self.blobs[..] {
             [.., _, (_, at, _)] if self.bytes.len() > chunk_max => at,

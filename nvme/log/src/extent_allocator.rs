@@ -73,6 +73,10 @@ impl ExtentAllocator {
         self.map.slab_blocks / EXTENT_UNIT_BLOCKS
     }
 
+    pub fn largest_extent(&self) -> ExtentOrder {
+        self.map.largest_extent()
+    }
+
     pub fn total_units(&self) -> u64 {
         self.slabs.values().map(|slab| u64::from(slab.units)).sum()
     }

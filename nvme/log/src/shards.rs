@@ -24,9 +24,9 @@ const QUARANTINE_BATCH: usize = 256;
 /// Expected size of a partition in a checkpoint. There are two checkpoints, and a third while it is written.
 const CHECKPOINT_BYTES: u64 = 24 * 1024;
 const CHECKPOINT_UNITS_MIN: u64 = 4;
-/// A blob also holds the index of its partition's newest extent: 32 bytes for a stretch of 8 KiB.
+/// A checkpoint holds the index of each partition's newest extent. That index takes 32 bytes for 8 KiB of records.
 const DATA_PER_INDEX_BYTE: u64 = 256;
-/// And it lists the full extents and the segments, in less than 1 KiB for 64 MiB.
+/// A checkpoint also lists all extents and segments. These lists take less than 1 KiB for 64 MiB of records.
 const DATA_PER_LIST_BYTE: u64 = 64 * 1024;
 /// Space for a byte of these indexes and lists: three checkpoints, whose extents may be half empty.
 const SPACE_PER_BLOB_BYTE: u64 = 6;
@@ -181,8 +181,7 @@ impl Shards {
     /// Returns whether the shard may take an append. Appends make checkpoints larger, for example by new producers. So
     /// in a full namespace they end while the next start still has room for its checkpoint.
     pub fn admits_append(&mut self, now: Now, shard: ShardId) -> bool {
-        let is_short = |own: &Shard| own.extents.free_units() < own.newest_checkpoint;
-        let refuses = self.is_full && is_short(self.shard(shard));
+        let refuses = self.is_full && self.shard(shard).extents.free_units() < self.shard(shard).newest_checkpoint;
         if refuses {
             self.request_slab(now, shard, SlabNeed::Data);
         }
@@ -410,7 +409,7 @@ impl Shard {
     fn checkpoint_units(&self) -> u64 {
         let live = (self.partitions as u64 * CHECKPOINT_BYTES).div_ceil(EXTENT_UNIT) + 1;
         let all = self.extents.total_units();
-        let newest = all.min(self.partitions as u64 * ExtentOrder::LARGEST.units().min(self.extents.slab_units()));
+        let newest = all.min(self.partitions as u64 * self.extents.largest_extent().units());
         let describing = newest / DATA_PER_INDEX_BYTE + all / DATA_PER_LIST_BYTE;
         2 * live.max(self.newest_checkpoint) + SPACE_PER_BLOB_BYTE * describing + CHECKPOINT_UNITS_MIN
     }
@@ -522,7 +521,7 @@ mod tests {
         shards.add(shard, RegionMap::compute(plan).expect("large enough"), &[SlabId(20), SlabId(21)], 1, 1);
         shards.on_partition_added(shard);
         while shards.allocate_data(at(0), shard, ExtentOrder::LARGEST, ExtentOrder::SMALLEST).is_ok() {}
-        // 8,192 entries of 32 bytes, and the rest of the blob.
+        // The index of a largest extent takes 256 KiB. The other fields of the blob take 24 KiB.
         let blob = ExtentOrder::holding(280 << 10).expect("it is small");
         for order in [blob, ExtentOrder::SMALLEST].repeat(3) {
             assert!(shards.allocate_for_checkpoint(at(0), shard, order).is_some());

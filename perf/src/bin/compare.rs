@@ -173,7 +173,7 @@ const SCENARIOS: &[Scenario] = &[
         large(16),
         &[Target::AtLeast("MiB/s", 0.7)],
     ),
-    // These producers have 16 * 5 * 64 KiB = 5 MiB in flight, so no broker can flush less often.
+    // These producers wait once 16 * 5 batches of 64 KiB are unanswered. So a broker has to flush every 5 MiB.
     scenario("flush-limit", FLUSH, Reference::Device { flush_mib: Some(5) }, large(16), &[]),
     scenario("flush-at-10", FLUSH, DEFAULTS, Load::Share(0.1), &[Target::AtMost("p99 ms", 1.2)]),
     scenario("flush-at-30", FLUSH, DEFAULTS, Load::Share(0.3), &[Target::AtMost("p99 ms", 0.9)]),

@@ -70,7 +70,7 @@ impl Publishing {
             };
             stores.push(RecoveryStore::new(seed, partitions, options, arena.clone()));
         }
-        // Zeroes in new slabs make flushes faster. Under `Durability::Cache`, no producer waits for those.
+        // Zeroes in new slabs make flushes faster. Under `Durability::Cache`, no producer waits for a flush.
         let zeroes_slabs = options.durability == Durability::Flush;
         let slab_pool = SlabPool::new(map, geometry, cores, owners, rings_to_zero.filter(|_| zeroes_slabs));
         Publishing { cores, stores, slab_pool, requests: HashMap::new(), next_token: FIRST_TOKEN, previous_storage }
