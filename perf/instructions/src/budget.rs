@@ -1,6 +1,7 @@
 //! The budget file: what each case may cost, by the names of its costs.
 
 use crate::costs::{Cost, Costs, is_stage, names};
+use perf::nodes;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -15,6 +16,8 @@ const NOISE_CALLS_PER_INSTRUCTION: f64 = 2e-6;
 /// For large batches, the loop sleeps while the device works. How often it is woken depends on the device, and changes
 /// the number of system calls for each MB by up to this share.
 const NOISE_OF_MANY_CALLS: f64 = 0.3;
+/// A case that exceeds its budget runs at most so many times more.
+const REPEATS_MAX: usize = 2;
 
 const HEADER: &str = "\
 # What one produce request may cost on the thread of a data core. `.ci/run budget` fails when something takes 10 % more.
@@ -70,6 +73,28 @@ impl Budget {
             exceeds.then(|| format!("In the case `{case}`, `{name}` takes {amount}{unit}, and its budget is {budget}."))
         };
         measured.lines.iter().filter_map(excess).collect()
+    }
+
+    /// Lets `measure` repeat the cases that exceed their budget, and returns the lowest costs of all runs. A machine
+    /// that stalls adds work that timers start to one run. More expensive code adds to every run.
+    pub fn confirm(
+        &self,
+        mut measured: Vec<Costs>,
+        mut measure: impl FnMut(&[&str]) -> nodes::Result<Vec<Costs>>,
+    ) -> nodes::Result<Vec<Costs>> {
+        for _ in 0..REPEATS_MAX {
+            let exceeding = measured.iter().filter(|costs| !self.excesses(costs).is_empty());
+            let cases: Vec<&str> = exceeding.map(|costs| &*costs.case).collect();
+            if cases.is_empty() {
+                break;
+            }
+            for again in measure(&cases)? {
+                let at = measured.iter().position(|costs| costs.case == again.case).expect("the case was asked for");
+                let lowest = measured.remove(at).lowest(again);
+                measured.insert(at, lowest);
+            }
+        }
+        Ok(measured)
     }
 
     /// Whether some cost is so far below its budget that it could grow unnoticed.
@@ -139,5 +164,21 @@ mod tests {
         assert_eq!(read, budget);
         let figures = ["alone", "many"].map(|case| (read.of(case, OTHER), read.of(case, SYSTEM_CALLS)));
         assert_eq!(figures, [(Some(12.0), Some(4.0)), (Some(6.0), None)]);
+    }
+
+    #[test]
+    fn an_excess_counts_only_if_every_run_shows_it() {
+        let run = |amount| vec![costs("alone", &[(OTHER, amount)]), costs("many", &[(OTHER, 100.0)])];
+        let mut budget = Budget::default();
+        budget.update(&run(100.0));
+        for (amounts, excesses) in [(&[100.0][..], 0), (&[130.0, 100.0], 0), (&[130.0, 112.0, 120.0], 1)] {
+            let mut later = amounts[1..].iter();
+            let confirmed = budget.confirm(run(amounts[0]), |cases| {
+                assert_eq!(cases, ["alone"]);
+                Ok(vec![costs("alone", &[(OTHER, *later.next().ok_or("a run too many")?)])])
+            });
+            let confirmed = confirmed.expect("the runs suffice");
+            assert_eq!((budget.excesses(&confirmed[0]).len(), later.len()), (excesses, 0), "{amounts:?}");
+        }
     }
 }

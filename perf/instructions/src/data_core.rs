@@ -1,5 +1,6 @@
 //! The thread of the data core, seen from outside: whether it sleeps, and a way to hold it while requests are sent.
 
+use crate::cpus::Cpus;
 use perf::nodes::Result;
 use perf::nodes::process;
 use rustix::process::Signal;
@@ -12,11 +13,12 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug)]
 pub struct DataCore {
     pid: u32,
+    cpus: Cpus,
 }
 
 impl DataCore {
-    pub fn new(pid: u32) -> DataCore {
-        DataCore { pid }
+    pub fn new(pid: u32, cpus: Cpus) -> DataCore {
+        DataCore { pid, cpus }
     }
 
     /// Waits until the loop has nothing left to do and sleeps in the kernel.
@@ -44,7 +46,7 @@ impl DataCore {
             if Instant::now() > until {
                 return Err(format!("process {} is in state {state:?} instead of {wanted}", self.pid).into());
             }
-            std::thread::yield_now();
+            self.cpus.let_node_run();
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The cases that are measured: a load, and when the node acknowledges.
 
 use crate::callgrind::{self, Counter};
+use crate::cpus::Cpus;
 use crate::data_core::DataCore;
 use crate::lockstep::Lockstep;
 use crate::profile::Profile;
@@ -50,23 +51,23 @@ impl Load {
 }
 
 /// Starts a node with one data core and runs these loads on it, one after the other. Returns the windows of each.
-pub fn run(durability: &str, settings: &[String], loads: &[&'static Load]) -> Result<Vec<Vec<Profile>>> {
+pub fn run(cpus: Cpus, durability: &str, settings: &[String], loads: &[&'static Load]) -> Result<Vec<Vec<Profile>>> {
     let counts = Scratch::new("callgrind")?;
     let mut own = vec!["cores=1".to_owned(), format!("durability=\"{durability}\"")];
     own.extend_from_slice(settings);
-    let prefix = callgrind::prefix(counts.path());
+    let prefix = [cpus.prefix(), callgrind::prefix(counts.path())].concat();
     let mut node = Pollux::start_new(&BrokerOptions { own, prefix, ..BrokerOptions::default() })?;
     let mut counter = Counter::new(node.dataplane()?, counts.path());
+    let core = DataCore::new(node.dataplane()?, cpus);
     prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
-    warm_up(&node, &CACHE_FILLER, CACHE_FILLER.rounds)?;
-    let windows = loads.iter().map(|load| windows(&node, &mut counter, load)).collect::<Result<_>>()?;
+    warm_up(&node, core, &CACHE_FILLER, CACHE_FILLER.rounds)?;
+    let windows = loads.iter().map(|load| windows(&node, core, &mut counter, load)).collect::<Result<_>>()?;
     node.stop()?;
     Ok(windows)
 }
 
 /// Opens the connections of a load, and sends rounds that are not counted.
-fn warm_up(node: &Pollux, load: &Load, rounds: usize) -> Result<Lockstep> {
-    let core = DataCore::new(node.dataplane()?);
+fn warm_up(node: &Pollux, core: DataCore, load: &Load, rounds: usize) -> Result<Lockstep> {
     let mut lockstep = Lockstep::open(node.address(), core, (TOPIC, PARTITIONS), load.connections, load.size)?;
     for _ in 0..rounds {
         lockstep.round()?;
@@ -74,9 +75,8 @@ fn warm_up(node: &Pollux, load: &Load, rounds: usize) -> Result<Lockstep> {
     Ok(lockstep)
 }
 
-fn windows(node: &Pollux, counter: &mut Counter, load: &Load) -> Result<Vec<Profile>> {
-    let core = DataCore::new(node.dataplane()?);
-    let mut lockstep = warm_up(node, load, WARM_UP_ROUNDS)?;
+fn windows(node: &Pollux, core: DataCore, counter: &mut Counter, load: &Load) -> Result<Vec<Profile>> {
+    let mut lockstep = warm_up(node, core, load, WARM_UP_ROUNDS)?;
     let window = |_| {
         core.wait_until_asleep()?;
         counter.reset()?;

@@ -5,6 +5,7 @@ mod attribution;
 mod budget;
 mod callgrind;
 mod costs;
+mod cpus;
 mod data_core;
 mod load;
 mod lockstep;
@@ -17,6 +18,7 @@ mod table;
 use budget::Budget;
 use clap::Parser;
 use costs::Costs;
+use cpus::Cpus;
 use load::{DURABILITIES, LOADS, Load};
 use perf::nodes::Result;
 use perf::nodes::subject;
@@ -50,17 +52,24 @@ struct Arguments {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let measured = measure(&arguments)?;
-    print!("{}", table::table(&measured));
-    if arguments.functions > 0 {
-        measured.iter().for_each(|costs| print!("{}", table::functions(costs, arguments.functions)));
-    }
     let path = arguments.budget.display();
     let mut budget = match std::fs::read_to_string(&arguments.budget) {
         Ok(text) => Budget::parse(&text).map_err(|error| format!("{path}: {error}"))?,
         Err(_) if arguments.update => Budget::default(),
         Err(error) => return Err(format!("{path}: {error}").into()),
     };
+    let cpus = Cpus::divide()?;
+    let mut measured = measure(cpus, &arguments.settings, |case| case.contains(&arguments.only))?;
+    if !arguments.update {
+        measured = budget.confirm(measured, |cases| {
+            println!("These cases exceed their budget, and run again: {}.", cases.join("; "));
+            measure(cpus, &arguments.settings, |case| cases.contains(&case))
+        })?;
+    }
+    print!("{}", table::table(&measured));
+    if arguments.functions > 0 {
+        measured.iter().for_each(|costs| print!("{}", table::functions(costs, arguments.functions)));
+    }
     if arguments.update {
         budget.update(&measured);
         std::fs::write(&arguments.budget, budget.text()).map_err(|error| format!("{path}: {error}"))?;
@@ -81,19 +90,19 @@ fn main() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn measure(arguments: &Arguments) -> Result<Vec<Costs>> {
+fn measure(cpus: Cpus, settings: &[String], is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Costs>> {
     let program = subject::program()?;
     let executable = std::fs::read(&program)?;
     let mut lines = SourceLines::parse(&executable)?;
     let name = |load: &Load, durability: &str| format!("{}, {durability}", load.name);
     let mut measured = Vec::new();
     for durability in DURABILITIES {
-        let wanted = |load: &&'static Load| name(load, durability).contains(&arguments.only);
+        let wanted = |load: &&'static Load| is_wanted(&name(load, durability));
         let loads: Vec<&'static Load> = LOADS.iter().filter(wanted).collect();
         if loads.is_empty() {
             continue;
         }
-        let windows = load::run(durability, &arguments.settings, &loads)?;
+        let windows = load::run(cpus, durability, settings, &loads)?;
         for (load, windows) in loads.into_iter().zip(windows) {
             let mut costs = Vec::new();
             for window in windows {

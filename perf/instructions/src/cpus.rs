@@ -1,0 +1,58 @@
+//! Gives the measured node one CPU, and this program the others.
+//!
+//! A node with a CPU to spare spins before it sleeps if requests follow each other quickly. Under Valgrind they do so
+//! only on a fast machine, so the counts would depend on the machine. A node with one CPU never spins.
+
+use perf::nodes::Result;
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+#[derive(Clone, Copy, Debug)]
+pub struct Cpus {
+    of_node: usize,
+    /// There is only one CPU, so this program runs there too.
+    is_shared: bool,
+}
+
+impl Cpus {
+    /// Chooses the node's CPU, and moves the calling thread off it.
+    pub fn divide() -> Result<Cpus> {
+        let mut own = sched_getaffinity(None)?;
+        let of_node = (0..CpuSet::MAX_CPU).rfind(|cpu| own.is_set(*cpu)).expect("a thread has a CPU");
+        own.unset(of_node);
+        let is_shared = own.count() == 0;
+        if !is_shared {
+            sched_setaffinity(None, &own)?;
+        }
+        Ok(Cpus { of_node, is_shared })
+    }
+
+    /// The beginning of a command line that runs a program on the node's CPU.
+    pub fn prefix(self) -> Vec<String> {
+        ["taskset", "-c", &self.of_node.to_string()].map(str::to_owned).into()
+    }
+
+    /// Yields the CPU only if the node needs it. Another process would keep it for milliseconds, and after such a pause
+    /// the node writes a commit marker, which would be counted.
+    pub fn let_node_run(self) {
+        if self.is_shared {
+            std::thread::yield_now();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_program_leaves_the_cpu_of_the_node_unless_it_has_no_other() {
+        let own = || sched_getaffinity(None).expect("a thread has CPUs");
+        let divide_until_one_is_left = move || {
+            for left in (1..=own().count()).rev() {
+                let cpus = Cpus::divide().expect("a thread may give up a CPU");
+                assert_eq!((cpus.is_shared, own().is_set(cpus.of_node)), (left == 1, left == 1));
+            }
+        };
+        std::thread::spawn(divide_until_one_is_left).join().expect("the assertions hold");
+    }
+}
