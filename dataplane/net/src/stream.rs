@@ -67,12 +67,12 @@ impl Target {
 
 /// What the next receive without a target may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Head {
-    Unlimited,
+pub(crate) enum NextReceive {
+    UpToReadAhead,
     /// At most `HEAD_BYTES`. The last frame was long, so the next one probably gets a buffer of its own too.
-    Limited,
+    HeadOnly,
     /// Nothing until the next poll. Before it, the session sees the bytes, and may provide a buffer or pause.
-    Received,
+    AfterNextPoll,
 }
 
 #[derive(Debug)]
@@ -88,7 +88,7 @@ pub(crate) struct Stream<S> {
     pub(crate) paused: bool,
     pub(crate) essential: bool,
     pub(crate) target: Option<Target>,
-    pub(crate) head: Head,
+    pub(crate) next_receive: NextReceive,
     /// Bytes received without a target since the socket was empty, or since the stream had to wait for the next poll.
     read_ahead: usize,
     pub(crate) queue: SendQueue,
@@ -122,7 +122,7 @@ impl<S: Socket> Stream<S> {
             paused: false,
             essential: false,
             target: None,
-            head: Head::Unlimited,
+            next_receive: NextReceive::UpToReadAhead,
             read_ahead: 0,
             queue: SendQueue::default(),
             in_receiving: false,
@@ -134,7 +134,7 @@ impl<S: Socket> Stream<S> {
     /// Whether received bytes are wanted: for the owner, or to drop them until the peer has finished.
     pub(crate) fn is_read(&self) -> bool {
         match self.phase {
-            Phase::Open => !self.paused && !self.peer_finished && self.head != Head::Received,
+            Phase::Open => !self.paused && !self.peer_finished && self.next_receive != NextReceive::AfterNextPoll,
             Phase::Sending(_) => false,
             Phase::Lingering(_) => true,
         }
@@ -142,7 +142,8 @@ impl<S: Socket> Stream<S> {
 
     /// The part of the shared receive memory that the next receive call may fill.
     pub(crate) fn share_of<'a>(&self, room: &'a mut [u8]) -> &'a mut [u8] {
-        let most = if self.head == Head::Limited { HEAD_BYTES } else { READ_AHEAD_MAX - self.read_ahead };
+        let most =
+            if self.next_receive == NextReceive::HeadOnly { HEAD_BYTES } else { READ_AHEAD_MAX - self.read_ahead };
         let len = room.len().min(most);
         &mut room[..len]
     }
@@ -152,9 +153,9 @@ impl<S: Socket> Stream<S> {
         if self.readable && !self.essential {
             self.read_ahead += count;
         }
-        let waits = self.head == Head::Limited || self.read_ahead >= READ_AHEAD_MAX;
+        let waits = self.next_receive == NextReceive::HeadOnly || self.read_ahead >= READ_AHEAD_MAX;
         if waits {
-            (self.head, self.read_ahead) = (Head::Received, 0);
+            (self.next_receive, self.read_ahead) = (NextReceive::AfterNextPoll, 0);
         }
         waits
     }

@@ -3,7 +3,7 @@
 
 use crate::receive_memory::ReceiveMemory;
 use crate::send_queue::SendQueue;
-use crate::stream::{Head, LONG, Phase, Sent, Socket, Stream, Target, reason};
+use crate::stream::{LONG, NextReceive, Phase, Sent, Socket, Stream, Target, reason};
 use crate::{Close, CloseReason, StreamEvent, StreamId, Traffic};
 use arena::{Arena, Buffer, BufferRef, Parcel};
 use base::{Monotonic, Now, Slots, TimerWheel};
@@ -43,7 +43,7 @@ pub struct StreamTable<S> {
     memory: ReceiveMemory,
     streams: Slots<Stream<S>>,
     ready: ReadyStreams,
-    /// Streams whose owner has to see the received bytes first. More follows in the next poll (`Head::Received`).
+    /// Streams whose owner has to see the received bytes first. More follows in the next poll.
     heads: Vec<StreamId>,
     /// Paused streams whose peers have finished. The next poll reports them.
     finishing: Vec<StreamId>,
@@ -193,13 +193,15 @@ impl<S: Socket> StreamTable<S> {
         assert!(filled < buffer.len(), "the buffer has room");
         let Some(stream) = self.streams.get_mut(id.0) else { return };
         assert!(stream.target.is_none(), "a stream has one buffer at a time");
-        stream.head = if buffer.len() >= LONG { Head::Limited } else { Head::Unlimited };
+        stream.next_receive = if buffer.len() >= LONG { NextReceive::HeadOnly } else { NextReceive::UpToReadAhead };
         stream.target = Some(Target { buffer, filled });
     }
 
     pub(crate) fn limit_head(&mut self, id: StreamId) {
-        if let Some(stream) = self.streams.get_mut(id.0).filter(|stream| stream.head == Head::Unlimited) {
-            stream.head = Head::Limited;
+        if let Some(stream) =
+            self.streams.get_mut(id.0).filter(|stream| stream.next_receive == NextReceive::UpToReadAhead)
+        {
+            stream.next_receive = NextReceive::HeadOnly;
         }
     }
 
@@ -284,8 +286,8 @@ impl<S: Socket> StreamTable<S> {
         }
         for id in self.heads.drain(..) {
             if let Some(stream) = self.streams.get_mut(id.0) {
-                if stream.head == Head::Received {
-                    stream.head = Head::Unlimited;
+                if stream.next_receive == NextReceive::AfterNextPoll {
+                    stream.next_receive = NextReceive::UpToReadAhead;
                 }
                 self.ready.add(id, stream);
             }

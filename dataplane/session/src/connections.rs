@@ -188,7 +188,7 @@ impl Connections {
             ConnectionStep::Pause { for_last } => {
                 connection.pause(context.net);
                 if let Some(first) = self.paused.add(stream, connection.leave_receive_memory()) {
-                    self.end(context, first, EndReason::UnreadResponses);
+                    self.end(context, first, EndReason::WaitingRequestsOverBudget);
                     self.paused.remove(first);
                 }
                 if for_last {

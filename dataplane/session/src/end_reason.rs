@@ -36,7 +36,7 @@ pub enum EndReason {
         "requests that cannot begin yet have used up half of [network] receive_budget, and this client has waited \
          longest. It does not read its responses, or the node is overloaded and needs a larger budget"
     )]
-    UnreadResponses,
+    WaitingRequestsOverBudget,
     #[error(
         "the client waited longest to send a large request to the control plane, and the {LARGE_REQUESTS_MIB} MiB of \
          memory for clients that wait to do so were used up"

@@ -241,7 +241,7 @@ fn requests_of_clients_that_read_nothing_take_limited_memory() {
     }
     assert!(world.arena.used_bytes() < 2 * SHARE, "{} bytes of the receive memory are held", world.arena.used_bytes());
     // If their requests exceed the limit, the connection that has waited longest ends.
-    assert!(world.ended.iter().all(|reason| *reason == EndReason::UnreadResponses), "{:?}", world.ended);
+    assert!(world.ended.iter().all(|reason| *reason == EndReason::WaitingRequestsOverBudget), "{:?}", world.ended);
     let open = peers.iter().filter(|peer| peer.state() == PeerState::Open).count();
     assert!(open > 5, "{open} are open");
     // A client that begins to read gets the responses to all its requests.

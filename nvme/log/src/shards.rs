@@ -179,7 +179,7 @@ impl Shards {
     }
 
     /// Returns whether the shard may take an append. Appends make checkpoints larger, for example by new producers. So
-    /// in a full namespace they end while the next start still has room for its checkpoint.
+    /// a full namespace refuses appends, and asks for a slab, once a checkpoint as large as the last no longer fits.
     pub fn admits_append(&mut self, now: Now, shard: ShardId) -> bool {
         let refuses = self.is_full && self.shard(shard).extents.free_units() < self.shard(shard).newest_checkpoint;
         if refuses {
@@ -407,11 +407,11 @@ impl Shard {
 
     /// Units that the checkpoints of the partitions may need.
     fn checkpoint_units(&self) -> u64 {
-        let live = (self.partitions as u64 * CHECKPOINT_BYTES).div_ceil(EXTENT_UNIT) + 1;
+        let estimated = (self.partitions as u64 * CHECKPOINT_BYTES).div_ceil(EXTENT_UNIT) + 1;
         let all = self.extents.total_units();
-        let newest = all.min(self.partitions as u64 * self.extents.largest_extent().units());
-        let describing = newest / DATA_PER_INDEX_BYTE + all / DATA_PER_LIST_BYTE;
-        2 * live.max(self.newest_checkpoint) + SPACE_PER_BLOB_BYTE * describing + CHECKPOINT_UNITS_MIN
+        let newest_extents = all.min(self.partitions as u64 * self.extents.largest_extent().units());
+        let indexes_and_lists = newest_extents / DATA_PER_INDEX_BYTE + all / DATA_PER_LIST_BYTE;
+        2 * estimated.max(self.newest_checkpoint) + SPACE_PER_BLOB_BYTE * indexes_and_lists + CHECKPOINT_UNITS_MIN
     }
 
     /// Units that data may not use.

@@ -75,8 +75,8 @@ impl Budget {
         measured.lines.iter().filter_map(excess).collect()
     }
 
-    /// Lets `measure` repeat the cases that exceed their budget, and returns the lowest costs of all runs. A machine
-    /// that stalls adds work that timers start to one run. More expensive code adds to every run.
+    /// Lets `measure` repeat the cases that exceed their budget, and returns the lowest costs of all runs. A stall
+    /// makes timers fire, which raises the costs of that run only. More expensive code raises them in every run.
     pub fn confirm(
         &self,
         mut measured: Vec<Costs>,

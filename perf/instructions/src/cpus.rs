@@ -31,8 +31,8 @@ impl Cpus {
         ["taskset", "-c", &self.of_node.to_string()].map(str::to_owned).into()
     }
 
-    /// Yields the CPU only if the node needs it. Another process would keep it for milliseconds, and after such a pause
-    /// the node writes a commit marker, which would be counted.
+    /// Yields only if this program shares the node's CPU. Otherwise a yield could give the CPU to an unrelated process
+    /// for milliseconds. The idle node would then write a commit marker, which would be counted.
     pub fn let_node_run(self) {
         if self.is_shared {
             std::thread::yield_now();
