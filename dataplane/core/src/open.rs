@@ -84,6 +84,7 @@ impl Shared {
             index_cache: self.share(network.index_budget),
             retention_interval: Duration::from_millis(retention_interval as u64),
             zero_ahead: !self.options.ephemeral && !self.device.writes_new_space(),
+            bytes_max: self.options.config.data.size.unwrap_or(0),
             ..StoreOptions::default()
         }
     }

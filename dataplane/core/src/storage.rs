@@ -33,6 +33,8 @@ pub(crate) struct Storage {
     pressure: PressureLevel,
     /// Keeps a full namespace from filling the log with warnings.
     refused_slabs: RepeatedEvents,
+    /// The same for checkpoints that leave out producers.
+    producers_left_out: RepeatedEvents,
     is_stopping: bool,
     /// When everything was durable after a stop.
     stopped_at: Option<Monotonic>,
@@ -52,6 +54,7 @@ impl Storage {
             report: None,
             pressure: PressureLevel::None,
             refused_slabs: RepeatedEvents::default(),
+            producers_left_out: RepeatedEvents::default(),
             is_stopping: false,
             stopped_at: None,
             failed: None,
@@ -166,6 +169,11 @@ impl Storage {
                 self.partitions.on_log_event(core.now, &mut self.store, event);
             }
             LogEvent::Pressure { level } => self.pressure = level,
+            LogEvent::ProducersLeftOut { partition, count } => {
+                if self.producers_left_out.begins(core.now.monotonic, ()) {
+                    warn_of_producers_left_out(partition, count);
+                }
+            }
             LogEvent::ViewSaved { .. } => {}
             LogEvent::Stopped => {
                 self.stopped_at = Some(core.now.monotonic);
@@ -322,4 +330,13 @@ impl Storage {
             counters.set(gauge, value);
         }
     }
+}
+
+pub(crate) fn warn_of_producers_left_out(partition: PartitionId, count: usize) {
+    tracing::warn!(
+        %partition,
+        count,
+        "the partition has more producers than a checkpoint can hold, so a restart forgets those that were idle longest; \
+         let clients reuse their producers, or lower producer.id.expiration.ms"
+    );
 }

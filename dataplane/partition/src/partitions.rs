@@ -160,6 +160,7 @@ impl Partitions {
             LogEvent::Truncated { .. }
             | LogEvent::Deleted { .. }
             | LogEvent::Unreadable { .. }
+            | LogEvent::ProducersLeftOut { .. }
             | LogEvent::Committed { .. }
             | LogEvent::ViewSaved { .. }
             | LogEvent::Pressure { .. }

@@ -1,7 +1,7 @@
 //! The blob of a partition in a checkpoint. It contains everything that a recovery needs to know about the partition,
 //! so recovery does not read extents. The directory that names a blob contains its CRC.
 
-use crate::codec::{FieldReader, Malformed, Sink, Stored, encode_count, stored};
+use crate::codec::{FieldReader, Length, Malformed, Sink, Stored, encode_count, stored};
 use crate::extent::ExtentAddress;
 use crate::index::IndexEntry;
 use base::{LeaderEpoch, Offset, PartitionId, Position, ProducerEpoch, ProducerId, Sequence, Tenancy, WallMillis};
@@ -278,6 +278,23 @@ impl PartitionBlob {
         bytes
     }
 
+    /// Encodes the blob in at most `limit` bytes, as far as it can do so without losing records or transactions. It
+    /// leaves out the oldest snapshots first, and then the producers that were idle longest. Returns the bytes, and the
+    /// number of these producers.
+    pub fn encode_within(mut self, limit: usize) -> (Vec<u8>, usize) {
+        let whole = self.encode();
+        let mut excess = whole.len().saturating_sub(limit);
+        if excess == 0 {
+            return (whole, 0);
+        }
+        self.snapshots.retain(|snapshot| !leave_out(snapshot, &mut excess));
+        let producers = self.producers.len();
+        self.producers.sort_unstable_by_key(|state| state.last_offset);
+        self.producers.retain(|state| state.transaction.is_some() || !leave_out(state, &mut excess));
+        self.producers.sort_unstable_by_key(|state| state.id);
+        (self.encode(), producers - self.producers.len())
+    }
+
     pub fn decode(bytes: &[u8]) -> Result<PartitionBlob, Malformed> {
         let mut reader = FieldReader::new(bytes);
         let (magic, layout): (u32, u16) = reader.read()?;
@@ -329,4 +346,12 @@ impl PartitionBlob {
         let bytes: u64 = self.tail.iter().map(|part| u64::from(part.len)).sum();
         at == self.end_position.0 && bytes == self.tail_bytes.len() as u64 && self.log_start <= self.end
     }
+}
+
+/// Returns whether a blob is still too long by some `excess`, and subtracts the length of `part` from it.
+fn leave_out<'a>(part: &impl Stored<'a>, excess: &mut usize) -> bool {
+    let (is_too_long, mut length) = (*excess > 0, Length(0));
+    part.encode(&mut length);
+    *excess = excess.saturating_sub(length.0);
+    is_too_long
 }

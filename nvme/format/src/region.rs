@@ -104,6 +104,12 @@ impl RegionMap {
         Ok(map)
     }
 
+    /// Returns the map of the same file with a size limit of `bytes`, if that is higher. Slabs keep their size.
+    pub fn enlarged_to(self, bytes: u64) -> RegionMap {
+        let blocks = (bytes / BLOCK).min(self.slabs.0 + ENLARGED_SLABS_MAX * self.slab_blocks);
+        RegionMap { blocks_max: self.blocks_max.max(blocks), ..self }
+    }
+
     /// Returns the blocks of the four superblock copies. Each pair has one copy at each end of the first GiB, so the
     /// two writes of an update go to different ends.
     pub fn superblock_copies(&self) -> [Block; SUPERBLOCK_COPIES] {
@@ -198,6 +204,9 @@ impl RegionMap {
             && self.slab_blocks <= SLAB_MAX / BLOCK
     }
 }
+
+/// A file whose size limit is raised gets at most so many slabs, because a data core searches the list of all slabs.
+const ENLARGED_SLABS_MAX: u64 = 16 * 1024;
 
 /// Number of bytes by which a file grows at once.
 pub const GROWTH_STEP: u64 = 256 * MIB;

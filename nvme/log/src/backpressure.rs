@@ -72,7 +72,7 @@ impl Backpressure {
         self.anyone_waits && self.was_freed
     }
 
-    /// Ends a turn. `is_idle`: no request is in flight. The ring has `used` of its `blocks` in use.
+    /// Ends a turn. `is_idle`: no request is in flight. A checkpoint will free `used` of the ring's `blocks`.
     pub fn end_turn(&mut self, now: Now, is_idle: bool, (used, blocks): (u64, u64), events: &mut Vec<LogEvent>) {
         let level = level_of(used, blocks);
         if level != self.level {

@@ -4,7 +4,7 @@
 //! partitions go on: a blob may contain changes from behind that place, and a replay skips them. A directory for each
 //! shard follows, and when everything is flushed, the roots.
 
-use crate::api::LogSlot;
+use crate::api::{LogEvent, LogSlot};
 use crate::checkpoint_storage::CheckpointStorage;
 use crate::device_requests::Purpose;
 use crate::journal::{JournalMark, RingShare};
@@ -277,7 +277,7 @@ impl Checkpointer {
                 return false;
             }
             if let Some(slot) = round.queue.pop_front() {
-                budget = budget.saturating_sub(round.add_blob(slot, resources));
+                budget = budget.saturating_sub(round.add_blob(slot, self.map.largest_extent(), resources));
             } else if round.chunk.is_none() {
                 let Some(bytes) = self.view.take_blob() else { return true };
                 let blobs = vec![(None, 0, bytes.len())];
@@ -448,11 +448,14 @@ impl Round {
         (self.phase, self.in_flight) = (next, 1);
     }
 
-    /// Adds the blob of a partition to the chunk. Returns its length.
-    fn add_blob(&mut self, slot: LogSlot, resources: &mut Resources) -> usize {
-        let Resources { partitions, journal, copy_outs, .. } = resources;
+    /// Adds the blob of a partition to the chunk, cut to fit the `largest` extent. Returns its length.
+    fn add_blob(&mut self, slot: LogSlot, largest: ExtentOrder, resources: &mut Resources) -> usize {
+        let Resources { partitions, journal, copy_outs, events, .. } = resources;
         let Some(partition) = partitions.get_mut(slot) else { return 0 };
-        let blob = partition.take_blob(journal.staged()).encode();
+        let (blob, left_out) = partition.take_blob(journal.staged()).encode_within(largest.bytes() as usize);
+        if left_out > 0 {
+            events.push(LogEvent::ProducersLeftOut { partition: partition.id(), count: left_out });
+        }
         let waits = partition.bytes().writes_wanted();
         if !waits.is_empty() {
             self.waits.insert(slot, waits);

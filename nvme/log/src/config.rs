@@ -75,6 +75,8 @@ pub struct StoreOptions {
     /// New rings are filled with zeroes before use. Under `Durability::Flush`, so is the new space of a file that grows
     /// slowly (nvme/README.md rule 13).
     pub zero_ahead: bool,
+    /// An opening raises the size limit in the superblock to this, if it is lower.
+    pub bytes_max: u64,
 }
 
 impl Default for StoreOptions {
@@ -96,6 +98,7 @@ impl Default for StoreOptions {
             read_deadline: Duration::from_secs(10),
             high_watermark_interval: Duration::from_secs(5),
             zero_ahead: true,
+            bytes_max: 0,
         }
     }
 }

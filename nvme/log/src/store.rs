@@ -95,10 +95,13 @@ impl Store {
                 resources.journal.end(&mut resources.memory, &resources.partitions);
             }
             checkpointer.poll(now, resources);
-            let Resources { partitions, journal, memory, requests, backpressure, events, .. } = resources;
+            let Resources { partitions, journal, memory, requests, backpressure, events, shards, .. } = resources;
             journal.poll_marker(now, memory);
             journal.submit(now, requests, partitions);
-            backpressure.end_turn(now, requests.is_idle(), journal.ring_use(), events);
+            // Without space for a checkpoint, a pause of producers would never end. They must get `Full` instead.
+            let (used, ring) = journal.ring_use();
+            let soon_freed = if shards.is_without_checkpoint_space() { 0 } else { used };
+            backpressure.end_turn(now, requests.is_idle(), (soon_freed, ring), events);
         } else {
             self.reads.poll(now, &mut self.resources);
             self.truncations.take_reads(&mut self.reads, &mut self.resources);

@@ -507,3 +507,67 @@ fn the_checkpoint_of_a_recovery_does_not_hold_the_indexes_of_full_extents() {
     let mut node = open(&disk, &options, &mut random, &mut now);
     assert_eq!(used(&mut node) - before, 2 * nvme_format::EXTENT_UNIT, "one unit for the blob, one for the directory");
 }
+
+#[test]
+fn a_checkpoint_leaves_out_the_idle_producers_that_no_extent_can_hold() {
+    const PRODUCERS: i64 = 24_000;
+    let options = options(1);
+    let (mut node, mut random) = growing(48, 0, 96, &options);
+    let slot = create(&mut node, 1);
+    for producer in (0..PRODUCERS).rev() {
+        let is_transactional = producer == PRODUCERS - 1;
+        let bytes = producer_batch(&mut random, 1, 10, START.wall, (producer, 0, 0), is_transactional);
+        node.append(slot, &bytes, 0).expect("appended");
+    }
+    node.store().checkpoint();
+    node.turns(2_000);
+    assert!(!node.store().is_checkpointing());
+    assert!(node.cores[0].events.iter().any(|event| matches!(event, LogEvent::ProducersLeftOut { .. })));
+    let (disk, mut now) = node.kill();
+    let mut node = open(&disk, &options, &mut random, &mut now);
+    let slot = node.store().find(partition(1)).expect("recovered");
+    let log = node.store().partition(slot);
+    assert_eq!((log.end(), log.producers().first_open()), (Offset(PRODUCERS), Some(Offset(0))));
+    let is_known = |producer| log.producers().get(ProducerId(producer)).is_some();
+    assert!((0..PRODUCERS / 2).all(is_known) && !is_known(PRODUCERS - 2));
+}
+
+/// Nothing frees the ring in this state. If the node stopped reading from producers, they would get no answer.
+#[test]
+fn producers_are_not_paused_while_the_checkpoint_has_no_space() {
+    let (mut node, mut random) = growing(48, 0, 97, &options(1));
+    let config = LogConfig { segment_bytes: 8_000, ..LogConfig::default() };
+    let mut create = |number| node.cores[0].store.create(node.now, partition(number), 0, config.clone());
+    let slots: Vec<LogSlot> = (0..100).map(|number| create(number).expect("created")).collect();
+    for (number, slot) in slots.iter().cycle().enumerate() {
+        let bytes = producer_batch(&mut random, 1, 10, START.wall, (number as i64 / 100, 0, 0), false);
+        if node.append(*slot, &bytes, 0).is_err() {
+            break;
+        }
+    }
+    node.turns(2_000);
+    let (used, ring) = node.store().journal_use();
+    assert!(node.store().is_checkpointing() && used * 4 >= ring * 3, "{used} of {ring}");
+    let last = node.cores[0].events.iter().rfind(|event| matches!(event, LogEvent::Pressure { .. }));
+    assert!(matches!(last, None | Some(LogEvent::Pressure { level: PressureLevel::None })), "{last:?}");
+}
+
+#[test]
+fn a_full_file_grows_when_its_limit_is_raised_and_the_superblock_keeps_the_limit() {
+    let (lower, mut raised) = (options(1), options(1));
+    raised.store.bytes_max = 80 * MIB;
+    let (mut node, mut random) = growing(48, 0, 98, &lower);
+    fill(&mut node, &mut random);
+    node.settle();
+    let (disk, mut now) = node.kill();
+    let mut node = open(&disk, &raised, &mut random, &mut now);
+    let (slot, bytes) = (create(&mut node, 1), batch(&mut random, 1, 200_000, START.wall));
+    (0..80).for_each(|_| _ = node.append(slot, &bytes, 0).expect("appended"));
+    node.settle();
+    let (disk, mut now) = node.kill();
+    let mut node = open(&disk, &lower, &mut random, &mut now);
+    let slot = node.store().find(partition(1)).expect("recovered");
+    assert_eq!(node.read_all(0, slot, Offset(80), 1 << 20).len(), 80 * bytes.len());
+    assert_eq!(blocks(&node) * BLOCK_SIZE as u64, 80 * MIB);
+    assert_eq!(node.superblock.map.blocks_max, blocks(&node));
+}

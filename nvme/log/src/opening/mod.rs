@@ -361,6 +361,7 @@ impl Opening {
             cores: self.options.cores,
             boot: self.options.boot,
             lanes_written: self.lanes_written,
+            map: superblock.map.enlarged_to(self.options.store.bytes_max),
             ..superblock.clone()
         };
         let mut shards = std::mem::take(&mut self.shards);

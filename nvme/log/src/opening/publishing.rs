@@ -2,7 +2,7 @@
 
 use super::recovered_shard::RecoveredShards;
 use super::report::{OpenError, Opened, RecoveryReport};
-use crate::api::{SlabPoolReply, StopReason};
+use crate::api::{LogEvent, SlabPoolReply, StopReason};
 use crate::config::StoreOptions;
 use crate::copy_out::CopyOut;
 use crate::device_requests::Purpose;
@@ -131,6 +131,11 @@ impl Publishing {
         }
         report.partitions = seeds.iter().map(StoreSeed::partitions).sum();
         report.suspects = self.stores.iter().flat_map(|store| store.loaded.resources.partitions.suspects()).collect();
+        for event in self.stores.iter().flat_map(|store| &store.loaded.resources.events) {
+            if let LogEvent::ProducersLeftOut { partition, count } = event {
+                report.producers_left_out.insert(*partition, *count);
+            }
+        }
         let view = self.stores.iter().find_map(|store| store.loaded.checkpointer.view().saved().cloned());
         Opened { superblock, seeds, slab_pool: self.slab_pool, report, view }
     }
@@ -198,8 +203,8 @@ impl RecoveryStore {
     fn poll(&mut self, now: Now, plan: &mut Plan) {
         let LoadedStore { resources, checkpointer, .. } = &mut self.loaded;
         if self.stop_reason.is_none() {
-            // A blob holds each index that is not on the device yet. So the checkpoint begins when the full extents
-            // have their index blocks. Otherwise it might need more space than a full namespace keeps for it.
+            // A checkpoint must include every index that is not on the device yet. So it waits until the indexes of
+            // full extents are written. Otherwise it might need more space than a full namespace keeps for it.
             if checkpointer.is_running() || resources.copy_outs.is_empty() && resources.requests.is_idle() {
                 checkpointer.poll(now, resources);
             }

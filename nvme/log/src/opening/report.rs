@@ -8,6 +8,7 @@ use crate::view_snapshot::SavedView;
 use base::{LaneId, Offset, PartitionId, ShardId, Uuid};
 use nvme_format::{SlabId, Superblock};
 use nvme_plan::DeviceError;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +38,10 @@ pub enum OpenError {
          with an empty one"
     )]
     TwoOwners { slab: SlabId, one: ShardId, other: ShardId },
-    #[error("the namespace has no room for the checkpoint with which every start begins: enlarge it")]
+    #[error(
+        "the namespace has no room for the checkpoint with which every start begins: raise data.size, or enlarge the file \
+         system or the device"
+    )]
     NoRoom,
     #[error("{0}")]
     Device(DeviceError),
@@ -69,6 +73,8 @@ pub struct RecoveryReport {
     pub partitions: usize,
     /// Partitions that may have lost records, and the first offset that may be lost.
     pub suspects: Vec<(PartitionId, Offset)>,
+    /// For how many producers of a partition the new checkpoint had no room (nvme/README.md rule 8).
+    pub producers_left_out: BTreeMap<PartitionId, usize>,
     pub damages: Vec<JournalDamage>,
     /// Shards whose newest checkpoint could not be used. They were recovered from the previous one.
     pub older_checkpoints: Vec<ShardId>,
