@@ -28,7 +28,8 @@ impl AwakeCores {
         for core in cores {
             // The process is killed when this one ends.
             let spinner = Command::new("setpriv")
-                .args(["--pdeathsig", "KILL", "chrt", "--idle", "0", "taskset", "-c", &core.to_string()])
+                .args(["--pdeathsig", "KILL", "chrt", "--idle", "0"])
+                .args(crate::process::taskset(*core))
                 .args(["sh", "-c", "while :; do :; done"])
                 .stdin(Stdio::null())
                 .spawn()

@@ -135,6 +135,11 @@ pub fn pin_to(core: usize) -> io::Result<()> {
     Ok(rustix::thread::sched_setaffinity(None, &set)?)
 }
 
+/// Returns the words to put before a command so that it runs only on this core.
+pub fn taskset(core: usize) -> Vec<String> {
+    ["taskset", "-c", &core.to_string()].map(str::to_owned).into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

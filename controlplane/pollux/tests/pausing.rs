@@ -70,7 +70,8 @@ fn a_heartbeat_that_came_during_a_pause_keeps_the_member() {
         let code = heartbeat_over_a_pause(&node, &mut client, parts);
         assert_eq!(code, 0, "{:?} after a pause of {parts:?}", ErrorCode::from_code(code));
     }
-    // Another thread writes the log. A pause that begins in the middle of an event is reported as a slow event.
+    // The node writes its log in the background, so the test waits for the warning. The node gives the second warning
+    // if the pause began while it was handling an event.
     let warnings = ["the control plane stood still", "handling an event took long"];
     until("a warning about the pause", || warnings.iter().find(|warning| node.log().contains(*warning)));
     assert!(node.stop().success());

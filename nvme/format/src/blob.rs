@@ -278,9 +278,9 @@ impl PartitionBlob {
         bytes
     }
 
-    /// Encodes the blob in at most `limit` bytes, as far as it can do so without losing records or transactions. It
-    /// leaves out the oldest snapshots first, and then the producers that were idle longest. Returns the bytes, and the
-    /// number of these producers.
+    /// Encodes the blob, and tries to stay within `limit` bytes. It leaves out the oldest snapshots first, and then the
+    /// producers that were idle longest. Records and open transactions always stay, so the result may still be too
+    /// long. Returns the bytes and the number of producers that were left out.
     pub fn encode_within(mut self, limit: usize) -> (Vec<u8>, usize) {
         let whole = self.encode();
         let mut excess = whole.len().saturating_sub(limit);
@@ -348,7 +348,8 @@ impl PartitionBlob {
     }
 }
 
-/// Returns whether a blob is still too long by some `excess`, and subtracts the length of `part` from it.
+/// `excess` is the number of bytes by which a blob is too long. Returns true if `part` must be left out for that
+/// reason, and reduces `excess` by the length of `part`.
 fn leave_out<'a>(part: &impl Stored<'a>, excess: &mut usize) -> bool {
     let (is_too_long, mut length) = (*excess > 0, Length(0));
     part.encode(&mut length);

@@ -270,7 +270,8 @@ pub enum LogEvent {
     ReadDone { ticket: ReadTicket, result: Result<BufferRef, ReadError> },
     /// Batches from about this offset on cannot be read. Reported once, until a read of them succeeds.
     Unreadable { partition: PartitionId, from: Offset, error: ReadError },
-    /// A checkpoint had no room for so many producers, which were idle longest (nvme/README.md rule 8).
+    /// The partition has too many producers for a checkpoint. The checkpoint left out the `count` producers that were
+    /// idle longest (nvme/README.md rule 8).
     ProducersLeftOut { partition: PartitionId, count: usize },
     /// The log start was moved, by retention or by `Store::set_log_start`, and that is durable.
     LogStartMoved { slot: LogSlot, to: Offset },

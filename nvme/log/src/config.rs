@@ -75,7 +75,7 @@ pub struct StoreOptions {
     /// New rings are filled with zeroes before use. Under `Durability::Flush`, so is the new space of a file that grows
     /// slowly (nvme/README.md rule 13).
     pub zero_ahead: bool,
-    /// An opening raises the size limit in the superblock to this, if it is lower.
+    /// The size to which the namespace's file may grow. If the superblock has a higher limit, that limit stays.
     pub bytes_max: u64,
 }
 

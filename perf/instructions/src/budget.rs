@@ -16,7 +16,7 @@ const NOISE_CALLS_PER_INSTRUCTION: f64 = 2e-6;
 /// For large batches, the loop sleeps while the device works. How often it is woken depends on the device, and changes
 /// the number of system calls for each MB by up to this share.
 const NOISE_OF_MANY_CALLS: f64 = 0.3;
-/// A case that exceeds its budget runs at most so many times more.
+/// The largest number of extra runs for a case that exceeds its budget.
 const REPEATS_MAX: usize = 2;
 
 const HEADER: &str = "\
@@ -75,8 +75,8 @@ impl Budget {
         measured.lines.iter().filter_map(excess).collect()
     }
 
-    /// Lets `measure` repeat the cases that exceed their budget, and returns the lowest costs of all runs. A stall
-    /// makes timers fire, which raises the costs of that run only. More expensive code raises them in every run.
+    /// Measures the cases that exceed their budget again, and returns the lowest costs of all runs. A stall of the
+    /// machine raises the costs of one run only. More expensive code raises them in every run.
     pub fn confirm(
         &self,
         mut measured: Vec<Costs>,
@@ -175,7 +175,7 @@ mod tests {
             let mut later = amounts[1..].iter();
             let confirmed = budget.confirm(run(amounts[0]), |cases| {
                 assert_eq!(cases, ["alone"]);
-                Ok(vec![costs("alone", &[(OTHER, *later.next().ok_or("a run too many")?)])])
+                Ok(vec![costs("alone", &[(OTHER, *later.next().ok_or("the case ran more often than expected")?)])])
             });
             let confirmed = confirmed.expect("the runs suffice");
             assert_eq!((budget.excesses(&confirmed[0]).len(), later.len()), (excesses, 0), "{amounts:?}");

@@ -1,7 +1,7 @@
 //! Gives the measured node one CPU, and this program the others.
 //!
-//! A node with a CPU to spare spins before it sleeps if requests follow each other quickly. Under Valgrind they do so
-//! only on a fast machine, so the counts would depend on the machine. A node with one CPU never spins.
+//! A node with several CPUs spins between requests that arrive quickly, and Valgrind counts these instructions too. A
+//! fast machine would therefore count more than a slow one. A node with one CPU never spins.
 
 use perf::nodes::Result;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -26,13 +26,13 @@ impl Cpus {
         Ok(Cpus { of_node, is_shared })
     }
 
-    /// The beginning of a command line that runs a program on the node's CPU.
+    /// Returns the words to put before a command so that it runs on the node's CPU.
     pub fn prefix(self) -> Vec<String> {
-        ["taskset", "-c", &self.of_node.to_string()].map(str::to_owned).into()
+        perf::process::taskset(self.of_node)
     }
 
     /// Yields only if this program shares the node's CPU. Otherwise a yield could give the CPU to an unrelated process
-    /// for milliseconds. The idle node would then write a commit marker, which would be counted.
+    /// for milliseconds. In such a pause the node writes a marker (nvme/README.md rule 4), and the counts rise.
     pub fn let_node_run(self) {
         if self.is_shared {
             std::thread::yield_now();

@@ -57,8 +57,9 @@ pub fn run(cpus: Cpus, durability: &str, settings: &[String], loads: &[&'static 
     own.extend_from_slice(settings);
     let prefix = [cpus.prefix(), callgrind::prefix(counts.path())].concat();
     let mut node = Pollux::start_new(&BrokerOptions { own, prefix, ..BrokerOptions::default() })?;
-    let mut counter = Counter::new(node.dataplane()?, counts.path());
-    let core = DataCore::new(node.dataplane()?, cpus);
+    let pid = node.dataplane()?;
+    let mut counter = Counter::new(pid, counts.path());
+    let core = DataCore::new(pid, cpus);
     prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
     warm_up(&node, core, &CACHE_FILLER, CACHE_FILLER.rounds)?;
     let windows = loads.iter().map(|load| windows(&node, core, &mut counter, load)).collect::<Result<_>>()?;

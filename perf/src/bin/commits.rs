@@ -113,7 +113,7 @@ fn figures(latencies: &Histogram<u64>) -> Figures {
 fn run(arguments: &Arguments) -> Result<bool> {
     process::pin_to(arguments.client_core)?;
     let options = BrokerOptions {
-        prefix: ["taskset", "-c", &arguments.broker_core.to_string()].map(str::to_owned).to_vec(),
+        prefix: process::taskset(arguments.broker_core),
         jvm_options: Some(java::kafka_options()),
         own: vec![format!("durability=\"{}\"", arguments.durability)],
         ..BrokerOptions::default()

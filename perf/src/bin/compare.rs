@@ -250,7 +250,7 @@ impl BrokerPair {
         } else {
             AwakeCores::default()
         };
-        let prefix: Vec<String> = ["taskset", "-c", &arguments.broker_core.to_string()].map(str::to_owned).to_vec();
+        let prefix: Vec<String> = process::taskset(arguments.broker_core);
         let options = BrokerOptions {
             prefix,
             jvm_options: Some(java::kafka_options()),

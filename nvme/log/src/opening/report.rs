@@ -73,7 +73,7 @@ pub struct RecoveryReport {
     pub partitions: usize,
     /// Partitions that may have lost records, and the first offset that may be lost.
     pub suspects: Vec<(PartitionId, Offset)>,
-    /// For how many producers of a partition the new checkpoint had no room (nvme/README.md rule 8).
+    /// The number of producers that the new checkpoint left out, by partition (nvme/README.md rule 8).
     pub producers_left_out: BTreeMap<PartitionId, usize>,
     pub damages: Vec<JournalDamage>,
     /// Shards whose newest checkpoint could not be used. They were recovered from the previous one.
