@@ -28,6 +28,8 @@ pub struct Allocations {
 struct Shared {
     returns: Returns,
     region: Region,
+    /// Registered memory for the one oversized buffer. Only an arena with a registered region has it.
+    reserve: Option<Region>,
     /// Memory outside the region that references on other cores still use after the arena has ended.
     orphans: OnceLock<Vec<Source>>,
 }
@@ -75,13 +77,14 @@ pub(crate) struct Reference(Rc<Slot>);
 #[derive(Debug)]
 enum Source {
     Place(Place),
-    Oversized(Region),
-    Beside(Region),
+    /// `None` for the reserve.
+    Oversized(Option<Box<Region>>),
+    Beside(Box<Region>),
     OtherCore(SentReference),
 }
 
 impl Allocations {
-    pub(crate) fn new(region: Region) -> Allocations {
+    pub(crate) fn new(region: Region, reserve: Option<Region>) -> Allocations {
         let state = State {
             pages: PageMap::new(region.len() / BLOCK_SIZE),
             slots: Vec::new(),
@@ -91,7 +94,7 @@ impl Allocations {
             taken: Taken::nothing(),
             cannot_populate: false,
         };
-        let shared = Arc::new(Shared { returns: Returns::new(), region, orphans: OnceLock::new() });
+        let shared = Arc::new(Shared { returns: Returns::new(), region, reserve, orphans: OnceLock::new() });
         Allocations { shared, state: RefCell::new(state) }
     }
 
@@ -107,10 +110,13 @@ impl Allocations {
     /// use.
     pub(crate) fn allocate_oversized(self: &Rc<Self>, len: usize) -> Option<(NonNull<u8>, Reference)> {
         self.make_room(|state| state.oversized == 0)?;
-        let region = self.shared.region.another(len).ok()?;
+        let (start, own) = match &self.shared.reserve {
+            Some(reserve) => (len <= reserve.len()).then(|| (reserve.at(0), None))?,
+            None => self.shared.region.another(len).map(|region| (region.at(0), Some(Box::new(region)))).ok()?,
+        };
         let mut state = self.state.borrow_mut();
-        state.oversized = region.len();
-        Some((region.at(0), state.occupy(self, Source::Oversized(region))))
+        state.oversized = len.next_multiple_of(BLOCK_SIZE);
+        Some((start, state.occupy(self, Source::Oversized(own))))
     }
 
     /// Memory outside the region, `total_max` bytes for all such buffers together. A single one may have any length.
@@ -119,7 +125,7 @@ impl Allocations {
         let region = self.shared.region.another(len).ok()?;
         let mut state = self.state.borrow_mut();
         state.beside += region.len();
-        Some((region.at(0), state.occupy(self, Source::Beside(region))))
+        Some((region.at(0), state.occupy(self, Source::Beside(Box::new(region)))))
     }
 
     /// Takes references of other cores back if there is no room without them. None if there is none with them either.
@@ -194,6 +200,9 @@ impl Allocations {
 
     /// Free bytes that have physical memory behind them, which `release_idle` may give back.
     pub fn touched_bytes(&self) -> usize {
+        if self.shared.region.is_registered() {
+            return 0;
+        }
         self.state.borrow_mut().pages.touched().count() * BLOCK_SIZE
     }
 

@@ -2,11 +2,22 @@
 
 use crate::allocations::Allocations;
 use crate::buffer::{Buffer, BufferRef, Parcel};
+use crate::dma::Dma;
 use crate::region::Region;
 use base::CoreId;
 use std::fmt;
+use std::io;
 use std::ops::Deref;
 use std::rc::Rc;
+use std::sync::Arc;
+
+#[derive(Clone, Copy, Debug)]
+pub struct ArenaSize {
+    /// The budget.
+    pub bytes: usize,
+    /// Bytes of the longest buffer that `Arena::allocate_oversized` must be able to give.
+    pub oversized_max: usize,
+}
 
 /// A handle to one core's memory for buffers. A clone is another handle to the same memory. Not `Send`: it stays on its
 /// core. `Allocations` tells how much is in use.
@@ -18,7 +29,15 @@ pub struct Arena {
 
 impl Arena {
     pub fn new(owner: CoreId, region: Region) -> Arena {
-        Arena { owner, allocations: Rc::new(Allocations::new(region)) }
+        Arena { owner, allocations: Rc::new(Allocations::new(region, None)) }
+    }
+
+    /// An arena whose buffers go to a device. With `dma`, its memory is registered, and so is a reserve for
+    /// `allocate_oversized`. Without, the arena maps each oversized buffer when it is needed.
+    pub fn for_device(owner: CoreId, size: ArenaSize, dma: Option<Arc<dyn Dma>>) -> io::Result<Arena> {
+        let Some(dma) = dma else { return Ok(Arena::new(owner, Region::anonymous(size.bytes)?)) };
+        let (region, reserve) = (Region::registered(size.bytes, &dma)?, Region::registered(size.oversized_max, &dma)?);
+        Ok(Arena { owner, allocations: Rc::new(Allocations::new(region, Some(reserve))) })
     }
 
     /// An arena over memory from the heap, for tests, tools and the simulator.
@@ -49,7 +68,7 @@ impl Arena {
     }
 
     /// A buffer outside the budget, for a frame that is longer than the core's share. There is one at a time: none is
-    /// given while the last one is in use, or if the system refuses the memory.
+    /// given while the last one is in use, if the system refuses the memory, or if the reserve is too short.
     pub fn allocate_oversized(&self, len: usize) -> Option<Buffer> {
         assert!(len > 0, "an empty buffer needs no arena");
         let (bytes, reference) = self.allocations.allocate_oversized(len)?;
@@ -57,7 +76,7 @@ impl Arena {
     }
 
     /// A buffer outside the budget, for a frame that may be kept for long. All buffers of this kind together have at
-    /// most `total_max` bytes, but a single one may have any length.
+    /// most `total_max` bytes, but a single one may have any length. They are never registered with a device.
     pub fn allocate_beside(&self, len: usize, total_max: usize) -> Option<Buffer> {
         assert!(len > 0, "an empty buffer needs no arena");
         let (bytes, reference) = self.allocations.allocate_beside(len, total_max)?;

@@ -12,13 +12,15 @@
 mod allocations;
 mod arena;
 mod buffer;
+mod dma;
 mod pages;
 mod region;
 mod returns;
 mod shared_pages;
 mod touched_pages;
 
-pub use arena::Arena;
+pub use arena::{Arena, ArenaSize};
 pub use buffer::{Buffer, BufferRef, Parcel};
+pub use dma::Dma;
 pub use region::Region;
 pub use shared_pages::{SharedPages, copies_on_write};

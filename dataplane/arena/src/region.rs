@@ -1,11 +1,14 @@
 //! The memory of an arena: mapped from the system, or from the heap for tests and the simulator.
 #![allow(unsafe_code)]
 
+use crate::dma::{Dma, HUGEPAGE};
 use base::BLOCK_SIZE;
 use rustix::mm::{Advice, MapFlags, ProtFlags, mmap, mmap_anonymous};
 use std::alloc::Layout;
 use std::io;
+use std::ops::Range;
 use std::ptr::NonNull;
+use std::sync::Arc;
 
 /// Contiguous memory, aligned to blocks and a whole number of blocks long. It is zero at first. A page takes physical
 /// memory when it is first used.
@@ -14,20 +17,22 @@ pub struct Region {
     base: NonNull<u8>,
     len: usize,
     backing: Backing,
+    /// The device with which the region is registered.
+    dma: Option<Arc<dyn Dma>>,
 }
 
 #[derive(Debug)]
 enum Backing {
     /// The start and layout of the allocation. It starts less than a block before the region.
     Heap(NonNull<u8>, Layout),
-    /// Private anonymous memory.
-    Mapped,
+    /// The start and length of a private anonymous mapping that contains the region.
+    Mapped(NonNull<u8>, usize),
 }
 
 // SAFETY: a `Region` is an address range that it owns alone, and that any thread may use. The arena gives each byte to
 // one buffer at a time.
 unsafe impl Send for Region {}
-// SAFETY: the shared methods read two immutable numbers, or pass pages to the system that the caller promises are free.
+// SAFETY: the shared methods read immutable fields, or pass pages to the system that the caller promises are free.
 // None of them accesses the bytes.
 unsafe impl Sync for Region {}
 
@@ -36,12 +41,47 @@ impl Region {
     pub fn anonymous(bytes: usize) -> io::Result<Region> {
         let len = whole_blocks(bytes)
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "a region needs at least one byte"))?;
+        Region::map(len, MapFlags::empty())
+    }
+
+    /// Memory that a device may read and write. It is aligned to `HUGEPAGE`, and a multiple of that long. It keeps its
+    /// pages until it is dropped, and is unregistered before it is unmapped.
+    pub(crate) fn registered(bytes: usize, dma: &Arc<dyn Dma>) -> io::Result<Region> {
+        let len = bytes.max(1).checked_next_multiple_of(HUGEPAGE).ok_or(io::ErrorKind::OutOfMemory)?;
+        let mut region = if dma.needs_hugepages() { Region::hugepages(len)? } else { Region::aligned(len)? };
+        dma.register(region.addresses())?;
+        region.dma = Some(Arc::clone(dma));
+        Ok(region)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn hugepages(len: usize) -> io::Result<Region> {
+        Region::map(len, MapFlags::HUGETLB | MapFlags::HUGE_2MB | MapFlags::POPULATE).map_err(|error| {
+            let pages = len / HUGEPAGE;
+            io::Error::new(error.kind(), format!("{pages} more hugepages of 2 MiB are not free; raise vm.nr_hugepages"))
+        })
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn hugepages(_: usize) -> io::Result<Region> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has hugepages"))
+    }
+
+    /// Ordinary pages that begin where a hugepage would.
+    fn aligned(len: usize) -> io::Result<Region> {
+        let mut region = Region::anonymous(len.saturating_add(HUGEPAGE))?;
+        let start = region.base.addr().get();
+        (region.base, region.len) = (region.at(start.next_multiple_of(HUGEPAGE) - start), len);
+        Ok(region)
+    }
+
+    fn map(len: usize, flags: MapFlags) -> io::Result<Region> {
         let access = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: a null hint lets the system choose an unused range, so that no existing memory is replaced.
-        let start = unsafe { mmap_anonymous(std::ptr::null_mut(), len, access, MapFlags::PRIVATE)? };
+        let start = unsafe { mmap_anonymous(std::ptr::null_mut(), len, access, MapFlags::PRIVATE | flags)? };
         let base = NonNull::new(start.cast::<u8>()).expect("the system maps nothing at address zero");
         assert!(base.as_ptr().addr().is_multiple_of(BLOCK_SIZE), "pages of the system are whole blocks");
-        Ok(Region { base, len, backing: Backing::Mapped })
+        Ok(Region { base, len, backing: Backing::Mapped(base, len), dma: None })
     }
 
     /// Memory from the heap. It needs no system call, so tests can run under miri. Panics if the heap is exhausted.
@@ -57,19 +97,28 @@ impl Region {
         let skip = start.addr().get().next_multiple_of(BLOCK_SIZE) - start.addr().get();
         // SAFETY: less than a block is skipped, and the allocation is a block longer than the region.
         let base = unsafe { start.add(skip) };
-        Region { base, len, backing: Backing::Heap(start, layout) }
+        Region { base, len, backing: Backing::Heap(start, layout), dma: None }
     }
 
-    /// Another region, from the heap or from the system like this one.
+    /// Another region, from the heap or from the system like this one. It is not registered.
     pub(crate) fn another(&self, bytes: usize) -> io::Result<Region> {
         match self.backing {
             Backing::Heap(..) => Ok(Region::heap(bytes)),
-            Backing::Mapped => Region::anonymous(bytes),
+            Backing::Mapped(..) => Region::anonymous(bytes),
         }
     }
 
     pub(crate) fn len(&self) -> usize {
         self.len
+    }
+
+    pub(crate) fn is_registered(&self) -> bool {
+        self.dma.is_some()
+    }
+
+    fn addresses(&self) -> Range<usize> {
+        let start = self.base.as_ptr().expose_provenance();
+        start..start + self.len
     }
 
     /// The address of the byte at `offset`. The pointer may access the rest of the region, too.
@@ -85,7 +134,7 @@ impl Region {
         assert!(offset.is_multiple_of(BLOCK_SIZE) && bytes.is_multiple_of(BLOCK_SIZE) && offset + bytes <= self.len);
         match self.backing {
             #[cfg(target_os = "linux")]
-            Backing::Mapped => {
+            Backing::Mapped(..) => {
                 let start = self.at(offset).as_ptr().cast();
                 // SAFETY: the range lies in this mapping (asserted above), and populating changes no byte of it.
                 unsafe { rustix::mm::madvise(start, bytes, Advice::LinuxPopulateWrite) }.is_ok()
@@ -101,7 +150,8 @@ impl Region {
     /// map.
     pub(crate) fn give_back(&self, offset: usize, bytes: usize) -> bool {
         assert!(offset.is_multiple_of(BLOCK_SIZE) && bytes.is_multiple_of(BLOCK_SIZE) && offset + bytes <= self.len);
-        if !matches!(self.backing, Backing::Mapped) {
+        // A device would go on using the old pages of a registered region.
+        if !matches!(self.backing, Backing::Mapped(..)) || self.is_registered() {
             return false;
         }
         // On systems other than Linux, the hint may keep the pages.
@@ -117,13 +167,16 @@ impl Region {
 
 impl Drop for Region {
     fn drop(&mut self) {
+        if let Some(dma) = &self.dma {
+            dma.unregister(self.addresses());
+        }
         match self.backing {
             // SAFETY: allocated in `heap`, at this start and with this very layout, and freed only here.
             Backing::Heap(start, layout) => unsafe { std::alloc::dealloc(start.as_ptr(), layout) },
-            Backing::Mapped => {
+            Backing::Mapped(start, len) => {
                 // SAFETY: mapped by this region with this length, unmapped only here; buffers and parcels keep the
                 // region alive, so nothing refers to it any more.
-                let unmapped = unsafe { rustix::mm::munmap(self.base.as_ptr().cast(), self.len) };
+                let unmapped = unsafe { rustix::mm::munmap(start.as_ptr().cast(), len) };
                 debug_assert!(unmapped.is_ok(), "unmapping a whole mapping cannot fail");
             }
         }
@@ -180,5 +233,62 @@ mod tests {
         let region = Region::heap(2 * BLOCK_SIZE);
         assert!(!region.give_back(0, BLOCK_SIZE) && !region.populate(0, BLOCK_SIZE));
         assert_eq!(region.len(), 2 * BLOCK_SIZE);
+    }
+
+    #[derive(Debug, Default)]
+    struct Device {
+        hugepages: bool,
+        registered: std::sync::Mutex<Vec<Range<usize>>>,
+    }
+
+    impl Dma for Device {
+        fn needs_hugepages(&self) -> bool {
+            self.hugepages
+        }
+
+        fn register(&self, addresses: Range<usize>) -> io::Result<()> {
+            self.registered.lock().unwrap().push(addresses);
+            Ok(())
+        }
+
+        fn unregister(&self, addresses: Range<usize>) {
+            // SAFETY: a region is still mapped when it is unregistered. If it is not, the test crashes here.
+            unsafe { std::ptr::with_exposed_provenance::<u8>(addresses.end - 1).read_volatile() };
+            self.registered.lock().unwrap().retain(|other| *other != addresses);
+        }
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "maps memory")]
+    fn a_registered_region_is_aligned_keeps_its_pages_and_is_unregistered_while_it_is_mapped() {
+        for hugepages in [false, true] {
+            let device = Arc::new(Device { hugepages, ..Device::default() });
+            match Region::registered(HUGEPAGE + 1, &(device.clone() as Arc<dyn Dma>)) {
+                Ok(region) => {
+                    assert_eq!(*device.registered.lock().unwrap(), [region.addresses()]);
+                    assert_eq!((region.addresses().start % HUGEPAGE, region.len()), (0, 2 * HUGEPAGE));
+                    assert!(!region.give_back(0, HUGEPAGE));
+                }
+                Err(error) => assert!(hugepages && error.to_string().contains("hugepages"), "{error}"),
+            }
+            assert!(device.registered.lock().unwrap().is_empty());
+        }
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "maps memory")]
+    fn an_oversized_buffer_comes_from_the_reserve_which_stays_registered_while_it_is_used() {
+        let device = Arc::new(Device::default());
+        let size = crate::ArenaSize { bytes: HUGEPAGE, oversized_max: 2 * HUGEPAGE };
+        let arena = crate::Arena::for_device(base::CoreId(0), size, Some(device.clone())).unwrap();
+        assert!(arena.allocate_oversized(2 * HUGEPAGE + 1).is_none());
+        drop((arena.allocate_oversized(1).unwrap(), arena.try_allocate(HUGEPAGE).unwrap()));
+        assert_eq!(arena.touched_bytes(), 0, "no memory can go back to the system");
+        let parcel = arena.allocate_oversized(2 * HUGEPAGE).unwrap().freeze().into_parcel();
+        assert!(arena.allocate_oversized(1).is_none(), "there is one at a time");
+        drop(arena);
+        assert_eq!(device.registered.lock().unwrap()[1].start, parcel.as_ptr().addr());
+        drop(parcel);
+        assert!(device.registered.lock().unwrap().is_empty());
     }
 }

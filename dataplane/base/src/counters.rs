@@ -84,6 +84,7 @@ metrics! {
     DeviceWriteBytes "device_write_bytes_total" "Bytes of completed writes.",
     DeviceReads "device_reads_total" "Completed reads.",
     DeviceReadBytes "device_read_bytes_total" "Bytes of completed reads.",
+    DeviceTrimBytes "device_trim_bytes_total" "Bytes of completed trims.",
     DeviceErrors "device_errors_total" "Device operations that failed or timed out.",
     DevicePunted "device_punted_total" "io_uring requests that the kernel ran in worker threads, which is slow.",
     ReadsCorrupt "log_corrupt_reads_total" "Reads of stored data that failed its checksum.",

@@ -6,7 +6,7 @@ use crate::node_services::{LINK_LISTENER, NodeServices, NodeServicesOptions};
 use crate::open::{MIB, Shared, boot_id, map_memory, may_have_lost};
 use crate::options::{DataplaneError, system};
 use crate::turn::{Core, CoreParts};
-use arena::Arena;
+use arena::{Arena, ArenaSize};
 use base::counters::CoreCounters;
 use base::{CoreId, FileError, ListenerId, PartitionId, Random, Uuid};
 use link::{BoundListener, DataplaneHello};
@@ -39,19 +39,20 @@ pub(crate) type KernelCore = Core<KernelStreams, DeviceQueue, ThreadedOffload>;
 pub(crate) fn build(
     shared: &Shared,
     seed: CoreSeed,
-    queue: DeviceQueue,
+    mut queue: DeviceQueue,
     start_services: impl FnOnce(&mut KernelStreams, &mut Random, Arena) -> Result<Option<NodeServices>, DataplaneError>,
 ) -> Result<KernelCore, DataplaneError> {
     let (id, now) = (seed.store.core, clock::now());
     let receive = shared.share(shared.options.config.network.receive_budget).max(RECEIVE_BYTES_MIN);
-    let arena = map_memory(id, receive, "map receive memory")?;
+    let request_max = shared.options.config.broker.typed().socket_request_max_bytes.max(0) as usize;
+    let arena = map_memory(&mut queue, id, ArenaSize { bytes: receive, oversized_max: request_max })?;
     let mut net = KernelStreams::new(seed.poller, arena.clone(), socket_options(shared), now);
     #[cfg(target_os = "linux")]
     if let Some(descriptor) = queue.wake_descriptor() {
         net.watch(descriptor).map_err(system("watch the device's ring"))?;
     }
     let mut random = Random::from_seed(shared.options.seed ^ u64::from(id.0) << 32);
-    let store_arena = shared.store_arena(id)?;
+    let store_arena = shared.store_arena(&mut queue, id)?;
     let store_random = Random::from_seed(random.next_u64());
     // The log is loaded before a listener is bound, so that nobody waits for it.
     let store = Store::from_seed(seed.store, shared.store_options(), store_arena.clone(), store_random);
@@ -170,7 +171,7 @@ fn calibration(shared: &Shared, superblock: &nvme_format::Superblock) -> Option<
     let is_unknown = superblock.flush == FlushMethod::Unknown
         && data.sync == settings::SyncMethod::Auto
         && data.durability == Durability::Flush
-        && shared.device.may_force_unit_access();
+        && shared.device.geometry().durable_write_is_one_command;
     let scratch = superblock.map.scratch().filter(|_| is_unknown)?;
     Calibration::new(&shared.device, scratch).map(Box::new)
 }

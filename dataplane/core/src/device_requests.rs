@@ -3,7 +3,7 @@
 
 use base::counters::{CoreCounters, Counter, Histogram};
 use base::{IdMap, Monotonic, Now};
-use nvme_plan::{Completion, Namespace, Operation, Plan, Promise, Token};
+use nvme_plan::{Completion, DeviceError, Namespace, Operation, Plan, Promise, Token};
 
 /// Completions that the core takes from the device at once.
 const COMPLETIONS_AT_ONCE: usize = 64;
@@ -18,6 +18,11 @@ pub(crate) struct DeviceRequests<N> {
     /// Requests that the device has completed, in reverse order.
     completions: Vec<Completion>,
     is_sleep_announced: bool,
+    /// The device cannot wake the loop. It needs `poll` also while it has no request.
+    is_polled: bool,
+    /// The failure that a polled device has reported.
+    failure: Option<DeviceError>,
+    is_failure_taken: bool,
     /// When each read was submitted.
     reads: IdMap<Token, Monotonic>,
 }
@@ -25,6 +30,9 @@ pub(crate) struct DeviceRequests<N> {
 impl<N: Namespace> DeviceRequests<N> {
     pub(crate) fn new(namespace: N, counters: CoreCounters) -> DeviceRequests<N> {
         DeviceRequests {
+            is_polled: !namespace.wakes_loop(),
+            failure: None,
+            is_failure_taken: false,
             namespace,
             counters,
             plan: Plan::new(),
@@ -74,13 +82,23 @@ impl<N: Namespace> DeviceRequests<N> {
         taken
     }
 
-    /// Whether a request is complete. Part of the last check before a sleep.
+    /// Whether a request is complete, or `take_failure` has something. Part of the last check before a sleep.
     pub(crate) fn has_completions(&mut self, now: Now) -> bool {
-        if self.in_flight > 0 && self.completions.is_empty() {
+        if (self.in_flight > 0 || self.is_polled) && self.completions.is_empty() {
             self.in_flight -= self.namespace.poll(now, COMPLETIONS_AT_ONCE, &mut self.completions);
             self.completions.reverse();
+            if self.is_polled && !self.is_failure_taken {
+                self.failure = self.namespace.failure();
+            }
         }
-        !self.completions.is_empty()
+        !self.completions.is_empty() || self.failure.is_some()
+    }
+
+    /// Returns once why the device has ended the use of the namespace.
+    pub(crate) fn take_failure(&mut self) -> Option<DeviceError> {
+        self.failure?;
+        self.is_failure_taken = true;
+        self.failure.take()
     }
 
     pub(crate) fn next_completion(&mut self, now: Now) -> Option<Completion> {
@@ -110,6 +128,7 @@ impl<N: Namespace> DeviceRequests<N> {
                 self.counters.add(Counter::DeviceReads, 1);
                 self.counters.add(Counter::DeviceReadBytes, range.bytes());
             }
+            Some(Operation::Trim { range }) => self.counters.add(Counter::DeviceTrimBytes, range.bytes()),
             Some(Operation::Flush) => self.counters.add(Counter::Flushes, 1),
             _ => {}
         }

@@ -1,13 +1,15 @@
 //! The driver of a core runs turns while there is work. Then it spins for a short time if work comes often, and sleeps
-//! in the kernel (dataplane/README.md#the-loop).
+//! in the kernel if its idle policy allows that (dataplane/README.md#the-loop).
 
 use crate::build::KernelCore;
 use crate::clock;
 use crate::flush_yield::FlushYield;
+use crate::idle_policy::{Idle, IdlePolicy, PAUSE};
 use crate::open::Shared;
 use crate::options::DataplaneError;
 use base::counters::Counter;
 use base::{CoreId, Monotonic, Now};
+use net::Streams;
 use nvme_plan::Namespace;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -26,6 +28,7 @@ pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), Data
     let mut pauses = Pauses::new(now.monotonic);
     let coalesce = shared.options.config.network.coalesce;
     let mut flush_yield = FlushYield::new(&shared.plan, shared.options.config.data.durability);
+    let mut idle = IdlePolicy::new(core.context().net.wakes_loop(), core.namespace().wakes_loop(), shared.plan.crowded);
     let mut signalled = false;
     let mut counted = Monotonic::ZERO;
     loop {
@@ -43,6 +46,11 @@ pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), Data
         }
         if worked {
             pauses.on_work(now.monotonic);
+            idle.on_work();
+        }
+        if core.next_gauges() != counted {
+            counted = core.next_gauges();
+            count_process(&mut core, shared);
         }
         if flush_yield.is_due(now.monotonic, work) && core.namespace().in_flight() > 0 {
             let began = clock::monotonic();
@@ -54,16 +62,24 @@ pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), Data
             now = clock::now();
             continue;
         }
+        let step = idle.on_empty_turn(|| core.namespace().in_flight() > 0);
+        if step != Idle::Sleep {
+            match step {
+                Idle::Yield => std::thread::yield_now(),
+                Idle::Pause => sleep_until(&mut core, clock::monotonic() + PAUSE),
+                Idle::Poll | Idle::Sleep => {}
+            }
+            now = clock::now();
+            continue;
+        }
+        // Requests collect meanwhile, so that one turn serves them together (`network.coalesce_us`). After a long turn,
+        // the time has passed, so a fully loaded loop does not sleep.
         if worked && !coalesce.is_zero() {
-            sleep_to_coalesce(&mut core, now.monotonic + coalesce);
+            sleep_until(&mut core, now.monotonic + coalesce);
         }
         // A core that shares its CPU with other threads never spins.
         if !shared.plan.crowded && pauses.are_short() && spin(&mut core, &mut now, pauses.last_work) {
             continue;
-        }
-        if core.next_gauges() != counted {
-            counted = core.next_gauges();
-            count_process(&mut core, shared);
         }
         now = sleep(&mut core, now, until, |core| is_told_to_stop(core, shared) && !signalled);
     }
@@ -111,9 +127,8 @@ fn spin(core: &mut KernelCore, now: &mut Now, last_work: Monotonic) -> bool {
     }
 }
 
-/// Lets requests collect, so that one turn serves them together (`network.coalesce_us`). Nothing wakes the loop
-/// meanwhile. After a long turn, `until` has passed, so a fully loaded loop does not sleep.
-fn sleep_to_coalesce(core: &mut KernelCore, until: Monotonic) {
+/// Nothing wakes the loop before this time.
+fn sleep_until(core: &mut KernelCore, until: Monotonic) {
     let before = clock::monotonic();
     if before < until {
         core.context().watchdog.before_sleep();

@@ -27,6 +27,7 @@ mod device_requests;
 mod driver;
 mod effective_settings;
 mod flush_yield;
+mod idle_policy;
 mod jobs;
 mod log_event_queue;
 mod mesh;

@@ -3,12 +3,12 @@
 use crate::clock;
 use crate::cpus::{CpuPlan, lanes_to_format};
 use crate::options::{DataplaneError, DataplaneOptions, system};
-use arena::{Arena, Region, SharedPages};
+use arena::{Arena, ArenaSize, SharedPages};
 use base::counters::{self, Words};
 use base::{CoreId, FileError, NodeId, Now, Random, Uuid};
 use net::kernel_socket::Waker;
 use nvme_device::{Device, DeviceOpenOptions, DeviceQueue, QueueOptions, Wake};
-use nvme_log::{FormatOptions, Formatting, OpenError, OpenOptions, Opened, Opening, StoreOptions};
+use nvme_log::{FormatOptions, Formatting, OVERSIZED_MAX, OpenError, OpenOptions, Opened, Opening, StoreOptions};
 use nvme_plan::{Completion, Namespace, Plan};
 use session::NodeFacts;
 use std::path::Path;
@@ -83,16 +83,15 @@ impl Shared {
             read_cache: self.share(network.read_cache),
             index_cache: self.share(network.index_budget),
             retention_interval: Duration::from_millis(retention_interval as u64),
-            zero_ahead: !self.options.ephemeral && !self.device.writes_new_space(),
             bytes_max: self.options.config.data.size.unwrap_or(0),
             ..StoreOptions::default()
         }
     }
 
-    pub(crate) fn store_arena(&self, core: CoreId) -> Result<Arena, DataplaneError> {
+    pub(crate) fn store_arena(&self, queue: &mut DeviceQueue, core: CoreId) -> Result<Arena, DataplaneError> {
         let options = self.store_options();
         let bytes = options.copy_out_window + options.tail_cache + options.read_cache + STAGING_BYTES;
-        map_memory(core, bytes, "map memory for the log")
+        map_memory(queue, core, ArenaSize { bytes, oversized_max: OVERSIZED_MAX })
     }
 
     /// Creates a core's queue of the device. The queue wakes the core when a request completes.
@@ -103,9 +102,9 @@ impl Shared {
     }
 }
 
-/// `what` says what the memory is for, for the error.
-pub(crate) fn map_memory(core: CoreId, bytes: usize, what: &'static str) -> Result<Arena, DataplaneError> {
-    Ok(Arena::new(core, Region::anonymous(bytes).map_err(system(what))?))
+/// Makes an arena whose buffers the device can use.
+pub(crate) fn map_memory(queue: &mut DeviceQueue, core: CoreId, size: ArenaSize) -> Result<Arena, DataplaneError> {
+    Ok(nvme_device::arena_for(queue, &mut clock::now, core, size)?)
 }
 
 /// The counters in a file that the control plane maps. If neither the file system nor memory has room for it, the node
@@ -207,7 +206,7 @@ fn format_device(
     if !options.ephemeral {
         format.bytes_max = size_max(options, device.geometry().blocks * base::BLOCK_SIZE as u64)?;
     }
-    let arena = map_memory(CoreId(0), STAGING_BYTES, "map memory to format the namespace")?;
+    let arena = map_memory(queue, CoreId(0), ArenaSize { bytes: STAGING_BYTES, oversized_max: 0 })?;
     let mut formatting = Formatting::new(format, &device.geometry(), arena, &mut Random::from_seed(options.seed))?;
     let superblock = drive(queue, |_, plan, completion| match completion {
         Some(completion) => {
@@ -225,7 +224,7 @@ pub(crate) fn open_namespace(shared: &Shared, queue: &mut DeviceQueue) -> Result
     let Shared { options, device, .. } = shared;
     let boot = boot_uuid(&boot_id());
     let open = OpenOptions { cores: shared.cores(), store: shared.store_options(), boot, accept_loss: false };
-    let arena = map_memory(CoreId(0), OPENING_BYTES, "map memory for the recovery")?;
+    let arena = map_memory(queue, CoreId(0), ArenaSize { bytes: OPENING_BYTES, oversized_max: OVERSIZED_MAX })?;
     let mut random = Random::from_seed(options.seed ^ 0x6F70_656E);
     let mut recover = |queue: &mut DeviceQueue| {
         let random = Random::from_seed(random.next_u64());

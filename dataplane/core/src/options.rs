@@ -36,6 +36,8 @@ pub enum DataplaneError {
     #[error("{0}")]
     Device(#[from] nvme_device::DeviceOpenError),
     #[error("{0}")]
+    Memory(#[from] nvme_device::ArenaError),
+    #[error("{0}")]
     Format(#[from] nvme_log::FormatError),
     #[error("{0}")]
     Open(#[from] nvme_log::OpenError),

@@ -15,8 +15,8 @@ use offload::{HelperThreads, HelperThreadsOptions};
 use settings::SyncMethod;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
 use std::thread;
 
 /// Runs the data plane on these CPUs until it is told to stop. Calls `listening` once, with the address of the first
@@ -67,16 +67,28 @@ fn run_cores(
     let mut seeds = parts.map(|((store, mesh), (offload, poller))| CoreSeed { store, mesh, offload, poller });
     let first = seeds.next().expect("there is a core 0");
     let mut threads = Vec::new();
+    // Each core drops its sender when it is built, and sends its error if it cannot be built.
+    let (failed, failures) = mpsc::channel();
     for seed in seeds {
-        let (shared, core) = (Arc::clone(shared), seed.store.core.0);
+        let (shared, core, failed) = (Arc::clone(shared), seed.store.core, failed.clone());
         let thread = thread::Builder::new().name(format!("core-{core}")).spawn(move || {
-            pin(shared.plan.data[usize::from(core)]);
-            let queue = shared.attach(seed.poller.waker())?;
-            run_core(build(&shared, seed, queue, |_, _, _| Ok(None))?, &shared)
+            pin(shared.plan.data[usize::from(core.0)]);
+            let queue = shared.attach(seed.poller.waker());
+            match queue.and_then(|queue| build(&shared, seed, queue, |_, _, _| Ok(None))) {
+                Ok(core) => {
+                    drop(failed);
+                    run_core(core, &shared)
+                }
+                Err(error) => failed.send(error).map_err(|unsent| unsent.0),
+            }
         });
         threads.push(thread.map_err(system("start a data core's thread"))?);
     }
+    drop(failed);
     let core = build(shared, first, queue, |net, random, memory| {
+        if let Ok(error) = failures.recv() {
+            return Err(error);
+        }
         let services = build_services(shared, opened, partitions, net, random, memory)?;
         listening(services.first_address().unwrap_or_default());
         Ok(Some(services))
@@ -105,7 +117,7 @@ fn follow_measurement(shared: &Shared, measured: FlushMethod) -> bool {
     if shared.options.config.data.sync != SyncMethod::Auto || measured == FlushMethod::Unknown {
         return false;
     }
-    let durable = measured == FlushMethod::DurableWrite && shared.device.may_force_unit_access();
+    let durable = measured == FlushMethod::DurableWrite && shared.device.geometry().durable_write_is_one_command;
     let method = if durable { "durable write" } else { "write and flush" };
     tracing::info!(method, ?measured, "chose how commits become durable, after a measurement of an earlier run");
     durable

@@ -266,7 +266,7 @@ impl Storage {
         self.send_outputs(core);
     }
 
-    /// The write or flush of a superblock failed.
+    /// The device has failed, or the write or flush of a superblock.
     pub(crate) fn stop_namespace(&mut self, reason: StopReason) {
         self.store.stop_namespace(reason);
     }

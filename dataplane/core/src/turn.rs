@@ -184,6 +184,10 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 _ => self.storage.on_completion(now, completion),
             }
         }
+        if let Some(error) = self.device.take_failure() {
+            self.storage.stop_namespace(StopReason::Device(error));
+            count += 1;
+        }
         count + self.handle_log_events()
     }
 

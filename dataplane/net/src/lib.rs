@@ -127,6 +127,11 @@ pub trait Streams {
     /// When `poll` has work though nothing arrives. In the past if work is left over.
     fn next_deadline(&self) -> Option<Monotonic>;
 
+    /// Returns whether an arrival wakes a sleeping loop. If not, the loop has to poll all the time.
+    fn wakes_loop(&self) -> bool {
+        true
+    }
+
     /// Counts the polls that have read all sockets with unread bytes. Sockets that are paused or have no memory to
     /// receive into do not matter. Neither do bytes beyond what one poll takes from a stream.
     fn complete_polls(&self) -> u64 {

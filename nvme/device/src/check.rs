@@ -30,16 +30,16 @@ pub(crate) fn writes(operation: &Operation) -> bool {
 pub(crate) fn check(operation: &Operation, geometry: &Geometry) -> Result<(), DeviceError> {
     assert_shape(operation, geometry);
     let Some(range) = range_of(operation) else { return Ok(()) };
-    let end = range.start.0.checked_add(u64::from(range.count)).ok_or(DeviceError::Failed(EINVAL))?;
+    let end = range.start.0.checked_add(u64::from(range.count)).ok_or(DeviceError::Errno(EINVAL))?;
     match operation {
-        Operation::Grow { .. } if !geometry.grows => Err(DeviceError::Failed(EOPNOTSUPP)),
+        Operation::Grow { .. } if !geometry.grows => Err(DeviceError::Errno(EOPNOTSUPP)),
         // New blocks follow the last one, so the size alone describes the namespace.
-        Operation::Grow { .. } if range.start.0 != geometry.blocks => Err(DeviceError::Failed(EINVAL)),
+        Operation::Grow { .. } if range.start.0 != geometry.blocks => Err(DeviceError::Errno(EINVAL)),
         Operation::Grow { .. } => Ok(()),
-        _ if end > geometry.blocks => Err(DeviceError::Failed(EINVAL)),
-        Operation::Trim { .. } if !geometry.trims => Err(DeviceError::Failed(EOPNOTSUPP)),
+        _ if end > geometry.blocks => Err(DeviceError::Errno(EINVAL)),
+        Operation::Trim { .. } if !geometry.trims => Err(DeviceError::Errno(EOPNOTSUPP)),
         Operation::Write { promise: Promise::Durable, .. } if !geometry.durable_writes => {
-            Err(DeviceError::Failed(EOPNOTSUPP))
+            Err(DeviceError::Errno(EOPNOTSUPP))
         }
         _ => Ok(()),
     }

@@ -5,7 +5,6 @@ use crate::file::NamespaceFile;
 use crate::file_options::FileOptions;
 use crate::memory::{MemoryDisk, MemoryNamespace};
 use crate::open_error::DeviceOpenError;
-use crate::sys;
 use crate::threaded::ThreadedNamespace;
 #[cfg(target_os = "linux")]
 use crate::uring::{self, UringNamespace};
@@ -139,13 +138,6 @@ impl Device {
     /// need not be filled again.
     pub fn writes_new_space(&self) -> bool {
         self.file().is_some_and(|file| file.fills())
-    }
-
-    /// Returns whether the device may carry out a durable write as one command (FUA). If not, the kernel sends a write
-    /// and a flush. It sends the flush from a worker thread on the CPU that took the interrupt, and a busy process on
-    /// that CPU delays it: commits then took 6 ms instead of 0.25 ms.
-    pub fn may_force_unit_access(&self) -> bool {
-        self.file().is_some_and(|file| sys::forces_unit_access(file.descriptor()) != Some(false))
     }
 
     pub fn path(&self) -> Option<&Path> {

@@ -84,6 +84,7 @@ impl NamespaceFile {
             Access::ReadWrite => Some(open_again(&file, path, true)?),
         };
         let geometry = geometry(&file, options, direct, is_device, bytes / BLOCK_SIZE as u64)?;
+        let geometry = Geometry { needs_zeroed_rings: !fills && !is_device, ..geometry };
         let blocks = AtomicU64::new(geometry.blocks);
         let space_left = if copies { COPYING_SPACE_LEFT } else { HOST_SPACE_LEFT };
         let (path, refusal) = (path.clone(), AtomicU32::new(0));
@@ -158,8 +159,8 @@ impl NamespaceFile {
     /// Logs the reason of a refused growth, if it is a new one. The store tries again every few seconds.
     fn tell_refusal(&self, range: BlockRange, refusal: DeviceError) {
         let code = match refusal {
-            DeviceError::Failed(code) => code,
-            DeviceError::NoSpace | DeviceError::Gone | DeviceError::TimedOut => u32::MAX,
+            DeviceError::Errno(code) => code,
+            _ => u32::MAX,
         };
         if self.refusal.swap(code, Ordering::Relaxed) != code {
             tracing::warn!(
@@ -195,7 +196,7 @@ impl NamespaceFile {
             return Some(Err(DeviceError::NoSpace));
         }
         let Operation::Write { range, bytes, promise: Promise::Cached } = operation else { return None };
-        let Some(cached) = &self.cached else { return Some(Err(DeviceError::Failed(EROFS))) };
+        let Some(cached) = &self.cached else { return Some(Err(DeviceError::Errno(EROFS))) };
         let written = cached.write_all_at(bytes, offset(*range));
         Some(written.map_err(|error| sys::device_error(&error, operation)))
     }
@@ -219,14 +220,14 @@ fn geometry(
     blocks: u64,
 ) -> Result<Geometry, DeviceOpenError> {
     let mut geometry = Geometry {
-        blocks,
-        volatile_write_cache: true,
         // Through the page cache, Linux may report a failed write to another queue.
         durable_writes: sys::DURABLE_WRITES && direct,
         trims: options.trims,
         grows: options.access == Access::ReadWrite,
         transfer_max: TRANSFER_MAX,
         in_flight_max: options.in_flight_max,
+        durable_write_is_one_command: sys::forces_unit_access(file) != Some(false),
+        ..Geometry::of_file(blocks)
     };
     if is_device {
         let device =

@@ -23,6 +23,7 @@ pub mod medium;
 pub mod memory;
 mod open_error;
 pub mod recording;
+mod registered;
 pub mod sim;
 mod sys;
 pub mod threaded;
@@ -40,6 +41,7 @@ pub use medium::Medium;
 pub use memory::{MemoryDisk, MemoryNamespace};
 pub use open_error::DeviceOpenError;
 pub use recording::{CrashImage, CrashImages, ImageOptions, RecordedRun, Recorder, Recording};
+pub use registered::{ArenaError, arena_for};
 pub use sim::{FaultPlan, InjectedFault, Latency, Overlap, PerMillion, SimDisk, SimNamespace, SimOptions, Tear};
 pub use threaded::ThreadedNamespace;
 #[cfg(target_os = "linux")]

@@ -50,13 +50,13 @@ impl MemoryDisk {
 
     pub fn geometry(&self) -> Geometry {
         Geometry {
-            blocks: self.blocks.load(Ordering::Acquire),
             volatile_write_cache: false,
-            durable_writes: true,
             trims: true,
-            grows: true,
             transfer_max: TRANSFER_MAX,
             in_flight_max: IN_FLIGHT_MAX,
+            durable_write_is_one_command: false,
+            needs_zeroed_rings: false,
+            ..Geometry::of_file(self.blocks.load(Ordering::Acquire))
         }
     }
 

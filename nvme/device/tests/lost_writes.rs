@@ -49,7 +49,7 @@ fn every_queue_learns_of_lost_writes() {
         }
         // The first flush of any queue loses both writes.
         for rig in &mut rigs {
-            assert!(matches!(rig.run(Operation::Flush).1, Err(DeviceError::Failed(_))), "{engine:?}");
+            assert!(matches!(rig.run(Operation::Flush).1, Err(DeviceError::Errno(_))), "{engine:?}");
         }
     }
 }

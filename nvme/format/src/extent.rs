@@ -53,7 +53,7 @@ impl ExtentOrder {
         1 << self.0
     }
 
-    pub fn bytes(self) -> u64 {
+    pub const fn bytes(self) -> u64 {
         EXTENT_UNIT << self.0
     }
 

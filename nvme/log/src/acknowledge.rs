@@ -120,7 +120,7 @@ impl Acknowledgements {
 }
 
 fn carry_out(effect: CommitEffect, resources: &mut Resources) {
-    let Resources { partitions, shards, backpressure, events, .. } = resources;
+    let Resources { partitions, shards, journal, backpressure, events, .. } = resources;
     match effect {
         CommitEffect::Appended { slot, version, up_to } => {
             let partition = partitions.get_mut(slot);
@@ -135,7 +135,7 @@ fn carry_out(effect: CommitEffect, resources: &mut Resources) {
                 partition.on_truncation_durable(version);
             }
         }
-        CommitEffect::ExtentsFreed { shard, extents } => shards.free_later(shard, extents),
+        CommitEffect::ExtentsFreed { shard, extents } => shards.free_later(shard, journal.commits().durable(), extents),
         CommitEffect::SlabTaken { shard, slab } => {
             shards.on_slab_taken(shard, slab);
             backpressure.on_freed();

@@ -256,6 +256,17 @@ pub enum StopReason {
     Checkpoint(DeviceError),
     #[error("a write of the superblock failed: {0}")]
     Superblock(DeviceError),
+    /// The device has ended the use of the namespace, whichever requests were in flight.
+    #[error("{0}")]
+    Device(DeviceError),
+}
+
+impl StopReason {
+    pub fn error(self) -> DeviceError {
+        use StopReason::*;
+        let (Commit(error) | Data(error) | Flush(error) | Checkpoint(error) | Superblock(error) | Device(error)) = self;
+        error
+    }
 }
 
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! Settings of a store and of one partition's log. Their defaults are those of Kafka.
 
 use base::Durability;
+use nvme_plan::Geometry;
 use std::time::Duration;
 
 /// Settings of one partition's log.
@@ -56,9 +57,6 @@ pub struct StoreOptions {
     pub read_cache: usize,
     /// Size of the cache for indexes that were read from the device.
     pub index_cache: usize,
-    /// A larger batch is written directly to its extent (nvme/README.md#write-once-blocks). The bytes of its first
-    /// block that belong to earlier batches count, too.
-    pub direct_write_from: usize,
     pub retention_interval: Duration,
     /// When no commit follows the last one for this long, a marker says that it is durable (nvme/README.md rule 4).
     pub marker_delay: Duration,
@@ -73,10 +71,16 @@ pub struct StoreOptions {
     /// Time from the change of a high watermark to its journal record.
     pub high_watermark_interval: Duration,
     /// New rings are filled with zeroes before use. Under `Durability::Flush`, so is the new space of a file that grows
-    /// slowly (nvme/README.md rule 13).
+    /// slowly (nvme/README.md rule 13). Only for devices with `Geometry::needs_zeroed_rings`.
     pub zero_ahead: bool,
     /// The size to which the namespace's file may grow. If the superblock has a higher limit, that limit stays.
     pub bytes_max: u64,
+}
+
+impl StoreOptions {
+    pub(crate) fn zeroes_ahead(&self, geometry: &Geometry) -> bool {
+        self.zero_ahead && geometry.needs_zeroed_rings
+    }
 }
 
 impl Default for StoreOptions {
@@ -89,7 +93,6 @@ impl Default for StoreOptions {
             tail_cache: 96 * MIB,
             read_cache: 64 * MIB,
             index_cache: 16 * MIB,
-            direct_write_from: 16 * 1024,
             retention_interval: Duration::from_secs(300),
             marker_delay: Duration::from_millis(2),
             cache_flush_interval: Duration::from_millis(20),

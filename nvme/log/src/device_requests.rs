@@ -34,6 +34,8 @@ pub enum Purpose {
     RingZeroes,
     /// Drops flushed data from the page cache.
     Eviction,
+    /// A trim of freed extents.
+    Trim,
 }
 
 /// A write of whole blocks to an extent. The bytes are counted from the start of the extent.
@@ -64,7 +66,7 @@ impl Purpose {
             }
             Purpose::CommitFlush { .. } | Purpose::PeriodicFlush { .. } => StopReason::Flush(error),
             Purpose::Checkpoint => StopReason::Checkpoint(error),
-            Purpose::Withdrawal | Purpose::Eviction => return None,
+            Purpose::Withdrawal | Purpose::Eviction | Purpose::Trim => return None,
         })
     }
 }
@@ -72,6 +74,8 @@ impl Purpose {
 pub struct DeviceRequests {
     /// Requests that are not complete, also those that are still in `plan`.
     in_flight: Slots<Purpose>,
+    /// How many of them are trims.
+    trims: usize,
     /// Number of requests in flight for each extent.
     busy: IdMap<Tenancy, u32>,
     /// Requests that the device was not given yet.
@@ -85,6 +89,7 @@ impl DeviceRequests {
     pub fn new(transfer_max: u32, write_deadline: Duration) -> DeviceRequests {
         DeviceRequests {
             in_flight: Slots::default(),
+            trims: 0,
             busy: IdMap::default(),
             plan: Plan::new(),
             transfer_max,
@@ -134,6 +139,12 @@ impl DeviceRequests {
         self.push(purpose, class, Some(now.monotonic + self.write_deadline), Operation::WriteZeroes { range });
     }
 
+    /// A trim has no deadline: its blocks must not be written until the device has answered.
+    pub fn trim(&mut self, range: BlockRange) {
+        self.trims += 1;
+        self.push(Purpose::Trim, Class::Background, None, Operation::Trim { range });
+    }
+
     pub fn evict(&mut self, from: Block) {
         self.push(Purpose::Eviction, Class::Background, None, Operation::Evict { from });
     }
@@ -162,6 +173,7 @@ impl DeviceRequests {
     /// A request is complete. Returns `None` if it is not one of this store.
     pub fn on_completion(&mut self, token: Token) -> Option<Purpose> {
         let purpose = self.in_flight.remove(SlotToken::from_bits(token.0))?;
+        self.trims -= usize::from(matches!(purpose, Purpose::Trim));
         if let Some(tenancy) = purpose.tenancy()
             && let Some(count) = self.busy.get_mut(&tenancy)
         {
@@ -178,8 +190,9 @@ impl DeviceRequests {
         self.busy.contains_key(&tenancy)
     }
 
+    /// Returns whether no completion is to be expected soon. A trim may take any time, so it does not count.
     pub fn is_idle(&self) -> bool {
-        self.in_flight.is_empty()
+        self.in_flight.len() == self.trims
     }
 }
 

@@ -9,13 +9,13 @@ use arena::{Buffer, BufferRef};
 use base::{BLOCK_SIZE, Block, BlockRange, IdMap, Monotonic, Now};
 use nvme_format::crc;
 use nvme_format::index::decode_blocks;
-use nvme_plan::{Class, Completion, DeviceError, Operation};
+use nvme_plan::{Class, Completion, DeviceError, Geometry, Operation};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// Reads in flight in the whole namespace while a commit is. Each core has its share, but at least one.
 const BESIDE_COMMITS: usize = 2;
-/// Reads in flight of a core that has no commit in flight.
+/// Reads in flight of a core that has no commit in flight, or whose device has `Geometry::reads_beside_commits`.
 const ALONE: usize = 16;
 /// Distance from the end of a log within which a read is a tail read.
 const TAIL_BYTES: u64 = 1 << 20;
@@ -94,8 +94,9 @@ pub struct ReadScheduler {
 }
 
 impl ReadScheduler {
-    pub fn new(cores: u16, time_max: Duration) -> ReadScheduler {
-        let beside_commits = (BESIDE_COMMITS / usize::from(cores)).max(1);
+    pub fn new(cores: u16, geometry: &Geometry, time_max: Duration) -> ReadScheduler {
+        let share = (BESIDE_COMMITS / usize::from(cores)).max(1);
+        let beside_commits = if geometry.reads_beside_commits { ALONE } else { share };
         ReadScheduler { beside_commits, time_max, ..ReadScheduler::default() }
     }
 
@@ -243,6 +244,7 @@ impl ReadScheduler {
         };
         if let (ReadPlan::Stretch(stretch), Err(error @ (ReadError::Device(_) | ReadError::Corrupt))) =
             (&plan, &verified)
+            && *error != ReadError::Device(DeviceError::Gone)
             && resources.read_cache.note_unreadable(now.monotonic, stretch)
         {
             report_unreadable(stretch, *error, resources);

@@ -80,7 +80,7 @@ pub fn load(seed: StoreSeed, options: &StoreOptions, arena: Arena) -> LoadedStor
             partitions: PartitionTable::default(),
             copy_outs: PartitionQueue::default(),
             stale_blobs: Vec::new(),
-            shards: Shards::new(seed.cores),
+            shards: Shards::new(seed.cores, seed.geometry.trims),
             journal: Journal::new(seed.namespace, seed.journal, ring, policy, options.marker_delay),
             memory: Memory::new(arena),
             requests: DeviceRequests::new(seed.geometry.transfer_max, options.write_deadline),

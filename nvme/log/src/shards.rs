@@ -8,6 +8,7 @@ use crate::extent_allocator::{ExtentAllocator, Overlap};
 use crate::journal::{Journal, RingShare};
 use crate::memory::Memory;
 use crate::partition_table::PartitionTable;
+use crate::trims::Trims;
 use base::{Monotonic, Now, ShardId, Tenancy};
 use nvme_format::record::{JournalRecord, JournalRecordView, Version};
 use nvme_format::region::RegionMap;
@@ -58,8 +59,11 @@ pub struct Shards {
     /// Number of data cores: this core owns each shard whose number has the same remainder.
     cores: u16,
     shards: Vec<Shard>,
-    quarantine: VecDeque<(ShardId, FreedExtent)>,
+    /// Each extent with the sequence of the commit that freed it.
+    quarantine: VecDeque<((ShardId, u64), FreedExtent)>,
     next_quarantine_check: Monotonic,
+    /// `None` if the device does not trim.
+    trims: Option<Trims>,
     requests: VecDeque<SlabPoolRequest>,
     /// Extents were freed since empty slabs were looked for.
     look_for_empty: bool,
@@ -70,8 +74,8 @@ pub struct Shards {
 }
 
 impl Shards {
-    pub fn new(cores: u16) -> Shards {
-        Shards { cores, look_for_empty: true, ..Shards::default() }
+    pub fn new(cores: u16, trims: bool) -> Shards {
+        Shards { cores, trims: trims.then(|| Trims::new(cores)), look_for_empty: true, ..Shards::default() }
     }
 
     /// Adds the next shard of this core, with slabs that it owns already.
@@ -199,9 +203,10 @@ impl Shards {
         self.shard(shard).extents.is_writable(extent)
     }
 
-    /// Frees extents when no request and no reader uses them any more (nvme/README.md rule 7).
-    pub fn free_later(&mut self, shard: ShardId, extents: Vec<FreedExtent>) {
-        self.quarantine.extend(extents.into_iter().map(|freed| (shard, freed)));
+    /// Frees extents when no request and no reader uses them any more (nvme/README.md rule 7), and the commit with
+    /// this sequence is flushed. Until then, a power cut would give them back to their partition.
+    pub fn free_later(&mut self, shard: ShardId, sequence: u64, extents: Vec<FreedExtent>) {
+        self.quarantine.extend(extents.into_iter().map(|freed| ((shard, sequence), freed)));
     }
 
     pub fn is_quarantined(&self, tenancy: Tenancy) -> bool {
@@ -215,30 +220,58 @@ impl Shards {
         }
     }
 
-    /// Frees the extents in quarantine that nothing uses any more. Returns whether there were any.
-    pub fn poll_quarantine(&mut self, now: Now, requests: &DeviceRequests) -> bool {
+    /// Frees the extents in quarantine that nothing uses any more, or queues their trims. Returns whether it freed any.
+    pub fn poll_quarantine(&mut self, now: Now, flushed: u64, requests: &DeviceRequests) -> bool {
         if self.quarantine.is_empty() || now.monotonic < self.next_quarantine_check {
             return false;
         }
         self.next_quarantine_check = now.monotonic + QUARANTINE_INTERVAL;
         let mut any = false;
         for _ in 0..self.quarantine.len().min(QUARANTINE_BATCH) {
-            let Some((shard, freed)) = self.quarantine.pop_front() else { break };
+            let Some(((shard, sequence), freed)) = self.quarantine.pop_front() else { break };
             let leased = freed.leases.expire().is_some_and(|at| at > now.monotonic);
-            if leased || requests.is_busy(freed.tenancy) {
-                self.quarantine.push_back((shard, freed));
+            if leased || sequence > flushed || requests.is_busy(freed.tenancy) {
+                self.quarantine.push_back(((shard, sequence), freed));
+            } else if let Some(trims) = &mut self.trims {
+                trims.add(shard, freed.address);
             } else {
-                self.free(shard, freed.address);
-                (self.is_full, self.look_for_empty, any) = (false, true, true);
+                any |= self.reuse(&[(shard, freed.address)]);
             }
         }
         any
     }
 
-    /// When `poll_quarantine` may free something.
+    /// Begins the next trim if it is due. Returns whether extents were freed without a trim.
+    pub fn poll_trims(&mut self, now: Now, requests: &mut DeviceRequests) -> bool {
+        let Some(trims) = self.trims.as_mut().filter(|trims| trims.next_deadline().is_some()) else { return false };
+        let untrimmed = trims.take_untrimmed(now.monotonic, self.is_full);
+        if let Some(range) = trims.begin(now.monotonic) {
+            requests.trim(range);
+        }
+        self.reuse(&untrimmed)
+    }
+
+    /// The trim has ended, with any result.
+    pub fn on_trimmed(&mut self) {
+        let extents = self.trims.as_mut().expect("only `Trims` begins a trim").on_answer();
+        self.reuse(&extents);
+    }
+
+    /// Frees extents that held data. Returns whether there were any.
+    fn reuse(&mut self, extents: &[(ShardId, ExtentAddress)]) -> bool {
+        for (shard, extent) in extents {
+            self.free(*shard, *extent);
+            (self.is_full, self.look_for_empty) = (false, true);
+        }
+        !extents.is_empty()
+    }
+
+    /// When `poll_quarantine` or `poll_trims` has something to do.
     pub fn quarantine_deadline(&self) -> Option<Monotonic> {
-        let due = |(_, freed): &(ShardId, FreedExtent)| freed.leases.expire().unwrap_or(self.next_quarantine_check);
-        self.quarantine.iter().take(QUARANTINE_BATCH).map(due).min()
+        let due =
+            |(_, freed): &(_, FreedExtent)| freed.leases.expire().unwrap_or_default().max(self.next_quarantine_check);
+        let trim = self.trims.as_ref().and_then(Trims::next_deadline);
+        self.quarantine.iter().take(QUARANTINE_BATCH).map(due).chain(trim).min()
     }
 
     /// Returns the free bytes and all bytes of the slabs.
@@ -451,7 +484,7 @@ mod tests {
         let blocks = 64 * 1024;
         let plan = FormatPlan { blocks, blocks_max: blocks, cpus: 1, ring_bytes: RING_DEFAULT };
         let map = RegionMap::compute(plan).expect("large enough");
-        let mut shards = Shards::new(1);
+        let mut shards = Shards::new(1, false);
         (0..4).for_each(|id| shards.add(ShardId(id), map, &[], 1, 1));
         (shards, map)
     }
@@ -496,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn a_freed_extent_waits_for_its_readers() {
+    fn a_freed_extent_waits_for_its_readers_and_for_a_flush() {
         let (mut shards, map) = shards();
         let shard = ShardId(1);
         shards.shard_mut(shard).extents.add(SlabId(map.slabs_within(64 * 1024) - 1), true);
@@ -505,11 +538,12 @@ mod tests {
         let address = shards.shard_mut(shard).extents.allocate(order).expect("the slab is empty");
         let mut leases = ReaderLeases::default();
         leases.add(at(50).monotonic);
-        shards.free_later(shard, vec![FreedExtent { address, tenancy: Tenancy(5), leases }]);
+        shards.free_later(shard, 7, vec![FreedExtent { address, tenancy: Tenancy(5), leases }]);
         let requests = DeviceRequests::new(1, Duration::ZERO);
-        assert!(!shards.poll_quarantine(at(49), &requests) && shards.is_quarantined(Tenancy(5)));
+        assert!(!shards.poll_quarantine(at(49), 7, &requests) && shards.is_quarantined(Tenancy(5)));
         assert_eq!(shards.quarantine_deadline(), Some(at(50).monotonic));
-        assert!(shards.poll_quarantine(at(50), &requests) && !shards.is_quarantined(Tenancy(5)));
+        assert!(!shards.poll_quarantine(at(50), 6, &requests), "its commit is not flushed");
+        assert!(shards.poll_quarantine(at(51), 7, &requests) && !shards.is_quarantined(Tenancy(5)));
         assert_eq!(shards.space_use(), free);
     }
 
@@ -517,7 +551,7 @@ mod tests {
     fn data_leaves_room_for_checkpoints_with_the_index_of_a_largest_extent() {
         let blocks = 4 << 20;
         let plan = FormatPlan { blocks, blocks_max: blocks, cpus: 1, ring_bytes: RING_DEFAULT };
-        let (mut shards, shard) = (Shards::new(1), ShardId(0));
+        let (mut shards, shard) = (Shards::new(1, false), ShardId(0));
         shards.add(shard, RegionMap::compute(plan).expect("large enough"), &[SlabId(20), SlabId(21)], 1, 1);
         shards.on_partition_added(shard);
         while shards.allocate_data(at(0), shard, ExtentOrder::LARGEST, ExtentOrder::SMALLEST).is_ok() {}

@@ -326,15 +326,7 @@ mod tests {
     fn pool(blocks: u64, blocks_max: u64) -> SlabPool {
         let plan = FormatPlan { blocks, blocks_max, cpus: 1, ring_bytes: 1 << 20 };
         let map = RegionMap::compute(plan).expect("large enough");
-        let geometry = Geometry {
-            blocks,
-            volatile_write_cache: true,
-            durable_writes: true,
-            trims: false,
-            grows: blocks_max > blocks,
-            transfer_max: 256,
-            in_flight_max: 64,
-        };
+        let geometry = Geometry { grows: blocks_max > blocks, transfer_max: 256, ..Geometry::of_file(blocks) };
         SlabPool::new(map, &geometry, 1, &BTreeMap::new(), None)
     }
 

@@ -25,7 +25,7 @@ use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, Tenancy, Wa
 use batch::{BatchHeader, CheckedBatch};
 use nvme_format::blob::GivenUp;
 use nvme_format::record::JournalChange;
-use nvme_plan::{Completion, Plan};
+use nvme_plan::{Completion, DeviceError, Plan};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -54,16 +54,16 @@ pub struct Store {
 impl Store {
     /// Makes the store of a core, on the thread that will run it.
     pub fn from_seed(seed: StoreSeed, options: StoreOptions, arena: Arena, random: Random) -> Store {
-        let (cores, map, new_ring) = (seed.cores, seed.map, seed.new_ring);
+        let (cores, map, new_ring, geometry) = (seed.cores, seed.map, seed.new_ring, seed.geometry.clone());
         let LoadedStore { mut resources, checkpointer, tail_cache } = load(seed, &options, arena);
         resources.page_cache = PageCache::new(options.durability, cores, map.slabs);
         let ring_zeroes = RingZeroes::new(new_ring, &mut resources.journal);
         Store {
             resources,
-            appender: Appender::new(map, options.direct_write_from, random),
+            appender: Appender::new(map, geometry.direct_write_from, random),
             copy_out: CopyOut::default(),
             tail_cache,
-            reads: ReadScheduler::new(cores, options.read_deadline),
+            reads: ReadScheduler::new(cores, &geometry, options.read_deadline),
             truncations: Truncations::default(),
             checkpointer,
             retention: Retention::new(options.retention_interval),
@@ -119,7 +119,9 @@ impl Store {
             self.acknowledgements.poll(now, resources);
             self.tail_cache.poll(now.monotonic, resources);
             self.copy_out.poll(now, resources);
-            if resources.shards.poll_quarantine(now, &resources.requests) {
+            let flushed = resources.journal.commits().flushed();
+            let has_freed = resources.shards.poll_quarantine(now, flushed, &resources.requests);
+            if resources.shards.poll_trims(now, &mut resources.requests) || has_freed {
                 resources.backpressure.on_freed();
             }
             if !self.checkpointer.is_running() {
@@ -174,9 +176,14 @@ impl Store {
 
     pub fn on_completion(&mut self, now: Now, completion: Completion, events: &mut Vec<LogEvent>) {
         let Some(purpose) = self.resources.requests.on_completion(completion.token) else { return };
+        let is_gone = completion.result == Err(DeviceError::Gone);
         match (purpose, completion.result) {
             (Purpose::Read(plan), _) => self.reads.on_read(now, plan, completion, &mut self.resources),
             (Purpose::Eviction, _) => self.resources.page_cache.on_evicted(),
+            (Purpose::Trim, _) => {
+                self.resources.shards.on_trimmed();
+                self.resources.backpressure.on_freed();
+            }
             (purpose, Ok(())) => self.on_written(now, purpose),
             (purpose, Err(error)) => {
                 if let Purpose::Commit { sequence } | Purpose::CommitFlush { sequence } = purpose {
@@ -184,6 +191,9 @@ impl Store {
                 }
                 purpose.stop_reason(error).into_iter().for_each(|reason| self.stop_namespace(reason));
             }
+        }
+        if is_gone {
+            self.stop_namespace(StopReason::Device(DeviceError::Gone));
         }
         events.append(&mut self.resources.events);
     }
@@ -210,7 +220,9 @@ impl Store {
             Purpose::Checkpoint => self.checkpointer.on_written(),
             Purpose::RingZeroes => self.ring_zeroes.on_written(resources),
             Purpose::Withdrawal => {}
-            Purpose::Read(_) | Purpose::Eviction => unreachable!("the caller handles what writes nothing"),
+            Purpose::Read(_) | Purpose::Eviction | Purpose::Trim => {
+                unreachable!("the caller handles what writes nothing")
+            }
         }
     }
 

@@ -500,3 +500,41 @@ fn an_opening_does_not_overwrite_blocks_that_a_commit_names() {
     }
     assert!(crashed > 10, "{crashed}");
 }
+
+#[test]
+fn a_read_that_finds_the_device_gone_stops_the_namespace() {
+    let (disk, mut random, options) = from_the_device(90);
+    let mut node = node(&disk, &mut random, &options);
+    let slot = create(&mut node, 1);
+    rounds(&mut node, &[slot], &mut random, 20, 30_000);
+    node.turns(200);
+    let first = stretch(&mut node, slot, 0);
+    disk.disappear();
+    let (ticket, gone) = (node.store().read_leased(first), nvme_plan::DeviceError::Gone);
+    assert_eq!(node.wait_read(0, ticket), Err(ReadError::Device(gone)));
+    assert_eq!(node.store().stop_reason(), Some(StopReason::Device(gone)));
+}
+
+#[test]
+fn extents_are_free_when_their_trim_has_ended_late_or_with_an_error() {
+    for trim_error in [PerMillion(0), PerMillion::ALWAYS] {
+        let (disk, mut random, options) = from_the_device(91);
+        let mut node = node(&disk, &mut random, &options);
+        let slot = create(&mut node, 1);
+        rounds(&mut node, &[slot], &mut random, 1, 40_000);
+        let used = |node: &mut Node| node.store().space_use().1 - node.store().space_use().0;
+        let trim_late_by = 2 * options.store.write_deadline;
+        disk.set_faults(FaultPlan { trim_error, late_trim: PerMillion::ALWAYS, trim_late_by, ..FaultPlan::none() });
+        let before = used(&mut node);
+        node.store().delete(slot).expect("deleted");
+        node.turns(100);
+        let blocks = disk.seen().used();
+        node.now = advance(node.now, trim_late_by * 3 / 4);
+        node.turns(100);
+        assert_eq!(used(&mut node), before, "the trim is in flight");
+        node.now = advance(node.now, trim_late_by);
+        node.turns(100);
+        assert!(used(&mut node) < before && disk.seen().used() < blocks);
+        assert_eq!(node.store().stop_reason(), None);
+    }
+}

@@ -7,6 +7,7 @@ mod faults;
 mod model;
 mod reads;
 mod recording;
+mod seeds;
 mod settings;
 mod simulation;
 mod space;

@@ -1,10 +1,6 @@
 //! Runs random operations on the simulated device, crashes the node at any step, and compares every recovered state
 //! with a model. Each seed makes at least 2,000 operations on 20 partitions, and crashes five times, once inside a
-//! recovery. The test fails if a kind of operation never happened.
-//!
-//! `POLLUX_LOG_SEEDS` sets the least number of seeds, and `POLLUX_LOG_SECONDS` the time for which more of them run.
-//! `POLLUX_LOG_FIRST_SEED` sets the first seed, and `POLLUX_LOG_OPERATIONS` the length of each. `POLLUX_LOG_SEED` runs
-//! a single seed. Seeds that have failed before run every time.
+//! recovery. `seeds.rs` runs the seeds.
 
 use crate::common;
 use crate::model;
@@ -12,54 +8,23 @@ use crate::model;
 use base::*;
 use common::*;
 use model::{History, Op};
-use nvme_device::sim::{FaultPlan, Latency, PerMillion, SimDisk, SimOptions, Tear};
+use nvme_device::sim::{FaultPlan, InjectedFault, Latency, PerMillion, SimDisk, SimOptions, Tear};
 use pollux_nvme_log::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
 const PARTITIONS: u128 = 20;
-const OPERATIONS_MIN: u64 = 2000;
+pub const OPERATIONS_MIN: u64 = 2000;
 const CRASHES: u64 = 5;
 /// The number of a crash, counted from 0. The recovery after that crash always crashes, too.
 const CRASH_IN_RECOVERY: u64 = 2;
 /// Most turns of a recovery before it crashes.
 const RECOVERY_TURNS_MAX: u64 = 120;
-/// Seeds that have failed before.
-const FAILED_BEFORE: [u64; 15] = [
-    1796028424, 1796028573, 1796028635, 1796100146, 1796300280, 1796300489, 1796300571, 1796300668, 1796300707,
-    1796300772, 1796301108, 1796600157, 1797000036, 1797006683, 1797016626,
-];
 
 /// Number of events by kind.
-type Counts = BTreeMap<&'static str, u64>;
-
-/// Kinds of events that must happen in a run over several seeds.
-const KINDS: [&str; 22] = [
-    "appends",
-    "appends of a follower",
-    "appends refused for want of room or time",
-    "blocks grown",
-    "checkpoints",
-    "crashes inside a recovery",
-    "creations",
-    "deletions",
-    "epochs",
-    "high watermarks",
-    "log starts",
-    "openings under another number of cores",
-    "operations",
-    "partitions compared",
-    "partitions whose last operations were lost",
-    "power losses",
-    "reads compared",
-    "restarts at an offset",
-    "transaction markers",
-    "truncations",
-    "truncations that read",
-    "views saved",
-];
+pub type Counts = BTreeMap<&'static str, u64>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Crash {
@@ -96,13 +61,18 @@ impl Simulation {
         disk_options.latency = if random.chance(1, 2) { Latency::SSD } else { Latency::NONE };
         disk_options.tear = if random.chance(1, 2) { Tear::Sectors } else { Tear::Blocks };
         disk_options.transfer_max = [32, 256, 1024][random.below(3) as usize];
+        (disk_options.trims, disk_options.registered_memory) = (!seed.is_multiple_of(5), !grows);
         let crash = if random.chance(3, 4) { Crash::PowerLoss } else { Crash::Kill };
         let disk = SimDisk::new(disk_options, Random::from_seed(random.next_u64()));
         let mut now = START;
         format(&disk, 4, if grows { most * MIB } else { 0 }, &mut random, &mut now);
-        if grows {
-            disk.set_faults(FaultPlan { growth_refused: PerMillion(700_000), ..FaultPlan::none() });
-        }
+        disk.set_faults(FaultPlan {
+            growth_refused: PerMillion(if grows { 700_000 } else { 0 }),
+            trim_error: PerMillion(200_000),
+            late_trim: PerMillion(100_000),
+            trim_late_by: [Duration::from_millis(40), Duration::from_secs(100)][(seed / 2 % 2) as usize],
+            ..FaultPlan::none()
+        });
         let mut options = options(1 + random.below(3) as u16);
         options.store.durable_writes = random.chance(1, 2);
         options.store.copy_out_window = [256 << 10, 4 << 20][random.below(2) as usize];
@@ -532,7 +502,7 @@ impl Simulation {
     }
 }
 
-fn run(seed: u64, operations: u64) -> Counts {
+pub fn run(seed: u64, operations: u64) -> Counts {
     let mut simulation = Simulation::new(seed);
     let blocks = simulation.node().disk.seen().blocks();
     for round in 0..CRASHES {
@@ -556,6 +526,13 @@ fn run(seed: u64, operations: u64) -> Counts {
     }
     let grown = simulation.node().disk.seen().blocks() - blocks;
     simulation.counts.insert("blocks grown", grown);
+    for fault in simulation.node().disk.injected() {
+        match fault {
+            InjectedFault::TrimError => simulation.count("trims that failed"),
+            InjectedFault::LateTrim => simulation.count("trims that were late"),
+            _ => {}
+        }
+    }
     let counts = simulation.counts;
     let count = |what| counts.get(what).copied().unwrap_or_default();
     let whole = count("operations") >= OPERATIONS_MIN.min(operations)
@@ -564,29 +541,4 @@ fn run(seed: u64, operations: u64) -> Counts {
     assert!(whole, "seed {seed}: {counts:?}");
     assert_eq!(simulation.touched.len(), PARTITIONS as usize, "seed {seed}");
     counts
-}
-
-fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
-}
-
-#[test]
-fn every_crash_leaves_what_was_acknowledged() {
-    let operations = number("POLLUX_LOG_OPERATIONS", OPERATIONS_MIN);
-    if let Ok(seed) = std::env::var("POLLUX_LOG_SEED") {
-        run(seed.parse().expect("a seed is a number"), operations);
-        return;
-    }
-    let (first, least) = (number("POLLUX_LOG_FIRST_SEED", 1), number("POLLUX_LOG_SEEDS", 8));
-    let (began, budget) = (Instant::now(), Duration::from_secs(number("POLLUX_LOG_SECONDS", 0)));
-    let (mut all, mut seeds) = (Counts::new(), 0);
-    let new = (first..).take_while(|seed| *seed < first + least || began.elapsed() < budget).inspect(|_| seeds += 1);
-    for seed in new.chain(FAILED_BEFORE) {
-        for (what, count) in run(seed, operations) {
-            *all.entry(what).or_default() += count;
-        }
-    }
-    println!("seeds {first}..{}: {all:?}", first + seeds);
-    let missing: Vec<_> = KINDS.iter().filter(|kind| all.get(*kind).is_none_or(|count| *count == 0)).collect();
-    assert!(seeds < 8 || missing.is_empty(), "none of these in {seeds} seeds from {first}: {missing:?}");
 }

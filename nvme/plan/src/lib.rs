@@ -9,10 +9,15 @@
 //! Tests: `nvme/device/tests` runs one suite over all implementations.
 #![forbid(unsafe_code)]
 
-use arena::{Buffer, BufferRef};
+mod status;
+
+pub use status::NvmeStatus;
+
+use arena::{Buffer, BufferRef, Dma};
 use base::{Block, BlockRange, Monotonic, Now};
 use std::collections::VecDeque;
 use std::fmt;
+use std::sync::Arc;
 
 /// Identifies a request. The sender chooses it, and the completion has the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,7 +33,7 @@ pub enum Class {
     Backlog,
     /// A write that copies batches from the journal to their extent.
     CopyOut,
-    /// Checkpoints, growth and zeroes.
+    /// Checkpoints, growth, zeroes and trims.
     Background,
 }
 
@@ -76,6 +81,7 @@ pub enum Operation {
     WriteZeroes {
         range: BlockRange,
     },
+    /// Tells the device that the blocks hold no data (NVMe: Deallocate). They may read as anything afterwards.
     Trim {
         range: BlockRange,
     },
@@ -106,10 +112,12 @@ pub type Plan = VecDeque<DeviceRequest>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeviceError {
-    /// The operation failed. The number is the errno of the system, or the NVMe status field (SCT << 8 | SC).
-    Failed(u32),
+    /// The system refused the operation with this error number.
+    Errno(u32),
+    /// The controller completed the command with this status.
+    Nvme(NvmeStatus),
     TimedOut,
-    /// The device was removed, or has failed completely.
+    /// The device was removed or reset, its connection is lost, or it has failed completely.
     Gone,
     /// The file system has no space for a growth (ENOSPC).
     NoSpace,
@@ -118,13 +126,13 @@ pub enum DeviceError {
 impl fmt::Display for DeviceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            DeviceError::Failed(code) if *code < 256 => {
+            DeviceError::Errno(code) => {
                 let error = std::io::Error::from_raw_os_error(*code as i32);
                 write!(f, "the device failed with error {code}: {error}")
             }
-            DeviceError::Failed(code) => write!(f, "the device failed with NVMe status {code:#x}"),
+            DeviceError::Nvme(status) => write!(f, "the device failed with {status}"),
             DeviceError::TimedOut => f.write_str("the device did not answer in time"),
-            DeviceError::Gone => f.write_str("the device was removed or has failed completely"),
+            DeviceError::Gone => f.write_str("the device was removed, reset or disconnected"),
             DeviceError::NoSpace => f.write_str("the file system has no space left for the namespace"),
         }
     }
@@ -137,7 +145,7 @@ impl std::error::Error for DeviceError {}
 #[derive(Debug)]
 pub struct Completion {
     pub token: Token,
-    /// `None` if the request has timed out. Then the device may still use the buffer, and keeps it.
+    /// `None` if the device has not answered, because it is late or gone. It may still use the buffer, and keeps it.
     pub operation: Option<Operation>,
     pub result: Result<(), DeviceError>,
 }
@@ -158,6 +166,35 @@ pub struct Geometry {
     pub transfer_max: u32,
     /// Most requests in flight. `submit` refuses more.
     pub in_flight_max: usize,
+    /// A write with `Promise::Durable` is one command (FUA), as far as the system tells. If it is not, the kernel sends
+    /// a flush from a worker thread, which a busy process can delay: commits then took 6 ms instead of 0.25 ms.
+    pub durable_write_is_one_command: bool,
+    /// Reads hardly delay a commit, so they need not give way to it (nvme/README.md rule 14).
+    pub reads_beside_commits: bool,
+    /// A batch of more bytes is written directly to its extent (nvme/README.md#write-once-blocks). The bytes of its
+    /// first block that belong to earlier batches count, too.
+    pub direct_write_from: usize,
+    /// The first write to a block is slow, so new rings must be filled with zeroes (nvme/README.md rule 13).
+    pub needs_zeroed_rings: bool,
+}
+
+impl Geometry {
+    /// The geometry of an ordinary file. Other devices change what differs.
+    pub fn of_file(blocks: u64) -> Geometry {
+        Geometry {
+            blocks,
+            volatile_write_cache: true,
+            durable_writes: true,
+            trims: false,
+            grows: true,
+            transfer_max: 1024,
+            in_flight_max: 64,
+            durable_write_is_one_command: true,
+            reads_beside_commits: false,
+            direct_write_from: 16 * 1024,
+            needs_zeroed_rings: true,
+        }
+    }
 }
 
 /// The device of one core. Its functions never block, with one exception: on a file, `submit` itself copies the data
@@ -196,5 +233,21 @@ pub trait Namespace {
     /// completion. The loop polls once more before it sleeps, so it misses none.
     fn announce_sleep(&mut self, sleeping: bool) {
         let _ = sleeping;
+    }
+
+    /// Returns whether a completion wakes a sleeping loop. If not, the loop must not sleep while requests are in
+    /// flight. It must also call `poll` at `next_deadline` when none is, and ask for `failure`.
+    fn wakes_loop(&self) -> bool {
+        true
+    }
+
+    /// Why the namespace cannot be used any more. Only for devices that notice this without a request.
+    fn failure(&self) -> Option<DeviceError> {
+        None
+    }
+
+    /// Where the memory of all buffers must be registered. `None` if the device can use any memory.
+    fn dma(&self) -> Option<Arc<dyn Dma>> {
+        None
     }
 }

@@ -13,6 +13,8 @@ pub enum ToolError {
     #[error("the namespace contains data, but no intact superblock: nothing was changed")]
     Unreadable,
     #[error("{0}")]
+    Memory(#[from] nvme_device::ArenaError),
+    #[error("{0}")]
     Read(#[from] BlockReadError),
     #[error("the namespace cannot be opened: {0}")]
     Refused(OpenError),

@@ -76,7 +76,7 @@ impl Overlay {
         match operation {
             Operation::Write { range, bytes, .. } => {
                 if !self.is_inside(range) || bytes.len() as u64 != range.bytes() {
-                    return Err(DeviceError::Failed(EINVAL));
+                    return Err(DeviceError::Errno(EINVAL));
                 }
                 for (block, bytes) in (range.start.0..).zip(bytes.chunks_exact(BLOCK_SIZE)) {
                     self.written.insert(block, bytes.into());
@@ -96,7 +96,7 @@ impl Overlay {
             Operation::Flush | Operation::Evict { .. } => Ok(()),
             Operation::Trim { range } if self.is_inside(range) => Ok(()),
             Operation::Grow { .. } => Err(DeviceError::NoSpace),
-            _ => Err(DeviceError::Failed(EINVAL)),
+            _ => Err(DeviceError::Errno(EINVAL)),
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Opens a namespace with one core, and runs its store without the node's loop.
 
-use crate::error::{ToolError, system};
-use arena::{Arena, Region};
+use crate::error::ToolError;
+use arena::{Arena, ArenaSize};
 use base::{CoreId, Now, Random, Uuid};
 use nvme_log::{LogEvent, OpenError, OpenOptions, Opened, Opening, RecoveryReport, SlabPool, Store};
 use nvme_log::{StoreOptions, StoreSeed};
 use nvme_plan::{Completion, Namespace, Plan};
 
-/// Memory for commits and checkpoints. The system provides it as it is used.
+/// Memory for commits and checkpoints.
 const ARENA_BYTES: usize = 256 << 20;
 /// After this many turns in which nothing happens, something waits for ever.
 const IDLE_TURNS_MAX: u32 = 50_000;
@@ -15,8 +15,9 @@ const IDLE_TURNS_MAX: u32 = 50_000;
 /// Returns the time. It is not real while an opening is only tried.
 pub(crate) type Clock<'a> = &'a mut dyn FnMut() -> Now;
 
-fn arena() -> Result<Arena, ToolError> {
-    Ok(Arena::new(CoreId(0), Region::anonymous(ARENA_BYTES).map_err(system("memory"))?))
+fn arena(queue: &mut impl Namespace, clock: Clock<'_>) -> Result<Arena, ToolError> {
+    let size = ArenaSize { bytes: ARENA_BYTES, oversized_max: nvme_log::OVERSIZED_MAX };
+    Ok(nvme_device::arena_for(queue, clock, CoreId(0), size)?)
 }
 
 fn store_options() -> StoreOptions {
@@ -33,7 +34,7 @@ pub(crate) fn open<N: Namespace>(
     let geometry = queue.geometry().clone();
     // Without a boot id, the next start knows that another process has written to the namespace.
     let options = OpenOptions { cores: 1, store: store_options(), boot: Uuid::ZERO, accept_loss };
-    let mut opening = Opening::new(options, &geometry, arena()?, Random::from_seed(seed));
+    let mut opening = Opening::new(options, &geometry, arena(queue, clock)?, Random::from_seed(seed));
     let mut plan = Plan::new();
     let mut completions: Vec<Completion> = Vec::new();
     let mut idle = IdleTurns::default();
@@ -87,7 +88,7 @@ impl<'a, N: Namespace> Session<'a, N> {
     ) -> Result<(Session<'a, N>, RecoveryReport), ToolError> {
         let Opened { seeds, slab_pool, report, .. } = open(queue, &mut *clock, accept_loss, seed)?;
         let [store_seed]: [StoreSeed; 1] = seeds.try_into().expect("an opening for one core makes one store");
-        let store = Store::from_seed(store_seed, store_options(), arena()?, Random::from_seed(seed ^ 1));
+        let store = Store::from_seed(store_seed, store_options(), arena(queue, clock)?, Random::from_seed(seed ^ 1));
         let (plan, completions, events) = (Plan::new(), Vec::new(), Vec::new());
         Ok((Session { queue, clock, store, slab_pool, plan, completions, events, idle: IdleTurns::default() }, report))
     }

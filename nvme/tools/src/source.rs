@@ -1,7 +1,7 @@
 //! Reads the blocks of a namespace that no node is using.
 
 use crate::error::{ToolError, system};
-use arena::Arena;
+use arena::{Arena, ArenaSize};
 use base::{BLOCK_SIZE, BlockRange, CoreId, Monotonic, Now, WallMillis};
 use nvme_device::{Access, Device, DeviceOpenOptions, DeviceQueue, Engine, FileOptions, Medium, QueueOptions};
 use nvme_plan::{Class, Completion, DeviceError, DeviceRequest, Geometry, Namespace, Operation, Token};
@@ -24,15 +24,7 @@ pub trait BlockSource {
 /// The contents of a simulated device.
 impl BlockSource for Medium {
     fn geometry(&self) -> Geometry {
-        Geometry {
-            blocks: self.blocks(),
-            volatile_write_cache: true,
-            durable_writes: true,
-            trims: false,
-            grows: false,
-            transfer_max: READ_BLOCKS as u32,
-            in_flight_max: 64,
-        }
+        Geometry { grows: false, transfer_max: READ_BLOCKS as u32, ..Geometry::of_file(self.blocks()) }
     }
 
     fn read_blocks(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {
@@ -78,8 +70,10 @@ impl FileSource {
     }
 
     pub(crate) fn on(device: &Device) -> Result<FileSource, ToolError> {
-        let queue = device.attach(&QueueOptions::default()).map_err(system("a queue of the device"))?;
-        Ok(FileSource { queue, arena: Arena::heap(CoreId(0), READ_BYTES), clock: SystemClock::start() })
+        let mut queue = device.attach(&QueueOptions::default()).map_err(system("a queue of the device"))?;
+        let (clock, size) = (SystemClock::start(), ArenaSize { bytes: READ_BYTES, oversized_max: 0 });
+        let arena = nvme_device::arena_for(&mut queue, &mut || clock.now(), CoreId(0), size)?;
+        Ok(FileSource { queue, arena, clock })
     }
 
     fn carry_out(&mut self, operation: Operation) -> Completion {

@@ -2,7 +2,7 @@
 //! dataplane`.
 
 use crate::cluster::{CLUSTER, DIRECTORY, NODE};
-use arena::Arena;
+use arena::{Arena, ArenaSize};
 use base::counters::{CoreCounters, CoreReadings, Counter, heap_words, readings};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, Now, Random, Sleeper, Uuid};
 use data_core::{Core, CoreParts, LINK_LISTENER, NodeServices, NodeServicesOptions, meshes};
@@ -29,6 +29,12 @@ const OPENING_TURNS_MAX: u64 = 1 << 32;
 
 pub fn address() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 9092))
+}
+
+/// Memory for the buffers that go to the device.
+fn log_arena(queue: &impl Namespace, core: CoreId, bytes: usize) -> Arena {
+    let size = ArenaSize { bytes, oversized_max: nvme_log::OVERSIZED_MAX };
+    Arena::for_device(core, size, queue.dma()).expect("the system has memory")
 }
 
 type Held = Vec<(CoreId, Vec<base::PartitionId>)>;
@@ -133,7 +139,7 @@ impl<D: Disk> Node<D> {
         assert!(self.is_down());
         let queue = self.disk.queue();
         self.options.open.cores = cores;
-        let arena = Arena::heap(CoreId(0), 128 * MIB);
+        let arena = log_arena(&queue, CoreId(0), 128 * MIB);
         let random = Random::from_seed(random.next_u64());
         let opening = Opening::new(self.options.open.clone(), queue.geometry(), arena, random);
         let _ = now;
@@ -240,7 +246,8 @@ impl<D: Disk> Node<D> {
             let mut random = Random::from_seed(random.next_u64());
             let arena = Arena::heap(id, self.options.receive_bytes);
             let mut net = SimStreams::new(self.network.clone(), arena.clone(), now);
-            let store_arena = Arena::heap(id, self.options.store_bytes);
+            let namespace = self.disk.queue();
+            let store_arena = log_arena(&namespace, id, self.options.store_bytes);
             let store_random = Random::from_seed(random.next_u64());
             let store = Store::from_seed(seed, self.options.open.store.clone(), store_arena.clone(), store_random);
             let broker = self.options.broker.clone();
@@ -255,7 +262,7 @@ impl<D: Disk> Node<D> {
             cores.push(Core::new(CoreParts {
                 id,
                 net,
-                namespace: self.disk.queue(),
+                namespace,
                 offload,
                 arena,
                 store_arena,
@@ -325,7 +332,7 @@ pub fn format<D: Disk>(disk: &D, cpus: u16, blocks_max: u64, random: &mut Random
     let mut queue = disk.queue();
     let mut options = FormatOptions::new(CLUSTER, NODE, DIRECTORY, cpus);
     options.bytes_max = blocks_max * BLOCK_SIZE as u64;
-    let arena = Arena::heap(CoreId(0), 16 * MIB);
+    let arena = log_arena(&queue, CoreId(0), 16 * MIB);
     let mut formatting = Formatting::new(options, queue.geometry(), arena, random).expect("the disk is large enough");
     let mut plan = Plan::new();
     let mut completions = Vec::new();

@@ -91,6 +91,7 @@ impl Scenario {
         disk.tear = if random.chance(1, 2) { Tear::Sectors } else { Tear::Blocks };
         disk.transfer_max = pick(random, &[32, 256, 1024]) as u32;
         disk.grows = grows;
+        (disk.trims, disk.registered_memory) = (!seed.is_multiple_of(5), !grows);
         let mut store = small_store();
         store.durability = if random.chance(1, 4) { Durability::Cache } else { Durability::Flush };
         store.durable_writes = random.chance(1, 2);
@@ -100,6 +101,9 @@ impl Scenario {
         store.index_cache = pick(random, &[4 << 10, 1 << 20]) as usize;
         store.zero_ahead = random.chance(1, 4);
         let mut device_faults = some_faults(random, store.durability);
+        // Neither a failed trim nor one that takes longer than any write may stop the namespace.
+        (device_faults.trim_error, device_faults.late_trim) = (PerMillion(100_000), PerMillion(50_000));
+        device_faults.trim_late_by = 2 * store.write_deadline;
         if grows {
             // Refused growth is tried again. Appends and openings wait for it.
             device_faults.growth_refused = PerMillion(500_000);
@@ -143,9 +147,10 @@ impl Scenario {
 
     /// Returns whether requests to the device may fail, so that the namespace may stop or not open.
     pub fn device_fails(&self) -> bool {
-        let growth_refused = self.device_faults.growth_refused;
+        let FaultPlan { growth_refused, trim_error, late_trim, trim_late_by, .. } = self.device_faults;
+        let harmless = FaultPlan { growth_refused, trim_error, late_trim, trim_late_by, ..FaultPlan::none() };
         let forced = [SimFault::DeviceFails, SimFault::OpeningFails].iter().any(|fault| self.forced.contains(fault));
-        forced || self.device_faults != FaultPlan { growth_refused, ..FaultPlan::none() }
+        forced || self.device_faults != harmless
     }
 
     /// Returns whether appends may be refused, because the device fails or has no space.

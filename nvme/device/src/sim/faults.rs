@@ -27,6 +27,11 @@ pub struct FaultPlan {
     pub flush_error: PerMillion,
     /// There is no room for a growth.
     pub growth_refused: PerMillion,
+    /// The trim fails. It may have erased its blocks.
+    pub trim_error: PerMillion,
+    /// The trim takes `trim_late_by` longer.
+    pub late_trim: PerMillion,
+    pub trim_late_by: Duration,
     /// The write completes, but nothing was written.
     pub dropped_write: PerMillion,
     /// The write is carried out again, some time after it completed.
@@ -55,6 +60,8 @@ pub enum InjectedFault {
     WriteError(BlockRange),
     FlushError,
     GrowthRefused,
+    TrimError,
+    LateTrim,
     DroppedWrite(BlockRange),
     DuplicatedWrite(BlockRange),
     MisdirectedWrite {

@@ -14,16 +14,20 @@ pub use faults::{FaultPlan, InjectedFault, PerMillion};
 pub use options::{Latency, Overlap, SimOptions, Tear};
 
 use crate::medium::Medium;
+use crate::registered::{BufferCheck, RegisteredRegions};
+use arena::Dma;
 use base::{Block, BlockRange, Monotonic, Now, Random};
 use nvme_plan::{Completion, DeviceRequest, Geometry, Namespace};
 use state::{QueueId, State};
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// A simulated disk. Clones refer to the same one.
 #[derive(Clone)]
 pub struct SimDisk {
     state: Rc<RefCell<State>>,
+    registered: Option<Arc<RegisteredRegions>>,
 }
 
 impl SimDisk {
@@ -34,7 +38,8 @@ impl SimDisk {
 
     /// Makes a disk with the contents and size of `medium`.
     pub fn from_medium(options: SimOptions, medium: Medium, random: Random) -> SimDisk {
-        SimDisk { state: Rc::new(RefCell::new(State::new(options, medium, random))) }
+        let registered = options.registered_memory.then(Arc::default);
+        SimDisk { registered, state: Rc::new(RefCell::new(State::new(options, medium, random))) }
     }
 
     /// Makes a queue for one core. Requests of earlier processes have ended by then.
@@ -42,7 +47,8 @@ impl SimDisk {
         let mut state = self.state.borrow_mut();
         state.settle_orphans();
         let queue = state.new_queue();
-        SimNamespace { disk: self.clone(), queue, geometry: state.geometry().clone(), power: state.power() }
+        let buffers = self.registered.clone().map(BufferCheck::new);
+        SimNamespace { disk: self.clone(), buffers, queue, geometry: state.geometry().clone(), power: state.power() }
     }
 
     pub fn set_faults(&self, faults: FaultPlan) {
@@ -93,6 +99,7 @@ impl SimDisk {
 pub struct SimNamespace {
     disk: SimDisk,
     queue: QueueId,
+    buffers: Option<BufferCheck>,
     geometry: Geometry,
     /// Number of power cuts before the queue was opened.
     power: u64,
@@ -110,6 +117,9 @@ impl Namespace for SimNamespace {
     }
 
     fn submit(&mut self, now: Now, request: DeviceRequest) -> Result<(), DeviceRequest> {
+        if let Some(buffers) = &mut self.buffers {
+            buffers.assert_registered(&request.operation);
+        }
         let mut state = self.disk.state.borrow_mut();
         if state.power() != self.power {
             return Err(request);
@@ -141,6 +151,10 @@ impl Namespace for SimNamespace {
 
     fn next_deadline(&self) -> Option<Monotonic> {
         self.disk.state.borrow().next_event(Some(self.queue))
+    }
+
+    fn dma(&self) -> Option<Arc<dyn Dma>> {
+        Some(self.disk.registered.clone()?)
     }
 }
 

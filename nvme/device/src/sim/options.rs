@@ -55,6 +55,8 @@ pub struct SimOptions {
     pub overlap: Overlap,
     /// Longest time between the completion of a trim and its effect.
     pub trim_delay: Duration,
+    /// Every buffer must be in memory that is registered with the device.
+    pub registered_memory: bool,
 }
 
 impl SimOptions {
@@ -72,6 +74,7 @@ impl SimOptions {
             tear: Tear::Sectors,
             overlap: Overlap::Panics,
             trim_delay: Duration::from_millis(50),
+            registered_memory: false,
         }
     }
 }

@@ -78,13 +78,13 @@ pub(super) struct State {
 impl State {
     pub(super) fn new(options: SimOptions, medium: Medium, random: Random) -> State {
         let geometry = Geometry {
-            blocks: medium.blocks(),
             volatile_write_cache: options.volatile_write_cache,
             durable_writes: options.durable_writes,
             trims: options.trims,
             grows: options.grows,
             transfer_max: options.transfer_max,
             in_flight_max: options.in_flight_max,
+            ..Geometry::of_file(medium.blocks())
         };
         State {
             cache: Cache::new(medium, options.volatile_write_cache),
@@ -219,10 +219,13 @@ impl State {
         }
         let (fault, error) = match operation {
             Operation::Read { range, .. } if faults.read_error.strikes(random) => {
-                (InjectedFault::ReadError(*range), DeviceError::Failed(EIO))
+                (InjectedFault::ReadError(*range), DeviceError::Errno(EIO))
             }
             Operation::Flush if faults.flush_error.strikes(random) => {
-                (InjectedFault::FlushError, DeviceError::Failed(EIO))
+                (InjectedFault::FlushError, DeviceError::Errno(EIO))
+            }
+            Operation::Trim { .. } if faults.trim_error.strikes(random) => {
+                (InjectedFault::TrimError, DeviceError::Errno(EIO))
             }
             Operation::Grow { .. } if faults.growth_refused.strikes(random) => {
                 (InjectedFault::GrowthRefused, DeviceError::NoSpace)
@@ -240,7 +243,7 @@ impl State {
         let (faults, random) = (&self.faults, &mut self.random);
         if faults.write_error.strikes(random) {
             self.injected.push(InjectedFault::WriteError(range));
-            Fate::Fails(DeviceError::Failed(EIO))
+            Fate::Fails(DeviceError::Errno(EIO))
         } else if faults.dropped_write.strikes(random) {
             self.injected.push(InjectedFault::DroppedWrite(range));
             Fate::Dropped
@@ -268,6 +271,9 @@ impl State {
         let stall = if self.faults.stall.strikes(&mut self.random) {
             self.injected.push(InjectedFault::Stall);
             self.faults.stall_for
+        } else if matches!(operation, Operation::Trim { .. }) && self.faults.late_trim.strikes(&mut self.random) {
+            self.injected.push(InjectedFault::LateTrim);
+            self.faults.trim_late_by
         } else {
             Duration::ZERO
         };
@@ -292,7 +298,11 @@ impl State {
             }
         }
         // Operations that nobody waits for end when they complete.
-        self.operating.retain(|o| !((o.queue.is_none() || o.abandoned) && o.applied && o.complete_at <= now));
+        let has_ended = |o: &Operating| (o.queue.is_none() || o.abandoned) && o.applied && o.complete_at <= now;
+        while let Some(index) = self.operating.iter().position(has_ended) {
+            let ended = self.operating.remove(index);
+            self.note_trim_completed(ended.id);
+        }
     }
 
     fn apply(&mut self, index: usize) {
@@ -328,6 +338,8 @@ impl State {
                     let delay = self.options.trim_delay.as_nanos() as u64;
                     let at = complete_at + Duration::from_nanos(self.random.below(delay + 1));
                     self.late.push(LateEffect { at, late });
+                } else if matches!(fate, Fate::Fails(DeviceError::Errno(EIO))) {
+                    self.apply_write(index);
                 }
             }
             Operation::Grow { range } => {
@@ -350,7 +362,7 @@ impl State {
             return;
         }
         if untold {
-            *fate = Fate::Fails(DeviceError::Failed(EIO));
+            *fate = Fate::Fails(DeviceError::Errno(EIO));
         }
         self.cache.flush(*covers, own);
     }
@@ -362,7 +374,7 @@ impl State {
         let contents = written(operation);
         match fate {
             Fate::Dropped => {}
-            Fate::Fails(DeviceError::Failed(EIO)) => {
+            Fate::Fails(DeviceError::Errno(EIO)) => {
                 for (index, contents) in (0..).zip(contents) {
                     if self.random.chance(1, 2) {
                         self.cache.write_block(range.start, index, contents, Promise::Accepted, id);
@@ -423,7 +435,7 @@ impl State {
         let result = match done.fate {
             _ if self.gone => Err(DeviceError::Gone),
             Fate::Fails(error) => Err(error),
-            Fate::Unflushed => Err(DeviceError::Failed(EIO)),
+            Fate::Unflushed => Err(DeviceError::Errno(EIO)),
             Fate::Normal | Fate::Dropped | Fate::Misdirected(_) => Ok(()),
         };
         if result.is_ok() {
@@ -436,13 +448,14 @@ impl State {
                     };
                     self.cache.report(landed, done.id, self.reported);
                 }
-                Operation::Trim { .. } => self.note_trim_completed(done.id),
                 _ => {}
             }
         }
+        self.note_trim_completed(done.id);
         Completion { token: done.token, operation: Some(done.operation), result }
     }
 
+    /// If the operation was a trim, it erases nothing that is written from now on.
     fn note_trim_completed(&mut self, id: u64) {
         for effect in &mut self.late {
             if let Late::Deallocate { trim, completed_before, .. } = &mut effect.late
@@ -478,7 +491,8 @@ impl State {
             while !self.operating[index].applied && self.random.chance(1, 2) {
                 self.apply(index);
             }
-            self.operating.remove(index);
+            let ended = self.operating.remove(index);
+            self.note_trim_completed(ended.id);
         }
     }
 

@@ -313,8 +313,8 @@ fn an_error_happens_once_and_a_failed_write_may_be_partial() {
             read_error: PerMillion::ALWAYS,
             ..FaultPlan::none()
         });
-        assert_eq!(rig.write(range(0, 2), 1, Promise::Durable), Err(DeviceError::Failed(5)));
-        assert_eq!(rig.read(range(0, 2)), Err(DeviceError::Failed(5)));
+        assert_eq!(rig.write(range(0, 2), 1, Promise::Durable), Err(DeviceError::Errno(5)));
+        assert_eq!(rig.read(range(0, 2)), Err(DeviceError::Errno(5)));
         disk.set_faults(FaultPlan::none());
         seen.insert(shades(&disk.seen(), range(0, 2)));
         rig.write(range(0, 2), 1, Promise::Durable).unwrap();

@@ -24,8 +24,8 @@ pub(crate) fn device_error(error: &io::Error, operation: &Operation) -> DeviceEr
     match error.raw_os_error() {
         Some(ENXIO | ENODEV) => DeviceError::Gone,
         Some(ENOSPC) if matches!(operation, Operation::Grow { .. }) => DeviceError::NoSpace,
-        Some(code) => DeviceError::Failed(code.unsigned_abs()),
+        Some(code) => DeviceError::Errno(code.unsigned_abs()),
         // Errors of the standard library, such as an unexpected end of the file.
-        None => DeviceError::Failed(EIO),
+        None => DeviceError::Errno(EIO),
     }
 }

@@ -205,7 +205,7 @@ impl UringNamespace {
         match transfer.answer(operation, part, answer.result()) {
             // After the queue is closed, nobody waits for the rest of a growth.
             Step::Again(Why::NextPart) if self.closing => {
-                self.in_flight.release(slot, Err(DeviceError::Failed(EIO)));
+                self.in_flight.release(slot, Err(DeviceError::Errno(EIO)));
             }
             Step::Again(why) => {
                 match why {

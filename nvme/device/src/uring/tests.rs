@@ -195,11 +195,11 @@ fn a_failed_or_short_write_is_not_flushed_and_fails_once() {
             queue.ring.submitter().register_files(&descriptors).unwrap();
             assert!(queue.submit(now(0), flushed_write(&arena, 1, 64)).is_ok());
             let expected = if is_short { EIO } else { libc::EBADF as u32 };
-            assert_eq!(wait(&mut queue).result, Err(DeviceError::Failed(expected)));
+            assert_eq!(wait(&mut queue).result, Err(DeviceError::Errno(expected)));
             // A second answer would find an empty slot, and fail an assertion.
             assert!(queue.submit(now(0), request(2, Operation::Flush)).is_ok());
             let flushed = wait(&mut queue);
-            assert_eq!((flushed.token, flushed.result), (Token(2), Err(DeviceError::Failed(libc::EINVAL as u32))));
+            assert_eq!((flushed.token, flushed.result), (Token(2), Err(DeviceError::Errno(libc::EINVAL as u32))));
             assert_eq!((queue.in_flight(), arena.used_bytes()), (0, 0));
         }
     }

@@ -177,7 +177,7 @@ fn places_outside_are_refused(rig: &mut Rig) {
     for outside in [range(64, 1), range(63, 2), range(u64::MAX, 1), range(u64::MAX - 1, 2)] {
         let into = rig.buffer(outside.count);
         let (operation, result) = rig.run(Operation::Read { range: outside, into });
-        assert!(matches!(result, Err(DeviceError::Failed(_))), "{outside}: {result:?}");
+        assert!(matches!(result, Err(DeviceError::Errno(_))), "{outside}: {result:?}");
         assert!(matches!(operation, Operation::Read { into, .. } if into.len() == outside.count as usize * BLOCK_SIZE));
         assert!(rig.run(Operation::WriteZeroes { range: outside }).1.is_err());
     }

@@ -392,7 +392,8 @@ impl Opening {
     /// Nothing refers to the contents of the rings any more, because the superblock names a new generation.
     fn first_zeroes(&self, now: Now) -> FirstZeroes {
         let superblock = self.superblock();
-        let new = if self.options.store.zero_ahead { superblock.lanes_written..superblock.cores } else { 0..0 };
+        let zeroes = self.options.store.zeroes_ahead(&self.geometry);
+        let new = if zeroes { superblock.lanes_written..superblock.cores } else { 0..0 };
         let rings = new.map(|lane| superblock.map.ring(LaneId(lane))).collect();
         FirstZeroes::new(now, rings, superblock.map.ring_blocks, self.report.first)
     }

@@ -43,7 +43,8 @@ impl Publishing {
         arena: &Arena,
     ) -> Publishing {
         let (cores, map) = (superblock.cores, superblock.map);
-        let rings_to_zero = options.zero_ahead.then(|| cores.saturating_sub(superblock.lanes_written));
+        let zeroes = options.zeroes_ahead(geometry);
+        let rings_to_zero = zeroes.then(|| cores.saturating_sub(superblock.lanes_written));
         let every = pace(rings_to_zero.unwrap_or(0) + u16::from(geometry.grows));
         let mut by_core: Vec<_> = (0..cores).map(|_| (Vec::new(), Vec::new())).collect();
         let mut previous_storage = Vec::new();
@@ -66,7 +67,7 @@ impl Publishing {
                 geometry: geometry.clone(),
                 journal: JournalMark::first(LaneId(core), superblock.generation, superblock.first_sequence),
                 shards,
-                new_ring: (options.zero_ahead && core >= superblock.lanes_written).then_some(NewRing::new(every)),
+                new_ring: (zeroes && core >= superblock.lanes_written).then_some(NewRing::new(every)),
             };
             stores.push(RecoveryStore::new(seed, partitions, options, arena.clone()));
         }

@@ -1,7 +1,7 @@
 //! A node on the simulated device: one store and one device queue for each core, the slab pool, and simulated time.
 #![allow(dead_code, reason = "each test binary uses a part of it")]
 
-use arena::Arena;
+use arena::{Arena, ArenaSize};
 use base::*;
 use batch::{BatchBuilder, BatchProducer, Batches, CheckedBatch, EndTransaction};
 use nvme_device::sim::{SimDisk, SimNamespace};
@@ -25,6 +25,10 @@ pub fn tick(now: &mut Now, disk: &SimDisk) {
     now.wall = WallMillis(now.wall.0 + (now.monotonic.millis() - before) as i64);
 }
 
+fn arena(queue: &dyn Namespace, core: CoreId, bytes: usize) -> Arena {
+    Arena::for_device(core, ArenaSize { bytes, oversized_max: OVERSIZED_MAX }, queue.dma()).expect("memory")
+}
+
 fn submit(queue: &mut SimNamespace, now: Now, plan: &mut Plan) -> bool {
     while let Some(request) = plan.pop_front() {
         if let Err(request) = queue.submit(now, request) {
@@ -39,7 +43,7 @@ pub fn format(disk: &SimDisk, cpus: u16, bytes_max: u64, random: &mut Random, no
     let mut queue = disk.open();
     let mut options = FormatOptions::new("pollux-test-cluster-00", NodeId(1), Uuid(42), cpus);
     options.bytes_max = bytes_max;
-    let arena = Arena::heap(CoreId(0), 16 << 20);
+    let arena = arena(&queue, CoreId(0), 16 << 20);
     let mut formatting = Formatting::new(options, queue.geometry(), arena, random).expect("it fits");
     let mut plan = Plan::new();
     let mut completions = Vec::new();
@@ -98,7 +102,7 @@ pub fn try_open(
     steps: usize,
 ) -> Option<Result<Node, OpenError>> {
     let mut queue = disk.open();
-    let arena = Arena::heap(CoreId(0), 20 << 20);
+    let arena = arena(&queue, CoreId(0), 20 << 20);
     let seed = Random::from_seed(random.next_u64());
     let mut opening = Opening::new(options.clone(), queue.geometry(), arena, seed);
     let mut plan = Plan::new();
@@ -138,12 +142,13 @@ impl Node {
     fn from_opened(disk: &SimDisk, opened: Opened, options: &OpenOptions, random: &mut Random, now: Now) -> Node {
         let mut cores = Vec::new();
         for seed in opened.seeds {
-            let arena = Arena::heap(seed.core, options.store.tail_cache + (20 << 20));
+            let queue = disk.open();
+            let arena = arena(&queue, seed.core, options.store.tail_cache + (20 << 20));
             let seed_random = Random::from_seed(random.next_u64());
             cores.push(Core {
                 store: Store::from_seed(seed, options.store.clone(), arena.clone(), seed_random),
                 arena,
-                queue: disk.open(),
+                queue,
                 plan: Plan::new(),
                 completions: Vec::new(),
                 events: Vec::new(),

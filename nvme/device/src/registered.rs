@@ -1,0 +1,161 @@
+//! Memory that is registered with a device for DMA.
+//!
+//! A buffer outside that memory fails its transfer on PCIe, or lets the device write to the wrong place. NVMe over TCP
+//! copies the data and would hide the mistake. So every device with registered memory checks every buffer.
+
+use arena::{Arena, ArenaSize, Buffer, Dma};
+use base::{BLOCK_SIZE, Block, BlockRange, CoreId, Now, Random};
+use nvme_plan::{Class, DeviceError, DeviceRequest, Namespace, Operation, Plan, Token};
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// The addresses of all regions of one device. They change only while the node starts or stops.
+#[derive(Debug, Default)]
+pub(crate) struct RegisteredRegions {
+    regions: Mutex<Vec<Range<usize>>>,
+    changes: AtomicU64,
+}
+
+impl RegisteredRegions {
+    fn lock(&self) -> MutexGuard<'_, Vec<Range<usize>>> {
+        self.regions.lock().expect("nothing panics under this lock")
+    }
+}
+
+impl Dma for RegisteredRegions {
+    fn needs_hugepages(&self) -> bool {
+        false
+    }
+
+    fn register(&self, addresses: Range<usize>) -> io::Result<()> {
+        self.lock().push(addresses);
+        self.changes.fetch_add(1, Ordering::Release);
+        Ok(())
+    }
+
+    fn unregister(&self, addresses: Range<usize>) {
+        self.lock().retain(|region| *region != addresses);
+        self.changes.fetch_add(1, Ordering::Release);
+    }
+}
+
+/// Checks the buffers of one queue. It has its own copy of the addresses, so a request takes no lock.
+pub(crate) struct BufferCheck {
+    shared: Arc<RegisteredRegions>,
+    regions: Vec<Range<usize>>,
+    changes: u64,
+}
+
+impl BufferCheck {
+    pub(crate) fn new(shared: Arc<RegisteredRegions>) -> BufferCheck {
+        BufferCheck { shared, regions: Vec::new(), changes: 0 }
+    }
+
+    pub(crate) fn assert_registered(&mut self, operation: &Operation) {
+        let buffer = match operation {
+            Operation::Write { bytes, .. } => bytes.as_ptr_range(),
+            Operation::Read { into, .. } => into.as_ptr_range(),
+            _ => return,
+        };
+        let changes = self.shared.changes.load(Ordering::Acquire);
+        if changes != self.changes {
+            (self.regions, self.changes) = (self.shared.lock().clone(), changes);
+        }
+        let contains = |region: &Range<usize>| region.start <= buffer.start.addr() && buffer.end.addr() <= region.end;
+        assert!(self.regions.iter().any(contains), "the buffer of {operation:?} is not registered with the device");
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ArenaError {
+    #[error("cannot map {bytes} bytes of memory for buffers: {error}")]
+    Map { bytes: usize, error: io::Error },
+    #[error(
+        "a read of the device did not reach memory that is registered with it, so the IOMMU has not mapped that memory; \
+         raise the limit of locked memory (`ulimit -l`, LimitMEMLOCK), and read the kernel's log"
+    )]
+    Unreachable,
+    #[error("the first read into new memory failed: {0}; on PCIe, check the limit of locked memory (`ulimit -l`)")]
+    Device(DeviceError),
+}
+
+/// Makes an arena for the buffers of an idle queue. If the device needs registered memory, it reads one block into each
+/// region of the arena. Only that proves the mapping: SPDK reports success also when the IOMMU has refused it.
+pub fn arena_for(
+    queue: &mut dyn Namespace,
+    clock: &mut dyn FnMut() -> Now,
+    owner: CoreId,
+    size: ArenaSize,
+) -> Result<Arena, ArenaError> {
+    let arena = Arena::for_device(owner, size, queue.dma());
+    let arena = arena.map_err(|error| ArenaError::Map { bytes: size.bytes, error })?;
+    if queue.dma().is_some() {
+        for allocate in [Arena::try_allocate, Arena::allocate_oversized] {
+            let mut read = |block| read_into(queue, clock, block, allocate(&arena, BLOCK_SIZE).expect("it is empty"));
+            // One unreadable block must not keep the namespace from opening. A late read keeps its buffer.
+            match read(Block(0)) {
+                Err(ArenaError::Device(DeviceError::Nvme(_) | DeviceError::Errno(_))) => read(Block(1))?,
+                result => result?,
+            }
+        }
+    }
+    Ok(arena)
+}
+
+/// A device reports success although the IOMMU has dropped its data. So the read has to replace a pattern.
+fn read_into(
+    queue: &mut dyn Namespace,
+    clock: &mut dyn FnMut() -> Now,
+    block: Block,
+    mut into: Buffer,
+) -> Result<(), ArenaError> {
+    assert_eq!(queue.in_flight(), 0, "the queue is idle");
+    Random::from_seed(into.as_ptr().addr() as u64).fill(&mut into);
+    let pattern = into.to_vec();
+    let operation = Operation::Read { range: BlockRange::new(block, 1), into };
+    let mut plan = Plan::from([DeviceRequest { token: Token(0), class: Class::Background, deadline: None, operation }]);
+    let mut completions = Vec::new();
+    while queue.poll(clock(), 1, &mut completions) == 0 {
+        queue.submit_plan(clock(), &mut plan);
+        std::thread::yield_now();
+    }
+    match (completions[0].result, &completions[0].operation) {
+        (Err(_), None) => Err(ArenaError::Device(DeviceError::Gone)),
+        (Err(error), _) => Err(ArenaError::Device(error)),
+        (Ok(()), Some(Operation::Read { into, .. })) if **into != *pattern => Ok(()),
+        (Ok(()), _) => Err(ArenaError::Unreachable),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::{Latency, SimDisk, SimNamespace, SimOptions};
+
+    const SIZE: ArenaSize = ArenaSize { bytes: 1 << 20, oversized_max: 4 << 20 };
+
+    fn queue() -> SimNamespace {
+        let options = SimOptions { registered_memory: true, latency: Latency::NONE, ..SimOptions::new(8) };
+        SimDisk::new(options, Random::from_seed(1)).open()
+    }
+
+    #[test]
+    #[should_panic(expected = "is not registered with the device")]
+    fn a_buffer_that_is_registered_with_another_device_fails_an_assertion() {
+        let (mut one, mut other) = (queue(), queue());
+        let _own = arena_for(&mut one, &mut Now::default, CoreId(0), SIZE).unwrap();
+        let foreign = arena_for(&mut other, &mut Now::default, CoreId(0), SIZE).unwrap();
+        let _ = read_into(&mut one, &mut Now::default, Block(0), foreign.try_allocate(BLOCK_SIZE).unwrap());
+    }
+
+    #[test]
+    fn an_arena_needs_a_successful_read() {
+        let mut queue = queue();
+        assert_eq!(arena_for(&mut queue, &mut Now::default, CoreId(0), SIZE).unwrap().used_bytes(), 0);
+        queue.disk().disappear();
+        let refused = arena_for(&mut queue, &mut Now::default, CoreId(0), SIZE);
+        assert!(matches!(refused, Err(ArenaError::Device(DeviceError::Gone))));
+    }
+}

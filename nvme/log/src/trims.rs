@@ -1,0 +1,129 @@
+//! Trims freed extents after their quarantine (nvme/README.md rule 7), so that a drive need not keep their contents.
+//!
+//! A core has one trim in flight, for a range of adjacent extents. They are free when the device has answered, with any
+//! result and however late. Before that, the trim could erase what their next owner writes.
+
+use base::{Block, BlockRange, Monotonic, ShardId};
+use nvme_format::ExtentAddress;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Most bytes of one trim. Some drives delay other commands while they trim.
+const TRIM_BYTES_MAX: u64 = 128 << 20;
+/// The budget of all cores together. It is more than a drive can write, so the trims keep up with retention.
+const BYTES_PER_SECOND: u64 = 16 << 30;
+/// Least time from one trim of a core to its next.
+const INTERVAL_MIN: Duration = Duration::from_millis(1);
+/// When a trim has taken this long, the extents behind it are freed without one.
+const LATE: Duration = Duration::from_secs(1);
+/// Most extents that one turn frees without a trim.
+const UNTRIMMED_A_TURN: usize = 256;
+
+type Extents = Vec<(ShardId, ExtentAddress)>;
+
+pub struct Trims {
+    bytes_per_second: u64,
+    /// Extents whose trim has not begun, by their first block.
+    waiting: BTreeMap<Block, (ShardId, ExtentAddress)>,
+    /// The extents of the trim in flight.
+    trimming: Extents,
+    /// The next trim begins here or later, if it can. So no extent waits for ever behind lower ones.
+    cursor: Block,
+    /// When the budget allows the next trim.
+    next_at: Monotonic,
+    /// When the trim in flight is late.
+    late_at: Monotonic,
+}
+
+impl Trims {
+    pub fn new(cores: u16) -> Trims {
+        Trims {
+            bytes_per_second: BYTES_PER_SECOND / u64::from(cores),
+            waiting: BTreeMap::new(),
+            trimming: Vec::new(),
+            cursor: Block(0),
+            next_at: Monotonic::ZERO,
+            late_at: Monotonic::ZERO,
+        }
+    }
+
+    pub fn add(&mut self, shard: ShardId, extent: ExtentAddress) {
+        self.waiting.insert(extent.start, (shard, extent));
+    }
+
+    /// Returns the range that the device must trim now, if any.
+    pub fn begin(&mut self, now: Monotonic) -> Option<BlockRange> {
+        if !self.trimming.is_empty() || now < self.next_at {
+            return None;
+        }
+        let (first, _) = self.waiting.range(self.cursor..).next().or(self.waiting.first_key_value())?;
+        let mut range = BlockRange { start: *first, count: 0 };
+        while let Some(&(shard, extent)) = self.waiting.get(&range.end())
+            && range.bytes() + extent.order.bytes() <= TRIM_BYTES_MAX
+        {
+            self.waiting.remove(&extent.start);
+            self.trimming.push((shard, extent));
+            range.count += extent.whole().count;
+        }
+        let cost = Duration::from_nanos(range.bytes() * 1_000_000_000 / self.bytes_per_second);
+        (self.cursor, self.next_at, self.late_at) = (range.end(), now + cost.max(INTERVAL_MIN), now + LATE);
+        Some(range)
+    }
+
+    /// The device has answered. Returns the extents that are free now.
+    pub fn on_answer(&mut self) -> Extents {
+        std::mem::take(&mut self.trimming)
+    }
+
+    /// Returns extents that are free without a trim, because the trim before them is late or the namespace `is_full`.
+    pub fn take_untrimmed(&mut self, now: Monotonic, is_full: bool) -> Extents {
+        let is_late = !self.trimming.is_empty() && now >= self.late_at;
+        let count = if is_late || is_full { UNTRIMMED_A_TURN } else { 0 };
+        (0..count).map_while(|_| self.waiting.pop_first()).map(|(_, extent)| extent).collect()
+    }
+
+    /// When `begin` or `take_untrimmed` has something. `None` if no extent waits.
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        let at = if self.trimming.is_empty() { self.next_at } else { self.late_at };
+        (!self.waiting.is_empty()).then_some(at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use nvme_format::ExtentOrder;
+
+    const START: Monotonic = Monotonic(1);
+
+    /// Trims of one of 16 cores, for extents of 64 MiB with these numbers.
+    fn trims(extents: &[u64]) -> Trims {
+        let (mut trims, order) = (Trims::new(16), ExtentOrder::LARGEST);
+        extents.iter().for_each(|at| trims.add(ShardId(0), ExtentAddress { start: Block(at * order.blocks()), order }));
+        trims
+    }
+
+    #[test]
+    fn adjacent_extents_are_joined_within_the_budget() {
+        let (mut trims, mut begun) = (trims(&[7, 3, 1, 2]), Vec::new());
+        while let Some(now) = trims.next_deadline() {
+            let range = trims.begin(now).expect("it is due");
+            assert_eq!(trims.begin(now + LATE), None, "one is in flight at a time");
+            begun.push((now.millis(), range.start.0 / 16384, range.bytes() >> 20, trims.on_answer().len()));
+            assert_eq!(trims.begin(now + INTERVAL_MIN), None, "the budget is used up");
+        }
+        assert_eq!(begun, [(0, 1, 128, 2), (125, 3, 64, 1), (187, 7, 64, 1)]);
+    }
+
+    #[test]
+    fn a_late_trim_or_a_full_namespace_frees_only_extents_whose_trim_has_not_begun() {
+        for (now, is_full) in [(START + LATE, false), (START, true)] {
+            let mut trims = trims(&[1, 3, 5]);
+            trims.begin(START).expect("it is due");
+            assert_eq!(trims.next_deadline(), Some(START + LATE));
+            assert!(trims.take_untrimmed(START + LATE / 2, false).is_empty());
+            assert_eq!(trims.take_untrimmed(now, is_full).len(), 2);
+            assert_eq!((trims.next_deadline(), trims.on_answer().len()), (None, 1));
+        }
+    }
+}
