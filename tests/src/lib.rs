@@ -10,6 +10,7 @@ pub mod abuse;
 pub mod cases;
 pub mod crash;
 pub mod differential;
+pub mod guest;
 pub mod jvm;
 pub mod outage;
 pub mod raw;

@@ -1,5 +1,6 @@
 //! The arguments of the command line, and the configuration that they give a node.
 
+use crate::doctor::DoctorArgs;
 use crate::namespace_tools::{CheckArgs, DumpArgs, ExportArgs, PartitionArgs, RepairArgs};
 use crate::start_error::StartError;
 use base::FileError;
@@ -28,7 +29,7 @@ Then connect any Kafka client to that address. README.md explains durability and
 pub enum Command {
     /// Start a node. This formats a new data directory, runs the node's two processes, and restarts them if they fail.
     Start(NodeArgs),
-    /// Format a data directory without starting the node. `start` does this too if necessary.
+    /// Format a data directory and its device without starting the node. `start` does this too, but only for a file.
     Format(FormatArgs),
     /// Run only the data plane, which serves clients. Use this to run each process as its own service.
     Dataplane(ProcessArgs),
@@ -47,6 +48,8 @@ pub enum Command {
     Export(ExportArgs),
     /// Fill an empty partition with the records of a segment file. The node must be stopped.
     Import(PartitionArgs),
+    /// List the NVMe devices of this host, their drivers, and what is stored on them.
+    Doctor(DoctorArgs),
     /// Measure a cluster of Pollux or Apache Kafka, with the options and the output of Kafka's own tools.
     #[command(subcommand, after_help = "Example: pollux perf produce --topic load --create-topic --throughput 10000")]
     Perf(Box<PerfCommand>),
@@ -85,6 +88,9 @@ pub struct FormatArgs {
     /// The cluster id: 22 characters of URL-safe Base64 [default: a random id].
     #[arg(long, value_name = "ID")]
     pub cluster_id: Option<String>,
+    /// Destroy what the device holds, if it has this serial number. `pollux doctor` shows it.
+    #[arg(long, value_name = "SERIAL")]
+    pub erase: Option<String>,
 }
 
 #[derive(Args, Debug, Clone)]

@@ -6,7 +6,9 @@
 #![forbid(unsafe_code)]
 
 mod cli;
+mod device;
 mod directories;
+mod doctor;
 mod log_output;
 mod metrics_port;
 mod namespace_tools;
@@ -45,6 +47,7 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
         Command::Dump(args) => Ok(namespace_tools::exit_code(namespace_tools::dump(&args))),
         Command::Export(args) => Ok(namespace_tools::exit_code(namespace_tools::export(&args))),
         Command::Import(args) => Ok(namespace_tools::exit_code(namespace_tools::import(&args))),
+        Command::Doctor(args) => Ok(namespace_tools::exit_code(doctor::doctor(&args))),
         Command::Perf(command) => Ok(match perf_tool::run_perf(&command, &mut std::io::stdout().lock())? {
             true => ExitCode::SUCCESS,
             false => ExitCode::from(start_error::EXIT_FAILURE),
@@ -72,7 +75,11 @@ fn start(mut args: NodeArgs) -> Result<ExitCode, StartError> {
             processes::end_with_parent()?;
             None
         }
-        None => directories::lock_data(&config.data.directory)?,
+        None => {
+            let lock = directories::lock_data(&config.data.directory)?;
+            device::ensure_startable(&config)?;
+            lock
+        }
     };
     let data = args.data.clone().unwrap_or_else(|| config.data.directory.clone());
     let run_dir = RunDirectory::of(&data)?;

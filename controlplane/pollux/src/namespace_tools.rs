@@ -1,8 +1,9 @@
 //! The tools for a stopped node: `check`, `repair`, `dump`, `export` and `import`. `nvme_tools` does the work.
 
-use crate::directories::{namespace_path, random};
+use crate::device::named;
+use crate::directories::random;
 use crate::start_error::{StartError, system};
-use base::{FileError, Offset, PartitionId};
+use base::{DeviceName, FileError, Offset, PartitionId};
 use clap::Args;
 use nvme_tools::{CheckOptions, CheckStatus, DumpTarget, RepairOptions, ToolError};
 use serde::Serialize;
@@ -20,9 +21,9 @@ const REPAIR_LOG: &str = "repair.log";
 
 #[derive(Args, Debug, Clone)]
 pub struct CheckArgs {
-    /// The node's data directory, or a namespace itself (a file or a block device).
+    /// The node's data directory, or a namespace itself (a file, a block device or an NVMe transport id).
     #[arg(value_name = "DIR")]
-    pub data: PathBuf,
+    pub data: DeviceName,
     /// Read only what a start reads, and not all records.
     #[arg(long)]
     pub quick: bool,
@@ -33,9 +34,9 @@ pub struct CheckArgs {
 
 #[derive(Args, Debug, Clone)]
 pub struct RepairArgs {
-    /// The node's data directory, or a namespace itself (a file or a block device).
+    /// The node's data directory, or a namespace itself (a file, a block device or an NVMe transport id).
     #[arg(value_name = "DIR")]
-    pub data: PathBuf,
+    pub data: DeviceName,
     /// Delete the damaged records that the command otherwise only lists. DIR/repair.log names what was deleted.
     #[arg(long)]
     pub accept_loss: bool,
@@ -50,9 +51,9 @@ pub struct RepairArgs {
 
 #[derive(Args, Debug, Clone)]
 pub struct DumpArgs {
-    /// The node's data directory, or a namespace itself (a file or a block device).
+    /// The node's data directory, or a namespace itself (a file, a block device or an NVMe transport id).
     #[arg(value_name = "DIR")]
-    pub data: PathBuf,
+    pub data: DeviceName,
     /// What to print: superblock, regions, roots, lanes, lane=N, partitions, or TOPICID-PARTITION for its batches.
     #[arg(value_name = "WHAT")]
     pub what: DumpTarget,
@@ -63,9 +64,9 @@ pub struct DumpArgs {
 
 #[derive(Args, Debug, Clone)]
 pub struct PartitionArgs {
-    /// The node's data directory, or a namespace itself (a file or a block device).
+    /// The node's data directory, or a namespace itself (a file, a block device or an NVMe transport id).
     #[arg(value_name = "DIR")]
-    pub data: PathBuf,
+    pub data: DeviceName,
     /// The partition as TOPICID-PARTITION. `dump DIR partitions` lists them.
     #[arg(value_name = "PARTITION", value_parser = partition)]
     pub partition: PartitionId,
@@ -91,11 +92,6 @@ fn partition(text: &str) -> Result<PartitionId, String> {
         Ok(DumpTarget::Batches(id)) => Ok(id),
         _ => Err("expected TOPICID-PARTITION: a topic's id, a hyphen and a partition number".to_owned()),
     }
-}
-
-/// The namespace of a data directory. A file or a block device is a namespace itself.
-fn namespace(data: &Path) -> PathBuf {
-    if data.is_dir() { namespace_path(data) } else { data.to_owned() }
 }
 
 /// The exit code of a tool. An error is logged here.
@@ -151,7 +147,7 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, StartError> {
     let shows_progress = io::stderr().is_terminal();
     let mut next = PROGRESS_STEP;
     let options = CheckOptions { quick: args.quick };
-    let report = nvme_tools::check_namespace(&namespace(&args.data), options, &mut |progress| {
+    let report = nvme_tools::check_namespace(&named(&args.data)?, options, &mut |progress| {
         if shows_progress && progress.done_bytes >= next {
             tracing::info!("`pollux check` has read {} of {} bytes", progress.done_bytes, progress.all_bytes);
             next = progress.done_bytes + PROGRESS_STEP;
@@ -163,9 +159,12 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, StartError> {
 
 pub fn repair(args: &RepairArgs) -> Result<ExitCode, StartError> {
     let (options, seed) = (RepairOptions { extents: args.extents }, random()?.next_u64());
-    let report = nvme_tools::repair(&namespace(&args.data), options, args.accept_loss, seed)?;
-    if report.accepted && args.data.is_dir() {
-        log_repair(&args.data, &report.audit)?;
+    let report = nvme_tools::repair(&named(&args.data)?, options, args.accept_loss, seed)?;
+    if report.accepted
+        && let DeviceName::Path(data) = &args.data
+        && data.is_dir()
+    {
+        log_repair(data, &report.audit)?;
     }
     print(&report, args.json)?;
     Ok(match report.losses.is_empty() || report.accepted {
@@ -177,7 +176,7 @@ pub fn repair(args: &RepairArgs) -> Result<ExitCode, StartError> {
 
 pub fn dump(args: &DumpArgs) -> Result<ExitCode, StartError> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let dumped = nvme_tools::dump(&namespace(&args.data), args.what, &mut |line| {
+    let dumped = nvme_tools::dump(&named(&args.data)?, args.what, &mut |line| {
         if args.json { writeln!(out, "{}", line.to_json()) } else { writeln!(out, "{line}") }
     });
     match dumped {
@@ -193,7 +192,7 @@ pub fn export(args: &ExportArgs) -> Result<ExitCode, StartError> {
     let segment = File::create_new(file).map_err(FileError::on("creating", file))?;
     let mut out = BufWriter::new(segment);
     let range = Offset(args.from)..Offset(args.to);
-    let exported = nvme_tools::export(&namespace(data), *partition, range, &mut out);
+    let exported = nvme_tools::export(&named(data)?, *partition, range, &mut out);
     let summary = exported.map_err(transfer_error("writing", file))?;
     out.flush().map_err(FileError::on("writing", file))?;
     println!("{}", serde_json::json!(summary));
@@ -203,7 +202,7 @@ pub fn export(args: &ExportArgs) -> Result<ExitCode, StartError> {
 pub fn import(args: &PartitionArgs) -> Result<ExitCode, StartError> {
     let mut segment = File::open(&args.file).map_err(FileError::on("opening", &args.file))?;
     let seed = random()?.next_u64();
-    let imported = nvme_tools::import(&namespace(&args.data), args.partition, &mut segment, seed);
+    let imported = nvme_tools::import(&named(&args.data)?, args.partition, &mut segment, seed);
     println!("{}", serde_json::json!(imported.map_err(transfer_error("reading", &args.file))?));
     Ok(ExitCode::SUCCESS)
 }

@@ -1,9 +1,8 @@
 //! The subcommands `dataplane`, `controlplane` and `format`: they work out the options of a process, and run it.
 
 use crate::cli::{FormatArgs, ProcessArgs};
-use crate::directories::{
-    RunDirectory, controlplane_path, counters_path, create, link_path, metrics_path, namespace_path, random,
-};
+use crate::device;
+use crate::directories::{RunDirectory, controlplane_path, counters_path, create, link_path, metrics_path, random};
 use crate::node_ids::NodeIds;
 use crate::start_error::{StartError, system};
 use settings::NodeConfig;
@@ -12,7 +11,7 @@ use std::process::ExitCode;
 
 pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let _cleanup = end_with_supervisor(args)?;
-    let environment = Environment::prepare(args, None)?;
+    let environment = Environment::for_start(args)?;
     let options = environment.dataplane_options(args)?;
     // A supervisor claims the CPUs itself, so that its node keeps them over a restart of this process.
     let claimed = match args.cpus {
@@ -20,7 +19,11 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         None => Some(data_core::claim_cpus(&environment.config.node.cores)?),
     };
     let plan = args.cpus.as_ref().or(claimed.as_ref().map(|claimed| &claimed.plan)).expect("one of the two is set");
+    let used = Some(options.namespace.clone()).filter(|_| !args.node.ephemeral);
     data_core::run_dataplane(options, plan.clone(), |bootstrap| {
+        if let Some(Err(error)) = used.map(|used| device::remember(&environment.data, &used)) {
+            tracing::warn!(%error, "cannot note the device in the data directory; give tools the device itself");
+        }
         println!("{}", serde_json::json!({ "event": "listening", "bootstrap": bootstrap }));
     })?;
     Ok(ExitCode::SUCCESS)
@@ -28,7 +31,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
 
 pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let _cleanup = end_with_supervisor(args)?;
-    let environment = Environment::prepare(args, None)?;
+    let environment = Environment::for_start(args)?;
     let leave_data_cores =
         || args.cpus.as_ref().map_or_else(data_core::keep_off_data_cores, data_core::CpuPlan::keep_off);
     leave_data_cores()?;
@@ -45,8 +48,13 @@ pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
 /// Formats namespace and metadata of a data directory. Fails if the directory is in use or already formatted.
 pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
     let process = ProcessArgs { node: args.node.clone(), run_dir: None, supervisor: None, cpus: None, served: false };
+    if !args.node.ephemeral {
+        device::ensure_formattable(&args.node.config()?, args.erase.as_deref())?;
+    }
     let environment = Environment::prepare(&process, args.cluster_id.as_deref())?;
-    data_core::format_namespace(environment.dataplane_options(&process)?)?;
+    let options = environment.dataplane_options(&process)?;
+    data_core::format_namespace(options.clone(), args.erase.is_some())?;
+    device::remember(&environment.data, &options.namespace)?;
     daemon::format_control_plane(&environment.controlplane_options(&process)?)?;
     println!("formatted {} for cluster {}", environment.data.display(), environment.ids.cluster_id);
     Ok(ExitCode::SUCCESS)
@@ -98,6 +106,14 @@ struct Environment {
 }
 
 impl Environment {
+    fn for_start(args: &ProcessArgs) -> Result<Environment, StartError> {
+        // A supervisor has checked this.
+        if args.supervisor.is_none() && !args.node.ephemeral {
+            device::ensure_startable(&args.node.config()?)?;
+        }
+        Environment::prepare(args, None)
+    }
+
     fn prepare(args: &ProcessArgs, cluster_id: Option<&str>) -> Result<Environment, StartError> {
         let config = args.node.config()?;
         let data = config.data.directory.clone();
@@ -122,7 +138,7 @@ impl Environment {
     fn dataplane_options(&self, args: &ProcessArgs) -> Result<data_core::DataplaneOptions, StartError> {
         Ok(data_core::DataplaneOptions {
             config: self.config.clone(),
-            namespace: namespace_path(&self.data),
+            namespace: device::configured(&self.config)?,
             ephemeral: args.node.ephemeral,
             has_run: !args.node.ephemeral && daemon::has_run(&controlplane_path(&self.data)),
             cluster_id: self.ids.cluster_id.clone(),

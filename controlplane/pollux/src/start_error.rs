@@ -10,6 +10,8 @@ pub const EXIT_CORRUPTION: u8 = 65;
 pub const EXIT_CONFIG: u8 = 78;
 /// A later start may succeed (EX_TEMPFAIL), for example when a full file system has room again.
 pub const EXIT_TEMPORARY: u8 = 75;
+/// The NVMe device was lost (EX_UNAVAILABLE). The next process waits for it, so it should start at once.
+pub const EXIT_DEVICE_LOST: u8 = 69;
 /// Any other error that a process reports before it ends. A panic or a signal gives another code.
 pub const EXIT_FAILURE: u8 = 1;
 
@@ -52,6 +54,7 @@ impl StartError {
         ExitCode::from(match self {
             StartError::Config(_) | StartError::ConfigFile(_) | StartError::Invalid(_) => EXIT_CONFIG,
             StartError::Dataplane(error) if error.is_final() => EXIT_CORRUPTION,
+            StartError::Dataplane(data_core::DataplaneError::DeviceLost(_)) => EXIT_DEVICE_LOST,
             // The control plane's files were in order when it started.
             StartError::ControlPlane(daemon::DaemonError::Fault(_)) => EXIT_TEMPORARY,
             // The other process may still serve clients.

@@ -2,7 +2,7 @@
 //! both when it ends.
 
 use crate::cli::NodeArgs;
-use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_FAILURE, StartError, system};
+use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_DEVICE_LOST, EXIT_FAILURE, StartError, system};
 use base::FileError;
 use rustix::thread::CpuSet;
 use std::path::PathBuf;
@@ -266,7 +266,7 @@ impl Supervisor {
             tracing::error!(process = name, "a process of the node could not start; see the error above");
             return Ok(Some(ExitCode::FAILURE));
         }
-        if process.started.elapsed() >= RESTART_PAUSE_RESET {
+        if process.started.elapsed() >= RESTART_PAUSE_RESET || code == Some(EXIT_DEVICE_LOST) {
             process.pause = RESTART_PAUSE_FIRST;
         }
         if self.args.ephemeral && process.role == Role::Dataplane {

@@ -2,6 +2,7 @@
 
 mod common;
 mod descriptors;
+mod devices;
 mod life;
 mod metrics;
 mod namespace_tools;

@@ -1,13 +1,14 @@
 //! Types that all other crates use: ids and units, time, random numbers, timers, counters, checksums, and errors of
 //! file operations.
 //!
-//! This crate knows neither messages nor devices. Invariant: each kind of id and unit has one type here. No value of it
+//! This crate knows no messages, and of devices only their names. Invariant: each kind of id and unit has one type here. No value of it
 //! means "none" or "unlimited": that is `Option`, and code that reads Kafka's -1 translates it. Tests: beside the code.
 #![forbid(unsafe_code)]
 
 pub mod clock;
 pub mod counters;
 pub mod crc32c;
+pub mod device_name;
 pub mod directory_lock;
 pub mod file_error;
 pub mod ids;
@@ -25,6 +26,7 @@ pub mod uuid;
 pub mod work;
 
 pub use clock::{DeletionClock, Monotonic, Now, WallMillis};
+pub use device_name::{DeviceName, TransportId};
 pub use directory_lock::{DirectoryLock, LockError};
 pub use file_error::{FileError, is_full};
 pub use ids::*;

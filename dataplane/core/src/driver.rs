@@ -10,6 +10,7 @@ use crate::options::DataplaneError;
 use base::counters::Counter;
 use base::{CoreId, Monotonic, Now};
 use net::Streams;
+use nvme_device::DeviceQueue;
 use nvme_plan::Namespace;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -146,11 +147,19 @@ fn count_sleep(core: &mut KernelCore, slept: Duration) {
 /// Copies counts that are kept outside the loop, as often as gauges are set.
 fn count_process(core: &mut KernelCore, shared: &Shared) {
     let punted = core.namespace().counts().punted;
+    let health = if let DeviceQueue::Spdk(queue) = core.namespace() { queue.health() } else { None };
     let core = core.context();
     let total = |counter: Counter, value: u64| {
         core.counters.add(counter, value.saturating_sub(core.counters.get(counter)));
     };
     total(Counter::DevicePunted, punted);
+    if let Some(health) = health {
+        total(Counter::DeviceMediaErrors, health.media_errors);
+        core.counters.set(Counter::DeviceKelvin, health.kelvin.into());
+        core.counters.set(Counter::DeviceWarning, health.critical_warning.into());
+        core.counters.set(Counter::DeviceSpare, health.available_spare.into());
+        core.counters.set(Counter::DeviceWear, health.percentage_used.into());
+    }
     if core.id == CoreId(0) {
         total(Counter::LogLinesDropped, (shared.options.log_lines_dropped)());
     }

@@ -5,12 +5,14 @@ use crate::cpus::{CpuPlan, lanes_to_format};
 use crate::options::{DataplaneError, DataplaneOptions, system};
 use arena::{Arena, ArenaSize, SharedPages};
 use base::counters::{self, Words};
-use base::{CoreId, FileError, NodeId, Now, Random, Uuid};
+use base::{CoreId, DeviceName, FileError, NodeId, Now, Random, RepeatedEvents, Uuid};
 use net::kernel_socket::Waker;
-use nvme_device::{Device, DeviceOpenOptions, DeviceQueue, QueueOptions, Wake};
+use nvme_device::spdk::{NvmeOpenError, SpdkOptions};
+use nvme_device::{Device, DeviceOpenError, DeviceOpenOptions, DeviceQueue, QueueOptions, Wake};
 use nvme_log::{FormatOptions, Formatting, OVERSIZED_MAX, OpenError, OpenOptions, Opened, Opening, StoreOptions};
 use nvme_plan::{Completion, Namespace, Plan};
 use session::NodeFacts;
+use settings::SyncMethod;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -40,10 +42,17 @@ const EPHEMERAL_BYTES: u64 = 64 << 30;
 /// Largest journal ring on a file system without `fallocate`, where the first start has to write zeroes to all of a new
 /// file.
 const WRITTEN_RING_MAX: u64 = 128 << 20;
+/// Time between two attempts to connect to an NVMe controller.
+const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Shared {
     pub(crate) fn new(options: DataplaneOptions, plan: CpuPlan, lanes: u16) -> Result<Shared, DataplaneError> {
-        let device = open_device(&options, lanes)?;
+        let device = wait_for_device(&options, lanes, plan.data.len() as u16)?;
+        let prefers_durable_writes = match options.config.data.sync {
+            // With SPDK, FUA is always one command, so there is nothing to measure.
+            SyncMethod::Auto => matches!(options.namespace, DeviceName::Nvme(_)),
+            method => method == SyncMethod::Dsync,
+        };
         tracing::info!(%device, "opened the namespace");
         let facts = NodeFacts {
             node: NodeId(options.config.node.id),
@@ -55,7 +64,7 @@ impl Shared {
             device,
             words: shared_counters(&options, plan.data.len())?,
             facts: Arc::new(facts),
-            prefers_durable_writes: options.config.data.sync == settings::SyncMethod::Dsync,
+            prefers_durable_writes,
             terminate: Arc::default(),
             plan,
             lanes,
@@ -83,7 +92,7 @@ impl Shared {
             read_cache: self.share(network.read_cache),
             index_cache: self.share(network.index_budget),
             retention_interval: Duration::from_millis(retention_interval as u64),
-            bytes_max: self.options.config.data.size.unwrap_or(0),
+            bytes_max: self.options.config.data.size.filter(|_| self.device.geometry().grows).unwrap_or(0),
             ..StoreOptions::default()
         }
     }
@@ -95,9 +104,9 @@ impl Shared {
     }
 
     /// Creates a core's queue of the device. The queue wakes the core when a request completes.
-    pub(crate) fn attach(&self, waker: Waker) -> Result<DeviceQueue, DataplaneError> {
+    pub(crate) fn attach(&self, core: CoreId, waker: Waker) -> Result<DeviceQueue, DataplaneError> {
         let (wake, worker_cpus) = (Some(Wake::new(move || waker.wake())), self.plan.others.clone());
-        let options = QueueOptions { wake, worker_cpus };
+        let options = QueueOptions { core, wake, worker_cpus };
         self.device.attach(&options).map_err(system("create a queue of the device"))
     }
 }
@@ -123,41 +132,71 @@ fn shared_counters(options: &DataplaneOptions, cores: usize) -> Result<Words, Da
     }
 }
 
-fn open_device(options: &DataplaneOptions, lanes: u16) -> Result<Device, DataplaneError> {
+/// Opens the device, and tries again as long as an NVMe namespace is away.
+fn wait_for_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result<Device, DataplaneError> {
+    let mut warnings = RepeatedEvents::default();
+    loop {
+        match open_device(options, lanes, cores) {
+            Err(DataplaneError::Device(error @ DeviceOpenError::Nvme { error: NvmeOpenError::Away(_), .. })) => {
+                // Each reason is logged once. SPDK puts changing addresses into its messages.
+                if warnings.begins(clock::monotonic(), error.to_string().replace(|c: char| c.is_ascii_hexdigit(), "")) {
+                    tracing::warn!(%error, "the device is away; trying to connect every {CONNECT_INTERVAL:?}");
+                }
+                std::thread::sleep(CONNECT_INTERVAL);
+            }
+            Err(error @ DataplaneError::Device(DeviceOpenError::Nvme { error: NvmeOpenError::Lost(_), .. })) => {
+                return Err(DataplaneError::DeviceLost(Box::new(error)));
+            }
+            opened => return opened,
+        }
+    }
+}
+
+fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result<Device, DataplaneError> {
     let data = &options.config.data;
     let block = base::BLOCK_SIZE as u64;
     if options.ephemeral {
         let blocks = data.size.unwrap_or(EPHEMERAL_BYTES) / block;
         return Ok(nvme_device::open(&DeviceOpenOptions::Memory { blocks })?);
     }
-    if options.has_run && is_lost(&options.namespace) {
+    let mut file = match &options.namespace {
+        DeviceName::Path(path) => nvme_device::FileOptions::new(path),
+        DeviceName::Nvme(transport) => {
+            let spdk = SpdkOptions { queues: cores, ..SpdkOptions::new(transport.clone(), options.seed) };
+            return Ok(nvme_device::open(&DeviceOpenOptions::Spdk(spdk))?);
+        }
+    };
+    let engine = match data.io {
+        settings::IoEngine::Auto => nvme_device::Engine::Automatic,
+        settings::IoEngine::Uring => nvme_device::Engine::Uring,
+        settings::IoEngine::Threads => nvme_device::Engine::Threaded,
+    };
+    if options.namespace.is_raw() {
+        file.trims = true;
+        return Ok(nvme_device::open(&DeviceOpenOptions::File { file, engine })?);
+    }
+    if options.has_run && is_lost(&file.path) {
         return Err(DataplaneError::Lost(options.namespace.clone()));
     }
-    let size = size_max(options, 0)?;
+    let size = size_max(options, &file.path, 0)?;
     // The file's fixed regions and its first slabs. If `size` is too small for them, the file gets all of it, and
     // formatting reports the error.
     let first_size = |ring_bytes| {
         let plan = nvme_format::region::FormatPlan { blocks: 0, blocks_max: size / block, cpus: lanes, ring_bytes };
         nvme_format::region::initial_blocks(plan).unwrap_or(size / block) * block
     };
-    let mut file = nvme_device::FileOptions::new(&options.namespace);
     file.create = Some(first_size(data.lane_ring));
     file.create_written = Some(first_size(data.lane_ring.min(WRITTEN_RING_MAX)));
-    let engine = match data.io {
-        settings::IoEngine::Auto => nvme_device::Engine::Automatic,
-        settings::IoEngine::Uring => nvme_device::Engine::Uring,
-        settings::IoEngine::Threads => nvme_device::Engine::Threaded,
-    };
     Ok(nvme_device::open(&DeviceOpenOptions::File { file, engine })?)
 }
 
 /// The largest size of the namespace's file: that of the settings, or nine tenths of the free space. The file has taken
 /// `taken` bytes of the free space already.
-fn size_max(options: &DataplaneOptions, taken: u64) -> Result<u64, FileError> {
+fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> Result<u64, FileError> {
     if let Some(size) = options.config.data.size {
         return Ok(size);
     }
-    let directory = options.namespace.parent().unwrap_or(Path::new("."));
+    let directory = file.parent().unwrap_or(Path::new("."));
     let free = nvme_device::free_bytes(directory).map_err(FileError::on("measuring the free space of", directory))?;
     Ok((free + taken) / 10 * 9)
 }
@@ -194,17 +233,19 @@ fn drive<R>(queue: &mut DeviceQueue, mut step: impl FnMut(Now, &mut Plan, Option
 fn format_device(
     options: &DataplaneOptions,
     lanes: u16,
+    erases: bool,
     device: &Device,
     queue: &mut DeviceQueue,
 ) -> Result<(), DataplaneError> {
     let node = NodeId(options.config.node.id);
     let mut format = FormatOptions::new(&options.cluster_id, node, options.directory_id, lanes);
     format.ring_bytes = options.config.data.lane_ring;
+    format.erases = erases;
     if device.writes_new_space() {
         format.ring_bytes = format.ring_bytes.min(WRITTEN_RING_MAX);
     }
-    if !options.ephemeral {
-        format.bytes_max = size_max(options, device.geometry().blocks * base::BLOCK_SIZE as u64)?;
+    if let Some(file) = device.path().filter(|_| device.geometry().grows) {
+        format.bytes_max = size_max(options, file, device.geometry().blocks * base::BLOCK_SIZE as u64)?;
     }
     let arena = map_memory(queue, CoreId(0), ArenaSize { bytes: STAGING_BYTES, oversized_max: 0 })?;
     let mut formatting = Formatting::new(format, &device.geometry(), arena, &mut Random::from_seed(options.seed))?;
@@ -239,8 +280,12 @@ pub(crate) fn open_namespace(shared: &Shared, queue: &mut DeviceQueue) -> Result
     };
     match recover(queue) {
         Err(OpenError::NotFormatted) if options.has_run => Err(DataplaneError::Lost(options.namespace.clone())),
+        // A few blocks of zeroes do not prove that a device is empty.
+        Err(OpenError::NotFormatted) if !device.geometry().grows => {
+            Err(DataplaneError::NotFormatted(options.namespace.clone()))
+        }
         Err(OpenError::NotFormatted) => {
-            format_device(options, shared.lanes, device, queue)?;
+            format_device(options, shared.lanes, false, device, queue)?;
             Ok(recover(queue)?)
         }
         opened => Ok(opened?),
@@ -265,12 +310,12 @@ pub(crate) fn may_have_lost(report: &nvme_log::RecoveryReport) -> bool {
     repaired || !report.suspects.is_empty() || !report.damages.is_empty() || !report.unreadable_shards.is_empty()
 }
 
-/// Formats the namespace, and does nothing else. Refuses one that is not empty.
-pub fn format_namespace(options: DataplaneOptions) -> Result<(), DataplaneError> {
+/// Formats the namespace, and does nothing else. Refuses one that is not empty, unless it `erases`.
+pub fn format_namespace(options: DataplaneOptions, erases: bool) -> Result<(), DataplaneError> {
     let lanes = lanes_to_format(&options.config.node.cores)?;
-    let device = open_device(&options, lanes)?;
+    let device = open_device(&options, lanes, 1)?;
     let mut queue = device.attach(&QueueOptions::default()).map_err(system("create a queue of the device"))?;
-    format_device(&options, lanes, &device, &mut queue)
+    format_device(&options, lanes, erases, &device, &mut queue)
 }
 
 #[cfg(test)]

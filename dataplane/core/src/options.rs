@@ -1,6 +1,6 @@
 //! The options with which the executable starts the data plane, and the reasons for which it ends.
 
-use base::{FileError, Uuid};
+use base::{DeviceName, FileError, Uuid};
 use settings::{Listener, NodeConfig};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,8 +8,7 @@ use std::path::PathBuf;
 #[derive(Clone, Debug)]
 pub struct DataplaneOptions {
     pub config: NodeConfig,
-    /// The namespace's file.
-    pub namespace: PathBuf,
+    pub namespace: DeviceName,
     pub ephemeral: bool,
     /// The node has run before. Then an empty namespace has lost its records, and must not be formatted.
     pub has_run: bool,
@@ -63,10 +62,17 @@ pub enum DataplaneError {
     )]
     Identity { namespace: String, expected: String },
     #[error(
-        "{} is missing or empty, but this node has stored records in it; restore the file or a copy of it. To give up all \
-         records, delete the node's whole data directory", .0.display()
+        "{0} is missing or empty, but this node has stored records in it; restore the file or device, or a copy of it. To give up all \
+         records, delete the node's whole data directory"
     )]
-    Lost(PathBuf),
+    Lost(DeviceName),
+    #[error(
+        "{0} has no superblock, and a start never formats a raw device; correct data.device, or run `pollux format` with a new data directory"
+    )]
+    NotFormatted(DeviceName),
+    /// nvme/SPDK.md rule 1. The next process waits for the device.
+    #[error("{0}; the next process connects to the device again")]
+    DeviceLost(Box<DataplaneError>),
     #[error(
         "the namespace holds {partitions} partitions, but the cluster's metadata about them is missing; restore the node's \
          controlplane directory or a copy of it. To give up all records, delete the node's whole data directory"
@@ -86,6 +92,7 @@ impl DataplaneError {
         matches!(
             self,
             DataplaneError::Lost(_)
+                | DataplaneError::NotFormatted(_)
                 | DataplaneError::MetadataLost { .. }
                 | DataplaneError::Open(
                     nvme_log::OpenError::Unreadable

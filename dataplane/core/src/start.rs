@@ -7,10 +7,11 @@ use crate::driver::run_core;
 use crate::mesh::meshes;
 use crate::open::{Shared, open_namespace};
 use crate::options::{DataplaneError, DataplaneOptions, system};
-use base::Sleeper;
+use base::{CoreId, Sleeper};
 use net::kernel_socket::{Poller, Waker};
 use nvme_device::DeviceQueue;
 use nvme_log::{FlushMethod, Opened};
+use nvme_plan::DeviceError;
 use offload::{HelperThreads, HelperThreadsOptions};
 use settings::SyncMethod;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -32,10 +33,20 @@ pub fn run_dataplane(
     // The thread that writes the log is already running.
     plan.keep_others_off().map_err(system("move threads off the data cores' CPUs"))?;
     pin(plan.data[0]);
-    let mut shared = Shared::new(options, plan, lanes)?;
+    let shared = Shared::new(options, plan, lanes)?;
+    // DPDK starts a thread for interrupts when a device is opened.
+    shared.plan.keep_others_off().map_err(system("move threads off the data cores' CPUs"))?;
+    let device = shared.device.clone();
+    recover_and_run(shared, listening).map_err(|error| match device.failure() {
+        Some(DeviceError::Gone | DeviceError::TimedOut) => DataplaneError::DeviceLost(Box::new(error)),
+        _ => error,
+    })
+}
+
+fn recover_and_run(mut shared: Shared, listening: impl FnOnce(String)) -> Result<(), DataplaneError> {
     let pollers: Result<Vec<Poller>, _> = shared.plan.data.iter().map(|_| Poller::new()).collect();
     let pollers = pollers.map_err(system("create an epoll instance"))?;
-    let mut queue = shared.attach(pollers[0].waker())?;
+    let mut queue = shared.attach(CoreId(0), pollers[0].waker())?;
     let opened = open_namespace(&shared, &mut queue)?;
     report(&opened);
     check_identity(&shared, &opened)?;
@@ -73,7 +84,7 @@ fn run_cores(
         let (shared, core, failed) = (Arc::clone(shared), seed.store.core, failed.clone());
         let thread = thread::Builder::new().name(format!("core-{core}")).spawn(move || {
             pin(shared.plan.data[usize::from(core.0)]);
-            let queue = shared.attach(seed.poller.waker());
+            let queue = shared.attach(core, seed.poller.waker());
             match queue.and_then(|queue| build(&shared, seed, queue, |_, _, _| Ok(None))) {
                 Ok(core) => {
                     drop(failed);

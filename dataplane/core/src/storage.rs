@@ -13,11 +13,18 @@ use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNot
 use link::ToControlPlane;
 use net::Streams;
 use nvme_log::{LogEvent, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
-use nvme_plan::{Completion, Plan};
+use nvme_plan::{Completion, DeviceError, Plan};
 use offload::Offload;
 use partition::{JobId, NamespaceSpace, PartitionOutputs, Partitions};
 use session::ArrivingBatch;
 use settings::BrokerSettings;
+use std::time::Duration;
+
+/// How long a core still runs after its namespace has failed. In this time it answers waiting requests, tells the
+/// control plane, and withdraws commits that were not flushed.
+const FAILED_ANSWERS_FOR: Duration = Duration::from_millis(500);
+/// The same if the device is gone. It takes no more requests, and may be back for the next process at any moment.
+const GONE_ANSWERS_FOR: Duration = Duration::from_millis(100);
 
 pub(crate) struct Storage {
     directory: Uuid,
@@ -38,7 +45,7 @@ pub(crate) struct Storage {
     is_stopping: bool,
     /// When everything was durable after a stop.
     stopped_at: Option<Monotonic>,
-    /// When this core learnt that the namespace has failed, here or on another core, and the first reason.
+    /// The namespace has failed, here or on another core: when this core ends, and the first reason.
     failed: Option<(Monotonic, StopReason)>,
 }
 
@@ -163,7 +170,9 @@ impl Storage {
             LogEvent::NamespaceStopped { reason } => {
                 tracing::error!(core = core.id.0, %reason, "the namespace stopped; its partitions are offline");
                 core.counters.set(Counter::NamespaceStopped, 1);
-                self.failed.get_or_insert((core.now.monotonic, reason));
+                let answers_for =
+                    if reason.error() == DeviceError::Gone { GONE_ANSWERS_FOR } else { FAILED_ANSWERS_FOR };
+                self.failed.get_or_insert((core.now.monotonic + answers_for, reason));
                 // nvme/README.md rule 6: all lanes stop, since one flush covers the writes of all of them.
                 core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::NamespaceStopped { reason }));
                 self.partitions.on_log_event(core.now, &mut self.store, event);

@@ -92,8 +92,8 @@ const RETURNS_A_TURN: usize = 128;
 /// Gauges are set this often at most. An idle loop is not woken for them.
 const GAUGES_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long the data plane still runs after it has stopped, or after its namespace has failed, while clients send
-/// requests. In this time it answers waiting requests and tells the control plane.
+/// How long the data plane still runs after it has stopped, while clients send requests. In this time it answers
+/// waiting requests and tells the control plane.
 pub const STOPPED_ANSWERS_FOR: Duration = Duration::from_millis(500);
 
 const TO_CORE_0: &str = "these messages are sent to core 0";
@@ -528,7 +528,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             self.context.net.next_deadline(),
             self.device.next_deadline(),
             services.and_then(|services| services.next_deadline()),
-            self.storage.failed().map(|(since, _)| since + STOPPED_ANSWERS_FOR),
+            self.storage.failed().map(|(ends_at, _)| ends_at),
             self.memory.next_deadline(),
         ];
         deadlines.into_iter().flatten().min()
@@ -563,8 +563,8 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     /// Why the data plane must end, once waiting requests have been answered. The next process opens the namespace and
     /// finds out what the device has stored (nvme/README.md rule 6).
     pub fn failure(&self, now: Now) -> Option<StopReason> {
-        let (since, reason) = self.storage.failed()?;
-        (now.monotonic.since(since) >= STOPPED_ANSWERS_FOR).then_some(reason)
+        let (ends_at, reason) = self.storage.failed()?;
+        (now.monotonic >= ends_at).then_some(reason)
     }
 
     /// Whether this core has stopped and may end. `worked` says whether the last turn did anything: its answers leave

@@ -11,3 +11,4 @@ mod link;
 #[path = "../../partition/tests/common/mod.rs"]
 mod partitions;
 mod socket_drain;
+mod spdk;

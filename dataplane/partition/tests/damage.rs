@@ -27,10 +27,11 @@ fn damaged_bytes_are_refused_and_never_sent() {
     let storage = FetchError::Partition(PartitionError::Storage);
     assert_eq!(node.fetch(P(1), 1705, 1 << 20).map(|records| records.bytes), Err(storage));
     node.disk.set_faults(FaultPlan { bit_rot: PerMillion::ALWAYS, ..FaultPlan::none() });
-    // A flipped bit may lie outside of the fetched bytes, and the bytes before it are good.
+    // A flipped bit may lie outside of the fetched bytes, and the bytes before it are good. Those are then cached, so
+    // each fetch asks for others.
     let mut refused = false;
-    for _ in 0..20 {
-        match node.fetch(P(1), 1705, 1 << 20) {
+    for offset in (1705..).step_by(10).take(20) {
+        match node.fetch(P(1), offset, 1 << 20) {
             Ok(records) => {
                 let ready: Vec<u8> = records.ready.iter().flat_map(|piece| piece.to_vec()).collect();
                 Batches::new(&ready).for_each(|view| view.expect("a batch").check_crc().expect("good bytes"));

@@ -7,7 +7,7 @@ use crate::listeners::{Listener, listeners};
 use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
 use crate::status::SettingStatus;
 use crate::value::{SettingTexts, Value};
-use base::Durability;
+use base::{DeviceName, Durability};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -56,6 +56,8 @@ pub struct NodeOptions {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DataOptions {
     pub directory: PathBuf,
+    /// None if the directory says which device the node has.
+    pub device: Option<DeviceName>,
     /// None means 90 % of the free space when the namespace is formatted.
     pub size: Option<u64>,
     pub durability: Durability,
@@ -290,7 +292,9 @@ impl OwnSettings {
         let durability = [("flush", Durability::Flush), ("cache", Durability::Cache)];
         let io = [("auto", IoEngine::Auto), ("uring", IoEngine::Uring), ("threads", IoEngine::Threads)];
         let sync = [("auto", SyncMethod::Auto), ("dsync", SyncMethod::Dsync), ("fdatasync", SyncMethod::Fdatasync)];
+        let device = Some(self.text("device")?).filter(|name| *name != "auto").map(str::parse::<DeviceName>);
         Ok(DataOptions {
+            device: device.transpose().or_else(|reason| self.item("device").refuse(reason))?,
             directory: self.text("directory")?.into(),
             size: self.size_or_auto("size", 64 << 20)?,
             durability: self.choice("durability", &durability)?,

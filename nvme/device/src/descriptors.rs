@@ -1,6 +1,6 @@
 //! Opens and locks the file or block device of a namespace.
 
-use crate::file_options::{Access, FileOptions};
+use crate::file_options::{Access, FileOptions, LOCK_RETRY};
 use crate::open_error::{DeviceOpenError, open_error};
 use crate::sys;
 use base::BLOCK_SIZE;
@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Returns whether the path is a block device. A file that has to be created is not one.
 pub(crate) fn classify(options: &FileOptions) -> Result<bool, DeviceOpenError> {
@@ -22,7 +22,19 @@ pub(crate) fn classify(options: &FileOptions) -> Result<bool, DeviceOpenError> {
     }
 }
 
+/// Returns the file, and whether it bypasses the page cache. Waits for a block device as `lock` does for a file: the
+/// io_uring of a process holds the device for some milliseconds after that process has ended.
 pub(crate) fn open_first(options: &FileOptions, is_device: bool) -> Result<(File, bool), DeviceOpenError> {
+    let start = Instant::now();
+    loop {
+        match try_open(options, is_device) {
+            Err(DeviceOpenError::InUse { .. }) if start.elapsed() < options.lock_wait => std::thread::sleep(LOCK_RETRY),
+            opened => return opened,
+        }
+    }
+}
+
+fn try_open(options: &FileOptions, is_device: bool) -> Result<(File, bool), DeviceOpenError> {
     let writes = options.access == Access::ReadWrite;
     let mut how = File::options();
     how.read(true).write(writes).create(writes && !is_device && options.create.is_some());
@@ -50,7 +62,7 @@ pub(crate) fn lock(file: &File, options: &FileOptions) -> Result<(), DeviceOpenE
             Ok(()) => return Ok(()),
             Err(rustix::io::Errno::INTR) => continue,
             Err(rustix::io::Errno::WOULDBLOCK) if start.elapsed() < options.lock_wait => {
-                std::thread::sleep(Duration::from_millis(5));
+                std::thread::sleep(LOCK_RETRY);
             }
             Err(rustix::io::Errno::WOULDBLOCK) => {
                 return Err(DeviceOpenError::Locked { path: options.path.clone(), holder: sys::lock_holder(file) });

@@ -5,12 +5,14 @@ use crate::file::NamespaceFile;
 use crate::file_options::FileOptions;
 use crate::memory::{MemoryDisk, MemoryNamespace};
 use crate::open_error::DeviceOpenError;
+use crate::spdk::{Connection, SpdkNamespace, SpdkOptions};
 use crate::threaded::ThreadedNamespace;
 #[cfg(target_os = "linux")]
 use crate::uring::{self, UringNamespace};
 use crate::wake::Wake;
-use base::{Monotonic, Now};
-use nvme_plan::{Completion, DeviceRequest, Geometry, Namespace, Plan};
+use arena::Dma;
+use base::{CoreId, Monotonic, Now};
+use nvme_plan::{Completion, DeviceError, DeviceRequest, Geometry, Namespace, Plan};
 use std::fmt;
 use std::io;
 use std::path::Path;
@@ -36,11 +38,14 @@ pub enum DeviceOpenOptions {
         file: FileOptions,
         engine: Engine,
     },
+    Spdk(SpdkOptions),
 }
 
 /// Options for the queue of one core.
 #[derive(Clone, Debug, Default)]
 pub struct QueueOptions {
+    /// With SPDK, the queue of core 0 also polls the admin queue.
+    pub core: CoreId,
     /// Wakes the core's loop if a request completes while it sleeps. Only the I/O thread uses it. With io_uring, the
     /// loop watches `wake_descriptor`.
     pub wake: Option<Wake>,
@@ -56,6 +61,7 @@ pub struct Device(Kind);
 enum Kind {
     Memory(MemoryDisk),
     File { file: Arc<NamespaceFile>, engine: Chosen },
+    Spdk(Arc<Connection>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +83,10 @@ pub fn open(options: &DeviceOpenOptions) -> Result<Device, DeviceOpenError> {
             let file = Arc::new(NamespaceFile::open(file)?);
             Ok(Device(Kind::File { file, engine }))
         }
+        DeviceOpenOptions::Spdk(options) => match Connection::open(options) {
+            Ok(connection) => Ok(Device(Kind::Spdk(Arc::new(connection)))),
+            Err(error) => Err(DeviceOpenError::Nvme { name: options.transport.to_string(), error }),
+        },
     }
 }
 
@@ -108,6 +118,7 @@ impl Device {
         match &self.0 {
             Kind::Memory(disk) => disk.geometry(),
             Kind::File { file, .. } => file.geometry(),
+            Kind::Spdk(connection) => connection.geometry(),
         }
     }
 
@@ -115,6 +126,9 @@ impl Device {
     pub fn attach(&self, options: &QueueOptions) -> io::Result<DeviceQueue> {
         match &self.0 {
             Kind::Memory(disk) => Ok(DeviceQueue::Memory(disk.attach())),
+            Kind::Spdk(connection) => SpdkNamespace::attach(connection.clone(), options.core == CoreId(0))
+                .map(DeviceQueue::Spdk)
+                .map_err(io::Error::other),
             #[cfg(target_os = "linux")]
             Kind::File { file, engine: Chosen::Uring } => {
                 UringNamespace::attach(file.clone(), &options.worker_cpus).map(DeviceQueue::Uring)
@@ -130,6 +144,7 @@ impl Device {
     pub fn is_direct(&self) -> bool {
         match &self.0 {
             Kind::Memory(_) => false,
+            Kind::Spdk(_) => true,
             Kind::File { file, .. } => file.is_direct(),
         }
     }
@@ -141,15 +156,33 @@ impl Device {
     }
 
     pub fn path(&self) -> Option<&Path> {
+        self.file().map(|file| file.path())
+    }
+
+    /// Returns the serial number of the drive. A file has none, and neither have some block devices.
+    pub fn serial(&self) -> Option<String> {
         match &self.0 {
-            Kind::Memory(_) => None,
-            Kind::File { file, .. } => Some(file.path()),
+            Kind::Spdk(connection) => Some(connection.serial()).filter(|serial| !serial.is_empty()),
+            _ => crate::inventory::serial_of(self.path()?),
         }
+    }
+
+    /// With SPDK, returns the number of the namespace, and that of the controller's next one.
+    pub fn namespace_ids(&self) -> Option<(u32, Option<u32>)> {
+        let Kind::Spdk(connection) = &self.0 else { return None };
+        let identity = connection.controller().identity();
+        Some((identity.namespace_id, Some(identity.next_namespace_id).filter(|next| *next > 0)))
+    }
+
+    /// Why the device has ended the use of the namespace, as `Namespace::failure` of each queue.
+    pub fn failure(&self) -> Option<DeviceError> {
+        let Kind::Spdk(connection) = &self.0 else { return None };
+        connection.failure()
     }
 
     pub(crate) fn file(&self) -> Option<&Arc<NamespaceFile>> {
         match &self.0 {
-            Kind::Memory(_) => None,
+            Kind::Memory(_) | Kind::Spdk(_) => None,
             Kind::File { file, .. } => Some(file),
         }
     }
@@ -157,7 +190,11 @@ impl Device {
 
 impl fmt::Display for Device {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Kind::File { file, engine } = &self.0 else { return f.write_str("memory") };
+        let (file, engine) = match &self.0 {
+            Kind::Memory(_) => return f.write_str("memory"),
+            Kind::Spdk(connection) => return connection.fmt(f),
+            Kind::File { file, engine } => (file, engine),
+        };
         let engine = match engine {
             #[cfg(target_os = "linux")]
             Chosen::Uring => "io_uring",
@@ -172,6 +209,7 @@ impl fmt::Display for Device {
 #[allow(clippy::large_enum_variant, reason = "there is one per core")]
 pub enum DeviceQueue {
     Memory(MemoryNamespace),
+    Spdk(SpdkNamespace),
     Threaded(ThreadedNamespace),
     #[cfg(target_os = "linux")]
     Uring(UringNamespace),
@@ -181,6 +219,7 @@ macro_rules! each {
     ($queue:expr, $inner:ident => $call:expr) => {
         match $queue {
             DeviceQueue::Memory($inner) => $call,
+            DeviceQueue::Spdk($inner) => $call,
             DeviceQueue::Threaded($inner) => $call,
             #[cfg(target_os = "linux")]
             DeviceQueue::Uring($inner) => $call,
@@ -191,7 +230,7 @@ macro_rules! each {
 impl DeviceQueue {
     pub fn counts(&self) -> Counts {
         match self {
-            DeviceQueue::Memory(_) => Counts::default(),
+            DeviceQueue::Memory(_) | DeviceQueue::Spdk(_) => Counts::default(),
             DeviceQueue::Threaded(queue) => queue.counts(),
             #[cfg(target_os = "linux")]
             DeviceQueue::Uring(queue) => queue.counts(),
@@ -203,7 +242,7 @@ impl DeviceQueue {
     pub fn wake_descriptor(&self) -> Option<std::os::fd::BorrowedFd<'_>> {
         match self {
             DeviceQueue::Uring(queue) => Some(queue.wake_descriptor()),
-            DeviceQueue::Memory(_) | DeviceQueue::Threaded(_) => None,
+            DeviceQueue::Memory(_) | DeviceQueue::Spdk(_) | DeviceQueue::Threaded(_) => None,
         }
     }
 }
@@ -235,5 +274,17 @@ impl Namespace for DeviceQueue {
 
     fn announce_sleep(&mut self, sleeping: bool) {
         each!(self, queue => queue.announce_sleep(sleeping));
+    }
+
+    fn wakes_loop(&self) -> bool {
+        each!(self, queue => queue.wakes_loop())
+    }
+
+    fn failure(&self) -> Option<DeviceError> {
+        each!(self, queue => queue.failure())
+    }
+
+    fn dma(&self) -> Option<Arc<dyn Dma>> {
+        each!(self, queue => queue.dma())
     }
 }

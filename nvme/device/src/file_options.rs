@@ -3,6 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// How long an opening waits for another process to release the namespace (nvme/README.md rule 12).
+pub(crate) const LOCK_WAIT: Duration = Duration::from_secs(2);
+/// Time between two attempts meanwhile.
+pub(crate) const LOCK_RETRY: Duration = Duration::from_millis(5);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Exclusive access.
@@ -43,7 +48,7 @@ impl FileOptions {
             direct: true,
             fallocate: true,
             trims: false,
-            lock_wait: Duration::from_secs(2),
+            lock_wait: LOCK_WAIT,
             in_flight_max: 64,
         }
     }

@@ -44,6 +44,11 @@ impl InFlight {
         }
     }
 
+    /// Returns the slot that `hold` will use.
+    pub(crate) fn next_slot(&self) -> Option<Slot> {
+        self.vacant.last().copied().map(Slot)
+    }
+
     /// Stores a request in a free slot. The caller has checked that there is one.
     pub(crate) fn hold(&mut self, request: DeviceRequest) -> (Slot, &mut Operation) {
         let index = self.vacant.pop().expect("the queue has room");
@@ -97,6 +102,20 @@ impl InFlight {
         self.earliest = earliest;
         self.timed_out += expired;
         expired
+    }
+
+    /// Reports all other requests as failed. Like those that timed out, they keep their slots and buffers.
+    pub(crate) fn fail_all(&mut self, error: DeviceError, completions: &mut impl Extend<Completion>) {
+        for held in self.slots.iter_mut().flatten().filter(|held| !held.timed_out) {
+            held.timed_out = true;
+            self.timed_out += 1;
+            completions.extend([Completion { token: held.token, operation: None, result: Err(error) }]);
+        }
+    }
+
+    /// Returns whether such an operation has timed out and is still in its slot.
+    pub(crate) fn any_timed_out(&self, is_such: impl Fn(&Operation) -> bool) -> bool {
+        self.slots.iter().flatten().any(|held| held.timed_out && is_such(&held.operation))
     }
 
     /// Moves all earlier deadlines to this time.

@@ -1,7 +1,8 @@
 //! Devices that implement `nvme_plan::Namespace`.
 //!
 //! `dataplane/core` opens a device with `open`, and attaches one queue per core. `nvme/log` knows only the trait.
-//! `uring` and `threaded` work on files and block devices, `memory` serves `--ephemeral`, `sim` is for the simulator,
+//! `uring` and `threaded` work on files and block devices, and `spdk` on NVMe namespaces without the kernel.
+//! `memory` serves `--ephemeral`, `sim` is for the simulator,
 //! and `recording` records a run so that tests can replay a power cut at any moment. Invariants: a request's buffers
 //! stay with the device until the system no longer uses them, even after a timeout. Only `poll` returns completions. A
 //! flush covers all writes whose completions were returned before the flush was submitted. Tests: beside the modules,
@@ -9,6 +10,7 @@
 #![deny(unsafe_code)]
 #![deny(unsafe_op_in_unsafe_fn)]
 
+mod blocking_read;
 mod cache;
 mod calibrate;
 mod check;
@@ -19,12 +21,15 @@ mod file;
 mod file_options;
 mod first_space;
 mod in_flight;
+mod inventory;
 pub mod medium;
 pub mod memory;
 mod open_error;
 pub mod recording;
 mod registered;
 pub mod sim;
+pub mod spdk;
+mod spdk_options;
 mod sys;
 pub mod threaded;
 #[cfg(target_os = "linux")]
@@ -32,11 +37,13 @@ pub mod uring;
 mod wake;
 mod zeroes;
 
+pub use blocking_read::read_blocking;
 pub use calibrate::{Calibrated, Calibration};
 pub use counts::Counts;
 pub use device::{Device, DeviceOpenOptions, DeviceQueue, Engine, QueueOptions, open};
 pub use file::free_bytes;
 pub use file_options::{Access, FileOptions};
+pub use inventory::PciController;
 pub use medium::Medium;
 pub use memory::{MemoryDisk, MemoryNamespace};
 pub use open_error::DeviceOpenError;

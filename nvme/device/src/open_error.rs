@@ -1,5 +1,6 @@
 //! Why a namespace could not be opened, and what the operator can do about it.
 
+use crate::spdk_options::NvmeOpenError;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,9 @@ pub enum DeviceOpenError {
     NotAFile { path: PathBuf },
     #[error("{path} is in use by {}", describe_holder(*holder))]
     Locked { path: PathBuf, holder: Option<u32> },
-    #[error("{path} is mounted or held by another subsystem: unmount it, or name another device")]
+    #[error(
+        "{path} is mounted, or a node or another subsystem holds it: unmount it or stop that node, or name another device"
+    )]
     InUse { path: PathBuf },
     #[error("the file system has no room for {wanted} bytes at {path}: free some space, or lower data.size")]
     NoSpace { path: PathBuf, wanted: u64 },
@@ -26,6 +29,8 @@ pub enum DeviceOpenError {
     /// io_uring is configured explicitly, but the system refuses it.
     #[error("data.io is \"uring\", but {reason}: allow io_uring, or set data.io to \"threads\" or \"auto\"")]
     UringRefused { reason: String },
+    #[error("NVMe namespace \"{name}\": {error}")]
+    Nvme { name: String, error: NvmeOpenError },
     #[error("cannot {step} {path}: {error}")]
     System { path: PathBuf, step: &'static str, error: io::Error },
 }

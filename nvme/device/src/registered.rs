@@ -3,9 +3,10 @@
 //! A buffer outside that memory fails its transfer on PCIe, or lets the device write to the wrong place. NVMe over TCP
 //! copies the data and would hide the mistake. So every device with registered memory checks every buffer.
 
+use crate::blocking_read::read_blocking;
 use arena::{Arena, ArenaSize, Buffer, Dma};
 use base::{BLOCK_SIZE, Block, BlockRange, CoreId, Now, Random};
-use nvme_plan::{Class, DeviceError, DeviceRequest, Namespace, Operation, Plan, Token};
+use nvme_plan::{DeviceError, Namespace, Operation};
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -94,7 +95,7 @@ pub fn arena_for(
     if queue.dma().is_some() {
         for allocate in [Arena::try_allocate, Arena::allocate_oversized] {
             let mut read = |block| read_into(queue, clock, block, allocate(&arena, BLOCK_SIZE).expect("it is empty"));
-            // One unreadable block must not keep the namespace from opening. A late read keeps its buffer.
+            // One unreadable block must not keep the namespace from opening.
             match read(Block(0)) {
                 Err(ArenaError::Device(DeviceError::Nvme(_) | DeviceError::Errno(_))) => read(Block(1))?,
                 result => result?,
@@ -111,22 +112,10 @@ fn read_into(
     block: Block,
     mut into: Buffer,
 ) -> Result<(), ArenaError> {
-    assert_eq!(queue.in_flight(), 0, "the queue is idle");
     Random::from_seed(into.as_ptr().addr() as u64).fill(&mut into);
     let pattern = into.to_vec();
-    let operation = Operation::Read { range: BlockRange::new(block, 1), into };
-    let mut plan = Plan::from([DeviceRequest { token: Token(0), class: Class::Background, deadline: None, operation }]);
-    let mut completions = Vec::new();
-    while queue.poll(clock(), 1, &mut completions) == 0 {
-        queue.submit_plan(clock(), &mut plan);
-        std::thread::yield_now();
-    }
-    match (completions[0].result, &completions[0].operation) {
-        (Err(_), None) => Err(ArenaError::Device(DeviceError::Gone)),
-        (Err(error), _) => Err(ArenaError::Device(error)),
-        (Ok(()), Some(Operation::Read { into, .. })) if **into != *pattern => Ok(()),
-        (Ok(()), _) => Err(ArenaError::Unreachable),
-    }
+    let read = read_blocking(queue, clock, BlockRange::new(block, 1), into).map_err(ArenaError::Device)?;
+    if *read == *pattern { Err(ArenaError::Unreachable) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@
 
 pub mod blob;
 pub mod codec;
+pub mod contents;
 pub mod crc;
 pub mod decisions;
 pub mod directory;

@@ -78,7 +78,7 @@ impl Superblock {
         crc::encode_block(Superblock::head(copy), self)
     }
 
-    fn decode(block: &[u8], copy: usize) -> Result<Superblock, Malformed> {
+    pub(crate) fn decode(block: &[u8], copy: usize) -> Result<Superblock, Malformed> {
         let mut reader = crc::open_block(block)?;
         if reader.read::<((u64, u32), (u32, u32))>()? != Superblock::head(copy) {
             return Err(Malformed);

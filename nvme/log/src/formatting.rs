@@ -1,13 +1,15 @@
 //! Formats an empty namespace: fills the root blocks with zeroes, then writes the superblock. A namespace that holds
-//! anything is left alone.
+//! anything is left alone, unless the caller says to erase it.
 
 use crate::io_batch::IoBatch;
 use crate::superblocks::{SuperblockSearch, write_superblock};
 use arena::Arena;
-use base::{NodeId, Random, Uuid};
-use nvme_format::region::{FormatPlan, RING_DEFAULT, RegionError, RegionMap};
+use base::{Block, BlockRange, NodeId, Random, Uuid};
+use nvme_format::contents::{DeviceContents, END_BLOCKS};
+use nvme_format::region::{FormatPlan, RING_DEFAULT, RegionError, RegionMap, superblock_candidates};
 use nvme_format::superblock::{CLUSTER_ID_MAX, FlushMethod, Generation, Superblock, SuperblockReading};
 use nvme_plan::{Completion, DeviceError, Geometry, Plan};
+use std::collections::BTreeSet;
 
 #[derive(Clone, Debug)]
 pub struct FormatOptions {
@@ -20,11 +22,21 @@ pub struct FormatOptions {
     pub bytes_max: u64,
     /// Largest size of a lane's ring in bytes.
     pub ring_bytes: u64,
+    /// First overwrite the places of superblocks, and those where other software keeps its signatures.
+    pub erases: bool,
 }
 
 impl FormatOptions {
     pub fn new(cluster: &str, node: NodeId, directory: Uuid, cpus: u16) -> FormatOptions {
-        FormatOptions { cluster: cluster.to_owned(), node, directory, cpus, bytes_max: 0, ring_bytes: RING_DEFAULT }
+        FormatOptions {
+            cluster: cluster.to_owned(),
+            node,
+            directory,
+            cpus,
+            bytes_max: 0,
+            ring_bytes: RING_DEFAULT,
+            erases: false,
+        }
     }
 }
 
@@ -36,7 +48,9 @@ pub enum FormatError {
     ClusterId,
     #[error("the namespace is formatted already")]
     Formatted,
-    #[error("the namespace contains data, but no intact superblock: it was not formatted, to protect that data")]
+    #[error(
+        "the namespace contains data, but no intact superblock: it was not formatted, to protect that data; `pollux format --erase` overwrites it"
+    )]
     NotEmpty,
     #[error("{0}")]
     Device(DeviceError),
@@ -46,6 +60,8 @@ pub struct Formatting {
     io: IoBatch,
     /// Looks for a superblock. `None` when the new one is being written.
     search: Option<SuperblockSearch>,
+    /// The result of `io` that has the first blocks of the namespace.
+    start: usize,
     superblock: Superblock,
 }
 
@@ -81,8 +97,12 @@ impl Formatting {
             lanes_written: 0,
         };
         let mut io = IoBatch::new(arena, geometry);
+        if options.erases {
+            erase(geometry.blocks, &mut io);
+        }
         let search = Some(SuperblockSearch::new(superblock.blocks, &mut io));
-        Ok(Formatting { io, search, superblock })
+        let start = io.read(BlockRange::new(Block(0), END_BLOCKS));
+        Ok(Formatting { io, search, start, superblock })
     }
 
     /// Continues as far as possible without waiting for the device. Returns the superblock at the end.
@@ -97,6 +117,10 @@ impl Formatting {
             if let Some(error) = search.readings(&self.io).find_map(|(_, reading)| refusal(&reading)) {
                 return Some(Err(error));
             }
+            // Some file systems leave the places of the superblock empty.
+            if let DeviceContents::Foreign(_) = DeviceContents::identify(self.io.result(self.start), &[]) {
+                return Some(Err(FormatError::NotEmpty));
+            }
             self.search = None;
             let map = &self.superblock.map;
             self.io.zero(map.roots, u64::from(map.shards) * 2);
@@ -108,6 +132,18 @@ impl Formatting {
     pub fn on_completion(&mut self, completion: Completion) {
         self.io.on_completion(completion);
     }
+}
+
+fn erase(blocks: u64, io: &mut IoBatch) {
+    let end = u64::from(END_BLOCKS);
+    let copies = superblock_candidates(blocks).into_iter().flatten();
+    let between: BTreeSet<Block> = copies.filter(|block| (end..blocks - end).contains(&block.0)).collect();
+    between.into_iter().for_each(|block| io.zero(block, 1));
+    // The ends come last. If this is interrupted, they still show that the device is not empty.
+    io.flush();
+    io.zero(Block(0), end);
+    io.zero(Block(blocks - end), end);
+    io.flush();
 }
 
 /// Returns why a namespace that contains this must not be formatted.

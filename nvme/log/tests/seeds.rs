@@ -4,6 +4,7 @@
 //! `POLLUX_LOG_FIRST_SEED` sets the first seed, and `POLLUX_LOG_OPERATIONS` the length of each. `POLLUX_LOG_SEED` runs
 //! a single seed. Seeds that have failed before run every time.
 
+use crate::common::Driver;
 use crate::simulation::{Counts, OPERATIONS_MIN, run};
 use std::time::{Duration, Instant};
 
@@ -47,6 +48,17 @@ fn number(name: &str, default: u64) -> u64 {
 
 #[test]
 fn every_crash_leaves_what_was_acknowledged() {
+    run_seeds(|_| Driver::Direct, &[]);
+}
+
+#[test]
+fn every_crash_leaves_what_was_acknowledged_through_spdk() {
+    run_seeds(|seed| Driver::Spdk { is_fabrics: seed % 2 == 0 }, &["blocks grown"]);
+}
+
+/// `impossible` are the kinds of events that cannot happen with these drivers.
+fn run_seeds(driver: fn(u64) -> Driver, impossible: &[&str]) {
+    let run = |seed, operations| run(seed, driver(seed), operations);
     let operations = number("POLLUX_LOG_OPERATIONS", OPERATIONS_MIN);
     if let Ok(seed) = std::env::var("POLLUX_LOG_SEED") {
         run(seed.parse().expect("a seed is a number"), operations);
@@ -62,6 +74,7 @@ fn every_crash_leaves_what_was_acknowledged() {
         }
     }
     println!("seeds {first}..{}: {all:?}", first + seeds);
-    let missing: Vec<_> = KINDS.iter().filter(|kind| all.get(*kind).is_none_or(|count| *count == 0)).collect();
+    let possible = KINDS.iter().filter(|kind| !impossible.contains(kind));
+    let missing: Vec<_> = possible.filter(|kind| all.get(*kind).is_none_or(|count| *count == 0)).collect();
     assert!(seeds < 8 || missing.is_empty(), "none of these in {seeds} seeds from {first}: {missing:?}");
 }

@@ -34,6 +34,7 @@ enum Crash {
 
 struct Simulation {
     seed: u64,
+    driver: Driver,
     random: Random,
     node: Option<Node>,
     options: OpenOptions,
@@ -51,10 +52,10 @@ struct Simulation {
 }
 
 impl Simulation {
-    fn new(seed: u64) -> Simulation {
+    fn new(seed: u64, driver: Driver) -> Simulation {
         let mut random = Random::from_seed(seed);
         let most = 48 + random.below(64);
-        let grows = seed % 3 == 1;
+        let grows = seed % 3 == 1 && driver == Driver::Direct;
         let mib = if grows { most / 2 + 16 } else { most };
         let mut disk_options = SimOptions::new(mib * MIB / BLOCK_SIZE as u64);
         disk_options.volatile_write_cache = random.chance(3, 4);
@@ -85,13 +86,14 @@ impl Simulation {
         if crash == Crash::Kill && random.chance(1, 2) {
             options.store.durability = Durability::Cache;
         }
-        let node = open(&disk, &options, &mut random, &mut now);
+        let node = try_open_through(driver, &disk, &options, &mut random, &mut now, 1_000_000);
         let (histories, producers) = (BTreeMap::new(), BTreeMap::new());
         let (view, views, truncating) = (None, Vec::new(), BTreeSet::new());
-        let node = Some(node);
+        let node = Some(node.expect("the opening ends").expect("the namespace opens"));
         let (epoch, counts, touched) = (0, Counts::new(), BTreeSet::new());
         Simulation {
             seed,
+            driver,
             random,
             node,
             options,
@@ -399,7 +401,7 @@ impl Simulation {
         let mut certain = in_recovery;
         while certain || self.random.chance(1, 2) {
             self.options.cores = 1 + self.random.below(4) as u16;
-            match try_open(&disk, &self.options, &mut self.random, &mut now, 1 + turns as usize) {
+            match try_open_through(self.driver, &disk, &self.options, &mut self.random, &mut now, 1 + turns as usize) {
                 Some(Err(error)) => panic!("seed {}: {error}", self.seed),
                 // The recovery was complete before the crash.
                 Some(Ok(_)) => turns /= 2,
@@ -416,7 +418,7 @@ impl Simulation {
         if self.options.cores != before {
             self.count("openings under another number of cores");
         }
-        let node = match try_open(&disk, &self.options, &mut self.random, &mut now, 1_000_000) {
+        let node = match try_open_through(self.driver, &disk, &self.options, &mut self.random, &mut now, 1_000_000) {
             Some(Ok(node)) => node,
             Some(Err(error)) => panic!("seed {}: {error}", self.seed),
             None => panic!("seed {}: the opening does not end", self.seed),
@@ -502,8 +504,8 @@ impl Simulation {
     }
 }
 
-pub fn run(seed: u64, operations: u64) -> Counts {
-    let mut simulation = Simulation::new(seed);
+pub fn run(seed: u64, driver: Driver, operations: u64) -> Counts {
+    let mut simulation = Simulation::new(seed, driver);
     let blocks = simulation.node().disk.seen().blocks();
     for round in 0..CRASHES {
         let share = operations / CRASHES;

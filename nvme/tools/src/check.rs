@@ -11,9 +11,9 @@ use crate::overlay::Overlay;
 use crate::ownership;
 use crate::partition_check;
 use crate::report::{CheckReport, CheckStatus, Finding, GivenUpOffsets, LaneReport, Severity, SuspectPartition};
-use crate::source::{BlockSource, FileSource};
+use crate::source::{BlockSource, DeviceSource};
 use crate::trial;
-use base::{LaneId, Offset};
+use base::{DeviceName, LaneId, Offset};
 use nvme_format::SlabId;
 use nvme_format::blob::PartitionBlob;
 use nvme_format::decisions::CheckpointState;
@@ -21,7 +21,6 @@ use nvme_format::journal::{CommitKind, JournalRecords};
 use nvme_format::region::RegionMap;
 use nvme_format::superblock::{Generation, Superblock};
 use nvme_log::{OpenError, RecoveryReport};
-use std::path::Path;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CheckOptions {
@@ -36,13 +35,13 @@ pub struct Progress {
     pub all_bytes: u64,
 }
 
-/// Checks a namespace in a file or on a block device. No node can use it meanwhile.
+/// Checks a namespace. No node can use it meanwhile.
 pub fn check_namespace(
-    path: &Path,
+    name: &DeviceName,
     options: CheckOptions,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<CheckReport, ToolError> {
-    check_source(FileSource::open(path)?, options, progress)
+    check_source(DeviceSource::open(name)?, options, progress)
 }
 
 pub fn check_source(
@@ -85,6 +84,7 @@ pub fn check_source(
             }
         }
     }
+    overlay.ensure_present()?;
     report.status = CheckStatus::of(&report.findings);
     Ok(report)
 }

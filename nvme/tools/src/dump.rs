@@ -7,9 +7,9 @@ use crate::image::{self, CopyState, ShardImage, SlotState};
 use crate::journal_walk;
 use crate::overlay::Overlay;
 use crate::partition_check;
-use crate::source::FileSource;
+use crate::source::DeviceSource;
 use crate::trial;
-use base::{LaneId, PartitionId, PartitionIndex, ProducerId, TopicId};
+use base::{DeviceName, LaneId, PartitionId, PartitionIndex, ProducerId, TopicId};
 use batch::BatchView;
 use nvme_format::blob::PartitionBlob;
 use nvme_format::decisions::CheckpointState;
@@ -17,7 +17,6 @@ use nvme_format::journal::JournalRecords;
 use nvme_format::root::Root;
 use nvme_format::superblock::Superblock;
 use serde_json::{Value, json};
-use std::path::Path;
 use std::str::FromStr;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,9 +62,9 @@ fn partition_id(text: &str) -> Option<PartitionId> {
 /// Called with each line. An error ends the dump.
 type Out<'a> = &'a mut dyn FnMut(DumpLine) -> std::io::Result<()>;
 
-/// Dumps a namespace in a file or on a block device. No node can use it meanwhile.
-pub fn dump(path: &Path, what: DumpTarget, out: Out<'_>) -> Result<(), ToolError> {
-    let mut source = Overlay::new(FileSource::open(path)?);
+/// Dumps a namespace. No node can use it meanwhile.
+pub fn dump(name: &DeviceName, what: DumpTarget, out: Out<'_>) -> Result<(), ToolError> {
+    let mut source = Overlay::new(DeviceSource::open(name)?);
     let superblocks = image::superblocks(&mut source)?;
     let superblock = &superblocks.superblock;
     match what {

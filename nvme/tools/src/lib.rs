@@ -13,6 +13,7 @@ mod dump;
 mod dump_line;
 mod error;
 mod image;
+mod inspect;
 mod journal_walk;
 mod overlay;
 mod ownership;
@@ -29,10 +30,11 @@ pub use check::{CheckOptions, Progress, check_namespace, check_source};
 pub use dump::{DumpTarget, DumpTargetError, dump};
 pub use dump_line::DumpLine;
 pub use error::{BlockReadError, ToolError};
+pub use inspect::{Inspection, inspect};
 pub use repair::{RepairOptions, RepairPlan, plan_repair, repair, repair_device};
 pub use report::{
     CheckReport, CheckStatus, Finding, GivenUpOffsets, LaneReport, Loss, Prediction, RepairReport, Severity,
     SuspectPartition,
 };
-pub use source::{BlockSource, FileSource};
+pub use source::{BlockSource, DeviceSource};
 pub use transfer::{TransferSummary, export, import};

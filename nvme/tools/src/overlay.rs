@@ -1,9 +1,10 @@
 //! A device that reads from a source and keeps all writes in memory. A trial opening runs on it, and the tools read the
 //! namespace through it.
 
-use crate::error::BlockReadError;
+use crate::error::{BlockReadError, ToolError};
 use crate::source::{BlockSource, READ_BLOCKS};
 use base::{BLOCK_SIZE, Block, BlockRange, Monotonic, Now};
+use nvme_log::StopReason;
 use nvme_plan::{Completion, DeviceError, DeviceRequest, Geometry, Namespace, Operation};
 use std::collections::{HashMap, VecDeque};
 
@@ -15,17 +16,24 @@ pub(crate) struct Overlay {
     geometry: Geometry,
     written: HashMap<u64, Box<[u8]>>,
     done: VecDeque<Completion>,
+    /// A read has found the source gone.
+    is_gone: bool,
 }
 
 impl Overlay {
     pub fn new(source: impl BlockSource + 'static) -> Overlay {
         // The overlay cannot grow. So a trial fails if an opening needs more space than there is.
         let geometry = Geometry { grows: false, trims: false, ..source.geometry() };
-        Overlay { source: Box::new(source), geometry, written: HashMap::new(), done: VecDeque::new() }
+        Overlay { source: Box::new(source), geometry, written: HashMap::new(), done: VecDeque::new(), is_gone: false }
     }
 
     pub fn blocks(&self) -> u64 {
         self.geometry.blocks
+    }
+
+    /// Fails if the source went away. Then a failed read does not mean that data is damaged.
+    pub fn ensure_present(&self) -> Result<(), ToolError> {
+        if self.is_gone { Err(ToolError::Stopped(StopReason::Device(DeviceError::Gone))) } else { Ok(()) }
     }
 
     /// Discards all writes.
@@ -59,7 +67,8 @@ impl Overlay {
     }
 
     fn read_blocks(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {
-        let mut bytes = self.source.read_blocks(range)?;
+        let mut bytes =
+            self.source.read_blocks(range).inspect_err(|error| self.is_gone |= *error == DeviceError::Gone)?;
         for (block, chunk) in (range.start.0..).zip(bytes.chunks_exact_mut(BLOCK_SIZE)) {
             if let Some(written) = self.written.get(&block) {
                 chunk.copy_from_slice(written);

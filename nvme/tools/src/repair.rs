@@ -10,17 +10,16 @@ use crate::journal_walk;
 use crate::overlay::Overlay;
 use crate::report::{Loss, RepairReport};
 use crate::session::{Clock, Session};
-use crate::source::{BlockSource, FileSource, SystemClock, open_device};
+use crate::source::{BlockSource, DeviceSource, SystemClock, open_device};
 use crate::trial::{self, trial_clock};
 use crate::unreadable::{self, Search, UnreadableRecords};
-use base::{LaneId, Offset, PartitionId, ShardId};
+use base::{DeviceName, LaneId, Offset, PartitionId, ShardId};
 use nvme_device::{Access, QueueOptions};
 use nvme_format::journal::JournalRecords;
 use nvme_format::record::JournalRecord;
 use nvme_log::{ChangeError, OpenError};
 use nvme_plan::Namespace;
 use std::collections::BTreeSet;
-use std::path::Path;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairOptions {
@@ -35,14 +34,19 @@ pub struct RepairPlan {
     pub(crate) unreadable: Vec<UnreadableRecords>,
 }
 
-/// Repairs the namespace in a file or on a block device, or shows what would be lost. `seed` is for the random numbers
+/// Repairs the namespace, or shows what would be lost. `seed` is for the random numbers
 /// of the new generation.
-pub fn repair(path: &Path, options: RepairOptions, accept_loss: bool, seed: u64) -> Result<RepairReport, ToolError> {
+pub fn repair(
+    name: &DeviceName,
+    options: RepairOptions,
+    accept_loss: bool,
+    seed: u64,
+) -> Result<RepairReport, ToolError> {
     if !accept_loss {
-        return Ok(plan_repair(FileSource::open(path)?, options)?.report);
+        return Ok(plan_repair(DeviceSource::open(name)?, options)?.report);
     }
-    let device = open_device(path, Access::ReadWrite)?;
-    let plan = plan_repair(FileSource::on(&device)?, options)?;
+    let device = open_device(name, Access::ReadWrite)?;
+    let plan = plan_repair(DeviceSource::on(&device)?, options)?;
     if plan.report.losses.is_empty() {
         return Ok(plan.report);
     }
@@ -86,6 +90,7 @@ pub fn plan_repair(source: impl BlockSource + 'static, options: RepairOptions) -
         try_giving_up(&mut overlay, &search.unreadable)?;
         losses.extend(search.unreadable.iter().flat_map(UnreadableRecords::losses));
     }
+    overlay.ensure_present()?;
     let report = RepairReport { accepted: false, losses, left: search.other, audit };
     Ok(RepairPlan { report, unreadable: search.unreadable })
 }

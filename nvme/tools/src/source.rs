@@ -2,16 +2,20 @@
 
 use crate::error::{ToolError, system};
 use arena::{Arena, ArenaSize};
-use base::{BLOCK_SIZE, BlockRange, CoreId, Monotonic, Now, WallMillis};
+use base::{BLOCK_SIZE, BlockRange, CoreId, DeviceName, Monotonic, Now, WallMillis};
+use nvme_device::spdk::SpdkOptions;
 use nvme_device::{Access, Device, DeviceOpenOptions, DeviceQueue, Engine, FileOptions, Medium, QueueOptions};
-use nvme_plan::{Class, Completion, DeviceError, DeviceRequest, Geometry, Namespace, Operation, Token};
-use std::path::Path;
+use nvme_plan::{DeviceError, Geometry, Namespace};
+use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Blocks of one read.
 pub(crate) const READ_BLOCKS: u64 = 256;
 /// Memory for reads. There is only one at a time.
 const READ_BYTES: usize = 2 * READ_BLOCKS as usize * BLOCK_SIZE;
+/// A tool polls the admin queue with its requests. It makes none while it waits for a pipe, as in `pollux dump | less`.
+/// So it asks an NVMe target for this much patience.
+const KEEP_ALIVE: Duration = Duration::from_secs(3600);
 
 /// Provides the blocks of a namespace.
 pub trait BlockSource {
@@ -50,56 +54,47 @@ impl SystemClock {
     }
 }
 
-/// Opens and locks a namespace in a file or on a block device, so that no node can use it meanwhile.
-pub(crate) fn open_device(path: &Path, access: Access) -> Result<Device, ToolError> {
-    let mut file = FileOptions::new(path);
-    file.access = access;
-    nvme_device::open(&DeviceOpenOptions::File { file, engine: Engine::Threaded }).map_err(ToolError::Open)
+/// Opens and locks a namespace, so that no node can use it meanwhile.
+pub(crate) fn open_device(name: &DeviceName, access: Access) -> Result<Device, ToolError> {
+    let options = match name {
+        DeviceName::Path(path) => {
+            DeviceOpenOptions::File { file: FileOptions { access, ..FileOptions::new(path) }, engine: Engine::Threaded }
+        }
+        DeviceName::Nvme(transport) => {
+            let options = SpdkOptions::new(transport.clone(), RandomState::new().hash_one(()));
+            DeviceOpenOptions::Spdk(SpdkOptions { access, keep_alive: KEEP_ALIVE, ..options })
+        }
+    };
+    nvme_device::open(&options).map_err(ToolError::Open)
 }
 
-/// A namespace in a file or on a block device, opened for reading only.
-pub struct FileSource {
+/// A namespace, opened for reading only.
+pub struct DeviceSource {
     queue: DeviceQueue,
     arena: Arena,
     clock: SystemClock,
 }
 
-impl FileSource {
-    pub fn open(path: &Path) -> Result<FileSource, ToolError> {
-        FileSource::on(&open_device(path, Access::ReadOnly)?)
+impl DeviceSource {
+    pub fn open(name: &DeviceName) -> Result<DeviceSource, ToolError> {
+        DeviceSource::on(&open_device(name, Access::ReadOnly)?)
     }
 
-    pub(crate) fn on(device: &Device) -> Result<FileSource, ToolError> {
+    pub(crate) fn on(device: &Device) -> Result<DeviceSource, ToolError> {
         let mut queue = device.attach(&QueueOptions::default()).map_err(system("a queue of the device"))?;
         let (clock, size) = (SystemClock::start(), ArenaSize { bytes: READ_BYTES, oversized_max: 0 });
         let arena = nvme_device::arena_for(&mut queue, &mut || clock.now(), CoreId(0), size)?;
-        Ok(FileSource { queue, arena, clock })
-    }
-
-    fn carry_out(&mut self, operation: Operation) -> Completion {
-        let request = DeviceRequest { token: Token(0), class: Class::Background, deadline: None, operation };
-        let taken = self.queue.submit(self.clock.now(), request);
-        assert!(taken.is_ok(), "an idle device takes a request");
-        let mut completions = Vec::with_capacity(1);
-        while self.queue.poll(self.clock.now(), 1, &mut completions) == 0 {
-            std::thread::sleep(Duration::from_micros(20));
-        }
-        completions.pop().expect("one request was completed")
+        Ok(DeviceSource { queue, arena, clock })
     }
 }
 
-impl BlockSource for FileSource {
+impl BlockSource for DeviceSource {
     fn geometry(&self) -> Geometry {
         self.queue.geometry().clone()
     }
 
     fn read_blocks(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {
         let into = self.arena.try_allocate(range.bytes() as usize).expect("the arena holds two reads");
-        let completion = self.carry_out(Operation::Read { range, into });
-        completion.result?;
-        match completion.operation {
-            Some(Operation::Read { into, .. }) => Ok(into.to_vec()),
-            _ => Err(DeviceError::TimedOut),
-        }
+        nvme_device::read_blocking(&mut self.queue, &mut || self.clock.now(), range, into).map(|read| read.to_vec())
     }
 }

@@ -4,16 +4,15 @@ use crate::error::{ToolError, system};
 use crate::overlay::Overlay;
 use crate::partition_check;
 use crate::session::Session;
-use crate::source::{FileSource, SystemClock, open_device};
+use crate::source::{DeviceSource, SystemClock, open_device};
 use crate::trial;
-use base::{LeaderEpoch, Offset, PartitionId};
+use base::{DeviceName, LeaderEpoch, Offset, PartitionId};
 use batch::{BatchHeader, BatchView, CheckedBatch};
 use nvme_device::{Access, QueueOptions};
 use nvme_log::{AppendError, AppendMode, ChangeError, LogConfig, LogSlot, Store};
 use nvme_plan::Namespace;
 use std::io::{Read, Write};
 use std::ops::Range;
-use std::path::Path;
 
 /// Bytes of one read from the segment file.
 const READ_BYTES: usize = 1 << 20;
@@ -39,15 +38,15 @@ impl TransferSummary {
     }
 }
 
-/// Writes all batches that contain offsets of the range to `out`, from a namespace in a file or on a block device.
+/// Writes all batches that contain offsets of the range to `out`, from a namespace.
 /// Fails if one of them is damaged.
 pub fn export(
-    path: &Path,
+    name: &DeviceName,
     partition: PartitionId,
     offsets: Range<Offset>,
     out: &mut dyn Write,
 ) -> Result<TransferSummary, ToolError> {
-    let mut overlay = Overlay::new(FileSource::open(path)?);
+    let mut overlay = Overlay::new(DeviceSource::open(name)?);
     let blob = trial::opened_partition(&mut overlay, partition)?;
     let from = offsets.start.max(blob.log_start);
     let mut done = TransferSummary::default();
@@ -69,12 +68,12 @@ pub fn export(
 /// device. Batches keep their offsets. If the segment is damaged, the batches before the damage are imported. `seed` is
 /// for the random numbers of the new generation.
 pub fn import(
-    path: &Path,
+    name: &DeviceName,
     partition: PartitionId,
     segment: &mut dyn Read,
     seed: u64,
 ) -> Result<TransferSummary, ToolError> {
-    let device = open_device(path, Access::ReadWrite)?;
+    let device = open_device(name, Access::ReadWrite)?;
     let mut queue = device.attach(&QueueOptions::default()).map_err(system("a queue of the device"))?;
     let clock = SystemClock::start();
     let mut now = || clock.now();

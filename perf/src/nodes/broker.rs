@@ -40,6 +40,21 @@ pub enum ProcessesToKill {
     ControlPlane,
     /// All processes of the node.
     Everything,
+    /// No process of the node, but its NVMe target has a fault. The fault ends after this time, or else when the data
+    /// plane has ended.
+    Target(TargetFault, Option<Duration>),
+}
+
+/// What can go wrong with a target of NVMe over TCP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TargetFault {
+    Death,
+    /// The target removes the namespace.
+    Removal,
+    /// The whole target stands still.
+    Stall,
+    /// Each write takes this long.
+    SlowWrites(Duration),
 }
 
 /// Options for a node of either kind.
@@ -57,6 +72,8 @@ pub struct BrokerOptions {
     pub second_listener: Option<u16>,
     /// The data directory of Pollux. By default it is in a temporary folder.
     pub data: Option<PathBuf>,
+    /// Pollux stores its records on an NVMe target of its own.
+    pub nvme_tcp: bool,
 }
 
 /// The listeners of a node with two, without encryption.

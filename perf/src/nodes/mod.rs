@@ -3,10 +3,13 @@
 mod broker;
 mod error;
 pub mod java;
+pub mod nvme_target;
 pub mod process;
 pub mod reference;
 pub mod subject;
 pub mod wait;
 
-pub use broker::{BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, Scratch, free_ports, wait_until_ready};
+pub use broker::{
+    BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, Scratch, TargetFault, free_ports, wait_until_ready,
+};
 pub use error::{Fault, Result};

@@ -1,15 +1,20 @@
 //! Starts Pollux: `pollux start` and its two child processes.
 
 use super::broker::{
-    BrokerOptions, BrokerProcess, PROTOCOLS, ProcessesToKill, Scratch, common_settings, free_ports, wait_until_ready,
+    BrokerOptions, BrokerProcess, NODE_PATIENCE, PROTOCOLS, ProcessesToKill, Scratch, TargetFault, common_settings,
+    free_ports, wait_until_ready,
 };
 use super::error::Result;
+use super::nvme_target::{NvmeTarget, TargetOptions};
 use super::process::{self, Process, prefixed};
+use super::wait;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
 
 pub struct Pollux {
     scratch: Scratch,
@@ -23,6 +28,7 @@ pub struct Pollux {
     /// The settings of Pollux, which `another` uses again.
     wished: Vec<String>,
     data: PathBuf,
+    target: Option<NvmeTarget>,
 }
 
 /// The executable: POLLUX_BIN, or `pollux` beside this program.
@@ -67,7 +73,7 @@ impl Pollux {
         }
         write_settings(scratch.path(), &settings, options.second_listener.is_none())?;
         let data = options.data.clone().unwrap_or_else(|| scratch.path().join("data"));
-        Ok(Pollux {
+        let mut pollux = Pollux {
             scratch,
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
             process: None,
@@ -77,7 +83,52 @@ impl Pollux {
             listens: options.second_listener.is_none(),
             wished: options.own.clone(),
             data,
-        })
+            target: None,
+        };
+        if options.nvme_tcp {
+            pollux.format_on(NvmeTarget::start_new(TargetOptions::default())?)?;
+        }
+        Ok(pollux)
+    }
+
+    /// Gives a new node its NVMe target.
+    pub fn format_on(&mut self, target: NvmeTarget) -> Result<()> {
+        self.own.push(format!("device=\"{}\"", target.transport_id()));
+        self.target = Some(target);
+        let formatted = process::run(self.command("format"), "pollux format", b"", NODE_PATIENCE)?;
+        if formatted.success {
+            Ok(())
+        } else {
+            Err(format!("pollux format failed: {}{}", formatted.out, formatted.err).into())
+        }
+    }
+
+    pub fn target(&mut self) -> Result<&mut NvmeTarget> {
+        Ok(self.target.as_mut().ok_or("the node has no NVMe target")?)
+    }
+
+    fn disturb_target(&mut self, fault: TargetFault, time: Option<Duration>) -> Result<()> {
+        let (dataplane, began) = (self.dataplane()?, Instant::now());
+        self.target()?.begin(fault)?;
+        let is_over = || time.map_or_else(|| !process::is_alive(dataplane), |time| began.elapsed() >= time);
+        wait::until("the data plane to give up its device", NODE_PATIENCE, || Ok(is_over().then_some(())))?;
+        self.target()?.end(fault)
+    }
+
+    fn command(&self, subcommand: &str) -> Command {
+        let mut command = prefixed(&self.prefix, self.program.as_os_str());
+        command.arg(subcommand).arg("--data").arg(&self.data);
+        command.arg("--config").arg(self.scratch.path().join("pollux.toml"));
+        if !self.own.iter().any(|setting| setting.starts_with("node.id=")) {
+            command.args(["--set", "node.id=1"]);
+        }
+        if self.listens {
+            command.args(["--listen", &self.address.to_string()]);
+        }
+        for setting in &self.own {
+            command.args(["--set", setting]);
+        }
+        command
     }
 
     /// The data directory.
@@ -139,19 +190,7 @@ impl BrokerProcess for Pollux {
     }
 
     fn launch(&mut self) -> Result<()> {
-        let mut command = prefixed(&self.prefix, self.program.as_os_str());
-        command.arg("start").arg("--data").arg(&self.data);
-        command.arg("--config").arg(self.scratch.path().join("pollux.toml"));
-        if !self.own.iter().any(|setting| setting.starts_with("node.id=")) {
-            command.args(["--set", "node.id=1"]);
-        }
-        if self.listens {
-            command.args(["--listen", &self.address.to_string()]);
-        }
-        for setting in &self.own {
-            command.args(["--set", setting]);
-        }
-        self.process = Some(Process::start(command, "Pollux", &self.log(), false)?);
+        self.process = Some(Process::start(self.command("start"), "Pollux", &self.log(), false)?);
         Ok(())
     }
 
@@ -168,6 +207,7 @@ impl BrokerProcess for Pollux {
             ProcessesToKill::Everything => self.pids()?,
             ProcessesToKill::Dataplane => self.children("dataplane")?,
             ProcessesToKill::ControlPlane => self.children("controlplane")?,
+            ProcessesToKill::Target(fault, time) => return self.disturb_target(fault, time),
         };
         if pids.is_empty() {
             return Err(format!("no process of the node is the {victim:?}").into());
@@ -196,6 +236,6 @@ impl BrokerProcess for Pollux {
 
     fn another(&self, options: &BrokerOptions) -> Result<Box<dyn BrokerProcess>> {
         let own = [self.wished.clone(), options.own.clone()].concat();
-        Ok(Box::new(Pollux::start_new(&BrokerOptions { own, ..options.clone() })?))
+        Ok(Box::new(Pollux::start_new(&BrokerOptions { own, nvme_tcp: self.target.is_some(), ..options.clone() })?))
     }
 }

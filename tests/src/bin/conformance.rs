@@ -42,6 +42,9 @@ struct Arguments {
     /// A setting of Pollux as KEY=VALUE, for example cores=[0,1]
     #[arg(long = "set")]
     own: Vec<String>,
+    /// Store the records of Pollux on SPDK's target for NVMe over TCP (nvme/SPDK.md)
+    #[arg(long)]
+    nvme_tcp: bool,
     /// Run so many cases at the same time, each on its own nodes
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -92,7 +95,8 @@ fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &Scratch) -> Re
     static NUMBER: AtomicUsize = AtomicUsize::new(0);
     let log = scratch.path().join(format!("log-{}", NUMBER.fetch_add(1, Ordering::Relaxed)));
     let java = RefCell::new(Runner::start(classes, &log)?);
-    let options = BrokerOptions { own: arguments.own.clone(), ..BrokerOptions::default() };
+    let options =
+        BrokerOptions { own: arguments.own.clone(), nvme_tcp: arguments.nvme_tcp, ..BrokerOptions::default() };
     Ok(ComparedBrokers { brokers: start(arguments.against, &options)?, java })
 }
 

@@ -7,8 +7,9 @@ use pollux_tests::Result;
 use pollux_tests::crash::check::Retention;
 use pollux_tests::crash::places::{PartitionKinds, WriteSpeed};
 use pollux_tests::crash::{self, Plan};
+use pollux_tests::guest::Guest;
 use pollux_tests::node::BrokerOptions;
-use pollux_tests::node::{BrokerProcess, ProcessesToKill};
+use pollux_tests::node::{BrokerProcess, ProcessesToKill, TargetFault};
 use pollux_tests::reference::Kafka;
 use pollux_tests::subject::{Pollux, program};
 use std::process::{Command, ExitCode};
@@ -18,6 +19,8 @@ use std::time::Duration;
 enum TestedBroker {
     Kafka,
     Pollux,
+    /// Pollux with SPDK in QEMU, on an emulated NVMe controller behind an IOMMU. Each round kills the whole guest
+    Guest,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -27,6 +30,8 @@ enum Kill {
     Both,
     /// The data plane, the control plane and both, in turn
     Turns,
+    /// With --nvme-tcp: the target dies, removes the namespace and stalls, in turn
+    Target,
 }
 
 /// Kills a node again and again and checks that no record is lost.
@@ -79,14 +84,29 @@ struct Arguments {
     /// A setting of Pollux as KEY=VALUE, for example cores=[0,1]
     #[arg(long = "set")]
     own: Vec<String>,
+    /// Store the records of Pollux on SPDK's target for NVMe over TCP (nvme/SPDK.md)
+    #[arg(long)]
+    nvme_tcp: bool,
+}
+
+/// A short fault ends before the data plane does. A long stall takes 30 s, so only every tenth round has one.
+fn target_faults() -> Vec<ProcessesToKill> {
+    use TargetFault::{Death, Removal, Stall};
+    let [short, second, keep_alive] = [0, 1, 12].map(|seconds| Some(Duration::from_secs(seconds)));
+    let often = [(Death, None), (Removal, None), (Stall, second), (Death, short), (Removal, short)];
+    let seldom = [(Stall, keep_alive), (Death, second), (Removal, second), (Death, None), (Stall, None)];
+    often.into_iter().chain(seldom).map(|(fault, time)| ProcessesToKill::Target(fault, time)).collect()
 }
 
 fn plan(arguments: &Arguments) -> Plan {
     let victims = match (arguments.against, arguments.kill) {
         // Apache Kafka has only one process.
-        (TestedBroker::Kafka, _) | (TestedBroker::Pollux, Kill::Both) => vec![ProcessesToKill::Everything],
+        (TestedBroker::Kafka | TestedBroker::Guest, _) | (TestedBroker::Pollux, Kill::Both) => {
+            vec![ProcessesToKill::Everything]
+        }
         (TestedBroker::Pollux, Kill::Dataplane) => vec![ProcessesToKill::Dataplane],
         (TestedBroker::Pollux, Kill::Controlplane) => vec![ProcessesToKill::ControlPlane],
+        (TestedBroker::Pollux, Kill::Target) => target_faults(),
         (TestedBroker::Pollux, Kill::Turns) => {
             vec![ProcessesToKill::Dataplane, ProcessesToKill::ControlPlane, ProcessesToKill::Everything]
         }
@@ -110,12 +130,16 @@ fn plan(arguments: &Arguments) -> Plan {
 }
 
 fn run(arguments: &Arguments) -> Result<()> {
-    let options = BrokerOptions { own: arguments.own.clone(), ..BrokerOptions::default() };
+    let options =
+        BrokerOptions { own: arguments.own.clone(), nvme_tcp: arguments.nvme_tcp, ..BrokerOptions::default() };
     let plan = plan(arguments);
     if arguments.against == TestedBroker::Kafka {
         let mut kafka = Kafka::start_new(&options)?;
         crash::run(&mut kafka, &plan)?;
         return kafka.stop();
+    }
+    if arguments.against == TestedBroker::Guest {
+        return crash::run(&mut Guest::start_new(&options)?, &plan);
     }
     let mut pollux = Pollux::start_new(&options)?;
     crash::run(&mut pollux, &plan)?;

@@ -102,6 +102,9 @@ impl Run<'_> {
         strike(broker, victim, writers, reader, round)?;
         let with_log = |fault| format!("round {round}, {victim:?}: {fault}\n{}", broker.log_tail());
         progress(writers, "progress after the kill", Instant::now()).map_err(with_log)?;
+        if matches!(victim, ProcessesToKill::Target(..)) && writers.unanswered() > 0 {
+            return Err(with_log("a request got no answer, and its connection stayed open".into()).into());
+        }
         let answers = reader.answers();
         wait::until("the reader's progress", PATIENCE, || Ok((reader.answers() > answers).then_some(())))?;
         let gaps = [writers.take_longest_gap(), reader.take_longest_gap()];
@@ -189,7 +192,7 @@ fn strike(
             broker.start()
         }
         // The supervisor restarts the process.
-        ProcessesToKill::Dataplane => broker.kill(victim),
+        ProcessesToKill::Dataplane | ProcessesToKill::Target(..) => broker.kill(victim),
         ProcessesToKill::ControlPlane => {
             let disturbed = [writers.disturbances(), reader.disturbances()];
             broker.kill(victim)?;

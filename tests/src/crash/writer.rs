@@ -36,6 +36,8 @@ fn wall() -> WallMillis {
 struct Shared {
     stop: AtomicBool,
     resent: AtomicU64,
+    /// Requests for which the writer waited for `ANSWER` in vain.
+    unanswered: AtomicU64,
     /// Lost connections and error responses.
     disturbances: AtomicU64,
     /// The longest time between two acknowledgements of a writer, in microseconds.
@@ -116,6 +118,10 @@ impl Writers {
 
     pub fn resent(&self) -> u64 {
         self.shared.resent.load(Ordering::Relaxed)
+    }
+
+    pub fn unanswered(&self) -> u64 {
+        self.shared.unanswered.load(Ordering::Relaxed)
     }
 
     pub fn disturbances(&self) -> u64 {
@@ -246,7 +252,10 @@ impl Writer {
                 std::thread::sleep(PAUSE);
                 continue;
             };
-            let answer = connection.receive::<ProduceRequest>(PRODUCE_VERSION, correlation)?;
+            let began = Instant::now();
+            let answer = connection.receive::<ProduceRequest>(PRODUCE_VERSION, correlation).inspect_err(|_| {
+                self.shared.unanswered.fetch_add(u64::from(began.elapsed() >= ANSWER), Ordering::Relaxed);
+            })?;
             let partition = answer.responses.first().and_then(|topic| topic.partition_responses.first());
             let Some(partition) = partition else {
                 return Err(End::Fault("an answer without the partition".into()));

@@ -12,6 +12,7 @@ const LINES_MAX: &[(&str, usize)] = &[
     ("controlplane/README.md", 250),
     ("dataplane/README.md", 250),
     ("nvme/README.md", 250),
+    ("nvme/SPDK.md", 250),
     ("tests/README.md", 250),
 ];
 
@@ -68,10 +69,10 @@ fn fault(document: &str, rest: &str) -> Option<String> {
 /// Citations such as `nvme/README.md rule 6` or `nvme/README.md#commit-policy` that lead nowhere.
 fn wrong_citations(text: &str) -> Vec<String> {
     let mut wrong = Vec::new();
-    for (at, _) in text.match_indices("README.md") {
+    for (at, name) in text.match_indices("README.md").chain(text.match_indices("SPDK.md")) {
         let path = |c: char| c.is_alphanumeric() || "/-_.".contains(c);
         let start = text[..at].rfind(|c| !path(c)).map_or(0, |before| before + 1);
-        let (document, rest) = (&text[start..at + "README.md".len()], &text[at + "README.md".len()..]);
+        let (document, rest) = (&text[start..at + name.len()], &text[at + name.len()..]);
         let cites = rest.starts_with('#') || rest.starts_with(" rule ");
         if cites && let Some(fault) = fault(document, rest) {
             wrong.push(format!("{document}: {fault}"));

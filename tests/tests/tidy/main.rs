@@ -57,6 +57,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "nvme-device",
         ],
     ),
+    ("dpdk-sys", &[]),
+    ("spdk-sys", &["dpdk-sys"]),
     ("nvme-format", &["base"]),
     ("nvme-plan", &["base", "arena"]),
     ("nvme-log", &["base", "arena", "batch", "nvme-format", "nvme-plan"]),

@@ -45,12 +45,12 @@ pub fn start(directory: &Path, ephemeral: bool, set: &[&str]) -> Dataplane {
     start_with(directory, ephemeral, &[&["listen=\"127.0.0.1:0\""], set].concat())
 }
 
-pub fn start_with(directory: &Path, ephemeral: bool, set: &[&str]) -> Dataplane {
+pub fn options(directory: &Path, ephemeral: bool, set: &[&str]) -> DataplaneOptions {
     let mut overrides = vec![format!("directory={:?}", directory.display())];
     overrides.extend(set.iter().map(|set| (*set).to_owned()));
-    let options = DataplaneOptions {
+    DataplaneOptions {
         config: NodeConfig::laptop(&overrides).unwrap(),
-        namespace: directory.join("namespace"),
+        namespace: base::DeviceName::Path(directory.join("namespace")),
         ephemeral,
         has_run: directory.join("namespace").exists(),
         cluster_id: CLUSTER.into(),
@@ -59,7 +59,11 @@ pub fn start_with(directory: &Path, ephemeral: bool, set: &[&str]) -> Dataplane 
         counters: directory.join("counters"),
         seed: 7,
         log_lines_dropped: || 0,
-    };
+    }
+}
+
+pub fn start_with(directory: &Path, ephemeral: bool, set: &[&str]) -> Dataplane {
+    let options = options(directory, ephemeral, set);
     let (sender, receiver) = mpsc::channel();
     let thread = std::thread::spawn(move || {
         let cpus = claim_cpus(&options.config.node.cores).unwrap();

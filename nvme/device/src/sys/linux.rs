@@ -5,7 +5,9 @@ use rustix::io::{IoSlice, ReadWriteFlags};
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
+use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 
 /// Largest number of pieces in one call (UIO_MAXIOV).
@@ -133,6 +135,11 @@ fn find_holder(locks: &str, inode: &str) -> Option<u32> {
         let (pid, place) = (words.nth(2)?, words.next()?);
         if place == inode { pid.parse().ok() } else { None }
     })
+}
+
+/// Takes a name that one process of the network namespace can have at a time. The name is free when the socket closes.
+pub(crate) fn claim_name(name: &str) -> io::Result<UnixDatagram> {
+    UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(name)?)
 }
 
 /// Properties of a block device.

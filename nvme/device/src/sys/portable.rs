@@ -88,3 +88,8 @@ pub(crate) fn block_device(_file: &File) -> io::Result<BlockDevice> {
 pub(crate) fn forces_unit_access(_file: &File) -> Option<bool> {
     None
 }
+
+/// Only the lock of an NVMe namespace needs this, and these systems have only the fake of SPDK.
+pub(crate) fn claim_name(_name: &str) -> io::Result<std::os::unix::net::UnixDatagram> {
+    std::os::unix::net::UnixDatagram::unbound()
+}

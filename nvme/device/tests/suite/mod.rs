@@ -1,7 +1,7 @@
 //! The store suite: operations that run on every implementation of `Namespace`, with a model of the expected contents.
 //! A rig opens the device and provides the time.
 
-use arena::{Arena, Buffer, BufferRef};
+use arena::{Arena, ArenaSize, Buffer, BufferRef};
 use base::{BLOCK_SIZE, Block, BlockRange, CoreId, Monotonic, Now, Random, WallMillis};
 use nvme_plan::{Class, Completion, DeviceError, DeviceRequest, Namespace, Operation, Plan, Promise, Token};
 use pollux_nvme_device::{DeviceOpenOptions, Engine, FileOptions, Medium, open};
@@ -31,7 +31,9 @@ impl Rig {
     }
 
     fn with(namespace: Box<dyn Namespace>, clock: Clock) -> Rig {
-        Rig { namespace, arena: Arena::heap(CoreId(0), 32 << 20), clock, next_token: 0 }
+        let size = ArenaSize { bytes: 32 << 20, oversized_max: 0 };
+        let arena = Arena::for_device(CoreId(0), size, namespace.dma()).expect("the system has memory");
+        Rig { namespace, arena, clock, next_token: 0 }
     }
 
     pub fn now(&self) -> Now {
@@ -238,6 +240,21 @@ fn plans_are_taken_from_the_front(rig: &mut Rig) {
         rig.namespace.submit_plan(now, &mut plan);
     }
     assert_eq!(&rig.read(range(max as u64 + 2, 1))[..], &rig.pattern(range(max as u64 + 2, 1), 7)[..]);
+}
+
+/// SPDK splits them, and needs a request of its pool for each part. The device must have 260 MiB.
+pub fn a_full_queue_of_the_largest_transfers(rig: &mut Rig) {
+    let geometry = rig.namespace.geometry().clone();
+    let first = range(1, geometry.transfer_max);
+    rig.write(first, 8, Promise::Flushed);
+    assert!(rig.read(first)[..] == rig.pattern(first, 8)[..]);
+    for index in 0..geometry.in_flight_max as u64 {
+        rig.submit(Operation::WriteZeroes { range: range(1 + index * u64::from(first.count), first.count) });
+    }
+    while rig.namespace.in_flight() > 0 {
+        assert!(rig.completions().iter().all(|completion| completion.result.is_ok()));
+    }
+    assert!(rig.read(first).iter().all(|byte| *byte == 0));
 }
 
 /// Compares random reads, writes, zeroes and flushes with a model. Several are in flight, but no write overlaps another

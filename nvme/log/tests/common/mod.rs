@@ -4,7 +4,9 @@
 use arena::{Arena, ArenaSize};
 use base::*;
 use batch::{BatchBuilder, BatchProducer, Batches, CheckedBatch, EndTransaction};
-use nvme_device::sim::{SimDisk, SimNamespace};
+use nvme_device::sim::SimDisk;
+use nvme_device::spdk::SimDrive;
+use nvme_device::{DeviceOpenOptions, QueueOptions};
 use nvme_format::Superblock;
 use nvme_plan::{Class, Completion, DeviceRequest, Namespace, Operation, Plan, Promise};
 use pollux_nvme_log::*;
@@ -29,7 +31,7 @@ fn arena(queue: &dyn Namespace, core: CoreId, bytes: usize) -> Arena {
     Arena::for_device(core, ArenaSize { bytes, oversized_max: OVERSIZED_MAX }, queue.dma()).expect("memory")
 }
 
-fn submit(queue: &mut SimNamespace, now: Now, plan: &mut Plan) -> bool {
+fn submit(queue: &mut dyn Namespace, now: Now, plan: &mut Plan) -> bool {
     while let Some(request) = plan.pop_front() {
         if let Err(request) = queue.submit(now, request) {
             plan.push_front(request);
@@ -61,11 +63,34 @@ pub fn format(disk: &SimDisk, cpus: u16, bytes_max: u64, random: &mut Random, no
     panic!("the format does not end");
 }
 
+/// What stands between the store and the simulated disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Driver {
+    Direct,
+    /// The device for SPDK, over the fake.
+    Spdk {
+        is_fabrics: bool,
+    },
+}
+
+/// Makes the queue of a core.
+type Attach = Box<dyn Fn(CoreId) -> Box<dyn Namespace>>;
+
+impl Driver {
+    fn connect(self, disk: &SimDisk) -> Attach {
+        let disk = disk.clone();
+        let Driver::Spdk { is_fabrics } = self else { return Box::new(move |_| Box::new(disk.open())) };
+        let drive = SimDrive::new(&disk, |_| {});
+        let device = nvme_device::open(&DeviceOpenOptions::Spdk(drive.options(is_fabrics))).expect("it connects");
+        Box::new(move |core| drive.timed(device.attach(&QueueOptions { core, ..Default::default() }).expect("a queue")))
+    }
+}
+
 pub struct Core {
     pub store: Store,
     /// The store's memory.
     pub arena: Arena,
-    pub queue: SimNamespace,
+    pub queue: Box<dyn Namespace>,
     pub plan: Plan,
     completions: Vec<Completion>,
     pub events: Vec<LogEvent>,
@@ -101,8 +126,20 @@ pub fn try_open(
     now: &mut Now,
     steps: usize,
 ) -> Option<Result<Node, OpenError>> {
-    let mut queue = disk.open();
-    let arena = arena(&queue, CoreId(0), 20 << 20);
+    try_open_through(Driver::Direct, disk, options, random, now, steps)
+}
+
+pub fn try_open_through(
+    driver: Driver,
+    disk: &SimDisk,
+    options: &OpenOptions,
+    random: &mut Random,
+    now: &mut Now,
+    steps: usize,
+) -> Option<Result<Node, OpenError>> {
+    let attach = driver.connect(disk);
+    let mut queue = attach(CoreId(0));
+    let arena = arena(&*queue, CoreId(0), 20 << 20);
     let seed = Random::from_seed(random.next_u64());
     let mut opening = Opening::new(options.clone(), queue.geometry(), arena, seed);
     let mut plan = Plan::new();
@@ -112,11 +149,11 @@ pub fn try_open(
             Some(Err(error)) => return Some(Err(error)),
             Some(Ok(opened)) => {
                 assert!(plan.is_empty() && queue.in_flight() == 0);
-                return Some(Ok(Node::from_opened(disk, opened, options, random, *now)));
+                return Some(Ok(Node::from_opened(disk, &attach, opened, options, random, *now)));
             }
             None => {}
         }
-        submit(&mut queue, *now, &mut plan);
+        submit(&mut *queue, *now, &mut plan);
         tick(now, disk);
         queue.poll(*now, usize::MAX, &mut completions);
         for completion in completions.drain(..) {
@@ -139,11 +176,18 @@ pub fn checked(bytes: &[u8]) -> CheckedBatch<'_> {
 }
 
 impl Node {
-    fn from_opened(disk: &SimDisk, opened: Opened, options: &OpenOptions, random: &mut Random, now: Now) -> Node {
+    fn from_opened(
+        disk: &SimDisk,
+        attach: &Attach,
+        opened: Opened,
+        options: &OpenOptions,
+        random: &mut Random,
+        now: Now,
+    ) -> Node {
         let mut cores = Vec::new();
         for seed in opened.seeds {
-            let queue = disk.open();
-            let arena = arena(&queue, seed.core, options.store.tail_cache + (20 << 20));
+            let queue = attach(seed.core);
+            let arena = arena(&*queue, seed.core, options.store.tail_cache + (20 << 20));
             let seed_random = Random::from_seed(random.next_u64());
             cores.push(Core {
                 store: Store::from_seed(seed, options.store.clone(), arena.clone(), seed_random),
@@ -203,7 +247,7 @@ impl Node {
                 _ => 0,
             };
             *zeroed += core.plan.iter().map(zeroes).sum::<u64>();
-            submit(&mut core.queue, now, &mut core.plan);
+            submit(&mut *core.queue, now, &mut core.plan);
         }
         tick(&mut self.now, &self.disk);
         let now = self.now;

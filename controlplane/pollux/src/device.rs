@@ -1,0 +1,106 @@
+//! Which device a node uses, and whether it may be formatted.
+
+use crate::directories::{controlplane_path, namespace_path};
+use crate::start_error::StartError;
+use base::{DeviceName, FileError, NodeId};
+use nvme_format::contents::DeviceContents;
+use settings::NodeConfig;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+/// In the data directory. It names the device that the node used last, so the tools need only the directory.
+const DEVICE_FILE: &str = "device";
+
+/// The device of the setting `data.device`, or else that of the data directory.
+pub fn configured(config: &NodeConfig) -> Result<DeviceName, StartError> {
+    Ok(match &config.data.device {
+        None => of_directory(&config.data.directory)?,
+        Some(DeviceName::Nvme(id)) => DeviceName::Nvme(id.clone().for_node(NodeId(config.node.id))),
+        Some(DeviceName::Path(path)) => {
+            DeviceName::Path(std::path::absolute(path).map_err(FileError::on("finding", path))?)
+        }
+    })
+}
+
+/// The device that the argument of a tool means. A directory stands for the device of its node.
+pub fn named(name: &DeviceName) -> Result<DeviceName, StartError> {
+    match name {
+        DeviceName::Path(data) if data.is_dir() => of_directory(data),
+        _ => Ok(name.clone()),
+    }
+}
+
+fn of_directory(data: &Path) -> Result<DeviceName, StartError> {
+    let path = data.join(DEVICE_FILE);
+    let invalid = |reason| StartError::Invalid(format!("{}: {reason}; or set data.device", path.display()));
+    match fs::read_to_string(&path) {
+        Ok(text) => text.trim_end_matches('\n').parse().map_err(invalid),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(DeviceName::Path(namespace_path(data))),
+        Err(error) => Err(FileError::new("reading", &path, error).into()),
+    }
+}
+
+/// Notes in the data directory that the node's namespace is on this device.
+pub fn remember(data: &Path, device: &DeviceName) -> Result<(), FileError> {
+    if of_directory(data).is_ok_and(|known| known == *device) {
+        return Ok(());
+    }
+    let (path, new) = (data.join(DEVICE_FILE), data.join(DEVICE_FILE).with_extension("new"));
+    let write = || {
+        let mut file = File::create(&new)?;
+        writeln!(file, "{device}")?;
+        file.sync_all()?;
+        fs::rename(&new, &path)?;
+        File::open(data)?.sync_all()
+    };
+    write().map_err(FileError::on("writing", &path))
+}
+
+fn is_formatted(config: &NodeConfig) -> Result<bool, StartError> {
+    Ok(daemon::formatted_ids(&controlplane_path(&config.data.directory))?.is_some())
+}
+
+/// Returns whether the device may hold anything. A missing or empty file cannot.
+fn exists(device: &DeviceName) -> bool {
+    device.is_raw() || matches!(device, DeviceName::Path(path) if fs::metadata(path).is_ok_and(|file| file.len() > 0))
+}
+
+/// Refuses a first start on a raw device. It does so before the control plane formats the data directory, since
+/// `pollux format` would refuse that directory afterwards.
+pub fn ensure_startable(config: &NodeConfig) -> Result<(), StartError> {
+    let device = configured(config)?;
+    if device.is_raw() && !is_formatted(config)? {
+        return Err(StartError::Invalid(format!(
+            "{} has no metadata, and a start never formats a raw device such as {device}: for a new node, run `pollux \
+             format` with the same options; otherwise put the node's controlplane directory back",
+            config.data.directory.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Refuses a format that would destroy anything, unless `serial` is the device's serial number.
+pub fn ensure_formattable(config: &NodeConfig, serial: Option<&str>) -> Result<(), StartError> {
+    let (device, data) = (configured(config)?, config.data.directory.display());
+    let refuse = |reason: String| Err(StartError::Invalid(format!("nothing was changed: {reason}")));
+    if is_formatted(config)? {
+        return refuse(format!(
+            "{data} is formatted already; to give up that node and its records, delete the directory"
+        ));
+    }
+    if !exists(&device) {
+        return Ok(());
+    }
+    let found = nvme_tools::inspect(&device)?;
+    let advice = match &found.serial {
+        Some(_) => format!("give its serial number with --erase; `pollux doctor '{device}'` shows it"),
+        None => format!("give its name, because it has no serial number: --erase '{device}'"),
+    };
+    match serial {
+        None if found.contents == DeviceContents::Zeroes => Ok(()),
+        None => refuse(format!("{device} holds {}. To destroy that, {advice}", found.contents)),
+        Some(given) if given == found.serial.unwrap_or_else(|| device.to_string()) => Ok(()),
+        Some(given) => refuse(format!("{device} is not the device {given}. If you do mean it, {advice}")),
+    }
+}

@@ -1,0 +1,106 @@
+//! `data.device` with the executable: what is formatted and what is not, and how the tools find the device.
+
+use crate::common::*;
+use perf::nodes::nvme_target::{NvmeTarget, TargetOptions};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::process::Command;
+
+/// Runs a command in the folder, and checks its exit code and a part of its output. Returns the standard output.
+#[track_caller]
+fn expect(folder: &Folder, words: &[&str], code: i32, text: &str) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    command.current_dir(&folder.0).args(words);
+    let ran = perf::nodes::process::run(command, "pollux", b"", PATIENCE).unwrap();
+    assert!(ran.code == Some(code) && (ran.out.contains(text) || ran.err.contains(text)), "{words:?}: {ran:?}");
+    ran.out
+}
+
+/// A file with only the signature of btrfs. All places of Pollux's superblock are zeroes.
+fn btrfs_image(path: &Path) {
+    let file = File::create(path).unwrap();
+    file.set_len(256 << 20).unwrap();
+    file.write_all_at(b"_BHRfS_M", 0x10040).unwrap();
+}
+
+/// Erases the device, which `holds` something, and uses it with a node and with every tool.
+fn erase_and_use(folder: &Folder, device: &str, serial: &str, holds: &str) {
+    let set = format!("device={device}");
+    let format = |more: &[&str], code, text| expect(folder, &[&["format", "--set", &set], more].concat(), code, text);
+    format(&["--data", "data"], 78, holds);
+    format(&["--data", "data", "--erase", "other"], 78, "is not the device other");
+    expect(folder, &["doctor", device], 0, holds);
+    format(&["--data", "data", "--erase", serial, "--set", "size=256MiB"], 0, "formatted");
+    // The directory remembers its device.
+    let mut node = Running::start(&folder.0.join("data"), &[]).ready();
+    node.produce("stored", 200.0, 0.2);
+    expect(folder, &["check", device], 4, device);
+    assert!(node.stop().success() && !folder.0.join("data/namespace").exists());
+    format(&["--data", "data", "--erase", serial], 78, "formatted already");
+    format(&["--data", "second"], 78, "the log of Pollux node 1");
+    let dumped = expect(folder, &["dump", device, "partitions", "--json"], 0, "");
+    let first: serde_json::Value = serde_json::from_str(dumped.lines().next().unwrap()).unwrap();
+    let exported = expect(folder, &["export", "data", "--", first["partition"].as_str().unwrap(), "segment"], 0, "");
+    expect(folder, &["import", device, "AAAAAAAAAAAAAAAAAAAD6A-0", "segment"], 0, &exported);
+    expect(folder, &["repair", device, "--extents", "--accept-loss"], 0, "");
+    expect(folder, &["check", "data"], 0, "");
+    // Nothing of the old log is left after another format.
+    format(&["--data", "second", "--erase", serial, "--set", "size=256MiB"], 0, "formatted");
+    assert_eq!(expect(folder, &["dump", "second", "partitions"], 0, ""), "");
+}
+
+#[test]
+fn a_file_elsewhere() {
+    let folder = Folder::new();
+    let image = folder.0.join("image");
+    btrfs_image(&image);
+    let name = image.to_str().unwrap();
+    let mut refused = Running::start(&folder.0.join("refused"), &[&format!("device={name}")]);
+    assert!(!refused.wait_end().success() && refused.log().contains("to protect that data"), "{}", refused.log());
+    erase_and_use(&folder, name, name, "a btrfs file system");
+}
+
+/// A loop device. It is detached when this value is dropped.
+struct Loop(String);
+
+impl Drop for Loop {
+    fn drop(&mut self) {
+        let _ = Command::new("losetup").args(["-d", &self.0]).status();
+    }
+}
+
+#[test]
+fn a_block_device() {
+    let folder = Folder::new();
+    btrfs_image(&folder.0.join("image"));
+    let attached = Command::new("losetup").args(["--show", "-f"]).arg(folder.0.join("image")).output();
+    let Some(attached) = attached.ok().filter(|output| output.status.success()) else {
+        return println!("skipped: this user cannot make a loop device");
+    };
+    let device = Loop(String::from_utf8_lossy(&attached.stdout).trim().to_owned());
+    expect(&folder, &["start", "--data", "data", "--set", &format!("device={}", device.0)], 78, "never formats");
+    erase_and_use(&folder, &device.0, &device.0, "a btrfs file system");
+}
+
+#[test]
+fn a_missing_device_is_not_created_as_a_file() {
+    let folder = Folder::new();
+    expect(&folder, &["start", "--set", "device=/dev/pollux-missing"], 78, "never formats");
+    expect(&folder, &["format", "--set", "device=/dev/pollux-missing"], 1, "does not exist");
+    expect(&folder, &["doctor"], 0, "NVMe controllers on PCIe");
+}
+
+#[test]
+fn a_namespace_over_tcp() {
+    let folder = Folder::new();
+    if !cfg!(feature = "spdk") || !NvmeTarget::is_installed() {
+        expect(&folder, &["check", "trtype:TCP traddr:127.0.0.1 trsvcid:1 subnqn:nqn.x ns:1"], 4, "SPDK");
+        return println!("skipped: a test over NVMe/TCP needs the feature spdk, and nvmf_tgt on the PATH");
+    }
+    let target = NvmeTarget::start_new(TargetOptions { sector_bytes: 512, ..TargetOptions::default() }).unwrap();
+    let set = format!("device={}", target.transport_id());
+    expect(&folder, &["start", "--set", &set], 78, "never formats");
+    expect(&folder, &["format", "--set", &set], 0, "formatted");
+    erase_and_use(&folder, &target.transport_id(), &"0".repeat(20), "the log of Pollux");
+}

@@ -1,0 +1,66 @@
+//! A whole data plane of one core on the fake of SPDK.
+
+use crate::common::*;
+use base::{DeviceName, Random};
+use nvme_device::spdk::SimDrive;
+use nvme_device::{Latency, SimDisk, SimOptions};
+use pollux_data_core::{DataplaneError, DataplaneOptions, claim_cpus, format_namespace, run_dataplane};
+use spdk_sys::fake::FakeFault;
+use std::sync::mpsc;
+
+/// Runs the data plane three times. Its drive is removed under load in the first run, and without load in the second.
+fn run_three_times(options: DataplaneOptions, listening: &mpsc::Sender<String>) {
+    let disk = SimDisk::new(SimOptions { latency: Latency::NONE, ..SimOptions::new(64 << 10) }, Random::from_seed(1));
+    let drive = SimDrive::new(&disk, |_| {});
+    let options = DataplaneOptions { namespace: DeviceName::Nvme(drive.options(false).transport), ..options };
+    let cpus = claim_cpus(&options.config.node.cores).unwrap();
+    let run = |seed, on_listening: &dyn Fn(String)| {
+        drive.fake().set_fault(None);
+        run_dataplane(DataplaneOptions { seed, has_run: seed > 1, ..options.clone() }, cpus.plan.clone(), on_listening)
+    };
+    assert!(matches!(run(0, &drop), Err(DataplaneError::NotFormatted(_))) && disk.seen().used() == 0);
+    format_namespace(options.clone(), false).unwrap();
+    let under_load = run(1, &|address| {
+        drive.fake().plan_fault(FakeFault::Removal, 600);
+        listening.send(address).unwrap();
+    });
+    assert!(matches!(under_load, Err(DataplaneError::DeviceLost(_))), "{under_load:?}");
+    assert!(drive.fake().take_calls().contains(&"write with FUA"));
+    disk.power_loss(&mut Random::from_seed(2));
+    let idle = run(2, &|_| drive.fake().set_fault(Some(FakeFault::Removal)));
+    assert!(matches!(idle, Err(DataplaneError::DeviceLost(_))), "{idle:?}");
+    run(3, &|address| listening.send(address).unwrap()).unwrap();
+}
+
+#[test]
+fn a_removal_ends_the_data_plane_and_the_next_one_has_all_acknowledged_records() {
+    let directory = Directory::new("spdk");
+    let options = options(&directory.0, false, &["listen=\"127.0.0.1:0\"", "cores=[0]"]);
+    let (listening, addresses) = mpsc::channel();
+    let thread = std::thread::spawn(move || run_three_times(options, &listening));
+    let mut dataplane = Dataplane { thread, address: addresses.recv_timeout(DEADLINE).unwrap() };
+    let mut plane = ControlPlane::connect(&directory.0);
+    plane.state(10, 0, 1);
+    let mut client = Client::connect(&dataplane);
+    // Every tenth batch is written directly to its extent.
+    let value = |offset: i64| offset.to_string().repeat(if offset % 10 == 9 { 6000 } else { 1 });
+    let mut acknowledged = Vec::new();
+    for offset in 0.. {
+        match client.produce(0, records(&[&value(offset)])).error_code {
+            0 => acknowledged.push((offset, value(offset))),
+            code if code == wire::ErrorCode::KafkaStorageError.code() && offset > 10 => break,
+            code => panic!("error {code} at offset {offset}"),
+        }
+    }
+    dataplane.address = addresses.recv_timeout(DEADLINE).unwrap();
+    let mut plane = ControlPlane::connect(&directory.0);
+    plane.state(20, 1, 1);
+    let (mut client, mut read) = (Client::connect(&dataplane), Vec::new());
+    while read.len() < acknowledged.len() {
+        let more = values(&client.fetch(0, read.len() as i64, 500));
+        assert!(!more.is_empty(), "record {} is lost", read.len());
+        read.extend(more);
+    }
+    assert!(read.starts_with(&acknowledged));
+    plane.stop(dataplane);
+}

@@ -1,0 +1,351 @@
+/* Implements pollux_spdk.h with SPDK. It decides nothing, because CI cannot build this file. */
+#include "pollux_spdk.h"
+
+#include <spdk/env.h>
+#include <spdk/env_dpdk.h>
+#include <spdk/log.h>
+#include <spdk/nvme.h>
+#include <stdatomic.h>
+
+/* Time for the Connect command of a queue. SPDK's default of 0.5 s is too short for a busy target. */
+#define CONNECT_TIMEOUT_US 5000000
+
+enum health_state { HEALTH_IDLE, HEALTH_BUSY, HEALTH_ANSWERED };
+
+/* Callbacks of the admin queue run on any thread that polls it, also on one that creates a queue pair. */
+struct px_controller {
+	struct spdk_nvme_ctrlr *ctrlr;
+	struct spdk_nvme_ns *ns;
+	uint32_t namespace_id;
+	void *zeroes;
+	atomic_int events;
+	atomic_int health_state;
+	struct spdk_nvme_health_information_page health;
+};
+
+struct px_queue {
+	struct px_controller *controller;
+	struct spdk_nvme_qpair *qpair;
+	struct px_completion *completions;
+	uint32_t completed;
+	/* One for each tag. All point to this queue, and a callback finds its tag from the address. */
+	struct px_queue *tags[];
+};
+
+static _Thread_local char message[256];
+
+static void on_log(int level, const char *file, int line, const char *function, const char *format, va_list arguments)
+{
+	if (level == SPDK_LOG_ERROR && message[0] == '\0') {
+		vsnprintf(message, sizeof(message), format, arguments);
+	}
+}
+
+static int result_of(int error)
+{
+	return error == 0 ? 0 : error == -ENOMEM ? PX_ERROR_FULL : PX_ERROR_FAILED;
+}
+
+int px_start(bool hugepages)
+{
+	spdk_log_open(on_log);
+	return result_of(spdk_env_dpdk_post_init(!hugepages));
+}
+
+size_t px_take_message(uint8_t *text, size_t capacity)
+{
+	size_t length = strnlen(message, spdk_min(capacity, sizeof(message)));
+
+	memcpy(text, message, length);
+	message[0] = '\0';
+	return length;
+}
+
+int px_register_memory(size_t address, size_t bytes)
+{
+	return result_of(spdk_mem_register((void *)address, bytes));
+}
+
+void px_unregister_memory(size_t address, size_t bytes)
+{
+	spdk_mem_unregister((void *)address, bytes);
+}
+
+static void on_event(void *context, const struct spdk_nvme_cpl *completion)
+{
+	struct px_controller *controller = context;
+	union spdk_nvme_async_event_completion event = { .raw = completion->cdw0 };
+
+	if (!spdk_nvme_cpl_is_error(completion) && event.bits.async_event_type == SPDK_NVME_ASYNC_EVENT_TYPE_SMART) {
+		controller->events |= PX_EVENT_HEALTH;
+	}
+}
+
+/* A namespace that was removed and added again looks like any other change. Without a list, all may have changed. */
+static void on_namespaces_changed(void *context, const uint32_t *changed, uint32_t count)
+{
+	struct px_controller *controller = context;
+	bool is_ours = changed == NULL;
+
+	for (uint32_t i = 0; !is_ours && i < count; i++) {
+		is_ours = changed[i] == controller->namespace_id;
+	}
+	if (is_ours) {
+		controller->events |= PX_EVENT_REMOVED;
+	}
+}
+
+static void on_removal(void *context, struct spdk_nvme_ctrlr *ctrlr)
+{
+	((struct px_controller *)context)->events |= PX_EVENT_REMOVED;
+}
+
+int px_connect(const char *transport, uint32_t namespace_id, const char *host_nqn, const uint8_t *host_id,
+	       uint32_t keep_alive_ms, struct px_controller **result)
+{
+	struct spdk_nvme_transport_id id = { 0 };
+	struct spdk_nvme_ctrlr_opts options;
+	struct spdk_nvme_ctrlr *ctrlr;
+	struct px_controller *controller;
+
+	spdk_nvme_ctrlr_get_default_ctrlr_opts(&options, sizeof(options));
+	snprintf(options.hostnqn, sizeof(options.hostnqn), "%s", host_nqn);
+	memcpy(options.extended_host_id, host_id, sizeof(options.extended_host_id));
+	options.keep_alive_timeout_ms = keep_alive_ms;
+	options.fabrics_connect_timeout_us = CONNECT_TIMEOUT_US;
+	if (spdk_nvme_transport_id_parse(&id, transport) != 0 ||
+	    (ctrlr = spdk_nvme_connect(&id, &options, sizeof(options))) == NULL) {
+		return PX_ERROR_FAILED;
+	}
+	if (namespace_id == 0) {
+		namespace_id = spdk_nvme_ctrlr_get_first_active_ns(ctrlr);
+	}
+	if (!spdk_nvme_ctrlr_is_active_ns(ctrlr, namespace_id)) {
+		spdk_nvme_detach(ctrlr);
+		return PX_ERROR_NO_NAMESPACE;
+	}
+	controller = calloc(1, sizeof(*controller));
+	if (controller == NULL || (controller->zeroes = spdk_dma_zmalloc(PX_ZEROES_MAX, 4096, NULL)) == NULL) {
+		snprintf(message, sizeof(message), "SPDK has no memory left; raise vm.nr_hugepages");
+		free(controller);
+		spdk_nvme_detach(ctrlr);
+		return PX_ERROR_FAILED;
+	}
+	controller->ctrlr = ctrlr;
+	controller->ns = spdk_nvme_ctrlr_get_ns(ctrlr, namespace_id);
+	controller->namespace_id = namespace_id;
+	spdk_nvme_ctrlr_register_aer_callback(ctrlr, on_event, controller);
+	spdk_nvme_ctrlr_register_ns_attr_changed_callback(ctrlr, on_namespaces_changed, controller);
+	spdk_nvme_ctrlr_set_remove_cb(ctrlr, on_removal, controller);
+	*result = controller;
+	return 0;
+}
+
+void px_identify(struct px_controller *controller, struct px_identity *identity)
+{
+	const struct spdk_nvme_ctrlr_data *data = spdk_nvme_ctrlr_get_data(controller->ctrlr);
+	struct spdk_nvme_ns *ns = controller->ns;
+	uint32_t flags = spdk_nvme_ns_get_flags(ns);
+
+	*identity = (struct px_identity) {
+		.sectors = spdk_nvme_ns_get_num_sectors(ns),
+		.sector_bytes = spdk_nvme_ns_get_sector_size(ns),
+		.metadata_bytes = spdk_nvme_ns_get_md_size(ns),
+		.transfer_bytes = spdk_nvme_ns_get_max_io_xfer_size(ns),
+		.boundary_bytes = spdk_nvme_ns_get_optimal_io_boundary(ns) * spdk_nvme_ns_get_sector_size(ns),
+		.queue_pairs = spdk_nvme_ctrlr_get_opts(controller->ctrlr)->num_io_queues,
+		.namespace_id = controller->namespace_id,
+		.next_namespace_id = spdk_nvme_ctrlr_get_next_active_ns(controller->ctrlr, controller->namespace_id),
+		.is_conventional = spdk_nvme_ns_get_csi(ns) == SPDK_NVME_CSI_NVM,
+		.volatile_write_cache = data->vwc.present,
+		.deallocates = flags & SPDK_NVME_NS_DEALLOCATE_SUPPORTED,
+		.reservations = data->oncs.reservs && (flags & SPDK_NVME_NS_RESERVATION_SUPPORTED),
+	};
+	memcpy(identity->serial, data->sn, sizeof(identity->serial));
+	memcpy(identity->model, data->mn, sizeof(identity->model));
+}
+
+void px_disconnect(struct px_controller *controller)
+{
+	spdk_nvme_detach(controller->ctrlr);
+	spdk_dma_free(controller->zeroes);
+	free(controller);
+}
+
+int px_poll_admin(struct px_controller *controller)
+{
+	struct spdk_nvme_ctrlr *ctrlr = controller->ctrlr;
+
+	if (!spdk_nvme_ctrlr_is_fabrics(ctrlr)) {
+		/* A controller that was reset is not ready. One that was pulled out reads as all ones. */
+		union spdk_nvme_csts_register status = spdk_nvme_ctrlr_get_regs_csts(ctrlr);
+
+		if (!status.bits.rdy || status.bits.cfs) {
+			snprintf(message, sizeof(message), "the controller's status register is %#x", status.raw);
+			return PX_ERROR_FAILED;
+		}
+		spdk_nvme_scan_attached(spdk_nvme_ctrlr_get_transport_id(ctrlr));
+	}
+	if (spdk_nvme_ctrlr_process_admin_completions(ctrlr) < 0 && !(controller->events & PX_EVENT_REMOVED)) {
+		return PX_ERROR_FAILED;
+	}
+	return atomic_exchange(&controller->events, 0);
+}
+
+static void on_health(void *context, const struct spdk_nvme_cpl *completion)
+{
+	struct px_controller *controller = context;
+
+	if (spdk_nvme_cpl_is_error(completion)) {
+		memset(&controller->health, 0, sizeof(controller->health));
+	}
+	controller->health_state = HEALTH_ANSWERED;
+}
+
+/* Returns whether the health was in this state. If so, the caller owns the page. */
+static bool claim_health(struct px_controller *controller, int state)
+{
+	return atomic_compare_exchange_strong(&controller->health_state, &state, HEALTH_BUSY);
+}
+
+void px_request_health(struct px_controller *controller)
+{
+	if (claim_health(controller, HEALTH_IDLE) &&
+	    spdk_nvme_ctrlr_cmd_get_log_page(controller->ctrlr, SPDK_NVME_LOG_HEALTH_INFORMATION,
+					     SPDK_NVME_GLOBAL_NS_TAG, &controller->health, sizeof(controller->health), 0,
+					     on_health, controller) != 0) {
+		controller->health_state = HEALTH_IDLE;
+	}
+}
+
+bool px_take_health(struct px_controller *controller, struct px_health *health)
+{
+	if (!claim_health(controller, HEALTH_ANSWERED)) {
+		return false;
+	}
+	*health = (struct px_health) {
+		.media_errors = controller->health.media_errors[0],
+		.kelvin = controller->health.temperature,
+		.critical_warning = controller->health.critical_warning.raw,
+		.available_spare = controller->health.available_spare,
+		.percentage_used = controller->health.percentage_used,
+	};
+	controller->health_state = HEALTH_IDLE;
+	return true;
+}
+
+int px_create_queue(struct px_controller *controller, uint32_t tags, uint32_t requests, struct px_queue **result)
+{
+	struct px_queue *queue = calloc(1, sizeof(*queue) + tags * sizeof(queue->tags[0]));
+	struct spdk_nvme_io_qpair_opts options;
+
+	if (queue == NULL) {
+		return PX_ERROR_FAILED;
+	}
+	spdk_nvme_ctrlr_get_default_io_qpair_opts(controller->ctrlr, &options, sizeof(options));
+	options.io_queue_requests = spdk_max(requests, options.io_queue_size);
+	/* One doorbell for all commands of a turn. */
+	options.delay_cmd_submit = true;
+	if ((queue->completions = calloc(tags, sizeof(*queue->completions))) == NULL ||
+	    (queue->qpair = spdk_nvme_ctrlr_alloc_io_qpair(controller->ctrlr, &options, sizeof(options))) == NULL) {
+		free(queue->completions);
+		free(queue);
+		return PX_ERROR_FAILED;
+	}
+	queue->controller = controller;
+	for (uint32_t tag = 0; tag < tags; tag++) {
+		queue->tags[tag] = queue;
+	}
+	*result = queue;
+	return 0;
+}
+
+void px_destroy_queue(struct px_queue *queue)
+{
+	spdk_nvme_ctrlr_free_io_qpair(queue->qpair);
+	free(queue->completions);
+	free(queue);
+}
+
+/* SPDK may call this inside any call for the queue. So completions collect here until px_poll_queue. */
+static void on_completion(void *context, const struct spdk_nvme_cpl *completion)
+{
+	struct px_queue **tag = context;
+	struct px_queue *queue = *tag;
+
+	queue->completions[queue->completed++] = (struct px_completion) {
+		.tag = tag - queue->tags,
+		.status = completion->status.sct << 8 | completion->status.sc,
+	};
+}
+
+int px_poll_queue(struct px_queue *queue, struct px_completion *completions)
+{
+	int count;
+
+	if (spdk_nvme_qpair_process_completions(queue->qpair, 0) < 0) {
+		return PX_ERROR_FAILED;
+	}
+	count = queue->completed;
+	memcpy(completions, queue->completions, count * sizeof(*completions));
+	queue->completed = 0;
+	return count;
+}
+
+/* The arguments with which every command of SPDK begins, and those that name its callback. */
+#define TO(queue) (queue)->controller->ns, (queue)->qpair
+#define THEN(queue, tag) on_completion, &(queue)->tags[tag]
+
+int px_read(struct px_queue *queue, uint32_t tag, uint8_t *buffer, uint64_t sector, uint32_t sectors)
+{
+	return result_of(spdk_nvme_ns_cmd_read(TO(queue), buffer, sector, sectors, THEN(queue, tag), 0));
+}
+
+int px_write(struct px_queue *queue, uint32_t tag, const uint8_t *buffer, uint64_t sector, uint32_t sectors, bool fua)
+{
+	uint32_t flags = fua ? SPDK_NVME_IO_FLAGS_FORCE_UNIT_ACCESS : 0;
+
+	return result_of(spdk_nvme_ns_cmd_write(TO(queue), (void *)buffer, sector, sectors, THEN(queue, tag), flags));
+}
+
+/* The command Write Zeroes is optional, and broken in many drives. Pollux writes few zeroes, so it sends them. */
+int px_write_zeroes(struct px_queue *queue, uint32_t tag, uint64_t sector, uint32_t sectors)
+{
+	return px_write(queue, tag, queue->controller->zeroes, sector, sectors, false);
+}
+
+int px_deallocate(struct px_queue *queue, uint32_t tag, uint64_t sector, uint32_t sectors)
+{
+	struct spdk_nvme_dsm_range range = { .starting_lba = sector, .length = sectors };
+
+	return result_of(spdk_nvme_ns_cmd_dataset_management(TO(queue), SPDK_NVME_DSM_ATTR_DEALLOCATE, &range, 1,
+			 THEN(queue, tag)));
+}
+
+int px_flush(struct px_queue *queue, uint32_t tag)
+{
+	return result_of(spdk_nvme_ns_cmd_flush(TO(queue), THEN(queue, tag)));
+}
+
+int px_register_key(struct px_queue *queue, uint32_t tag, uint64_t key, uint64_t new_key)
+{
+	struct spdk_nvme_reservation_register_data keys = { .crkey = key, .nrkey = new_key };
+	int action = key == 0 ? SPDK_NVME_RESERVE_REGISTER_KEY : SPDK_NVME_RESERVE_REPLACE_KEY;
+
+	return result_of(spdk_nvme_ns_cmd_reservation_register(TO(queue), &keys, false, action,
+			 SPDK_NVME_RESERVE_PTPL_NO_CHANGES, THEN(queue, tag)));
+}
+
+int px_acquire(struct px_queue *queue, uint32_t tag, uint64_t key, uint64_t preempted)
+{
+	struct spdk_nvme_reservation_acquire_data keys = { .crkey = key, .prkey = preempted };
+	int action = preempted == 0 ? SPDK_NVME_RESERVE_ACQUIRE : SPDK_NVME_RESERVE_PREEMPT_ABORT;
+
+	return result_of(spdk_nvme_ns_cmd_reservation_acquire(TO(queue), &keys, false, action,
+			 SPDK_NVME_RESERVE_WRITE_EXCLUSIVE, THEN(queue, tag)));
+}
+
+int px_report(struct px_queue *queue, uint32_t tag, uint8_t *buffer, uint32_t bytes)
+{
+	return result_of(spdk_nvme_ns_cmd_reservation_report(TO(queue), buffer, bytes, THEN(queue, tag)));
+}

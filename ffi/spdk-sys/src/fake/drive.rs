@@ -1,0 +1,167 @@
+//! The drive behind the fake, and the faults that a test can give it.
+
+use super::reservations::Reservations;
+use crate::bindings::{px_health, px_identity};
+use std::cell::{Cell, RefCell, RefMut};
+use std::ops::Range;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+/// A command, or a part of a split one. `at` and `bytes` count bytes.
+#[derive(Debug)]
+pub enum MediumCommand<'a> {
+    Read { at: u64, bytes: u64 },
+    Write { at: u64, from: &'a [u8], fua: bool },
+    Deallocate { at: u64, bytes: u64 },
+    Flush,
+}
+
+/// Stores the data for one queue pair.
+pub trait FakeMedium {
+    /// Returns false if the medium has no room for the command now.
+    fn submit(&mut self, id: u64, command: MediumCommand<'_>) -> bool;
+
+    /// Returns the id of a complete command, with the bytes that it has read or its NVMe status.
+    fn poll(&mut self) -> Option<(u64, Result<Vec<u8>, u16>)>;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FakeFault {
+    /// The command fails with this NVMe status.
+    Status(u16),
+    /// The next command finds the queue full.
+    Full,
+    /// No I/O queue makes progress for this time.
+    Stall(Duration),
+    /// No queue answers any more, not even the admin queue.
+    Silence,
+    /// The controller aborts all commands.
+    Reset,
+    /// All calls fail, and no command completes.
+    Disconnection,
+    /// The admin queue reports a removal twice, and no command completes.
+    Removal,
+    /// The IOMMU maps no further memory, although its registration succeeds.
+    NoMappings,
+}
+
+thread_local! {
+    static CURRENT: RefCell<Weak<FakeDrive>> = const { RefCell::new(Weak::new()) };
+}
+
+pub struct FakeDrive {
+    identity: px_identity,
+    open_medium: Box<dyn Fn() -> Box<dyn FakeMedium>>,
+    clock: Box<dyn Fn() -> Duration>,
+    /// A fault, and the steps before it.
+    planned: Cell<Option<(FakeFault, u32)>>,
+    /// The fault that has struck, and when.
+    fault: Cell<Option<(FakeFault, Duration)>>,
+    health: Cell<px_health>,
+    mapped: RefCell<Vec<Range<usize>>>,
+    reservations: RefCell<Reservations>,
+    calls: RefCell<Vec<&'static str>>,
+}
+
+impl FakeDrive {
+    /// While the drive exists, this thread reaches it under every transport id. Each queue pair opens a medium.
+    pub fn new(
+        identity: px_identity,
+        open_medium: impl Fn() -> Box<dyn FakeMedium> + 'static,
+        clock: impl Fn() -> Duration + 'static,
+    ) -> Rc<FakeDrive> {
+        let drive = Rc::new(FakeDrive {
+            identity,
+            open_medium: Box::new(open_medium),
+            clock: Box::new(clock),
+            planned: Cell::default(),
+            fault: Cell::default(),
+            health: Cell::default(),
+            mapped: RefCell::default(),
+            reservations: RefCell::default(),
+            calls: RefCell::default(),
+        });
+        CURRENT.set(Rc::downgrade(&drive));
+        drive
+    }
+
+    /// Lets a fault strike now, or ends it.
+    pub fn set_fault(&self, fault: Option<FakeFault>) {
+        self.fault.set(fault.map(|fault| (fault, (self.clock)())));
+    }
+
+    /// Lets a fault strike after so many steps. A step is to queue a command, or to send or complete one of its parts.
+    pub fn plan_fault(&self, fault: FakeFault, steps: u32) {
+        self.planned.set(Some((fault, steps)));
+    }
+
+    /// Cancels the planned fault. Returns false if it has struck.
+    pub fn cancel_fault(&self) -> bool {
+        self.planned.take().is_some()
+    }
+
+    pub fn set_health(&self, health: px_health) {
+        self.health.set(health);
+    }
+
+    /// The commands of the reservation's holder outlast so many aborts.
+    pub fn delay_aborts(&self, count: u32) {
+        self.reservations().delay_aborts(count);
+    }
+
+    /// Returns the number of registered hosts, and whether commands of a former holder are still running.
+    pub fn registrations(&self) -> (usize, bool) {
+        self.reservations().summary()
+    }
+
+    /// Returns the names of the commands that were sent, and of teardowns, since the last call.
+    pub fn take_calls(&self) -> Vec<&'static str> {
+        self.calls.take()
+    }
+
+    pub(super) fn current() -> Option<Rc<FakeDrive>> {
+        CURRENT.with_borrow(Weak::upgrade)
+    }
+
+    pub(super) fn note_call(&self, name: &'static str) {
+        self.calls.borrow_mut().push(name);
+    }
+
+    /// Counts a step of a command. Returns the status with which the command fails, or 0.
+    pub(super) fn step(&self) -> u16 {
+        match self.planned.take() {
+            Some((FakeFault::Status(status), 0)) => return status,
+            Some((fault, 0)) => self.set_fault(Some(fault)),
+            later => self.planned.set(later.map(|(fault, steps)| (fault, steps - 1))),
+        }
+        0
+    }
+
+    pub(super) fn fault(&self) -> Option<FakeFault> {
+        match self.fault.get()? {
+            (FakeFault::Stall(time), since) if (self.clock)() >= since + time => None,
+            (fault, _) => Some(fault),
+        }
+    }
+
+    pub(super) fn identity(&self) -> px_identity {
+        self.identity
+    }
+
+    pub(super) fn health(&self) -> px_health {
+        self.health.get()
+    }
+
+    pub(super) fn open_medium(&self) -> Box<dyn FakeMedium> {
+        (self.open_medium)()
+    }
+
+    /// The memory that the IOMMU has mapped.
+    pub(super) fn mapped(&self) -> RefMut<'_, Vec<Range<usize>>> {
+        self.mapped.borrow_mut()
+    }
+
+    pub(super) fn reservations(&self) -> RefMut<'_, Reservations> {
+        self.reservations.borrow_mut()
+    }
+}

@@ -1,0 +1,101 @@
+//! What Linux tells about the NVMe devices of this host in /sys. Other systems seem to have none.
+
+use std::fs;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+/// The PCI class of NVMe controllers.
+const NVME_CLASS: &str = "0x010802";
+/// The only driver through which Pollux uses a PCI device. It stops the DMA of a process that has ended.
+const VFIO: &str = "vfio-pci";
+
+/// An NVMe controller on a PCI bus.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PciController {
+    folder: PathBuf,
+}
+
+impl PciController {
+    /// All controllers. `sys` is where sysfs is mounted.
+    pub fn all(sys: &Path) -> Vec<PciController> {
+        let is_nvme = |folder: &PathBuf| attribute(folder, "class").as_deref() == Some(NVME_CLASS);
+        entries(&sys.join("bus/pci/devices")).filter(is_nvme).map(|folder| PciController { folder }).collect()
+    }
+
+    pub fn address(&self) -> String {
+        last_part(&self.folder)
+    }
+
+    pub fn driver(&self) -> Option<String> {
+        Some(last_part(&fs::read_link(self.folder.join("driver")).ok()?))
+    }
+
+    /// Returns why SPDK cannot use the controller now, and what to do.
+    pub fn obstacle(&self) -> Option<String> {
+        if !self.folder.join("iommu_group").exists() {
+            return Some("it has no IOMMU; enable one in the firmware and on the kernel's command line".to_owned());
+        }
+        let advice = format!("its driver is not {VFIO}; run `driverctl set-override {} {VFIO}`", self.address());
+        (self.driver().as_deref() != Some(VFIO)).then_some(advice)
+    }
+
+    /// The block devices that the kernel's driver has made of the namespaces.
+    pub fn block_devices(&self) -> Vec<PathBuf> {
+        let names = entries(&self.folder.join("nvme")).flat_map(|folder| entries(&folder)).map(|path| last_part(&path));
+        // With multipath, nvme0c1n2 is a hidden path to nvme0n2.
+        let device = |name: String| {
+            let (controller, namespace) = name.strip_prefix("nvme")?.split_once('n')?;
+            Some(format!("/dev/nvme{}n{namespace}", controller.split('c').next()?).into())
+        };
+        names.filter_map(device).collect()
+    }
+}
+
+/// Returns the serial number of a block device, or of the disk that a partition is on.
+pub(crate) fn serial_of(path: &Path) -> Option<String> {
+    let number = fs::metadata(path).ok().filter(|found| found.file_type().is_block_device())?.rdev();
+    let own = PathBuf::from(format!("/sys/dev/block/{}:{}", rustix::fs::major(number), rustix::fs::minor(number)));
+    let disk = if own.join("partition").exists() { own.join("..") } else { own };
+    ["device/serial", "serial", "device/wwid", "dm/uuid"].iter().find_map(|name| attribute(&disk, name))
+}
+
+fn attribute(folder: &Path, name: &str) -> Option<String> {
+    Some(fs::read_to_string(folder.join(name)).ok()?.trim().to_owned()).filter(|text| !text.is_empty())
+}
+
+fn entries(folder: &Path) -> std::vec::IntoIter<PathBuf> {
+    let mut paths: Vec<PathBuf> =
+        fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    paths.into_iter()
+}
+
+fn last_part(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn controllers_are_listed_with_their_drivers_and_block_devices() {
+        let sys = std::env::temp_dir().join(format!("pollux-sys-{}", std::process::id()));
+        for (address, class, driver, inside) in [
+            ("0000:01:00.0", NVME_CLASS, "nvme", &["iommu_group", "nvme/nvme1/nvme0c1n2", "nvme/nvme1/ng1n2"][..]),
+            ("0000:02:00.0", NVME_CLASS, VFIO, &["iommu_group"]),
+            ("0000:03:00.0", NVME_CLASS, "uio_pci_generic", &["uio"]),
+            ("0000:04:00.0", "0x020000", VFIO, &["iommu_group"]),
+        ] {
+            let folder = sys.join("bus/pci/devices").join(address);
+            inside.iter().for_each(|name| fs::create_dir_all(folder.join(name)).unwrap());
+            fs::write(folder.join("class"), format!("{class}\n")).unwrap();
+            std::os::unix::fs::symlink(format!("../../drivers/{driver}"), folder.join("driver")).unwrap();
+        }
+        let [kernel, vfio, uio] = &PciController::all(&sys)[..] else { panic!("three devices are NVMe") };
+        assert_eq!(kernel.block_devices(), [Path::new("/dev/nvme0n2")]);
+        assert!(kernel.obstacle().unwrap().contains("set-override 0000:01:00.0 vfio-pci"));
+        assert!(vfio.obstacle().is_none() && uio.obstacle().unwrap().contains("no IOMMU"));
+        fs::remove_dir_all(sys).unwrap();
+    }
+}

@@ -1,0 +1,75 @@
+//! Polls the admin queue: for the keep-alive, for events, and for the health of the drive.
+
+use super::connection::Connection;
+use crate::spdk_options::COMMAND_TIMEOUT;
+use nvme_plan::DeviceError;
+use spdk_sys::NvmeHealth;
+use std::time::Duration;
+
+/// Time between two requests for the health. They also show that the controller is alive, since SPDK does not wait for
+/// the answer to a keep-alive.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The bits of Critical Warning, from the lowest (NVMe Base Specification 2.0, 5.16.1.3).
+const WARNINGS: [&str; 6] = [
+    "few spare blocks are left",
+    "the temperature is out of range",
+    "errors have degraded its reliability",
+    "it has become read-only",
+    "its power-loss protection has failed",
+    "its persistent memory is unreliable",
+];
+
+/// All times are those of `SpdkNamespace::watched`.
+#[derive(Default)]
+pub(super) struct Admin {
+    next_request: Duration,
+    unanswered_since: Option<Duration>,
+    health: Option<NvmeHealth>,
+}
+
+impl Admin {
+    pub(super) fn poll(&mut self, now: Duration, connection: &Connection) {
+        let controller = connection.controller();
+        match controller.poll_admin() {
+            Err(error) => return connection.fail(DeviceError::Gone, error),
+            Ok(events) if events.removed => return connection.fail(DeviceError::Gone, "it was removed or changed"),
+            Ok(events) if events.health_changed => self.next_request = now,
+            Ok(_) => {}
+        }
+        if let Some(health) = controller.take_health() {
+            self.on_health(health);
+        }
+        if now >= self.next_request {
+            self.next_request = now + HEALTH_INTERVAL;
+            self.unanswered_since.get_or_insert(now);
+            controller.request_health();
+        }
+        if self.unanswered_since.is_some_and(|since| now - since >= COMMAND_TIMEOUT) {
+            connection
+                .fail(DeviceError::TimedOut, format_args!("the admin queue gave no answer in {COMMAND_TIMEOUT:?}"));
+        }
+    }
+
+    pub(super) fn health(&self) -> Option<NvmeHealth> {
+        self.health
+    }
+
+    fn on_health(&mut self, health: NvmeHealth) {
+        self.unanswered_since = None;
+        let before = self.health.replace(health).unwrap_or_default();
+        match health.critical_warning {
+            bits if bits == before.critical_warning => {}
+            0 => tracing::info!("the drive no longer reports a critical warning"),
+            bits => {
+                let set = (0..).zip(WARNINGS).filter(|(bit, _)| bits >> bit & 1 == 1);
+                let meaning = set.map(|(_, text)| text).collect::<Vec<_>>().join(", ");
+                tracing::error!(
+                    bits,
+                    meaning,
+                    "the drive reports a critical SMART warning; check its cooling, or replace it"
+                );
+            }
+        }
+    }
+}

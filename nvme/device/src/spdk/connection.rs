@@ -1,0 +1,210 @@
+//! The connection to a controller and its namespace. The queues of all cores share it.
+#![allow(unsafe_code)]
+
+use super::reservation::{Run, take_over};
+use crate::file::TRANSFER_MAX;
+use crate::file_options::{Access, LOCK_RETRY, LOCK_WAIT};
+use crate::inventory::PciController;
+use crate::registered::{BufferCheck, RegisteredRegions};
+use crate::spdk_options::{NvmeOpenError, SpdkOptions};
+use crate::sys;
+use arena::Dma;
+use base::{BLOCK_SIZE, Random, TransportId};
+use nvme_plan::{DeviceError, Geometry};
+use spdk_sys::{ConnectOptions, NvmeController, NvmeIdentity, QueuePair, Spdk, SpdkError};
+use std::ops::Range;
+use std::os::unix::net::UnixDatagram;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+use std::{fmt, io};
+
+/// Most requests in flight on one queue.
+const IN_FLIGHT_MAX: u32 = 64;
+/// A command costs much less than a system call, so a direct write pays at half the size that it needs on a file.
+const DIRECT_WRITE_FROM: usize = 8 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct Connection {
+    options: SpdkOptions,
+    controller: Arc<NvmeController>,
+    memory: Arc<Memory>,
+    /// Why the use of the namespace has ended (nvme/SPDK.md rule 1).
+    failure: OnceLock<DeviceError>,
+    _lock: UnixDatagram,
+}
+
+impl Connection {
+    pub(crate) fn open(options: &SpdkOptions) -> Result<Connection, NvmeOpenError> {
+        let address = options.transport.pci_address();
+        if let Some(obstacle) = address.filter(|_| Spdk::is_real()).and_then(pci_obstacle) {
+            return Err(NvmeOpenError::Away(obstacle));
+        }
+        let lock = lock(&options.transport)?;
+        let spdk = Spdk::start(address.as_slice()).map_err(NvmeOpenError::Start)?;
+        let mut random = Random::from_seed(options.seed);
+        let controller = match needs_reservation(options) {
+            true => take_over(&mut random, |run| connect(spdk, options, run))?,
+            false => connect(spdk, options, Run::new(&mut random))?,
+        };
+        let memory = Arc::new(Memory { spdk, regions: Arc::default() });
+        Ok(Connection { options: options.clone(), controller, memory, failure: OnceLock::new(), _lock: lock })
+    }
+
+    pub(crate) fn geometry(&self) -> Geometry {
+        let (identity, is_pcie) = (self.controller.identity(), self.options.transport.pci_address().is_some());
+        Geometry {
+            blocks: identity.sectors / (BLOCK_SIZE as u64 / u64::from(identity.sector_bytes)),
+            // nvme/SPDK.md rule 2: over fabrics, only a flush makes a write durable.
+            volatile_write_cache: identity.volatile_write_cache || !is_pcie,
+            durable_writes: is_pcie,
+            durable_write_is_one_command: is_pcie,
+            trims: identity.deallocates,
+            grows: false,
+            transfer_max: TRANSFER_MAX,
+            in_flight_max: IN_FLIGHT_MAX as usize,
+            reads_beside_commits: true,
+            direct_write_from: DIRECT_WRITE_FROM,
+            needs_zeroed_rings: false,
+        }
+    }
+
+    pub(crate) fn controller(&self) -> &NvmeController {
+        &self.controller
+    }
+
+    pub(crate) fn serial(&self) -> String {
+        text(&self.controller.identity().serial)
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.options.access == Access::ReadOnly
+    }
+
+    pub(super) fn dma(&self) -> Arc<dyn Dma> {
+        self.memory.clone()
+    }
+
+    pub(super) fn buffer_check(&self) -> BufferCheck {
+        BufferCheck::new(Arc::clone(&self.memory.regions))
+    }
+
+    /// Its pool of requests is large enough for `IN_FLIGHT_MAX` transfers of the largest size.
+    pub(super) fn create_queue(&self) -> Result<QueuePair, SpdkError> {
+        let requests = IN_FLIGHT_MAX * requests_per_transfer(self.controller.identity());
+        let created = QueuePair::create(&self.controller, IN_FLIGHT_MAX, requests);
+        created.inspect_err(|error| self.fail(DeviceError::Gone, error))
+    }
+
+    /// Ends the use of the namespace on all cores. Only the first reason counts.
+    pub(super) fn fail(&self, error: DeviceError, reason: impl fmt::Display) {
+        self.controller.abandon();
+        if self.failure.set(error).is_ok() {
+            tracing::error!(device = %self.options.transport, %reason, "this process no longer uses the NVMe namespace");
+        }
+    }
+
+    pub(crate) fn failure(&self) -> Option<DeviceError> {
+        self.failure.get().copied()
+    }
+}
+
+impl fmt::Display for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (geometry, model) = (self.geometry(), text(&self.controller.identity().model));
+        let cache = if geometry.volatile_write_cache { "a" } else { "no" };
+        write!(
+            f,
+            "{} by SPDK, {model}, {cache} volatile write cache, {} blocks",
+            self.options.transport, geometry.blocks
+        )
+    }
+}
+
+/// Decodes a padded text of Identify Controller.
+fn text(field: &[u8]) -> String {
+    String::from_utf8_lossy(field).replace(char::is_control, " ").trim().to_owned()
+}
+
+fn pci_obstacle(address: &str) -> Option<String> {
+    match PciController::all(Path::new("/sys")).iter().find(|controller| controller.address() == address) {
+        Some(controller) => controller.obstacle(),
+        None => Some("no NVMe controller has this address; `pollux doctor` lists them".to_owned()),
+    }
+}
+
+/// Keeps other processes of this host away (nvme/README.md rule 12). On PCIe, a process owns the whole controller.
+fn lock(transport: &TransportId) -> Result<UnixDatagram, NvmeOpenError> {
+    let namespace = transport.namespace().filter(|_| transport.pci_address().is_none()).unwrap_or(0);
+    let name = format!("pollux-nvme-{:08x}-{namespace}", base::crc32c::crc32c(transport.controller().as_bytes()));
+    let began = Instant::now();
+    loop {
+        match sys::claim_name(&name) {
+            Ok(socket) => return Ok(socket),
+            Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
+                return Err(NvmeOpenError::Away(format!("the system refuses a Unix socket as its lock: {error}")));
+            }
+            Err(_) if began.elapsed() >= LOCK_WAIT => return Err(NvmeOpenError::InUse),
+            Err(_) => std::thread::sleep(LOCK_RETRY),
+        }
+    }
+}
+
+fn needs_reservation(options: &SpdkOptions) -> bool {
+    options.access == Access::ReadWrite && options.transport.pci_address().is_none()
+}
+
+fn connect(spdk: Spdk, options: &SpdkOptions, run: Run) -> Result<Arc<NvmeController>, NvmeOpenError> {
+    let target = ConnectOptions {
+        transport: options.transport.controller(),
+        namespace: options.transport.namespace(),
+        host_nqn: &options.transport.host_nqn(),
+        host_id: run.host_id(),
+        keep_alive: options.keep_alive,
+    };
+    let controller = NvmeController::connect(spdk, target).map_err(|error| NvmeOpenError::Away(error.to_string()))?;
+    let identity = *controller.identity();
+    if !identity.is_conventional {
+        Err(NvmeOpenError::CommandSet)
+    } else if ![512, 4096].contains(&identity.sector_bytes) || identity.metadata_bytes > 0 {
+        Err(NvmeOpenError::BlockSize { bytes: identity.sector_bytes, metadata: identity.metadata_bytes })
+    } else if identity.queue_pairs < options.queues.into() {
+        Err(NvmeOpenError::TooFewQueues { offered: identity.queue_pairs, wanted: options.queues })
+    } else if needs_reservation(options) && !identity.reservations {
+        Err(NvmeOpenError::NoReservations)
+    } else {
+        Ok(Arc::new(controller))
+    }
+}
+
+/// A largest transfer takes one request for itself and one for each part. SPDK first splits it at the boundaries of the
+/// namespace. Each such piece takes a request too, and may end with a short part.
+fn requests_per_transfer(identity: &NvmeIdentity) -> u32 {
+    let bytes = TRANSFER_MAX * BLOCK_SIZE as u32;
+    let pieces = bytes.checked_div(identity.boundary_bytes).map_or(0, |whole| whole + 2);
+    1 + bytes.div_ceil(identity.transfer_bytes.max(identity.sector_bytes)) + 2 * pieces
+}
+
+/// The memory that is registered with SPDK. It may outlive the connection.
+#[derive(Debug)]
+struct Memory {
+    spdk: Spdk,
+    regions: Arc<RegisteredRegions>,
+}
+
+impl Dma for Memory {
+    fn needs_hugepages(&self) -> bool {
+        self.spdk.has_hugepages()
+    }
+
+    fn register(&self, addresses: Range<usize>) -> io::Result<()> {
+        // SAFETY: the caller is a region of an arena. It is mapped, and unregisters itself before it is unmapped.
+        unsafe { self.spdk.register_memory(addresses.clone()) }.map_err(io::Error::other)?;
+        self.regions.register(addresses)
+    }
+
+    fn unregister(&self, addresses: Range<usize>) {
+        self.regions.unregister(addresses.clone());
+        self.spdk.unregister_memory(addresses);
+    }
+}

@@ -1,0 +1,58 @@
+//! How a namespace is opened through SPDK, and why that can fail.
+
+use crate::file_options::Access;
+use base::TransportId;
+use nvme_plan::NvmeStatus;
+use spdk_sys::SpdkError;
+use std::time::Duration;
+
+/// A controller that leaves a command unanswered for this long is lost. Only a trim may take longer.
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug)]
+pub struct SpdkOptions {
+    pub transport: TransportId,
+    /// A reader takes no reservation, and so disturbs nobody.
+    pub access: Access,
+    /// The number of queues that will be attached.
+    pub queues: u16,
+    /// A target disconnects when the queue of core 0 was not polled for this long.
+    pub keep_alive: Duration,
+    /// For the host id of this run.
+    pub seed: u64,
+}
+
+impl SpdkOptions {
+    pub fn new(transport: TransportId, seed: u64) -> SpdkOptions {
+        SpdkOptions { transport, access: Access::ReadWrite, queues: 1, keep_alive: Duration::from_secs(10), seed }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum NvmeOpenError {
+    #[error("{0}")]
+    Start(SpdkError),
+    /// Another attempt of the same process may succeed.
+    #[error("cannot reach it: {0}")]
+    Away(String),
+    /// Only another process may try again (nvme/SPDK.md rule 1).
+    #[error("the controller was lost while it was opened: {0}")]
+    Lost(String),
+    #[error("another process of this host uses it (`ss -xap | grep pollux-nvme` shows which); stop that process")]
+    InUse,
+    #[error(
+        "the controller has {offered} I/O queue pairs, and each of {wanted} cores needs one; set cores to {offered} or fewer"
+    )]
+    TooFewQueues { offered: u32, wanted: u16 },
+    #[error(
+        "its blocks have {bytes} bytes and {metadata} bytes of metadata; use `nvme format` to choose 512 or 4096 bytes \
+         without metadata"
+    )]
+    BlockSize { bytes: u32, metadata: u32 },
+    #[error("it is zoned, or has another special command set; choose a conventional namespace")]
+    CommandSet,
+    #[error("the target has no reservations, so late writes of a crashed process could destroy records; enable them")]
+    NoReservations,
+    #[error("Reservation {command} failed with {status}; `nvme resv-report` shows which hosts use the namespace")]
+    Reservation { command: &'static str, status: NvmeStatus },
+}

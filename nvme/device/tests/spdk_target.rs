@@ -1,0 +1,79 @@
+//! The device for SPDK against SPDK's own target, over TCP. These tests need the feature `spdk`.
+
+use crate::suite::{self, Rig, range};
+use nvme_plan::{DeviceError, Operation, Promise};
+use perf::nodes::nvme_target::{NvmeTarget, TargetOptions};
+use perf::nodes::{NODE_PATIENCE, TargetFault, wait};
+use pollux_nvme_device::spdk::SpdkOptions;
+use pollux_nvme_device::{DeviceOpenOptions, QueueOptions, open};
+use std::cell::RefCell;
+use std::time::{Duration, Instant};
+
+fn has_spdk() -> bool {
+    let has = cfg!(feature = "spdk") && NvmeTarget::is_installed();
+    if !has {
+        println!("skipped: a test over NVMe/TCP needs the feature spdk, and nvmf_tgt on the PATH");
+    }
+    has
+}
+
+fn rig(target: &NvmeTarget) -> Rig {
+    let device = open(&DeviceOpenOptions::Spdk(SpdkOptions::new(target.transport_id().parse().unwrap(), 1))).unwrap();
+    Rig::real(Box::new(device.attach(&QueueOptions::default()).unwrap()))
+}
+
+#[test]
+fn the_store_suite() {
+    if !has_spdk() {
+        return;
+    }
+    for sector_bytes in [512, 4096] {
+        let current = RefCell::new(None);
+        let open = |blocks| {
+            let options = TargetOptions { bytes: blocks * 4096, sector_bytes, ..TargetOptions::default() };
+            rig(current.borrow_mut().insert(NvmeTarget::start_new(options).unwrap()))
+        };
+        suite::run_all(open);
+        suite::a_full_queue_of_the_largest_transfers(&mut open(65 << 10));
+    }
+}
+
+#[test]
+fn an_idle_queue_notices_that_its_target_has_died_or_removed_the_namespace() {
+    if !has_spdk() {
+        return;
+    }
+    for fault in [TargetFault::Death, TargetFault::Removal] {
+        let mut target = NvmeTarget::start_new(TargetOptions::default()).unwrap();
+        let mut rig = rig(&target);
+        target.begin(fault).unwrap();
+        target.end(fault).unwrap();
+        let failure = wait::until("the failure", NODE_PATIENCE, || {
+            rig.namespace.poll(rig.now(), 1, &mut Vec::new());
+            Ok(rig.namespace.failure())
+        });
+        assert_eq!(failure.unwrap(), DeviceError::Gone);
+    }
+}
+
+/// The write outlasts two aborts of 10 s each.
+#[test]
+fn a_run_begins_only_when_the_last_write_of_the_run_before_has_ended() {
+    const DELAY: Duration = Duration::from_secs(23);
+    if !has_spdk() {
+        return;
+    }
+    let mut target = NvmeTarget::start_new(TargetOptions { polls: true, delays: true, ..Default::default() }).unwrap();
+    // These are more runs than the target has room for keys.
+    (0..20).for_each(|version| rig(&target).write(range(0, 1), version, Promise::Flushed));
+    target.begin(TargetFault::SlowWrites(DELAY)).unwrap();
+    let (mut old, began) = (rig(&target), Instant::now());
+    old.submit(Operation::WriteZeroes { range: range(0, 1) });
+    // The answer to this read shows that the target has the write.
+    old.read(range(1, 1));
+    drop(old);
+    target.end(TargetFault::SlowWrites(DELAY)).unwrap();
+    let mut new = rig(&target);
+    assert!(began.elapsed() >= DELAY, "the run began after {:?}", began.elapsed());
+    new.write(range(0, 1), 1, Promise::Flushed);
+}

@@ -1,0 +1,27 @@
+//! Looks at any device without changing it, for `pollux format` and `pollux doctor`.
+
+use crate::error::ToolError;
+use crate::overlay::Overlay;
+use crate::source::{DeviceSource, open_device};
+use base::{Block, DeviceName};
+use nvme_device::Access;
+use nvme_format::contents::{DeviceContents, END_BLOCKS};
+use nvme_plan::Geometry;
+
+#[derive(Clone, Debug)]
+pub struct Inspection {
+    pub geometry: Geometry,
+    pub serial: Option<String>,
+    pub contents: DeviceContents,
+    /// With SPDK: the number of this namespace, and that of the controller's next one.
+    pub namespace_ids: Option<(u32, Option<u32>)>,
+}
+
+pub fn inspect(name: &DeviceName) -> Result<Inspection, ToolError> {
+    let device = open_device(name, Access::ReadOnly)?;
+    let (geometry, mut blocks) = (device.geometry(), Overlay::new(DeviceSource::on(&device)?));
+    let count = geometry.blocks.min(END_BLOCKS.into());
+    let (start, end) = (blocks.read(Block(0), count)?, blocks.read(Block(geometry.blocks - count), count)?);
+    let contents = DeviceContents::identify(&start, &end);
+    Ok(Inspection { geometry, serial: device.serial(), contents, namespace_ids: device.namespace_ids() })
+}
