@@ -88,7 +88,7 @@ pub struct FormatArgs {
     /// The cluster id: 22 characters of URL-safe Base64 [default: a random id].
     #[arg(long, value_name = "ID")]
     pub cluster_id: Option<String>,
-    /// Destroy what the device holds, if it has this serial number. `pollux doctor` shows it.
+    /// Format a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
     #[arg(long, value_name = "SERIAL")]
     pub erase: Option<String>,
 }

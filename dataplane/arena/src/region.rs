@@ -11,7 +11,7 @@ use std::ptr::NonNull;
 use std::sync::Arc;
 
 /// Contiguous memory, aligned to blocks and a whole number of blocks long. It is zero at first. A page takes physical
-/// memory when it is first used.
+/// memory when it is first used, and a hugepage at once.
 #[derive(Debug)]
 pub struct Region {
     base: NonNull<u8>,
@@ -58,7 +58,7 @@ impl Region {
     fn hugepages(len: usize) -> io::Result<Region> {
         Region::map(len, MapFlags::HUGETLB | MapFlags::HUGE_2MB | MapFlags::POPULATE).map_err(|error| {
             let pages = len / HUGEPAGE;
-            io::Error::new(error.kind(), format!("{pages} more hugepages of 2 MiB are not free; raise vm.nr_hugepages"))
+            io::Error::new(error.kind(), format!("cannot get {pages} more hugepages of 2 MiB; raise vm.nr_hugepages"))
         })
     }
 

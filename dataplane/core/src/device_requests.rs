@@ -94,7 +94,7 @@ impl<N: Namespace> DeviceRequests<N> {
         !self.completions.is_empty() || self.failure.is_some()
     }
 
-    /// Returns once why the device has ended the use of the namespace.
+    /// Returns the device's failure, the first time only.
     pub(crate) fn take_failure(&mut self) -> Option<DeviceError> {
         self.failure?;
         self.is_failure_taken = true;

@@ -21,6 +21,7 @@ pub(crate) enum Idle {
 }
 
 pub(crate) struct IdlePolicy {
+    /// The port is the network interface, as DPDK calls it.
     port_wakes: bool,
     device_wakes: bool,
     shares_cpu: bool,

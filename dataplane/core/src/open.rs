@@ -28,6 +28,7 @@ pub(crate) struct Shared {
     pub(crate) words: Words,
     pub(crate) facts: Arc<NodeFacts>,
     /// A setting or the measurement of an earlier run says that one durable write is faster than a write and a flush.
+    /// With SPDK, this is the default.
     pub(crate) prefers_durable_writes: bool,
     pub(crate) terminate: Arc<AtomicBool>,
 }

@@ -39,6 +39,7 @@ pub fn run_dataplane(
     let device = shared.device.clone();
     recover_and_run(shared, listening).map_err(|error| match device.failure() {
         Some(DeviceError::Gone | DeviceError::TimedOut) => DataplaneError::DeviceLost(Box::new(error)),
+        // After a Reservation Conflict, the supervisor pauses longer and longer: two nodes may want the same device.
         _ => error,
     })
 }

@@ -23,7 +23,7 @@ use std::time::Duration;
 /// How long a core still runs after its namespace has failed. In this time it answers waiting requests, tells the
 /// control plane, and withdraws commits that were not flushed.
 const FAILED_ANSWERS_FOR: Duration = Duration::from_millis(500);
-/// The same if the device is gone. It takes no more requests, and may be back for the next process at any moment.
+/// The time is shorter if the device is gone: no commit can be withdrawn, and the next process should connect soon.
 const GONE_ANSWERS_FOR: Duration = Duration::from_millis(100);
 
 pub(crate) struct Storage {
@@ -275,7 +275,7 @@ impl Storage {
         self.send_outputs(core);
     }
 
-    /// The device has failed, or the write or flush of a superblock.
+    /// Called when the device is lost, or a write or flush of a superblock fails.
     pub(crate) fn stop_namespace(&mut self, reason: StopReason) {
         self.store.stop_namespace(reason);
     }

@@ -46,10 +46,12 @@ fn a_removal_ends_the_data_plane_and_the_next_one_has_all_acknowledged_records()
     let value = |offset: i64| offset.to_string().repeat(if offset % 10 == 9 { 6000 } else { 1 });
     let mut acknowledged = Vec::new();
     for offset in 0.. {
-        match client.produce(0, records(&[&value(offset)])).error_code {
-            0 => acknowledged.push((offset, value(offset))),
-            code if code == wire::ErrorCode::KafkaStorageError.code() && offset > 10 => break,
-            code => panic!("error {code} at offset {offset}"),
+        match client.try_produce(0, records(&[&value(offset)])).map(|answer| answer.error_code) {
+            Ok(0) => acknowledged.push((offset, value(offset))),
+            // On a busy machine, the data plane may end between two requests.
+            Err(_) if offset > 10 => break,
+            Ok(code) if code == wire::ErrorCode::KafkaStorageError.code() && offset > 10 => break,
+            other => panic!("{other:?} at offset {offset}"),
         }
     }
     dataplane.address = addresses.recv_timeout(DEADLINE).unwrap();

@@ -1,4 +1,4 @@
-/* Implements pollux_spdk.h with SPDK. It decides nothing, because CI cannot build this file. */
+/* Implements pollux_spdk.h with SPDK. Keep decisions out of this file: CI builds it only where SPDK is installed. */
 #include "pollux_spdk.h"
 
 #include <spdk/env.h>
@@ -308,7 +308,7 @@ int px_write(struct px_queue *queue, uint32_t tag, const uint8_t *buffer, uint64
 	return result_of(spdk_nvme_ns_cmd_write(TO(queue), (void *)buffer, sector, sectors, THEN(queue, tag), flags));
 }
 
-/* The command Write Zeroes is optional, and broken in many drives. Pollux writes few zeroes, so it sends them. */
+/* The command Write Zeroes is optional, and broken in many drives. So this is an ordinary write of zeroes. */
 int px_write_zeroes(struct px_queue *queue, uint32_t tag, uint64_t sector, uint32_t sectors)
 {
 	return px_write(queue, tag, queue->controller->zeroes, sector, sectors, false);

@@ -39,7 +39,7 @@ unsafe impl Send for NvmeController {}
 unsafe impl Sync for NvmeController {}
 
 impl NvmeController {
-    /// Connects to a controller and initialises it. On PCIe that is a reset, which ends the DMA of earlier processes.
+    /// Connects to a controller and initialises it. On PCIe that is a reset, which ends all earlier commands.
     /// A process must not connect to one controller twice at a time.
     pub fn connect(spdk: Spdk, options: ConnectOptions<'_>) -> Result<NvmeController, SpdkError> {
         let text = |text| CString::new(text).map_err(|error| SpdkError::Failed(error.to_string()));

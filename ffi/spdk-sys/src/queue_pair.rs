@@ -26,7 +26,7 @@ pub enum NvmeCommand<'a> {
         bytes: u64,
     },
     Flush,
-    /// Registers or replaces the reservation key of this host. No key is 0.
+    /// Registers or replaces the reservation key of this host. A key must not be 0.
     ChangeKey {
         from: Option<u64>,
         to: u64,
@@ -68,7 +68,8 @@ impl QueuePair {
     ///
     /// # Safety
     /// After success, the device owns the command's buffer until `poll` returns the tag, or the queue pair is
-    /// destroyed. The buffer of a read or write is in registered memory.
+    /// destroyed. A drop does not destroy that of an abandoned controller, so leak the buffer then.
+    /// The buffer of a read or write is in registered memory.
     pub unsafe fn submit(&mut self, tag: u32, command: NvmeCommand<'_>) -> Result<(), SpdkError> {
         assert!(!self.in_use[tag as usize], "tag {tag} is in use");
         let (spdk, raw, shift) = (self.spdk, self.raw, self.controller.identity().sector_bytes.ilog2());

@@ -105,7 +105,7 @@ pub fn arena_for(
     Ok(arena)
 }
 
-/// A device reports success although the IOMMU has dropped its data. So the read has to replace a pattern.
+/// A read can succeed even if the IOMMU drops its data. So this fills the buffer with a pattern, which must change.
 fn read_into(
     queue: &mut dyn Namespace,
     clock: &mut dyn FnMut() -> Now,

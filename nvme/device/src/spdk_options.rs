@@ -12,7 +12,7 @@ pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub struct SpdkOptions {
     pub transport: TransportId,
-    /// A reader takes no reservation, and so disturbs nobody.
+    /// A reader takes the host's lock, but no reservation.
     pub access: Access,
     /// The number of queues that will be attached.
     pub queues: u16,

@@ -14,7 +14,7 @@ pub(crate) const READ_BLOCKS: u64 = 256;
 /// Memory for reads. There is only one at a time.
 const READ_BYTES: usize = 2 * READ_BLOCKS as usize * BLOCK_SIZE;
 /// A tool polls the admin queue with its requests. It makes none while it waits for a pipe, as in `pollux dump | less`.
-/// So it asks an NVMe target for this much patience.
+/// So it asks an NVMe target for this long keep-alive timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(3600);
 
 /// Provides the blocks of a namespace.
@@ -54,7 +54,7 @@ impl SystemClock {
     }
 }
 
-/// Opens and locks a namespace, so that no node can use it meanwhile.
+/// Opens and locks a namespace, so that no node of this host can use it meanwhile.
 pub(crate) fn open_device(name: &DeviceName, access: Access) -> Result<Device, ToolError> {
     let options = match name {
         DeviceName::Path(path) => {

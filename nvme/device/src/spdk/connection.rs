@@ -21,7 +21,7 @@ use std::{fmt, io};
 
 /// Most requests in flight on one queue.
 const IN_FLIGHT_MAX: u32 = 64;
-/// A command costs much less than a system call, so a direct write pays at half the size that it needs on a file.
+/// A command costs much less than a system call, so a direct write is worthwhile earlier than on a file.
 const DIRECT_WRITE_FROM: usize = 8 * 1024;
 
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl Connection {
         BufferCheck::new(Arc::clone(&self.memory.regions))
     }
 
-    /// Its pool of requests is large enough for `IN_FLIGHT_MAX` transfers of the largest size.
+    /// SPDK's pool of request objects is large enough for `IN_FLIGHT_MAX` transfers of the largest size.
     pub(super) fn create_queue(&self) -> Result<QueuePair, SpdkError> {
         let requests = IN_FLIGHT_MAX * requests_per_transfer(self.controller.identity());
         let created = QueuePair::create(&self.controller, IN_FLIGHT_MAX, requests);
@@ -177,8 +177,8 @@ fn connect(spdk: Spdk, options: &SpdkOptions, run: Run) -> Result<Arc<NvmeContro
     }
 }
 
-/// A largest transfer takes one request for itself and one for each part. SPDK first splits it at the boundaries of the
-/// namespace. Each such piece takes a request too, and may end with a short part.
+/// Counts the request objects that SPDK needs for the largest transfer. SPDK splits it first at the namespace's
+/// boundaries (NOIOB), and then by the controller's limit (MDTS). The transfer and each result of a split take one.
 fn requests_per_transfer(identity: &NvmeIdentity) -> u32 {
     let bytes = TRANSFER_MAX * BLOCK_SIZE as u32;
     let pieces = bytes.checked_div(identity.boundary_bytes).map_or(0, |whole| whole + 2);

@@ -149,7 +149,7 @@ impl SpdkNamespace {
             Err(error @ (DeviceError::Gone | DeviceError::Nvme(NvmeStatus::RESERVATION_CONFLICT))) => {
                 self.connection.fail(error, status);
             }
-            // The store stops. The process must not wait for a sick controller when it ends.
+            // A failed write stops the store (nvme/README.md rule 6). Skip SPDK's teardown, which may hang.
             Err(_) if stores(self.in_flight.operation(slot)) => self.connection.controller().abandon(),
             _ => {}
         }
@@ -175,7 +175,7 @@ impl SpdkNamespace {
         if let Some(admin) = &mut self.admin {
             admin.poll(self.watched, &self.connection);
         }
-        // Otherwise late reads would keep their slots for ever, and commits would find none.
+        // A late read keeps its slot until the drive answers. Without this limit, such reads could take all slots.
         if self.progress.iter().any(|progress| progress.lost_at.is_some_and(|at| at <= self.watched)) {
             self.connection.fail(DeviceError::TimedOut, format_args!("a command got no answer in {COMMAND_TIMEOUT:?}"));
         }
@@ -271,8 +271,8 @@ impl Namespace for SpdkNamespace {
 }
 
 impl Drop for SpdkNamespace {
-    /// The buffers of unanswered commands stay allocated until the queue pair is destroyed. That of an abandoned
-    /// controller is destroyed only by the end of the process.
+    /// The buffers of unanswered commands stay allocated until the queue pair is destroyed. An abandoned controller may
+    /// use them until the process ends, so they are leaked.
     fn drop(&mut self) {
         self.queue = None;
         if self.connection.controller().is_abandoned() {

@@ -20,7 +20,8 @@ const ENTRY_BYTES: usize = 64;
 /// A report has room for so many registrants. SPDK's target takes 16.
 const REGISTRANTS_MAX: usize = 255;
 
-/// A random number for one connection to the target. Never 0.
+/// A run as the target sees it: the random number in a host id. Never 0. Each attempt to take the namespace draws a new
+/// one, so the target cannot tell a repeated attempt from a new process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Run(u32);
 
@@ -33,7 +34,7 @@ impl Run {
         [&HOST_ID_PREFIX[..], &self.0.to_be_bytes()].concat().try_into().expect("12 and 4 bytes")
     }
 
-    /// `awaited` is an earlier run whose writes may not have ended.
+    /// The upper half is this run. The lower half is the earlier run whose writes may not have ended, or 0.
     fn key(self, awaited: Option<Run>) -> u64 {
         u64::from(self.0) << 32 | awaited.map_or(0, |run| run.0.into())
     }
@@ -70,13 +71,15 @@ pub(super) fn take_over(
         let mut commands = Commands::new(connect(run)?)?;
         let found = commands.report()?;
         let is_registered = |run| found.iter().any(|other| other.run() == Some(run));
-        // Only a holder writes, and only when it waits for nobody.
+        // Only a holder writes. If it still waits, it has written nothing, and the last writer is the one it waits for.
         let writer = found.iter().find(|other| other.is_holder).and_then(|holder| holder.awaited().or(holder.run()));
         match writer {
             Some(writer) if !is_registered(writer) => {
+                // An interrupted abort has removed its key. Register it with its own host id, to preempt it again.
                 drop(commands);
                 Commands::new(connect(writer)?)?.change_key(None, writer.key(None))?;
             }
+            // This number is taken. Draw another.
             _ if is_registered(run) => {}
             _ => match commands.preempt_all(run, writer) {
                 Err(NvmeOpenError::Reservation { status: NvmeStatus::COMMAND_INTERRUPTED, .. }) => {
