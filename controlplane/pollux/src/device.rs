@@ -10,6 +10,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 /// In the data directory. It names the device that the node used last, so the tools need only the directory.
+/// For a device outside the directory, a second line names the directory. That shows when the directory is a copy.
 const DEVICE_FILE: &str = "device";
 
 /// The device of the setting `data.device`, or else that of the data directory.
@@ -33,11 +34,20 @@ pub fn named(name: &DeviceName) -> Result<DeviceName, StartError> {
 
 fn of_directory(data: &Path) -> Result<DeviceName, StartError> {
     let path = data.join(DEVICE_FILE);
-    let invalid = |reason| StartError::Invalid(format!("{}: {reason}; or set data.device", path.display()));
-    match fs::read_to_string(&path) {
-        Ok(text) => text.trim_end_matches('\n').parse().map_err(invalid),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(DeviceName::Path(namespace_path(data))),
-        Err(error) => Err(FileError::new("reading", &path, error).into()),
+    let text = match fs::read_to_string(&path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(DeviceName::Path(namespace_path(data))),
+        Err(error) => return Err(FileError::new("reading", &path, error).into()),
+    };
+    let (name, owner) = text.trim_end_matches('\n').split_once('\n').unwrap_or((text.trim_end(), ""));
+    let invalid = |reason| StartError::Invalid(format!("{}: {reason}", path.display()));
+    match name.parse().map_err(invalid)? {
+        DeviceName::Path(inside) if inside.is_relative() => Ok(DeviceName::Path(data.join(inside))),
+        device if data.canonicalize().is_ok_and(|data| data == Path::new(owner)) => Ok(device),
+        device => Err(invalid(format!(
+            "{device} belongs to the directory {owner}, and a copy of that directory must not use it. If the directory \
+             was moved, start the node once with data.device set"
+        ))),
     }
 }
 
@@ -49,7 +59,12 @@ pub fn remember(data: &Path, device: &DeviceName) -> Result<(), FileError> {
     let (path, new) = (data.join(DEVICE_FILE), data.join(DEVICE_FILE).with_extension("new"));
     let write = || {
         let mut file = File::create(&new)?;
-        writeln!(file, "{device}")?;
+        let owner = data.canonicalize()?;
+        let real = if let DeviceName::Path(path) = device { path.canonicalize().ok() } else { None };
+        match real.as_ref().and_then(|real| real.strip_prefix(&owner).ok()) {
+            Some(inside) => writeln!(file, "{}", inside.display())?,
+            None => writeln!(file, "{device}\n{}", owner.display())?,
+        }
         file.sync_all()?;
         fs::rename(&new, &path)?;
         File::open(data)?.sync_all()

@@ -3,8 +3,9 @@
 use crate::start_error::{StartError, system};
 use base::{BLOCK_SIZE, DeviceName, TransportId};
 use clap::Args;
-use nvme_device::PciController;
-use nvme_tools::Inspection;
+use nvme_device::spdk::NvmeOpenError;
+use nvme_device::{DeviceOpenError, PciController};
+use nvme_tools::{Inspection, ToolError};
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -56,16 +57,23 @@ fn list_namespaces(address: &str, out: &mut impl Write) -> io::Result<()> {
     let name = |namespace| DeviceName::Nvme(TransportId::of_pci(address, namespace));
     let mut wanted = None;
     loop {
-        let found = match nvme_tools::inspect(&name(wanted)) {
-            Ok(found) => found,
-            Err(error) => return writeln!(out, "  {error}"),
+        wanted = match nvme_tools::inspect(&name(wanted)) {
+            Ok(found) => {
+                let (number, next) = found.namespace_ids.expect("SPDK has opened it");
+                writeln!(out, "  {}", describe(&name(Some(number)), &found))?;
+                next
+            }
+            Err(error) => {
+                writeln!(out, "  {error}")?;
+                match error {
+                    ToolError::Open(DeviceOpenError::Nvme { error: NvmeOpenError::Unusable { next, .. }, .. }) => next,
+                    _ => None,
+                }
+            }
         };
-        let (number, next) = found.namespace_ids.expect("SPDK has opened it");
-        writeln!(out, "  {}", describe(&name(Some(number)), &found))?;
-        if next.is_none() {
+        if wanted.is_none() {
             return Ok(());
         }
-        wanted = next;
     }
 }
 

@@ -45,6 +45,8 @@ fn erase_and_use(folder: &Folder, device: &str, serial: &str, holds: &str) {
     expect(folder, &["import", device, "AAAAAAAAAAAAAAAAAAAD6A-0", "segment"], 0, &exported);
     expect(folder, &["repair", device, "--extents", "--accept-loss"], 0, "");
     expect(folder, &["check", "data"], 0, "");
+    std::fs::rename(folder.0.join("data"), folder.0.join("copy")).unwrap();
+    expect(folder, &["start", "--data", "copy"], 78, "a copy of that directory must not use it");
     // Nothing of the old log is left after another format.
     format(&["--data", "second", "--erase", serial, "--set", "size=256MiB"], 0, "formatted");
     assert_eq!(expect(folder, &["dump", "second", "partitions"], 0, ""), "");
@@ -59,6 +61,29 @@ fn a_file_elsewhere() {
     let mut refused = Running::start(&folder.0.join("refused"), &[&format!("device={name}")]);
     assert!(!refused.wait_end().success() && refused.log().contains("to protect that data"), "{}", refused.log());
     erase_and_use(&folder, name, name, "a btrfs file system");
+}
+
+#[test]
+fn a_start_leaves_a_file_with_unknown_data_alone() {
+    for at in [32 << 10, (256 << 20) - (64 << 10)] {
+        let folder = Folder::new();
+        let file = File::create(folder.0.join("image")).unwrap();
+        file.set_len(256 << 20).and_then(|()| file.write_all_at(b"data", at)).unwrap();
+        expect(
+            &folder,
+            &["start", "--set", "device=image", "--set", "metrics=off", "--set", "size=256MiB"],
+            1,
+            "to protect that data",
+        );
+    }
+}
+
+#[test]
+fn a_file_in_the_data_directory_moves_with_it() {
+    let folder = Folder::new();
+    expect(&folder, &["format", "--data", "old", "--set", "device=old/log", "--set", "size=256MiB"], 0, "formatted");
+    std::fs::rename(folder.0.join("old"), folder.0.join("new")).unwrap();
+    expect(&folder, &["doctor", "new"], 0, "the log of Pollux");
 }
 
 /// A loop device. It is detached when this value is dropped.

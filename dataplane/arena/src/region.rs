@@ -57,8 +57,7 @@ impl Region {
     #[cfg(target_os = "linux")]
     fn hugepages(len: usize) -> io::Result<Region> {
         Region::map(len, MapFlags::HUGETLB | MapFlags::HUGE_2MB | MapFlags::POPULATE).map_err(|error| {
-            let pages = len / HUGEPAGE;
-            io::Error::new(error.kind(), format!("cannot get {pages} more hugepages of 2 MiB; raise vm.nr_hugepages"))
+            io::Error::new(error.kind(), "too few hugepages are free; raise vm.nr_hugepages as nvme/SPDK.md says")
         })
     }
 

@@ -43,6 +43,9 @@ pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), Data
         let work = core.turn(now);
         let worked = work > 0;
         if core.is_done(worked) {
+            if let DeviceQueue::Spdk(queue) = core.namespace() {
+                queue.prepare_exit();
+            }
             return Ok(());
         }
         if worked {

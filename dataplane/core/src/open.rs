@@ -8,8 +8,11 @@ use base::counters::{self, Words};
 use base::{CoreId, DeviceName, FileError, NodeId, Now, Random, RepeatedEvents, Uuid};
 use net::kernel_socket::Waker;
 use nvme_device::spdk::{NvmeOpenError, SpdkOptions};
-use nvme_device::{Device, DeviceOpenError, DeviceOpenOptions, DeviceQueue, QueueOptions, Wake};
-use nvme_log::{FormatOptions, Formatting, OVERSIZED_MAX, OpenError, OpenOptions, Opened, Opening, StoreOptions};
+use nvme_device::{Access, Device, DeviceOpenError, DeviceOpenOptions, DeviceQueue, QueueOptions, Wake};
+use nvme_format::superblock::SuperblockReading;
+use nvme_log::{
+    FormatOptions, Formatting, OVERSIZED_MAX, OpenError, OpenOptions, Opened, Opening, StoreOptions, SuperblockProbe,
+};
 use nvme_plan::{Completion, Namespace, Plan};
 use session::NodeFacts;
 use settings::SyncMethod;
@@ -137,7 +140,7 @@ fn shared_counters(options: &DataplaneOptions, cores: usize) -> Result<Words, Da
 fn wait_for_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result<Device, DataplaneError> {
     let mut warnings = RepeatedEvents::default();
     loop {
-        match open_device(options, lanes, cores) {
+        match open_own_device(options, lanes, cores) {
             Err(DataplaneError::Device(error @ DeviceOpenError::Nvme { error: NvmeOpenError::Away(_), .. })) => {
                 // Each reason is logged once. SPDK puts changing addresses into its messages.
                 if warnings.begins(clock::monotonic(), error.to_string().replace(|c: char| c.is_ascii_hexdigit(), "")) {
@@ -153,7 +156,51 @@ fn wait_for_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result
     }
 }
 
-fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result<Device, DataplaneError> {
+/// Opens the device for writing, unless its superblock shows that it is not this node's. A mistake in `data.device` must
+/// neither change another node's namespace nor take anybody's reservation.
+fn open_own_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result<Device, DataplaneError> {
+    let reserves = matches!(&options.namespace, DeviceName::Nvme(id) if id.pci_address().is_none());
+    let device = open_device(options, lanes, cores, if reserves { Access::ReadOnly } else { Access::ReadWrite })?;
+    if options.ephemeral {
+        return Ok(device);
+    }
+    match probe(&device).map_err(|error| error.on(&device))? {
+        SuperblockReading::Present { superblock, .. } => options.check_identity(&superblock)?,
+        SuperblockReading::Unreadable => return Err(OpenError::Unreadable.into()),
+        SuperblockReading::Empty => ensure_formattable(options, &device)?,
+    }
+    if !reserves {
+        return Ok(device);
+    }
+    drop(device);
+    open_device(options, lanes, cores, Access::ReadWrite)
+}
+
+fn probe(device: &Device) -> Result<SuperblockReading, DataplaneError> {
+    let queue = &mut device.attach(&QueueOptions::default()).map_err(system("create a queue of the device"))?;
+    let arena = map_memory(queue, CoreId(0), ArenaSize { bytes: MIB, oversized_max: 0 })?;
+    let mut probe = SuperblockProbe::new(&device.geometry(), arena);
+    let read = drive(queue, |_, plan, completion| match completion {
+        Some(completion) => {
+            probe.on_completion(completion);
+            None
+        }
+        None => probe.poll(plan),
+    });
+    Ok(read.map_err(OpenError::Device)?)
+}
+
+/// A start formats only the file of a new node. A few blocks of zeroes do not prove that a raw device is empty.
+fn ensure_formattable(options: &DataplaneOptions, device: &Device) -> Result<(), DataplaneError> {
+    match (options.has_run, device.geometry().grows) {
+        (true, _) => Err(DataplaneError::Lost(options.namespace.clone())),
+        (false, false) => Err(DataplaneError::NotFormatted(options.namespace.clone())),
+        (false, true) => Ok(()),
+    }
+}
+
+/// `access` matters only with SPDK.
+fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16, access: Access) -> Result<Device, DataplaneError> {
     let data = &options.config.data;
     let block = base::BLOCK_SIZE as u64;
     if options.ephemeral {
@@ -163,7 +210,7 @@ fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result<Dev
     let mut file = match &options.namespace {
         DeviceName::Path(path) => nvme_device::FileOptions::new(path),
         DeviceName::Nvme(transport) => {
-            let spdk = SpdkOptions { queues: cores, ..SpdkOptions::new(transport.clone(), options.seed) };
+            let spdk = SpdkOptions { queues: cores, access, ..SpdkOptions::new(transport.clone(), options.seed) };
             return Ok(nvme_device::open(&DeviceOpenOptions::Spdk(spdk))?);
         }
     };
@@ -280,12 +327,8 @@ pub(crate) fn open_namespace(shared: &Shared, queue: &mut DeviceQueue) -> Result
         })
     };
     match recover(queue) {
-        Err(OpenError::NotFormatted) if options.has_run => Err(DataplaneError::Lost(options.namespace.clone())),
-        // A few blocks of zeroes do not prove that a device is empty.
-        Err(OpenError::NotFormatted) if !device.geometry().grows => {
-            Err(DataplaneError::NotFormatted(options.namespace.clone()))
-        }
         Err(OpenError::NotFormatted) => {
+            ensure_formattable(options, device)?;
             format_device(options, shared.lanes, false, device, queue)?;
             Ok(recover(queue)?)
         }
@@ -314,7 +357,7 @@ pub(crate) fn may_have_lost(report: &nvme_log::RecoveryReport) -> bool {
 /// Formats the namespace, and does nothing else. Refuses one that is not empty, unless it `erases`.
 pub fn format_namespace(options: DataplaneOptions, erases: bool) -> Result<(), DataplaneError> {
     let lanes = lanes_to_format(&options.config.node.cores)?;
-    let device = open_device(&options, lanes, 1)?;
+    let device = open_device(&options, lanes, 1, Access::ReadWrite)?;
     let mut queue = device.attach(&QueueOptions::default()).map_err(system("create a queue of the device"))?;
     format_device(&options, lanes, erases, &device, &mut queue)
 }

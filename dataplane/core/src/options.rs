@@ -1,6 +1,7 @@
 //! The options with which the executable starts the data plane, and the reasons for which it ends.
 
 use base::{DeviceName, FileError, Uuid};
+use nvme_plan::DeviceError;
 use settings::{Listener, NodeConfig};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -24,6 +25,14 @@ pub struct DataplaneOptions {
 }
 
 impl DataplaneOptions {
+    /// Refuses the namespace of another cluster or node.
+    pub(crate) fn check_identity(&self, found: &nvme_format::Superblock) -> Result<(), DataplaneError> {
+        let namespace = format!("cluster {}, node {}, directory {}", found.cluster, found.node, found.directory);
+        let expected =
+            format!("cluster {}, node {}, directory {}", self.cluster_id, self.config.node.id, self.directory_id);
+        if namespace == expected { Ok(()) } else { Err(DataplaneError::Identity { namespace, expected }) }
+    }
+
     /// The listeners without those of the controller.
     pub(crate) fn client_listeners(&self) -> impl Iterator<Item = &Listener> {
         self.config.listeners.iter().filter(|listener| !listener.controller)
@@ -58,7 +67,7 @@ pub enum DataplaneError {
     System { what: &'static str, error: std::io::Error },
     #[error(
         "the namespace belongs to {namespace}, but meta.properties belongs to {expected}; give each node its own data \
-         directory"
+         directory, and check data.device with `pollux doctor`"
     )]
     Identity { namespace: String, expected: String },
     #[error(
@@ -87,6 +96,15 @@ pub enum DataplaneError {
 }
 
 impl DataplaneError {
+    /// Marks the error if the device was lost. A Reservation Conflict does not count: two nodes may want the same
+    /// device, so the supervisor must pause longer and longer.
+    pub(crate) fn on(self, device: &nvme_device::Device) -> DataplaneError {
+        match device.failure() {
+            Some(DeviceError::Gone | DeviceError::TimedOut) => DataplaneError::DeviceLost(Box::new(self)),
+            _ => self,
+        }
+    }
+
     /// Whether another start would fail in the same way, so that an operator has to act first.
     pub fn is_final(&self) -> bool {
         matches!(

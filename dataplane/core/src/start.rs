@@ -11,7 +11,6 @@ use base::{CoreId, Sleeper};
 use net::kernel_socket::{Poller, Waker};
 use nvme_device::DeviceQueue;
 use nvme_log::{FlushMethod, Opened};
-use nvme_plan::DeviceError;
 use offload::{HelperThreads, HelperThreadsOptions};
 use settings::SyncMethod;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -37,11 +36,7 @@ pub fn run_dataplane(
     // DPDK starts a thread for interrupts when a device is opened.
     shared.plan.keep_others_off().map_err(system("move threads off the data cores' CPUs"))?;
     let device = shared.device.clone();
-    recover_and_run(shared, listening).map_err(|error| match device.failure() {
-        Some(DeviceError::Gone | DeviceError::TimedOut) => DataplaneError::DeviceLost(Box::new(error)),
-        // After a Reservation Conflict, the supervisor pauses longer and longer: two nodes may want the same device.
-        _ => error,
-    })
+    recover_and_run(shared, listening).map_err(|error| error.on(&device))
 }
 
 fn recover_and_run(mut shared: Shared, listening: impl FnOnce(String)) -> Result<(), DataplaneError> {
@@ -162,14 +157,7 @@ fn report(opened: &Opened) {
 /// Refuses a namespace of another cluster or node, and one with partitions after the control plane has lost its
 /// metadata.
 fn check_identity(shared: &Shared, opened: &Opened) -> Result<(), DataplaneError> {
-    let ours = (&shared.options.cluster_id, shared.facts.node, shared.options.directory_id);
-    let theirs = (&opened.superblock.cluster, opened.superblock.node, opened.superblock.directory);
-    if ours != theirs {
-        return Err(DataplaneError::Identity {
-            namespace: format!("cluster {}, node {}, directory {}", theirs.0, theirs.1, theirs.2),
-            expected: format!("cluster {}, node {}, directory {}", ours.0, ours.1, ours.2),
-        });
-    }
+    shared.options.check_identity(&opened.superblock)?;
     let partitions = opened.report.partitions;
     if partitions > 0 && !shared.options.has_run && !shared.options.ephemeral {
         return Err(DataplaneError::MetadataLost { partitions });

@@ -20,6 +20,10 @@ fn run_three_times(options: DataplaneOptions, listening: &mpsc::Sender<String>) 
     };
     assert!(matches!(run(0, &drop), Err(DataplaneError::NotFormatted(_))) && disk.seen().used() == 0);
     format_namespace(options.clone(), false).unwrap();
+    let (formatted, namespace) = (disk.seen(), DeviceName::Nvme(drive.options(true).transport));
+    let intruder = DataplaneOptions { namespace, directory_id: base::Uuid(1), ..options.clone() };
+    assert!(matches!(run_dataplane(intruder, cpus.plan.clone(), drop), Err(DataplaneError::Identity { .. })));
+    assert!(disk.seen() == formatted && drive.fake().registrations().0 == 0, "another node leaves no trace");
     let under_load = run(1, &|address| {
         drive.fake().plan_fault(FakeFault::Removal, 600);
         listening.send(address).unwrap();

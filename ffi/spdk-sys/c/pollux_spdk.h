@@ -17,6 +17,8 @@
 #define PX_ERROR_FAILED (-2)
 /* The controller has no such namespace. */
 #define PX_ERROR_NO_NAMESPACE (-3)
+/* The controller stopped answering while it was initialised. This process must not connect to it again. */
+#define PX_ERROR_TIMED_OUT (-4)
 
 /* The controller or the namespace was removed or changed. This may be reported more than once. */
 #define PX_EVENT_REMOVED 1
@@ -76,7 +78,7 @@ void px_unregister_memory(size_t address, size_t bytes);
 
 /* Initialises a controller, and waits for that. host_id has 16 bytes. Namespace 0 is the first active one. */
 int px_connect(const char *transport, uint32_t namespace_id, const char *host_nqn, const uint8_t *host_id,
-	       uint32_t keep_alive_ms, struct px_controller **controller);
+	       uint32_t keep_alive_ms, uint32_t timeout_ms, struct px_controller **controller);
 void px_identify(struct px_controller *controller, struct px_identity *identity);
 /* Shuts the controller down, after its queues were destroyed. Waits for a dead controller for 30 s per command. */
 void px_disconnect(struct px_controller *controller);

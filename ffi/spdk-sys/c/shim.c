@@ -7,8 +7,8 @@
 #include <spdk/nvme.h>
 #include <stdatomic.h>
 
-/* Time for the Connect command of a queue. SPDK's default of 0.5 s is too short for a busy target. */
-#define CONNECT_TIMEOUT_US 5000000
+/* Time for the creation of a queue. SPDK's default over fabrics, 0.5 s, is too short for a busy target. */
+#define QUEUE_TIMEOUT_S 10
 
 enum health_state { HEALTH_IDLE, HEALTH_BUSY, HEALTH_ANSWERED };
 
@@ -100,23 +100,58 @@ static void on_removal(void *context, struct spdk_nvme_ctrlr *ctrlr)
 	((struct px_controller *)context)->events |= PX_EVENT_REMOVED;
 }
 
-int px_connect(const char *transport, uint32_t namespace_id, const char *host_nqn, const uint8_t *host_id,
-	       uint32_t keep_alive_ms, struct px_controller **result)
-{
-	struct spdk_nvme_transport_id id = { 0 };
+/* SPDK passes the address of the options to the callback, so they come first. */
+struct attempt {
 	struct spdk_nvme_ctrlr_opts options;
 	struct spdk_nvme_ctrlr *ctrlr;
-	struct px_controller *controller;
+};
 
-	spdk_nvme_ctrlr_get_default_ctrlr_opts(&options, sizeof(options));
-	snprintf(options.hostnqn, sizeof(options.hostnqn), "%s", host_nqn);
-	memcpy(options.extended_host_id, host_id, sizeof(options.extended_host_id));
-	options.keep_alive_timeout_ms = keep_alive_ms;
-	options.fabrics_connect_timeout_us = CONNECT_TIMEOUT_US;
+static void on_attached(void *context, const struct spdk_nvme_transport_id *id, struct spdk_nvme_ctrlr *ctrlr,
+			const struct spdk_nvme_ctrlr_opts *options)
+{
+	((struct attempt *)context)->ctrlr = ctrlr;
+}
+
+/* spdk_nvme_connect would wait for some answers for ever. SPDK uses an attempt only while its probe is polled. */
+static int attach(const char *transport, struct attempt *attempt, uint32_t timeout_ms)
+{
+	uint64_t deadline = spdk_get_ticks() + spdk_get_ticks_hz() / 1000 * timeout_ms;
+	struct spdk_nvme_transport_id id = { 0 };
+	struct spdk_nvme_probe_ctx *probe;
+
 	if (spdk_nvme_transport_id_parse(&id, transport) != 0 ||
-	    (ctrlr = spdk_nvme_connect(&id, &options, sizeof(options))) == NULL) {
+	    (probe = spdk_nvme_connect_async(&id, &attempt->options, on_attached)) == NULL) {
 		return PX_ERROR_FAILED;
 	}
+	while (spdk_nvme_probe_poll_async(probe) == -EAGAIN) {
+		if (spdk_get_ticks() > deadline) {
+			return PX_ERROR_TIMED_OUT;
+		}
+		sched_yield();
+	}
+	return attempt->ctrlr == NULL ? PX_ERROR_FAILED : 0;
+}
+
+int px_connect(const char *transport, uint32_t namespace_id, const char *host_nqn, const uint8_t *host_id,
+	       uint32_t keep_alive_ms, uint32_t timeout_ms, struct px_controller **result)
+{
+	struct attempt attempt = { 0 };
+	struct spdk_nvme_ctrlr_opts *options = &attempt.options;
+	struct spdk_nvme_ctrlr *ctrlr;
+	struct px_controller *controller;
+	int error;
+
+	spdk_nvme_ctrlr_get_default_ctrlr_opts(options, sizeof(*options));
+	/* That call starts the driver, which logs a harmless error for a user without privileges. */
+	message[0] = '\0';
+	snprintf(options->hostnqn, sizeof(options->hostnqn), "%s", host_nqn);
+	memcpy(options->extended_host_id, host_id, sizeof(options->extended_host_id));
+	options->keep_alive_timeout_ms = keep_alive_ms;
+	options->fabrics_connect_timeout_us = QUEUE_TIMEOUT_S * 1000000;
+	if ((error = attach(transport, &attempt, timeout_ms)) != 0) {
+		return error;
+	}
+	ctrlr = attempt.ctrlr;
 	if (namespace_id == 0) {
 		namespace_id = spdk_nvme_ctrlr_get_first_active_ns(ctrlr);
 	}
@@ -172,16 +207,24 @@ void px_disconnect(struct px_controller *controller)
 	free(controller);
 }
 
+/* For PCIe. A controller that was reset is not ready. One that was pulled out reads as all ones. */
+static bool is_ready(struct spdk_nvme_ctrlr *ctrlr)
+{
+	union spdk_nvme_csts_register status = spdk_nvme_ctrlr_get_regs_csts(ctrlr);
+
+	if (status.bits.rdy && !status.bits.cfs) {
+		return true;
+	}
+	snprintf(message, sizeof(message), "the controller's status register is %#x", status.raw);
+	return false;
+}
+
 int px_poll_admin(struct px_controller *controller)
 {
 	struct spdk_nvme_ctrlr *ctrlr = controller->ctrlr;
 
 	if (!spdk_nvme_ctrlr_is_fabrics(ctrlr)) {
-		/* A controller that was reset is not ready. One that was pulled out reads as all ones. */
-		union spdk_nvme_csts_register status = spdk_nvme_ctrlr_get_regs_csts(ctrlr);
-
-		if (!status.bits.rdy || status.bits.cfs) {
-			snprintf(message, sizeof(message), "the controller's status register is %#x", status.raw);
+		if (!is_ready(ctrlr)) {
 			return PX_ERROR_FAILED;
 		}
 		spdk_nvme_scan_attached(spdk_nvme_ctrlr_get_transport_id(ctrlr));
@@ -234,6 +277,19 @@ bool px_take_health(struct px_controller *controller, struct px_health *health)
 	return true;
 }
 
+/* On PCIe, SPDK itself would wait for a new queue pair for ever. One that does not come is left to the process's end. */
+static bool wait_for_queue(struct spdk_nvme_ctrlr *ctrlr, struct spdk_nvme_qpair *qpair)
+{
+	uint64_t deadline = spdk_get_ticks() + spdk_get_ticks_hz() * QUEUE_TIMEOUT_S;
+
+	while (!spdk_nvme_qpair_is_connected(qpair)) {
+		if (!is_ready(ctrlr) || spdk_nvme_qpair_process_completions(qpair, 0) < 0 || spdk_get_ticks() > deadline) {
+			return false;
+		}
+	}
+	return true;
+}
+
 int px_create_queue(struct px_controller *controller, uint32_t tags, uint32_t requests, struct px_queue **result)
 {
 	struct px_queue *queue = calloc(1, sizeof(*queue) + tags * sizeof(queue->tags[0]));
@@ -246,8 +302,10 @@ int px_create_queue(struct px_controller *controller, uint32_t tags, uint32_t re
 	options.io_queue_requests = spdk_max(requests, options.io_queue_size);
 	/* One doorbell for all commands of a turn. */
 	options.delay_cmd_submit = true;
+	options.async_mode = !spdk_nvme_ctrlr_is_fabrics(controller->ctrlr);
 	if ((queue->completions = calloc(tags, sizeof(*queue->completions))) == NULL ||
-	    (queue->qpair = spdk_nvme_ctrlr_alloc_io_qpair(controller->ctrlr, &options, sizeof(options))) == NULL) {
+	    (queue->qpair = spdk_nvme_ctrlr_alloc_io_qpair(controller->ctrlr, &options, sizeof(options))) == NULL ||
+	    (options.async_mode && !wait_for_queue(controller->ctrlr, queue->qpair))) {
 		free(queue->completions);
 		free(queue);
 		return PX_ERROR_FAILED;

@@ -3,6 +3,7 @@
 pub const PX_ERROR_FULL: i32 = -1;
 pub const PX_ERROR_FAILED: i32 = -2;
 pub const PX_ERROR_NO_NAMESPACE: i32 = -3;
+pub const PX_ERROR_TIMED_OUT: i32 = -4;
 pub const PX_EVENT_REMOVED: i32 = 1;
 pub const PX_EVENT_HEALTH: i32 = 2;
 pub const PX_ZEROES_MAX: i32 = 4194304;
@@ -68,6 +69,7 @@ unsafe extern "C" {
         host_nqn: *const ::std::os::raw::c_char,
         host_id: *const u8,
         keep_alive_ms: u32,
+        timeout_ms: u32,
         controller: *mut *mut px_controller,
     ) -> ::std::os::raw::c_int;
 }

@@ -16,6 +16,8 @@ pub struct ConnectOptions<'a> {
     pub host_id: [u8; 16],
     /// A target disconnects after this time without `poll_admin`.
     pub keep_alive: Duration,
+    /// For the initialisation of the controller.
+    pub timeout: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,11 +46,12 @@ impl NvmeController {
     pub fn connect(spdk: Spdk, options: ConnectOptions<'_>) -> Result<NvmeController, SpdkError> {
         let text = |text| CString::new(text).map_err(|error| SpdkError::Failed(error.to_string()));
         let (transport, nqn, id) = (text(options.transport)?, text(options.host_nqn)?, options.host_id.as_ptr());
-        let (namespace, keep_alive) = (options.namespace.unwrap_or(0), options.keep_alive.as_millis() as u32);
+        let (transport, nqn, namespace) = (transport.as_ptr(), nqn.as_ptr(), options.namespace.unwrap_or(0));
+        let [keep_alive, timeout] = [options.keep_alive, options.timeout].map(|time| time.as_millis() as u32);
         let (mut raw, mut identity) = (std::ptr::null_mut(), px_identity::default());
         // SAFETY: all pointers are valid during the calls, and SPDK copies what it keeps. Success sets `raw`.
         unsafe {
-            spdk.check(call!(spdk, px_connect(transport.as_ptr(), namespace, nqn.as_ptr(), id, keep_alive, &mut raw)))?;
+            spdk.check(call!(spdk, px_connect(transport, namespace, nqn, id, keep_alive, timeout, &mut raw)))?;
             call!(spdk, px_identify(raw, &mut identity));
         }
         // What SPDK has logged so far does not explain a later failure.

@@ -1,6 +1,6 @@
 //! Starts SPDK, and registers memory with it.
 
-use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_FULL, PX_ERROR_NO_NAMESPACE};
+use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_FULL, PX_ERROR_NO_NAMESPACE, PX_ERROR_TIMED_OUT};
 use dpdk_sys::{Eal, EalError};
 use std::ffi::c_int;
 use std::ops::Range;
@@ -16,6 +16,8 @@ pub enum SpdkError {
     Full,
     #[error("the controller has no such namespace")]
     NoNamespace,
+    #[error("it stopped answering")]
+    TimedOut,
     /// With SPDK's own message.
     #[error("{0}")]
     Failed(String),
@@ -90,6 +92,7 @@ impl Spdk {
         match result {
             PX_ERROR_FULL => Err(SpdkError::Full),
             PX_ERROR_NO_NAMESPACE => Err(SpdkError::NoNamespace),
+            PX_ERROR_TIMED_OUT => Err(SpdkError::TimedOut),
             PX_ERROR_FAILED => Err(SpdkError::Failed(self.take_message())),
             _ => Ok(usize::try_from(result).expect("the header names all errors")),
         }

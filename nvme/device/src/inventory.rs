@@ -1,5 +1,8 @@
 //! What Linux tells about the NVMe devices of this host in /sys. Other systems seem to have none.
 
+use rustix::fs::Access;
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -8,6 +11,8 @@ use std::path::{Path, PathBuf};
 const NVME_CLASS: &str = "0x010802";
 /// The only driver through which Pollux uses a PCI device. It stops the DMA of a process that has ended.
 const VFIO: &str = "vfio-pci";
+/// With a lower limit of locked memory, not even a tool can use a controller.
+const LOCKED_BYTES_MIN: u64 = 12 << 20;
 
 /// An NVMe controller on a PCI bus.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +41,24 @@ impl PciController {
             return Some("it has no IOMMU; enable one in the firmware and on the kernel's command line".to_owned());
         }
         let advice = format!("its driver is not {VFIO}; run `driverctl set-override {} {VFIO}`", self.address());
-        (self.driver().as_deref() != Some(VFIO)).then_some(advice)
+        (self.driver().as_deref() != Some(VFIO)).then_some(advice).or_else(|| self.missing_permission())
+    }
+
+    /// DPDK would print these reasons at each attempt, and SPDK would report only that it has found no controller.
+    fn missing_permission(&self) -> Option<String> {
+        let group = format!("/dev/vfio/{}", last_part(&fs::read_link(self.folder.join("iommu_group")).ok()?));
+        let lock = format!("/var/tmp/spdk_pci_lock_{}", self.address());
+        let is_denied = |path: &str| rustix::fs::access(path, Access::READ_OK | Access::WRITE_OK) == Err(Errno::ACCESS);
+        let is_limited = getrlimit(Resource::Memlock).current.is_some_and(|bytes| bytes < LOCKED_BYTES_MIN);
+        if is_denied(&group) {
+            Some(format!("this user may not open {group}; change its owner with a udev rule"))
+        } else if is_denied(&lock) {
+            Some(format!("{lock} belongs to another user; delete it if that user's process has ended"))
+        } else if is_limited && !may_lock_any_memory() {
+            Some("the limit of locked memory is too low; raise `ulimit -l` or LimitMEMLOCK, and start again".to_owned())
+        } else {
+            None
+        }
     }
 
     /// The block devices that the kernel's driver has made of the namespaces.
@@ -57,6 +79,13 @@ pub(crate) fn serial_of(path: &Path) -> Option<String> {
     let own = PathBuf::from(format!("/sys/dev/block/{}:{}", rustix::fs::major(number), rustix::fs::minor(number)));
     let disk = if own.join("partition").exists() { own.join("..") } else { own };
     ["device/serial", "serial", "device/wwid", "dm/uuid"].iter().find_map(|name| attribute(&disk, name))
+}
+
+fn may_lock_any_memory() -> bool {
+    const CAP_IPC_LOCK: u64 = 1 << 14;
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let bits = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok());
+    bits.is_none_or(|bits| bits & CAP_IPC_LOCK != 0)
 }
 
 fn attribute(folder: &Path, name: &str) -> Option<String> {

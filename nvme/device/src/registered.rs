@@ -71,8 +71,8 @@ impl BufferCheck {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ArenaError {
-    #[error("cannot map {bytes} bytes of memory for buffers: {error}")]
-    Map { bytes: usize, error: io::Error },
+    #[error("cannot map memory for buffers: {0}")]
+    Map(io::Error),
     #[error(
         "a read of the device did not reach memory that is registered with it, so the IOMMU has not mapped that memory; \
          raise the limit of locked memory (`ulimit -l`, LimitMEMLOCK), and read the kernel's log"
@@ -80,6 +80,8 @@ pub enum ArenaError {
     Unreachable,
     #[error("the first read into new memory failed: {0}; on PCIe, check the limit of locked memory (`ulimit -l`)")]
     Device(DeviceError),
+    #[error("{}", DeviceError::Gone)]
+    Gone,
 }
 
 /// Makes an arena for the buffers of an idle queue. If the device needs registered memory, it reads one block into each
@@ -90,14 +92,13 @@ pub fn arena_for(
     owner: CoreId,
     size: ArenaSize,
 ) -> Result<Arena, ArenaError> {
-    let arena = Arena::for_device(owner, size, queue.dma());
-    let arena = arena.map_err(|error| ArenaError::Map { bytes: size.bytes, error })?;
+    let arena = Arena::for_device(owner, size, queue.dma()).map_err(ArenaError::Map)?;
     if queue.dma().is_some() {
         for allocate in [Arena::try_allocate, Arena::allocate_oversized] {
             let mut read = |block| read_into(queue, clock, block, allocate(&arena, BLOCK_SIZE).expect("it is empty"));
             // One unreadable block must not keep the namespace from opening.
             match read(Block(0)) {
-                Err(ArenaError::Device(DeviceError::Nvme(_) | DeviceError::Errno(_))) => read(Block(1))?,
+                Err(ArenaError::Device(_)) => read(Block(1))?,
                 result => result?,
             }
         }
@@ -114,7 +115,9 @@ fn read_into(
 ) -> Result<(), ArenaError> {
     Random::from_seed(into.as_ptr().addr() as u64).fill(&mut into);
     let pattern = into.to_vec();
-    let read = read_blocking(queue, clock, BlockRange::new(block, 1), into).map_err(ArenaError::Device)?;
+    let read = read_blocking(queue, clock, BlockRange::new(block, 1), into);
+    let read =
+        read.map_err(|error| if error == DeviceError::Gone { ArenaError::Gone } else { ArenaError::Device(error) })?;
     if *read == *pattern { Err(ArenaError::Unreachable) } else { Ok(()) }
 }
 
@@ -145,6 +148,6 @@ mod tests {
         assert_eq!(arena_for(&mut queue, &mut Now::default, CoreId(0), SIZE).unwrap().used_bytes(), 0);
         queue.disk().disappear();
         let refused = arena_for(&mut queue, &mut Now::default, CoreId(0), SIZE);
-        assert!(matches!(refused, Err(ArenaError::Device(DeviceError::Gone))));
+        assert!(matches!(refused, Err(ArenaError::Gone)));
     }
 }

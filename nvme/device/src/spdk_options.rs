@@ -44,13 +44,9 @@ pub enum NvmeOpenError {
         "the controller has {offered} I/O queue pairs, and each of {wanted} cores needs one; set cores to {offered} or fewer"
     )]
     TooFewQueues { offered: u32, wanted: u16 },
-    #[error(
-        "its blocks have {bytes} bytes and {metadata} bytes of metadata; use `nvme format` to choose 512 or 4096 bytes \
-         without metadata"
-    )]
-    BlockSize { bytes: u32, metadata: u32 },
-    #[error("it is zoned, or has another special command set; choose a conventional namespace")]
-    CommandSet,
+    /// `next` is the number of the controller's next namespace, which may be usable.
+    #[error("{reason}")]
+    Unusable { reason: String, next: Option<u32> },
     #[error("the target has no reservations, so late writes of a crashed process could destroy records; enable them")]
     NoReservations,
     #[error("Reservation {command} failed with {status}; `nvme resv-report` shows which hosts use the namespace")]

@@ -204,6 +204,9 @@ fn an_event_brings_the_new_health_at_once() {
         run_for(&mut queue, Plan::new(), second..second + 1);
         assert_eq!(queue.health(), Some(health));
     }
+    drive.fake().set_health(NvmeHealth::default());
+    run_for(&mut queue, Plan::new(), 2..20);
+    assert_eq!(queue.health().unwrap().critical_warning, 2, "a refused log page ends no warning");
 }
 
 #[test]
@@ -277,4 +280,40 @@ fn a_run_waits_for_old_writes_however_long_they_take_and_wherever_the_run_before
         connect(drive.options(FABRICS)).unwrap();
         assert_eq!(drive.fake().registrations(), (1, false), "step {step}");
     }
+}
+
+#[test]
+fn attempts_that_die_at_the_same_step_again_and_again_do_not_fill_the_list_of_keys() {
+    for step in 0..15 {
+        let drive = drive();
+        connect(drive.options(FABRICS)).unwrap();
+        for _ in 0..40 {
+            drive.fake().plan_fault(FakeFault::Disconnection, step);
+            assert!(connect(drive.options(FABRICS)).unwrap_err().contains("was lost"), "step {step}");
+            drive.fake().set_fault(None);
+        }
+        connect(drive.options(FABRICS)).unwrap();
+        assert_eq!(drive.fake().registrations(), (1, false));
+    }
+}
+
+#[test]
+fn a_controller_that_falls_silent_while_it_starts_is_lost_and_not_away() {
+    let drive = drive();
+    for (fault, text) in [(FakeFault::Silence, "was lost"), (FakeFault::Disconnection, "cannot reach")] {
+        drive.fake().set_fault(Some(fault));
+        assert!(connect(drive.options(FABRICS)).unwrap_err().contains(text));
+    }
+}
+
+#[test]
+fn an_exit_does_not_wait_for_a_late_trim() {
+    let drive = drive();
+    let queue = connect(drive.options(PCIE)).unwrap().attach(&QueueOptions::default()).unwrap();
+    let DeviceQueue::Spdk(mut queue) = queue else { panic!("it is a queue of SPDK") };
+    let (class, operation) = (nvme_plan::Class::Background, Operation::Trim { range: range(0, 1) });
+    queue.submit(Now::default(), DeviceRequest { token: Token(0), class, deadline: None, operation }).unwrap();
+    queue.prepare_exit();
+    drop(queue);
+    assert_eq!(drive.fake().take_calls(), ["deallocate"]);
 }

@@ -5,7 +5,7 @@ use crate::io_batch::IoBatch;
 use crate::superblocks::{SuperblockSearch, write_superblock};
 use arena::Arena;
 use base::{Block, BlockRange, NodeId, Random, Uuid};
-use nvme_format::contents::{DeviceContents, END_BLOCKS};
+use nvme_format::contents::END_BLOCKS;
 use nvme_format::region::{FormatPlan, RING_DEFAULT, RegionError, RegionMap, superblock_candidates};
 use nvme_format::superblock::{CLUSTER_ID_MAX, FlushMethod, Generation, Superblock, SuperblockReading};
 use nvme_plan::{Completion, DeviceError, Geometry, Plan};
@@ -60,8 +60,8 @@ pub struct Formatting {
     io: IoBatch,
     /// Looks for a superblock. `None` when the new one is being written.
     search: Option<SuperblockSearch>,
-    /// The result of `io` that has the first blocks of the namespace.
-    start: usize,
+    /// The results of `io` with both ends of the namespace, without the two outermost blocks, where superblocks may be.
+    ends: [usize; 2],
     superblock: Superblock,
 }
 
@@ -101,8 +101,9 @@ impl Formatting {
             erase(geometry.blocks, &mut io);
         }
         let search = Some(SuperblockSearch::new(superblock.blocks, &mut io));
-        let start = io.read(BlockRange::new(Block(0), END_BLOCKS));
-        Ok(Formatting { io, search, start, superblock })
+        let ends = [2, geometry.blocks - u64::from(END_BLOCKS)];
+        let ends = ends.map(|start| io.read(BlockRange::new(Block(start), END_BLOCKS - 2)));
+        Ok(Formatting { io, search, ends, superblock })
     }
 
     /// Continues as far as possible without waiting for the device. Returns the superblock at the end.
@@ -118,7 +119,7 @@ impl Formatting {
                 return Some(Err(error));
             }
             // Some file systems leave the places of the superblock empty.
-            if let DeviceContents::Foreign(_) = DeviceContents::identify(self.io.result(self.start), &[]) {
+            if self.ends.iter().any(|end| self.io.result(*end).iter().any(|byte| *byte != 0)) {
                 return Some(Err(FormatError::NotEmpty));
             }
             self.search = None;

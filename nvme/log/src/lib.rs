@@ -67,5 +67,5 @@ pub use partition::producers::{ProducerTable, Transactions};
 pub use seed::{ShardSeed, StoreSeed};
 pub use slab_pool::SlabPool;
 pub use store::Store;
-pub use superblocks::SuperblockWriter;
+pub use superblocks::{SuperblockProbe, SuperblockWriter};
 pub use view_snapshot::SavedView;

@@ -9,7 +9,7 @@ use base::{BlockRange, Now};
 use nvme_format::Superblock;
 use nvme_format::region::superblock_candidates;
 use nvme_format::superblock::{CopyBlocks, FlushMethod, SuperblockReading, choose, copies_named_at_start, read};
-use nvme_plan::{Class, Completion, DeviceError, DeviceRequest, Operation, Plan, Promise, Token};
+use nvme_plan::{Class, Completion, DeviceError, DeviceRequest, Geometry, Operation, Plan, Promise, Token};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -61,6 +61,35 @@ impl SuperblockSearch {
 
     pub fn choose(&self, io: &IoBatch) -> SuperblockReading {
         choose(self.blocks, self.readings(io)).1
+    }
+}
+
+/// Reads the superblock, and writes nothing. So a node can see whose namespace it has before it opens it.
+pub struct SuperblockProbe {
+    io: IoBatch,
+    search: SuperblockSearch,
+}
+
+impl SuperblockProbe {
+    pub fn new(geometry: &Geometry, arena: Arena) -> SuperblockProbe {
+        let mut io = IoBatch::new(arena, geometry);
+        SuperblockProbe { search: SuperblockSearch::new(geometry.blocks, &mut io), io }
+    }
+
+    /// Continues as far as possible without waiting for the device.
+    pub fn poll(&mut self, plan: &mut Plan) -> Option<Result<SuperblockReading, DeviceError>> {
+        loop {
+            match self.io.poll(plan) {
+                Err(error) => return Some(Err(error)),
+                Ok(false) => return None,
+                Ok(true) if self.search.follow_start(&mut self.io) => {}
+                Ok(true) => return Some(Ok(self.search.choose(&self.io))),
+            }
+        }
+    }
+
+    pub fn on_completion(&mut self, completion: Completion) {
+        self.io.on_completion(completion);
     }
 }
 

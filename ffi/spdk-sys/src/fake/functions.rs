@@ -3,7 +3,7 @@
 use super::drive::{FakeDrive, FakeFault};
 use super::queue::{Action, Queue};
 use super::reservations::HostId;
-use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_NO_NAMESPACE, PX_EVENT_HEALTH, PX_EVENT_REMOVED};
+use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_NO_NAMESPACE, PX_ERROR_TIMED_OUT, PX_EVENT_HEALTH, PX_EVENT_REMOVED};
 use crate::bindings::{px_completion, px_controller, px_health, px_identity, px_queue};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -72,9 +72,13 @@ pub(crate) unsafe fn px_connect(
     _host_nqn: *const c_char,
     host_id: *const u8,
     _keep_alive_ms: u32,
+    _timeout_ms: u32,
     handle: &mut *mut px_controller,
 ) -> c_int {
-    let Some(drive) = FakeDrive::current().filter(|drive| drive.fault().is_none()) else { return PX_ERROR_FAILED };
+    let Some(drive) = FakeDrive::current() else { return PX_ERROR_FAILED };
+    if let Some(fault) = drive.fault() {
+        return if fault == FakeFault::Silence { PX_ERROR_TIMED_OUT } else { PX_ERROR_FAILED };
+    }
     if ![0, drive.identity().namespace_id].contains(&namespace) {
         return PX_ERROR_NO_NAMESPACE;
     }

@@ -57,6 +57,10 @@ impl Admin {
 
     fn on_health(&mut self, health: NvmeHealth) {
         self.unanswered_since = None;
+        // A controller that refuses the log page has not taken back its warning.
+        if health == NvmeHealth::default() {
+            return;
+        }
         let before = self.health.replace(health).unwrap_or_default();
         match health.critical_warning {
             bits if bits == before.critical_warning => {}

@@ -6,7 +6,7 @@ use crate::file::TRANSFER_MAX;
 use crate::file_options::{Access, LOCK_RETRY, LOCK_WAIT};
 use crate::inventory::PciController;
 use crate::registered::{BufferCheck, RegisteredRegions};
-use crate::spdk_options::{NvmeOpenError, SpdkOptions};
+use crate::spdk_options::{COMMAND_TIMEOUT, NvmeOpenError, SpdkOptions};
 use crate::sys;
 use arena::Dma;
 use base::{BLOCK_SIZE, Random, TransportId};
@@ -16,13 +16,15 @@ use std::ops::Range;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 /// Most requests in flight on one queue.
 const IN_FLIGHT_MAX: u32 = 64;
 /// A command costs much less than a system call, so a direct write is worthwhile earlier than on a file.
 const DIRECT_WRITE_FROM: usize = 8 * 1024;
+/// A drive may take 127.5 s to stop, and as long to start (CAP.TO).
+const PCIE_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -161,13 +163,23 @@ fn connect(spdk: Spdk, options: &SpdkOptions, run: Run) -> Result<Arc<NvmeContro
         host_nqn: &options.transport.host_nqn(),
         host_id: run.host_id(),
         keep_alive: options.keep_alive,
+        timeout: if options.transport.pci_address().is_some() { PCIE_START_TIMEOUT } else { COMMAND_TIMEOUT },
     };
-    let controller = NvmeController::connect(spdk, target).map_err(|error| NvmeOpenError::Away(error.to_string()))?;
+    let controller = NvmeController::connect(spdk, target).map_err(|error| match error {
+        SpdkError::TimedOut => NvmeOpenError::Lost(error.to_string()),
+        _ => NvmeOpenError::Away(error.to_string()),
+    })?;
     let identity = *controller.identity();
+    let unusable =
+        |reason| NvmeOpenError::Unusable { reason, next: Some(identity.next_namespace_id).filter(|id| *id > 0) };
     if !identity.is_conventional {
-        Err(NvmeOpenError::CommandSet)
+        Err(unusable("it is zoned, or has another special command set; choose a conventional namespace".to_owned()))
     } else if ![512, 4096].contains(&identity.sector_bytes) || identity.metadata_bytes > 0 {
-        Err(NvmeOpenError::BlockSize { bytes: identity.sector_bytes, metadata: identity.metadata_bytes })
+        Err(unusable(format!(
+            "its blocks have {} bytes and {} bytes of metadata, and Pollux needs 512 or 4096 bytes without metadata; \
+             `nvme format` changes that, and erases the data",
+            identity.sector_bytes, identity.metadata_bytes
+        )))
     } else if identity.queue_pairs < options.queues.into() {
         Err(NvmeOpenError::TooFewQueues { offered: identity.queue_pairs, wanted: options.queues })
     } else if needs_reservation(options) && !identity.reservations {

@@ -78,6 +78,13 @@ impl SpdkNamespace {
         self.admin.as_ref()?.health()
     }
 
+    /// The process is about to end. Skips SPDK's teardown if it would wait for a command, such as a late trim.
+    pub fn prepare_exit(&self) {
+        if self.in_flight.held() > 0 {
+            self.connection.controller().abandon();
+        }
+    }
+
     /// Gives a request to SPDK. `exchange` sends it.
     fn enqueue(&mut self, mut request: DeviceRequest) -> Result<(), DeviceRequest> {
         self.buffers.assert_registered(&request.operation);

@@ -73,6 +73,14 @@ pub(super) fn take_over(
         let is_registered = |run| found.iter().any(|other| other.run() == Some(run));
         // Only a holder writes. If it still waits, it has written nothing, and the last writer is the one it waits for.
         let writer = found.iter().find(|other| other.is_holder).and_then(|holder| holder.awaited().or(holder.run()));
+        let is_stale = |other: &&Registrant| !other.is_holder && other.run() != writer;
+        let stale: Vec<_> = found.iter().filter(is_stale).filter_map(|other| Some((other.run()?, other.key))).collect();
+        // Attempts that died after their registration would fill the target's list. One of them can remove the others.
+        if let [(first, key), (_, other), ..] = stale[..] {
+            drop(commands);
+            Commands::new(connect(first)?)?.run("Acquire", NvmeCommand::Acquire { key, preempted: Some(other) })?;
+            continue;
+        }
         match writer {
             Some(writer) if !is_registered(writer) => {
                 // An interrupted abort has removed its key. Register it with its own host id, to preempt it again.
