@@ -1,12 +1,11 @@
 //! Devices that implement `nvme_plan::Namespace`.
 //!
 //! `dataplane/core` opens a device with `open`, and attaches one queue per core. `nvme/log` knows only the trait.
-//! `uring` and `threaded` work on files and block devices, and `spdk` on NVMe namespaces without the kernel.
-//! `memory` serves `--ephemeral`, `sim` is for the simulator,
-//! and `recording` records a run so that tests can replay a power cut at any moment. Invariants: a request's buffers
-//! stay with the device until the system no longer uses them, even after a timeout. Only `poll` returns completions. A
-//! flush covers all writes whose completions were returned before the flush was submitted. Tests: beside the modules,
-//! and `tests/store_suite.rs`, which runs one script on every device.
+//! `uring` and `threaded` work on files and block devices, and `spdk` on NVMe namespaces without the kernel. `memory`
+//! serves `--ephemeral`, `sim` is for the simulator, and `recording` records a run so that tests can replay a power cut
+//! at any moment. Invariants: a request's buffers stay with the device until the system no longer uses them, even after
+//! a timeout. Only `poll` returns completions. A flush covers all writes whose completions were returned before the
+//! flush was submitted. Tests: beside the modules, and `tests/store_suite.rs`, which runs one script on every device.
 #![deny(unsafe_code)]
 #![deny(unsafe_op_in_unsafe_fn)]
 

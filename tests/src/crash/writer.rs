@@ -24,7 +24,9 @@ const UNDER_WAY: usize = 5;
 const PAUSE: Duration = Duration::from_millis(2);
 /// The run fails if a writer makes no progress for this long.
 const STUCK: Duration = Duration::from_secs(90);
-const ANSWER: Duration = Duration::from_secs(20);
+/// Pollux answers when a stalled write has missed its deadline of 30 s. As in Kafka, the timeout of a request limits
+/// only the wait for replicas.
+const ANSWER: Duration = Duration::from_secs(35);
 /// Records have the real time. After a crash, a broker forgets producers whose last batch is older than
 /// producer.id.expiration.ms.
 fn wall() -> WallMillis {
