@@ -187,7 +187,8 @@ fn probe(device: &Device) -> Result<SuperblockReading, DataplaneError> {
         }
         None => probe.poll(plan),
     });
-    Ok(read.map_err(OpenError::Device)?)
+    // The last poll may have found the device lost. Then this process must not connect again.
+    Ok(device.failure().map_or(read, Err).map_err(OpenError::Device)?)
 }
 
 /// A start formats only the file of a new node. A few blocks of zeroes do not prove that a raw device is empty.

@@ -317,3 +317,11 @@ fn an_exit_does_not_wait_for_a_late_trim() {
     drop(queue);
     assert_eq!(drive.fake().take_calls(), ["deallocate"]);
 }
+
+#[test]
+fn a_queue_waits_until_the_target_has_freed_its_id() {
+    let drive = drive();
+    let device = connect(drive.options(FABRICS)).unwrap();
+    drive.fake().set_fault(Some(FakeFault::QueueIdInUse));
+    attach(&drive, &device, 0).write(range(0, 1), 1, Promise::Flushed);
+}

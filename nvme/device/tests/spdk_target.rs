@@ -1,11 +1,12 @@
 //! The device for SPDK against SPDK's own target, over TCP. These tests need the feature `spdk`.
 
 use crate::suite::{self, Rig, range};
-use nvme_plan::{DeviceError, Operation, Promise};
+use base::Now;
+use nvme_plan::{Class, DeviceError, DeviceRequest, Namespace, Operation, Promise, Token};
 use perf::nodes::nvme_target::{NvmeTarget, TargetOptions};
 use perf::nodes::{NODE_PATIENCE, TargetFault, wait};
 use pollux_nvme_device::spdk::SpdkOptions;
-use pollux_nvme_device::{DeviceOpenOptions, QueueOptions, open};
+use pollux_nvme_device::{DeviceOpenOptions, DeviceQueue, QueueOptions, open};
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
@@ -17,9 +18,13 @@ fn has_spdk() -> bool {
     has
 }
 
+fn queue(transport: &str) -> DeviceQueue {
+    let device = open(&DeviceOpenOptions::Spdk(SpdkOptions::new(transport.parse().unwrap(), 1))).unwrap();
+    device.attach(&QueueOptions::default()).unwrap()
+}
+
 fn rig(target: &NvmeTarget) -> Rig {
-    let device = open(&DeviceOpenOptions::Spdk(SpdkOptions::new(target.transport_id().parse().unwrap(), 1))).unwrap();
-    Rig::real(Box::new(device.attach(&QueueOptions::default()).unwrap()))
+    Rig::real(Box::new(queue(&target.transport_id())))
 }
 
 #[test]
@@ -67,10 +72,22 @@ fn a_run_begins_only_when_the_last_write_of_the_run_before_has_ended() {
     // These are more runs than the target has room for keys.
     (0..20).for_each(|version| rig(&target).write(range(0, 1), version, Promise::Flushed));
     target.begin(TargetFault::SlowWrites(DELAY)).unwrap();
-    let (mut old, began) = (rig(&target), Instant::now());
-    old.submit(Operation::WriteZeroes { range: range(0, 1) });
-    // The answer to this read shows that the target has the write.
-    old.read(range(1, 1));
+    // With another host NQN, SPDK does not give the old connection to the new run.
+    let DeviceQueue::Spdk(mut old) = queue(&format!("{} hostnqn:nqn.2016-06.io.spdk:old", target.transport_id()))
+    else {
+        panic!("it is a queue of SPDK")
+    };
+    let began = Instant::now();
+    for operation in [Operation::WriteZeroes { range: range(0, 1) }, Operation::Flush] {
+        let request = DeviceRequest { token: Token(0), class: Class::Commit, deadline: None, operation };
+        old.submit(Now::default(), request).unwrap();
+    }
+    // The answer to the flush shows that the target has the write.
+    wait::until("the flush", NODE_PATIENCE, || Ok((old.poll(Now::default(), 1, &mut Vec::new()) > 0).then_some(())))
+        .unwrap();
+    assert!(began.elapsed() < DELAY / 2);
+    // After an orderly shutdown, the target would abort the write by itself.
+    old.prepare_exit();
     drop(old);
     target.end(TargetFault::SlowWrites(DELAY)).unwrap();
     let mut new = rig(&target);

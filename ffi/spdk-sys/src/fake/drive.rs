@@ -31,6 +31,8 @@ pub enum FakeFault {
     Status(u16),
     /// The next command finds the queue full.
     Full,
+    /// The creation of the next queue pair fails, because its id is still in use.
+    QueueIdInUse,
     /// No I/O queue makes progress for this time.
     Stall(Duration),
     /// No queue answers any more, not even the admin queue.

@@ -126,7 +126,12 @@ pub(crate) fn px_take_health(controller: *mut px_controller, health: &mut px_hea
 }
 
 pub(crate) fn px_create_queue(parent: *mut px_controller, _: u32, requests: u32, handle: &mut *mut px_queue) -> c_int {
-    let queue = with(parent, |parent| Queue::new(Rc::clone(&parent.drive), parent.host, parent.is_fabrics, requests));
+    let drive = with(parent, |parent| Rc::clone(&parent.drive));
+    if drive.fault() == Some(FakeFault::QueueIdInUse) {
+        drive.set_fault(None);
+        return PX_ERROR_FAILED;
+    }
+    let queue = with(parent, |parent| Queue::new(drive, parent.host, parent.is_fabrics, requests));
     *handle = new_handle();
     QUEUES.with_borrow_mut(|all| all.insert(handle.addr(), queue));
     0

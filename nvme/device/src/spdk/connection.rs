@@ -25,6 +25,10 @@ const IN_FLIGHT_MAX: u32 = 64;
 const DIRECT_WRITE_FROM: usize = 8 * 1024;
 /// A drive may take 127.5 s to stop, and as long to start (CAP.TO).
 const PCIE_START_TIMEOUT: Duration = Duration::from_secs(300);
+/// SPDK gives a new queue pair the id of one that was just destroyed, such as that of the reservation commands. A
+/// target refuses the id until it has noticed that end. So the creation is repeated for this long, with these pauses.
+const QUEUE_ID_WAIT: Duration = Duration::from_secs(1);
+const QUEUE_ID_RETRY: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -94,8 +98,13 @@ impl Connection {
     /// SPDK's pool of request objects is large enough for `IN_FLIGHT_MAX` transfers of the largest size.
     pub(super) fn create_queue(&self) -> Result<QueuePair, SpdkError> {
         let requests = IN_FLIGHT_MAX * requests_per_transfer(self.controller.identity());
-        let created = QueuePair::create(&self.controller, IN_FLIGHT_MAX, requests);
-        created.inspect_err(|error| self.fail(DeviceError::Gone, error))
+        let (began, is_fabrics) = (Instant::now(), self.options.transport.pci_address().is_none());
+        loop {
+            match QueuePair::create(&self.controller, IN_FLIGHT_MAX, requests) {
+                Err(_) if is_fabrics && began.elapsed() < QUEUE_ID_WAIT => std::thread::sleep(QUEUE_ID_RETRY),
+                created => return created.inspect_err(|error| self.fail(DeviceError::Gone, error)),
+            }
+        }
     }
 
     /// Ends the use of the namespace on all cores. Only the first reason counts.
