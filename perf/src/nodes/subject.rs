@@ -86,7 +86,9 @@ impl Pollux {
             target: None,
         };
         if options.nvme_tcp {
-            pollux.format_on(NvmeTarget::start_new(TargetOptions::default())?)?;
+            // `data.size` limits only a file, so the target must have that size.
+            let (size, usual) = (settings::NodeConfig::laptop(&options.own)?.data.size, TargetOptions::default());
+            pollux.format_on(NvmeTarget::start_new(TargetOptions { bytes: size.unwrap_or(usual.bytes), ..usual })?)?;
         }
         Ok(pollux)
     }
