@@ -5,6 +5,7 @@ use crate::nodes::{BrokerProcess, Result};
 use crate::process::{self, PausedProcesses, Usage};
 use crate::producer_test::ProduceSummary;
 use std::collections::BTreeSet;
+use std::fmt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -101,6 +102,14 @@ pub struct Spread {
     pub max: f64,
 }
 
+/// Prints "median (min to max)". The width applies to the median, and the precision to all three.
+impl fmt::Display for Spread {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Spread { median, min, max }, width, digits) = (self, f.width().unwrap_or(0), f.precision().unwrap_or(0));
+        write!(f, "{median:width$.digits$} ({min:.digits$} to {max:.digits$})")
+    }
+}
+
 pub fn spread(numbers: &[f64]) -> Option<Spread> {
     let mut sorted = numbers.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -111,7 +120,7 @@ pub fn spread(numbers: &[f64]) -> Option<Spread> {
     Some(Spread { median, min, max })
 }
 
-/// Compares pairs of windows, Apache Kafka first. Returns the values and the ratio Pollux / Kafka for each figure.
+/// Compares pairs of windows, the reference first. Returns the values and the ratio Pollux / reference for each figure.
 pub fn table(pairs: &[(MeasuredWindow, MeasuredWindow)]) -> Vec<Comparison> {
     let Some((first, _)) = pairs.first() else { return Vec::new() };
     let names: Vec<&'static str> = first.figures().iter().map(|(name, _)| *name).collect();
@@ -133,6 +142,13 @@ pub struct Comparison {
     pub ratio: Spread,
 }
 
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Comparison { name, reference, subject, ratio } = self;
+        write!(f, "{name:14} reference {reference:9.3}  pollux {subject:9.3}  ratio {ratio:.3}")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -141,6 +157,7 @@ mod tests {
     fn the_spread_of_numbers_in_any_order() {
         assert_eq!(spread(&[3.0, 1.0, 2.0]), Some(Spread { median: 2.0, min: 1.0, max: 3.0 }));
         assert_eq!(spread(&[4.0, 1.0]), Some(Spread { median: 2.5, min: 1.0, max: 4.0 }));
+        assert_eq!(format!("{:4.1}", spread(&[4.0, 1.0]).unwrap()), " 2.5 (1.0 to 4.0)");
         assert_eq!(spread(&[]), None);
         assert!(table(&[]).is_empty());
     }

@@ -4,7 +4,13 @@ use std::process::Command;
 
 #[test]
 fn every_program_says_how_it_is_used() {
-    for program in [env!("CARGO_BIN_EXE_commits"), env!("CARGO_BIN_EXE_compare"), env!("CARGO_BIN_EXE_counting")] {
+    for program in [
+        env!("CARGO_BIN_EXE_builds"),
+        env!("CARGO_BIN_EXE_commits"),
+        env!("CARGO_BIN_EXE_compare"),
+        env!("CARGO_BIN_EXE_counting"),
+        env!("CARGO_BIN_EXE_nvme"),
+    ] {
         let output = Command::new(program).arg("--help").output().expect("the program was built");
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && text.contains("Usage: "), "{program}: {text}");

@@ -146,10 +146,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
         };
         let (reference, subject) = (of(&|pair| pair.0[at])?, of(&|pair| pair.1[at])?);
         let ratio = of(&|pair| pair.1[at] / pair.0[at])?;
-        println!(
-            "  {name:6} kafka {:8.0} us  pollux {:8.0} us  ratio {:.3} ({:.3} to {:.3})",
-            reference.median, subject.median, ratio.median, ratio.min, ratio.max
-        );
+        println!("  {name:6} kafka {:8.0} us  pollux {:8.0} us  ratio {ratio:.3}", reference.median, subject.median);
         held &= *name != "p99" || ratio.median <= arguments.ratio_max;
     }
     println!("  p99 at most {} x Kafka's: {}", arguments.ratio_max, if held { "held" } else { "MISSED" });

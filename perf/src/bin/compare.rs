@@ -5,7 +5,7 @@
 use base::Durability;
 use clap::Parser;
 use perf::awake_cores::AwakeCores;
-use perf::compare::{self, Comparison, MeasuredWindow, Spread, spread};
+use perf::compare::{self, Comparison, MeasuredWindow, spread};
 use perf::floor::{self, IdealBroker};
 use perf::nodes::reference::Kafka;
 use perf::nodes::subject::Pollux;
@@ -384,8 +384,8 @@ fn measure(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -> Res
             }
         }
     }
-    if let Some(Spread { median, min, max }) = spread(&ideals) {
-        println!("  p99 ms of a broker that only wakes up and writes: {median:.3} ({min:.3} to {max:.3})");
+    if let Some(ideal) = spread(&ideals) {
+        println!("  p99 ms of a broker that only wakes up and writes: {ideal:.3}");
     }
     if dropped > 0 {
         println!("  {dropped} pairs were dropped because others took more than 1 % of a core");
@@ -407,20 +407,7 @@ fn measure(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -> Res
 fn run_scenario(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -> Result<usize> {
     println!("{} ({})", scenario.name, scenario.settings.join(", "));
     let rows = measure(arguments, scenario, pair)?;
-    for Comparison { name, reference, subject, ratio } in &rows {
-        println!(
-            "  {name:14} reference {:9.3} ({:.3} to {:.3})  pollux {:9.3} ({:.3} to {:.3})  ratio {:.3} ({:.3} to {:.3})",
-            reference.median,
-            reference.min,
-            reference.max,
-            subject.median,
-            subject.min,
-            subject.max,
-            ratio.median,
-            ratio.min,
-            ratio.max,
-        );
-    }
+    rows.iter().for_each(|row| println!("  {row}"));
     let mut missed = 0;
     for target in scenario.targets {
         let (text, held) = target.check(&rows).unwrap_or_else(|| ("no undisturbed pair to judge by".to_owned(), false));

@@ -11,6 +11,7 @@ use nvme_device::{DeviceOpenOptions, QueueOptions};
 use nvme_plan::{Class, DeviceRequest, Namespace, Operation, Plan, Promise, Token};
 use perf::client::{Connection, produce_request};
 use perf::compare::spread;
+use perf::nodes::memory_file::MemoryFile;
 use perf::nodes::nvme_target::{NvmeTarget, TargetOptions};
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, Result, TargetFault, process, wait};
@@ -21,6 +22,8 @@ use wire::messages::ProduceRequest;
 /// The CPU of this program, of SPDK's perf program, and of the node.
 const CPU: usize = 1;
 const WINDOW: Duration = Duration::from_secs(2);
+/// Size of a drive. It holds all records of two windows.
+const DRIVE_BYTES: u64 = 1 << 30;
 const TOPIC: &str = "nvme";
 /// Sums that an estimate draws.
 const DRAWS: usize = 1_000_000;
@@ -79,22 +82,18 @@ impl Table {
 
     fn print(&self) {
         for (name, pairs) in &self.0 {
-            let show = |figure: fn(&(f64, f64)) -> f64, digits: usize| {
-                let all = spread(&pairs.iter().map(figure).collect::<Vec<_>>()).expect("a row has a pair");
-                format!("{:.digits$} ({:.digits$} to {:.digits$})", all.median, all.min, all.max)
+            let of = |figure: fn(&(f64, f64)) -> f64| {
+                spread(&pairs.iter().map(figure).collect::<Vec<_>>()).expect("a row has a pair")
             };
-            let (one, other, ratio) = (show(|pair| pair.0, 0), show(|pair| pair.1, 0), show(|pair| pair.0 / pair.1, 2));
-            println!("{name}: {one} against {other}, ratio {ratio}");
+            let (one, other, ratio) = (of(|pair| pair.0), of(|pair| pair.1), of(|pair| pair.0 / pair.1));
+            println!("{name}: {one:.0} against {other:.0}, ratio {ratio:.2}");
         }
     }
 }
 
-/// A target whose whole namespace has been written, so that no measurement pays for new pages.
-fn warm_target() -> Result<NvmeTarget> {
-    let mut target =
-        NvmeTarget::start_new(TargetOptions { bytes: 128 << 20, polls: true, ..TargetOptions::default() })?;
-    own_writes(&mut target, 32, Promise::Accepted)?;
-    Ok(target)
+/// A target as in production: it polls, and its drive has all its blocks.
+fn target() -> Result<NvmeTarget> {
+    NvmeTarget::start_new(TargetOptions { bytes: DRIVE_BYTES, polls: true, is_filled: true, ..Default::default() })
 }
 
 /// Writes consecutive blocks for a `WINDOW`, with `depth` writes in flight.
@@ -146,7 +145,7 @@ fn spdks_writes(target: &mut NvmeTarget, depth: usize) -> Result<[f64; 3]> {
 }
 
 fn writes(pairs: usize, table: &mut Table) -> Result<()> {
-    let target = &mut warm_target()?;
+    let target = &mut target()?;
     for _ in 0..pairs {
         let plain = own_writes(target, 1, Promise::Accepted)?;
         let [p50, p99, _] = spdks_writes(target, 1)?;
@@ -159,11 +158,11 @@ fn writes(pairs: usize, table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// Starts a node with one topic, on a target of its own or else with the data directory of the options.
+/// Starts a node with one topic, on a target of its own or else on the device that the options name.
 fn node(options: BrokerOptions, on_target: bool) -> Result<Pollux> {
     let mut node = Pollux::prepare(&options)?;
     if on_target {
-        node.format_on(NvmeTarget::start_new(TargetOptions { polls: true, ..TargetOptions::default() })?)?;
+        node.format_on(target()?)?;
     }
     node.start()?;
     perf::topics::prepare_topic(node.address(), TOPIC, 1, &[])?;
@@ -208,6 +207,12 @@ fn returns(pairs: usize, table: &mut Table) -> Result<()> {
     Ok(())
 }
 
+/// Measures the node when its caches are full. Until then it takes new pages, unlike a node on hugepages.
+fn warm_latencies(node: &Pollux) -> Result<Latencies> {
+    produce_latencies(node)?;
+    produce_latencies(node)
+}
+
 /// Sends one request at a time for a `WINDOW`.
 fn produce_latencies(node: &Pollux) -> Result<Latencies> {
     let (mut connection, request) = (Connection::open(node.address(), NODE_PATIENCE)?, request());
@@ -225,19 +230,23 @@ fn produce_latencies(node: &Pollux) -> Result<Latencies> {
 /// stands in for the drive: both put the block into memory. The same sum with a flush predicts a real node on the
 /// target, and so tests the method.
 fn estimate(pairs: usize, table: &mut Table) -> Result<()> {
-    let data = std::path::PathBuf::from(format!("/dev/shm/pollux-estimate-{}", std::process::id()));
     for _ in 0..pairs {
-        let own = vec!["durability=cache".to_owned(), "size=2GiB".to_owned()];
-        let mut in_memory = node(BrokerOptions { own, data: Some(data.clone()), ..BrokerOptions::default() }, false)?;
-        let rest = produce_latencies(&in_memory);
+        let file = MemoryFile::new(DRIVE_BYTES)?;
+        file.fill()?;
+        let own = vec![
+            "durability=cache".to_owned(),
+            format!("device={}", file.path().display()),
+            format!("size={DRIVE_BYTES}"),
+        ];
+        let mut in_memory = node(BrokerOptions { own, ..BrokerOptions::default() }, false)?;
+        let rest = warm_latencies(&in_memory)?;
         in_memory.stop()?;
-        std::fs::remove_dir_all(&data)?;
-        let (rest, mut target) = (rest?, warm_target()?);
+        let mut target = target()?;
         let write = own_writes(&mut target, 1, Promise::Accepted)?;
         let flushed = own_writes(&mut target, 1, Promise::Flushed)?;
         drop(target);
         let mut real = node(BrokerOptions::default(), true)?;
-        let (measured, sum, predicted) = (produce_latencies(&real)?, rest.plus(&write), rest.plus(&flushed));
+        let (measured, sum, predicted) = (warm_latencies(&real)?, rest.plus(&write), rest.plus(&flushed));
         real.stop()?;
         table.add("all but the device, p99 against p50 in us", rest.percentile(99), rest.percentile(50));
         table.add("one write, p99 against p50 in us", write.percentile(99), write.percentile(50));

@@ -66,6 +66,8 @@ pub struct BrokerOptions {
     pub prefix: Vec<String>,
     /// JVM options for Apache Kafka. By default, the options give a short start time.
     pub jvm_options: Option<Vec<String>>,
+    /// The executable of Pollux. By default it is that of `subject::program`.
+    pub program: Option<PathBuf>,
     /// Settings of Pollux as `KEY=VALUE`.
     pub own: Vec<String>,
     /// The port of a second listener with the name OTHER.

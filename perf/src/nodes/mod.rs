@@ -3,6 +3,7 @@
 mod broker;
 mod error;
 pub mod java;
+pub mod memory_file;
 pub mod nvme_target;
 pub mod process;
 pub mod reference;

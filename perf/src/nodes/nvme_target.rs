@@ -4,11 +4,11 @@
 
 use super::broker::{NODE_PATIENCE, Scratch, TargetFault, free_ports};
 use super::error::Result;
+use super::memory_file::MemoryFile;
 use super::process::{self, Process, prefixed};
 use super::wait;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -26,11 +26,13 @@ pub struct TargetOptions {
     pub polls: bool,
     /// Allows `TargetFault::SlowWrites`. It needs a target that polls.
     pub delays: bool,
+    /// See `MemoryFile::fill`.
+    pub is_filled: bool,
 }
 
 impl Default for TargetOptions {
     fn default() -> TargetOptions {
-        TargetOptions { bytes: 8 << 30, sector_bytes: 4096, polls: false, delays: false }
+        TargetOptions { bytes: 8 << 30, sector_bytes: 4096, polls: false, delays: false, is_filled: false }
     }
 }
 
@@ -38,7 +40,7 @@ pub struct NvmeTarget {
     options: TargetOptions,
     process: Option<Process>,
     scratch: Scratch,
-    file: PathBuf,
+    file: MemoryFile,
     port: u16,
 }
 
@@ -53,8 +55,10 @@ impl NvmeTarget {
     /// Starts a target with an empty namespace.
     pub fn start_new(options: TargetOptions) -> Result<NvmeTarget> {
         let (scratch, port) = (Scratch::new("target")?, free_ports(1)?[0]);
-        let file = PathBuf::from(format!("/dev/shm/pollux-target-{}-{port}", std::process::id()));
-        File::create(&file)?.set_len(options.bytes)?;
+        let file = MemoryFile::new(options.bytes)?;
+        if options.is_filled {
+            file.fill()?;
+        }
         let mut target = NvmeTarget { options, process: None, scratch, file, port };
         target.start()?;
         Ok(target)
@@ -95,7 +99,7 @@ impl NvmeTarget {
             None => Ok(self.call("framework_wait_init", Value::Null).ok()),
         })?;
         self.process = Some(process);
-        let (file, sector) = (&self.file, self.options.sector_bytes);
+        let (file, sector) = (self.file.path(), self.options.sector_bytes);
         let aio = json!({"name": "file", "filename": file, "block_size": sector, "uuid": UUID, "fallocate": true});
         self.call("bdev_aio_create", aio)?;
         if self.options.delays {
@@ -146,11 +150,5 @@ impl NvmeTarget {
             Ok(answer) if answer.get("error").is_none() => Ok(()),
             _ => Err(format!("{method}: {line}\n{}", process::tail(&self.scratch.path().join("log"))).into()),
         }
-    }
-}
-
-impl Drop for NvmeTarget {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.file);
     }
 }

@@ -34,13 +34,7 @@ pub struct Pollux {
 /// The executable: POLLUX_BIN, or `pollux` beside this program.
 pub fn program() -> Result<PathBuf> {
     if let Some(named) = std::env::var_os("POLLUX_BIN") {
-        let path = PathBuf::from(named);
-        return if path.is_file() {
-            // The processes of the node are found by this path.
-            Ok(path.canonicalize()?)
-        } else {
-            Err(format!("POLLUX_BIN: {} is no file", path.display()).into())
-        };
+        return executable(named.as_ref()).map_err(|error| format!("POLLUX_BIN: {error}").into());
     }
     let own = std::env::current_exe()?;
     let beside = own.with_file_name("pollux");
@@ -49,6 +43,11 @@ pub fn program() -> Result<PathBuf> {
     }
     Err(format!("no executable at {}: build it (cargo build -p pollux) or name it in POLLUX_BIN", beside.display())
         .into())
+}
+
+/// Returns the absolute path, by which the processes of the node are found.
+fn executable(path: &Path) -> Result<PathBuf> {
+    if path.is_file() { Ok(path.canonicalize()?) } else { Err(format!("{} is no file", path.display()).into()) }
 }
 
 impl Pollux {
@@ -79,7 +78,7 @@ impl Pollux {
             process: None,
             prefix: options.prefix.clone(),
             own: [vec![format!("metrics=\"127.0.0.1:{metrics}\"")], options.own.clone()].concat(),
-            program: program()?,
+            program: options.program.as_deref().map_or_else(program, executable)?,
             listens: options.second_listener.is_none(),
             wished: options.own.clone(),
             data,
