@@ -5,7 +5,7 @@ use crate::cpus::{CpuPlan, lanes_to_format};
 use crate::options::{DataplaneError, DataplaneOptions, system};
 use arena::{Arena, ArenaSize, SharedPages};
 use base::counters::{self, Words};
-use base::{CoreId, DeviceName, FileError, NodeId, Now, Random, RepeatedEvents, Uuid};
+use base::{CoreId, DeviceName, Durability, FileError, NodeId, Now, Random, RepeatedEvents, Uuid};
 use net::kernel_socket::Waker;
 use nvme_device::spdk::{NvmeOpenError, SpdkOptions};
 use nvme_device::{Access, Device, DeviceOpenError, DeviceOpenOptions, DeviceQueue, QueueOptions, Wake};
@@ -221,7 +221,8 @@ fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16, access: Acces
         settings::IoEngine::Threads => nvme_device::Engine::Threaded,
     };
     if options.namespace.is_raw() {
-        file.trims = true;
+        // Linux makes a write to the page cache wait for a discard, and the loop does those writes itself.
+        file.trims = data.durability == Durability::Flush;
         return Ok(nvme_device::open(&DeviceOpenOptions::File { file, engine })?);
     }
     if options.has_run && is_lost(&file.path) {

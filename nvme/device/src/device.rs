@@ -5,6 +5,7 @@ use crate::file::NamespaceFile;
 use crate::file_options::FileOptions;
 use crate::memory::{MemoryDisk, MemoryNamespace};
 use crate::open_error::DeviceOpenError;
+use crate::separate_trims::SeparateTrims;
 use crate::spdk::{Connection, SpdkNamespace, SpdkOptions};
 use crate::threaded::ThreadedNamespace;
 #[cfg(target_os = "linux")]
@@ -46,10 +47,10 @@ pub enum DeviceOpenOptions {
 pub struct QueueOptions {
     /// With SPDK, the queue of core 0 also polls the admin queue.
     pub core: CoreId,
-    /// Wakes the core's loop if a request completes while it sleeps. Only the I/O thread uses it. With io_uring, the
+    /// Wakes the core's loop if a request completes while it sleeps. Only I/O threads use it. With io_uring, the
     /// loop watches `wake_descriptor`.
     pub wake: Option<Wake>,
-    /// CPUs for the worker threads of io_uring, or for the I/O thread. Empty: any.
+    /// CPUs for the worker threads of io_uring, and for I/O threads. Empty: any.
     pub worker_cpus: Vec<usize>,
 }
 
@@ -129,13 +130,17 @@ impl Device {
             Kind::Spdk(connection) => SpdkNamespace::attach(connection.clone(), options.core == CoreId(0))
                 .map(DeviceQueue::Spdk)
                 .map_err(io::Error::other),
-            #[cfg(target_os = "linux")]
-            Kind::File { file, engine: Chosen::Uring } => {
-                UringNamespace::attach(file.clone(), &options.worker_cpus).map(DeviceQueue::Uring)
-            }
-            Kind::File { file, engine: Chosen::Threaded } => {
-                ThreadedNamespace::start(file.clone(), options.wake.clone(), &options.worker_cpus)
-                    .map(DeviceQueue::Threaded)
+            Kind::File { file, engine } => {
+                let thread = || ThreadedNamespace::start(file.clone(), options.wake.clone(), &options.worker_cpus);
+                let main = match engine {
+                    #[cfg(target_os = "linux")]
+                    Chosen::Uring => DeviceQueue::Uring(UringNamespace::attach(file.clone(), &options.worker_cpus)?),
+                    Chosen::Threaded => DeviceQueue::Threaded(thread()?),
+                };
+                Ok(match file.geometry().trims {
+                    true => DeviceQueue::Trimming(Box::new(SeparateTrims::new(main, thread()?))),
+                    false => main,
+                })
             }
         }
     }
@@ -211,6 +216,8 @@ pub enum DeviceQueue {
     Memory(MemoryNamespace),
     Spdk(SpdkNamespace),
     Threaded(ThreadedNamespace),
+    /// A file or block device with `Geometry::trims`.
+    Trimming(Box<SeparateTrims<DeviceQueue, ThreadedNamespace>>),
     #[cfg(target_os = "linux")]
     Uring(UringNamespace),
 }
@@ -221,6 +228,7 @@ macro_rules! each {
             DeviceQueue::Memory($inner) => $call,
             DeviceQueue::Spdk($inner) => $call,
             DeviceQueue::Threaded($inner) => $call,
+            DeviceQueue::Trimming($inner) => $call,
             #[cfg(target_os = "linux")]
             DeviceQueue::Uring($inner) => $call,
         }
@@ -232,6 +240,7 @@ impl DeviceQueue {
         match self {
             DeviceQueue::Memory(_) | DeviceQueue::Spdk(_) => Counts::default(),
             DeviceQueue::Threaded(queue) => queue.counts(),
+            DeviceQueue::Trimming(queue) => queue.main().counts(),
             #[cfg(target_os = "linux")]
             DeviceQueue::Uring(queue) => queue.counts(),
         }
@@ -242,6 +251,7 @@ impl DeviceQueue {
     pub fn wake_descriptor(&self) -> Option<std::os::fd::BorrowedFd<'_>> {
         match self {
             DeviceQueue::Uring(queue) => Some(queue.wake_descriptor()),
+            DeviceQueue::Trimming(queue) => queue.main().wake_descriptor(),
             DeviceQueue::Memory(_) | DeviceQueue::Spdk(_) | DeviceQueue::Threaded(_) => None,
         }
     }

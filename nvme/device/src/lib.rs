@@ -26,6 +26,7 @@ pub mod memory;
 mod open_error;
 pub mod recording;
 mod registered;
+mod separate_trims;
 pub mod sim;
 pub mod spdk;
 mod spdk_options;

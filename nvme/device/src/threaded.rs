@@ -1,6 +1,6 @@
 //! The device for systems that refuse io_uring. Each queue has a thread that carries out its requests with blocking
 //! calls, the most urgent class first. The loop and the thread exchange messages through two bounded channels, which
-//! never block the loop.
+//! never block the loop. Both engines also have such a queue for their trims (`separate_trims`).
 #![allow(unsafe_code)]
 
 use crate::check::range_of;
@@ -58,7 +58,7 @@ enum Task {
     Flush,
     Evict { at: u64 },
     WriteZeroes { at: u64, bytes: u64 },
-    PunchHole { at: u64, bytes: u64 },
+    Trim { at: u64, bytes: u64 },
     Grow { at: u64, bytes: u64 },
     Fill { at: u64, bytes: u64 },
 }
@@ -214,7 +214,7 @@ fn carry_out(file: &NamespaceFile, flusher: &File, task: Task) -> Outcome {
         Task::Flush => flusher.sync_data(),
         Task::Evict { at } => sys::evict(file.descriptor(), at),
         Task::WriteZeroes { at, bytes } => sys::write_pieces(file.descriptor(), &zero_pieces(bytes), at, false),
-        Task::PunchHole { at, bytes } => sys::punch_hole(file.descriptor(), at, bytes),
+        Task::Trim { at, bytes } => sys::trim(file.descriptor(), at, bytes),
         Task::Grow { at, bytes } => {
             sys::allocate(file.descriptor(), at, bytes)?;
             // The growth must survive a power cut once it is complete.
@@ -243,7 +243,7 @@ fn task_of(operation: &mut Operation, fills: bool) -> Task {
         Operation::Flush => Task::Flush,
         Operation::Evict { from } => Task::Evict { at: from.0 * BLOCK_SIZE as u64 },
         Operation::WriteZeroes { range } => Task::WriteZeroes { at, bytes: range.bytes() },
-        Operation::Trim { range } => Task::PunchHole { at, bytes: range.bytes() },
+        Operation::Trim { range } => Task::Trim { at, bytes: range.bytes() },
         // For file systems without `fallocate`.
         Operation::Grow { range } if fills => Task::Fill { at, bytes: range.bytes() },
         Operation::Grow { range } => Task::Grow { at, bytes: range.bytes() },

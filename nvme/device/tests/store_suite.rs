@@ -1,8 +1,10 @@
 //! Runs the store suite on every device.
 
+use crate::loops::Loop;
 use crate::suite;
 
 use base::{BLOCK_SIZE, Random};
+use nvme_plan::{Operation, Promise};
 use pollux_nvme_device::{
     DeviceOpenOptions, Engine, FileOptions, Latency, MemoryDisk, Overlap, QueueOptions, SimDisk, SimOptions, open,
 };
@@ -78,5 +80,36 @@ fn uring_on_tmpfs() {
     match uring_here() {
         Some(engine) if directory.is_dir() => suite::run_all(|blocks| on_file(directory, engine, true, blocks)),
         _ => println!("skipped: no tmpfs at {} or no io_uring", directory.display()),
+    }
+}
+
+/// The number of sectors that Linux has discarded on a block device: field 14 of its statistics.
+fn discarded_sectors(device: &Loop) -> u64 {
+    let statistics = std::fs::read_to_string(format!("{}/stat", device.0.replace("/dev/", "/sys/block/"))).unwrap();
+    statistics.split_whitespace().nth(13).unwrap().parse().unwrap()
+}
+
+/// To punch a hole into a block device would make the drive write zeroes.
+#[test]
+fn a_trim_of_a_block_device_is_a_discard() {
+    let backing = std::env::temp_dir().join(format!("pollux-suite-discard-{}", std::process::id()));
+    std::fs::File::create(&backing).unwrap().set_len(8 << 20).unwrap();
+    let attached = Loop::attach(&backing);
+    std::fs::remove_file(&backing).unwrap();
+    let Some(device) = attached else { return println!("skipped: no loop device can be attached here") };
+    for engine in [Engine::Threaded].into_iter().chain(uring_here()) {
+        let file = FileOptions { trims: true, ..FileOptions::new(&device.0) };
+        let opened = open(&DeviceOpenOptions::File { file, engine }).unwrap();
+        if !opened.geometry().trims {
+            return println!("skipped: the file system behind the loop device cannot discard");
+        }
+        let mut rig = Rig::real(Box::new(opened.attach(&QueueOptions::default()).unwrap()));
+        let (before, trimmed) = (discarded_sectors(&device), suite::range(256, 512));
+        rig.write(suite::range(255, 514), 1, Promise::Flushed);
+        assert_eq!(rig.run(Operation::Trim { range: trimmed }).1, Ok(()));
+        assert_eq!(discarded_sectors(&device) - before, trimmed.bytes() / 512, "{engine:?}");
+        for neighbour in [255, 768].map(|block| suite::range(block, 1)) {
+            assert!(rig.read(neighbour)[..] == rig.pattern(neighbour, 1)[..], "{engine:?}");
+        }
     }
 }

@@ -208,15 +208,7 @@ pub trait Namespace {
     /// Submits requests of the plan until it is empty or too many are in flight. Returns the number of requests.
     /// Devices that can do it with one system call or doorbell override this.
     fn submit_plan(&mut self, now: Now, plan: &mut Plan) -> usize {
-        let mut taken = 0;
-        while let Some(request) = plan.pop_front() {
-            if let Err(refused) = self.submit(now, request) {
-                plan.push_front(refused);
-                break;
-            }
-            taken += 1;
-        }
-        taken
+        submit_each(self, now, plan)
     }
 
     /// Moves at most `budget` completions into `completions`, and returns their number.
@@ -250,4 +242,17 @@ pub trait Namespace {
     fn dma(&self) -> Option<Arc<dyn Dma>> {
         None
     }
+}
+
+/// Does what `Namespace::submit_plan` must do, with one `submit` for each request.
+pub fn submit_each(queue: &mut (impl Namespace + ?Sized), now: Now, plan: &mut Plan) -> usize {
+    let mut taken = 0;
+    while let Some(request) = plan.pop_front() {
+        if let Err(refused) = queue.submit(now, request) {
+            plan.push_front(refused);
+            break;
+        }
+        taken += 1;
+    }
+    taken
 }

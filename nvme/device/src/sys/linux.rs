@@ -2,6 +2,7 @@
 
 use rustix::fs::{FallocateFlags, IFlags, OFlags};
 use rustix::io::{IoSlice, ReadWriteFlags};
+use rustix::ioctl::{Opcode, Setter, ioctl, opcode};
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
@@ -80,6 +81,18 @@ pub(crate) fn evict(file: &File, at: u64) -> io::Result<()> {
 pub(crate) fn punch_hole(file: &File, at: u64, bytes: u64) -> io::Result<()> {
     let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
     Ok(rustix::io::retry_on_intr(|| rustix::fs::fallocate(file, flags, at, bytes))?)
+}
+
+/// Tells a block device that the bytes are not needed (discard), or frees them in a file. To punch a hole into a block
+/// device would make the drive write zeroes.
+#[allow(unsafe_code)]
+pub(crate) fn trim(file: &File, at: u64, bytes: u64) -> io::Result<()> {
+    const BLKDISCARD: Opcode = opcode::none(0x12, 119);
+    if !file.metadata()?.file_type().is_block_device() {
+        return punch_hole(file, at, bytes);
+    }
+    // SAFETY: BLKDISCARD only reads its argument, which is the start and the length as two u64.
+    Ok(unsafe { ioctl(file, Setter::<BLKDISCARD, [u64; 2]>::new([at, bytes])) }?)
 }
 
 /// Allocates space for the bytes, and extends the file if necessary.

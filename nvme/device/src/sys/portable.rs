@@ -52,6 +52,8 @@ pub(crate) fn punch_hole(file: &File, at: u64, bytes: u64) -> io::Result<()> {
     write_pieces(file, &crate::zeroes::zero_pieces(bytes), at, false)
 }
 
+pub(crate) use punch_hole as trim;
+
 pub(crate) fn allocate(_file: &File, _at: u64, _bytes: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }

@@ -2,7 +2,7 @@
 //!
 //! Each request has at most two entries in the ring, so the ring is never full before the queue is. Reads and writes
 //! are first sent with RWF_NOWAIT. If one would have to wait, the kernel returns it. It is then counted as punted and
-//! sent again, for a worker thread. Flushes, growths and trims always run in worker threads. A write with
+//! sent again, for a worker thread. Flushes and growths always run in worker threads. A write with
 //! `Promise::Flushed` and its flush are a chain of two entries, and the kernel answers once for both.
 #![allow(unsafe_code)]
 
@@ -124,7 +124,6 @@ impl UringNamespace {
             Operation::Flush
                 | Operation::Write { promise: Promise::Flushed, .. }
                 | Operation::Evict { .. }
-                | Operation::Trim { .. }
                 | Operation::Grow { .. }
         );
         self.counts.worker_operations += u64::from(waits);

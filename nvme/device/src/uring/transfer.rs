@@ -178,10 +178,7 @@ impl Transfer {
                 // The length 0 stands for the rest of the file.
                 opcode::Fadvise::new(TRANSFERS, 0, libc::POSIX_FADV_DONTNEED).offset(from.0 * BLOCK_SIZE as u64).build()
             }
-            Operation::Trim { range } => {
-                let mode = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE;
-                opcode::Fallocate::new(TRANSFERS, range.bytes()).offset(at).mode(mode).build()
-            }
+            Operation::Trim { .. } => unreachable!("`SeparateTrims` gives trims to a thread"),
         }
     }
 
