@@ -9,10 +9,10 @@ use crate::{Result, subject, wait};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command;
 
-/// The files are those of `../guest/prepare`.
+/// The files are those of `../guest/prepare`. The IOMMU has the narrowest addresses that Intel builds.
 const MACHINE: &str = "-machine q35,accel=tcg,kernel-irqchip=split -cpu max -smp 2 -m 3072 -nodefaults -no-reboot \
     -display none -serial stdio -monitor unix:monitor,server,nowait -kernel kernel -initrd initrd \
-    -device intel-iommu,intremap=on,aw-bits=48 -drive file=metadata,format=raw,if=virtio \
+    -device intel-iommu,intremap=on,aw-bits=39 -drive file=metadata,format=raw,if=virtio \
     -drive file=namespace,format=raw,if=none,id=namespace,discard=unmap -device pcie-root-port,id=bay \
     -device nvme,id=nvme,bus=bay,drive=namespace,serial=POLLUX-GUEST";
 

@@ -41,7 +41,7 @@ impl Region {
     pub fn anonymous(bytes: usize) -> io::Result<Region> {
         let len = whole_blocks(bytes)
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "a region needs at least one byte"))?;
-        Region::map(len, MapFlags::empty())
+        Region::map(0, len, MapFlags::empty())
     }
 
     /// Memory that a device may read and write. It is aligned to `HUGEPAGE`, and a multiple of that long. It keeps its
@@ -54,9 +54,16 @@ impl Region {
         Ok(region)
     }
 
+    /// A device on PCIe uses the virtual addresses of the process, and some IOMMUs translate only 39 bits. The system
+    /// would choose addresses of 47 bits. So these regions ask for places below 2^39, from the top down. DPDK takes its
+    /// own from the bottom up.
     #[cfg(target_os = "linux")]
     fn hugepages(len: usize) -> io::Result<Region> {
-        Region::map(len, MapFlags::HUGETLB | MapFlags::HUGE_2MB | MapFlags::POPULATE).map_err(|error| {
+        use std::sync::atomic::{AtomicUsize, Ordering};
+        const IOMMU_ADDRESS_END: usize = 1 << 39;
+        static TAKEN: AtomicUsize = AtomicUsize::new(0);
+        let hint = IOMMU_ADDRESS_END.saturating_sub(TAKEN.fetch_add(len, Ordering::Relaxed)).saturating_sub(len);
+        Region::map(hint, len, MapFlags::HUGETLB | MapFlags::HUGE_2MB | MapFlags::POPULATE).map_err(|error| {
             io::Error::new(error.kind(), "too few hugepages are free; raise vm.nr_hugepages as nvme/SPDK.md says")
         })
     }
@@ -74,10 +81,11 @@ impl Region {
         Ok(region)
     }
 
-    fn map(len: usize, flags: MapFlags) -> io::Result<Region> {
-        let access = ProtFlags::READ | ProtFlags::WRITE;
-        // SAFETY: a null hint lets the system choose an unused range, so that no existing memory is replaced.
-        let start = unsafe { mmap_anonymous(std::ptr::null_mut(), len, access, MapFlags::PRIVATE | flags)? };
+    /// The region begins at the address `hint` if that is not 0 and the range is free.
+    fn map(hint: usize, len: usize, flags: MapFlags) -> io::Result<Region> {
+        let (hint, access) = (std::ptr::without_provenance_mut(hint), ProtFlags::READ | ProtFlags::WRITE);
+        // SAFETY: no caller passes MAP_FIXED. So the system takes an unused range, and replaces no existing memory.
+        let start = unsafe { mmap_anonymous(hint, len, access, MapFlags::PRIVATE | flags)? };
         let base = NonNull::new(start.cast::<u8>()).expect("the system maps nothing at address zero");
         assert!(base.as_ptr().addr().is_multiple_of(BLOCK_SIZE), "pages of the system are whole blocks");
         Ok(Region { base, len, backing: Backing::Mapped(base, len), dma: None })
@@ -267,6 +275,7 @@ mod tests {
                     assert_eq!(*device.registered.lock().unwrap(), [region.addresses()]);
                     assert_eq!((region.addresses().start % HUGEPAGE, region.len()), (0, 2 * HUGEPAGE));
                     assert!(!region.give_back(0, HUGEPAGE));
+                    assert!(!hugepages || region.addresses().end <= 1 << 39, "a narrow IOMMU reaches it");
                 }
                 Err(error) => assert!(hugepages && error.to_string().contains("hugepages"), "{error}"),
             }
