@@ -115,7 +115,9 @@ impl Formatting {
                 Ok(true) => {}
             }
             let Some(search) = &self.search else { return Some(Ok(self.superblock.clone())) };
-            if let Some(error) = search.readings(&self.io).find_map(|(_, reading)| refusal(&reading)) {
+            let unread = self.io.spare_error().map(FormatError::Device);
+            if let Some(error) = unread.or_else(|| search.readings(&self.io).find_map(|(_, reading)| refusal(&reading)))
+            {
                 return Some(Err(error));
             }
             // Some file systems leave the places of the superblock empty.

@@ -10,10 +10,12 @@ use std::collections::VecDeque;
 const WRITE_BLOCKS: u32 = 256;
 /// Requests that are in flight at a time.
 const IN_FLIGHT_MAX: usize = 16;
+/// Fills the result of a failed read. Zeroes would look like a block that was never written.
+const DAMAGED: u8 = 0xFF;
 
 enum Job {
-    /// The bytes belong into this result, from the index `at` on.
-    Read { range: BlockRange, result: usize, at: usize },
+    /// The bytes belong into this result, from the index `at` on. The failure of a spare copy does not fail the batch.
+    Read { range: BlockRange, result: usize, at: usize, is_spare: bool },
     /// Writes bytes.
     Write { range: BlockRange, bytes: Vec<u8> },
     /// Writes zeroes.
@@ -31,6 +33,8 @@ pub struct IoBatch {
     is_flushing: bool,
     results: Vec<Vec<u8>>,
     error: Option<DeviceError>,
+    /// The first error in the read of a spare copy.
+    spare_error: Option<DeviceError>,
 }
 
 impl IoBatch {
@@ -44,6 +48,7 @@ impl IoBatch {
             is_flushing: false,
             results: Vec::new(),
             error: None,
+            spare_error: None,
         }
     }
 
@@ -54,11 +59,25 @@ impl IoBatch {
 
     /// Adds a read. Returns the number by which `result` gives the bytes when the batch is complete.
     pub fn read(&mut self, range: BlockRange) -> usize {
+        self.add_read(range, false)
+    }
+
+    /// Like `read`, for a block that has other copies. If the read fails, the result looks like a damaged block, and
+    /// `spare_error` tells why.
+    pub fn read_spare(&mut self, block: Block) -> usize {
+        self.add_read(BlockRange::new(block, 1), true)
+    }
+
+    pub fn spare_error(&self) -> Option<DeviceError> {
+        self.spare_error
+    }
+
+    fn add_read(&mut self, range: BlockRange, is_spare: bool) -> usize {
         let result = self.results.len();
         self.results.push(vec![0; range.bytes() as usize]);
         let index = |part: BlockRange| (part.start.0 - range.start.0) as usize * BLOCK_SIZE;
         let parts = cut(range.start, range.count.into(), READ_BLOCKS.min(self.transfer_max));
-        self.jobs.extend(parts.map(|part| Job::Read { range: part, result, at: index(part) }));
+        self.jobs.extend(parts.map(|part| Job::Read { range: part, result, at: index(part), is_spare }));
         result
     }
 
@@ -115,12 +134,16 @@ impl IoBatch {
     pub fn on_completion(&mut self, completion: Completion) {
         let Some(job) = self.in_flight.remove(SlotToken::from_bits(completion.token.0)) else { return };
         self.is_flushing = false;
-        if let Err(error) = completion.result {
-            self.error.get_or_insert(error);
-            return;
-        }
-        if let (Job::Read { result, at, .. }, Some(Operation::Read { into, .. })) = (job, completion.operation) {
-            self.results[result][at..at + into.len()].copy_from_slice(&into);
+        match (job, completion.result, completion.operation) {
+            (Job::Read { result, at, .. }, Ok(()), Some(Operation::Read { into, .. })) => {
+                self.results[result][at..at + into.len()].copy_from_slice(&into);
+            }
+            (Job::Read { result, is_spare: true, .. }, Err(error), _) if error != DeviceError::Gone => {
+                self.results[result].fill(DAMAGED);
+                self.spare_error.get_or_insert(error);
+            }
+            (_, Err(error), _) => _ = self.error.get_or_insert(error),
+            (_, Ok(()), _) => {}
         }
     }
 }

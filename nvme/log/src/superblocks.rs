@@ -38,7 +38,7 @@ impl SuperblockSearch {
 
     fn read_places(&mut self, places: Vec<CopyBlocks>, io: &mut IoBatch) {
         for copies in places {
-            self.read.push((copies, copies.map(|block| io.read(BlockRange::new(block, 1)))));
+            self.read.push((copies, copies.map(|block| io.read_spare(block))));
         }
     }
 
@@ -59,8 +59,13 @@ impl SuperblockSearch {
         self.read.iter().map(|(copies, results)| (*copies, read(results.map(|result| io.result(result)))))
     }
 
-    pub fn choose(&self, io: &IoBatch) -> SuperblockReading {
-        choose(self.blocks, self.readings(io)).1
+    /// A copy that the device cannot read counts as damaged. If the other copies are not enough, this returns the
+    /// device's error, because another attempt may succeed.
+    pub fn choose(&self, io: &IoBatch) -> Result<SuperblockReading, DeviceError> {
+        match choose(self.blocks, self.readings(io)).1 {
+            found @ SuperblockReading::Present { .. } => Ok(found),
+            other => io.spare_error().map_or(Ok(other), Err),
+        }
     }
 }
 
@@ -83,7 +88,7 @@ impl SuperblockProbe {
                 Err(error) => return Some(Err(error)),
                 Ok(false) => return None,
                 Ok(true) if self.search.follow_start(&mut self.io) => {}
-                Ok(true) => return Some(Ok(self.search.choose(&self.io))),
+                Ok(true) => return Some(self.search.choose(&self.io)),
             }
         }
     }

@@ -4,13 +4,17 @@ use crate::common;
 
 use base::*;
 use common::*;
-use nvme_device::sim::{SimDisk, SimOptions};
+use nvme_device::sim::{FaultPlan, PerMillion, SimDisk, SimOptions};
 use nvme_plan::{Class, DeviceRequest, Operation, Plan};
 use pollux_nvme_log::*;
 use std::time::Duration;
 
 /// Opens a node whose partitions have `batches` of 8 KB each, none of them in memory.
 fn filled(partitions: u128, batches: usize, options: &OpenOptions) -> (Node, Vec<LogSlot>) {
+    filled_through(Driver::Direct, partitions, batches, options)
+}
+
+fn filled_through(driver: Driver, partitions: u128, batches: usize, options: &OpenOptions) -> (Node, Vec<LogSlot>) {
     let disk = SimDisk::new(SimOptions::new((128 << 20) / BLOCK_SIZE as u64), Random::from_seed(60));
     let (mut random, mut now) = (Random::from_seed(61), START);
     format(&disk, 2, 0, &mut random, &mut now);
@@ -25,7 +29,8 @@ fn filled(partitions: u128, batches: usize, options: &OpenOptions) -> (Node, Vec
         }
     }
     let (disk, mut now) = node.kill();
-    let mut node = open(&disk, options, &mut random, &mut now);
+    let opened = try_open_through(driver, &disk, options, &mut random, &mut now, 1_000_000);
+    let mut node = opened.expect("the opening ends").expect("it opens");
     let find = |number| node.cores[0].store.find(partition(number)).expect("recovered");
     let slots = (0..partitions).map(find).collect();
     node.turns(200);
@@ -193,13 +198,17 @@ fn a_read_ends_at_its_deadline_even_if_the_device_never_gets_it() {
     }));
 }
 
-/// While a commit is in flight, the namespace has two reads in flight. Of two cores, each has one.
+/// While a commit is in flight, the namespace has two reads in flight. Of two cores, each has one. With SPDK, no
+/// read gives way.
 #[test]
 fn few_reads_are_in_flight_beside_a_commit() {
-    for (cores, expected) in [(1, 2), (2, 1), (4, 1)] {
+    use Driver::{Direct, Spdk};
+    for (driver, cores, expected) in
+        [(Direct, 1, 2), (Direct, 2, 1), (Direct, 4, 1), (Spdk { is_fabrics: false }, 4, 3)]
+    {
         let mut options = options(cores);
         options.store.tail_cache = 64 << 10;
-        let (mut node, slots) = filled(1, 300, &options);
+        let (mut node, slots) = filled_through(driver, 1, 300, &options);
         let asked: Vec<Stretch> = [1, 60, 120].map(|from| stretch(&mut node, slots[0], from)).into();
         let (now, bytes) = (node.now, batch(&mut Random::from_seed(1), 1, 100, START.wall));
         let mode = AppendMode::Leader { epoch: LeaderEpoch(0) };
@@ -211,6 +220,20 @@ fn few_reads_are_in_flight_beside_a_commit() {
         for stretch in asked {
             node.store().read_leased(stretch);
         }
-        assert_eq!(begun(&mut node).len(), expected, "{cores} cores");
+        assert_eq!(begun(&mut node).len(), expected, "{driver:?}, {cores} cores");
     }
+}
+
+#[test]
+fn one_bad_block_in_a_place_of_the_superblock_does_not_keep_the_namespace_from_opening() {
+    let (node, _) = filled(1, 3, &options(1));
+    let places = nvme_format::region::superblock_candidates(node.superblock.blocks);
+    let ((disk, mut now), mut random) = (node.kill(), Random::from_seed(1));
+    for block in places.into_iter().flatten().collect::<std::collections::BTreeSet<_>>() {
+        disk.set_faults(FaultPlan { bad_block: Some(block), ..FaultPlan::none() });
+        assert_eq!(open(&disk, &options(1), &mut random, &mut now).report.partitions, 1, "{block:?}");
+    }
+    // A device that reads nothing has not lost its superblock. Another start may succeed.
+    disk.set_faults(FaultPlan { read_error: PerMillion::ALWAYS, ..FaultPlan::none() });
+    assert!(matches!(try_open(&disk, &options(1), &mut random, &mut now, 1000), Some(Err(OpenError::Device(_)))));
 }

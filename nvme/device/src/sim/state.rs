@@ -218,7 +218,10 @@ impl State {
             return Fate::Fails(DeviceError::Gone);
         }
         let (fault, error) = match operation {
-            Operation::Read { range, .. } if faults.read_error.strikes(random) => {
+            Operation::Read { range, .. }
+                if faults.read_error.strikes(random)
+                    || faults.bad_block.is_some_and(|block| range.overlaps(BlockRange::new(block, 1))) =>
+            {
                 (InjectedFault::ReadError(*range), DeviceError::Errno(EIO))
             }
             Operation::Flush if faults.flush_error.strikes(random) => {

@@ -184,7 +184,7 @@ impl Opening {
                 if search.follow_start(&mut self.io) {
                     return Ok(Step::Superblocks(search));
                 }
-                self.take_superblock(search.choose(&self.io))?;
+                self.take_superblock(search.choose(&self.io).map_err(OpenError::Device)?)?;
                 self.io.flush();
                 Step::FirstFlush
             }

@@ -43,7 +43,7 @@ pub enum OpenError {
          system or the device"
     )]
     NoRoom,
-    #[error("{0}")]
+    #[error("cannot recover the namespace: {0}; if another start fails too, check the device and its health")]
     Device(DeviceError),
     #[error("{0}")]
     Stopped(StopReason),
