@@ -43,6 +43,8 @@ struct Process {
     role: Role,
     child: Option<Child>,
     started: Instant,
+    /// The data plane has listened for clients since it last ended.
+    has_listened: bool,
     /// The pause before the next restart.
     pause: Duration,
     /// When to start the process again, if it does not run.
@@ -50,8 +52,21 @@ struct Process {
 }
 
 impl Process {
+    fn new(role: Role, child: Option<Child>) -> Process {
+        let now = Instant::now();
+        Process { role, child, started: now, has_listened: false, pause: RESTART_PAUSE_FIRST, restart_at: now }
+    }
+
     fn pause_ms(&self) -> u64 {
         self.pause.as_millis() as u64
+    }
+
+    /// A process that has lost its device comes back soon, unless it lost it right at its start.
+    fn on_end(&mut self, code: Option<u8>, ran: Duration) {
+        let ended_early = !std::mem::take(&mut self.has_listened) && ran < RESTART_PAUSE_MAX;
+        if ran >= RESTART_PAUSE_RESET || code == Some(EXIT_DEVICE_LOST) && !ended_early {
+            self.pause = RESTART_PAUSE_FIRST;
+        }
     }
 
     /// Plans a restart. Each pause is twice as long as the one before, up to `RESTART_PAUSE_MAX`.
@@ -169,9 +184,7 @@ impl Supervisor {
     }
 
     fn process(&self, role: Role) -> Result<Process, StartError> {
-        let child = Some(self.spawn(role)?);
-        let now = Instant::now();
-        Ok(Process { role, child, started: now, pause: RESTART_PAUSE_FIRST, restart_at: now })
+        Ok(Process::new(role, Some(self.spawn(role)?)))
     }
 
     /// Runs the node until a signal comes, or until a process fails in a way that a restart cannot mend.
@@ -187,7 +200,7 @@ impl Supervisor {
                 _ = terminate.recv() => break,
                 _ = interrupt.recv() => break,
                 () = hung_up(&mut hangup) => break,
-                Some(report) = self.inbox.recv() => self.on_report(&report),
+                Some(report) = self.inbox.recv() => self.on_report(&report, &mut dataplane),
                 event = next_event(&mut dataplane) => {
                     if let Some(code) = self.on_process_event(&mut dataplane, event)? {
                         stop(&mut controlplane, Instant::now() + STOP_TIMEOUT).await;
@@ -211,9 +224,12 @@ impl Supervisor {
         Ok(ExitCode::SUCCESS)
     }
 
-    fn on_report(&mut self, Report { role, value }: &Report) {
+    fn on_report(&mut self, Report { role, value }: &Report, dataplane: &mut Process) {
         match (role, value["event"].as_str()) {
-            (Role::Dataplane, Some("listening")) => self.address = Some(value["bootstrap"].clone()),
+            (Role::Dataplane, Some("listening")) => {
+                self.address = Some(value["bootstrap"].clone());
+                dataplane.has_listened = true;
+            }
             (Role::ControlPlane, Some("ready")) => self.controlplane_is_ready = true,
             _ => tracing::debug!(process = role.subcommand(), %value, "a process printed an unknown report"),
         }
@@ -266,9 +282,7 @@ impl Supervisor {
             tracing::error!(process = name, "a process of the node could not start; see the error above");
             return Ok(Some(ExitCode::FAILURE));
         }
-        if process.started.elapsed() >= RESTART_PAUSE_RESET || code == Some(EXIT_DEVICE_LOST) {
-            process.pause = RESTART_PAUSE_FIRST;
-        }
+        process.on_end(code, process.started.elapsed());
         if self.args.ephemeral && process.role == Role::Dataplane {
             tracing::error!(
                 process = name,
@@ -327,5 +341,25 @@ async fn stop(process: &mut Process, deadline: Instant) {
             "a process of the node did not stop in time and is killed"
         );
         let _ = child.kill().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_grows_while_each_start_loses_the_device() {
+        let mut process = Process::new(Role::Dataplane, None);
+        let pauses = [true, true, false, false, false, true].map(|has_listened| {
+            process.has_listened |= has_listened;
+            process.on_end(Some(EXIT_DEVICE_LOST), Duration::ZERO);
+            let pause = process.pause_ms();
+            process.schedule_restart();
+            pause
+        });
+        assert_eq!(pauses, [100, 100, 200, 400, 800, 100]);
+        process.on_end(Some(EXIT_DEVICE_LOST), Duration::from_secs(30));
+        assert_eq!(process.pause_ms(), 100, "it has waited for a stalled device");
     }
 }

@@ -1,11 +1,13 @@
 //! `data.device` with the executable: what is formatted and what is not, and how the tools find the device.
 
 use crate::common::*;
+use perf::nodes::TargetFault;
 use perf::nodes::nvme_target::{NvmeTarget, TargetOptions};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 /// Runs a command in the folder, and checks its exit code and a part of its output. Returns the standard output.
 #[track_caller]
@@ -116,16 +118,37 @@ fn a_missing_device_is_not_created_as_a_file() {
     expect(&folder, &["doctor"], 0, "NVMe controllers on PCIe");
 }
 
+fn has_spdk() -> bool {
+    NvmeTarget::is_usable(cfg!(feature = "spdk"))
+}
+
 #[test]
 fn a_namespace_over_tcp() {
     let folder = Folder::new();
-    if !cfg!(feature = "spdk") || !NvmeTarget::is_installed() {
-        expect(&folder, &["check", "trtype:TCP traddr:127.0.0.1 trsvcid:1 subnqn:nqn.x ns:1"], 4, "SPDK");
-        return println!("skipped: a test over NVMe/TCP needs the feature spdk, and nvmf_tgt on the PATH");
+    let advice = if cfg!(feature = "spdk") { "check that the target listens there" } else { "built without SPDK" };
+    expect(&folder, &["check", "trtype:TCP traddr:127.0.0.1 trsvcid:1 subnqn:nqn.x ns:1"], 4, advice);
+    if !has_spdk() {
+        return;
     }
     let target = NvmeTarget::start_new(TargetOptions { sector_bytes: 512, ..TargetOptions::default() }).unwrap();
     let set = format!("device={}", target.transport_id());
     expect(&folder, &["start", "--set", &set], 78, "never formats");
     expect(&folder, &["format", "--set", &set], 0, "formatted");
     erase_and_use(&folder, &target.transport_id(), &"0".repeat(20), "the log of Pollux");
+}
+
+/// A target disconnects 10 to 20 s after the last keep-alive. An opening has at least three writes in a row.
+#[test]
+fn a_target_gets_keep_alives_while_the_store_opens() {
+    const WRITE_TIME: Duration = Duration::from_secs(7);
+    if !has_spdk() {
+        return;
+    }
+    let folder = Folder::new();
+    let mut target = NvmeTarget::start_new(TargetOptions { polls: true, delays: true, ..Default::default() }).unwrap();
+    expect(&folder, &["format", "--data", "data", "--set", &format!("device={}", target.transport_id())], 0, "");
+    target.begin(TargetFault::SlowWrites(WRITE_TIME)).unwrap();
+    let (began, node) = (Instant::now(), Running::start(&folder.0.join("data"), &[]));
+    until("the recovery", || node.log().contains("recovered the partitions").then_some(()));
+    assert!(began.elapsed() >= 3 * WRITE_TIME && !node.log().contains("no longer uses"), "{}", node.log());
 }

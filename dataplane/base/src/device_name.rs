@@ -86,6 +86,11 @@ impl TransportId {
         self.controller.strip_prefix(PCIE)
     }
 
+    /// `None` on PCIe.
+    pub fn subsystem_nqn(&self) -> Option<&str> {
+        self.controller.split_once(" subnqn:").map(|(_, nqn)| nqn)
+    }
+
     pub fn namespace(&self) -> Option<u32> {
         self.namespace
     }

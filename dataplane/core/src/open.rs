@@ -160,20 +160,23 @@ fn wait_for_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result
 /// neither change another node's namespace nor take anybody's reservation.
 fn open_own_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result<Device, DataplaneError> {
     let reserves = matches!(&options.namespace, DeviceName::Nvme(id) if id.pci_address().is_none());
-    let device = open_device(options, lanes, cores, if reserves { Access::ReadOnly } else { Access::ReadWrite })?;
-    if options.ephemeral {
-        return Ok(device);
+    if reserves {
+        ensure_own(options, &open_device(options, lanes, cores, Access::ReadOnly)?)?;
     }
-    match probe(&device).map_err(|error| error.on(&device))? {
-        SuperblockReading::Present { superblock, .. } => options.check_identity(&superblock)?,
-        SuperblockReading::Unreadable => return Err(OpenError::Unreadable.into()),
-        SuperblockReading::Empty => ensure_formattable(options, &device)?,
+    let device = open_device(options, lanes, cores, Access::ReadWrite)?;
+    // Over fabrics this is a second connection, which may have reached another target.
+    if !options.ephemeral {
+        ensure_own(options, &device)?;
     }
-    if !reserves {
-        return Ok(device);
+    Ok(device)
+}
+
+fn ensure_own(options: &DataplaneOptions, device: &Device) -> Result<(), DataplaneError> {
+    match probe(device).map_err(|error| error.on(device))? {
+        SuperblockReading::Present { superblock, .. } => options.check_identity(&superblock),
+        SuperblockReading::Unreadable => Err(OpenError::Unreadable.into()),
+        SuperblockReading::Empty => ensure_formattable(options, device),
     }
-    drop(device);
-    open_device(options, lanes, cores, Access::ReadWrite)
 }
 
 fn probe(device: &Device) -> Result<SuperblockReading, DataplaneError> {

@@ -45,7 +45,7 @@ fn recover_and_run(mut shared: Shared, listening: impl FnOnce(String)) -> Result
     let mut queue = shared.attach(CoreId(0), pollers[0].waker())?;
     let opened = open_namespace(&shared, &mut queue)?;
     report(&opened);
-    check_identity(&shared, &opened)?;
+    check_metadata(&shared, &opened)?;
     shared.prefers_durable_writes |= follow_measurement(&shared, opened.superblock.flush);
     run_cores(&Arc::new(shared), opened, pollers, queue, listening)
 }
@@ -154,10 +154,8 @@ fn report(opened: &Opened) {
     }
 }
 
-/// Refuses a namespace of another cluster or node, and one with partitions after the control plane has lost its
-/// metadata.
-fn check_identity(shared: &Shared, opened: &Opened) -> Result<(), DataplaneError> {
-    shared.options.check_identity(&opened.superblock)?;
+/// Refuses a namespace with partitions after the control plane has lost its metadata.
+fn check_metadata(shared: &Shared, opened: &Opened) -> Result<(), DataplaneError> {
     let partitions = opened.report.partitions;
     if partitions > 0 && !shared.options.has_run && !shared.options.ephemeral {
         return Err(DataplaneError::MetadataLost { partitions });

@@ -1,21 +1,40 @@
 //! A whole data plane of one core on the fake of SPDK.
 
 use crate::common::*;
+use base::counters::{self, Counter};
 use base::{DeviceName, Random};
 use nvme_device::spdk::SimDrive;
 use nvme_device::{Latency, SimDisk, SimOptions};
 use pollux_data_core::{DataplaneError, DataplaneOptions, claim_cpus, format_namespace, run_dataplane};
+use spdk_sys::NvmeHealth;
 use spdk_sys::fake::FakeFault;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
+use std::time::Instant;
+
+const HEALTH: NvmeHealth =
+    NvmeHealth { media_errors: 5, kelvin: 350, critical_warning: 2, available_spare: 90, percentage_used: 7 };
+
+/// Waits until the metrics show `HEALTH`.
+fn wait_for_health(directory: &Directory) {
+    use Counter::{DeviceKelvin, DeviceMediaErrors, DeviceSpare, DeviceWarning, DeviceWear};
+    let words: counters::Words = Arc::new(arena::SharedPages::open(&directory.0.join("counters")).unwrap());
+    let names = [DeviceMediaErrors, DeviceKelvin, DeviceWarning, DeviceSpare, DeviceWear];
+    let (read, began) = (|| names.map(|name| counters::readings(&words)[0].get(name)), Instant::now());
+    while read() != [5, 350, 2, 90, 7] {
+        assert!(began.elapsed() < DEADLINE, "the metrics are {:?}", read());
+        std::thread::yield_now();
+    }
+}
 
 /// Runs the data plane three times. Its drive is removed under load in the first run, and without load in the second.
+/// The third run must wait for the drive, and then poll it for a long time.
 fn run_three_times(options: DataplaneOptions, listening: &mpsc::Sender<String>) {
     let disk = SimDisk::new(SimOptions { latency: Latency::NONE, ..SimOptions::new(64 << 10) }, Random::from_seed(1));
     let drive = SimDrive::new(&disk, |_| {});
     let options = DataplaneOptions { namespace: DeviceName::Nvme(drive.options(false).transport), ..options };
     let cpus = claim_cpus(&options.config.node.cores).unwrap();
     let run = |seed, on_listening: &dyn Fn(String)| {
-        drive.fake().set_fault(None);
+        drive.fake().set_fault((seed == 3).then_some(FakeFault::Away(3)));
         run_dataplane(DataplaneOptions { seed, has_run: seed > 1, ..options.clone() }, cpus.plan.clone(), on_listening)
     };
     assert!(matches!(run(0, &drop), Err(DataplaneError::NotFormatted(_))) && disk.seen().used() == 0);
@@ -33,7 +52,13 @@ fn run_three_times(options: DataplaneOptions, listening: &mpsc::Sender<String>) 
     disk.power_loss(&mut Random::from_seed(2));
     let idle = run(2, &|_| drive.fake().set_fault(Some(FakeFault::Removal)));
     assert!(matches!(idle, Err(DataplaneError::DeviceLost(_))), "{idle:?}");
-    run(3, &|address| listening.send(address).unwrap()).unwrap();
+    drive.fake().set_health(HEALTH);
+    let last = run(3, &|address| {
+        // A loop that slept while it has a request would need minutes for these polls.
+        drive.fake().set_fault(Some(FakeFault::Busy(100_000)));
+        listening.send(address).unwrap();
+    });
+    last.unwrap();
 }
 
 #[test]
@@ -68,5 +93,6 @@ fn a_removal_ends_the_data_plane_and_the_next_one_has_all_acknowledged_records()
         read.extend(more);
     }
     assert!(read.starts_with(&acknowledged));
+    wait_for_health(&directory);
     plane.stop(dataplane);
 }

@@ -48,6 +48,8 @@ struct px_identity {
 	bool volatile_write_cache;
 	bool deallocates;
 	bool reservations;
+	/* The UUID of the namespace, or else its NGUID. All zero if it has neither. */
+	uint8_t uuid[16];
 	/* ASCII, padded with spaces. The model is cut to this length. */
 	uint8_t serial[20];
 	uint8_t model[32];

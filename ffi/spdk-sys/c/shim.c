@@ -9,6 +9,8 @@
 
 /* Time for the creation of a queue. SPDK's default over fabrics, 0.5 s, is too short for a busy target. */
 #define QUEUE_TIMEOUT_S 10
+/* Time for the handshake of TCP. A host that is switched off does not refuse it, and the kernel retries ever more rarely. */
+#define HANDSHAKE_TIMEOUT_MS 500
 
 enum health_state { HEALTH_IDLE, HEALTH_BUSY, HEALTH_ANSWERED };
 
@@ -32,7 +34,7 @@ struct px_queue {
 	struct px_queue *tags[];
 };
 
-static _Thread_local char message[256];
+static _Thread_local char message[1024];
 
 static void on_log(int level, const char *file, int line, const char *function, const char *format, va_list arguments)
 {
@@ -48,7 +50,14 @@ static int result_of(int error)
 
 int px_start(bool hugepages)
 {
+	struct spdk_nvme_transport_opts options;
+
 	spdk_log_open(on_log);
+	spdk_nvme_transport_get_opts(&options, sizeof(options));
+	options.tcp_connect_timeout_ms = HANDSHAKE_TIMEOUT_MS;
+	if (spdk_nvme_transport_set_opts(&options, sizeof(options)) != 0) {
+		return PX_ERROR_FAILED;
+	}
 	return result_of(spdk_env_dpdk_post_init(!hugepages));
 }
 
@@ -147,6 +156,8 @@ int px_connect(const char *transport, uint32_t namespace_id, const char *host_nq
 	snprintf(options->hostnqn, sizeof(options->hostnqn), "%s", host_nqn);
 	memcpy(options->extended_host_id, host_id, sizeof(options->extended_host_id));
 	options->keep_alive_timeout_ms = keep_alive_ms;
+	/* On PCIe, SPDK would repeat some failed commands, also writes and flushes (nvme/README.md rule 6). */
+	options->transport_retry_count = 0;
 	options->fabrics_connect_timeout_us = QUEUE_TIMEOUT_S * 1000000;
 	if ((error = attach(transport, &attempt, timeout_ms)) != 0) {
 		return error;
@@ -180,6 +191,7 @@ void px_identify(struct px_controller *controller, struct px_identity *identity)
 {
 	const struct spdk_nvme_ctrlr_data *data = spdk_nvme_ctrlr_get_data(controller->ctrlr);
 	struct spdk_nvme_ns *ns = controller->ns;
+	const void *uuid = spdk_nvme_ns_get_uuid(ns);
 	uint32_t flags = spdk_nvme_ns_get_flags(ns);
 
 	*identity = (struct px_identity) {
@@ -196,6 +208,9 @@ void px_identify(struct px_controller *controller, struct px_identity *identity)
 		.deallocates = flags & SPDK_NVME_NS_DEALLOCATE_SUPPORTED,
 		.reservations = data->oncs.reservs && (flags & SPDK_NVME_NS_RESERVATION_SUPPORTED),
 	};
+	if (uuid != NULL || (uuid = spdk_nvme_ns_get_nguid(ns)) != NULL) {
+		memcpy(identity->uuid, uuid, sizeof(identity->uuid));
+	}
 	memcpy(identity->serial, data->sn, sizeof(identity->serial));
 	memcpy(identity->model, data->mn, sizeof(identity->model));
 }

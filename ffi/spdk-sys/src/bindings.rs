@@ -32,6 +32,7 @@ pub struct px_identity {
     pub volatile_write_cache: bool,
     pub deallocates: bool,
     pub reservations: bool,
+    pub uuid: [u8; 16usize],
     pub serial: [u8; 20usize],
     pub model: [u8; 32usize],
 }

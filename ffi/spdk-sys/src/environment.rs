@@ -99,11 +99,27 @@ impl Spdk {
     }
 
     pub(crate) fn take_message(self) -> String {
-        let mut text = [0; 256];
+        let mut text = [0; 1024];
         // SAFETY: the function writes at most as many bytes as the array has.
         match unsafe { call!(self, px_take_message(text.as_mut_ptr(), text.len())) } {
             0 => "the controller does not respond".to_owned(),
-            len => format!("SPDK says: {}", String::from_utf8_lossy(&text[..len]).trim()),
+            len => format!("SPDK says: {}", without_origin(&String::from_utf8_lossy(&text[..len]))),
         }
+    }
+}
+
+/// SPDK begins many messages with the names and the address of a queue pair, in brackets.
+fn without_origin(message: &str) -> &str {
+    message.strip_prefix('[').and_then(|rest| rest.split_once("] ")).map_or(message, |(_, text)| text).trim()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_loses_its_origin() {
+        assert_eq!(without_origin("[nqn.a,qid:0,qpair:0x55,CONNECTING] Connect failed [5] \n"), "Connect failed [5]");
+        assert_eq!(without_origin("connect() failed [5] here\n"), "connect() failed [5] here");
     }
 }

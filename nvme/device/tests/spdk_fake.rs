@@ -8,6 +8,7 @@ use pollux_nvme_device::spdk::{SimDrive, SpdkOptions};
 use pollux_nvme_device::*;
 use spdk_sys::fake::FakeFault;
 use spdk_sys::{NvmeHealth, NvmeIdentity};
+use std::sync::Arc;
 use std::time::Duration;
 
 const PCIE: bool = false;
@@ -112,10 +113,10 @@ fn expected(kind: &str, fault: FakeFault) -> (Option<DeviceError>, Option<Device
 }
 
 /// Returns false if the request has no such step.
-fn inject(kind: &str, fault: FakeFault, step: u32) -> bool {
-    let (case, disk) = (format!("{fault:?} at step {step} of a {kind}"), disk(256, true));
+fn inject(is_fabrics: bool, kind: &str, fault: FakeFault, step: u32) -> bool {
+    let (case, disk) = (format!("{fault:?} at step {step} of a {kind}, fabrics: {is_fabrics}"), disk(256, true));
     let drive = SimDrive::new(&disk, |_| {});
-    let device = connect(drive.options(PCIE)).unwrap();
+    let device = connect(drive.options(is_fabrics)).unwrap();
     let (mut rig, mut other) = (attach(&drive, &device, 0), attach(&drive, &device, 1));
     let deadline = (kind != "trim").then(|| at(10 * SECOND).monotonic);
     let request = DeviceRequest { deadline, ..rig.request(operation(&rig, kind)) };
@@ -162,7 +163,11 @@ fn every_fault_at_every_step_of_every_request() {
         ("flush", 3),
     ] {
         for fault in [Full, Silence, Reset, Disconnection, Removal].into_iter().chain(stalls).chain(statuses) {
-            assert_eq!((0..).take_while(|step| inject(kind, fault, *step)).count(), steps, "{kind}, {fault:?}");
+            // Over fabrics, only a flush makes a write durable.
+            for transport in [PCIE].into_iter().chain((!kind.contains("durable")).then_some(FABRICS)) {
+                let count = (0..).take_while(|step| inject(transport, kind, fault, *step)).count();
+                assert_eq!(count, steps, "{kind}, {fault:?}");
+            }
         }
     }
 }
@@ -194,7 +199,9 @@ fn a_pause_of_the_process_does_not_count_against_the_controller() {
 }
 
 #[test]
-fn an_event_brings_the_new_health_at_once() {
+fn an_event_brings_the_new_health_at_once_and_a_warning_is_logged() {
+    let (mut logged, log) = std::io::pipe().unwrap();
+    let logging = tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(Arc::new(log)).finish());
     let drive = drive();
     let queue = connect(drive.options(PCIE)).unwrap().attach(&QueueOptions::default()).unwrap();
     let DeviceQueue::Spdk(mut queue) = queue else { panic!("it is a queue of SPDK") };
@@ -207,6 +214,10 @@ fn an_event_brings_the_new_health_at_once() {
     drive.fake().set_health(NvmeHealth::default());
     run_for(&mut queue, Plan::new(), 2..20);
     assert_eq!(queue.health().unwrap().critical_warning, 2, "a refused log page ends no warning");
+    drop(logging);
+    let logged = std::io::read_to_string(&mut logged).unwrap();
+    let warnings: Vec<&str> = logged.lines().filter(|line| line.contains("critical SMART warning")).collect();
+    assert!(matches!(warnings[..], [line] if line.contains("the temperature is out of range")), "{logged}");
 }
 
 #[test]
@@ -247,8 +258,28 @@ fn a_host_opens_a_namespace_once_at_a_time() {
     let options = drive.options(FABRICS);
     let first = connect(options.clone()).unwrap();
     assert!(connect(options.clone()).unwrap_err().contains("another process"));
+    let second_address = options.transport.to_string().replace("192.0.2.1", "192.0.2.2").parse().unwrap();
+    let by_another_path = SpdkOptions { transport: second_address, ..options.clone() };
+    assert!(connect(by_another_path).unwrap_err().contains("another process"));
     drop(first);
     connect(options).unwrap();
+}
+
+#[test]
+fn a_target_with_short_transfers_can_be_reserved() {
+    let drive = SimDrive::new(&disk(64, true), |identity| identity.transfer_bytes = 4096);
+    rig(&drive, FABRICS).write(range(0, 3), 1, Promise::Flushed);
+}
+
+#[test]
+fn runs_of_a_node_have_its_host_nqn_and_different_host_ids() {
+    let drive = drive();
+    for options in [drive.options(FABRICS), drive.options(FABRICS)] {
+        connect(SpdkOptions { transport: options.transport.clone().for_node(base::NodeId(7)), ..options }).unwrap();
+    }
+    let [first, second] = &drive.fake().take_connections()[..] else { panic!("each run connects once") };
+    let nqn = "nqn.2014-08.org.nvmexpress:uuid:706f6c6c-7578-4000-8000-000000000007";
+    assert!(first.host_nqn == nqn && second.host_nqn == nqn && first.host_id != second.host_id);
 }
 
 #[test]

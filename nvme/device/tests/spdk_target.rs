@@ -5,17 +5,14 @@ use base::Now;
 use nvme_plan::{Class, DeviceError, DeviceRequest, Namespace, Operation, Promise, Token};
 use perf::nodes::nvme_target::{NvmeTarget, TargetOptions};
 use perf::nodes::{NODE_PATIENCE, TargetFault, wait};
-use pollux_nvme_device::spdk::SpdkOptions;
-use pollux_nvme_device::{DeviceOpenOptions, DeviceQueue, QueueOptions, open};
+use pollux_nvme_device::spdk::{NvmeOpenError, SpdkOptions};
+use pollux_nvme_device::{DeviceOpenError, DeviceOpenOptions, DeviceQueue, QueueOptions, open};
 use std::cell::RefCell;
+use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 fn has_spdk() -> bool {
-    let has = cfg!(feature = "spdk") && NvmeTarget::is_installed();
-    if !has {
-        println!("skipped: a test over NVMe/TCP needs the feature spdk, and nvmf_tgt on the PATH");
-    }
-    has
+    NvmeTarget::is_usable(cfg!(feature = "spdk"))
 }
 
 fn queue(transport: &str) -> DeviceQueue {
@@ -93,4 +90,21 @@ fn a_run_begins_only_when_the_last_write_of_the_run_before_has_ended() {
     let mut new = rig(&target);
     assert!(began.elapsed() >= DELAY, "the run began after {:?}", began.elapsed());
     new.write(range(0, 1), 1, Promise::Flushed);
+}
+
+/// A host that is switched off does not refuse a connection. Neither does a listener whose backlog is full.
+#[test]
+fn a_target_that_drops_packets_is_away_and_not_lost() {
+    if !has_spdk() {
+        return;
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    rustix::net::listen(&listener, 0).unwrap();
+    let address = listener.local_addr().unwrap();
+    let _backlog = TcpStream::connect(address).unwrap();
+    let transport = format!("trtype:TCP traddr:127.0.0.1 trsvcid:{} subnqn:nqn.silent ns:1", address.port());
+    for seed in 0..2 {
+        let error = open(&DeviceOpenOptions::Spdk(SpdkOptions::new(transport.parse().unwrap(), seed))).unwrap_err();
+        assert!(matches!(error, DeviceOpenError::Nvme { error: NvmeOpenError::Away(_), .. }), "{error}");
+    }
 }

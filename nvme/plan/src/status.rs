@@ -35,6 +35,10 @@ impl NvmeStatus {
             0x083 => "Reservation Conflict: another host has taken the namespace",
             0x280 => "Write Fault",
             0x281 => "Unrecovered Read Error",
+            0x300 => "Internal Path Error",
+            0x301 => "Asymmetric Access Persistent Loss: use another address of the target",
+            0x302 => "Asymmetric Access Inaccessible: use another address of the target",
+            0x303 => "Asymmetric Access Transition",
             _ => return None,
         })
     }

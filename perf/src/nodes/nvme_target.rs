@@ -16,7 +16,8 @@ use std::time::Duration;
 
 const PROGRAM: &str = "nvmf_tgt";
 const SUBSYSTEM: &str = "nqn.2016-06.io.spdk:pollux";
-const UUID: &str = "706f6c6c-7578-4000-8000-0000000000aa";
+/// The UUID of a namespace ends with the port of its target.
+const UUID_START: &str = "706f6c6c-7578-4000-8000-";
 
 #[derive(Clone, Copy, Debug)]
 pub struct TargetOptions {
@@ -48,8 +49,15 @@ impl NvmeTarget {
     /// The target runs on this CPU. The data cores of a node begin with the last one.
     pub const CPU: usize = 0;
 
-    pub fn is_installed() -> bool {
-        std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).any(|folder| folder.join(PROGRAM).exists())
+    /// Returns whether a test can use a target, and otherwise prints that it is skipped. `has_feature` tells whether the
+    /// test was built with the feature `spdk`.
+    pub fn is_usable(has_feature: bool) -> bool {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let is_usable = has_feature && std::env::split_paths(&path).any(|folder| folder.join(PROGRAM).exists());
+        if !is_usable {
+            println!("skipped: a test over NVMe/TCP needs the feature spdk, and {PROGRAM} on the PATH");
+        }
+        is_usable
     }
 
     /// Starts a target with an empty namespace.
@@ -100,7 +108,8 @@ impl NvmeTarget {
         })?;
         self.process = Some(process);
         let (file, sector) = (self.file.path(), self.options.sector_bytes);
-        let aio = json!({"name": "file", "filename": file, "block_size": sector, "uuid": UUID, "fallocate": true});
+        let uuid = format!("{UUID_START}{:012}", self.port);
+        let aio = json!({"name": "file", "filename": file, "block_size": sector, "uuid": uuid, "fallocate": true});
         self.call("bdev_aio_create", aio)?;
         if self.options.delays {
             let mut delay = json!({"name": "delay", "base_bdev_name": "file"});

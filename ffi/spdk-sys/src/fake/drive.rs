@@ -35,6 +35,10 @@ pub enum FakeFault {
     QueueIdInUse,
     /// No I/O queue makes progress for this time.
     Stall(Duration),
+    /// No I/O queue makes progress for so many polls.
+    Busy(u32),
+    /// So many attempts to connect fail.
+    Away(u32),
     /// No queue answers any more, not even the admin queue.
     Silence,
     /// The controller aborts all commands.
@@ -45,6 +49,14 @@ pub enum FakeFault {
     Removal,
     /// The IOMMU maps no further memory, although its registration succeeds.
     NoMappings,
+}
+
+/// What a host has told the drive in an attempt to connect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FakeConnection {
+    pub host_nqn: String,
+    pub host_id: [u8; 16],
+    pub keep_alive: Duration,
 }
 
 thread_local! {
@@ -63,6 +75,7 @@ pub struct FakeDrive {
     mapped: RefCell<Vec<Range<usize>>>,
     reservations: RefCell<Reservations>,
     calls: RefCell<Vec<&'static str>>,
+    connections: RefCell<Vec<FakeConnection>>,
 }
 
 impl FakeDrive {
@@ -82,6 +95,7 @@ impl FakeDrive {
             mapped: RefCell::default(),
             reservations: RefCell::default(),
             calls: RefCell::default(),
+            connections: RefCell::default(),
         });
         CURRENT.set(Rc::downgrade(&drive));
         drive
@@ -121,6 +135,11 @@ impl FakeDrive {
         self.calls.take()
     }
 
+    /// Returns the attempts to connect since the last call.
+    pub fn take_connections(&self) -> Vec<FakeConnection> {
+        self.connections.take()
+    }
+
     pub(super) fn current() -> Option<Rc<FakeDrive>> {
         CURRENT.with_borrow(Weak::upgrade)
     }
@@ -142,8 +161,25 @@ impl FakeDrive {
     pub(super) fn fault(&self) -> Option<FakeFault> {
         match self.fault.get()? {
             (FakeFault::Stall(time), since) if (self.clock)() >= since + time => None,
+            (FakeFault::Busy(0) | FakeFault::Away(0), _) => None,
             (fault, _) => Some(fault),
         }
+    }
+
+    pub(super) fn note_poll(&self) {
+        if let Some(FakeFault::Busy(polls)) = self.fault() {
+            self.set_fault(Some(FakeFault::Busy(polls - 1)));
+        }
+    }
+
+    /// Returns the fault that this attempt meets.
+    pub(super) fn note_connection(&self, connection: FakeConnection) -> Option<FakeFault> {
+        self.connections.borrow_mut().push(connection);
+        let fault = self.fault();
+        if let Some(FakeFault::Away(attempts)) = fault {
+            self.set_fault(Some(FakeFault::Away(attempts - 1)));
+        }
+        fault
     }
 
     pub(super) fn identity(&self) -> px_identity {

@@ -1,6 +1,6 @@
 //! The functions of `c/pollux_spdk.h`. Their callers make the promises that the header asks for.
 
-use super::drive::{FakeDrive, FakeFault};
+use super::drive::{FakeConnection, FakeDrive, FakeFault};
 use super::queue::{Action, Queue};
 use super::reservations::HostId;
 use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_NO_NAMESPACE, PX_ERROR_TIMED_OUT, PX_EVENT_HEALTH, PX_EVENT_REMOVED};
@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::ffi::{CStr, c_char, c_int};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 struct Controller {
     drive: Rc<FakeDrive>,
@@ -69,21 +70,23 @@ pub(crate) fn px_unregister_memory(address: usize, bytes: usize) {
 pub(crate) unsafe fn px_connect(
     transport: *const c_char,
     namespace: u32,
-    _host_nqn: *const c_char,
+    host_nqn: *const c_char,
     host_id: *const u8,
-    _keep_alive_ms: u32,
+    keep_alive_ms: u32,
     _timeout_ms: u32,
     handle: &mut *mut px_controller,
 ) -> c_int {
     let Some(drive) = FakeDrive::current() else { return PX_ERROR_FAILED };
-    if let Some(fault) = drive.fault() {
+    // SAFETY: the caller passes two C strings and 16 bytes.
+    let (transport, nqn, host) =
+        unsafe { (CStr::from_ptr(transport), CStr::from_ptr(host_nqn), host_id.cast::<HostId>().read()) };
+    let (host_nqn, keep_alive) = (nqn.to_string_lossy().into_owned(), Duration::from_millis(keep_alive_ms.into()));
+    if let Some(fault) = drive.note_connection(FakeConnection { host_nqn, host_id: host, keep_alive }) {
         return if fault == FakeFault::Silence { PX_ERROR_TIMED_OUT } else { PX_ERROR_FAILED };
     }
     if ![0, drive.identity().namespace_id].contains(&namespace) {
         return PX_ERROR_NO_NAMESPACE;
     }
-    // SAFETY: the caller passes a C string and 16 bytes.
-    let (transport, host) = unsafe { (CStr::from_ptr(transport), host_id.cast::<HostId>().read()) };
     let is_fabrics = !transport.to_string_lossy().contains("trtype:PCIe");
     let controller =
         Controller { drive, host, is_fabrics, removals_reported: 0, is_health_requested: false, announced_warning: 0 };

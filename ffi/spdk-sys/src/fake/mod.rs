@@ -9,4 +9,4 @@ pub(crate) mod functions;
 mod queue;
 mod reservations;
 
-pub use drive::{FakeDrive, FakeFault, FakeMedium, MediumCommand};
+pub use drive::{FakeConnection, FakeDrive, FakeFault, FakeMedium, MediumCommand};

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ffi::c_int;
 use std::rc::Rc;
 
+const INVALID_FIELD: u16 = 0x002;
 const ABORTED_BY_QUEUE_DELETION: u16 = 0x008;
 
 /// What a command does. A pointer is the start of its whole buffer.
@@ -82,6 +83,7 @@ impl Queue {
 
     /// Returns the complete commands, the highest tag first. `None` if the connection is lost.
     pub(super) fn poll(&mut self) -> Option<Vec<px_completion>> {
+        self.drive.note_poll();
         while self.is_running() && self.send_next() {}
         while self.is_running()
             && let Some((id, result)) = self.medium.as_mut().and_then(|medium| medium.poll())
@@ -153,6 +155,8 @@ impl Queue {
             _ if injected != 0 => Some(injected),
             Action::RegisterKey(key, new_key) => Some(reservations.register(self.host, key, new_key)),
             Action::Acquire(key, preempted) => Some(reservations.acquire(self.host, key, preempted)),
+            // SPDK splits only reads and writes.
+            Action::Report(_, bytes) if bytes > self.drive.identity().transfer_bytes => Some(INVALID_FIELD),
             Action::Report(buffer, bytes) => {
                 // SAFETY: the buffer has this length, and belongs to the device until the command is complete.
                 Some(reservations.report(unsafe { std::slice::from_raw_parts_mut(buffer, bytes as usize) }))

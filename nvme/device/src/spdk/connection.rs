@@ -37,7 +37,7 @@ pub(crate) struct Connection {
     memory: Arc<Memory>,
     /// Why the use of the namespace has ended (nvme/SPDK.md rule 1).
     failure: OnceLock<DeviceError>,
-    _lock: UnixDatagram,
+    _locks: (UnixDatagram, Option<UnixDatagram>),
 }
 
 impl Connection {
@@ -46,15 +46,23 @@ impl Connection {
         if let Some(obstacle) = address.filter(|_| Spdk::is_real()).and_then(pci_obstacle) {
             return Err(NvmeOpenError::Away(obstacle));
         }
-        let lock = lock(&options.transport)?;
+        let (by_address, mut by_identity) = (lock_address(&options.transport)?, None);
         let spdk = Spdk::start(address.as_slice()).map_err(NvmeOpenError::Start)?;
         let mut random = Random::from_seed(options.seed);
+        let mut connect = |run| {
+            let controller = connect(spdk, options, run)?;
+            if by_identity.is_none() {
+                by_identity = lock_identity(&options.transport, controller.identity())?;
+            }
+            Ok(controller)
+        };
         let controller = match needs_reservation(options) {
-            true => take_over(&mut random, |run| connect(spdk, options, run))?,
-            false => connect(spdk, options, Run::new(&mut random))?,
+            true => take_over(&mut random, connect)?,
+            false => connect(Run::new(&mut random))?,
         };
         let memory = Arc::new(Memory { spdk, regions: Arc::default() });
-        Ok(Connection { options: options.clone(), controller, memory, failure: OnceLock::new(), _lock: lock })
+        let _locks = (by_address, by_identity);
+        Ok(Connection { options: options.clone(), controller, memory, failure: OnceLock::new(), _locks })
     }
 
     pub(crate) fn geometry(&self) -> Geometry {
@@ -145,9 +153,19 @@ fn pci_obstacle(address: &str) -> Option<String> {
 }
 
 /// Keeps other processes of this host away (nvme/README.md rule 12). On PCIe, a process owns the whole controller.
-fn lock(transport: &TransportId) -> Result<UnixDatagram, NvmeOpenError> {
+fn lock_address(transport: &TransportId) -> Result<UnixDatagram, NvmeOpenError> {
     let namespace = transport.namespace().filter(|_| transport.pci_address().is_none()).unwrap_or(0);
-    let name = format!("pollux-nvme-{:08x}-{namespace}", base::crc32c::crc32c(transport.controller().as_bytes()));
+    lock(transport.controller().as_bytes(), namespace)
+}
+
+/// A target may have several addresses. Many targets keep the NQN of an example, so their UUIDs must tell them apart.
+fn lock_identity(transport: &TransportId, identity: &NvmeIdentity) -> Result<Option<UnixDatagram>, NvmeOpenError> {
+    let lock = |nqn: &str| lock(&[nqn.as_bytes(), &identity.uuid].concat(), identity.namespace_id);
+    transport.subsystem_nqn().map(lock).transpose()
+}
+
+fn lock(key: &[u8], namespace: u32) -> Result<UnixDatagram, NvmeOpenError> {
+    let name = format!("pollux-nvme-{:08x}-{namespace}", base::crc32c::crc32c(key));
     let began = Instant::now();
     loop {
         match sys::claim_name(&name) {
@@ -176,6 +194,10 @@ fn connect(spdk: Spdk, options: &SpdkOptions, run: Run) -> Result<Arc<NvmeContro
     };
     let controller = NvmeController::connect(spdk, target).map_err(|error| match error {
         SpdkError::TimedOut => NvmeOpenError::Lost(error.to_string()),
+        SpdkError::Failed(_) if options.transport.pci_address().is_none() => NvmeOpenError::Away(format!(
+            "{error}; check that the target listens there, has this subsystem, and admits the host {}",
+            target.host_nqn
+        )),
         _ => NvmeOpenError::Away(error.to_string()),
     })?;
     let identity = *controller.identity();

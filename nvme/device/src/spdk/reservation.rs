@@ -7,7 +7,7 @@
 #![allow(unsafe_code)]
 
 use crate::spdk_options::{COMMAND_TIMEOUT, NvmeOpenError};
-use base::Random;
+use base::{BLOCK_SIZE, Random};
 use nvme_plan::NvmeStatus;
 use spdk_sys::{NvmeCommand, NvmeController, QueuePair};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use std::time::Instant;
 const HOST_ID_PREFIX: &[u8; 12] = b"pollux run: ";
 /// Bytes of the report's header, and of each registrant in it.
 const ENTRY_BYTES: usize = 64;
-/// A report has room for so many registrants. SPDK's target takes 16.
+/// A report has room for so many registrants at most. SPDK's target takes 16.
 const REGISTRANTS_MAX: usize = 255;
 
 /// A run as the target sees it: the random number in a host id. Never 0. Each attempt to take the namespace draws a new
@@ -64,7 +64,7 @@ impl Registrant {
 /// Returns a controller that holds the Write Exclusive reservation, when no write of an earlier run is left.
 pub(super) fn take_over(
     random: &mut Random,
-    connect: impl Fn(Run) -> Result<Arc<NvmeController>, NvmeOpenError>,
+    mut connect: impl FnMut(Run) -> Result<Arc<NvmeController>, NvmeOpenError>,
 ) -> Result<Arc<NvmeController>, NvmeOpenError> {
     loop {
         let run = Run::new(random);
@@ -130,7 +130,9 @@ impl Commands {
     }
 
     fn report(&mut self) -> Result<Vec<Registrant>, NvmeOpenError> {
-        let mut report = vec![0; (1 + REGISTRANTS_MAX) * ENTRY_BYTES];
+        // SPDK does not split this command. The lowest limit of a controller, 4 KiB, has room for 63 registrants.
+        let transfer_max = (self.controller.identity().transfer_bytes as usize).max(BLOCK_SIZE);
+        let mut report = vec![0; transfer_max.min((1 + REGISTRANTS_MAX) * ENTRY_BYTES)];
         if let Err(error) = self.run("Report", NvmeCommand::Report { into: &mut report }) {
             // The command may still own the buffer.
             report.leak();
