@@ -103,7 +103,7 @@ pub fn dump(name: &DeviceName, what: DumpTarget, out: Out<'_>) -> Result<(), Too
         }
         DumpTarget::Batches(id) => batches(&mut source, id, out)?,
     }
-    Ok(())
+    source.ensure_present()
 }
 
 fn superblock_line(superblock: &Superblock) -> DumpLine {

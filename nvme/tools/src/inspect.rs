@@ -1,10 +1,11 @@
-//! Looks at any device without changing it, for `pollux format` and `pollux doctor`.
+//! Looks at any device without changing it, for `pollux doctor` and before a tool writes to it.
 
 use crate::error::ToolError;
+use crate::image;
 use crate::overlay::Overlay;
 use crate::source::{DeviceSource, open_device};
 use base::{Block, DeviceName};
-use nvme_device::Access;
+use nvme_device::{Access, Device};
 use nvme_format::contents::{DeviceContents, END_BLOCKS};
 use nvme_plan::Geometry;
 
@@ -24,4 +25,11 @@ pub fn inspect(name: &DeviceName) -> Result<Inspection, ToolError> {
     let (start, end) = (blocks.read(Block(0), count)?, blocks.read(Block(geometry.blocks - count), count)?);
     let contents = DeviceContents::identify(&start, &end);
     Ok(Inspection { geometry, serial: device.serial(), contents, namespace_ids: device.namespace_ids() })
+}
+
+/// Opens a namespace for writing, unless it has no superblock. Over fabrics, a writer takes the reservation. So a mistake
+/// in the name would lock out the software that owns the namespace.
+pub(crate) fn open_for_writing(name: &DeviceName) -> Result<Device, ToolError> {
+    image::superblocks(&mut Overlay::new(DeviceSource::open(name)?))?;
+    open_device(name, Access::ReadWrite)
 }

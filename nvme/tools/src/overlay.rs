@@ -10,30 +10,32 @@ use std::collections::{HashMap, VecDeque};
 
 /// The error number for an invalid request.
 const EINVAL: u32 = 22;
+/// Blocks count as unreadable when so many reads of them have failed.
+const READ_ATTEMPTS: u32 = 4;
 
 pub(crate) struct Overlay {
     source: Box<dyn BlockSource>,
     geometry: Geometry,
     written: HashMap<u64, Box<[u8]>>,
     done: VecDeque<Completion>,
-    /// A read has found the source gone.
-    is_gone: bool,
+    /// The error with which the whole source has failed.
+    failure: Option<DeviceError>,
 }
 
 impl Overlay {
     pub fn new(source: impl BlockSource + 'static) -> Overlay {
         // The overlay cannot grow. So a trial fails if an opening needs more space than there is.
         let geometry = Geometry { grows: false, trims: false, ..source.geometry() };
-        Overlay { source: Box::new(source), geometry, written: HashMap::new(), done: VecDeque::new(), is_gone: false }
+        Overlay { source: Box::new(source), geometry, written: HashMap::new(), done: VecDeque::new(), failure: None }
     }
 
     pub fn blocks(&self) -> u64 {
         self.geometry.blocks
     }
 
-    /// Fails if the source went away. Then a failed read does not mean that data is damaged.
+    /// Fails if the whole source has failed. Then a failed read does not mean that data is damaged.
     pub fn ensure_present(&self) -> Result<(), ToolError> {
-        if self.is_gone { Err(ToolError::Stopped(StopReason::Device(DeviceError::Gone))) } else { Ok(()) }
+        self.failure.map_or(Ok(()), |error| Err(ToolError::Stopped(StopReason::Device(error))))
     }
 
     /// Discards all writes.
@@ -67,14 +69,33 @@ impl Overlay {
     }
 
     fn read_blocks(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {
-        let mut bytes =
-            self.source.read_blocks(range).inspect_err(|error| self.is_gone |= *error == DeviceError::Gone)?;
+        let mut bytes = self.read_source(range)?;
         for (block, chunk) in (range.start.0..).zip(bytes.chunks_exact_mut(BLOCK_SIZE)) {
             if let Some(written) = self.written.get(&block) {
                 chunk.copy_from_slice(written);
             }
         }
         Ok(bytes)
+    }
+
+    /// A repair gives up what cannot be read. So an error counts against the blocks only if it repeats, and if the
+    /// source reads other blocks in between. An NVMe target answers Internal Error in both cases.
+    fn read_source(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {
+        let others = [0, 1, u64::MAX].map(|block| BlockRange::new(Block(block.min(self.geometry.blocks - 1)), 1));
+        let mut attempts = 0;
+        loop {
+            self.failure.map_or(Ok(()), Err)?;
+            let error = match self.source.read_blocks(range) {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => error,
+            };
+            attempts += 1;
+            if error == DeviceError::Gone || others.iter().all(|other| self.source.read_blocks(*other).is_err()) {
+                self.failure = Some(error);
+            } else if attempts == READ_ATTEMPTS {
+                return Err(error);
+            }
+        }
     }
 
     fn is_inside(&self, range: &BlockRange) -> bool {

@@ -6,15 +6,16 @@
 
 use crate::error::{ToolError, system};
 use crate::image;
+use crate::inspect::open_for_writing;
 use crate::journal_walk;
 use crate::overlay::Overlay;
 use crate::report::{Loss, RepairReport};
 use crate::session::{Clock, Session};
-use crate::source::{BlockSource, DeviceSource, SystemClock, open_device};
+use crate::source::{BlockSource, DeviceSource, SystemClock};
 use crate::trial::{self, trial_clock};
 use crate::unreadable::{self, Search, UnreadableRecords};
 use base::{DeviceName, LaneId, Offset, PartitionId, ShardId};
-use nvme_device::{Access, QueueOptions};
+use nvme_device::QueueOptions;
 use nvme_format::journal::JournalRecords;
 use nvme_format::record::JournalRecord;
 use nvme_log::{ChangeError, OpenError};
@@ -45,7 +46,7 @@ pub fn repair(
     if !accept_loss {
         return Ok(plan_repair(DeviceSource::open(name)?, options)?.report);
     }
-    let device = open_device(name, Access::ReadWrite)?;
+    let device = open_for_writing(name)?;
     let plan = plan_repair(DeviceSource::on(&device)?, options)?;
     if plan.report.losses.is_empty() {
         return Ok(plan.report);

@@ -1,14 +1,15 @@
 //! `export` and `import`: a partition's batches as a segment file of Apache Kafka, which Kafka's own tools can read.
 
 use crate::error::{ToolError, system};
+use crate::inspect::open_for_writing;
 use crate::overlay::Overlay;
 use crate::partition_check;
 use crate::session::Session;
-use crate::source::{DeviceSource, SystemClock, open_device};
+use crate::source::{DeviceSource, SystemClock};
 use crate::trial;
 use base::{DeviceName, LeaderEpoch, Offset, PartitionId};
 use batch::{BatchHeader, BatchView, CheckedBatch};
-use nvme_device::{Access, QueueOptions};
+use nvme_device::QueueOptions;
 use nvme_log::{AppendError, AppendMode, ChangeError, LogConfig, LogSlot, Store};
 use nvme_plan::Namespace;
 use std::io::{Read, Write};
@@ -58,22 +59,23 @@ pub fn export(
         }
     });
     result?;
+    overlay.ensure_present()?;
     match faults.into_iter().find(|fault| fault.from < offsets.end) {
         Some(fault) => Err(ToolError::Damaged(format!("from offset {} on: {}", fault.from, fault.text))),
         None => Ok(done),
     }
 }
 
-/// Appends the batches of a segment file to a partition that has no records, in a namespace in a file or on a block
-/// device. Batches keep their offsets. If the segment is damaged, the batches before the damage are imported. `seed` is
-/// for the random numbers of the new generation.
+/// Appends the batches of a segment file to a partition that has no records. Batches keep their offsets. If the
+/// segment is damaged, the batches before the damage are imported. `seed` is for the random numbers of the new
+/// generation.
 pub fn import(
     name: &DeviceName,
     partition: PartitionId,
     segment: &mut dyn Read,
     seed: u64,
 ) -> Result<TransferSummary, ToolError> {
-    let device = open_device(name, Access::ReadWrite)?;
+    let device = open_for_writing(name)?;
     let mut queue = device.attach(&QueueOptions::default()).map_err(system("a queue of the device"))?;
     let clock = SystemClock::start();
     let mut now = || clock.now();

@@ -4,4 +4,5 @@ mod check;
 mod checkpoints;
 mod common;
 mod files;
+mod spdk;
 mod unreadable;

@@ -8,6 +8,7 @@ use common::damage::*;
 use common::*;
 use nvme_device::Medium;
 use nvme_format::blob::{ExtentState, PartitionBlob};
+use nvme_plan::{DeviceError, Geometry, NvmeStatus};
 use pollux_nvme_tools::*;
 use std::ops::Range;
 
@@ -116,4 +117,43 @@ fn unreadable_records_at_the_end_shorten_the_log() {
     let mut damaged = medium.clone();
     flip(&mut damaged, extent.address.start.0 + u64::from(last.position) / BLOCK_SIZE as u64, BLOCK_SIZE - 1);
     gives_up(&medium, &damaged, blob.id, true);
+}
+
+/// A device whose reads fail from the first read of one block on. `fails` gets the number of failures so far, and
+/// whether the read has that block.
+struct Failing {
+    medium: Medium,
+    block: BlockRange,
+    failures: u32,
+    fails: fn(u32, bool) -> bool,
+}
+
+impl BlockSource for Failing {
+    fn geometry(&self) -> Geometry {
+        BlockSource::geometry(&self.medium)
+    }
+
+    fn read_blocks(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {
+        let has_block = range.overlaps(self.block);
+        if (has_block || self.failures > 0) && (self.fails)(self.failures, has_block) {
+            self.failures += 1;
+            return Err(DeviceError::Nvme(NvmeStatus(0x006)));
+        }
+        self.medium.read_blocks(range)
+    }
+}
+
+#[test]
+fn a_repair_gives_up_only_blocks_that_stay_unreadable_while_others_can_be_read() {
+    let medium = history(50, 1).stop();
+    let all = extents_of(&medium);
+    let (_, extent) = all.iter().filter(|(_, extent)| extent.sealed).max_by_key(|(_, extent)| extent.len).expect("one");
+    let block = BlockRange::new(Block(extent.address.start.0 + extent.len / 2 / BLOCK_SIZE as u64), 1);
+    let losses = |fails| {
+        let source = Failing { medium: medium.clone(), block, failures: 0, fails };
+        plan_repair(source, EXTENTS).map(|plan| plan.report.losses.len())
+    };
+    assert!(matches!(losses(|_, has_block| has_block), Ok(1)), "a bad block");
+    assert!(matches!(losses(|failures, has_block| has_block && failures < 2), Ok(0)), "a passing error");
+    assert!(losses(|failures, _| failures < 20).is_err(), "a device that reads nothing for a while");
 }
