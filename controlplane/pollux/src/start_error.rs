@@ -10,7 +10,7 @@ pub const EXIT_CORRUPTION: u8 = 65;
 pub const EXIT_CONFIG: u8 = 78;
 /// A later start may succeed (EX_TEMPFAIL), for example when a full file system has room again.
 pub const EXIT_TEMPORARY: u8 = 75;
-/// The NVMe device was lost (EX_UNAVAILABLE). The next process waits for it, so it should start at once.
+/// The NVMe device was lost (EX_UNAVAILABLE). The next process waits for it, so it should start soon.
 pub const EXIT_DEVICE_LOST: u8 = 69;
 /// Any other error that a process reports before it ends. A panic or a signal gives another code.
 pub const EXIT_FAILURE: u8 = 1;

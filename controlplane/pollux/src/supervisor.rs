@@ -17,6 +17,8 @@ const RESTART_PAUSE_FIRST: Duration = Duration::from_millis(100);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// After a process has run for this long, its next restart has the first pause again.
 const RESTART_PAUSE_RESET: Duration = Duration::from_secs(60);
+/// A process ends early if it has run for less than this, and has not listened for clients.
+const EARLY_END: Duration = Duration::from_secs(10);
 /// Deadline for a clean stop of both processes. It is shorter than the 10 s after which `docker stop` kills a
 /// container. A killed node loses no acknowledged record.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
@@ -61,10 +63,10 @@ impl Process {
         self.pause.as_millis() as u64
     }
 
-    /// A process that has lost its device comes back soon, unless it lost it right at its start.
+    /// Resets the pause after a long run. Also resets it after a lost device, unless the process had only just started.
     fn on_end(&mut self, code: Option<u8>, ran: Duration) {
-        let ended_early = !std::mem::take(&mut self.has_listened) && ran < RESTART_PAUSE_MAX;
-        if ran >= RESTART_PAUSE_RESET || code == Some(EXIT_DEVICE_LOST) && !ended_early {
+        let ended_early = !std::mem::take(&mut self.has_listened) && ran < EARLY_END;
+        if ran >= RESTART_PAUSE_RESET || (code == Some(EXIT_DEVICE_LOST) && !ended_early) {
             self.pause = RESTART_PAUSE_FIRST;
         }
     }

@@ -137,7 +137,8 @@ fn a_namespace_over_tcp() {
     erase_and_use(&folder, &target.transport_id(), &"0".repeat(20), "the log of Pollux");
 }
 
-/// A target disconnects 10 to 20 s after the last keep-alive. An opening has at least three writes in a row.
+/// The store opens with at least three writes in a row, which take 21 s here. Without keep-alives, the target would
+/// disconnect within 20 s.
 #[test]
 fn a_target_gets_keep_alives_while_the_store_opens() {
     const WRITE_TIME: Duration = Duration::from_secs(7);

@@ -164,7 +164,8 @@ fn open_own_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result
         ensure_own(options, &open_device(options, lanes, cores, Access::ReadOnly)?)?;
     }
     let device = open_device(options, lanes, cores, Access::ReadWrite)?;
-    // Over fabrics this is a second connection, which may have reached another target.
+    // Check the device that the node will write to. Over TCP this repeats the check, because the new connection may
+    // have reached another target.
     if !options.ephemeral {
         ensure_own(options, &device)?;
     }
@@ -224,7 +225,8 @@ fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16, access: Acces
         settings::IoEngine::Threads => nvme_device::Engine::Threaded,
     };
     if options.namespace.is_raw() {
-        // Linux makes a write to the page cache wait for a discard, and the loop does those writes itself.
+        // With `Durability::Cache`, the loop itself writes to the page cache. Linux blocks such writes during a
+        // discard, so a trim would stall the loop.
         file.trims = data.durability == Durability::Flush;
         return Ok(nvme_device::open(&DeviceOpenOptions::File { file, engine })?);
     }

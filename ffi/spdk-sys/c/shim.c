@@ -9,7 +9,7 @@
 
 /* Time for the creation of a queue. SPDK's default over fabrics, 0.5 s, is too short for a busy target. */
 #define QUEUE_TIMEOUT_S 10
-/* Time for the handshake of TCP. A host that is switched off does not refuse it, and the kernel retries ever more rarely. */
+/* Time for the TCP handshake. A host that is switched off sends no answer, and the kernel waits longer before each retry. */
 #define HANDSHAKE_TIMEOUT_MS 500
 
 enum health_state { HEALTH_IDLE, HEALTH_BUSY, HEALTH_ANSWERED };
@@ -156,7 +156,7 @@ int px_connect(const char *transport, uint32_t namespace_id, const char *host_nq
 	snprintf(options->hostnqn, sizeof(options->hostnqn), "%s", host_nqn);
 	memcpy(options->extended_host_id, host_id, sizeof(options->extended_host_id));
 	options->keep_alive_timeout_ms = keep_alive_ms;
-	/* On PCIe, SPDK would repeat some failed commands, also writes and flushes (nvme/README.md rule 6). */
+	/* Turn off SPDK's retries on PCIe: nvme/README.md rule 6 forbids repeating a failed write or flush. */
 	options->transport_retry_count = 0;
 	options->fabrics_connect_timeout_us = QUEUE_TIMEOUT_S * 1000000;
 	if ((error = attach(transport, &attempt, timeout_ms)) != 0) {

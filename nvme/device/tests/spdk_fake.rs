@@ -163,7 +163,7 @@ fn every_fault_at_every_step_of_every_request() {
         ("flush", 3),
     ] {
         for fault in [Full, Silence, Reset, Disconnection, Removal].into_iter().chain(stalls).chain(statuses) {
-            // Over fabrics, only a flush makes a write durable.
+            // Skip the durable writes over fabrics. The store uses a write and a flush there.
             for transport in [PCIE].into_iter().chain((!kind.contains("durable")).then_some(FABRICS)) {
                 let count = (0..).take_while(|step| inject(transport, kind, fault, *step)).count();
                 assert_eq!(count, steps, "{kind}, {fault:?}");

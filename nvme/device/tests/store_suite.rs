@@ -89,7 +89,7 @@ fn discarded_sectors(device: &Loop) -> u64 {
     statistics.split_whitespace().nth(13).unwrap().parse().unwrap()
 }
 
-/// To punch a hole into a block device would make the drive write zeroes.
+/// Linux would turn a punched hole into Write Zeroes, which it counts as a write.
 #[test]
 fn a_trim_of_a_block_device_is_a_discard() {
     let backing = std::env::temp_dir().join(format!("pollux-suite-discard-{}", std::process::id()));

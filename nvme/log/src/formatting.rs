@@ -115,7 +115,7 @@ impl Formatting {
                 Ok(true) => {}
             }
             let Some(search) = &self.search else { return Some(Ok(self.superblock.clone())) };
-            let unread = self.io.spare_error().map(FormatError::Device);
+            let unread = self.io.copy_error().map(FormatError::Device);
             if let Some(error) = unread.or_else(|| search.readings(&self.io).find_map(|(_, reading)| refusal(&reading)))
             {
                 return Some(Err(error));

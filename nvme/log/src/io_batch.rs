@@ -14,8 +14,8 @@ const IN_FLIGHT_MAX: usize = 16;
 const DAMAGED: u8 = 0xFF;
 
 enum Job {
-    /// The bytes belong into this result, from the index `at` on. The failure of a spare copy does not fail the batch.
-    Read { range: BlockRange, result: usize, at: usize, is_spare: bool },
+    /// The bytes belong into this result, from the index `at` on. `is_copy`: `read_copy` has added the job.
+    Read { range: BlockRange, result: usize, at: usize, is_copy: bool },
     /// Writes bytes.
     Write { range: BlockRange, bytes: Vec<u8> },
     /// Writes zeroes.
@@ -33,8 +33,8 @@ pub struct IoBatch {
     is_flushing: bool,
     results: Vec<Vec<u8>>,
     error: Option<DeviceError>,
-    /// The first error in the read of a spare copy.
-    spare_error: Option<DeviceError>,
+    /// The first error of a `read_copy`.
+    copy_error: Option<DeviceError>,
 }
 
 impl IoBatch {
@@ -48,7 +48,7 @@ impl IoBatch {
             is_flushing: false,
             results: Vec::new(),
             error: None,
-            spare_error: None,
+            copy_error: None,
         }
     }
 
@@ -62,22 +62,22 @@ impl IoBatch {
         self.add_read(range, false)
     }
 
-    /// Like `read`, for a block that has other copies. If the read fails, the result looks like a damaged block, and
-    /// `spare_error` tells why.
-    pub fn read_spare(&mut self, block: Block) -> usize {
+    /// Reads one of several copies of a block. If the read fails, the result looks like a damaged block, and
+    /// `copy_error` tells why. The batch fails only if the device is gone.
+    pub fn read_copy(&mut self, block: Block) -> usize {
         self.add_read(BlockRange::new(block, 1), true)
     }
 
-    pub fn spare_error(&self) -> Option<DeviceError> {
-        self.spare_error
+    pub fn copy_error(&self) -> Option<DeviceError> {
+        self.copy_error
     }
 
-    fn add_read(&mut self, range: BlockRange, is_spare: bool) -> usize {
+    fn add_read(&mut self, range: BlockRange, is_copy: bool) -> usize {
         let result = self.results.len();
         self.results.push(vec![0; range.bytes() as usize]);
         let index = |part: BlockRange| (part.start.0 - range.start.0) as usize * BLOCK_SIZE;
         let parts = cut(range.start, range.count.into(), READ_BLOCKS.min(self.transfer_max));
-        self.jobs.extend(parts.map(|part| Job::Read { range: part, result, at: index(part), is_spare }));
+        self.jobs.extend(parts.map(|part| Job::Read { range: part, result, at: index(part), is_copy }));
         result
     }
 
@@ -138,9 +138,9 @@ impl IoBatch {
             (Job::Read { result, at, .. }, Ok(()), Some(Operation::Read { into, .. })) => {
                 self.results[result][at..at + into.len()].copy_from_slice(&into);
             }
-            (Job::Read { result, is_spare: true, .. }, Err(error), _) if error != DeviceError::Gone => {
+            (Job::Read { result, is_copy: true, .. }, Err(error), _) if error != DeviceError::Gone => {
                 self.results[result].fill(DAMAGED);
-                self.spare_error.get_or_insert(error);
+                self.copy_error.get_or_insert(error);
             }
             (_, Err(error), _) => _ = self.error.get_or_insert(error),
             (_, Ok(()), _) => {}

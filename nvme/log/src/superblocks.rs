@@ -38,7 +38,7 @@ impl SuperblockSearch {
 
     fn read_places(&mut self, places: Vec<CopyBlocks>, io: &mut IoBatch) {
         for copies in places {
-            self.read.push((copies, copies.map(|block| io.read_spare(block))));
+            self.read.push((copies, copies.map(|block| io.read_copy(block))));
         }
     }
 
@@ -64,7 +64,7 @@ impl SuperblockSearch {
     pub fn choose(&self, io: &IoBatch) -> Result<SuperblockReading, DeviceError> {
         match choose(self.blocks, self.readings(io)).1 {
             found @ SuperblockReading::Present { .. } => Ok(found),
-            other => io.spare_error().map_or(Ok(other), Err),
+            other => io.copy_error().map_or(Ok(other), Err),
         }
     }
 }

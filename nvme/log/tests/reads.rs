@@ -198,8 +198,8 @@ fn a_read_ends_at_its_deadline_even_if_the_device_never_gets_it() {
     }));
 }
 
-/// While a commit is in flight, the namespace has two reads in flight. Of two cores, each has one. With SPDK, no
-/// read gives way.
+/// While a commit is in flight, the namespace has two reads in flight. Of two cores, each has one. With SPDK, a commit
+/// does not limit the reads, so all three begin.
 #[test]
 fn few_reads_are_in_flight_beside_a_commit() {
     use Driver::{Direct, Spdk};

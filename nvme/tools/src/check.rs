@@ -84,7 +84,7 @@ pub fn check_source(
             }
         }
     }
-    overlay.ensure_present()?;
+    overlay.ensure_readable()?;
     report.status = CheckStatus::of(&report.findings);
     Ok(report)
 }

@@ -103,7 +103,7 @@ pub fn dump(name: &DeviceName, what: DumpTarget, out: Out<'_>) -> Result<(), Too
         }
         DumpTarget::Batches(id) => batches(&mut source, id, out)?,
     }
-    source.ensure_present()
+    source.ensure_readable()
 }
 
 fn superblock_line(superblock: &Superblock) -> DumpLine {

@@ -38,7 +38,7 @@ pub(crate) fn superblocks(source: &mut Overlay) -> Result<Superblocks, ToolError
         let copies = places.map(|place| source.read(place, 1));
         looked_at.push((places, copies));
     }
-    source.ensure_present()?;
+    source.ensure_readable()?;
     let readings = looked_at.iter().map(|(places, copies)| {
         let copies = [0, 1, 2, 3].map(|copy| copies[copy].as_deref().unwrap_or(&nothing));
         (*places, read(copies))

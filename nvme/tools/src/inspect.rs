@@ -1,4 +1,5 @@
-//! Looks at any device without changing it, for `pollux doctor` and before a tool writes to it.
+//! Finds out what a device holds, for `pollux doctor` and `pollux format`. Also opens a device for the tools that
+//! write.
 
 use crate::error::ToolError;
 use crate::image;
@@ -27,8 +28,8 @@ pub fn inspect(name: &DeviceName) -> Result<Inspection, ToolError> {
     Ok(Inspection { geometry, serial: device.serial(), contents, namespace_ids: device.namespace_ids() })
 }
 
-/// Opens a namespace for writing, unless it has no superblock. Over fabrics, a writer takes the reservation. So a mistake
-/// in the name would lock out the software that owns the namespace.
+/// Opens a namespace for writing, but only if it has the superblock of a Pollux node. Over TCP, a writer takes the
+/// reservation. Without this check, a wrong name would lock other software out.
 pub(crate) fn open_for_writing(name: &DeviceName) -> Result<Device, ToolError> {
     image::superblocks(&mut Overlay::new(DeviceSource::open(name)?))?;
     open_device(name, Access::ReadWrite)

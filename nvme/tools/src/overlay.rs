@@ -33,8 +33,8 @@ impl Overlay {
         self.geometry.blocks
     }
 
-    /// Fails if the whole source has failed. Then a failed read does not mean that data is damaged.
-    pub fn ensure_present(&self) -> Result<(), ToolError> {
+    /// Returns an error if the source is gone or reads nothing. Then a failed read does not mean that data is damaged.
+    pub fn ensure_readable(&self) -> Result<(), ToolError> {
         self.failure.map_or(Ok(()), |error| Err(ToolError::Stopped(StopReason::Device(error))))
     }
 
@@ -78,8 +78,9 @@ impl Overlay {
         Ok(bytes)
     }
 
-    /// A repair gives up what cannot be read. So an error counts against the blocks only if it repeats, and if the
-    /// source reads other blocks in between. An NVMe target answers Internal Error in both cases.
+    /// A repair gives up unreadable records. An NVMe target answers Internal Error for a bad block, and also for a
+    /// failed drive. So after each error, this tries the first two blocks and the last one. If all three fail, the
+    /// whole source has failed. Otherwise it tries the range again.
     fn read_source(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {
         let others = [0, 1, u64::MAX].map(|block| BlockRange::new(Block(block.min(self.geometry.blocks - 1)), 1));
         let mut attempts = 0;

@@ -91,7 +91,7 @@ pub fn plan_repair(source: impl BlockSource + 'static, options: RepairOptions) -
         try_giving_up(&mut overlay, &search.unreadable)?;
         losses.extend(search.unreadable.iter().flat_map(UnreadableRecords::losses));
     }
-    overlay.ensure_present()?;
+    overlay.ensure_readable()?;
     let report = RepairReport { accepted: false, losses, left: search.other, audit };
     Ok(RepairPlan { report, unreadable: search.unreadable })
 }

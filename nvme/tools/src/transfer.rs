@@ -59,7 +59,7 @@ pub fn export(
         }
     });
     result?;
-    overlay.ensure_present()?;
+    overlay.ensure_readable()?;
     match faults.into_iter().find(|fault| fault.from < offsets.end) {
         Some(fault) => Err(ToolError::Damaged(format!("from offset {} on: {}", fault.from, fault.text))),
         None => Ok(done),

@@ -22,8 +22,8 @@ const P99: &str = "p99 ms";
 
 /// Compares two executables of Pollux under the same load: records of 1 KiB, each in a request of its own.
 ///
-/// Fails if the median of the new one's p99, as a multiple of the old one's, is above the highest such ratio of the old
-/// one against itself. The nodes store their data in TMPDIR.
+/// Each round gives two ratios of the p99: new to old, and old to old. The program fails if the median of the first
+/// exceeds the maximum of the second. The nodes store their data in TMPDIR.
 #[derive(Parser)]
 struct Arguments {
     old: PathBuf,
@@ -84,6 +84,6 @@ fn main() -> Result<ExitCode> {
     let change = report("the new executable against the old one", old, new).ratio;
     let holds = change.median <= noise.max;
     let verdict = if holds { "held" } else { "MISSED" };
-    println!("{verdict}: the p99 is {:.2} times the old one, at most {:.2}", change.median, noise.max);
+    println!("{verdict}: the new p99 is {:.2} times the old p99; the noise allows {:.2}", change.median, noise.max);
     Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

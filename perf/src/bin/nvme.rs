@@ -91,7 +91,7 @@ impl Table {
     }
 }
 
-/// A target as in production: it polls, and its drive has all its blocks.
+/// Starts a target that polls. Its file is filled first, so that no write waits for a new page.
 fn target() -> Result<NvmeTarget> {
     NvmeTarget::start_new(TargetOptions { bytes: DRIVE_BYTES, polls: true, is_filled: true, ..Default::default() })
 }
@@ -207,7 +207,8 @@ fn returns(pairs: usize, table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// Measures the node when its caches are full. Until then it takes new pages, unlike a node on hugepages.
+/// Measures twice, and returns the second result. The first window fills the caches, which causes page faults. A node
+/// on hugepages has none.
 fn warm_latencies(node: &Pollux) -> Result<Latencies> {
     produce_latencies(node)?;
     produce_latencies(node)

@@ -158,7 +158,8 @@ fn lock_address(transport: &TransportId) -> Result<UnixDatagram, NvmeOpenError> 
     lock(transport.controller().as_bytes(), namespace)
 }
 
-/// A target may have several addresses. Many targets keep the NQN of an example, so their UUIDs must tell them apart.
+/// Locks a namespace over fabrics by its identity, because a target may have several addresses. Different targets often
+/// share an NQN that was copied from an example. So the key also has the namespace's UUID.
 fn lock_identity(transport: &TransportId, identity: &NvmeIdentity) -> Result<Option<UnixDatagram>, NvmeOpenError> {
     let lock = |nqn: &str| lock(&[nqn.as_bytes(), &identity.uuid].concat(), identity.namespace_id);
     transport.subsystem_nqn().map(lock).transpose()

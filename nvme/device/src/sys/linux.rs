@@ -83,8 +83,8 @@ pub(crate) fn punch_hole(file: &File, at: u64, bytes: u64) -> io::Result<()> {
     Ok(rustix::io::retry_on_intr(|| rustix::fs::fallocate(file, flags, at, bytes))?)
 }
 
-/// Tells a block device that the bytes are not needed (discard), or frees them in a file. To punch a hole into a block
-/// device would make the drive write zeroes.
+/// On a block device, discards the bytes. In a file, punches a hole. A block device gets no hole, because Linux would
+/// make the drive write zeroes.
 #[allow(unsafe_code)]
 pub(crate) fn trim(file: &File, at: u64, bytes: u64) -> io::Result<()> {
     const BLKDISCARD: Opcode = opcode::none(0x12, 119);
