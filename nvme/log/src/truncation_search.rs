@@ -26,6 +26,9 @@ pub struct TruncationSearch {
     extent_largest: (WallMillis, Offset),
     /// The stretch that is cut.
     stretch: Option<CutStretch>,
+    /// The last stretch of the extent that begins below the cut: the position of its end, and the extent's largest
+    /// timestamp up to there. If it was given up, nobody can find the cut in it, so all of it stays.
+    last_whole: Option<(u64, (WallMillis, Offset))>,
 }
 
 struct CutStretch {
@@ -54,6 +57,7 @@ impl TruncationSearch {
             segment_largest: nothing,
             extent_largest: nothing,
             stretch: None,
+            last_whole: None,
         };
         if let Some(snapshot) = partition.snapshots().rev().find(|snapshot| snapshot.offset <= to) {
             if snapshot.position.0 >= position {
@@ -65,19 +69,22 @@ impl TruncationSearch {
         }
         let Some(extent) = log.index_of(to).and_then(|index| log.extents().get(index)) else { return Ok(search) };
         let entries = source.entries(extent)?;
+        let largest =
+            |entry: &IndexEntry| (WallMillis(entry.largest_timestamp), extent.offset_at(entry.offset_of_largest));
+        let last = entries.last_with(|entry| extent.offset_at(entry.offset) < to);
+        search.last_whole = last.map(|entry| (extent.position() + entry.end(), largest(entry)));
         // The stretch with the batch before the cut is the open one, or the last that begins below the cut. A large
         // batch has several stretches with the same offset, of which the first counts.
         let (kept, cut) = match extent.open_stretch().filter(|open| open.base < to) {
             Some(open) => (entries.len(), Some((open.start, open.base))),
             None => {
-                let last = entries.last_with(|entry| extent.offset_at(entry.offset) < to);
                 let first = last.map_or(0, |last| entries.partition_point(|entry| entry.offset < last.offset));
                 let cut = last.and_then(|_| entries.get(first));
                 (first, cut.map(|entry| (u64::from(entry.position), extent.offset_at(entry.offset))))
             }
         };
         search.extent_largest = match kept.checked_sub(1).and_then(|index| entries.get(index)) {
-            Some(entry) => (WallMillis(entry.largest_timestamp), extent.offset_at(entry.offset_of_largest)),
+            Some(entry) => largest(entry),
             None => (NO_TIMESTAMP, extent.state().base_offset),
         };
         if let Some((start, base)) = cut {
@@ -90,9 +97,30 @@ impl TruncationSearch {
         Ok(search)
     }
 
-    /// The offset of the next batch that `add` needs, or `None` if the cut is found.
-    pub fn next(&self) -> Option<Offset> {
+    /// Returns the offset of the next batch that `add` needs, or `None` if the cut is found.
+    pub fn next(&mut self, partition: &Partition) -> Option<Offset> {
+        while self.next < self.to && self.skip_given_up(partition) {}
         (self.next < self.to).then_some(self.next)
+    }
+
+    /// Records that were given up cannot be read, but they keep their positions. Returns whether the search stood at
+    /// such records.
+    fn skip_given_up(&mut self, partition: &Partition) -> bool {
+        let Some(extent) = partition.bytes().extent_at(self.position) else { return false };
+        let Some(range) = extent.given_up_at(self.position - extent.position()) else { return false };
+        let skipped = self.next.max(self.producers_from)..range.next.min(self.to);
+        self.next = skipped.end;
+        if range.first >= self.to {
+            return true;
+        }
+        self.position = extent.position() + u64::from(range.to);
+        if let Some((end, largest)) = self.last_whole.filter(|(end, _)| *end <= self.position) {
+            (self.position, self.extent_largest) = (end, largest);
+        }
+        if let Some((segment, _)) = partition.segments().filter(|(segment, _)| skipped.contains(&segment.base)).last() {
+            self.segment_largest = (NO_TIMESTAMP, segment.base);
+        }
+        true
     }
 
     /// Returns whether no further batch lies before the cut, though `next` expects one.

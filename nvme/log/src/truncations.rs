@@ -135,7 +135,7 @@ impl Truncation {
             search.add(&bytes, log.partition());
             return Progress::Continues;
         }
-        if let Some(next) = search.next() {
+        if let Some(next) = search.next(log.partition()) {
             let found = log.find_batches(next..self.to, 1).map(|(parts, _)| parts.into_iter().next());
             match found {
                 Err(read) => return self.read(slot, read, resources, reads),

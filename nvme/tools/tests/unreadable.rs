@@ -8,6 +8,7 @@ use common::damage::*;
 use common::*;
 use nvme_device::Medium;
 use nvme_format::blob::{ExtentState, PartitionBlob};
+use nvme_log::LogConfig;
 use nvme_plan::{DeviceError, Geometry, NvmeStatus};
 use pollux_nvme_tools::*;
 use std::ops::Range;
@@ -156,4 +157,79 @@ fn a_repair_gives_up_only_blocks_that_stay_unreadable_while_others_can_be_read()
     assert!(matches!(losses(|_, has_block| has_block), Ok(1)), "a bad block");
     assert!(matches!(losses(|failures, has_block| has_block && failures < 2), Ok(0)), "a passing error");
     assert!(losses(|failures, _| failures < 20).is_err(), "a device that reads nothing for a while");
+}
+
+/// One partition with 60 batches of three records. Small batches share stretches, and segments begin inside them.
+fn long_log(segment_bytes: u64) -> (Medium, PartitionBlob) {
+    let mut random = Random::from_seed(segment_bytes);
+    let mut node = open(&format(128, 2, &mut random), 1);
+    let slot = node.create(0, partition(0), LogConfig { segment_bytes, ..LogConfig::default() });
+    for number in 0..60 {
+        let bytes = batch(&mut random, 3, [300, 2000, 10_000, 30_000][number % 4], node.now.wall);
+        node.append(0, slot, &bytes, 0).expect("appended");
+        node.settle();
+    }
+    let medium = node.stop();
+    let blob = blob_of(&medium, partition(0)).1;
+    (medium, blob)
+}
+
+/// Returns the repaired medium, and the offsets that the repair names.
+fn repaired(damaged: &Medium) -> (Medium, Vec<Range<i64>>) {
+    let (plan, disk) = (plan_repair(damaged.clone(), EXTENTS).expect("a plan"), disk_of(damaged));
+    let done = repair_device(&mut disk.open(), &mut passing_time(), &plan, 99).expect("repaired");
+    let offsets = |loss: &Loss| match loss {
+        Loss::Offsets { from, to, .. } => *from..*to,
+        other => panic!("{other}"),
+    };
+    (disk.seen(), done.losses.iter().map(offsets).collect())
+}
+
+/// The block with the byte at this distance from the end of the extent's data.
+fn block_before_end(extent: &ExtentState, distance: u64) -> u64 {
+    extent.address.start.0 + (extent.len - distance) / BLOCK_SIZE as u64
+}
+
+#[test]
+fn a_repair_that_shortens_the_log_keeps_the_records_behind_an_earlier_gap() {
+    let (medium, blob) = long_log(1 << 30);
+    let mut expected = batches(&mut open(&disk_of(&medium), 1), blob.id);
+    let mut damaged = medium.clone();
+    flip(&mut damaged, blob.extents[0].address.start.0, 100);
+    flip(&mut damaged, block_before_end(blob.extents.last().expect("an extent"), 40_000), 100);
+    let (medium, lost) = repaired(&damaged);
+    assert!(lost.len() == 2 && lost[1].end == blob.end.0, "{lost:?}");
+    expected.retain(|(offsets, _)| !lost.iter().any(|lost| lost.contains(&offsets.start)));
+    assert!(batches(&mut open(&disk_of(&medium), 1), blob.id) == expected, "only {lost:?} are missing");
+}
+
+/// A follower truncates wherever its leader says.
+#[test]
+fn a_log_can_be_truncated_before_in_and_behind_records_that_were_given_up() {
+    for (segment_bytes, loses_extent) in [(1 << 30, false), (20_000, false), (1 << 30, true), (20_000, true)] {
+        let (mut damaged, blob) = long_log(segment_bytes);
+        let extent = blob.extents.iter().find(|extent| extent.len > 200_000).expect("a large extent");
+        match extent.index.filter(|_| loses_extent) {
+            Some(index) => flip(&mut damaged, extent.address.start.0 + u64::from(index.block), 60),
+            None => (2..30).for_each(|step| flip(&mut damaged, block_before_end(extent, step * 4096), 100)),
+        }
+        let (medium, lost) = repaired(&damaged);
+        let [lost] = &lost[..] else { panic!("{lost:?}") };
+        let whole = batches(&mut open(&disk_of(&medium), 1), blob.id);
+        for to in ((lost.start - 3).max(0)..=lost.end + 6).step_by(3) {
+            let case = format!("at {to}, with {lost:?} given up and segments of {segment_bytes} bytes");
+            let mut node = open(&disk_of(&medium), 1);
+            let ((_, slot), now) = (node.find(blob.id), node.now);
+            node.stores[0].truncate(now, slot, Offset(to)).expect("it is in the log");
+            node.turns(2000);
+            let bytes = batch(&mut Random::from_seed(4), 1, 500, node.now.wall);
+            assert_eq!(node.stores[0].partition(slot).end(), Offset(to), "{case}");
+            node.append(0, slot, &bytes, 1).expect("it takes appends");
+            let (report, opened) = agreed(&node.stop());
+            assert_eq!(report.status, CheckStatus::Clean, "{case}: {report}");
+            let mut found = batches(&mut opened.expect("it opens"), blob.id);
+            assert_eq!(found.pop().map(|(offsets, _)| offsets), Some(to..to + 1), "{case}");
+            assert!(found.iter().eq(whole.iter().filter(|(offsets, _)| offsets.end <= to)), "{case}");
+        }
+    }
 }

@@ -439,8 +439,20 @@ impl Extent {
 
     /// Returns whether the byte at `position` was given up.
     pub fn is_given_up(&self, position: u64) -> bool {
+        self.given_up_at(position).is_some()
+    }
+
+    /// Returns the range that was given up with the byte at `position`.
+    pub fn given_up_at(&self, position: u64) -> Option<&GivenUp> {
         let index = self.state.given_up.partition_point(|range| u64::from(range.to) <= position);
-        self.state.given_up.get(index).is_some_and(|range| u64::from(range.from) <= position)
+        self.state.given_up.get(index).filter(|range| u64::from(range.from) <= position)
+    }
+
+    /// A truncation has ended the log at `end`. The offsets from there on will belong to new records.
+    pub fn end_given_up_at(&mut self, end: Offset) {
+        if let Some(last) = self.state.given_up.last_mut() {
+            last.next = last.next.min(end);
+        }
     }
 
     /// Returns whether all bytes were given up.

@@ -204,6 +204,9 @@ impl LogBytes {
             Some(extent) => extent.seal(truncated.to),
             None => {}
         }
+        if let Some(extent) = self.extents.back_mut() {
+            extent.end_given_up_at(truncated.to);
+        }
         self.tail.truncate(at);
         self.end = at;
         self.complete_below = self.complete_below.min(at);
