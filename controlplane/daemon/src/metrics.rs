@@ -64,7 +64,9 @@ fn put_dataplane(page: &mut Page, counters: &Path, controlplane_up: bool) {
     for counter in Counter::ALL {
         let kind = if counter.is_total() { "counter" } else { "gauge" };
         page.begin(counter.name(), kind, counter.help());
-        for core in &cores {
+        // A spare capacity of 0 would raise an alarm. So a health that is unknown has no samples.
+        let knows_health = |core: &CoreReadings| Counter::HEALTH.iter().any(|part| core.get(*part) > 0);
+        for core in cores.iter().filter(|core| !Counter::HEALTH.contains(counter) || knows_health(core)) {
             page.sample(counter.name(), &format!("core=\"{}\"", core.core()), core.get(*counter));
         }
     }
@@ -237,4 +239,23 @@ fn put_events(page: &mut Page, own: &ProcessMetrics) {
     }
     page.sample("controlplane_event_seconds_sum", "", own.event_time.as_secs_f64());
     page.sample("controlplane_event_seconds_count", "", own.events.len());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::CoreId;
+
+    #[test]
+    fn only_a_core_that_knows_the_health_of_the_drive_shows_it() {
+        let path = std::env::temp_dir().join(format!("pollux-health-{}", std::process::id()));
+        let words: Words = Arc::new(SharedPages::create(&path, counters::mapping_bytes(2)).unwrap());
+        let cores = [0, 1].map(|core| counters::CoreCounters::new(words.clone(), CoreId(core)));
+        cores[0].set(Counter::DeviceKelvin, 300);
+        let text = dataplane_metrics(&path);
+        std::fs::remove_file(&path).unwrap();
+        let spare: Vec<&str> = text.lines().filter(|line| line.starts_with("pollux_device_available_spare")).collect();
+        assert_eq!(spare, ["pollux_device_available_spare_percent{core=\"0\"} 0"]);
+        assert!(text.contains("pollux_device_reads_total{core=\"1\"} 0"));
+    }
 }

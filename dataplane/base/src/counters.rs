@@ -87,9 +87,9 @@ metrics! {
     DeviceTrimBytes "device_trim_bytes_total" "Bytes of completed trims.",
     DeviceErrors "device_errors_total" "Device operations that failed or timed out.",
     DevicePunted "device_punted_total" "io_uring requests that the kernel ran in worker threads, which is slow.",
-    DeviceKelvin "device_temperature_kelvin" "The drive's composite temperature. With SPDK only; 0 if it is unknown.",
+    DeviceKelvin "device_temperature_kelvin" "The drive's composite temperature. With SPDK only.",
     DeviceWarning "device_critical_warning" "The drive's Critical Warning bits. With SPDK only; any value other than 0 needs attention.",
-    DeviceSpare "device_available_spare_percent" "The drive's remaining spare capacity. Valid only if the temperature is known.",
+    DeviceSpare "device_available_spare_percent" "The drive's remaining spare capacity. With SPDK only.",
     DeviceWear "device_endurance_used_percent" "The used part of the drive's life, by its own estimate. With SPDK only.",
     DeviceMediaErrors "device_media_errors_total" "Unrecovered errors in the drive's whole life. With SPDK only.",
     ReadsCorrupt "log_corrupt_reads_total" "Reads of stored data that failed its checksum.",
@@ -114,6 +114,15 @@ metrics! {
 }
 
 impl Counter {
+    /// What a drive tells about itself. Only core 0 asks, and some drives tell nothing.
+    pub const HEALTH: [Counter; 5] = [
+        Counter::DeviceMediaErrors,
+        Counter::DeviceKelvin,
+        Counter::DeviceWarning,
+        Counter::DeviceSpare,
+        Counter::DeviceWear,
+    ];
+
     pub fn is_total(self) -> bool {
         self.name().ends_with("_total")
     }

@@ -16,10 +16,8 @@ const HEALTH: NvmeHealth =
 
 /// Waits until the metrics show `HEALTH`.
 fn wait_for_health(directory: &Directory) {
-    use Counter::{DeviceKelvin, DeviceMediaErrors, DeviceSpare, DeviceWarning, DeviceWear};
     let words: counters::Words = Arc::new(arena::SharedPages::open(&directory.0.join("counters")).unwrap());
-    let names = [DeviceMediaErrors, DeviceKelvin, DeviceWarning, DeviceSpare, DeviceWear];
-    let (read, began) = (|| names.map(|name| counters::readings(&words)[0].get(name)), Instant::now());
+    let (read, began) = (|| Counter::HEALTH.map(|name| counters::readings(&words)[0].get(name)), Instant::now());
     while read() != [5, 350, 2, 90, 7] {
         assert!(began.elapsed() < DEADLINE, "the metrics are {:?}", read());
         std::thread::yield_now();
