@@ -165,7 +165,7 @@ fn open_own_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result
     }
     let device = open_device(options, lanes, cores, Access::ReadWrite)?;
     // Check the device that the node will write to. Over TCP this repeats the check, because the new connection may
-    // have reached another target.
+    // have reached another target. That target then keeps its data, though not its reservation.
     if !options.ephemeral {
         ensure_own(options, &device)?;
     }

@@ -140,6 +140,9 @@ fn report(opened: &Opened) {
         steps = ?report.steps,
         "recovered the partitions of the namespace"
     );
+    for copy in &report.rewritten_superblocks {
+        tracing::warn!(copy, "a copy of the superblock was unreadable, damaged or old, and was written again");
+    }
     for damage in &report.damages {
         tracing::error!(?damage, "found damage in the journal");
     }

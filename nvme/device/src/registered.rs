@@ -94,13 +94,17 @@ pub fn arena_for(
 ) -> Result<Arena, ArenaError> {
     let arena = Arena::for_device(owner, size, queue.dma()).map_err(ArenaError::Map)?;
     if queue.dma().is_some() {
+        let [first, others @ ..] = queue.geometry().distant_blocks();
         for allocate in [Arena::try_allocate, Arena::allocate_oversized] {
             let mut read = |block| read_into(queue, clock, block, allocate(&arena, BLOCK_SIZE).expect("it is empty"));
-            // One unreadable block must not keep the namespace from opening.
-            match read(Block(0)) {
-                Err(ArenaError::Device(_)) => read(Block(1))?,
-                result => result?,
+            // Some unreadable blocks must not keep the namespace from opening.
+            let mut result = read(first);
+            for block in others {
+                if matches!(result, Err(ArenaError::Device(_))) {
+                    result = read(block);
+                }
             }
+            result?;
         }
     }
     Ok(arena)
@@ -124,7 +128,7 @@ fn read_into(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::{Latency, SimDisk, SimNamespace, SimOptions};
+    use crate::sim::{FaultPlan, Latency, SimDisk, SimNamespace, SimOptions};
 
     const SIZE: ArenaSize = ArenaSize { bytes: 1 << 20, oversized_max: 4 << 20 };
 
@@ -146,6 +150,8 @@ mod tests {
     fn an_arena_needs_a_successful_read() {
         let mut queue = queue();
         assert_eq!(arena_for(&mut queue, &mut Now::default, CoreId(0), SIZE).unwrap().used_bytes(), 0);
+        queue.disk().set_faults(FaultPlan { bad_blocks: vec![Block(0), Block(1)], ..FaultPlan::none() });
+        assert!(arena_for(&mut queue, &mut Now::default, CoreId(0), SIZE).is_ok(), "another block will do");
         queue.disk().disappear();
         let refused = arena_for(&mut queue, &mut Now::default, CoreId(0), SIZE);
         assert!(matches!(refused, Err(ArenaError::Gone)));

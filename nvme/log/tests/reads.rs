@@ -230,8 +230,10 @@ fn one_bad_block_in_a_place_of_the_superblock_does_not_keep_the_namespace_from_o
     let places = nvme_format::region::superblock_candidates(node.superblock.blocks);
     let ((disk, mut now), mut random) = (node.kill(), Random::from_seed(1));
     for block in places.into_iter().flatten().collect::<std::collections::BTreeSet<_>>() {
-        disk.set_faults(FaultPlan { bad_block: Some(block), ..FaultPlan::none() });
-        assert_eq!(open(&disk, &options(1), &mut random, &mut now).report.partitions, 1, "{block:?}");
+        disk.set_faults(FaultPlan { bad_blocks: vec![block], ..FaultPlan::none() });
+        let Node { report, superblock, .. } = open(&disk, &options(1), &mut random, &mut now);
+        let copy = superblock.map.superblock_copies().iter().position(|place| *place == block);
+        assert_eq!((report.partitions, report.rewritten_superblocks), (1, Vec::from_iter(copy)), "{block:?}");
     }
     // A device that reads nothing has not lost its superblock. Another start may succeed.
     disk.set_faults(FaultPlan { read_error: PerMillion::ALWAYS, ..FaultPlan::none() });

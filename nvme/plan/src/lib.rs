@@ -195,6 +195,11 @@ impl Geometry {
             needs_zeroed_rings: true,
         }
     }
+
+    /// The first, a middle and the last block. A device that works can read at least one of them.
+    pub fn distant_blocks(&self) -> [Block; 3] {
+        [0, self.blocks / 2, self.blocks.saturating_sub(1)].map(Block)
+    }
 }
 
 /// The device of one core. Its functions never block, with one exception: on a file, `submit` itself copies the data

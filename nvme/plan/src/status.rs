@@ -6,6 +6,8 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NvmeStatus(pub u16);
 
+/// The Status Code Type of Media and Data Integrity Errors.
+const MEDIA_ERRORS: u16 = 2;
 /// The Status Code Type of errors in the connection to the controller.
 const PATH_RELATED: u16 = 3;
 
@@ -16,6 +18,12 @@ impl NvmeStatus {
     /// Returns whether the status tells of a reset, a removal or a lost connection, and not of one bad command.
     pub fn is_loss_of_device(self) -> bool {
         matches!(self.0, 0x005 | 0x008 | 0x00b | 0x082) || self.0 >> 8 == PATH_RELATED
+    }
+
+    /// Returns whether a failed read may have met a bad block. SPDK's target answers Internal Error for most errors of
+    /// its drive.
+    pub fn may_be_bad_block(self) -> bool {
+        self.0 >> 8 == MEDIA_ERRORS || self.0 == 0x006
     }
 
     fn name(self) -> Option<&'static str> {

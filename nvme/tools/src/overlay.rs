@@ -6,12 +6,13 @@ use crate::source::{BlockSource, READ_BLOCKS};
 use base::{BLOCK_SIZE, Block, BlockRange, Monotonic, Now};
 use nvme_log::StopReason;
 use nvme_plan::{Completion, DeviceError, DeviceRequest, Geometry, Namespace, Operation};
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::time::Duration;
 
 /// The error number for an invalid request.
 const EINVAL: u32 = 22;
-/// Blocks count as unreadable when so many reads of them have failed.
-const READ_ATTEMPTS: u32 = 4;
+/// A failed read is repeated after each of these pauses.
+const RETRY_PAUSES: [Duration; 3] = [Duration::from_millis(10), Duration::from_millis(200), Duration::from_secs(2)];
 
 pub(crate) struct Overlay {
     source: Box<dyn BlockSource>,
@@ -20,13 +21,25 @@ pub(crate) struct Overlay {
     done: VecDeque<Completion>,
     /// The error with which the whole source has failed.
     failure: Option<DeviceError>,
+    /// The last read has found bad blocks. A large damaged area then needs no further pauses.
+    is_in_damage: bool,
+    /// The first block of each read that has found bad blocks. A tool reads some blocks many times, and pauses once.
+    damaged: HashSet<Block>,
 }
 
 impl Overlay {
     pub fn new(source: impl BlockSource + 'static) -> Overlay {
         // The overlay cannot grow. So a trial fails if an opening needs more space than there is.
         let geometry = Geometry { grows: false, trims: false, ..source.geometry() };
-        Overlay { source: Box::new(source), geometry, written: HashMap::new(), done: VecDeque::new(), failure: None }
+        Overlay {
+            source: Box::new(source),
+            geometry,
+            written: HashMap::new(),
+            done: VecDeque::new(),
+            failure: None,
+            is_in_damage: false,
+            damaged: HashSet::new(),
+        }
     }
 
     pub fn blocks(&self) -> u64 {
@@ -78,25 +91,35 @@ impl Overlay {
         Ok(bytes)
     }
 
-    /// A repair gives up unreadable records. An NVMe target answers Internal Error for a bad block, and also for a
-    /// failed drive. So after each error, this tries the first two blocks and the last one. If all three fail, the
-    /// whole source has failed. Otherwise it tries the range again.
+    /// A repair gives up unreadable records. So a failed read is repeated, and the whole source counts as failed unless
+    /// bad blocks explain the last error.
     fn read_source(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {
-        let others = [0, 1, u64::MAX].map(|block| BlockRange::new(Block(block.min(self.geometry.blocks - 1)), 1));
-        let mut attempts = 0;
-        loop {
-            self.failure.map_or(Ok(()), Err)?;
-            let error = match self.source.read_blocks(range) {
-                Ok(bytes) => return Ok(bytes),
-                Err(error) => error,
-            };
-            attempts += 1;
-            if error == DeviceError::Gone || others.iter().all(|other| self.source.read_blocks(*other).is_err()) {
-                self.failure = Some(error);
-            } else if attempts == READ_ATTEMPTS {
-                return Err(error);
+        self.failure.map_or(Ok(()), Err)?;
+        let is_expected = self.is_in_damage || self.damaged.contains(&range.start);
+        let mut result = self.source.read_blocks(range);
+        for pause in RETRY_PAUSES {
+            if matches!(result, Ok(_) | Err(DeviceError::Gone)) {
+                break;
             }
+            self.source.wait(if is_expected { Duration::ZERO } else { pause });
+            result = self.source.read_blocks(range);
         }
+        let error = result.as_ref().err().copied();
+        self.is_in_damage = error.is_some_and(|error| self.is_from_bad_blocks(error));
+        self.damaged.extend(self.is_in_damage.then_some(range.start));
+        self.failure = error.filter(|_| !self.is_in_damage);
+        result
+    }
+
+    /// A failed drive may give the same error as a bad block. But it reads no other block either.
+    fn is_from_bad_blocks(&mut self, error: DeviceError) -> bool {
+        let is_possible = match error {
+            DeviceError::Nvme(status) => status.may_be_bad_block(),
+            DeviceError::Errno(_) => true,
+            DeviceError::TimedOut | DeviceError::Gone | DeviceError::NoSpace => false,
+        };
+        let mut others = self.geometry.distant_blocks().into_iter();
+        is_possible && others.any(|block| self.source.read_blocks(BlockRange::new(block, 1)).is_ok())
     }
 
     fn is_inside(&self, range: &BlockRange) -> bool {

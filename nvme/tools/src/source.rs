@@ -23,6 +23,11 @@ pub trait BlockSource {
 
     /// `range` is inside the namespace, and has at most 256 blocks.
     fn read_blocks(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError>;
+
+    /// Lets this time pass before a failed read is repeated.
+    fn wait(&mut self, time: Duration) {
+        std::thread::sleep(time);
+    }
 }
 
 /// The contents of a simulated device.

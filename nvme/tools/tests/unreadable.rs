@@ -12,6 +12,7 @@ use nvme_log::LogConfig;
 use nvme_plan::{DeviceError, Geometry, NvmeStatus};
 use pollux_nvme_tools::*;
 use std::ops::Range;
+use std::time::Duration;
 
 const EXTENTS: RepairOptions = RepairOptions { extents: true };
 
@@ -120,13 +121,13 @@ fn unreadable_records_at_the_end_shorten_the_log() {
     gives_up(&medium, &damaged, blob.id, true);
 }
 
-/// A device whose reads fail from the first read of one block on. `fails` gets the number of failures so far, and
-/// whether the read has that block.
+/// A device with a fault that begins at the first read of one block. `status` gets the time since then, and whether a
+/// read has that block. It returns the NVMe status of the read.
 struct Failing {
     medium: Medium,
     block: BlockRange,
-    failures: u32,
-    fails: fn(u32, bool) -> bool,
+    since: Option<Duration>,
+    status: fn(Duration, bool) -> u16,
 }
 
 impl BlockSource for Failing {
@@ -136,27 +137,41 @@ impl BlockSource for Failing {
 
     fn read_blocks(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {
         let has_block = range.overlaps(self.block);
-        if (has_block || self.failures > 0) && (self.fails)(self.failures, has_block) {
-            self.failures += 1;
-            return Err(DeviceError::Nvme(NvmeStatus(0x006)));
+        self.since = self.since.or(has_block.then_some(Duration::ZERO));
+        match self.since.map_or(0, |since| (self.status)(since, has_block)) {
+            0 => self.medium.read_blocks(range),
+            status => Err(DeviceError::Nvme(NvmeStatus(status))),
         }
-        self.medium.read_blocks(range)
+    }
+
+    fn wait(&mut self, time: Duration) {
+        self.since = self.since.map(|since| since + time);
     }
 }
 
 #[test]
 fn a_repair_gives_up_only_blocks_that_stay_unreadable_while_others_can_be_read() {
+    const INTERNAL_ERROR: u16 = 0x006;
     let medium = history(50, 1).stop();
     let all = extents_of(&medium);
     let (_, extent) = all.iter().filter(|(_, extent)| extent.sealed).max_by_key(|(_, extent)| extent.len).expect("one");
-    let block = BlockRange::new(Block(extent.address.start.0 + extent.len / 2 / BLOCK_SIZE as u64), 1);
-    let losses = |fails| {
-        let source = Failing { medium: medium.clone(), block, failures: 0, fails };
-        plan_repair(source, EXTENTS).map(|plan| plan.report.losses.len())
+    let block = BlockRange::new(Block(block_before_end(extent, extent.len / 2)), 1);
+    let losses = |status| {
+        let source = Failing { medium: medium.clone(), block, since: None, status };
+        plan_repair(source, EXTENTS).ok().map(|plan| plan.report.losses.len())
     };
-    assert!(matches!(losses(|_, has_block| has_block), Ok(1)), "a bad block");
-    assert!(matches!(losses(|failures, has_block| has_block && failures < 2), Ok(0)), "a passing error");
-    assert!(losses(|failures, _| failures < 20).is_err(), "a device that reads nothing for a while");
+    assert_eq!(losses(|_, has_block| if has_block { 0x281 } else { 0 }), Some(1), "Unrecovered Read Error");
+    assert_eq!(losses(|_, has_block| if has_block { INTERNAL_ERROR } else { 0 }), Some(1), "a bad block of a target");
+    assert_eq!(losses(|_, has_block| if has_block { 0x021 } else { 0 }), None, "Command Interrupted");
+    assert_eq!(losses(|since, has_block| if has_block && since.as_secs() < 2 { INTERNAL_ERROR } else { 0 }), Some(0));
+    assert_eq!(losses(|_, _| INTERNAL_ERROR), None, "the device reads nothing");
+    // A repair reads the superblock many times.
+    let status = |since: Duration, has_block| {
+        assert!(since.as_secs() < 3, "it pauses for one block again and again");
+        if has_block { 0x281 } else { 0 }
+    };
+    let source = Failing { medium, block: BlockRange::new(Block(0), 1), since: None, status };
+    assert!(plan_repair(source, EXTENTS).expect("three copies are enough").report.losses.is_empty());
 }
 
 /// One partition with 60 batches of three records. Small batches share stretches, and segments begin inside them.

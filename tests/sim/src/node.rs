@@ -99,7 +99,7 @@ pub struct Node<D: Disk = SimDisk> {
 pub enum TurnResult {
     /// The amount of work that was done.
     Went(usize),
-    Opened(RecoveryReport),
+    Opened(Box<RecoveryReport>),
     /// The namespace could not be opened, and the process has ended.
     Refused(nvme_log::OpenError),
     /// The node was stopped, and the process has ended.
@@ -210,7 +210,7 @@ impl<D: Disk> Node<D> {
             Some(Ok(opened)) => {
                 let report = opened.report.clone();
                 self.state = self.build(now, random, opened);
-                return TurnResult::Opened(report);
+                return TurnResult::Opened(Box::new(report));
             }
             Some(Err(error)) => {
                 self.state = State::Down;

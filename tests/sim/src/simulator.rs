@@ -293,7 +293,7 @@ impl<D: Disk> Simulator<D> {
                     && report.older_checkpoints.is_empty()
                     && report.unreadable_shards.is_empty();
                 assert!(honest, "damage without a fault: {report:?}");
-                self.report = Some(report);
+                self.report = Some(*report);
                 self.fault_counts.opened += 1;
                 self.recovery_crashes = 0;
                 1

@@ -21,8 +21,8 @@ impl PerMillion {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FaultPlan {
     pub read_error: PerMillion,
-    /// Every read of this block fails.
-    pub bad_block: Option<Block>,
+    /// Every read of these blocks fails.
+    pub bad_blocks: Vec<Block>,
     /// The write fails. Any of its blocks may have been written.
     pub write_error: PerMillion,
     /// The flush fails. As in Linux, later flushes do not save the writes that it should have covered.

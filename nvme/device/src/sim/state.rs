@@ -220,7 +220,7 @@ impl State {
         let (fault, error) = match operation {
             Operation::Read { range, .. }
                 if faults.read_error.strikes(random)
-                    || faults.bad_block.is_some_and(|block| range.overlaps(BlockRange::new(block, 1))) =>
+                    || faults.bad_blocks.iter().any(|block| range.overlaps(BlockRange::new(*block, 1))) =>
             {
                 (InjectedFault::ReadError(*range), DeviceError::Errno(EIO))
             }

@@ -57,8 +57,6 @@ pub struct Opening {
     /// When the step began.
     began: Option<Monotonic>,
     superblock: Option<Superblock>,
-    /// Copies of the superblock that were damaged or old.
-    differing: Vec<usize>,
     /// The rings of the lanes below this number have been written completely at least once.
     lanes_written: u16,
     /// Blocks at the front of each other ring that this opening has filled with zeroes.
@@ -123,7 +121,6 @@ impl Opening {
             step: Step::Start,
             began: None,
             superblock: None,
-            differing: Vec::new(),
             lanes_written: 0,
             ring_written: 0,
             shards: RecoveredShards::new(),
@@ -241,7 +238,7 @@ impl Opening {
         }
         self.report.previous_boot = superblock.boot;
         self.report.first = superblock.generation == Generation::default();
-        (self.superblock, self.differing) = (Some(superblock), differing);
+        (self.superblock, self.report.rewritten_superblocks) = (Some(superblock), differing);
         Ok(())
     }
 
@@ -381,7 +378,7 @@ impl Opening {
         let blocks = self.publishing.as_ref().map_or(next.blocks, Publishing::blocks);
         let next = Superblock { blocks, ..next };
         let superblock = self.superblock.replace(next.clone()).expect(CHOSEN);
-        for copy in std::mem::take(&mut self.differing) {
+        for &copy in &self.report.rewritten_superblocks {
             self.io.write(superblock.map.superblock_copies()[copy], superblock.encode(copy));
         }
         self.io.flush();

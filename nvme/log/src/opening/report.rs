@@ -75,6 +75,8 @@ pub struct RecoveryReport {
     pub suspects: Vec<(PartitionId, Offset)>,
     /// The number of producers that the new checkpoint left out, by partition (nvme/README.md rule 8).
     pub producers_left_out: BTreeMap<PartitionId, usize>,
+    /// Copies of the superblock that were unreadable, damaged or old. The opening has written them again.
+    pub rewritten_superblocks: Vec<usize>,
     pub damages: Vec<JournalDamage>,
     /// Shards whose newest checkpoint could not be used. They were recovered from the previous one.
     pub older_checkpoints: Vec<ShardId>,
