@@ -355,4 +355,8 @@ fn a_queue_waits_until_the_target_has_freed_its_id() {
     let device = connect(drive.options(FABRICS)).unwrap();
     drive.fake().set_fault(Some(FakeFault::QueueIdInUse));
     attach(&drive, &device, 0).write(range(0, 1), 1, Promise::Flushed);
+    drive.fake().set_fault(Some(FakeFault::Disconnection));
+    drive.fake().take_calls();
+    assert!(device.attach(&QueueOptions::default()).is_err());
+    assert_eq!(drive.fake().take_calls(), ["refuse queue"], "it does not wait for a target that is gone");
 }

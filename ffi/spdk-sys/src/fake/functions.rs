@@ -134,6 +134,10 @@ pub(crate) fn px_create_queue(parent: *mut px_controller, _: u32, requests: u32,
         drive.set_fault(None);
         return PX_ERROR_FAILED;
     }
+    if drive.fault() == Some(FakeFault::Disconnection) {
+        drive.note_call("refuse queue");
+        return PX_ERROR_FAILED;
+    }
     let queue = with(parent, |parent| Queue::new(drive, parent.host, parent.is_fabrics, requests));
     *handle = new_handle();
     QUEUES.with_borrow_mut(|all| all.insert(handle.addr(), queue));

@@ -27,7 +27,7 @@ const DIRECT_WRITE_FROM: usize = 8 * 1024;
 const PCIE_START_TIMEOUT: Duration = Duration::from_secs(300);
 /// SPDK gives a new queue pair the id of one that was just destroyed, such as that of the reservation commands. A
 /// target refuses the id until it has noticed that end. So the creation is repeated for this long, with these pauses.
-const QUEUE_ID_WAIT: Duration = Duration::from_secs(1);
+const QUEUE_ID_WAIT: Duration = Duration::from_secs(10);
 const QUEUE_ID_RETRY: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
@@ -107,9 +107,13 @@ impl Connection {
     pub(super) fn create_queue(&self) -> Result<QueuePair, SpdkError> {
         let requests = IN_FLIGHT_MAX * requests_per_transfer(self.controller.identity());
         let (began, is_fabrics) = (Instant::now(), self.options.transport.pci_address().is_none());
+        // This also sends the keep-alive.
+        let is_there = || self.controller.poll_admin().is_ok_and(|events| !events.removed);
         loop {
             match QueuePair::create(&self.controller, IN_FLIGHT_MAX, requests) {
-                Err(_) if is_fabrics && began.elapsed() < QUEUE_ID_WAIT => std::thread::sleep(QUEUE_ID_RETRY),
+                Err(_) if is_fabrics && began.elapsed() < QUEUE_ID_WAIT && is_there() => {
+                    std::thread::sleep(QUEUE_ID_RETRY)
+                }
                 created => return created.inspect_err(|error| self.fail(DeviceError::Gone, error)),
             }
         }
