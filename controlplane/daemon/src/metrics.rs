@@ -64,7 +64,8 @@ fn put_dataplane(page: &mut Page, counters: &Path, controlplane_up: bool) {
     for counter in Counter::ALL {
         let kind = if counter.is_total() { "counter" } else { "gauge" };
         page.begin(counter.name(), kind, counter.help());
-        // A spare capacity of 0 would raise an alarm. So a health that is unknown has no samples.
+        // A core that does not know the drive's health exports no health metrics. Otherwise its zeroes would look like
+        // a drive without spare capacity.
         let knows_health = |core: &CoreReadings| Counter::HEALTH.iter().any(|part| core.get(*part) > 0);
         for core in cores.iter().filter(|core| !Counter::HEALTH.contains(counter) || knows_health(core)) {
             page.sample(counter.name(), &format!("core=\"{}\"", core.core()), core.get(*counter));

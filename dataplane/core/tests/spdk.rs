@@ -25,7 +25,7 @@ fn wait_for_health(directory: &Directory) {
 }
 
 /// Runs the data plane three times. Its drive is removed under load in the first run, and without load in the second.
-/// The third run must wait for the drive, and then poll it for a long time.
+/// In the third run, the drive refuses three connections, and later answers only after many polls.
 fn run_three_times(options: DataplaneOptions, listening: &mpsc::Sender<String>) {
     let disk = SimDisk::new(SimOptions { latency: Latency::NONE, ..SimOptions::new(64 << 10) }, Random::from_seed(1));
     let drive = SimDrive::new(&disk, |_| {});

@@ -24,7 +24,7 @@ pub trait BlockSource {
     /// `range` is inside the namespace, and has at most 256 blocks.
     fn read_blocks(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError>;
 
-    /// Lets this time pass before a failed read is repeated.
+    /// Waits before the caller repeats a failed read. Tests replace this, so that they need not sleep.
     fn wait(&mut self, time: Duration) {
         std::thread::sleep(time);
     }

@@ -44,7 +44,7 @@ struct Arguments {
     /// `durability = "cache"`
     #[arg(long)]
     steady: bool,
-    /// A setting of both executables as KEY=VALUE
+    /// A setting as KEY=VALUE, for the old and the new executable
     #[arg(long = "set")]
     settings: Vec<String>,
 }

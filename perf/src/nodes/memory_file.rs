@@ -13,7 +13,7 @@ pub struct MemoryFile {
 }
 
 impl MemoryFile {
-    /// A page of the file takes memory when it is first written.
+    /// Creates a sparse file. It takes memory only for the pages that are written.
     pub fn new(bytes: u64) -> io::Result<MemoryFile> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);

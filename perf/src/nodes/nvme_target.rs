@@ -27,7 +27,7 @@ pub struct TargetOptions {
     pub polls: bool,
     /// Allows `TargetFault::SlowWrites`. It needs a target that polls.
     pub delays: bool,
-    /// See `MemoryFile::fill`.
+    /// Write the whole file before the target starts, so that no later write waits for a new page.
     pub is_filled: bool,
 }
 

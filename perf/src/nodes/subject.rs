@@ -45,7 +45,8 @@ pub fn program() -> Result<PathBuf> {
         .into())
 }
 
-/// Returns the absolute path, by which the processes of the node are found.
+/// Returns the absolute path of an executable. `Pollux::children` looks for this path in the command lines of
+/// processes.
 fn executable(path: &Path) -> Result<PathBuf> {
     if path.is_file() { Ok(path.canonicalize()?) } else { Err(format!("{} is no file", path.display()).into()) }
 }

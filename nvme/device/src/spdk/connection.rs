@@ -107,7 +107,7 @@ impl Connection {
     pub(super) fn create_queue(&self) -> Result<QueuePair, SpdkError> {
         let requests = IN_FLIGHT_MAX * requests_per_transfer(self.controller.identity());
         let (began, is_fabrics) = (Instant::now(), self.options.transport.pci_address().is_none());
-        // This also sends the keep-alive.
+        // The poll of the admin queue also keeps the connection alive during the wait.
         let is_there = || self.controller.poll_admin().is_ok_and(|events| !events.removed);
         loop {
             match QueuePair::create(&self.controller, IN_FLIGHT_MAX, requests) {
