@@ -9,6 +9,8 @@ use std::fs;
 struct Thread {
     process: String,
     name: String,
+    /// The first thread of its process. The name does not tell: a new thread has its parent's name for a moment.
+    is_first: bool,
     cpus: Vec<usize>,
     nice: i32,
 }
@@ -35,6 +37,7 @@ fn threads(process: &str, pid: u32) -> Vec<Thread> {
         threads.push(Thread {
             process: process.to_owned(),
             name: read("comm").trim().to_owned(),
+            is_first: entry.file_name().to_str() == Some(&pid.to_string()),
             cpus: cpu_list(cpus),
             nice,
         });
@@ -44,9 +47,8 @@ fn threads(process: &str, pid: u32) -> Vec<Thread> {
 
 /// The CPUs of a node's first data core.
 fn data_core(node: &Running) -> Vec<usize> {
-    let mut threads = threads("dataplane", node.part("dataplane").expect("it runs"));
-    threads.retain(|thread| thread.name == "pollux");
-    threads.pop().expect("a data core").cpus
+    let threads = threads("dataplane", node.part("dataplane").expect("it runs"));
+    threads.into_iter().find(|thread| thread.is_first).expect("a data core").cpus
 }
 
 /// Nodes of other tests may use all other CPUs. Then the log says that the nodes share a CPU.
@@ -87,7 +89,7 @@ fn no_other_thread_runs_on_the_cpu_of_a_data_core() {
         all.extend(threads(part, node.part(part).expect("it runs")));
     }
     let allowed = rustix::thread::sched_getaffinity(None).expect("an affinity").count() as usize;
-    let is_core = |thread: &&Thread| thread.process == "dataplane" && thread.name == "pollux";
+    let is_core = |thread: &&Thread| thread.process == "dataplane" && thread.is_first;
     let cores: Vec<&Thread> = all.iter().filter(is_core).collect();
     assert_eq!(cores.len(), 1, "this node has one data core: {all:?}");
     let core = &cores[0].cpus;
