@@ -36,7 +36,7 @@ pub use java_hash::{coordinator_partition, java_hash};
 pub use maps::{IdHasher, IdMap};
 pub use random::Random;
 pub use repeated_events::{RepeatedEvent, RepeatedEvents};
-pub use setting_values::{Durability, TimestampType};
+pub use setting_values::{CongestionControl, Durability, TimestampType};
 pub use sleeper::Sleeper;
 pub use slots::{SlotToken, Slots};
 pub use timer_wheel::{TimerToken, TimerWheel};

@@ -17,3 +17,12 @@ pub enum TimestampType {
     CreateTime,
     LogAppendTime,
 }
+
+/// How TCP on a port finds the rate that the network can carry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CongestionControl {
+    /// RFC 9438.
+    Cubic,
+    /// RFC 5681.
+    NewReno,
+}

@@ -3,8 +3,9 @@
 use crate::broker::BrokerSettings;
 use crate::config_file::{ConfigError, ConfigPlace, Item, Key, Written, parse_value, read_file, read_override};
 use crate::kind::ConfigType;
-use crate::listeners::{Listener, listeners};
+use crate::listeners::{Listener, ListenerPorts, listeners};
 use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
+use crate::ports::{PortSettings, read_ports};
 use crate::status::SettingStatus;
 use crate::value::{SettingTexts, Value};
 use base::{DeviceName, Durability};
@@ -75,6 +76,8 @@ const COALESCE_MICROS_MAX: i64 = 1000;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NetworkOptions {
     pub receive_budget: u64,
+    /// Bytes that were sent through ports, and that clients have not acknowledged yet.
+    pub unacknowledged_budget: u64,
     pub copy_out_window: u64,
     pub tail_cache: u64,
     pub read_cache: u64,
@@ -88,6 +91,8 @@ pub struct NodeConfig {
     pub node: NodeOptions,
     pub data: DataOptions,
     pub network: NetworkOptions,
+    /// The devices on which the node runs its own TCP. Each has a listener.
+    pub ports: Vec<PortSettings>,
     /// The addresses that the node opens.
     pub listeners: Vec<Listener>,
     /// The addresses that clients get, by listener name.
@@ -130,8 +135,11 @@ impl NodeConfig {
         provide("log.dirs", data.directory.display().to_string());
         let whole = |reason: String| ConfigError { place: place_of(items, &reason), reason };
         let broker = BrokerSettings::from_file(&file).map_err(|error| whole(error.0))?;
-        let (listeners, advertised) = listeners(&broker).map_err(whole)?;
-        Ok(NodeConfig { node, data, network, listeners, advertised, broker })
+        let ports = read_ports(items)?;
+        let listener_ports = ListenerPorts::parse(own.text("listener_ports")?, &ports)
+            .or_else(|reason| own.item("listener_ports").refuse(reason))?;
+        let (listeners, advertised) = listeners(&broker, &listener_ports).map_err(whole)?;
+        Ok(NodeConfig { node, data, network, ports, listeners, advertised, broker })
     }
 }
 
@@ -140,10 +148,11 @@ fn place_of(items: &[Item], reason: &str) -> ConfigPlace {
     let named = |item: &&Item| match &item.key {
         Key::Kafka(_, name) => reason.contains(name.as_str()),
         Key::Own(own) => own.key == "listen" && reason.contains("listeners"),
+        Key::Port(..) => false,
     };
     let longest = items.iter().filter(named).max_by_key(|item| match &item.key {
         Key::Kafka(_, name) => name.len(),
-        Key::Own(_) => 0,
+        Key::Own(_) | Key::Port(..) => 0,
     });
     longest.map_or(ConfigPlace::Whole, |item| item.place.clone())
 }
@@ -313,6 +322,7 @@ impl OwnSettings {
         Ok(NetworkOptions {
             coalesce: std::time::Duration::from_micros(micros.unsigned_abs()),
             receive_budget: self.size("receive_budget", BUDGET_MIN)?,
+            unacknowledged_budget: self.size("unacknowledged_budget", BUDGET_MIN)?,
             copy_out_window: self.size("copy_out_window", BUDGET_MIN)?,
             tail_cache: self.size("tail_cache", BUDGET_MIN)?,
             read_cache: self.size("read_cache", BUDGET_MIN)?,

@@ -1,13 +1,16 @@
 //! Reads the configuration file and the settings of the command line. Each item remembers its line for error messages.
-//! The file is TOML. Its tables [node], [data] and [network] have Pollux's settings, and [kafka] has Kafka's settings
-//! under their quoted names.
+//! The file is TOML. Its tables [node], [data], [network] and [[port]] have Pollux's settings, and [kafka] has Kafka's
+//! settings under their quoted names.
 
 use crate::catalog::{Catalog, Setting, listener_suffix};
 use crate::java;
 use crate::kind::{ConfigType, Scope};
-use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
+use crate::pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, PolluxSetting};
 use std::fmt;
+use toml::Spanned;
 use toml::de::{DeTable, DeValue};
+
+const TABLES: &str = "the tables are [node], [data], [network], [[port]] and [kafka]";
 
 /// Why a configuration is refused, and which line is wrong.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -54,6 +57,8 @@ pub(crate) enum Written {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Key {
     Own(&'static PolluxSetting),
+    /// A setting of the port with this name.
+    Port(String, &'static PolluxSetting),
     /// A setting of Kafka, by the written name, which may have the prefix of a listener.
     Kafka(&'static Setting, String),
 }
@@ -109,9 +114,12 @@ pub(crate) fn read_file(file: &str, text: &str) -> Result<Vec<Item>, ConfigError
     for (name, value) in root.get_ref().iter() {
         let place = at(name.span().start);
         let table_name = name.get_ref().as_ref();
+        if table_name == "port" {
+            items.extend(port_items(value, &at)?);
+            continue;
+        }
         let DeValue::Table(table) = value.get_ref() else {
-            let reason =
-                format!("{table_name} is outside of a table; the tables are [node], [data], [network] and [kafka]");
+            let reason = format!("{table_name} is outside of a table; {TABLES}");
             return Err(ConfigError { place, reason });
         };
         for (key, value) in table.iter() {
@@ -129,8 +137,39 @@ pub(crate) fn read_file(file: &str, text: &str) -> Result<Vec<Item>, ConfigError
     Ok(items)
 }
 
-/// Reads `KEY=VALUE` of the command line. The key is a name of Kafka, or one of Pollux with or without its table. The
-/// value is TOML, or a text without quotes.
+/// Reads the `[[port]]` tables. `at` gives the place of an offset in the file.
+fn port_items(tables: &Spanned<DeValue<'_>>, at: &impl Fn(usize) -> ConfigPlace) -> Result<Vec<Item>, ConfigError> {
+    let refusal = |value: &Spanned<DeValue<'_>>, reason: String| ConfigError { place: at(value.span().start), reason };
+    let Some(tables) = tables.get_ref().as_array() else {
+        return Err(refusal(tables, "begin each port with [[port]], in double brackets".to_owned()));
+    };
+    let mut items: Vec<Item> = Vec::new();
+    for whole in tables.iter() {
+        let named = whole.get_ref().as_table().and_then(|table| Some((table, table.get("name")?.get_ref().as_str()?)));
+        let Some((table, name)) = named else {
+            return Err(refusal(whole, "give each [[port]] a name, such as name = \"data\"".to_owned()));
+        };
+        if items.iter().any(|item| matches!(&item.key, Key::Port(earlier, _) if earlier == name)) {
+            return Err(refusal(whole, format!("another [[port]] has the name {name}; rename one")));
+        }
+        for (key, value) in table.iter() {
+            let fail = |reason: String| refusal(value, reason);
+            let key = port_key(name, key.get_ref()).map_err(fail)?;
+            items.push(Item { key, value: written(value.get_ref()).map_err(fail)?, place: at(value.span().start) });
+        }
+    }
+    Ok(items)
+}
+
+fn port_key(port: &str, key: &str) -> Result<Key, String> {
+    match PORT_SETTINGS.iter().find(|own| own.key == key) {
+        Some(own) => Ok(Key::Port(port.to_owned(), own)),
+        None => Err(unknown(key, PORT_SETTINGS.iter().map(|own| own.key.to_owned()).collect())),
+    }
+}
+
+/// Reads `KEY=VALUE` of the command line. The key is a name of Kafka, one of Pollux with or without its table, or
+/// `port.NAME.KEY`. The value is TOML, or a text without quotes.
 pub(crate) fn read_override(text: &str) -> Result<Item, ConfigError> {
     let place = ConfigPlace::Override { text: text.to_owned() };
     let fail = |reason: String| ConfigError { place: place.clone(), reason };
@@ -142,7 +181,10 @@ pub(crate) fn read_override(text: &str) -> Result<Item, ConfigError> {
     let key = match (kafka_setting(name), own) {
         (Some(setting), _) => Key::Kafka(setting, name.to_owned()),
         (None, Some(own)) => Key::Own(own),
-        (None, None) => return Err(fail(unknown(name, all_names()))),
+        (None, None) => match name.strip_prefix("port.").and_then(|rest| rest.split_once('.')) {
+            Some((port, key)) if key != "name" => port_key(port, key).map_err(&fail)?,
+            _ => return Err(fail(unknown(name, all_names()))),
+        },
     };
     Ok(Item { key, value: parse_value(value).map_err(&fail)?, place })
 }
@@ -184,7 +226,7 @@ fn kafka_key(name: &str, value: &DeValue<'_>) -> Result<Key, String> {
 fn own_key(table: &str, key: &str) -> Result<Key, String> {
     let mut of_table = POLLUX_SETTINGS.iter().filter(|own| own.table == table).peekable();
     if of_table.peek().is_none() {
-        return Err(format!("there is no table [{table}]; the tables are [node], [data], [network] and [kafka]"));
+        return Err(format!("there is no table [{table}]; {TABLES}"));
     }
     match of_table.clone().find(|own| own.key == key) {
         Some(own) => Ok(Key::Own(own)),

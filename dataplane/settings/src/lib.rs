@@ -26,6 +26,8 @@ mod kind;
 mod listeners;
 mod markdown;
 mod pollux_settings;
+mod port_device;
+mod ports;
 mod reconfigure;
 mod resource;
 mod status;
@@ -50,8 +52,10 @@ pub use describe::{
     describe_created_topic, describe_group, describe_topic,
 };
 pub use kind::{ConfigSource, ConfigType, Importance, Mutability, Scope};
-pub use listeners::Listener;
+pub use listeners::{Listener, ListenerOnPort};
 pub use markdown::{pollux_settings_markdown, settings_markdown};
+pub use port_device::PortDeviceName;
+pub use ports::PortSettings;
 pub use resource::{validate_client_metrics, validate_group_overrides};
 pub use status::SettingStatus;
 pub use topic::{CleanupPolicy, CompressionType, RetentionLimit, ThrottledReplicas, TopicSettings};

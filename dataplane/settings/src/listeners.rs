@@ -2,6 +2,8 @@
 
 use crate::broker::BrokerSettings;
 use crate::check::host_and_port;
+use crate::ports::PortSettings;
+use std::net::{IpAddr, SocketAddr};
 
 /// One address and the name of its listener. Kafka writes the name in capitals.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -13,17 +15,107 @@ pub struct Listener {
     /// True if controller.listener.names contains the listener. It is for the quorum, and clients do not get its
     /// address.
     pub controller: bool,
+    /// None if the listener uses a socket of the kernel. The addresses for clients do not have this part.
+    pub on_port: Option<ListenerOnPort>,
+}
+
+/// Where a listener accepts clients without the kernel.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ListenerOnPort {
+    /// The index in `NodeConfig::ports`.
+    pub port_index: usize,
+    /// At least one. A wildcard is replaced by the addresses of the port.
+    pub addresses: Vec<SocketAddr>,
+}
+
+/// The setting `listener_ports`: which listener uses which port.
+pub(crate) struct ListenerPorts<'a> {
+    ports: &'a [PortSettings],
+    /// The name of a listener, and the index of its port.
+    entries: Vec<(String, usize)>,
+}
+
+impl<'a> ListenerPorts<'a> {
+    pub(crate) fn parse(text: &str, ports: &'a [PortSettings]) -> Result<ListenerPorts<'a>, String> {
+        let mut entries: Vec<(String, usize)> = Vec::new();
+        for entry in text.split(',').filter(|entry| !entry.trim().is_empty()) {
+            let Some((listener, name)) = entry.split_once(':') else {
+                return Err(format!("listener_ports has the invalid entry '{entry}'; write LISTENER:PORT"));
+            };
+            let (listener, name) = (listener.trim().to_uppercase(), name.trim());
+            let Some(index) = ports.iter().position(|port| port.name == name) else {
+                return Err(format!("listener_ports names the port {name}, but no [[port]] has that name"));
+            };
+            if entries.iter().any(|(earlier, _)| *earlier == listener) {
+                return Err(format!("listener_ports has {listener} twice; a listener has one port"));
+            }
+            entries.push((listener, index));
+        }
+        match (0..ports.len()).find(|index| entries.iter().all(|(_, used)| used != index)) {
+            Some(unused) => Err(format!(
+                "no listener uses port {0}; add LISTENER:{0} to listener_ports in [network], or remove the port",
+                ports[unused].name
+            )),
+            None => Ok(ListenerPorts { ports, entries }),
+        }
+    }
+
+    /// Sets `on_port` of the listeners that use a port.
+    fn assign(&self, open: &mut [Listener]) -> Result<(), String> {
+        for (name, port_index) in &self.entries {
+            let Some(at) = open.iter().position(|listener| listener.name == *name) else {
+                return Err(format!("listener_ports has {name}, which is missing in listeners"));
+            };
+            let addresses = addresses_on_port(&open[at], &self.ports[*port_index])?;
+            for other in open.iter() {
+                let mut taken = other.on_port.iter().flat_map(|on_port| &on_port.addresses);
+                if let Some(address) = taken.find(|address| addresses.contains(address)) {
+                    return Err(format!("the listeners {} and {name} both use {address}; change one", other.name));
+                }
+            }
+            open[at].on_port = Some(ListenerOnPort { port_index: *port_index, addresses });
+        }
+        Ok(())
+    }
+}
+
+fn addresses_on_port(listener: &Listener, port: &PortSettings) -> Result<Vec<SocketAddr>, String> {
+    let Listener { name, host, .. } = listener;
+    if listener.controller {
+        return Err(format!("the controller's listener {name} needs the kernel; remove it from listener_ports"));
+    }
+    if listener.port == 0 {
+        return Err(format!("listeners gives {name} the TCP port 0, but only the kernel chooses a free one; name one"));
+    }
+    let is_meant = |own: &IpAddr| match host.parse::<IpAddr>() {
+        Ok(wildcard) if wildcard.is_unspecified() => wildcard.is_ipv4() == own.is_ipv4(),
+        Ok(address) => address == *own,
+        Err(_) => host.is_empty(),
+    };
+    let own = port.addresses.iter().map(|network| network.address());
+    let addresses: Vec<SocketAddr> = own.filter(is_meant).map(|own| SocketAddr::new(own, listener.port)).collect();
+    if addresses.is_empty() {
+        return Err(format!(
+            "listener {name}: {host} is not an address of port {}; give listeners (or --listen) one of its addresses, or \
+             an empty host for all of them. A name for clients belongs in advertised.listeners",
+            port.name
+        ));
+    }
+    Ok(addresses)
 }
 
 /// The listeners to open, and those that clients get.
-pub(crate) fn listeners(broker: &BrokerSettings) -> Result<(Vec<Listener>, Vec<Listener>), String> {
+pub(crate) fn listeners(
+    broker: &BrokerSettings,
+    ports: &ListenerPorts,
+) -> Result<(Vec<Listener>, Vec<Listener>), String> {
     let controllers: Vec<String> =
         broker.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect();
     let parse = |setting: &str| {
         let one = |text: &String| parse_listener(setting, text, &controllers);
         broker.list(setting).iter().map(one).collect::<Result<Vec<Listener>, String>>()
     };
-    let open = parse("listeners")?;
+    let mut open = parse("listeners")?;
     ensure_distinct(&open)?;
     let protocols = broker.text("listener.security.protocol.map").unwrap_or_default();
     for listener in &open {
@@ -34,7 +126,13 @@ pub(crate) fn listeners(broker: &BrokerSettings) -> Result<(Vec<Listener>, Vec<L
         advertised = open.clone();
     }
     advertised.retain(|listener| !listener.controller);
-    for listener in &advertised {
+    ports.assign(&mut open)?;
+    for listener in &mut advertised {
+        // The name of the machine leads to an address of the kernel, where nobody listens.
+        let on_port = open.iter().find(|known| known.name == listener.name).and_then(|known| known.on_port.as_ref());
+        if let (Some(on_port), "" | "0.0.0.0" | "::") = (on_port, listener.host.as_str()) {
+            listener.host = on_port.addresses[0].ip().to_string();
+        }
         if matches!(listener.host.as_str(), "0.0.0.0" | "::") {
             return Err(format!(
                 "advertised.listeners cannot use the nonroutable meta-address {}. Use a routable IP address. \
@@ -67,7 +165,7 @@ fn parse_listener(setting: &str, text: &str, controllers: &[String]) -> Result<L
         return Err(malformed());
     }
     let controller = controllers.contains(&name);
-    Ok(Listener { name, host, port, controller })
+    Ok(Listener { name, host, port, controller, on_port: None })
 }
 
 fn ensure_distinct(open: &[Listener]) -> Result<(), String> {
@@ -112,7 +210,7 @@ mod tests {
             [("node.id", "1"), ("process.roles", "broker,controller"), ("controller.listener.names", "CONTROLLER")];
         let texts: SettingTexts =
             fixed.iter().chain(pairs).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        listeners(&BrokerSettings::from_file(&texts).unwrap())
+        listeners(&BrokerSettings::from_file(&texts).unwrap(), &ListenerPorts::parse("", &[])?)
     }
 
     #[test]

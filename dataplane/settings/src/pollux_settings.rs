@@ -1,5 +1,5 @@
-//! Pollux's own settings, from `table/pollux.txt`. They are three tables of the configuration file. The defaults fit a
-//! server. The built-in laptop.toml sets smaller values.
+//! Pollux's own settings, from `table/pollux.txt`. They are three tables of the configuration file, and one more for
+//! each port. The defaults fit a server. The built-in laptop.toml sets smaller values.
 
 use std::sync::LazyLock;
 
@@ -7,23 +7,31 @@ use std::sync::LazyLock;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PolluxSetting {
     pub table: &'static str,
-    /// Unique among all tables.
+    /// Unique among the tables that occur once.
     pub key: &'static str,
     /// The accepted values. A size is a number of bytes, or a text like "512MiB".
     pub form: &'static str,
-    /// The default, as TOML.
+    /// The default, as TOML. For a port it may be a word of the documentation instead, such as "required".
     pub default: &'static str,
     pub meaning: &'static str,
 }
 
-pub(crate) static POLLUX_SETTINGS: LazyLock<Vec<PolluxSetting>> = LazyLock::new(|| {
+/// The settings of the tables that occur once.
+pub(crate) static POLLUX_SETTINGS: LazyLock<Vec<PolluxSetting>> =
+    LazyLock::new(|| all_settings().filter(|own| own.table != "port").collect());
+
+/// The settings of a `[[port]]` table.
+pub(crate) static PORT_SETTINGS: LazyLock<Vec<PolluxSetting>> =
+    LazyLock::new(|| all_settings().filter(|own| own.table == "port").collect());
+
+fn all_settings() -> impl Iterator<Item = PolluxSetting> {
     let table = include_str!("../table/pollux.txt");
     let decode = |line: &'static str| match line.split('|').collect::<Vec<_>>()[..] {
         [table, key, form, default, meaning] => PolluxSetting { table, key, form, default, meaning },
         _ => panic!("bad line in the table of Pollux's settings: {line}"),
     };
-    table.lines().filter(|line| !line.starts_with('#')).map(decode).collect()
-});
+    table.lines().filter(|line| !line.starts_with('#')).map(decode)
+}
 
 #[cfg(test)]
 mod tests {

@@ -1,0 +1,299 @@
+//! The `[[port]]` tables: network devices on which the node runs its own TCP.
+
+use crate::config_file::{ConfigError, Item, Key, Written};
+use crate::port_device::PortDeviceName;
+use base::{CongestionControl, IpNetwork};
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+/// IEEE 802.1Q reserves the ids 0 and 4095.
+const VLAN_IDS: RangeInclusive<u16> = 1..=4094;
+/// From the smallest MTU of IPv6 (RFC 8200, section 5) to the usual jumbo frame.
+const MTUS: RangeInclusive<u16> = 1280..=9000;
+const ETHERNET_MTU: u16 = 1500;
+
+/// One `[[port]]` table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PortSettings {
+    pub name: String,
+    pub device: PortDeviceName,
+    /// At least one.
+    pub addresses: Vec<IpNetwork>,
+    /// At most one for each IP version.
+    pub gateways: Vec<IpAddr>,
+    pub vlan: Option<u16>,
+    pub mtu: u16,
+    /// The networks that may connect. None means all.
+    pub allow: Option<Vec<IpNetwork>>,
+    pub congestion_control: CongestionControl,
+}
+
+/// The ports in the order in which the configuration first names them.
+pub(crate) fn read_ports(items: &[Item]) -> Result<Vec<PortSettings>, ConfigError> {
+    let mut ports: Vec<PortSettings> = Vec::new();
+    for first in items {
+        let Key::Port(name, _) = &first.key else { continue };
+        if ports.iter().all(|port| port.name != *name) {
+            let table = PortTable { name, first, items };
+            let port = table.read()?;
+            table.ensure_distinct(&port, &ports)?;
+            ports.push(port);
+        }
+    }
+    Ok(ports)
+}
+
+/// The items of one port.
+struct PortTable<'a> {
+    name: &'a str,
+    /// An error about a missing key points at this item.
+    first: &'a Item,
+    items: &'a [Item],
+}
+
+impl PortTable<'_> {
+    fn item(&self, key: &str) -> Option<&Item> {
+        self.items.iter().find(|item| matches!(&item.key, Key::Port(name, own) if name == self.name && own.key == key))
+    }
+
+    fn refuse<T>(&self, key: &str, reason: impl AsRef<str>) -> Result<T, ConfigError> {
+        self.item(key).unwrap_or(self.first).refuse(format!("port {}: {}", self.name, reason.as_ref()))
+    }
+
+    fn text(&self, key: &str) -> Result<Option<&str>, ConfigError> {
+        match self.item(key).map(|item| &item.value) {
+            None => Ok(None),
+            Some(Written::Text(text)) => Ok(Some(text)),
+            Some(_) => self.refuse(key, format!("{key} has to be a text")),
+        }
+    }
+
+    fn number(&self, key: &str, range: RangeInclusive<u16>) -> Result<Option<u16>, ConfigError> {
+        let Some(item) = self.item(key) else { return Ok(None) };
+        let number = if let Written::Integer(number) = item.value { u16::try_from(number).ok() } else { None };
+        match number.filter(|number| range.contains(number)) {
+            Some(number) => Ok(Some(number)),
+            None => self.refuse(key, format!("{key} has to be a number from {} to {}", range.start(), range.end())),
+        }
+    }
+
+    /// A list of texts. A single text is a list of one, which is easier to write after `--set`.
+    fn list<T: FromStr>(&self, key: &str, example: &str) -> Result<Option<Vec<T>>, ConfigError> {
+        let values = match self.item(key).map(|item| &item.value) {
+            None => return Ok(None),
+            Some(Written::List(values)) => values.as_slice(),
+            Some(value) => std::slice::from_ref(value),
+        };
+        let parse = |value: &Written| if let Written::Text(text) = value { text.parse().ok() } else { None };
+        match values.iter().map(parse).collect() {
+            Some(list) => Ok(Some(list)),
+            None => self.refuse(key, format!("{key} has to be a list such as {example}")),
+        }
+    }
+
+    fn read(&self) -> Result<PortSettings, ConfigError> {
+        if self.name.is_empty() || !self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+        {
+            return self.refuse("name", "a name consists of letters, digits, dashes and underscores");
+        }
+        let Some(device) = self.text("device")? else {
+            return self.refuse("device", "add a device, such as \"0000:3b:00.0\" or \"af_packet:veth0\"");
+        };
+        let addresses = self.addresses()?;
+        let allow = self.list("allow", r#"["10.0.0.0/8"], with prefix lengths"#)?;
+        if allow.as_ref().is_some_and(Vec::is_empty) {
+            return self.refuse("allow", "an empty list lets nobody connect; name networks, or remove allow");
+        }
+        let congestion_control = match self.text("congestion_control")? {
+            None | Some("cubic") => CongestionControl::Cubic,
+            Some("newreno") => CongestionControl::NewReno,
+            Some(_) => return self.refuse("congestion_control", "congestion_control has to be one of cubic, newreno"),
+        };
+        Ok(PortSettings {
+            name: self.name.to_owned(),
+            device: device.parse().or_else(|reason: String| self.refuse("device", reason))?,
+            gateways: self.gateways(&addresses)?,
+            addresses,
+            vlan: self.number("vlan", VLAN_IDS)?,
+            mtu: self.number("mtu", MTUS)?.unwrap_or(ETHERNET_MTU),
+            allow,
+            congestion_control,
+        })
+    }
+
+    fn addresses(&self) -> Result<Vec<IpNetwork>, ConfigError> {
+        let example = r#"["10.0.0.2/24", "fd00::2/64"], with prefix lengths"#;
+        let networks: Vec<IpNetwork> = self.list("addresses", example)?.unwrap_or_default();
+        if networks.is_empty() {
+            return self.refuse("addresses", format!("add addresses, such as {example}"));
+        }
+        for (at, network) in networks.iter().enumerate() {
+            let address = network.address();
+            if !is_of_a_host(address, &networks) {
+                return self.refuse("addresses", format!("no host can have the address {address}; choose another"));
+            }
+            if networks[..at].iter().any(|earlier| earlier.address() == address) {
+                return self.refuse("addresses", format!("addresses has {address} twice; remove one"));
+            }
+        }
+        Ok(networks)
+    }
+
+    fn gateways(&self, networks: &[IpNetwork]) -> Result<Vec<IpAddr>, ConfigError> {
+        let gateways: Vec<IpAddr> =
+            self.list("gateways", r#"["10.0.0.1"], without prefix lengths"#)?.unwrap_or_default();
+        for (at, &gateway) in gateways.iter().enumerate() {
+            // An IPv6 router is usually known by its link-local address (RFC 4861, section 8).
+            let is_link_local = matches!(gateway, IpAddr::V6(address) if address.is_unicast_link_local());
+            let reaches =
+                |network: &IpNetwork| network.contains(gateway) || (is_link_local && network.address().is_ipv6());
+            let problem = if !networks.iter().any(reaches) {
+                "lies outside the networks of the port; correct it, or the prefix lengths in addresses"
+            } else if !is_of_a_host(gateway, networks) || networks.iter().any(|own| own.address() == gateway) {
+                "is not the address of another host; name the router of the network"
+            } else if gateways[..at].iter().any(|earlier| earlier.is_ipv4() == gateway.is_ipv4()) {
+                "is the second one of its IP version; remove one"
+            } else {
+                continue;
+            };
+            return self.refuse("gateways", format!("the gateway {gateway} {problem}"));
+        }
+        Ok(gateways)
+    }
+
+    fn ensure_distinct(&self, port: &PortSettings, earlier: &[PortSettings]) -> Result<(), ConfigError> {
+        for other in earlier {
+            let name = &other.name;
+            if other.device.is_same_device(&port.device) {
+                return self
+                    .refuse("device", format!("port {name} has the same device; put the addresses in one table"));
+            }
+            let mut addresses = port.addresses.iter().map(|network| network.address());
+            if let Some(both) = addresses.find(|own| other.addresses.iter().any(|network| network.address() == *own)) {
+                return self.refuse("addresses", format!("port {name} has the address {both} too; choose another"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_of_a_host(address: IpAddr, networks: &[IpNetwork]) -> bool {
+    let is_broadcast = matches!(address, IpAddr::V4(address) if address.is_broadcast())
+        || networks.iter().any(|network| network.has_broadcast(address));
+    !(is_broadcast || address.is_unspecified() || address.is_multicast() || address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::NodeConfig;
+
+    const FILE: &str = "[network]\nlistener_ports = \"PLAINTEXT:data\"\nlisten = \":9092\"\n\
+                        [[port]]\nname = \"data\"\ndevice = \"af_packet:veth0\"\naddresses = [\"10.0.0.2/24\", \"fd00::2/64\"]\n";
+
+    fn read(more: &str, overrides: &[&str]) -> Result<NodeConfig, String> {
+        let overrides: Vec<String> = overrides.iter().map(|text| (*text).to_owned()).collect();
+        NodeConfig::read("f.toml", &format!("{FILE}{more}"), &overrides).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_port_has_defaults_and_the_command_line_changes_it() {
+        let port = read("", &[]).unwrap().ports.remove(0);
+        assert_eq!(
+            (port.mtu, port.vlan, port.allow, port.congestion_control),
+            (1500, None, None, CongestionControl::Cubic)
+        );
+        let more = "mtu = 1400\nvlan = 100\ngateways = [\"10.0.0.1\", \"fe80::1\"]\ncongestion_control = \"newreno\"\n";
+        let port = read(more, &["port.data.mtu=9000", "port.data.allow=10.0.0.0/8"]).unwrap().ports.remove(0);
+        assert_eq!((port.mtu, port.vlan, port.gateways.len()), (9000, Some(100), 2));
+        assert_eq!(port.allow, Some(vec!["10.0.0.0/8".parse().unwrap()]));
+        assert_eq!(port.congestion_control, CongestionControl::NewReno);
+    }
+
+    #[test]
+    fn the_command_line_alone_makes_a_port() {
+        let set = [
+            "port.a.device=tap:tap0",
+            "port.a.addresses=10.0.0.2/24",
+            "listen=10.0.0.2:1",
+            "listener_ports=plaintext:a",
+        ];
+        let config = NodeConfig::laptop(&set.map(str::to_owned)).unwrap();
+        assert_eq!(config.ports[0].device, PortDeviceName::Tap("tap0".to_owned()));
+    }
+
+    #[test]
+    fn a_wildcard_listener_opens_and_advertises_the_addresses_of_its_port() {
+        for (listen, open, advertised) in [
+            (":1", &["10.0.0.2:1", "[fd00::2]:1"][..], "10.0.0.2"),
+            ("0.0.0.0:1", &["10.0.0.2:1"], "10.0.0.2"),
+            ("[::]:1", &["[fd00::2]:1"], "fd00::2"),
+            ("[fd00::2]:1", &["[fd00::2]:1"], "fd00::2"),
+        ] {
+            let config = read("", &[&format!("listen=\"{listen}\"")]).unwrap();
+            let on_port = config.listeners[0].on_port.as_ref().unwrap();
+            assert_eq!(on_port.addresses.iter().map(ToString::to_string).collect::<Vec<_>>(), open);
+            assert_eq!(config.advertised[0].host, advertised);
+        }
+        for (given, advertised) in [("", "10.0.0.2"), ("broker.example", "broker.example")] {
+            let config = read("", &[&format!("advertised.listeners=PLAINTEXT://{given}:2")]).unwrap();
+            assert_eq!((config.advertised[0].host.as_str(), config.advertised[0].port), (advertised, 2));
+        }
+    }
+
+    #[test]
+    fn mistakes_in_the_file_name_their_line() {
+        let second = |device: &str, address: &str| {
+            format!("[[port]]\nname = \"b\"\ndevice = \"{device}\"\naddresses = [\"{address}\"]\n")
+        };
+        for (more, start) in [
+            ("mtuu = 1\n", "f.toml:8: unknown setting mtuu; did you mean mtu?"),
+            ("vlan = 4095\n", "f.toml:8: port data: vlan has to be a number from 1 to 4094"),
+            ("[[port]]\nmtu = 1500\n", "f.toml:8: give each [[port]] a name"),
+            ("[[port]]\nname = \"data\"\n", "f.toml:8: another [[port]] has the name data"),
+            ("[[port]]\nname = \"b\"\n", "f.toml:9: port b: add a device"),
+            (&second("af_xdp:veth0", "10.0.1.2/24"), "f.toml:10: port b: port data has the same device"),
+            (&second("tap:tap0", "10.0.0.2/8"), "f.toml:11: port b: port data has the address 10.0.0.2 too"),
+            (&second("tap:tap0", "10.0.1.2/24"), "f.toml:2: no listener uses port b"),
+        ] {
+            let reason = read(more, &[]).unwrap_err();
+            assert!(reason.starts_with(start), "{reason}");
+        }
+        assert!(NodeConfig::read("f.toml", "[port]\n", &[]).unwrap_err().reason.contains("[[port]]"));
+    }
+
+    #[test]
+    fn what_cannot_work_is_refused() {
+        let two = "listeners=PLAINTEXT://:1,CONTROLLER://[::]:1";
+        let clients =
+            ["controller.listener.names=C", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"];
+        let both = "listener_ports=PLAINTEXT:data,CONTROLLER:data";
+        for (overrides, part) in [
+            (&["port.data.mtu=9001"][..], "from 1280 to 9000"),
+            (&["port.data.name=x"], "unknown setting"),
+            (&["port.data.device=eth0"], "is not a device"),
+            (&["port.data.addresses=10.0.0.2"], "with prefix lengths"),
+            (&["port.data.addresses=[]"], "add addresses"),
+            (&["port.data.addresses=10.0.0.255/24"], "no host can have"),
+            (&["port.data.addresses=['10.0.0.2/24', '10.0.0.2/8']"], "twice"),
+            (&["port.data.gateways=10.0.1.1"], "outside the networks"),
+            (&["port.data.gateways=10.0.0.2"], "not the address of another host"),
+            (&["port.data.gateways=['10.0.0.1', '10.0.0.3']"], "second one"),
+            (&["port.data.allow=[]"], "lets nobody connect"),
+            (&["port.data.congestion_control=bbr"], "cubic, newreno"),
+            (&["listen=10.0.0.3:1"], "10.0.0.3 is not an address of port data"),
+            (&["listen=broker.example:1"], "advertised.listeners"),
+            (&["listen=10.0.0.2:0"], "TCP port 0"),
+            (&["listener_ports=PLAINTEXT"], "LISTENER:PORT"),
+            (&["listener_ports=PLAINTEXT:other"], "no [[port]] has that name"),
+            (&["listener_ports=OTHER:data"], "missing in listeners"),
+            (&["listener_ports=PLAINTEXT:data,PLAINTEXT:data"], "twice"),
+            (&[two, both], "controller"),
+            (&[two, both, clients[0], clients[1]], "both use [fd00::2]:1"),
+        ] {
+            let reason = read("", overrides).unwrap_err();
+            assert!(reason.contains(part), "{overrides:?}: {reason}");
+        }
+    }
+}
