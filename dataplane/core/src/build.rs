@@ -1,6 +1,7 @@
 //! Builds each core on its own thread, from what `start` has prepared.
 
 use crate::clock::{self, WATCHDOG_CLOCKS};
+use crate::driver::DrivenCore;
 use crate::mesh::Mesh;
 use crate::node_services::{LINK_LISTENER, NodeServices, NodeServicesOptions};
 use crate::open::{MIB, Shared, boot_id, map_memory, may_have_lost};
@@ -10,8 +11,8 @@ use arena::{Arena, ArenaSize};
 use base::counters::CoreCounters;
 use base::{CoreId, FileError, ListenerId, PartitionId, Random, Uuid};
 use link::{BoundListener, DataplaneHello};
-use net::Streams;
 use net::kernel_socket::{KernelStreams, Poller, SocketOptions};
+use net::{Streams, WaitingStreams};
 use nvme_device::{Calibration, DeviceQueue};
 use nvme_log::{Durability, FlushMethod, Opened, Store, StoreSeed, SuperblockWriter};
 use offload::ThreadedOffload;
@@ -33,15 +34,13 @@ const RECEIVE_BYTES_MIN: usize = 4 * MIB;
 /// Largest size of a compressed batch after decompression.
 const INFLATE_BYTES_MAX: usize = 256 * MIB;
 
-pub(crate) type KernelCore = Core<KernelStreams, DeviceQueue, ThreadedOffload>;
-
 /// Builds a core on its own thread. `start_services` starts the services of core 0.
 pub(crate) fn build(
     shared: &Shared,
     seed: CoreSeed,
     mut queue: DeviceQueue,
     start_services: impl FnOnce(&mut KernelStreams, &mut Random, Arena) -> Result<Option<NodeServices>, DataplaneError>,
-) -> Result<KernelCore, DataplaneError> {
+) -> Result<DrivenCore<KernelStreams>, DataplaneError> {
     let (id, now) = (seed.store.core, clock::now());
     let receive = shared.share(shared.options.config.network.receive_budget).max(RECEIVE_BYTES_MIN);
     let request_max = shared.options.config.broker.typed().socket_request_max_bytes.max(0) as usize;

@@ -1,17 +1,18 @@
 //! The driver of a core runs turns while there is work. Then it spins for a short time if work comes often, and sleeps
 //! in the kernel if its idle policy allows that (dataplane/README.md#the-loop).
 
-use crate::build::KernelCore;
 use crate::clock;
 use crate::flush_yield::FlushYield;
 use crate::idle_policy::{Idle, IdlePolicy, PAUSE};
 use crate::open::Shared;
 use crate::options::DataplaneError;
+use crate::turn::Core;
 use base::counters::Counter;
 use base::{CoreId, Monotonic, Now};
-use net::Streams;
+use net::WaitingStreams;
 use nvme_device::DeviceQueue;
 use nvme_plan::Namespace;
+use offload::ThreadedOffload;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -23,8 +24,11 @@ const SPIN_TIME: Duration = Duration::from_micros(30);
 /// thousand requests a second.
 const SPIN_WHEN_PAUSE_BELOW: Duration = Duration::from_micros(300);
 
+/// A core with a real device and real helper threads, on the network `S`.
+pub(crate) type DrivenCore<S> = Core<S, DeviceQueue, ThreadedOffload>;
+
 /// Runs a core until it has stopped or failed.
-pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), DataplaneError> {
+pub(crate) fn run_core(mut core: DrivenCore<impl WaitingStreams>, shared: &Shared) -> Result<(), DataplaneError> {
     let mut now = clock::now();
     let mut pauses = Pauses::new(now.monotonic);
     let coalesce = shared.options.config.network.coalesce;
@@ -90,7 +94,7 @@ pub(crate) fn run_core(mut core: KernelCore, shared: &Shared) -> Result<(), Data
 }
 
 /// Whether the process got a signal. Only core 0 is told.
-fn is_told_to_stop(core: &mut KernelCore, shared: &Shared) -> bool {
+fn is_told_to_stop(core: &mut DrivenCore<impl WaitingStreams>, shared: &Shared) -> bool {
     core.context().id == CoreId(0) && shared.terminate.load(Ordering::Acquire)
 }
 
@@ -118,7 +122,7 @@ impl Pauses {
 }
 
 /// Looks for work without sleeping, for `SPIN_TIME` after the last work. Returns whether there is some.
-fn spin(core: &mut KernelCore, now: &mut Now, last_work: Monotonic) -> bool {
+fn spin(core: &mut DrivenCore<impl WaitingStreams>, now: &mut Now, last_work: Monotonic) -> bool {
     loop {
         *now = clock::now();
         if core.has_arrivals(*now) {
@@ -132,7 +136,7 @@ fn spin(core: &mut KernelCore, now: &mut Now, last_work: Monotonic) -> bool {
 }
 
 /// Nothing wakes the loop before this time.
-fn sleep_until(core: &mut KernelCore, until: Monotonic) {
+fn sleep_until(core: &mut DrivenCore<impl WaitingStreams>, until: Monotonic) {
     let before = clock::monotonic();
     if before < until {
         core.context().watchdog.before_sleep();
@@ -141,14 +145,14 @@ fn sleep_until(core: &mut KernelCore, until: Monotonic) {
     }
 }
 
-fn count_sleep(core: &mut KernelCore, slept: Duration) {
+fn count_sleep(core: &mut DrivenCore<impl WaitingStreams>, slept: Duration) {
     let core = core.context();
     core.counters.add(Counter::SleptNanos, slept.as_nanos() as u64);
     core.watchdog.note_slept(slept);
 }
 
 /// Copies counts that are kept outside the loop, as often as gauges are set.
-fn count_process(core: &mut KernelCore, shared: &Shared) {
+fn count_process(core: &mut DrivenCore<impl WaitingStreams>, shared: &Shared) {
     let punted = core.namespace().counts().punted;
     let health = if let DeviceQueue::Spdk(queue) = core.namespace() { queue.health() } else { None };
     let core = core.context();
@@ -171,11 +175,11 @@ fn count_process(core: &mut KernelCore, shared: &Shared) {
 /// Announces the sleep, looks for work of other threads once more, and sleeps. Returns the time afterwards. The next
 /// turn does not ask the system for ready sockets, because the sleep ends with the answer. So a single request costs
 /// one such call.
-fn sleep(
-    core: &mut KernelCore,
+fn sleep<S: WaitingStreams>(
+    core: &mut DrivenCore<S>,
     now: Now,
     until: Option<Monotonic>,
-    is_woken: impl FnOnce(&mut KernelCore) -> bool,
+    is_woken: impl FnOnce(&mut DrivenCore<S>) -> bool,
 ) -> Now {
     core.context().watchdog.before_sleep();
     core.announce_sleep(true);

@@ -4,13 +4,15 @@
 
 mod listener;
 
+use crate::host::{Accepted, Host};
+use crate::net::Net;
 use crate::stream::Socket;
-use crate::stream_table::{MovingStream, Readiness, StreamTable};
-use crate::{StreamEvent, StreamId, Streams};
+use crate::stream_table::Readiness;
+use crate::{StreamId, WaitingStreams};
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now, SlotToken};
 use listener::Listener;
-pub use listener::SocketOptions;
+pub use listener::{SharedListener, SocketOptions};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use rustix::net::{RecvFlags, SendFlags, Shutdown};
@@ -22,8 +24,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Clients that one poll accepts.
-const ACCEPTS_PER_POLL: usize = 16;
 /// Readiness events that one system call returns. The next call returns the others.
 const EVENTS: usize = 512;
 
@@ -39,15 +39,17 @@ pub struct Poller {
     waker: Waker,
 }
 
-/// Wakes a loop that sleeps in `KernelStreams::wait`, from any thread. A call before the sleep ends the next sleep at
+/// Wakes a loop that sleeps in `WaitingStreams::wait`, from any thread. A call before the sleep ends the next sleep at
 /// once.
 #[derive(Clone, Debug)]
 pub struct Waker(Arc<mio::Waker>);
 
-pub struct KernelStreams {
+/// One core's streams on a real host.
+pub type KernelStreams = Net<KernelHost>;
+
+pub struct KernelHost {
     poller: Poller,
     ready: Events,
-    table: StreamTable<OwnedFd>,
     listeners: BTreeMap<ListenerId, Listener>,
     /// Clients may wait in the system's queue of a listener.
     clients_wait: bool,
@@ -80,33 +82,46 @@ impl Waker {
 impl KernelStreams {
     /// `arena` is the core's memory for received bytes.
     pub fn new(poller: Poller, arena: Arena, options: SocketOptions, now: Now) -> KernelStreams {
-        KernelStreams {
+        let host = KernelHost {
             poller,
             ready: Events::with_capacity(EVENTS),
-            table: StreamTable::new(arena, now.monotonic),
             listeners: BTreeMap::new(),
             clients_wait: false,
             options,
             asked: false,
             told_all: false,
-        }
+        };
+        Net::with_host(host, arena, now)
     }
 
-    /// Lets another descriptor end a sleep, for example the completion queue of a device. The descriptor must stay open
-    /// as long as `self`.
-    pub fn watch(&mut self, source: BorrowedFd<'_>) -> io::Result<()> {
-        self.poller.poll.registry().register(&mut SourceFd(&source.as_raw_fd()), WAKE, Interest::READABLE)
+    /// The socket of a listener, for `join_listener` on other cores. None if this core has no such listener.
+    pub fn share_listener(&mut self, id: ListenerId) -> Option<SharedListener> {
+        self.host_and_table().0.listeners.get(&id).map(Listener::share)
     }
 
-    /// Sleeps until something arrives, somebody calls the waker, or `until` has come. `until` must not be later than
-    /// `next_deadline`. The next poll then saves a system call, because it knows the ready sockets.
-    pub fn wait(&mut self, now: Monotonic, until: Option<Monotonic>) {
-        self.collect(until.map(|until| until.since(now)));
-        self.asked = true;
+    /// Accepts clients from the socket of another core, too. The core that asks first gets the client. A socket for
+    /// each core would need SO_REUSEPORT, and then a second node could take the same port without an error.
+    pub fn join_listener(&mut self, id: ListenerId, socket: SharedListener) -> io::Result<()> {
+        self.host_and_table().0.add_listener(id, Listener::join(socket))
+    }
+}
+
+impl WaitingStreams for KernelStreams {
+    fn watch(&mut self, source: BorrowedFd<'_>) -> io::Result<()> {
+        let registry = self.host_and_table().0.poller.poll.registry();
+        registry.register(&mut SourceFd(&source.as_raw_fd()), WAKE, Interest::READABLE)
     }
 
+    fn wait(&mut self, now: Monotonic, until: Option<Monotonic>) {
+        let (host, table) = self.host_and_table();
+        host.collect(until.map(|until| until.since(now)), |stream, readiness| table.on_ready(stream, readiness));
+        host.asked = true;
+    }
+}
+
+impl KernelHost {
     /// Asks the system for ready sockets, and waits for at most `timeout`. `None` waits without limit.
-    fn collect(&mut self, timeout: Option<Duration>) {
+    fn collect(&mut self, timeout: Option<Duration>, mut on_ready: impl FnMut(StreamId, Readiness)) {
         // Signals end the wait, and so does io_uring when it begins the flush behind a write. Both concern nobody here,
         // so the wait begins anew. It may get twice as long.
         while let Err(error) = self.poller.poll.poll(&mut self.ready, timeout) {
@@ -133,39 +148,9 @@ impl KernelStreams {
                 peer_finished: event.is_read_closed(),
                 over: event.is_error() || event.is_write_closed(),
             };
-            self.table.on_ready(StreamId(SlotToken::from_bits(token.0 as u64)), readiness);
+            on_ready(StreamId(SlotToken::from_bits(token.0 as u64)), readiness);
         }
         self.told_all = count < EVENTS;
-    }
-
-    /// Lets the system report when the new stream is ready. Drops the stream if that fails.
-    fn register(&mut self, stream: StreamId) -> io::Result<StreamId> {
-        let socket = self.table.socket(stream).expect("it was just opened").as_raw_fd();
-        let (token, interests) = (Token(stream.0.to_bits() as usize), Interest::READABLE | Interest::WRITABLE);
-        let registered = self.poller.poll.registry().register(&mut SourceFd(&socket), token, interests);
-        registered.inspect_err(|_| drop(self.table.detach(stream)))?;
-        Ok(stream)
-    }
-
-    fn accept(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
-        if !self.clients_wait {
-            return 0;
-        }
-        let ids: Vec<ListenerId> = self.listeners.keys().copied().collect();
-        let mut done = 0;
-        for listener in ids {
-            while done < budget.min(ACCEPTS_PER_POLL) {
-                let Some(accepted) = self.listeners.get_mut(&listener).and_then(|l| l.accept(now)) else { break };
-                done += 1;
-                let opened = accepted.and_then(|(socket, peer)| {
-                    let stream = self.table.open(socket.into());
-                    Ok(StreamEvent::Opened { stream: self.register(stream)?, listener, peer })
-                });
-                events.push(opened.unwrap_or_else(|error| StreamEvent::AcceptFailed { listener, error }));
-            }
-        }
-        self.clients_wait = self.listeners.values().any(Listener::is_ready);
-        done
     }
 
     fn add_listener(&mut self, id: ListenerId, listener: Listener) -> io::Result<()> {
@@ -179,17 +164,9 @@ impl KernelStreams {
     }
 }
 
-impl Streams for KernelStreams {
+impl Host for KernelHost {
     type Socket = OwnedFd;
-    type Detached = MovingStream<OwnedFd>;
-
-    fn table(&self) -> &StreamTable<OwnedFd> {
-        &self.table
-    }
-
-    fn table_mut(&mut self) -> &mut StreamTable<OwnedFd> {
-        &mut self.table
-    }
+    type MovingSocket = OwnedFd;
 
     fn listen(&mut self, id: ListenerId, address: SocketAddr) -> io::Result<SocketAddr> {
         let (listener, address) = Listener::bind(address, &self.options)?;
@@ -207,45 +184,51 @@ impl Streams for KernelStreams {
         }
     }
 
-    fn look(&mut self) -> bool {
-        self.collect(Some(Duration::ZERO));
+    #[inline]
+    fn accept(&mut self, now: Now) -> Option<(ListenerId, Accepted<OwnedFd>)> {
+        if !self.clients_wait {
+            return None;
+        }
+        let accepted = self.listeners.iter_mut().find_map(|(id, listener)| Some((*id, listener.accept(now)?)));
+        self.clients_wait = self.listeners.values().any(Listener::is_ready);
+        accepted
+    }
+
+    fn register(&mut self, stream: StreamId, socket: &OwnedFd) -> io::Result<()> {
+        let (token, interests) = (Token(stream.0.to_bits() as usize), Interest::READABLE | Interest::WRITABLE);
+        self.poller.poll.registry().register(&mut SourceFd(&socket.as_raw_fd()), token, interests)
+    }
+
+    fn detach(&mut self, _: StreamId, socket: OwnedFd) -> OwnedFd {
+        // A socket that stays registered would wake this core for ever.
+        let deregistered = self.poller.poll.registry().deregister(&mut SourceFd(&socket.as_raw_fd()));
+        deregistered.expect("an open socket that was registered can be deregistered");
+        socket
+    }
+
+    fn attach(&mut self, socket: OwnedFd) -> OwnedFd {
+        socket
+    }
+
+    fn look(&mut self, on_ready: impl FnMut(StreamId, Readiness)) -> bool {
+        self.collect(Some(Duration::ZERO), on_ready);
         self.asked = true;
         !self.ready.is_empty()
     }
 
-    fn poll(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
+    fn poll(&mut self, on_ready: impl FnMut(StreamId, Readiness)) -> bool {
         if !std::mem::take(&mut self.asked) {
-            self.collect(Some(Duration::ZERO));
+            self.collect(Some(Duration::ZERO), on_ready);
         }
-        let told_all = std::mem::take(&mut self.told_all);
-        let done = self.table.poll(now, budget, told_all, events);
-        // Accept last: nothing may be read from a new client before its core is chosen.
-        done + self.accept(now, budget - done, events)
+        std::mem::take(&mut self.told_all)
     }
 
-    fn flush(&mut self, now: Now) {
-        self.table.flush(now);
-    }
-
-    fn detach(&mut self, stream: StreamId) -> Option<MovingStream<OwnedFd>> {
-        let parts = self.table.detach(stream)?;
-        // A socket that stays registered would wake this core for ever.
-        let deregistered = self.poller.poll.registry().deregister(&mut SourceFd(&parts.socket.as_raw_fd()));
-        deregistered.expect("an open socket that was registered can be deregistered");
-        Some(parts)
-    }
-
-    fn attach(&mut self, detached: MovingStream<OwnedFd>) -> Option<StreamId> {
-        let stream = self.table.attach(detached);
-        self.register(stream).ok()
-    }
-
+    #[inline]
     fn next_deadline(&self) -> Option<Monotonic> {
-        let streams = self.table.next_deadline();
         if !self.clients_wait {
-            return streams;
+            return None;
         }
-        self.listeners.values().filter_map(Listener::next_deadline).chain(streams).min()
+        self.listeners.values().filter_map(Listener::next_deadline).min()
     }
 }
 
@@ -266,5 +249,9 @@ impl Socket for OwnedFd {
     fn finish_sending(&mut self) {
         // This fails only if the connection has ended, which the next receive reports.
         let _ = rustix::net::shutdown(&*self, Shutdown::Write);
+    }
+
+    fn is_movable(&self) -> bool {
+        true
     }
 }

@@ -1,13 +1,15 @@
 //! The connections of one core: polled byte streams with owned buffers.
 //!
-//! `dataplane/core` has one `Streams` per core. This crate knows nothing of Kafka's requests. `kernel_socket` uses
-//! non-blocking sockets, and `sim` a simulated network. A user-space TCP stack and TLS will implement `Streams`, too.
-//! Invariants: an idle stream holds no buffer. A stream that was opened or attached ends with exactly one `Closed`
-//! event, or is detached. The bytes of a stream arrive and leave in order, also when it is paused or moves to another
-//! core. Both implementations share `stream_table.rs`, so the simulator runs the production code. Tests: `tests/`.
+//! `dataplane/core` has one `Streams` per core. This crate knows nothing of Kafka's requests. `Net` implements
+//! `Streams`. Its `Host` is `kernel_socket` with non-blocking sockets, or `sim` with a simulated network, so the
+//! simulator runs the production code. Invariants: an idle stream holds no buffer. A stream that was opened or attached
+//! ends with exactly one `Closed` event, or is detached. The bytes of a stream arrive and leave in order, also when it
+//! is paused or moves to another core. Tests: `tests/`.
 #![forbid(unsafe_code)]
 
+mod host;
 pub mod kernel_socket;
+mod net;
 mod receive_memory;
 mod send_queue;
 pub mod sim;
@@ -18,6 +20,7 @@ use arena::{Buffer, BufferRef};
 use base::{ListenerId, Monotonic, Now, SlotToken};
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use stream::Socket;
 use stream_table::StreamTable;
@@ -107,7 +110,7 @@ pub trait Streams {
     /// Accepts processes of this host on a Unix socket. Replaces a socket that a dead process has left at the path.
     fn listen_local(&mut self, listener: ListenerId, path: &Path) -> io::Result<()>;
 
-    /// A paused listener accepts no clients. New clients wait in the system's queue.
+    /// A paused listener accepts no clients on this core. New clients wait in the system's queue.
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool);
 
     /// Returns whether something has arrived for `poll`. Does not wait.
@@ -117,8 +120,13 @@ pub trait Streams {
     /// operations of at most 256 KiB each, and returns how many. Does not read from new clients.
     fn poll(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize;
 
-    /// Takes a stream off this core, with its unsent bytes. None if it is closing, its peer has finished, or it has a
-    /// buffer from `set_target`.
+    /// Whether the stream's socket can leave this core. That never changes during a connection.
+    fn is_movable(&self, stream: StreamId) -> bool {
+        self.table().socket(stream).is_some_and(Socket::is_movable)
+    }
+
+    /// Takes a stream off this core, with its unsent bytes. None if it is not movable, it is closing, its peer has
+    /// finished, or it has a buffer from `set_target`.
     fn detach(&mut self, stream: StreamId) -> Option<Self::Detached>;
 
     /// Puts a detached stream on this core. None if the system refuses, which ends the connection.
@@ -216,4 +224,15 @@ pub trait Streams {
     fn stream_count(&self) -> usize {
         self.table().len()
     }
+}
+
+/// Streams in which the thread of a loop can sleep. Simulated ones have no thread and no clock.
+pub trait WaitingStreams: Streams {
+    /// Lets another descriptor end a sleep, for example the completion queue of a device. The descriptor must stay open
+    /// as long as `self`.
+    fn watch(&mut self, source: BorrowedFd<'_>) -> io::Result<()>;
+
+    /// Sleeps until something arrives, somebody calls the waker, or `until` has come. `until` must not be later than
+    /// `next_deadline`. The next poll then saves a system call, because it knows the ready sockets.
+    fn wait(&mut self, now: Monotonic, until: Option<Monotonic>);
 }

@@ -3,9 +3,11 @@
 //!
 //! A `SimNetwork` lives on one thread with all its nodes. A test holds the other end of a connection as a `SimPeer`.
 
+use crate::StreamId;
+use crate::host::{Accepted, Host};
+use crate::net::Net;
 use crate::stream::Socket;
-use crate::stream_table::{MovingStream, Readiness, StreamTable};
-use crate::{StreamEvent, StreamId, Streams};
+use crate::stream_table::Readiness;
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now, Random, SlotToken, Slots};
 use std::cell::RefCell;
@@ -90,15 +92,17 @@ impl FaultInjector {
 }
 
 #[derive(Debug)]
-struct Net {
+struct NetworkState {
     injector: FaultInjector,
     connections: Slots<Connection>,
-    /// Connections that wait to be accepted, by address.
-    waiting: BTreeMap<Address, VecDeque<SlotToken>>,
+    /// Connections that wait to be accepted, by address. Each core that listens there has a queue.
+    waiting: BTreeMap<Address, Vec<VecDeque<SlotToken>>>,
+    /// Whether a connection can leave the core that has accepted it.
+    movable: bool,
     next_port: u16,
 }
 
-impl Net {
+impl NetworkState {
     fn connection(&mut self, id: SlotToken) -> &mut Connection {
         self.connections.get_mut(id).expect("a connection stays while one of its ends does")
     }
@@ -111,6 +115,21 @@ impl Net {
         }
     }
 
+    /// None if the node has closed its end.
+    fn readiness(&mut self, id: SlotToken) -> Option<Readiness> {
+        let connection = self.connections.get(id).filter(|connection| !connection.node_gone)?;
+        if self.injector.happens(self.injector.faults.late) && !connection.broken {
+            return Some(Readiness::default());
+        }
+        let has_room = connection.to_peer.len() < self.injector.faults.window;
+        Some(Readiness {
+            readable: !connection.to_node.is_empty() || connection.peer_finished || connection.broken,
+            writable: has_room || connection.peer_gone || connection.broken,
+            peer_finished: connection.peer_finished,
+            over: connection.broken,
+        })
+    }
+
     /// Removes a connection that both ends have closed.
     fn sweep(&mut self, id: SlotToken) {
         if self.connections.get(id).is_some_and(|c| c.peer_gone && c.node_gone) {
@@ -121,18 +140,24 @@ impl Net {
 
 /// The network. A clone is another handle to it.
 #[derive(Clone, Debug)]
-pub struct SimNetwork(Rc<RefCell<Net>>);
+pub struct SimNetwork(Rc<RefCell<NetworkState>>);
 
 impl SimNetwork {
     pub fn new(random: Random, faults: SimFaults) -> SimNetwork {
         let injector = FaultInjector { random, faults };
-        let net = Net { injector, connections: Slots::default(), waiting: BTreeMap::new(), next_port: 40_000 };
+        let (connections, waiting) = (Slots::default(), BTreeMap::new());
+        let net = NetworkState { injector, connections, waiting, movable: true, next_port: 40_000 };
         SimNetwork(Rc::new(RefCell::new(net)))
     }
 
     /// Changes how the network behaves from now on.
     pub fn set_faults(&self, faults: SimFaults) {
         self.0.borrow_mut().injector.faults = faults;
+    }
+
+    /// Keeps every connection on the core that accepts it, as a network card does. Call it before clients connect.
+    pub fn forbid_moves(&self) {
+        self.0.borrow_mut().movable = false;
     }
 
     /// Connects `peer` to a listener. None if there is no listener at the address.
@@ -155,9 +180,10 @@ impl SimNetwork {
 
     fn connect_to(&self, to: &Address, peer: Option<SocketAddr>) -> Option<SimPeer> {
         let net = &mut *self.0.borrow_mut();
-        let waiting = net.waiting.get_mut(to)?;
+        let queues = net.waiting.get_mut(to)?;
+        let queue = if queues.len() > 1 { net.injector.random.below(queues.len() as u64) as usize } else { 0 };
         let id = net.connections.insert(Connection { peer, ..Connection::default() });
-        waiting.push_back(id);
+        queues[queue].push_back(id);
         Some(SimPeer { network: self.clone(), id })
     }
 }
@@ -258,22 +284,6 @@ impl SimSocket {
         connection.broken |= breaks;
         if connection.broken { Err(io::ErrorKind::ConnectionReset.into()) } else { act(connection, &mut net.injector) }
     }
-
-    fn readiness(&self) -> Readiness {
-        let net = &mut *self.network.0.borrow_mut();
-        let late = net.injector.happens(net.injector.faults.late);
-        let window = net.injector.faults.window;
-        let connection = net.connection(self.id);
-        if late && !connection.broken {
-            return Readiness::default();
-        }
-        Readiness {
-            readable: !connection.to_node.is_empty() || connection.peer_finished || connection.broken,
-            writable: connection.to_peer.len() < window || connection.peer_gone || connection.broken,
-            peer_finished: connection.peer_finished,
-            over: connection.broken,
-        }
-    }
 }
 
 impl Socket for SimSocket {
@@ -315,6 +325,10 @@ impl Socket for SimSocket {
     fn finish_sending(&mut self) {
         self.network.0.borrow_mut().connection(self.id).node_finished = true;
     }
+
+    fn is_movable(&self) -> bool {
+        self.network.0.borrow().movable
+    }
 }
 
 impl Drop for SimSocket {
@@ -326,60 +340,55 @@ impl Drop for SimSocket {
 }
 
 /// One core's streams in the simulator.
-pub struct SimStreams {
+pub type SimStreams = Net<SimHost>;
+
+pub struct SimHost {
     network: SimNetwork,
-    table: StreamTable<SimSocket>,
     listeners: BTreeMap<ListenerId, SimListener>,
+    /// The connections of this core's streams.
+    registered: BTreeMap<StreamId, SlotToken>,
 }
 
 struct SimListener {
     address: Address,
+    /// This core's queue at the address.
+    queue: usize,
     paused: bool,
 }
 
 impl SimStreams {
     pub fn new(network: SimNetwork, arena: Arena, now: Now) -> SimStreams {
-        SimStreams { network, table: StreamTable::new(arena, now.monotonic), listeners: BTreeMap::new() }
+        Net::with_host(SimHost { network, listeners: BTreeMap::new(), registered: BTreeMap::new() }, arena, now)
     }
 
-    fn add_listener(&mut self, listener: ListenerId, address: Address) -> io::Result<()> {
-        let waiting = &mut self.network.0.borrow_mut().waiting;
-        if self.listeners.contains_key(&listener) || waiting.contains_key(&address) {
-            return Err(io::ErrorKind::AddrInUse.into());
-        }
-        waiting.insert(address.clone(), VecDeque::new());
-        self.listeners.insert(listener, SimListener { address, paused: false });
-        Ok(())
-    }
-
-    fn accept(&mut self, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
-        let mut done = 0;
-        for (listener, SimListener { address, paused }) in &self.listeners {
-            while done < budget && !paused {
-                let net = &mut *self.network.0.borrow_mut();
-                let Some(id) = net.waiting.get_mut(address).and_then(VecDeque::pop_front) else { break };
-                let peer = net.connection(id).peer;
-                let stream = self.table.open(SimSocket { network: self.network.clone(), id, moved: false });
-                done += 1;
-                events.push(StreamEvent::Opened { stream, listener: *listener, peer });
-            }
-        }
-        done
+    /// Accepts clients at an address where another core listens, too. The seed chooses the core of each new client.
+    pub fn join_listener(&mut self, listener: ListenerId, address: SocketAddr) -> io::Result<()> {
+        self.host_and_table().0.join_listener(listener, Address::Tcp(address))
     }
 }
 
-impl Streams for SimStreams {
+impl SimHost {
+    fn add_listener(&mut self, listener: ListenerId, address: Address) -> io::Result<()> {
+        if self.listeners.contains_key(&listener) || self.network.0.borrow().waiting.contains_key(&address) {
+            return Err(io::ErrorKind::AddrInUse.into());
+        }
+        self.network.0.borrow_mut().waiting.insert(address.clone(), Vec::new());
+        self.join_listener(listener, address)
+    }
+
+    fn join_listener(&mut self, listener: ListenerId, address: Address) -> io::Result<()> {
+        let waiting = &mut self.network.0.borrow_mut().waiting;
+        let queues = waiting.get_mut(&address).ok_or(io::ErrorKind::AddrNotAvailable)?;
+        self.listeners.insert(listener, SimListener { address, queue: queues.len(), paused: false });
+        queues.push(VecDeque::new());
+        Ok(())
+    }
+}
+
+impl Host for SimHost {
     type Socket = SimSocket;
     /// `Send`, so it cannot refer to the network: if it is dropped, the peer waits for ever.
-    type Detached = MovingStream<SlotToken>;
-
-    fn table(&self) -> &StreamTable<SimSocket> {
-        &self.table
-    }
-
-    fn table_mut(&mut self) -> &mut StreamTable<SimSocket> {
-        &mut self.table
-    }
+    type MovingSocket = SlotToken;
 
     fn listen(&mut self, listener: ListenerId, mut address: SocketAddr) -> io::Result<SocketAddr> {
         if address.port() == 0 {
@@ -401,37 +410,47 @@ impl Streams for SimStreams {
         }
     }
 
-    fn look(&mut self) -> bool {
-        let ready: Vec<_> = self.table.sockets().map(|(stream, socket)| (stream, socket.readiness())).collect();
-        ready.into_iter().for_each(|(stream, readiness)| self.table.on_ready(stream, readiness));
-        let waiting = &self.network.0.borrow().waiting;
-        let has_client = |listener: &SimListener| !listener.paused && !waiting[&listener.address].is_empty();
-        self.table.has_work() || self.listeners.values().any(has_client)
+    fn accept(&mut self, _: Now) -> Option<(ListenerId, Accepted<SimSocket>)> {
+        let net = &mut *self.network.0.borrow_mut();
+        self.listeners.iter().filter(|(_, listener)| !listener.paused).find_map(|(listener_id, listener)| {
+            let id = net.waiting.get_mut(&listener.address)?[listener.queue].pop_front()?;
+            let socket = SimSocket { network: self.network.clone(), id, moved: false };
+            Some((*listener_id, Ok((socket, net.connection(id).peer))))
+        })
     }
 
-    fn poll(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
-        self.look();
-        let done = self.table.poll(now, budget, true, events);
-        done + self.accept(budget - done, events)
+    fn register(&mut self, stream: StreamId, socket: &SimSocket) -> io::Result<()> {
+        self.registered.insert(stream, socket.id);
+        Ok(())
     }
 
-    fn flush(&mut self, now: Now) {
-        self.table.flush(now);
-    }
-
-    fn detach(&mut self, stream: StreamId) -> Option<MovingStream<SlotToken>> {
-        let MovingStream { mut socket, unsent, paused, essential } = self.table.detach(stream)?;
+    fn detach(&mut self, stream: StreamId, mut socket: SimSocket) -> SlotToken {
+        self.registered.remove(&stream);
         socket.moved = true;
-        Some(MovingStream { socket: socket.id, unsent, paused, essential })
+        socket.id
     }
 
-    fn attach(&mut self, detached: MovingStream<SlotToken>) -> Option<StreamId> {
-        let MovingStream { socket: id, unsent, paused, essential } = detached;
-        let socket = SimSocket { network: self.network.clone(), id, moved: false };
-        Some(self.table.attach(MovingStream { socket, unsent, paused, essential }))
+    fn attach(&mut self, id: SlotToken) -> SimSocket {
+        SimSocket { network: self.network.clone(), id, moved: false }
+    }
+
+    fn look(&mut self, on_ready: impl FnMut(StreamId, Readiness)) -> bool {
+        self.poll(on_ready);
+        let waiting = &self.network.0.borrow().waiting;
+        let has_client = |listener: &SimListener| !waiting[&listener.address][listener.queue].is_empty();
+        self.listeners.values().any(|listener| !listener.paused && has_client(listener))
+    }
+
+    fn poll(&mut self, mut on_ready: impl FnMut(StreamId, Readiness)) -> bool {
+        self.registered.retain(|stream, id| {
+            // `on_ready` may drop the socket, which borrows the network, too.
+            let readiness = self.network.0.borrow_mut().readiness(*id);
+            readiness.map(|readiness| on_ready(*stream, readiness)).is_some()
+        });
+        true
     }
 
     fn next_deadline(&self) -> Option<Monotonic> {
-        self.table.next_deadline()
+        None
     }
 }

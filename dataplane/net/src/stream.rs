@@ -14,6 +14,8 @@ pub trait Socket {
     fn send(&self, pieces: &[IoSlice<'_>]) -> io::Result<usize>;
     /// Tells the peer that no more bytes follow.
     fn finish_sending(&mut self);
+    /// Whether another core can serve the connection. A network card delivers a connection to one core for ever.
+    fn is_movable(&self) -> bool;
 }
 
 /// The life of a stream.

@@ -22,7 +22,7 @@ const DISCARD: usize = 16 << 10;
 
 /// News about a socket. `false` means no news.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Readiness {
+pub struct Readiness {
     pub(crate) readable: bool,
     pub(crate) writable: bool,
     pub(crate) peer_finished: bool,
@@ -33,10 +33,17 @@ pub(crate) struct Readiness {
 /// A stream on its way to the table of another core.
 #[derive(Debug)]
 pub struct MovingStream<S> {
-    pub(crate) socket: S,
-    pub(crate) unsent: Vec<Parcel>,
-    pub(crate) paused: bool,
-    pub(crate) essential: bool,
+    socket: S,
+    unsent: Vec<Parcel>,
+    paused: bool,
+    essential: bool,
+}
+
+impl<S> MovingStream<S> {
+    pub(crate) fn map_socket<T>(self, map: impl FnOnce(S) -> T) -> MovingStream<T> {
+        let MovingStream { socket, unsent, paused, essential } = self;
+        MovingStream { socket: map(socket), unsent, paused, essential }
+    }
 }
 
 pub struct StreamTable<S> {
@@ -120,10 +127,6 @@ impl<S: Socket> StreamTable<S> {
 
     pub(crate) fn len(&self) -> usize {
         self.streams.len()
-    }
-
-    pub(crate) fn sockets(&self) -> impl Iterator<Item = (StreamId, &S)> {
-        self.streams.iter().map(|(token, stream)| (StreamId(token), &stream.socket))
     }
 
     pub(crate) fn socket(&self, id: StreamId) -> Option<&S> {

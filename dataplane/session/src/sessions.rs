@@ -407,7 +407,9 @@ impl Sessions {
                 let before = self.effects.outputs.commands.len();
                 let context = &mut Context::new(turn, &self.node, &mut self.effects);
                 let begun = self.pending.begin(context, slot, &mut request).map(Begun::Here);
+                // Before a move, a connection waits for all its answers. One that cannot move must not wait in vain.
                 if api == ApiKey::Produce
+                    && turn.net.is_movable(slot.stream)
                     && let Some(connection) = self.connections.get_mut(slot.stream)
                 {
                     let other = |core: &CoreId| *core != self.core;

@@ -1,13 +1,15 @@
 //! A listening socket: TCP or Unix. After a failed accept it waits, so that the loop does not spin.
 
+use crate::host::Accepted;
 use base::{Monotonic, Now};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Pause after a failed accept. The client stays in the system's queue, and an immediate attempt would fail again.
@@ -30,8 +32,13 @@ impl Default for SocketOptions {
     }
 }
 
+/// A listening socket from which several cores accept. It closes when the last of them has ended.
+#[derive(Clone, Debug)]
+pub struct SharedListener(Arc<Socket>);
+
+/// What one core knows of a listening socket.
 pub(crate) struct Listener {
-    socket: Socket,
+    socket: Arc<Socket>,
     /// The path of a Unix socket. The listener deletes the path when it ends.
     path: Option<PathBuf>,
     /// Clients may be waiting in the system's queue.
@@ -77,7 +84,17 @@ impl Listener {
 
     fn new(socket: Socket, path: Option<PathBuf>) -> io::Result<Listener> {
         socket.set_nonblocking(true)?;
-        Ok(Listener { socket, path, ready: false, paused: false, retry_at: None, last_accept: Monotonic::ZERO })
+        let mut listener = Listener::join(SharedListener(Arc::new(socket)));
+        listener.path = path;
+        Ok(listener)
+    }
+
+    pub(crate) fn join(SharedListener(socket): SharedListener) -> Listener {
+        Listener { socket, path: None, ready: false, paused: false, retry_at: None, last_accept: Monotonic::ZERO }
+    }
+
+    pub(crate) fn share(&self) -> SharedListener {
+        SharedListener(Arc::clone(&self.socket))
     }
 
     pub(crate) fn descriptor(&self) -> RawFd {
@@ -99,7 +116,7 @@ impl Listener {
     }
 
     /// The next client, with its address if it has one. None if no client waits, or the listener is paused.
-    pub(crate) fn accept(&mut self, now: Now) -> Option<io::Result<(Socket, Option<SocketAddr>)>> {
+    pub(crate) fn accept(&mut self, now: Now) -> Option<Accepted<OwnedFd>> {
         self.last_accept = now.monotonic;
         if self.retry_at.is_some_and(|at| at > now.monotonic) || self.paused || !self.ready {
             return None;
@@ -108,7 +125,7 @@ impl Listener {
         for _ in 0..GONE_CLIENTS_MAX {
             let accepted = self.socket.accept().and_then(|(socket, peer)| {
                 socket.set_nonblocking(true)?;
-                Ok((socket, peer.as_socket()))
+                Ok((socket.into(), peer.as_socket()))
             });
             match accepted.as_ref().map_err(io::Error::kind) {
                 Ok(_) => {}

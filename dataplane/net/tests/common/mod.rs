@@ -4,7 +4,7 @@
 use arena::Arena;
 use base::{CoreId, ListenerId, Monotonic, Now, WallMillis};
 use pollux_net::kernel_socket::{KernelStreams, Poller, SocketOptions, Waker};
-use pollux_net::{CloseReason, StreamEvent, StreamId, Streams};
+use pollux_net::{CloseReason, StreamEvent, StreamId, Streams, WaitingStreams};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
