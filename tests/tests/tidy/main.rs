@@ -30,7 +30,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("wire-codegen", &[]),
     ("packet", &["arena"]),
     ("tcp", &["base", "arena", "packet"]),
-    ("port", &["base", "arena", "packet", "dpdk-sys"]),
+    ("port", &["base", "arena", "packet", "dpdk-sys", "tap-sys"]),
     ("net", &["base", "arena", "packet", "tcp", "port"]),
     ("handoff", &["base", "arena", "batch"]),
     ("offload", &["base"]),
@@ -61,6 +61,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("dpdk-sys", &[]),
+    ("tap-sys", &[]),
     ("spdk-sys", &["dpdk-sys"]),
     ("nvme-format", &["base"]),
     ("nvme-plan", &["base", "arena"]),
@@ -98,7 +99,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const FREE: &[&str] = &["pollux", "tests", "perf", "instructions", "sim", "fuzz-targets"];
 
 /// Rooms where unsafe code has a place; each block of it carries its reason.
-const UNSAFE_ALLOWED: &[&str] = &["dpdk-sys", "spdk-sys", "arena", "handoff", "nvme-device"];
+const UNSAFE_ALLOWED: &[&str] = &["dpdk-sys", "spdk-sys", "tap-sys", "arena", "handoff", "nvme-device"];
 
 /// Tests that change their whole process, such as its limit of file descriptors, have an executable of their own.
 const OWN_PROCESS: &[(&str, &str)] = &[("net", "descriptors")];

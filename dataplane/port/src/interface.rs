@@ -1,0 +1,66 @@
+//! What every kind of port offers to a core.
+
+use base::Monotonic;
+use packet::{Burst, Flow, Mac, Offloads, Transmit};
+
+/// What does not change while a port is open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PortFacts {
+    pub mac: Mac,
+    /// Bytes of the longest IP packet.
+    pub mtu: u16,
+    pub offloads: Offloads,
+}
+
+/// What one core's queue pair has done since it was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PortCounts {
+    /// Frames that the device gave to this queue.
+    pub received: u64,
+    /// Frames that the device dropped, for example because a receive ring was full. The first queue counts them for all.
+    pub missed: u64,
+    /// TCP segments that arrived here and belong to another core.
+    pub passed: u64,
+    /// Frames that were dropped because the ring to another core was full.
+    pub ring_drops: u64,
+    /// Frames that `send` took.
+    pub sent: u64,
+    /// Frames that `send` took and the device refused.
+    pub send_errors: u64,
+    /// Frames that the device had to cut.
+    pub segmented: u64,
+    /// Bytes of payload that the device read in place.
+    pub external_bytes: u64,
+}
+
+/// One core's queue pair of a port. No method blocks.
+pub trait Port: Burst + Transmit {
+    fn facts(&self) -> PortFacts;
+
+    /// Takes a burst of at most `budget` frames, which `Burst` then shows. Returns how many. The last burst must have
+    /// been released, unless it was empty.
+    fn receive(&mut self, now: Monotonic, budget: usize) -> usize;
+
+    /// Gives the buffers of the burst back to the port.
+    fn release(&mut self);
+
+    /// Hands the frames that `send` has taken to the card, and drops the references to payload that the card has sent.
+    fn flush(&mut self, now: Monotonic);
+
+    /// When `receive` or `flush` has work though no frame arrives.
+    fn next_deadline(&self) -> Option<Monotonic>;
+
+    /// Bytes of shared payload that the port still refers to.
+    fn held_bytes(&self) -> usize;
+
+    /// Whether the link is up. This may be slow, so ask only a few times a second.
+    fn is_link_up(&mut self) -> bool;
+
+    /// This may be slow, so ask only a few times a second.
+    fn counts(&self) -> PortCounts;
+
+    /// Whether the segments of this connection arrive on this core. The only queue of a port owns every connection.
+    fn owns(&self, _flow: &Flow) -> bool {
+        true
+    }
+}

@@ -1,0 +1,51 @@
+//! The port `sim`: cards on a simulated Ethernet segment. The same seed and the same calls give the same faults.
+
+mod offload;
+mod queue;
+mod wire;
+
+use crate::interface::Port;
+use crate::owners::Owners;
+use crate::steering::Steering;
+use packet::{ETHERNET_HEADER, Mac, VLAN_TAG};
+use queue::SimQueue;
+use std::cell::RefCell;
+use std::rc::Rc;
+use wire::Wire;
+pub use wire::{SegmentCounts, SegmentFaults, SimCard};
+
+/// A switch and its cables. A clone is another handle to the same segment.
+#[derive(Clone)]
+pub struct SimSegment {
+    wire: Rc<RefCell<Wire>>,
+}
+
+impl SimSegment {
+    pub fn new(seed: u64, faults: SegmentFaults) -> SimSegment {
+        SimSegment { wire: Rc::new(RefCell::new(Wire::new(seed, faults))) }
+    }
+
+    /// Returns one port for each queue of the card. An earlier card with the same MAC address is unplugged, as when its
+    /// process has died.
+    pub fn attach(&self, card: SimCard) -> Vec<Box<dyn Port>> {
+        let (id, owners) = self.wire.borrow_mut().attach(card);
+        let owners = owners.unwrap_or(Owners::Hashed { queues: card.queues });
+        let steering = Steering::new(owners, card.queues, ETHERNET_HEADER + VLAN_TAG + usize::from(card.mtu));
+        let port = |index| steering.port(index, SimQueue::new(Rc::clone(&self.wire), card, id, index));
+        (0..card.queues).map(port).collect()
+    }
+
+    /// Applies to the frames that are sent from now on.
+    pub fn set_faults(&self, faults: SegmentFaults) {
+        self.wire.borrow_mut().set_faults(faults);
+    }
+
+    /// While the link of a card is down, the frames from it and to it are lost.
+    pub fn set_link(&self, mac: Mac, is_up: bool) {
+        self.wire.borrow_mut().set_link(mac, is_up);
+    }
+
+    pub fn counts(&self) -> SegmentCounts {
+        self.wire.borrow().counts()
+    }
+}

@@ -1,0 +1,4 @@
+//! The ports: `sim` by itself, and the others against the kernel's TCP in a network namespace.
+
+mod frames;
+mod sim;
