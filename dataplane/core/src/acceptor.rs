@@ -1,13 +1,14 @@
-//! Core 0 accepts all clients: it applies the connection quotas, and gives each client to the core with the fewest.
+//! Core 0 admits the clients that any core has accepted: it applies the connection quotas, and gives each client that can
+//! move to the core with the fewest. Meanwhile a client is in the `WaitingRoom` of the core that has accepted it.
 
 use crate::connection_quotas::{ConnectionLimits, ConnectionQuotas};
 use crate::context::CoreContext;
 use crate::core_loads::CoreLoads;
-use crate::message::{CoreMessage, NewClient};
+use crate::message::{Arrival, ClientsMessage, CoreMessage, NewClient, Verdict};
 use base::counters::Counter;
 use base::limits::ACCEPT_CALM;
 use base::{CoreId, ListenerId, Monotonic, RepeatedEvents};
-use net::{Close, StreamId, Streams};
+use net::Streams;
 use offload::Offload;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +17,8 @@ use std::net::{IpAddr, SocketAddr};
 pub(crate) struct Acceptor {
     /// Listeners for clients have the ids below this number.
     listeners: u16,
-    quotas: ConnectionQuotas<StreamId>,
+    /// With each waiting client, the quotas keep whether it can move to another core.
+    quotas: ConnectionQuotas<(Arrival, bool)>,
     connections: CoreLoads,
     /// Errors of the system, each logged once.
     accept_failures: RepeatedEvents<String>,
@@ -39,67 +41,55 @@ impl Acceptor {
         self.quotas.set_limits(limits);
     }
 
-    /// Takes a new client. Returns a client if this core is to serve it.
-    pub(crate) fn on_client(
+    /// A core has accepted a client. It gets a verdict now, or when there is room for the client.
+    pub(crate) fn on_arrived(
         &mut self,
         core: &mut CoreContext<impl Streams, impl Offload>,
-        client: NewClient,
-    ) -> Option<NewClient> {
-        // The client's bytes stay in its socket until a core may read them.
-        core.net.pause(client.stream);
-        self.quotas.add(client);
-        let served_here = self.next_client(core);
-        self.update_listener(core, client.listener);
-        served_here
-    }
-
-    /// Lets in clients that had to wait. Returns the next one that this core is to serve.
-    pub(crate) fn next_client(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) -> Option<NewClient> {
-        if !self.quotas.is_restrained() {
-            return None;
-        }
-        while let Some(admitted) = self.quotas.next_admitted(core.now.monotonic) {
-            match admitted {
-                Ok(client) => {
-                    core.net.resume(client.stream);
-                    let to = self.connections.add_to_least();
-                    if to == core.id {
-                        return Some(client);
-                    }
-                    self.send_client(core, to, client);
-                }
-                Err(client) => {
-                    core.counters.add(Counter::ConnectionsRefused, 1);
-                    let peer = client.peer.expect("only a client with an address can be refused");
-                    if self.refused_addresses.begins(core.now.monotonic, peer.ip()) {
-                        tracing::info!(%peer, "connection rejected: max.connections.per.ip reached");
-                    }
-                    core.net.close(client.stream, Close::Now);
-                }
-            }
-        }
-        for listener in 0..self.listeners {
-            self.update_listener(core, ListenerId(listener));
-        }
-        None
-    }
-
-    fn send_client(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, to: CoreId, client: NewClient) {
+        client: NewClient<Arrival>,
+        is_movable: bool,
+    ) {
         let NewClient { stream, listener, peer } = client;
-        match core.net.detach(stream) {
-            Some(stream) => core.mesh.send(to, CoreMessage::Client(NewClient { stream, listener, peer })),
-            None => {
-                self.on_ended(to, listener, peer);
-                core.net.close(stream, Close::Now);
-            }
-        }
+        self.quotas.add(NewClient { stream: (stream, is_movable), listener, peer });
+        self.admit_waiting(core);
     }
 
-    /// Stops accepting at a listener that has reached a limit: further clients wait in the system's queue. Starts again
-    /// when there is room.
-    fn update_listener(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, listener: ListenerId) {
-        if let Some(opens) = self.quotas.change_of(core.now.monotonic, listener) {
-            core.net.set_listener_paused(listener, !opens);
+    /// Sends verdicts about the clients that there is room for. Returns whether it has sent a message.
+    pub(crate) fn admit_waiting(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) -> bool {
+        if !self.quotas.is_restrained() {
+            return false;
+        }
+        let mut has_sent = false;
+        while let Some(admitted) = self.quotas.next_admitted(core.now.monotonic) {
+            let (Ok(client) | Err(client)) = admitted;
+            let NewClient { stream: (arrival, is_movable), listener, peer } = client;
+            let verdict = if admitted.is_err() {
+                self.note_refusal(core, peer.expect("only a client with an address can be refused"));
+                Verdict::Refuse
+            } else if is_movable {
+                Verdict::ServeOn(self.connections.add_to_least())
+            } else {
+                self.connections.add(arrival.core);
+                Verdict::ServeOn(arrival.core)
+            };
+            let client = NewClient { stream: arrival.stream, listener, peer };
+            core.mesh.send(arrival.core, CoreMessage::Clients(ClientsMessage::Verdict { client, verdict }));
+            has_sent = true;
+        }
+        // No core accepts at a listener that has reached a limit: further clients wait in the listener's queue.
+        for listener in (0..self.listeners).map(ListenerId) {
+            if let Some(opens) = self.quotas.change_of(core.now.monotonic, listener) {
+                let is_at_limit = !opens;
+                core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::ListenerAtLimit { listener, is_at_limit }));
+                has_sent = true;
+            }
+        }
+        has_sent
+    }
+
+    fn note_refusal(&mut self, core: &CoreContext<impl Streams, impl Offload>, peer: SocketAddr) {
+        core.counters.add(Counter::ConnectionsRefused, 1);
+        if self.refused_addresses.begins(core.now.monotonic, peer.ip()) {
+            tracing::info!(%peer, "connection rejected: max.connections.per.ip reached");
         }
     }
 
@@ -114,9 +104,9 @@ impl Acceptor {
         self.connections.remove(from);
     }
 
-    /// A connection has ended that no core served. It may have waited for its admission.
-    pub(crate) fn on_unserved_ended(&mut self, stream: StreamId) {
-        self.quotas.forget(&stream);
+    /// A client has left before its core got a verdict. If it was admitted meanwhile, its core reports its end, too.
+    pub(crate) fn on_left(&mut self, arrival: Arrival) {
+        self.quotas.forget(|(waiting, _)| *waiting == arrival);
     }
 
     pub(crate) fn on_accept_failed(&mut self, now: Monotonic, error: &io::Error) {

@@ -2,6 +2,7 @@
 
 use crate::clock::{self, WATCHDOG_CLOCKS};
 use crate::driver::DrivenCore;
+use crate::listeners::bind_listeners;
 use crate::mesh::Mesh;
 use crate::node_services::{LINK_LISTENER, NodeServices, NodeServicesOptions};
 use crate::open::{MIB, Shared, boot_id, map_memory, may_have_lost};
@@ -9,8 +10,8 @@ use crate::options::{DataplaneError, system};
 use crate::turn::{Core, CoreParts};
 use arena::{Arena, ArenaSize};
 use base::counters::CoreCounters;
-use base::{CoreId, FileError, ListenerId, PartitionId, Random, Uuid};
-use link::{BoundListener, DataplaneHello};
+use base::{CoreId, FileError, PartitionId, Random, Uuid};
+use link::DataplaneHello;
 use net::kernel_socket::{KernelStreams, Poller, SocketOptions};
 use net::{Streams, WaitingStreams};
 use nvme_device::{Calibration, DeviceQueue};
@@ -18,7 +19,6 @@ use nvme_log::{Durability, FlushMethod, Opened, Store, StoreSeed, SuperblockWrit
 use offload::ThreadedOffload;
 use partition::{PartitionOptions, Partitions};
 use session::Sessions;
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 
 /// What a thread needs to build its core.
@@ -100,9 +100,7 @@ pub(crate) fn build_services(
     memory: Arena,
 ) -> Result<NodeServices, DataplaneError> {
     let options = &shared.options;
-    let listeners = options.client_listeners().enumerate();
-    let listeners = listeners.map(|(i, listener)| bind(shared, net, ListenerId(i as u16), listener));
-    let listeners = listeners.collect::<Result<_, _>>()?;
+    let listeners = bind_listeners(shared, net)?;
     net.listen_local(LINK_LISTENER, &options.link).map_err(FileError::on("listening on", &options.link))?;
     let saved = opened.view.and_then(|saved| match view::decode_view(&saved.bytes) {
         Ok(view) => Some(view),
@@ -140,29 +138,6 @@ pub(crate) fn build_services(
     }))
 }
 
-fn bind(
-    shared: &Shared,
-    net: &mut KernelStreams,
-    id: ListenerId,
-    listener: &settings::Listener,
-) -> Result<BoundListener, DataplaneError> {
-    let name = listener.name.clone();
-    let address = resolve(listener)?;
-    let address =
-        net.listen(id, address).map_err(|error| DataplaneError::Listen { name: name.clone(), address, error })?;
-    tracing::info!(listener = name, %address, "listening");
-    let advertised = shared.options.config.advertised.iter().find(|advertised| advertised.name == name);
-    let (host, port) = advertised.map_or((listener.host.as_str(), 0), |to| (to.host.as_str(), to.port));
-    let host_name = || rustix::system::uname().nodename().to_string_lossy().into_owned();
-    Ok(BoundListener {
-        id,
-        name,
-        advertised_host: if host.is_empty() { host_name() } else { host.to_owned() },
-        advertised_port: if port == 0 { address.port() } else { port },
-        security_protocol: 0,
-    })
-}
-
 /// The measurement that shows how commits become durable faster, if it is needed. With `durability = "cache"` no client
 /// waits for that.
 fn calibration(shared: &Shared, superblock: &nvme_format::Superblock) -> Option<Box<Calibration>> {
@@ -173,16 +148,4 @@ fn calibration(shared: &Shared, superblock: &nvme_format::Superblock) -> Option<
         && shared.device.geometry().durable_write_is_one_command;
     let scratch = superblock.map.scratch().filter(|_| is_unknown)?;
     Calibration::new(&shared.device, scratch).map(Box::new)
-}
-
-fn resolve(listener: &settings::Listener) -> Result<SocketAddr, DataplaneError> {
-    let host = if listener.host.is_empty() { "0.0.0.0" } else { listener.host.as_str() };
-    let failed = |error| DataplaneError::Resolve {
-        name: listener.name.clone(),
-        host: host.to_owned(),
-        port: listener.port,
-        error,
-    };
-    let mut addresses = (host, listener.port).to_socket_addrs().map_err(failed)?;
-    addresses.next().ok_or_else(|| failed(std::io::ErrorKind::AddrNotAvailable.into()))
 }

@@ -4,6 +4,7 @@ use crate::context::CoreContext;
 use crate::jobs::JobOwner;
 use crate::message::{ClientsMessage, CoreMessage, MovedClient, NewClient, NodeMessage};
 use crate::socket_drain::SocketDrain;
+use crate::waiting_room::WaitingRoom;
 use crate::watchdog::Step;
 use arena::Buffer;
 use base::counters::{CoreCounters, Counter};
@@ -19,6 +20,7 @@ use view::View;
 
 pub(crate) struct Clients {
     sessions: Sessions,
+    waiting: WaitingRoom,
     gate: Gate,
     drain: Option<SocketDrain>,
     /// Connections that this node ended, by address and kind of reason. Each is logged once.
@@ -27,17 +29,23 @@ pub(crate) struct Clients {
 
 impl Clients {
     pub(crate) fn new(sessions: Sessions) -> Clients {
-        Clients { sessions, gate: Gate::Open, drain: None, ended: RepeatedEvents::default() }
+        Clients {
+            sessions,
+            waiting: WaitingRoom::default(),
+            gate: Gate::Open,
+            drain: None,
+            ended: RepeatedEvents::default(),
+        }
     }
 
     /// Serves a client on this core.
-    pub(crate) fn serve(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, client: NewClient) {
+    fn serve(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, client: NewClient) {
         core.counters.add(Counter::Connections, 1);
         core.counters.add(Counter::ConnectionsOpened, 1);
         self.sessions.on_opened(core.now, client.stream, client.listener, client.peer);
     }
 
-    /// Serves a client that core 0 has accepted.
+    /// Serves a client that another core has accepted.
     pub(crate) fn attach<S: Streams, O: Offload>(
         &mut self,
         core: &mut CoreContext<S, O>,
@@ -84,17 +92,27 @@ impl Clients {
 
     /// Takes what the network says about a client. The requests in it begin with `begin_requests`.
     pub(crate) fn on_event(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, event: StreamEvent) {
-        self.sessions.on_event(&mut core.turn(), event);
+        match event {
+            StreamEvent::Opened { stream, listener, peer } => {
+                self.waiting.on_opened(core, NewClient { stream, listener, peer });
+            }
+            StreamEvent::AcceptFailed { error, .. } => {
+                core.counters.add(Counter::AcceptErrors, 1);
+                core.send_to_node(NodeMessage::AcceptFailed(error));
+            }
+            StreamEvent::Closed { stream, .. } => self.on_closed(core, stream),
+            event => self.sessions.on_event(&mut core.turn(), event),
+        }
     }
 
-    /// A connection is closed. False if it had no session, because the client had not been admitted.
-    pub(crate) fn on_closed(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, stream: StreamId) -> bool {
-        let Some((listener, peer)) = self.sessions.client_of(stream) else { return false };
+    fn on_closed(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, stream: StreamId) {
+        let Some((listener, peer)) = self.sessions.client_of(stream) else {
+            return self.waiting.on_closed(core, stream);
+        };
         self.sessions.on_closed(stream);
         core.counters.subtract(Counter::Connections, 1);
         core.counters.add(Counter::ConnectionsClosed, 1);
         core.send_to_node(NodeMessage::ConnectionEnded { core: core.id, listener, peer });
-        true
     }
 
     /// Called before each poll of the network. `lend` may give a buffer of the log for a request that is arriving.
@@ -122,7 +140,7 @@ impl Clients {
     }
 
     /// Says that all requests have been forwarded. Connections that may not be read now are left out: they wait for the
-    /// link's credit, for memory, or for an answer.
+    /// link's credit, for memory, for an answer, or for their admission.
     fn answer_drain(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         let Some(drain) = &self.drain else { return };
         if let Some(drain) = drain.done(core.net.complete_polls())
@@ -136,6 +154,14 @@ impl Clients {
     pub(crate) fn on_message(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, message: ClientsMessage) {
         let mut turn = core.turn();
         match message {
+            ClientsMessage::Verdict { client, verdict } => {
+                if let Some(client) = self.waiting.on_verdict(core, client, verdict) {
+                    self.serve(core, client);
+                }
+            }
+            ClientsMessage::ListenerAtLimit { listener, is_at_limit } => {
+                return self.waiting.set_at_limit(turn.net, listener, is_at_limit);
+            }
             ClientsMessage::View(view) => return self.sessions.on_view(view),
             ClientsMessage::ProducerIds { first, count } => return self.sessions.on_producer_ids(first, count),
             ClientsMessage::ForwardPart { id, bytes } => return self.sessions.on_forward_part(id, bytes),

@@ -156,7 +156,7 @@ pub(crate) struct ConnectionQuotas<S> {
     paused: Vec<bool>,
 }
 
-impl<S: PartialEq> ConnectionQuotas<S> {
+impl<S> ConnectionQuotas<S> {
     pub(crate) fn new(listeners: usize) -> ConnectionQuotas<S> {
         ConnectionQuotas {
             limits: ConnectionLimits::default(),
@@ -193,8 +193,8 @@ impl<S: PartialEq> ConnectionQuotas<S> {
     }
 
     /// A waiting client has gone.
-    pub(crate) fn forget(&mut self, stream: &S) {
-        self.waiting.retain(|client| client.stream != *stream);
+    pub(crate) fn forget(&mut self, has_gone: impl Fn(&S) -> bool) {
+        self.waiting.retain(|client| !has_gone(&client.stream));
     }
 
     /// The next waiting client that there is room for. It is an error if the client's address has reached its limit.
@@ -337,7 +337,7 @@ mod tests {
         let client = quotas.next_admitted(at(1)).unwrap().unwrap();
         assert_eq!((client.stream, client.listener), (3, PLAIN), "in order");
         assert!(quotas.next_admitted(at(1)).is_none());
-        quotas.forget(&4);
+        quotas.forget(|stream| *stream == 4);
         assert_eq!(quotas.change_of(at(1), PLAIN), None);
         quotas.on_ended(PLAIN, Some(peer("10.0.0.3")));
         assert_eq!(quotas.change_of(at(1), PLAIN), Some(true));

@@ -2,8 +2,9 @@
 
 use base::CoreId;
 
+/// A count can be negative for a moment: two cores report the moves of one connection, and the later report may come first.
 #[derive(Debug)]
-pub(crate) struct CoreLoads(Vec<usize>);
+pub(crate) struct CoreLoads(Vec<isize>);
 
 impl CoreLoads {
     pub(crate) fn new(cores: u16) -> CoreLoads {
@@ -37,5 +38,13 @@ mod tests {
         assert_eq!([loads.add_to_least(), loads.add_to_least()], [CoreId(1), CoreId(0)]);
         loads.remove(CoreId(0));
         assert_eq!(loads.add_to_least(), CoreId(0));
+    }
+
+    #[test]
+    fn a_connection_may_leave_a_core_before_its_arrival_there_is_known() {
+        let mut loads = CoreLoads::new(2);
+        loads.remove(CoreId(1));
+        loads.add(CoreId(1));
+        assert_eq!([loads.add_to_least(), loads.add_to_least()], [CoreId(0), CoreId(1)]);
     }
 }

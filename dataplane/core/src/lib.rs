@@ -29,6 +29,7 @@ mod effective_settings;
 mod flush_yield;
 mod idle_policy;
 mod jobs;
+mod listeners;
 mod log_event_queue;
 mod mesh;
 mod message;
@@ -41,6 +42,7 @@ mod socket_drain;
 mod start;
 mod storage;
 mod turn;
+mod waiting_room;
 mod watchdog;
 
 pub use cpus::{ClaimedCpus, CpuPlan, claim_cpus, keep_off_data_cores};

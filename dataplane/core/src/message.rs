@@ -18,7 +18,7 @@ pub enum CoreMessage<D> {
     Command(Command),
     /// The answer to a command, to the core that sent it.
     Outcome(Outcome),
-    /// A client that core 0 accepted, to the core that is to serve it.
+    /// A client that core 0 has admitted, from the core that accepted it to the core that is to serve it.
     Client(NewClient<D>),
     /// A connection that another core has served.
     MovedClient(Box<MovedClient<D>>),
@@ -29,12 +29,27 @@ pub enum CoreMessage<D> {
     Node(NodeMessage),
 }
 
-/// A client that core 0 has accepted. `S` is its stream, or that stream on its way to another core.
+/// A client that no core serves yet. `S` is its stream, that stream on its way to another core, or an `Arrival`.
 #[derive(Clone, Copy, Debug)]
 pub struct NewClient<S = StreamId> {
     pub stream: S,
     pub listener: ListenerId,
     pub peer: Option<SocketAddr>,
+}
+
+/// Names a new client in the whole node: the core that has accepted it, and its stream there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Arrival {
+    pub core: CoreId,
+    pub stream: StreamId,
+}
+
+/// What core 0 has decided about a new client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Core 0 counts the client as a connection of this core from now on.
+    ServeOn(CoreId),
+    Refuse,
 }
 
 /// A connection on its way between two cores.
@@ -47,6 +62,16 @@ pub struct MovedClient<D> {
 
 /// From core 0 to the sessions of one core.
 pub enum ClientsMessage {
+    /// The answer to `NodeMessage::ClientArrived`.
+    Verdict {
+        client: NewClient,
+        verdict: Verdict,
+    },
+    /// No core accepts at a listener while it is at a limit on connections.
+    ListenerAtLimit {
+        listener: ListenerId,
+        is_at_limit: bool,
+    },
     View(Arc<View>),
     ProducerIds {
         first: i64,
@@ -108,6 +133,14 @@ pub enum StorageMessage {
 
 /// From any core to the services of core 0.
 pub enum NodeMessage {
+    /// The sender has accepted a client, and keeps it paused until `ClientsMessage::Verdict`.
+    ClientArrived {
+        client: NewClient<Arrival>,
+        is_movable: bool,
+    },
+    /// A client has left before its verdict came.
+    ClientLeft(Arrival),
+    AcceptFailed(std::io::Error),
     ConnectionEnded {
         core: CoreId,
         listener: ListenerId,

@@ -1,4 +1,4 @@
-//! The services that only core 0 has: it accepts clients, and speaks to the control plane for all cores.
+//! The services that only core 0 has: it admits clients, and speaks to the control plane for all cores.
 
 use crate::acceptor::Acceptor;
 use crate::assignment_distributor::AssignmentDistributor;
@@ -9,7 +9,7 @@ use crate::control_plane_link::ControlPlaneLink;
 use crate::coordinator_requests::{append_answer, append_command, read_command, read_refusal};
 use crate::effective_settings::EffectiveSettings;
 use crate::jobs::JobOwner;
-use crate::message::{ClientsMessage, CoreMessage, NewClient, NodeMessage, StorageMessage};
+use crate::message::{ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
 use crate::partition_report::PartitionReportCollector;
 use crate::producer_id_supply::ProducerIdSupply;
 use crate::socket_drain::SocketDrainCollector;
@@ -114,32 +114,21 @@ impl NodeServices {
         self.view.published()
     }
 
-    /// Whether an event of the network is for these services: it is about a listener or the link.
+    /// Whether an event of the network is for these services: it is about the link.
     pub(crate) fn takes(&self, event: &StreamEvent) -> bool {
         match event {
             StreamEvent::Received { stream, .. }
             | StreamEvent::Closed { stream, .. }
             | StreamEvent::PeerFinished { stream } => self.link.owns(*stream),
-            StreamEvent::Opened { .. } | StreamEvent::AcceptFailed { .. } => true,
+            StreamEvent::Opened { listener, .. } => *listener == LINK_LISTENER,
             _ => false,
         }
     }
 
-    /// Handles an event that `takes` has accepted. Returns a new client if this core is to serve it.
-    pub(crate) fn on_event(
-        &mut self,
-        core: &mut CoreContext<impl Streams, impl Offload>,
-        event: StreamEvent,
-    ) -> Option<NewClient> {
+    /// Handles an event that `takes` has accepted.
+    pub(crate) fn on_event(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, event: StreamEvent) {
         match event {
-            StreamEvent::Opened { stream, listener: LINK_LISTENER, .. } => self.on_link_opened(core, stream),
-            StreamEvent::Opened { stream, listener, peer } => {
-                return self.acceptor.on_client(core, NewClient { stream, listener, peer });
-            }
-            StreamEvent::AcceptFailed { error, .. } => {
-                core.counters.add(Counter::AcceptErrors, 1);
-                self.acceptor.on_accept_failed(core.now.monotonic, &error);
-            }
+            StreamEvent::Opened { stream, .. } => self.on_link_opened(core, stream),
             StreamEvent::Received { bytes, .. } => {
                 core.counters.add(Counter::LinkReceived, bytes.len() as u64);
                 core.counters.set(Counter::LinkContact, u64::try_from(core.now.wall.0).unwrap_or(0));
@@ -149,7 +138,6 @@ impl NodeServices {
             StreamEvent::Closed { .. } => self.on_link_closed(core),
             _ => unreachable!("`takes` refuses other events"),
         }
-        None
     }
 
     pub(crate) fn acceptor(&mut self) -> &mut Acceptor {
@@ -291,6 +279,9 @@ impl NodeServices {
     pub(crate) fn on_message(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, message: NodeMessage) {
         self.may_have_requests = true;
         match message {
+            NodeMessage::ClientArrived { client, is_movable } => self.acceptor.on_arrived(core, client, is_movable),
+            NodeMessage::ClientLeft(arrival) => self.acceptor.on_left(arrival),
+            NodeMessage::AcceptFailed(error) => self.acceptor.on_accept_failed(core.now.monotonic, &error),
             NodeMessage::ConnectionEnded { core, listener, peer } => self.acceptor.on_ended(core, listener, peer),
             NodeMessage::ConnectionMoved { from, to } => self.acceptor.on_moved(from, to),
             NodeMessage::ProducerIdsWanted { core: to } => {

@@ -61,7 +61,7 @@ impl Shared {
         let facts = NodeFacts {
             node: NodeId(options.config.node.id),
             cluster_id: options.cluster_id.clone(),
-            listeners: options.client_listeners().map(|listener| listener.name.clone()).collect(),
+            listeners: options.client_listeners().map(|(_, listener)| listener.name.clone()).collect(),
             log_dir: options.config.data.directory.display().to_string(),
         };
         Ok(Shared {

@@ -1,6 +1,6 @@
 //! The options with which the executable starts the data plane, and the reasons for which it ends.
 
-use base::{DeviceName, FileError, Uuid};
+use base::{DeviceName, FileError, ListenerId, Uuid};
 use nvme_plan::DeviceError;
 use settings::{Listener, NodeConfig};
 use std::net::SocketAddr;
@@ -34,8 +34,8 @@ impl DataplaneOptions {
     }
 
     /// The listeners without those of the controller.
-    pub(crate) fn client_listeners(&self) -> impl Iterator<Item = &Listener> {
-        self.config.listeners.iter().filter(|listener| !listener.controller)
+    pub(crate) fn client_listeners(&self) -> impl Iterator<Item = (ListenerId, &Listener)> {
+        (0..u16::MAX).map(ListenerId).zip(self.config.listeners.iter().filter(|listener| !listener.controller))
     }
 }
 

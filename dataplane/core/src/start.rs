@@ -4,6 +4,7 @@
 use crate::build::{CoreSeed, build, build_services};
 use crate::cpus::{CpuPlan, lanes_to_format, pin};
 use crate::driver::run_core;
+use crate::listeners::ListeningSockets;
 use crate::mesh::meshes;
 use crate::open::{Shared, open_namespace};
 use crate::options::{DataplaneError, DataplaneOptions, system};
@@ -73,30 +74,23 @@ fn run_cores(
     let parts = stores.into_iter().zip(meshes(&sleepers)).zip(offloads.into_iter().zip(pollers));
     let mut seeds = parts.map(|((store, mesh), (offload, poller))| CoreSeed { store, mesh, offload, poller });
     let first = seeds.next().expect("there is a core 0");
-    let mut threads = Vec::new();
-    // Each core drops its sender when it is built, and sends its error if it cannot be built.
-    let (failed, failures) = mpsc::channel();
+    let (mut threads, mut joiners) = (Vec::new(), Vec::new());
+    let (report, reports) = mpsc::channel();
     for seed in seeds {
-        let (shared, core, failed) = (Arc::clone(shared), seed.store.core, failed.clone());
-        let thread = thread::Builder::new().name(format!("core-{core}")).spawn(move || {
-            pin(shared.plan.data[usize::from(core.0)]);
-            let queue = shared.attach(core, seed.poller.waker());
-            match queue.and_then(|queue| build(&shared, seed, queue, |_, _, _| Ok(None))) {
-                Ok(core) => {
-                    drop(failed);
-                    run_core(core, &shared)
-                }
-                Err(error) => failed.send(error).map_err(|unsent| unsent.0),
-            }
-        });
+        let (shared, report, (joiner, sockets)) = (Arc::clone(shared), report.clone(), mpsc::channel());
+        let thread = thread::Builder::new().name(format!("core-{}", seed.store.core));
+        let thread = thread.spawn(move || run_other_core(&shared, seed, &report, &sockets));
         threads.push(thread.map_err(system("start a data core's thread"))?);
+        joiners.push(joiner);
     }
-    drop(failed);
+    drop(report);
+    let await_others = || reports.iter().take(joiners.len()).collect::<Result<(), _>>();
     let core = build(shared, first, queue, |net, random, memory| {
-        if let Ok(error) = failures.recv() {
-            return Err(error);
-        }
+        await_others()?;
         let services = build_services(shared, opened, partitions, net, random, memory)?;
+        let sockets = ListeningSockets::of(shared, net);
+        joiners.iter().for_each(|joiner| joiner.send(sockets.clone()).expect("a core that is built waits for this"));
+        await_others()?;
         listening(services.first_address().unwrap_or_default());
         Ok(Some(services))
     })?;
@@ -106,6 +100,29 @@ fn run_cores(
         result = result.and(ended);
     }
     result
+}
+
+/// Builds and runs a core other than core 0. It reports to core 0 twice: when it is built, and when it accepts from the
+/// sockets that core 0 has bound then. If a report is an error, core 0 ends the data plane with it.
+fn run_other_core(
+    shared: &Shared,
+    seed: CoreSeed,
+    report: &mpsc::Sender<Result<(), DataplaneError>>,
+    sockets: &mpsc::Receiver<ListeningSockets>,
+) -> Result<(), DataplaneError> {
+    let id = seed.store.core;
+    pin(shared.plan.data[usize::from(id.0)]);
+    let queue = shared.attach(id, seed.poller.waker());
+    let started = queue.and_then(|queue| build(shared, seed, queue, |_, _, _| Ok(None))).and_then(|mut core| {
+        // Core 0 neither listens nor sends if it has failed.
+        let Some(sockets) = report.send(Ok(())).ok().and_then(|()| sockets.recv().ok()) else { return Ok(None) };
+        sockets.join(&mut core.context().net)?;
+        Ok(report.send(Ok(())).ok().map(|()| core))
+    });
+    match started {
+        Ok(core) => core.map_or(Ok(()), |core| run_core(core, shared)),
+        Err(error) => report.send(Err(error)).or_else(|unsent| unsent.0),
+    }
 }
 
 /// A panic on one core ends the process (dataplane/README.md rule 9).

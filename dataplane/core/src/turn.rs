@@ -261,21 +261,9 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         let core = &mut self.context;
         if let Some(services) = self.services.as_mut().filter(|services| services.takes(&event)) {
             self.runs_again = true;
-            if let Some(client) = services.on_event(core, event) {
-                self.clients.serve(core, client);
-            }
-            return;
+            return services.on_event(core, event);
         }
-        match event {
-            StreamEvent::Closed { stream, .. } => {
-                if !self.clients.on_closed(core, stream)
-                    && let Some(services) = &mut self.services
-                {
-                    services.acceptor().on_unserved_ended(stream);
-                }
-            }
-            event => self.clients.on_event(core, event),
-        }
+        self.clients.on_event(core, event);
     }
 
     fn take_jobs(&mut self) -> usize {
@@ -452,10 +440,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             self.storage.on_time(core);
         }
         if let Some(services) = &mut self.services {
-            while let Some(client) = services.acceptor().next_client(core) {
-                fires = true;
-                self.clients.serve(core, client);
-            }
+            fires |= services.acceptor().admit_waiting(core);
             services.acceptor().log_recovery(now.monotonic);
         }
         fires |= is_due(self.clients.next_timer());

@@ -388,6 +388,25 @@ fn nothing_is_read_from_a_refused_client() {
 }
 
 #[test]
+fn cores_accept_from_one_socket_until_the_last_of_them_ends() {
+    let (mut first, address) = kernel_node(MIB);
+    let arena = Arena::heap(CoreId(1), MIB);
+    let mut second = Node::new(kernel_streams(&arena).0, arena);
+    let _early = connect(address);
+    second.streams.join_listener(LISTENER, first.streams.share_listener(LISTENER).unwrap()).unwrap();
+    second.next_stream();
+    second.streams.set_listener_paused(LISTENER, true);
+    let _late = connect(address);
+    second.turn();
+    first.next_stream();
+    assert_eq!((first.opened.len(), second.opened.len()), (1, 1));
+    drop(first);
+    let _queued = connect(address);
+    drop(second);
+    assert_eq!(TcpStream::connect(address).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+}
+
+#[test]
 fn listeners_can_pause_and_end() {
     let (mut node, address) = kernel_node(MIB);
     let refused = |node: &mut Node<KernelStreams>, id, address| node.streams.listen(id, address).unwrap_err().kind();

@@ -258,6 +258,9 @@ impl<D: Disk> Node<D> {
             let services = recovered
                 .take()
                 .map(|recovered| self.start_services(&mut net, &mut random, &report, recovered, store_arena.clone()));
+            if services.is_none() {
+                net.join_listener(ListenerId(0), address()).expect("core 0 listens");
+            }
             let offload = InlineOffload::disordered(64, Random::from_seed(random.next_u64()));
             cores.push(Core::new(CoreParts {
                 id,

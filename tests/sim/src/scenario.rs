@@ -36,6 +36,8 @@ pub struct Scenario {
     pub cores_max: u16,
     pub receive_bytes: usize,
     pub network: SimFaults,
+    /// A connection can leave the core on which it has arrived, as with kernel sockets and unlike with a network card.
+    pub connections_move: bool,
     /// There are no faults.
     pub peaceful: bool,
 }
@@ -62,6 +64,7 @@ impl Scenario {
             cores_max: 1,
             receive_bytes: 8 << 20,
             network: SimFaults::none(),
+            connections_move: true,
             peaceful: true,
         }
     }
@@ -127,6 +130,7 @@ impl Scenario {
             cores_max: 1 + random.below(4) as u16,
             receive_bytes: pick(random, &[4 << 20, 8 << 20, 32 << 20]) as usize,
             network: some_network(random),
+            connections_move: seed % 4 < 2,
             peaceful: false,
         }
     }

@@ -204,6 +204,9 @@ impl<D: Disk> Simulator<D> {
     /// A simulator whose namespace is already formatted.
     pub(crate) fn on(disk: D, scenario: Scenario, clients: Clients, mut random: Random, now: Now) -> Simulator<D> {
         let network = SimNetwork::new(Random::from_seed(random.next_u64()), scenario.network);
+        if !scenario.connections_move {
+            network.forbid_moves();
+        }
         let mut options = NodeOptions::new(scenario.open_options());
         options.receive_bytes = scenario.receive_bytes;
         let mut model = Model::default();

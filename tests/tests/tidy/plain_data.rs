@@ -75,6 +75,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
     (
         "data-core",
         &[
+            "Arrival",
             "CoreAssignments",
             "CoreParts",
             "CoreSeed",
