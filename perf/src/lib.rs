@@ -12,5 +12,6 @@ pub mod nodes;
 pub mod process;
 pub mod producer_test;
 pub mod topics;
+pub mod unreading;
 
 pub use perf_tool::client;

@@ -3,9 +3,10 @@
 use super::error::Result;
 use super::process::Process;
 use super::wait;
+use super::wiring::WiringOptions;
 use crate::client::{CallError, Connection, api_versions_request};
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use wire::messages::MetadataRequest;
@@ -76,6 +77,8 @@ pub struct BrokerOptions {
     pub data: Option<PathBuf>,
     /// Pollux stores its records on an NVMe target of its own.
     pub nvme_tcp: bool,
+    /// The link between Pollux and its clients. By default it is what `--over` says, or else the loopback interface.
+    pub wiring: Option<WiringOptions>,
 }
 
 /// The listeners of a node with two, without encryption.
@@ -86,6 +89,14 @@ pub trait BrokerProcess {
     /// `kafka` or `pollux`.
     fn name(&self) -> &'static str;
     fn address(&self) -> SocketAddr;
+    /// The address that the node sees its clients come from.
+    fn clients_address(&self) -> IpAddr {
+        Ipv4Addr::LOCALHOST.into()
+    }
+    /// Open client connections that have no file descriptor, because they use a port.
+    fn connections_on_ports(&self) -> Result<usize> {
+        Ok(0)
+    }
     /// Starts the node and returns at once.
     fn launch(&mut self) -> Result<()>;
     /// Waits until the node serves clients. Returns an error if the node ends.
@@ -116,10 +127,14 @@ pub struct Scratch {
 
 impl Scratch {
     pub fn new(name: &str) -> Result<Scratch> {
+        Scratch::within(&std::env::temp_dir(), name)
+    }
+
+    pub fn within(parent: &Path, name: &str) -> Result<Scratch> {
         use std::sync::atomic::{AtomicU32, Ordering};
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("pollux-proof-{}-{number}-{name}", std::process::id()));
+        let path = parent.join(format!("pollux-proof-{}-{number}-{name}", std::process::id()));
         std::fs::create_dir_all(&path)?;
         let keep = std::env::var_os("POLLUX_KEEP").is_some();
         Ok(Scratch { path, keep })

@@ -4,11 +4,13 @@ mod broker;
 mod error;
 pub mod java;
 pub mod memory_file;
+pub mod network_namespace;
 pub mod nvme_target;
 pub mod process;
 pub mod reference;
 pub mod subject;
 pub mod wait;
+pub mod wiring;
 
 pub use broker::{
     BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, Scratch, TargetFault, free_ports, wait_until_ready,

@@ -8,10 +8,13 @@ use super::error::Result;
 use super::nvme_target::{NvmeTarget, TargetOptions};
 use super::process::{self, Process, prefixed};
 use super::wait;
+use super::wiring::{Wiring, WiringOptions};
 use rustix::process::Signal;
+use settings::{Cores, NodeConfig};
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io::{Read, Write as _};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -29,6 +32,8 @@ pub struct Pollux {
     wished: Vec<String>,
     data: PathBuf,
     target: Option<NvmeTarget>,
+    wiring: Option<Wiring>,
+    metrics_port: u16,
 }
 
 /// The executable: POLLUX_BIN, or `pollux` beside this program.
@@ -64,10 +69,18 @@ impl Pollux {
         let scratch = Scratch::new("pollux")?;
         let ports = free_ports(2)?;
         let (port, metrics) = (ports[0], ports[1]);
+        let wire = |wiring| Wiring::new(wiring, data_cores(&options.own)?);
+        let wiring = options.wiring.or_else(WiringOptions::of_program).map(wire).transpose()?;
+        let host = wiring.as_ref().map_or(Ipv4Addr::LOCALHOST, |wiring| wiring.node().address);
+        let (mut prefix, mut own) = (options.prefix.clone(), vec![format!("metrics=\"127.0.0.1:{metrics}\"")]);
+        if let Some(wiring) = &wiring {
+            prefix.splice(..0, wiring.node().namespace.prefix());
+            own.extend(wiring.settings(options.second_listener.map_or(&["PLAINTEXT"], |_| &["PLAINTEXT", "OTHER"])));
+        }
         let mut settings = common_settings();
         settings.extend(options.settings.clone());
         if let Some(second) = options.second_listener {
-            let listeners = format!("PLAINTEXT://127.0.0.1:{port},OTHER://127.0.0.1:{second}");
+            let listeners = format!("PLAINTEXT://{host}:{port},OTHER://{host}:{second}");
             settings.insert("listeners".to_owned(), listeners);
             settings.insert(PROTOCOLS.0.to_owned(), PROTOCOLS.1.to_owned());
         }
@@ -75,19 +88,21 @@ impl Pollux {
         let data = options.data.clone().unwrap_or_else(|| scratch.path().join("data"));
         let mut pollux = Pollux {
             scratch,
-            address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
+            address: SocketAddr::from((host, port)),
             process: None,
-            prefix: options.prefix.clone(),
-            own: [vec![format!("metrics=\"127.0.0.1:{metrics}\"")], options.own.clone()].concat(),
+            prefix,
+            own: [own, options.own.clone()].concat(),
             program: options.program.as_deref().map_or_else(program, executable)?,
             listens: options.second_listener.is_none(),
             wished: options.own.clone(),
             data,
             target: None,
+            wiring,
+            metrics_port: metrics,
         };
         if options.nvme_tcp {
             // `data.size` limits only a file, so the target must have that size.
-            let (size, usual) = (settings::NodeConfig::laptop(&options.own)?.data.size, TargetOptions::default());
+            let (size, usual) = (NodeConfig::laptop(&options.own)?.data.size, TargetOptions::default());
             pollux.format_on(NvmeTarget::start_new(TargetOptions { bytes: size.unwrap_or(usual.bytes), ..usual })?)?;
         }
         Ok(pollux)
@@ -133,6 +148,11 @@ impl Pollux {
         command
     }
 
+    /// The link to the clients. None if they use the loopback interface.
+    pub fn wiring(&self) -> Option<&Wiring> {
+        self.wiring.as_ref()
+    }
+
     /// The data directory.
     pub fn data(&self) -> &Path {
         &self.data
@@ -164,6 +184,16 @@ impl Pollux {
     }
 }
 
+/// The largest number of data cores that a node with these settings has.
+fn data_cores(own: &[String]) -> Result<usize> {
+    let cores: Vec<String> = own.iter().filter(|setting| setting.contains("cores=")).cloned().collect();
+    Ok(match NodeConfig::laptop(&cores)?.node.cores {
+        Cores::Auto => std::thread::available_parallelism()?.get().saturating_sub(1).max(1),
+        Cores::Count(count) => count.into(),
+        Cores::Cpus(cpus) => cpus.len(),
+    })
+}
+
 /// The built-in configuration, to which the settings of the test are added.
 const BUILT_IN: &str = include_str!("../../../hw-configs/laptop.toml");
 
@@ -189,6 +219,23 @@ impl BrokerProcess for Pollux {
 
     fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    fn clients_address(&self) -> IpAddr {
+        self.wiring.as_ref().map_or(Ipv4Addr::LOCALHOST, |wiring| wiring.clients().address).into()
+    }
+
+    fn connections_on_ports(&self) -> Result<usize> {
+        let Some(wiring) = self.wiring.as_ref().filter(|wiring| wiring.is_port()) else { return Ok(0) };
+        let address = (Ipv4Addr::LOCALHOST, self.metrics_port);
+        let mut stream = wiring.node().namespace.inside(|| Ok(TcpStream::connect(address)?))?;
+        stream.set_read_timeout(Some(NODE_PATIENCE))?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+        let mut page = String::new();
+        stream.read_to_string(&mut page)?;
+        let by_core = page.lines().filter(|line| line.split(['{', ' ']).next() == Some("pollux_connections"));
+        let counts = by_core.filter_map(|line| line.rsplit(' ').next()?.parse::<usize>().ok());
+        Ok(counts.reduce(|sum, count| sum + count).ok_or("the metrics have no pollux_connections")?)
     }
 
     fn launch(&mut self) -> Result<()> {

@@ -14,7 +14,6 @@ pub mod idle;
 pub mod many;
 pub mod neighbours;
 pub mod tricklers;
-pub mod unreading;
 
 use crate::Result;
 use crate::node::BrokerProcess;
@@ -35,14 +34,14 @@ pub const MIB: u64 = 1 << 20;
 pub struct Held {
     pub pids: BTreeSet<u32>,
     pub resident: u64,
-    /// Open file descriptors of all processes.
+    /// Open file descriptors of all processes. A connection on a port counts as one, so that its leak shows too.
     pub descriptors: usize,
 }
 
 pub fn held(broker: &dyn BrokerProcess) -> Result<Held> {
     let pids = broker.pids()?;
     let usage = process::usage(&pids)?;
-    let mut descriptors = 0;
+    let mut descriptors = broker.connections_on_ports()?;
     for pid in &pids {
         descriptors += std::fs::read_dir(format!("/proc/{pid}/fd"))?.count();
     }

@@ -1,7 +1,6 @@
 //! Runs consumers that never read their answers, and a producer of batches that inflate, beside a steady load.
 //! Measures the load with and without them in alternating windows of one run.
 
-use super::unreading::{Consumers, FetchedTopic};
 use super::{MIB, PATIENCE, bombs, held};
 use crate::node::BrokerOptions;
 use crate::node::BrokerProcess;
@@ -14,6 +13,7 @@ use perf::client::{Connection, produce_request};
 use perf::compare::spread;
 use perf::process;
 use perf::producer_test::{ProduceSummary, produce_one_by_one};
+use perf::unreading::{Consumers, FetchedTopic};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -4,6 +4,7 @@
 use clap::{Parser, Subcommand};
 use pollux_tests::Result;
 use pollux_tests::abuse::{connections, frames, full, hosts_disk, idle, many, neighbours, tricklers};
+use pollux_tests::node::wiring::WiringArguments;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ struct Arguments {
     /// A setting of Pollux as KEY=VALUE, for example cores=2
     #[arg(long = "set", global = true)]
     own: Vec<String>,
+    #[command(flatten)]
+    wiring: WiringArguments,
 }
 
 #[derive(Subcommand)]
@@ -102,6 +105,7 @@ enum Mode {
 }
 
 fn run(arguments: Arguments) -> Result<()> {
+    arguments.wiring.apply()?;
     let own = arguments.own;
     let seconds = Duration::from_secs_f64;
     match arguments.mode {

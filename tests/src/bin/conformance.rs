@@ -8,6 +8,7 @@ use pollux_tests::cases::{self, Case};
 use pollux_tests::differential::{self, mask};
 use pollux_tests::jvm::{Classes, Runner};
 use pollux_tests::node::BrokerOptions;
+use pollux_tests::node::wiring::WiringArguments;
 use pollux_tests::node::{BrokerProcess, Scratch};
 use pollux_tests::reference::Kafka;
 use pollux_tests::subject::Pollux;
@@ -42,8 +43,10 @@ struct Arguments {
     /// A setting of Pollux as KEY=VALUE, for example cores=[0,1]
     #[arg(long = "set")]
     own: Vec<String>,
+    #[command(flatten)]
+    wiring: WiringArguments,
     /// Store the records of Pollux on SPDK's target for NVMe over TCP (nvme/SPDK.md)
-    #[arg(long)]
+    #[arg(long, conflicts_with = "over")]
     nvme_tcp: bool,
     /// Run so many cases at the same time, each on its own nodes
     #[arg(long, default_value_t = 1)]
@@ -101,6 +104,7 @@ fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &Scratch) -> Re
 }
 
 fn run(arguments: &Arguments) -> Result<bool> {
+    arguments.wiring.apply()?;
     let scratch = Scratch::new("runner")?;
     let classes = Arc::new(Classes::compile()?);
     let first = stand(arguments, &classes, &scratch)?;

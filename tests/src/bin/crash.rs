@@ -9,6 +9,7 @@ use pollux_tests::crash::places::{PartitionKinds, WriteSpeed};
 use pollux_tests::crash::{self, Plan};
 use pollux_tests::guest::Guest;
 use pollux_tests::node::BrokerOptions;
+use pollux_tests::node::wiring::WiringArguments;
 use pollux_tests::node::{BrokerProcess, ProcessesToKill, TargetFault};
 use pollux_tests::reference::Kafka;
 use pollux_tests::subject::{Pollux, program};
@@ -84,8 +85,10 @@ struct Arguments {
     /// A setting of Pollux as KEY=VALUE, for example cores=[0,1]
     #[arg(long = "set")]
     own: Vec<String>,
+    #[command(flatten)]
+    wiring: WiringArguments,
     /// Store the records of Pollux on SPDK's target for NVMe over TCP (nvme/SPDK.md)
-    #[arg(long)]
+    #[arg(long, conflicts_with = "over")]
     nvme_tcp: bool,
 }
 
@@ -130,6 +133,7 @@ fn plan(arguments: &Arguments) -> Plan {
 }
 
 fn run(arguments: &Arguments) -> Result<()> {
+    arguments.wiring.apply()?;
     let options =
         BrokerOptions { own: arguments.own.clone(), nvme_tcp: arguments.nvme_tcp, ..BrokerOptions::default() };
     let plan = plan(arguments);

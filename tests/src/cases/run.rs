@@ -198,7 +198,11 @@ fn run_one(case: &Case, number: usize, around: CaseEnvironment<'_>) -> Result<Va
     if let Some(aside) = value.as_object_mut().and_then(|told| told.remove(ASIDE)) {
         println!("     {} beside {}: {aside}", context.broker.name(), case.name);
     }
-    let plain = value.to_string().replace(&prefix, "");
+    let mut plain = value.to_string().replace(&prefix, "");
+    // Behind a link, the node and its clients have other addresses than Apache Kafka and its clients.
+    for address in [context.address().ip(), context.broker.clients_address()] {
+        plain = plain.replace(&address.to_string(), "127.0.0.1");
+    }
     Ok(serde_json::from_str(&plain)?)
 }
 

@@ -14,7 +14,7 @@ use bytes::{Buf, Bytes};
 use perf::client::{Connection, fetch_request};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -68,13 +68,14 @@ fn other_settings(context: &mut CaseContext<'_>) -> Result<Value> {
     let mut raw = RawConnection::new(node.address());
     let name = context.name("first-by-kcat");
     create(&mut raw, &name, 1, &[])?;
+    let second = SocketAddr::new(node.address().ip(), second);
     let found = json!({
         "kcat asks for committed offsets first": stored_offset(node.address(), &name)?,
         "creation": creation_is_off(&mut raw, &context.name("unmade"))?,
         "an expired producer": expired_producer(&mut raw, &context.name("expiring"))?,
         "listeners": [
             told_address(&mut raw, node.address())?,
-            told_address(&mut RawConnection::new((Ipv4Addr::LOCALHOST, second).into()), (Ipv4Addr::LOCALHOST, second).into())?,
+            told_address(&mut RawConnection::new(second), second)?,
         ],
     });
     node.stop()?;

@@ -1,10 +1,9 @@
 //! Consumers that ask for much data and never read it. The test looks at the bytes in their sockets without taking
 //! them.
 
-use super::{MIB, PATIENCE};
-use crate::{Result, wait};
+use crate::client::Connection;
+use crate::nodes::{Result, wait};
 use base::Random;
-use perf::client::Connection;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
@@ -16,6 +15,8 @@ use wire::KafkaString;
 use wire::messages::FetchRequest;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 
+const PATIENCE: Duration = Duration::from_secs(30);
+const MIB: u64 = 1 << 20;
 /// Receive buffer of a consumer that does not read.
 const RECEIVE_BUFFER: usize = 8 << 10;
 /// Pause before each further request of the same consumer.
