@@ -122,7 +122,8 @@ pub(crate) fn listeners(
         ensure_plaintext(listener, protocols, broker.file().contains_key("listener.security.protocol.map"))?;
     }
     let mut advertised = parse("advertised.listeners")?;
-    if advertised.is_empty() {
+    let is_derived = advertised.is_empty();
+    if is_derived {
         advertised = open.clone();
     }
     advertised.retain(|listener| !listener.controller);
@@ -130,7 +131,7 @@ pub(crate) fn listeners(
     for listener in &mut advertised {
         // The name of the machine leads to an address of the kernel, where nobody listens.
         let on_port = open.iter().find(|known| known.name == listener.name).and_then(|known| known.on_port.as_ref());
-        if let (Some(on_port), "" | "0.0.0.0" | "::") = (on_port, listener.host.as_str()) {
+        if let Some(on_port) = on_port.filter(|_| is_derived || listener.host.is_empty()) {
             listener.host = on_port.addresses[0].ip().to_string();
         }
         if matches!(listener.host.as_str(), "0.0.0.0" | "::") {

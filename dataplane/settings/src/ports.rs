@@ -284,6 +284,7 @@ mod tests {
             (&["port.data.congestion_control=bbr"], "cubic, newreno"),
             (&["listen=10.0.0.3:1"], "10.0.0.3 is not an address of port data"),
             (&["listen=broker.example:1"], "advertised.listeners"),
+            (&["advertised.listeners=PLAINTEXT://0.0.0.0:1"], "nonroutable"),
             (&["listen=10.0.0.2:0"], "TCP port 0"),
             (&["listener_ports=PLAINTEXT"], "LISTENER:PORT"),
             (&["listener_ports=PLAINTEXT:other"], "no [[port]] has that name"),
