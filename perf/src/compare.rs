@@ -128,8 +128,7 @@ pub fn table(pairs: &[(MeasuredWindow, MeasuredWindow)]) -> Vec<Comparison> {
         let of = |window: &MeasuredWindow| window.figures()[index].1;
         let reference: Vec<f64> = pairs.iter().map(|(reference, _)| of(reference)).collect();
         let subject: Vec<f64> = pairs.iter().map(|(_, subject)| of(subject)).collect();
-        let ratios: Vec<f64> = reference.iter().zip(&subject).map(|(r, s)| s / r).collect();
-        Some(Comparison { name, reference: spread(&reference)?, subject: spread(&subject)?, ratio: spread(&ratios)? })
+        Comparison::of_pairs(name, &reference, &subject)
     };
     names.iter().enumerate().filter_map(row).collect()
 }
@@ -140,6 +139,14 @@ pub struct Comparison {
     pub reference: Spread,
     pub subject: Spread,
     pub ratio: Spread,
+}
+
+impl Comparison {
+    /// Values with the same index are a pair. `None` if there are no pairs.
+    pub fn of_pairs(name: &'static str, reference: &[f64], subject: &[f64]) -> Option<Comparison> {
+        let ratios: Vec<f64> = reference.iter().zip(subject).map(|(r, s)| s / r).collect();
+        Some(Comparison { name, reference: spread(reference)?, subject: spread(subject)?, ratio: spread(&ratios)? })
+    }
 }
 
 impl fmt::Display for Comparison {

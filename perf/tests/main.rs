@@ -10,6 +10,7 @@ fn every_program_says_how_it_is_used() {
         env!("CARGO_BIN_EXE_compare"),
         env!("CARGO_BIN_EXE_counting"),
         env!("CARGO_BIN_EXE_nvme"),
+        env!("CARGO_BIN_EXE_ports"),
     ] {
         let output = Command::new(program).arg("--help").output().expect("the program was built");
         let text = String::from_utf8_lossy(&output.stdout);
