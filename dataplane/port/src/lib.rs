@@ -6,6 +6,8 @@
 //! turn in which it gave them out, and a core sees only the segments of connections that it owns. Tests: `tests/`.
 #![forbid(unsafe_code)]
 
+mod dpdk_device;
+mod dpdk_queue;
 mod interface;
 mod open;
 mod owners;

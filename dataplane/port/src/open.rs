@@ -1,14 +1,18 @@
 //! Opens the ports of a node, and gives each core its queues.
 
+use crate::dpdk_device::{DpdkDevice, Driver, start_device};
+use crate::dpdk_queue::{DpdkQueue, EXTERNAL_MIN, SharedDevice};
 use crate::interface::{Port, PortFacts};
 use crate::owners::{Owners, address_bits, mix};
 use crate::steering::Steering;
 use crate::tap::{TAP_FRAME_MAX, TAP_OFFLOADS, TapQueue, attach_queues};
 use arena::Dma;
-use packet::Mac;
+use dpdk_sys::{CardMemory, Eal, IdleQueue};
+use packet::{Mac, Offloads};
 use std::fs::File;
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
+use tracing::field::display;
 
 #[derive(Clone, Debug)]
 pub struct PortOptions {
@@ -27,35 +31,53 @@ pub struct PortError {
     reason: String,
 }
 
+impl PortError {
+    fn new(device: &str, reason: impl ToString) -> PortError {
+        PortError { device: device.to_owned(), reason: reason.to_string() }
+    }
+}
+
 /// The ports of a node, before the cores have taken their queues.
 #[derive(Debug)]
 pub struct OpenPorts {
     /// For each core, a seed of each port.
     seeds: Vec<Vec<PortSeed>>,
+    /// None if no port can send from registered memory.
+    memory: Option<Arc<CardMemory>>,
 }
 
 impl OpenPorts {
     /// Opens each port with one queue pair for each core. Call this before any thread is pinned, and before SPDK starts.
     /// `drive` is the PCI address of the NVMe controller that SPDK will use: DPDK learns of all devices at once.
-    pub fn open(ports: &[PortOptions], cores: usize, _drive: Option<&str>) -> Result<OpenPorts, PortError> {
+    pub fn open(ports: &[PortOptions], cores: usize, drive: Option<&str>) -> Result<OpenPorts, PortError> {
+        let is_card = |options: &&PortOptions| matches!(Kind::of(&options.device), Kind::Dpdk(Driver::Pci(_)));
+        let pci: Vec<&str> = ports.iter().filter(is_card).map(|options| options.device.as_str()).chain(drive).collect();
+        let open = |options: &PortOptions| {
+            Opened::new(options, cores, &pci).map_err(|reason| PortError::new(&options.device, reason))
+        };
+        let opened = ports.iter().map(open).collect::<Result<Vec<_>, _>>()?;
+        let cards = ports.iter().zip(&opened).filter(|(options, _)| is_card(options));
+        let cards = cards.filter_map(|(_, opened)| opened.dpdk()).map(|dpdk| dpdk.device).collect();
+        let memory = CardMemory::new(cards, drive.is_some());
+        let is_used = opened.iter().filter_map(Opened::dpdk).any(can_send_in_place);
         let mut seeds: Vec<Vec<PortSeed>> = (0..cores).map(|_| Vec::new()).collect();
-        for options in ports {
-            let opened = match options.device.split_once(':') {
-                Some(("tap", name)) => open_tap(name, options, cores),
-                _ => Err("this executable was built without DPDK".to_owned()),
-            };
-            let (queues, steering) = opened.map_err(|reason| PortError { device: options.device.clone(), reason })?;
+        for (options, opened) in ports.iter().zip(opened) {
+            let (queues, steering) = opened.into_queues(&options.device, &memory);
             for (index, queue) in queues.into_iter().enumerate() {
-                seeds[index].push(PortSeed { queue, index, steering: Arc::clone(&steering) });
+                let (device, steering) = (options.device.clone(), Arc::clone(&steering));
+                seeds[index].push(PortSeed { device, queue, index, steering });
             }
         }
-        Ok(OpenPorts { seeds })
+        Ok(OpenPorts { seeds, memory: is_used.then_some(memory) })
     }
 
     /// With what the arenas of the log register their memory, so that the cards can send from it. `drive` is what the
     /// log's device asks for.
     pub fn dma(&self, drive: Option<Arc<dyn Dma>>) -> Option<Arc<dyn Dma>> {
-        drive
+        match &self.memory {
+            Some(memory) => Some(memory.dma(drive)),
+            None => drive,
+        }
     }
 
     /// For each core, a seed of each port, in the order of the options.
@@ -67,6 +89,7 @@ impl OpenPorts {
 /// One core's queue pair of a port, on its way to the thread of that core.
 #[derive(Debug)]
 pub struct PortSeed {
+    device: String,
     queue: QueueSeed,
     index: usize,
     steering: Arc<Steering>,
@@ -75,6 +98,7 @@ pub struct PortSeed {
 #[derive(Debug)]
 enum QueueSeed {
     Tap(File, PortFacts),
+    Dpdk(IdleQueue, Arc<SharedDevice>),
 }
 
 impl PortSeed {
@@ -82,18 +106,83 @@ impl PortSeed {
     pub fn start(self) -> Result<Box<dyn Port>, PortError> {
         Ok(match self.queue {
             QueueSeed::Tap(file, facts) => self.steering.port(self.index, TapQueue::new(file, facts)),
+            QueueSeed::Dpdk(queue, shared) => {
+                let queue = queue.attach().map_err(|error| PortError::new(&self.device, error))?;
+                self.steering.port(self.index, DpdkQueue::new(queue, shared, self.index == 0))
+            }
         })
     }
 }
 
-fn open_tap(name: &str, options: &PortOptions, queues: usize) -> Result<(Vec<QueueSeed>, Arc<Steering>), String> {
-    refuse_addresses_of_kernel(options)?;
-    let [a, b, c, d, e, ..] = mix(options.addresses.first().copied().map_or(0, address_bits)).to_be_bytes();
-    // The first byte means: a single interface, and no manufacturer has assigned the address.
-    let facts = PortFacts { mac: Mac([2, a, b, c, d, e]), mtu: options.mtu, offloads: TAP_OFFLOADS };
-    let seeds = attach_queues(name, queues)?.into_iter().map(|file| QueueSeed::Tap(file, facts)).collect();
-    tracing::info!(device = options.device, mac = %facts.mac, queues, "the network device is open");
-    Ok((seeds, Steering::new(Owners::Hashed { queues }, queues, TAP_FRAME_MAX)))
+enum Kind<'a> {
+    Tap(&'a str),
+    Dpdk(Driver<'a>),
+}
+
+impl Kind<'_> {
+    fn of(device: &str) -> Kind<'_> {
+        match device.split_once(':') {
+            Some(("tap", interface)) => Kind::Tap(interface),
+            Some(("af_packet", interface)) => Kind::Dpdk(Driver::AfPacket(interface)),
+            Some(("af_xdp", interface)) => Kind::Dpdk(Driver::AfXdp(interface)),
+            _ => Kind::Dpdk(Driver::Pci(device)),
+        }
+    }
+}
+
+enum Opened {
+    Tap(Vec<File>, PortFacts),
+    Dpdk(Vec<IdleQueue>, DpdkDevice),
+}
+
+impl Opened {
+    /// `pci` has the addresses of all devices of the process on PCIe. An error says what to do.
+    fn new(options: &PortOptions, queues: usize, pci: &[&str]) -> Result<Opened, String> {
+        refuse_addresses_of_kernel(options)?;
+        match Kind::of(&options.device) {
+            Kind::Tap(interface) => {
+                let [a, b, c, d, e, ..] = mix(options.addresses.first().copied().map_or(0, address_bits)).to_be_bytes();
+                // The first byte means: a single interface, and no manufacturer has assigned the address.
+                let facts = PortFacts { mac: Mac([2, a, b, c, d, e]), mtu: options.mtu, offloads: TAP_OFFLOADS };
+                Ok(Opened::Tap(attach_queues(interface, queues)?, facts))
+            }
+            Kind::Dpdk(driver) => {
+                let eal = Eal::start(pci).map_err(|error| error.to_string())?;
+                let (device, queues) = start_device(eal, driver, options.mtu, queues)?;
+                Ok(Opened::Dpdk(queues, device))
+            }
+        }
+    }
+
+    fn dpdk(&self) -> Option<&DpdkDevice> {
+        match self {
+            Opened::Tap(..) => None,
+            Opened::Dpdk(_, device) => Some(device),
+        }
+    }
+
+    fn into_queues(self, device: &str, memory: &Arc<CardMemory>) -> (Vec<QueueSeed>, Arc<Steering>) {
+        let (seeds, facts, frame_max, rss): (Vec<_>, _, _, _) = match self {
+            Opened::Tap(files, facts) => {
+                (files.into_iter().map(|file| QueueSeed::Tap(file, facts)).collect(), facts, TAP_FRAME_MAX, None)
+            }
+            Opened::Dpdk(queues, dpdk) => {
+                let rss = dpdk.device.rss().and_then(|(key, table)| Owners::of_card(&key, table, queues.len()));
+                let shared = SharedDevice::new(dpdk, Arc::clone(memory));
+                let seeds = queues.into_iter().map(|queue| QueueSeed::Dpdk(queue, Arc::clone(&shared))).collect();
+                (seeds, dpdk.facts, dpdk.limits.buffer_bytes, rss)
+            }
+        };
+        let (queues, Offloads { checksum, segmentation }) = (seeds.len(), facts.offloads);
+        let mac = display(facts.mac);
+        tracing::info!(device, mac, queues, rss = rss.is_some(), checksum, segmentation, "the network device is open");
+        (seeds, Steering::new(rss.unwrap_or(Owners::Hashed { queues }), queues, frame_max))
+    }
+}
+
+/// Without segmentation offload, a piece is at most as long as the MTU allows.
+fn can_send_in_place(dpdk: &DpdkDevice) -> bool {
+    dpdk.limits.frame_buffers > 1 && (dpdk.facts.offloads.segmentation || usize::from(dpdk.facts.mtu) > EXTERNAL_MIN)
 }
 
 /// The kernel sees the frames of its interfaces too. It would answer those for an address of its own with a reset.

@@ -60,7 +60,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "nvme-device",
         ],
     ),
-    ("dpdk-sys", &[]),
+    ("dpdk-sys", &["arena", "packet"]),
     ("tap-sys", &[]),
     ("spdk-sys", &["dpdk-sys"]),
     ("nvme-format", &["base"]),

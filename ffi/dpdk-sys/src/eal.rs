@@ -1,0 +1,94 @@
+//! Starts DPDK's environment abstraction layer (EAL).
+//!
+//! The EAL runs none of Pollux's loops, and changes the affinity of no thread.
+
+use std::ffi::{CString, c_char, c_int};
+use std::sync::OnceLock;
+
+unsafe extern "C" {
+    fn rte_eal_init(count: c_int, arguments: *mut *mut c_char) -> c_int;
+}
+
+/// DPDK's own memory in MiB, if it has no hugepages. It holds queues, requests and frames. A page takes
+/// physical memory when it is first used.
+const MEMORY_WITHOUT_HUGEPAGES: u32 = 512;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EalError {
+    #[error("this executable was built without DPDK; build it with `--features dpdk`")]
+    NotBuilt,
+    #[error(
+        "DPDK's environment did not start, and its own messages above say why; a PCI device needs an IOMMU, access to \
+         /dev/vfio, and free hugepages of 2 MiB (vm.nr_hugepages)"
+    )]
+    Failed,
+    #[error("this process has started DPDK's environment without PCI devices, and cannot add one")]
+    WithoutPci,
+}
+
+/// Proves that the EAL has started.
+#[derive(Clone, Copy, Debug)]
+pub struct Eal {
+    has_hugepages: bool,
+}
+
+impl Eal {
+    /// Starts the EAL for the PCI devices with these addresses, unless it runs already. Without devices, it needs no
+    /// hugepages and no privileges.
+    pub fn start(devices: &[&str]) -> Result<Eal, EalError> {
+        static STARTED: OnceLock<Result<Eal, EalError>> = OnceLock::new();
+        let eal = STARTED.get_or_init(|| initialise(devices)).clone()?;
+        if eal.has_hugepages || devices.is_empty() { Ok(eal) } else { Err(EalError::WithoutPci) }
+    }
+
+    pub fn has_hugepages(self) -> bool {
+        self.has_hugepages
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn initialise(devices: &[&str]) -> Result<Eal, EalError> {
+    use rustix::thread::{sched_getaffinity, sched_getcpu, sched_setaffinity};
+    if !cfg!(feature = "dpdk") {
+        return Err(EalError::NotBuilt);
+    }
+    let affinity = sched_getaffinity(None).map_err(|_| EalError::Failed)?;
+    let words = arguments(devices, sched_getcpu()).into_iter().map(|word| CString::new(word).map(CString::into_raw));
+    let mut words = words.collect::<Result<Vec<_>, _>>().map_err(|_| EalError::Failed)?;
+    let count = words.len() as c_int;
+    words.push(std::ptr::null_mut());
+    // SAFETY: these are `count` C strings and a null pointer. DPDK may keep and change them, since nobody frees them.
+    let result = unsafe { rte_eal_init(count, words.leak().as_mut_ptr()) };
+    // DPDK has pinned this thread.
+    sched_setaffinity(None, &affinity).map_err(|_| EalError::Failed)?;
+    if result < 0 { Err(EalError::Failed) } else { Ok(Eal { has_hugepages: !devices.is_empty() }) }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn initialise(_: &[&str]) -> Result<Eal, EalError> {
+    Err(EalError::NotBuilt)
+}
+
+/// The EAL's command line. It shares no files, so a process needs no `--file-prefix` of its own, and no cleanup after a
+/// kill. Devices get virtual addresses, which needs an IOMMU: only that keeps the DMA of a dead process from other
+/// programs' memory.
+fn arguments(devices: &[&str], cpu: usize) -> Vec<String> {
+    let memory = match devices {
+        [] => format!("--no-pci --no-shconf --no-huge -m {MEMORY_WITHOUT_HUGEPAGES}"),
+        _ => "--in-memory --match-allocations".to_owned(),
+    };
+    let line = format!("pollux --lcores=0@{cpu} --no-telemetry --log-level=error --iova-mode=va {memory}");
+    line.split(' ').map(str::to_owned).chain(devices.iter().map(|device| format!("--allow={device}"))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_eal_touches_only_the_named_devices() {
+        let (without, with) = (arguments(&[], 3).join(" "), arguments(&["0000:01:00.0"], 3).join(" "));
+        assert!(without.contains("--no-pci") && without.contains("--no-huge"));
+        assert!(with.ends_with("--allow=0000:01:00.0") && !with.contains("--no-huge"));
+    }
+}
