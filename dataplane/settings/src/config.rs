@@ -372,10 +372,15 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_a_server_reads() {
-        let text = include_str!("../../../hw-configs/server-example.toml");
-        let config = NodeConfig::read("server-example.toml", text, &[]).unwrap();
-        assert!(matches!(config.node.cores, Cores::Cpus(_)));
+    fn all_examples_read() {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../hw-configs");
+        let read = |entry: std::io::Result<std::fs::DirEntry>| {
+            let path = entry.unwrap().path();
+            NodeConfig::read(&path.display().to_string(), &std::fs::read_to_string(&path).unwrap(), &[]).unwrap()
+        };
+        let examples: Vec<NodeConfig> = std::fs::read_dir(folder).unwrap().map(read).collect();
+        assert!(examples.iter().any(|config| matches!(config.node.cores, Cores::Cpus(_))));
+        assert!(examples.iter().any(|config| config.ports.len() == 2));
     }
 
     #[test]
