@@ -1,9 +1,8 @@
 //! The arguments of the command line, and the configuration that they give a node.
 
-use crate::doctor::DoctorArgs;
 use crate::namespace_tools::{CheckArgs, DumpArgs, ExportArgs, PartitionArgs, RepairArgs};
 use crate::start_error::StartError;
-use base::FileError;
+use base::{DeviceName, FileError};
 use clap::{Args, Parser, Subcommand};
 use perf_tool::PerfCommand;
 use settings::NodeConfig;
@@ -48,7 +47,7 @@ pub enum Command {
     Export(ExportArgs),
     /// Fill an empty partition with the records of a segment file. The node must be stopped.
     Import(PartitionArgs),
-    /// List the NVMe devices of this host, their drivers, and what is stored on them.
+    /// List the NVMe devices and network cards of this host, and check whether it is ready for a configuration.
     Doctor(DoctorArgs),
     /// Measure a cluster of Pollux or Apache Kafka, with the options and the output of Kafka's own tools.
     #[command(subcommand, after_help = "Example: pollux perf produce --topic load --create-topic --throughput 10000")]
@@ -109,6 +108,26 @@ pub struct ProcessArgs {
     /// The node has served clients under this supervisor. If its files are missing now, do not create new ones.
     #[arg(long, hide = true, requires = "supervisor")]
     pub served: bool,
+}
+
+#[derive(Args, Debug, Clone)]
+pub struct DoctorArgs {
+    /// Look only at this file, block device or NVMe transport id, or at the device of this data directory.
+    #[arg(value_name = "DEVICE", conflicts_with_all = ["config", "set"])]
+    pub device: Option<DeviceName>,
+    /// Check the host for the devices and CPUs of this configuration file [default: as for `start`].
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Change a setting of that configuration.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    set: Vec<String>,
+}
+
+impl DoctorArgs {
+    pub fn node_config(&self) -> Result<NodeConfig, StartError> {
+        NodeArgs { data: None, listen: None, config: self.config.clone(), set: self.set.clone(), ephemeral: false }
+            .config()
+    }
 }
 
 impl NodeArgs {

@@ -1,8 +1,11 @@
-//! `pollux doctor` lists the NVMe devices of this host, their drivers, and what is stored on them. It writes nothing.
+//! `pollux doctor` lists the NVMe devices and network cards of this host, and checks whether the host is ready for a
+//! configuration. It writes nothing.
 
-use crate::start_error::{StartError, system};
+use crate::cli::DoctorArgs;
+use crate::host_checks::{HostFinding, check_host};
+use crate::host_files::HostFiles;
+use crate::start_error::{EXIT_FAILURE, StartError, system};
 use base::{BLOCK_SIZE, DeviceName, TransportId};
-use clap::Args;
 use nvme_device::spdk::NvmeOpenError;
 use nvme_device::{DeviceOpenError, PciController};
 use nvme_tools::{Inspection, ToolError};
@@ -10,29 +13,40 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-#[derive(Args, Debug, Clone)]
-pub struct DoctorArgs {
-    /// Look only at this file, block device or NVMe transport id, or at the device of this data directory.
-    #[arg(value_name = "DEVICE")]
-    pub device: Option<DeviceName>,
-}
-
 pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
     let out = &mut io::stdout().lock();
     let printed = match &args.device {
         Some(name) => {
             let device = crate::device::named(name)?;
-            writeln!(out, "{}", describe(&device, &nvme_tools::inspect(&device)?))
+            writeln!(out, "{}", describe(&device, &nvme_tools::inspect(&device)?)).map(|()| ExitCode::SUCCESS)
         }
-        None => list_host(out),
+        None => {
+            let host = HostFiles::new(Path::new("/"));
+            let findings = check_host(&host, &args.node_config()?);
+            let code = if findings.iter().any(HostFinding::is_obstacle) { EXIT_FAILURE } else { 0 };
+            list_drives(out)
+                .and_then(|()| list_cards(&host, out))
+                .and_then(|()| findings.iter().try_for_each(|finding| writeln!(out, "{finding}")))
+                .map(|()| ExitCode::from(code))
+        }
     };
-    printed.map(|()| ExitCode::SUCCESS).map_err(system("writing to the standard output"))
+    printed.map_err(system("writing to the standard output"))
 }
 
-fn list_host(out: &mut impl Write) -> io::Result<()> {
+fn list_cards(host: &HostFiles, out: &mut impl Write) -> io::Result<()> {
+    let cards = host.network_cards();
+    writeln!(out, "network cards on PCIe: {}", cards.len())?;
+    for address in cards {
+        let driver = host.pci_link(&address, "driver").unwrap_or_else(|| "none".to_owned());
+        let interfaces: String =
+            host.pci_names(&address, "net").iter().map(|name| format!(", interface {name}")).collect();
+        writeln!(out, "{address}, driver {driver}{interfaces}")?;
+    }
+    Ok(())
+}
+
+fn list_drives(out: &mut impl Write) -> io::Result<()> {
     writeln!(out, "this executable was built {} SPDK", if cfg!(feature = "spdk") { "with" } else { "without" })?;
-    let hugepages = std::fs::read_to_string("/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages");
-    writeln!(out, "free hugepages of 2 MiB: {}", hugepages.as_deref().map_or("0", str::trim))?;
     let controllers = PciController::all(Path::new("/sys"));
     writeln!(out, "NVMe controllers on PCIe: {}", controllers.len())?;
     for controller in controllers {

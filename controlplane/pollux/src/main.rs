@@ -9,6 +9,8 @@ mod cli;
 mod device;
 mod directories;
 mod doctor;
+mod host_checks;
+mod host_files;
 mod log_output;
 mod metrics_port;
 mod namespace_tools;

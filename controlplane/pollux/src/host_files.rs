@@ -1,0 +1,98 @@
+//! What Linux tells about CPUs, PCI devices and network interfaces in /sys and /proc. A missing file means that the host
+//! lacks the feature.
+
+use std::fs;
+use std::net::{IpAddr, Ipv6Addr};
+use std::path::{Path, PathBuf};
+
+const PCI_DEVICES: &str = "sys/bus/pci/devices";
+/// The beginning of the PCI class of Ethernet controllers.
+const ETHERNET_CLASS: &str = "0x0200";
+
+pub struct HostFiles {
+    /// The folder that has `sys` and `proc`.
+    root: PathBuf,
+}
+
+impl HostFiles {
+    pub fn new(root: &Path) -> HostFiles {
+        HostFiles { root: root.to_owned() }
+    }
+
+    pub fn text(&self, path: &str) -> Option<String> {
+        Some(fs::read_to_string(self.root.join(path)).ok()?.trim().to_owned())
+    }
+
+    /// The names in a folder, sorted.
+    pub fn names(&self, path: &str) -> Vec<String> {
+        let entries = fs::read_dir(self.root.join(path)).into_iter().flatten().flatten();
+        let mut names: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+        names.sort();
+        names
+    }
+
+    /// Reads a list of CPUs such as `0-3,8`.
+    pub fn cpus(&self, path: &str) -> Vec<u16> {
+        let range = |part: &str| {
+            let (first, last) = part.split_once('-').unwrap_or((part, part));
+            Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
+        };
+        self.text(path).unwrap_or_default().split(',').filter_map(range).flatten().collect()
+    }
+
+    /// The addresses of the network cards.
+    pub fn network_cards(&self) -> Vec<String> {
+        let class = |address: &str| self.pci_text(address, "class").unwrap_or_default();
+        self.names(PCI_DEVICES).into_iter().filter(|address| class(address).starts_with(ETHERNET_CLASS)).collect()
+    }
+
+    pub fn pci_text(&self, address: &str, name: &str) -> Option<String> {
+        self.text(&format!("{PCI_DEVICES}/{address}/{name}"))
+    }
+
+    pub fn pci_names(&self, address: &str, folder: &str) -> Vec<String> {
+        self.names(&format!("{PCI_DEVICES}/{address}/{folder}"))
+    }
+
+    /// The last part of the target of a link, such as `driver`.
+    pub fn pci_link(&self, address: &str, name: &str) -> Option<String> {
+        let target = fs::read_link(self.root.join(format!("{PCI_DEVICES}/{address}/{name}"))).ok()?;
+        Some(target.file_name()?.to_string_lossy().into_owned())
+    }
+
+    pub fn is_denied(&self, path: &str) -> bool {
+        use rustix::fs::Access;
+        rustix::fs::access(self.root.join(path), Access::READ_OK | Access::WRITE_OK) == Err(rustix::io::Errno::ACCESS)
+    }
+
+    /// The rows of a table in /proc/net, as words. These tables are of the network namespace of this process.
+    fn network_table(&self, name: &str) -> Vec<Vec<String>> {
+        let words = |line: &str| line.split_whitespace().map(str::to_owned).collect();
+        self.text(&format!("proc/net/{name}")).unwrap_or_default().lines().map(words).collect()
+    }
+
+    pub fn has_interface(&self, interface: &str) -> bool {
+        let is_it = |word: &String| word.split(':').next() == Some(interface);
+        self.network_table("dev").iter().any(|row| row.first().is_some_and(is_it))
+    }
+
+    /// Whether the kernel routes IPv4 through this interface. It does so for the network of each address there.
+    pub fn routes_through(&self, interface: &str) -> bool {
+        self.network_table("route").iter().any(|row| row.first().is_some_and(|name| name == interface))
+    }
+
+    /// The addresses that the kernel has on any interface.
+    pub fn kernel_addresses(&self) -> Vec<IpAddr> {
+        let (mut addresses, mut leaf) = (Vec::new(), None);
+        // The routes to an address follow its line.
+        for row in self.network_table("fib_trie") {
+            match row.join(" ").as_str() {
+                "/32 host LOCAL" => addresses.extend(leaf),
+                line => leaf = line.strip_prefix("|-- ").map_or(leaf, |address| address.parse::<IpAddr>().ok()),
+            }
+        }
+        let ipv6 = |row: &Vec<String>| Some(Ipv6Addr::from_bits(u128::from_str_radix(row.first()?, 16).ok()?));
+        addresses.extend(self.network_table("if_inet6").iter().filter_map(ipv6).map(IpAddr::V6));
+        addresses
+    }
+}
