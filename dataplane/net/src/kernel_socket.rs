@@ -6,6 +6,7 @@ mod listener;
 
 use crate::host::{Accepted, Host};
 use crate::net::Net;
+use crate::send_queue::SendQueue;
 use crate::stream::Socket;
 use crate::stream_table::Readiness;
 use crate::{StreamId, WaitingStreams};
@@ -17,7 +18,7 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use rustix::net::{RecvFlags, SendFlags, Shutdown};
 use std::collections::BTreeMap;
-use std::io::{self, IoSlice};
+use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::path::Path;
@@ -238,12 +239,13 @@ impl Socket for OwnedFd {
         Ok(count)
     }
 
-    fn send(&self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        Ok(match pieces {
+    fn send(&self, queue: &SendQueue) -> io::Result<usize> {
+        let sent = queue.send_with(|pieces| match pieces {
             // Over loopback, the kernel needs 0.3 us less for this than for `write`.
-            [piece] => rustix::net::send(self, piece, SendFlags::NOSIGNAL)?,
-            pieces => rustix::io::writev(self, pieces)?,
-        })
+            [piece] => rustix::net::send(self, piece, SendFlags::NOSIGNAL),
+            pieces => rustix::io::writev(self, pieces),
+        });
+        Ok(sent?)
     }
 
     fn finish_sending(&mut self) {

@@ -1,15 +1,17 @@
 //! The connections of one core: polled byte streams with owned buffers.
 //!
 //! `dataplane/core` has one `Streams` per core. This crate knows nothing of Kafka's requests. `Net` implements
-//! `Streams`. Its `Host` is `kernel_socket` with non-blocking sockets, or `sim` with a simulated network, so the
-//! simulator runs the production code. Invariants: an idle stream holds no buffer. A stream that was opened or attached
-//! ends with exactly one `Closed` event, or is detached. The bytes of a stream arrive and leave in order, also when it
-//! is paused or moves to another core. Tests: `tests/`.
+//! `Streams` with two parts. Its `Host` is `kernel_socket` with non-blocking sockets, or `sim` with a simulated
+//! network, so the simulator runs the production code. Its `Ports` run our own TCP on ports that bypass the kernel.
+//! Invariants: an idle stream holds no buffer. A stream that was opened or attached ends with exactly one `Closed`
+//! event, or is detached. The bytes of a stream arrive and leave in order, also when it is paused or moves to another
+//! core. Tests: `tests/`.
 #![forbid(unsafe_code)]
 
 mod host;
 pub mod kernel_socket;
 mod net;
+mod ports;
 mod receive_memory;
 mod send_queue;
 pub mod sim;
@@ -18,6 +20,7 @@ mod stream_table;
 
 use arena::{Buffer, BufferRef};
 use base::{ListenerId, Monotonic, Now, SlotToken};
+pub use ports::{PortId, PortNotice, PortStatus, Ports};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
@@ -136,9 +139,10 @@ pub trait Streams {
     fn next_deadline(&self) -> Option<Monotonic>;
 
     /// Returns whether an arrival wakes a sleeping loop. If not, the loop has to poll all the time.
-    fn wakes_loop(&self) -> bool {
-        true
-    }
+    fn wakes_loop(&self) -> bool;
+
+    /// The ports that bypass the kernel, for what an operator wants to know about them.
+    fn ports(&mut self) -> &mut Ports;
 
     /// Counts the polls that have read all sockets with unread bytes. Sockets that are paused or have no memory to
     /// receive into do not matter. Neither do bytes beyond what one poll takes from a stream.
@@ -165,7 +169,7 @@ pub trait Streams {
         self.table_mut().take_traffic()
     }
 
-    /// Queued bytes that the socket has not taken.
+    /// Queued bytes that the socket has not taken. The socket of a port takes only what it sends at once.
     fn queued(&self, stream: StreamId) -> usize {
         self.table().queued(stream)
     }

@@ -1,26 +1,88 @@
-//! The network of one core: the table of all its streams, and the host's part, which brings their sockets.
+//! The network of one core: the table of all its streams, and the two parts that bring their sockets: the host, and
+//! the ports that bypass its kernel.
 
 use crate::host::Host;
+use crate::ports::{PortId, PortSocket, Ports};
+use crate::send_queue::SendQueue;
+use crate::stream::Socket;
 use crate::stream_table::{MovingStream, StreamTable};
 use crate::{StreamEvent, StreamId, Streams};
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now};
+use port::Port;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
+use tcp::{Stack, StackOptions};
 
 /// Clients that one poll accepts.
 const ACCEPTS_PER_POLL: usize = 16;
+/// A loop that polls ports asks the host for ready sockets at most this often, because that takes a system call.
+const HOST_INTERVAL: Duration = Duration::from_micros(50);
+
+/// The socket of a stream, from either part.
+pub enum AnySocket<S> {
+    Host(S),
+    Port(PortSocket),
+}
+
+impl<S: Socket> Socket for AnySocket<S> {
+    #[inline]
+    fn receive(&self, into: &mut [u8]) -> io::Result<usize> {
+        match self {
+            AnySocket::Host(socket) => socket.receive(into),
+            AnySocket::Port(socket) => socket.receive(into),
+        }
+    }
+
+    #[inline]
+    fn send(&self, queue: &SendQueue) -> io::Result<usize> {
+        match self {
+            AnySocket::Host(socket) => socket.send(queue),
+            AnySocket::Port(socket) => socket.send(queue),
+        }
+    }
+
+    fn finish_sending(&mut self) {
+        match self {
+            AnySocket::Host(socket) => socket.finish_sending(),
+            AnySocket::Port(socket) => socket.finish_sending(),
+        }
+    }
+
+    fn is_movable(&self) -> bool {
+        match self {
+            AnySocket::Host(socket) => socket.is_movable(),
+            AnySocket::Port(socket) => socket.is_movable(),
+        }
+    }
+}
 
 pub struct Net<H: Host> {
-    table: StreamTable<H::Socket>,
+    table: StreamTable<AnySocket<H::Socket>>,
     host: H,
+    ports: Ports,
+    /// With ports: when the host is polled again.
+    next_host_poll: Monotonic,
+    arena: Arena,
 }
 
 impl<H: Host> Net<H> {
     /// `arena` is the core's memory for received bytes.
     pub(crate) fn with_host(host: H, arena: Arena, now: Now) -> Net<H> {
-        Net { table: StreamTable::new(arena, now.monotonic), host }
+        let table = StreamTable::new(arena.clone(), now.monotonic);
+        Net { table, host, ports: Ports::default(), next_host_poll: Monotonic::ZERO, arena }
+    }
+
+    /// Serves connections on this core's queue of a port, with a TCP stack of its own. From now on the loop has to poll.
+    pub fn add_port(&mut self, now: Now, port: Box<dyn Port>, options: StackOptions) -> PortId {
+        self.ports.add(port, Stack::new(options, self.arena.clone(), now.monotonic))
+    }
+
+    /// Accepts the clients that arrive on this core's queue of the port. A listener may have several addresses.
+    pub fn listen_on_port(&mut self, listener: ListenerId, port: PortId, address: SocketAddr) -> io::Result<()> {
+        self.ports.listen(listener, port, address)
     }
 
     /// For calls that only one kind of host has. They report ready sockets to the table.
@@ -30,7 +92,9 @@ impl<H: Host> Net<H> {
 
     /// Lets the host report when the new stream is ready. Drops the stream if that fails.
     fn register(&mut self, stream: StreamId) -> io::Result<StreamId> {
-        let socket = self.table.socket(stream).expect("it was just opened");
+        let Some(AnySocket::Host(socket)) = self.table.socket(stream) else {
+            unreachable!("the host has just made it")
+        };
         self.host.register(stream, socket).inspect_err(|_| drop(self.table.detach(stream)))?;
         Ok(stream)
     }
@@ -42,17 +106,39 @@ impl<H: Host> Net<H> {
         {
             done += 1;
             let opened = accepted.and_then(|(socket, peer)| {
-                let stream = self.table.open(socket);
+                let stream = self.table.open(AnySocket::Host(socket));
                 Ok(StreamEvent::Opened { stream: self.register(stream)?, listener, peer })
             });
             events.push(opened.unwrap_or_else(|error| StreamEvent::AcceptFailed { listener, error }));
         }
         done
     }
+
+    /// As `poll`. The frames of a burst count as work, but not towards the budget.
+    fn poll_with_ports(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
+        let table = &mut self.table;
+        let (frames, is_drained) = self.ports.begin_bursts(now.monotonic, |stream, news| table.on_ready(stream, news));
+        let mut knows_host = false;
+        if now.monotonic >= self.next_host_poll {
+            self.next_host_poll = now.monotonic + HOST_INTERVAL;
+            knows_host = self.host.poll(|stream, readiness| table.on_ready(stream, readiness));
+        }
+        let mut done = table.poll(now, budget, is_drained && knows_host, events);
+        self.ports.end_bursts();
+        // The stacks have done the handshakes, so these clients cost little. Busy streams must not keep them out.
+        for _ in 0..ACCEPTS_PER_POLL {
+            let Some((listener, stream, peer)) = self.ports.accept(|socket| table.open(AnySocket::Port(socket))) else {
+                break;
+            };
+            events.push(StreamEvent::Opened { stream, listener, peer: Some(peer) });
+            done += 1;
+        }
+        frames + done + self.accept(now, budget.saturating_sub(done), events)
+    }
 }
 
 impl<H: Host> Streams for Net<H> {
-    type Socket = H::Socket;
+    type Socket = AnySocket<H::Socket>;
     type Detached = MovingStream<H::MovingSocket>;
 
     fn table(&self) -> &StreamTable<Self::Socket> {
@@ -73,13 +159,27 @@ impl<H: Host> Streams for Net<H> {
 
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool) {
         self.host.set_listener_paused(listener, paused);
+        self.ports.set_listener_paused(listener, paused);
+    }
+
+    fn ports(&mut self) -> &mut Ports {
+        &mut self.ports
+    }
+
+    fn wakes_loop(&self) -> bool {
+        self.ports.is_empty()
     }
 
     fn look(&mut self) -> bool {
+        // The next poll takes up what the host has answered.
+        self.next_host_poll = Monotonic::ZERO;
         self.host.look(|stream, readiness| self.table.on_ready(stream, readiness)) || self.table.has_work()
     }
 
     fn poll(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
+        if !self.ports.is_empty() {
+            return self.poll_with_ports(now, budget, events);
+        }
         let knows_all = self.host.poll(|stream, readiness| self.table.on_ready(stream, readiness));
         let done = self.table.poll(now, budget, knows_all, events);
         // Accept last: nothing may be read from a new client before it is admitted.
@@ -88,22 +188,30 @@ impl<H: Host> Streams for Net<H> {
 
     fn flush(&mut self, now: Now) {
         self.table.flush(now);
+        if !self.ports.is_empty() {
+            self.ports.flush(now.monotonic);
+        }
     }
 
     fn detach(&mut self, stream: StreamId) -> Option<Self::Detached> {
         if !self.is_movable(stream) {
             return None;
         }
-        Some(self.table.detach(stream)?.map_socket(|socket| self.host.detach(stream, socket)))
+        Some(self.table.detach(stream)?.map_socket(|socket| match socket {
+            AnySocket::Host(socket) => self.host.detach(stream, socket),
+            AnySocket::Port(_) => unreachable!("the socket of a port is not movable"),
+        }))
     }
 
     fn attach(&mut self, detached: Self::Detached) -> Option<StreamId> {
-        let stream = self.table.attach(detached.map_socket(|socket| self.host.attach(socket)));
+        let stream = self.table.attach(detached.map_socket(|socket| AnySocket::Host(self.host.attach(socket))));
         self.register(stream).ok()
     }
 
     fn next_deadline(&self) -> Option<Monotonic> {
         let streams = self.table.next_deadline();
-        self.host.next_deadline().map_or(streams, |host| Some(streams.map_or(host, |streams| streams.min(host))))
+        let earlier = |one: Option<Monotonic>, other: Monotonic| Some(one.map_or(other, |one| one.min(other)));
+        let own = self.host.next_deadline().map_or(streams, |host| earlier(streams, host));
+        if self.ports.is_empty() { own } else { self.ports.next_deadline().map_or(own, |ports| earlier(own, ports)) }
     }
 }

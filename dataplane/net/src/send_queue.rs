@@ -13,7 +13,7 @@ const BUFFERS_KEPT: usize = 16;
 const COPIED_BYTES_KEPT: usize = 1 << 10;
 
 #[derive(Debug, Default)]
-pub(crate) struct SendQueue {
+pub struct SendQueue {
     buffers: VecDeque<BufferRef>,
     /// Sent bytes of the first buffer.
     first_sent: usize,
@@ -67,6 +67,20 @@ impl SendQueue {
             count += 1;
         }
         send(&slices[..count])
+    }
+
+    /// Gives `share` the buffers among the first `len` bytes. Returns the copied bytes that follow them among these.
+    pub(crate) fn share_first(&self, mut len: usize, mut share: impl FnMut(BufferRef)) -> &[u8] {
+        let mut skip = self.first_sent;
+        for buffer in &self.buffers {
+            if len == 0 {
+                break;
+            }
+            let count = len.min(buffer.len() - skip);
+            share(buffer.slice(skip..skip + count));
+            (len, skip) = (len - count, 0);
+        }
+        &self.copied[..len]
     }
 
     /// The whole queue, if it is one piece.

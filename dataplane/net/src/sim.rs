@@ -6,13 +6,14 @@
 use crate::StreamId;
 use crate::host::{Accepted, Host};
 use crate::net::Net;
+use crate::send_queue::SendQueue;
 use crate::stream::Socket;
 use crate::stream_table::Readiness;
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now, Random, SlotToken, Slots};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, IoSlice, Read};
+use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -299,7 +300,7 @@ impl Socket for SimSocket {
         })
     }
 
-    fn send(&self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+    fn send(&self, queue: &SendQueue) -> io::Result<usize> {
         self.call(|connection, injector| {
             assert!(!connection.node_finished, "nothing is sent after the end");
             if connection.peer_gone {
@@ -310,15 +311,17 @@ impl Socket for SimSocket {
             if room == 0 {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            let offered: usize = pieces.iter().map(|piece| piece.len()).sum();
-            let count = injector.part_of(offered.min(room));
-            let mut left = count;
-            for piece in pieces {
-                let part = &piece[..left.min(piece.len())];
-                connection.to_peer.extend(part);
-                left -= part.len();
-            }
-            Ok(count)
+            queue.send_with(|pieces| {
+                let offered: usize = pieces.iter().map(|piece| piece.len()).sum();
+                let count = injector.part_of(offered.min(room));
+                let mut left = count;
+                for piece in pieces {
+                    let part = &piece[..left.min(piece.len())];
+                    connection.to_peer.extend(part);
+                    left -= part.len();
+                }
+                Ok(count)
+            })
         })
     }
 

@@ -5,13 +5,14 @@ use crate::send_queue::SendQueue;
 use arena::Buffer;
 use base::TimerToken;
 use base::limits::RECEIVE_CHUNK;
-use std::io::{self, IoSlice};
+use std::io;
 
 /// A socket of any kind. Calls never block. After `WouldBlock`, the socket's readiness is reported later.
 pub trait Socket {
     /// Returns 0 if the peer has finished.
     fn receive(&self, into: &mut [u8]) -> io::Result<usize>;
-    fn send(&self, pieces: &[IoSlice<'_>]) -> io::Result<usize>;
+    /// Takes the first bytes of the queue, and returns how many.
+    fn send(&self, queue: &SendQueue) -> io::Result<usize>;
     /// Tells the peer that no more bytes follow.
     fn finish_sending(&mut self);
     /// Whether another core can serve the connection. A network card delivers a connection to one core for ever.
@@ -190,7 +191,7 @@ impl<S: Socket> Stream<S> {
             if left == 0 {
                 return Sent::ShareUsed;
             }
-            match self.queue.send_with(|pieces| self.socket.send(pieces)) {
+            match self.socket.send(&self.queue) {
                 Ok(0) => return Sent::Failed(CloseReason::Failed(None)),
                 Ok(sent) => {
                     self.queue.remove_sent(sent);

@@ -1,0 +1,285 @@
+//! The part of a core's network that bypasses the kernel: each port with its own TCP stack.
+//!
+//! A poll takes one burst of frames from each port. The stream table then reads from the connections, which copies
+//! their payload out of the frames. After that the ports get their buffers back (dataplane/NETWORK.md).
+
+use crate::StreamId;
+use crate::send_queue::SendQueue;
+use crate::stream::Socket;
+use crate::stream_table::Readiness;
+use base::{ListenerId, Monotonic};
+use port::{Port, PortCounts};
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+use tcp::{ConnectionId, ConnectionInfo, ConnectionNews, Stack, StackCounts, StackEvent};
+
+/// Frames that one poll takes from a port.
+const BURST: usize = 64;
+/// The state of a link is read this often, because some drivers need a system call for it.
+const LINK_INTERVAL: Duration = Duration::from_millis(100);
+/// Notices that wait for `next_notice`. A further one replaces the oldest.
+const NOTICES_MAX: usize = 64;
+
+/// A port of the node. Ports are numbered in the order in which they were added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PortId(pub usize);
+
+/// What an operator should know about a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortNotice {
+    /// The link has changed. At the start it counts as up.
+    Link { is_up: bool },
+    /// `StackEvent::AddressConflict` or `StackEvent::AddressClaimed`.
+    Address(StackEvent),
+}
+
+/// One core's figures of a port.
+#[derive(Clone, Copy, Debug)]
+pub struct PortStatus {
+    pub is_link_up: bool,
+    pub port: PortCounts,
+    /// Bytes of payload that the card may still read in place.
+    pub held_bytes: usize,
+    pub tcp: StackCounts,
+}
+
+/// What the sockets of a port share with `Ports`.
+struct Stacked {
+    port: Box<dyn Port>,
+    stack: Stack,
+}
+
+/// A connection of a port's stack. Dropping it closes the connection.
+pub struct PortSocket {
+    stacked: Rc<RefCell<Stacked>>,
+    id: ConnectionId,
+}
+
+impl Socket for PortSocket {
+    fn receive(&self, into: &mut [u8]) -> io::Result<usize> {
+        let Stacked { port, stack } = &mut *self.stacked.borrow_mut();
+        stack.receive(self.id, &**port, into)
+    }
+
+    /// Takes only what can leave in this turn. So the queue has exactly the bytes that were never sent.
+    fn send(&self, queue: &SendQueue) -> io::Result<usize> {
+        let stack = &mut self.stacked.borrow_mut().stack;
+        let room = stack.send_room(self.id, queue.len())?;
+        if room == 0 {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let copied = queue.share_first(room, |buffer| stack.send(self.id, buffer));
+        stack.send_copied(self.id, copied);
+        Ok(room)
+    }
+
+    fn finish_sending(&mut self) {
+        self.stacked.borrow_mut().stack.finish(self.id);
+    }
+
+    fn is_movable(&self) -> bool {
+        false
+    }
+}
+
+impl Drop for PortSocket {
+    fn drop(&mut self) {
+        self.stacked.borrow_mut().stack.close(self.id);
+    }
+}
+
+struct OpenPort {
+    stacked: Rc<RefCell<Stacked>>,
+    /// By `ConnectionId::index`. The stack reports only connections that were accepted and not closed.
+    streams: Vec<Option<(ConnectionId, StreamId)>>,
+    is_link_up: bool,
+}
+
+struct PortListener {
+    id: ListenerId,
+    port: PortId,
+    address: SocketAddr,
+    is_paused: bool,
+}
+
+/// The ports of one core.
+#[derive(Default)]
+pub struct Ports {
+    ports: Vec<OpenPort>,
+    listeners: Vec<PortListener>,
+    /// The last call of `accept` has left no client waiting, and neither a frame nor an unpaused listener has come since.
+    are_all_accepted: bool,
+    next_link_check: Monotonic,
+    notices: VecDeque<(PortId, PortNotice)>,
+}
+
+impl Ports {
+    pub(crate) fn add(&mut self, port: Box<dyn Port>, stack: Stack) -> PortId {
+        let stacked = Rc::new(RefCell::new(Stacked { port, stack }));
+        self.ports.push(OpenPort { stacked, streams: Vec::new(), is_link_up: true });
+        PortId(self.ports.len() - 1)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.ports.is_empty()
+    }
+
+    pub(crate) fn listen(&mut self, id: ListenerId, port: PortId, address: SocketAddr) -> io::Result<()> {
+        self.ports[port.0].stacked.borrow_mut().stack.listen(address)?;
+        self.listeners.push(PortListener { id, port, address, is_paused: false });
+        Ok(())
+    }
+
+    pub(crate) fn set_listener_paused(&mut self, id: ListenerId, is_paused: bool) {
+        for listener in self.listeners.iter_mut().filter(|listener| listener.id == id) {
+            self.are_all_accepted &= is_paused || !listener.is_paused;
+            listener.is_paused = is_paused;
+        }
+    }
+
+    /// Takes a burst from each port, handles timers, and reports the streams that are ready. `end_bursts` has to
+    /// follow. Returns the number of frames, and whether the ports had no more.
+    pub(crate) fn begin_bursts(
+        &mut self,
+        now: Monotonic,
+        mut on_ready: impl FnMut(StreamId, Readiness),
+    ) -> (usize, bool) {
+        if now >= self.next_link_check {
+            self.check_links(now);
+        }
+        let (mut frames, mut is_drained) = (0, true);
+        for (index, open) in self.ports.iter().enumerate() {
+            let mut stacked = open.stacked.borrow_mut();
+            let Stacked { port, stack } = &mut *stacked;
+            let count = port.receive(now, BURST);
+            if count > 0 {
+                stack.on_burst(now, &**port);
+            }
+            (frames, is_drained) = (frames + count, is_drained && count < BURST);
+            // After the frames, so that an acknowledgment that came in time is not called late.
+            stack.on_time(now);
+            drop(stacked);
+            // `on_ready` may drop a socket, which borrows the stack.
+            while let Some(event) = next_event(&open.stacked) {
+                let StackEvent::News(id, news) = event else {
+                    notify(&mut self.notices, PortId(index), PortNotice::Address(event));
+                    continue;
+                };
+                if let Some(Some((_, stream))) =
+                    open.streams.get(id.index()).filter(|it| it.is_some_and(|it| it.0 == id))
+                {
+                    on_ready(*stream, readiness(news));
+                }
+            }
+        }
+        self.are_all_accepted &= frames == 0;
+        (frames, is_drained)
+    }
+
+    fn check_links(&mut self, now: Monotonic) {
+        self.next_link_check = now + LINK_INTERVAL;
+        for (index, open) in self.ports.iter_mut().enumerate() {
+            let Stacked { port, stack } = &mut *open.stacked.borrow_mut();
+            let is_up = port.is_link_up();
+            if std::mem::replace(&mut open.is_link_up, is_up) != is_up {
+                notify(&mut self.notices, PortId(index), PortNotice::Link { is_up });
+                if is_up {
+                    stack.on_link_up(now);
+                }
+            }
+        }
+    }
+
+    /// Accepts the next waiting client. `open` makes its stream.
+    pub(crate) fn accept(
+        &mut self,
+        open: impl FnOnce(PortSocket) -> StreamId,
+    ) -> Option<(ListenerId, StreamId, SocketAddr)> {
+        if self.are_all_accepted {
+            return None;
+        }
+        let found = self.listeners.iter().filter(|listener| !listener.is_paused).find_map(|listener| {
+            let (id, flow) = self.ports[listener.port.0].stacked.borrow_mut().stack.accept(listener.address)?;
+            Some((listener, id, flow.remote))
+        });
+        self.are_all_accepted = found.is_none();
+        let (listener, id, peer) = found?;
+        let OpenPort { stacked, streams, .. } = &mut self.ports[listener.port.0];
+        let stream = open(PortSocket { stacked: Rc::clone(stacked), id });
+        streams.resize(streams.len().max(id.index() + 1), None);
+        streams[id.index()] = Some((id, stream));
+        Some((listener.id, stream, peer))
+    }
+
+    /// Gives the ports their buffers back.
+    pub(crate) fn end_bursts(&mut self) {
+        for open in &self.ports {
+            let Stacked { port, stack } = &mut *open.stacked.borrow_mut();
+            stack.end_burst(&**port);
+            port.release();
+        }
+    }
+
+    /// Sends the frames of this turn.
+    pub(crate) fn flush(&mut self, now: Monotonic) {
+        for open in &self.ports {
+            let Stacked { port, stack } = &mut *open.stacked.borrow_mut();
+            stack.transmit(now, &mut **port);
+            port.flush(now);
+            stack.set_held_by_port(port.held_bytes());
+        }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
+        let deadlines = self.ports.iter().flat_map(|open| {
+            let Stacked { port, stack } = &*open.stacked.borrow();
+            [port.next_deadline(), stack.next_deadline()]
+        });
+        let clients = (!self.are_all_accepted && !self.listeners.is_empty()).then_some(Monotonic::ZERO);
+        deadlines.chain([clients]).flatten().min()
+    }
+
+    pub fn next_notice(&mut self) -> Option<(PortId, PortNotice)> {
+        self.notices.pop_front()
+    }
+
+    /// The figures of each port. This may be slow, so ask only a few times a second.
+    pub fn statuses(&self) -> impl Iterator<Item = PortStatus> {
+        self.ports.iter().map(|open| {
+            let Stacked { port, stack } = &*open.stacked.borrow();
+            PortStatus {
+                is_link_up: open.is_link_up,
+                port: port.counts(),
+                held_bytes: port.held_bytes(),
+                tcp: stack.counts(),
+            }
+        })
+    }
+
+    /// At most `count` connections of the port, from the index `first` on. A further call begins after the last index.
+    /// None if there is no such port.
+    pub fn connections(&self, port: PortId, first: usize, count: usize) -> Option<Vec<(usize, ConnectionInfo)>> {
+        let stack = &self.ports.get(port.0)?.stacked.borrow().stack;
+        Some(stack.connections(first).take(count).map(|(id, info)| (id.index(), info)).collect())
+    }
+}
+
+fn next_event(stacked: &RefCell<Stacked>) -> Option<StackEvent> {
+    stacked.borrow_mut().stack.next_event()
+}
+
+fn notify(notices: &mut VecDeque<(PortId, PortNotice)>, port: PortId, notice: PortNotice) {
+    if notices.len() == NOTICES_MAX {
+        notices.pop_front();
+    }
+    notices.push_back((port, notice));
+}
+
+/// After a reset the peer sends no more either. The kernel reports it the same way.
+fn readiness(ConnectionNews { readable, writable, peer_finished, over }: ConnectionNews) -> Readiness {
+    Readiness { readable, writable, peer_finished: peer_finished || over, over }
+}
