@@ -6,11 +6,16 @@ use dpdk_sys::{
 };
 use packet::{Mac, Offloads};
 use std::io::ErrorKind;
+use std::ops::Range;
 
 /// Bytes that a buffer needs beside an IP packet: Ethernet's header and CRC, VLAN tags, and a header of the driver.
 const FRAME_OVERHEAD: usize = 128;
 /// Bytes of the smallest buffer. Many drivers need this much.
 const BUFFER_MIN: usize = 2048;
+/// Many cards count the length of their buffers in this unit.
+const CARD_BUFFER_UNIT: usize = 1024;
+/// Bytes that the kernel leaves free before each frame in a buffer of af_xdp.
+const XDP_HEADROOM: usize = 256;
 /// Bytes of the longest TCP segment that a card cuts, with its headers.
 const SEGMENT_MAX: usize = u16::MAX as usize + FRAME_OVERHEAD;
 /// The greatest MTU. Its frames fit buffers of 16 KiB.
@@ -40,7 +45,11 @@ impl<'a> Driver<'a> {
     /// A buffer holds a whole frame. For af_packet, it must hold a whole slot of the ring.
     fn buffer_bytes(self, mtu: u16) -> usize {
         let bytes = (usize::from(mtu) + FRAME_OVERHEAD).max(BUFFER_MIN);
-        if matches!(self, Driver::AfPacket(_)) { bytes.next_power_of_two() } else { bytes.next_multiple_of(1024) }
+        match self {
+            Driver::Pci(_) => bytes.next_multiple_of(CARD_BUFFER_UNIT),
+            Driver::AfPacket(_) => bytes.next_power_of_two(),
+            Driver::AfXdp(_) => bytes + XDP_HEADROOM,
+        }
     }
 
     /// Buffers of one queue pair: enough for both rings, a burst in each direction, and the cache of the thread.
@@ -54,7 +63,9 @@ impl<'a> Driver<'a> {
         }
     }
 
-    fn arguments(self, mtu: u16, queues: usize) -> String {
+    /// DPDK's arguments for a device with these queues of the port.
+    fn arguments(self, mtu: u16, queues: Range<usize>) -> String {
+        let (first, queues) = (queues.start, queues.len());
         match self {
             Driver::Pci(address) => address.to_owned(),
             // Without the qdisc, the queues do not receive each other's frames.
@@ -66,7 +77,7 @@ impl<'a> Driver<'a> {
             ),
             // Busy polling would cost a system call in each turn.
             Driver::AfXdp(interface) => {
-                format!("net_af_xdp_{interface},iface={interface},queue_count={queues},busy_budget=0")
+                format!("net_af_xdp{first}_{interface},iface={interface},start_queue={first},busy_budget=0")
             }
         }
     }
@@ -81,7 +92,7 @@ impl<'a> Driver<'a> {
                 "the interface must exist, and the process needs CAP_NET_RAW and CAP_IPC_LOCK".to_owned()
             }
             (Driver::AfXdp(_), _) => format!(
-                "the interface must be up, with {queues} queues (`ethtool -L`) and an MTU that fits a page, and the \
+                "the interface must be up, with {queues} queues (`ethtool -L`) and an MTU of at most 3,000, and the \
                  process needs root"
             ),
         };
@@ -108,13 +119,13 @@ pub(crate) struct DpdkDevice {
     pub(crate) limits: ChainLimits,
 }
 
-/// An error says what to do.
-pub(crate) fn start_device(
+/// Returns the DPDK devices of a port, each with its queues. An error says what to do.
+pub(crate) fn start_devices(
     eal: Eal,
     driver: Driver<'_>,
     mtu: u16,
     queues: usize,
-) -> Result<(DpdkDevice, Vec<IdleQueue>), String> {
+) -> Result<Vec<(DpdkDevice, Vec<IdleQueue>)>, String> {
     let explain = |error| driver.explain(&error, queues);
     if usize::from(mtu) > MTU_MAX {
         return Err(format!("set `mtu` to at most {MTU_MAX}"));
@@ -125,11 +136,26 @@ pub(crate) fn start_device(
             return Err(format!("the interface has the MTU {actual}; run `ip link set {interface} mtu {mtu}`"));
         }
     }
-    let stopped = StoppedDevice::open(eal, &driver.arguments(mtu, queues), driver.interface()).map_err(explain)?;
+    // A device of af_xdp has at most as many queues as the interface has combined channels, and veth has none.
+    let each = if matches!(driver, Driver::AfXdp(_)) { 1 } else { queues };
+    let start = |first| {
+        let arguments = driver.arguments(mtu, first..first + each);
+        let stopped = StoppedDevice::open(eal, &arguments, driver.interface()).map_err(explain)?;
+        match stopped.abilities().queues_max {
+            most if each > most.into() => Err(format!("each core needs a queue pair; set `cores` to at most {most}")),
+            _ => start_device(stopped, driver, mtu, each).map_err(explain),
+        }
+    };
+    (0..queues).step_by(each).map(start).collect()
+}
+
+fn start_device(
+    stopped: StoppedDevice,
+    driver: Driver<'_>,
+    mtu: u16,
+    queues: usize,
+) -> Result<(DpdkDevice, Vec<IdleQueue>), DpdkError> {
     let abilities = stopped.abilities();
-    if queues > abilities.queues_max.into() {
-        return Err(format!("each core needs a queue pair; set `cores` to at most {}", abilities.queues_max));
-    }
     let limits = ChainLimits {
         buffer_bytes: driver.buffer_bytes(mtu),
         frame_buffers: abilities.frame_buffers_max.into(),
@@ -145,7 +171,7 @@ pub(crate) fn start_device(
         checksum: offloads.checksum,
         segmentation: offloads.segmentation,
     };
-    let (device, queues) = stopped.start(setup).map_err(explain)?;
+    let (device, queues) = stopped.start(setup)?;
     Ok((DpdkDevice { device, facts: PortFacts { mac: Mac(abilities.mac), mtu, offloads }, limits }, queues))
 }
 

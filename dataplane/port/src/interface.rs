@@ -17,7 +17,7 @@ pub struct PortFacts {
 pub struct PortCounts {
     /// Frames that the device gave to this queue.
     pub received: u64,
-    /// Frames that the device dropped, for example because a receive ring was full. The first queue counts them for all.
+    /// Frames that the device dropped, for example because a receive ring was full. One queue may count for all.
     pub missed: u64,
     /// TCP segments that arrived here and belong to another core.
     pub passed: u64,

@@ -1,6 +1,6 @@
 //! Opens the ports of a node, and gives each core its queues.
 
-use crate::dpdk_device::{DpdkDevice, Driver, start_device};
+use crate::dpdk_device::{DpdkDevice, Driver, start_devices};
 use crate::dpdk_queue::{DpdkQueue, EXTERNAL_MIN, SharedDevice};
 use crate::interface::{Port, PortFacts};
 use crate::owners::{Owners, address_bits, mix};
@@ -98,7 +98,7 @@ pub struct PortSeed {
 #[derive(Debug)]
 enum QueueSeed {
     Tap(File, PortFacts),
-    Dpdk(IdleQueue, Arc<SharedDevice>),
+    Dpdk { queue: IdleQueue, shared: Arc<SharedDevice>, is_first: bool },
 }
 
 impl PortSeed {
@@ -106,9 +106,9 @@ impl PortSeed {
     pub fn start(self) -> Result<Box<dyn Port>, PortError> {
         Ok(match self.queue {
             QueueSeed::Tap(file, facts) => self.steering.port(self.index, TapQueue::new(file, facts)),
-            QueueSeed::Dpdk(queue, shared) => {
+            QueueSeed::Dpdk { queue, shared, is_first } => {
                 let queue = queue.attach().map_err(|error| PortError::new(&self.device, error))?;
-                self.steering.port(self.index, DpdkQueue::new(queue, shared, self.index == 0))
+                self.steering.port(self.index, DpdkQueue::new(queue, shared, is_first))
             }
         })
     }
@@ -132,7 +132,8 @@ impl Kind<'_> {
 
 enum Opened {
     Tap(Vec<File>, PortFacts),
-    Dpdk(Vec<IdleQueue>, DpdkDevice),
+    /// All devices of a port are alike.
+    Dpdk(Vec<(DpdkDevice, Vec<IdleQueue>)>),
 }
 
 impl Opened {
@@ -148,8 +149,7 @@ impl Opened {
             }
             Kind::Dpdk(driver) => {
                 let eal = Eal::start(pci).map_err(|error| error.to_string())?;
-                let (device, queues) = start_device(eal, driver, options.mtu, queues)?;
-                Ok(Opened::Dpdk(queues, device))
+                start_devices(eal, driver, options.mtu, queues).map(Opened::Dpdk)
             }
         }
     }
@@ -157,7 +157,7 @@ impl Opened {
     fn dpdk(&self) -> Option<&DpdkDevice> {
         match self {
             Opened::Tap(..) => None,
-            Opened::Dpdk(_, device) => Some(device),
+            Opened::Dpdk(devices) => devices.first().map(|(device, _)| device),
         }
     }
 
@@ -166,10 +166,15 @@ impl Opened {
             Opened::Tap(files, facts) => {
                 (files.into_iter().map(|file| QueueSeed::Tap(file, facts)).collect(), facts, TAP_FRAME_MAX, None)
             }
-            Opened::Dpdk(queues, dpdk) => {
-                let rss = dpdk.device.rss().and_then(|(key, table)| Owners::of_card(&key, table, queues.len()));
-                let shared = SharedDevice::new(dpdk, Arc::clone(memory));
-                let seeds = queues.into_iter().map(|queue| QueueSeed::Dpdk(queue, Arc::clone(&shared))).collect();
+            Opened::Dpdk(devices) => {
+                let (dpdk, mut seeds) = (devices[0].0, Vec::new());
+                for (device, queues) in devices {
+                    let shared = SharedDevice::new(device, Arc::clone(memory));
+                    let seed =
+                        |(index, queue)| QueueSeed::Dpdk { queue, shared: Arc::clone(&shared), is_first: index == 0 };
+                    seeds.extend(queues.into_iter().enumerate().map(seed));
+                }
+                let rss = dpdk.device.rss().and_then(|(key, table)| Owners::of_card(&key, table, seeds.len()));
                 (seeds, dpdk.facts, dpdk.limits.buffer_bytes, rss)
             }
         };

@@ -15,7 +15,7 @@ const KERNEL_MAC: Mac = Mac([2, 0, 0, 0, 0, 1]);
 /// The addresses of the kernel and of the port, for each version of IP.
 const ADDRESSES: [(&str, &str); 2] = [("10.0.0.1", "10.0.0.2"), ("fd00::1", "fd00::2")];
 const NOW: Monotonic = Monotonic::ZERO;
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(30);
 const INSIDE: &str = "POLLUX_TEST_IN_NAMESPACE";
 
 /// Outside, runs the calling test again in a new namespace, and returns false.
@@ -27,8 +27,7 @@ fn is_in_namespace(needs_dpdk: bool) -> bool {
     let works = |script| {
         Command::new("unshare").args(["-n", "sh", "-c", script]).output().is_ok_and(|run| run.status.success())
     };
-    let probe =
-        if needs_dpdk { "ip link add a type veth peer name b && ethtool a" } else { "ip tuntap add a mode tap" };
+    let probe = if needs_dpdk { "ip link add type veth && ethtool veth0" } else { "ip tuntap add tap0 mode tap" };
     if needs_dpdk && !cfg!(feature = "dpdk") {
         println!("skipped: {name} needs the feature `dpdk`");
     } else if !works(probe) {
@@ -235,9 +234,9 @@ fn af_xdp_gets_each_frame_as_one_copy() {
     if !std::fs::read_to_string("/proc/net/protocols").is_ok_and(|protocols| protocols.contains("\nXDP ")) {
         println!("skipped: the kernel has no AF_XDP");
     } else if is_in_namespace(true) {
-        add_veth(2900, 2);
-        let (ports, longest) = talk_to_kernel("af_xdp:ours", 2900, 2);
-        assert!(longest == 2860 && ports.iter().all(|port| port.counts().external_bytes == 0));
+        add_veth(3000, 2);
+        let (ports, longest) = talk_to_kernel("af_xdp:ours", 3000, 2);
+        assert!(longest == 2960 && ports.iter().all(|port| port.counts().external_bytes == 0));
     }
 }
 
