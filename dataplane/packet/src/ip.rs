@@ -15,6 +15,8 @@ pub(crate) const HOP_BY_HOP_OPTIONS: u8 = 0;
 const ROUTING: u8 = 43;
 const FRAGMENT: u8 = 44;
 const DESTINATION_OPTIONS: u8 = 60;
+/// The only option of an extension header that has no length.
+const PAD_1: u8 = 0;
 
 /// The number of the protocol that an IP packet carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,10 +72,12 @@ impl IpPacket<'_> {
         let (mut next, mut payload) = (fixed[6], rest.get(..len)?);
         while matches!(next, HOP_BY_HOP_OPTIONS | ROUTING | DESTINATION_OPTIONS) {
             let [following, units, _, segments_left] = *payload.first_chunk()?;
-            if next == ROUTING && segments_left > 0 {
+            let (header, rest) = payload.split_at_checked(8 + 8 * usize::from(units))?;
+            let may_skip = if next == ROUTING { segments_left == 0 } else { may_skip_options(&header[2..]) };
+            if !may_skip {
                 return None;
             }
-            (next, payload) = (following, payload.get(8 + 8 * usize::from(units)..)?);
+            (next, payload) = (following, rest);
         }
         (fixed[0] >> 4 == 6 && next != FRAGMENT).then_some(IpPacket {
             source: array_at::<16>(fixed, 8)?.into(),
@@ -94,6 +98,19 @@ impl IpPacket<'_> {
             }
         };
         start.with(self.payload).is_valid()
+    }
+}
+
+/// Whether the options of an extension header are well-formed, and a host that does not know them may go on. The two
+/// high bits of an option's type say that (RFC 8200, section 4.2).
+fn may_skip_options(mut options: &[u8]) -> bool {
+    loop {
+        options = match options {
+            [] => return true,
+            [PAD_1, rest @ ..] => rest,
+            [kind, len, rest @ ..] if kind >> 6 == 0 && usize::from(*len) <= rest.len() => &rest[usize::from(*len)..],
+            _ => return false,
+        };
     }
 }
 

@@ -193,6 +193,9 @@ impl Connection {
             let bytes = payload_at + (-position).max(0) as usize..payload_at + payload.len();
             let piece = BurstPiece { position: position.max(0) as u64, frame: arrival.index, bytes };
             counts.memory_drops += u64::from(!self.receiver.on_payload(now, piece, arrival.frame, pages));
+        } else if !payload.is_empty() {
+            // A keep-alive probe with a garbage byte, before the peer has sent any data (RFC 9293, section 3.8.4).
+            self.receiver.ack_now();
         }
         if header.flags.has(TcpFlags::FIN) && end >= 0 {
             self.receiver.on_fin(end as u64);

@@ -190,7 +190,7 @@ impl Handshake {
             self.is_syn_due |= is_syn || is_ack;
             return HandshakeStep::Nothing;
         }
-        let mut round_trip = RoundTrip::default();
+        let mut round_trip = RoundTrip::after_handshake(self.retries > 0);
         self.sent_once_at.inspect(|sent_at| round_trip.measure(now, *sent_at));
         let (local, peer) = (self.local.agreed_with(&peer), peer.agreed_with(&self.local));
         HandshakeStep::Complete(Agreement { local, peer, round_trip, has_lost: self.retries > 1 })

@@ -36,9 +36,9 @@ impl PageBudget {
         self.used.get()
     }
 
-    /// Bytes that are free outside the reserve.
+    /// Bytes of the whole pages that are free outside the reserve.
     pub(crate) fn free(&self) -> usize {
-        (self.budget - self.budget / 100 * RESERVE_PERCENT).saturating_sub(self.used())
+        (self.budget - self.budget / 100 * RESERVE_PERCENT).saturating_sub(self.used()) / BLOCK_SIZE * BLOCK_SIZE
     }
 
     fn allocate(&self, may_use_reserve: bool) -> Option<Page> {

@@ -211,7 +211,9 @@ impl Receiver {
             self.window_end = end;
         }
         let (known, open) = (self.window(), self.open());
-        if open >= 2 * known && open >= known + step && !self.is_finished() {
+        // A peer that has sent nothing can begin with the window of the handshake.
+        let is_needed = (self.next > 0 || known == 0) && !self.is_finished();
+        if open >= 2 * known && open >= known + step && is_needed {
             self.ack_now();
         }
     }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 /// The timeout before the first measurement (RFC 6298, section 2.1).
 pub(crate) const TIMEOUT_INITIAL: Duration = Duration::from_secs(1);
+/// The same if the timer of the handshake has expired (RFC 6298, section 5.7).
+const TIMEOUT_AFTER_LOST_SYN: Duration = Duration::from_secs(3);
 /// The least that a timeout adds to the round-trip time. RFC 6298 asks for a second, and Linux uses this.
 const TIMEOUT_MARGIN_NANOS: u64 = 200_000_000;
 /// As in Linux. RFC 6298, section 2.5, allows any limit from 60 s on.
@@ -19,9 +21,15 @@ pub(crate) struct RoundTrip {
     variation: u64,
     minimum: u64,
     minimum_until: Monotonic,
+    has_lost_syn: bool,
 }
 
 impl RoundTrip {
+    /// For a new connection, before any measurement.
+    pub(crate) fn after_handshake(has_lost_syn: bool) -> RoundTrip {
+        RoundTrip { has_lost_syn, ..RoundTrip::default() }
+    }
+
     /// A segment that was sent once, at `sent_at`, has been acknowledged.
     pub(crate) fn measure(&mut self, now: Monotonic, sent_at: Monotonic) {
         let sample = now.0.saturating_sub(sent_at.0);
@@ -45,7 +53,8 @@ impl RoundTrip {
     /// The retransmission timeout after it has doubled `backoff` times.
     pub(crate) fn timeout(&self, backoff: u8) -> Duration {
         let margin = (4 * self.variation).max(TIMEOUT_MARGIN_NANOS);
-        let first = self.smoothed.map_or(TIMEOUT_INITIAL.as_nanos() as u64, |smoothed| smoothed + margin);
+        let initial = if self.has_lost_syn { TIMEOUT_AFTER_LOST_SYN } else { TIMEOUT_INITIAL };
+        let first = self.smoothed.map_or(initial.as_nanos() as u64, |smoothed| smoothed + margin);
         Duration::from_nanos(first.saturating_mul(1 << backoff.min(16)).min(TIMEOUT_MAX.as_nanos() as u64))
     }
 }
