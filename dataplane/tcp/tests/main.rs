@@ -1,0 +1,3 @@
+//! The tests of `dataplane/tcp`, in one executable, because linking each takes longer than running it.
+
+mod script;
