@@ -114,7 +114,7 @@ impl<H: Host> Net<H> {
         done
     }
 
-    /// As `poll`. The frames of a burst count as work, but not towards the budget.
+    /// As `poll`. The frames of a burst count as work, but take nothing from the budget of the streams.
     fn poll_with_ports(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
         let table = &mut self.table;
         let (frames, is_drained) = self.ports.begin_bursts(now.monotonic, |stream, news| table.on_ready(stream, news));
@@ -133,7 +133,7 @@ impl<H: Host> Net<H> {
             events.push(StreamEvent::Opened { stream, listener, peer: Some(peer) });
             done += 1;
         }
-        frames + done + self.accept(now, budget.saturating_sub(done), events)
+        budget.min(frames + done + self.accept(now, budget.saturating_sub(done), events))
     }
 }
 
