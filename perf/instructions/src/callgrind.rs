@@ -3,7 +3,7 @@
 
 use crate::profile::Profile;
 use perf::nodes::Result;
-use perf::nodes::process;
+use perf::nodes::{process, wait};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -58,8 +58,28 @@ impl Counter {
     /// Returns the counts since the last call, or since `reset`.
     pub fn take(&mut self) -> Result<Profile> {
         self.control("--dump")?;
+        self.read_dump()
+    }
+
+    /// The same while the process works. Also returns what `progress` says when the counts end. That is when their file
+    /// appears, because the process stands still while Valgrind writes it.
+    pub fn take_while_busy<T>(&mut self, progress: impl Fn() -> T) -> Result<(Profile, T)> {
+        let path = self.next_dump();
+        let at_end = std::thread::scope(|scope| {
+            let order = scope.spawn(|| self.control("--dump"));
+            let at_end = wait::until("the counts of callgrind", DUMP, || Ok(path.exists().then(&progress)));
+            order.join().map_err(|_| "a thread panicked")?.and(at_end)
+        })?;
+        Ok((self.read_dump()?, at_end))
+    }
+
+    fn next_dump(&self) -> PathBuf {
+        self.folder.join(format!("out.{}.{}-01", self.pid, self.dumps + 1))
+    }
+
+    fn read_dump(&mut self) -> Result<Profile> {
+        let path = self.next_dump();
         self.dumps += 1;
-        let path = self.folder.join(format!("out.{}.{}-01", self.pid, self.dumps));
         let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(Profile::parse(&text).map_err(|reason| format!("{}: {reason}", path.display()))?)
     }

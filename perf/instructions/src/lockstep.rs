@@ -10,12 +10,12 @@ use perf::nodes::Result;
 use std::net::SocketAddr;
 use std::time::Duration;
 use wire::ErrorCode;
-use wire::messages::ProduceRequest;
+use wire::messages::{ProduceRequest, ProduceResponse};
 
 /// Under Valgrind, a broker is about 50 times slower.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub const PATIENCE: Duration = Duration::from_secs(120);
 /// The newest version with topic names instead of ids, which needs no metadata.
-const PRODUCE_VERSION: i16 = 11;
+pub const PRODUCE_VERSION: i16 = 11;
 const TIME: WallMillis = WallMillis(1_700_000_000_000);
 
 pub struct Lockstep {
@@ -33,14 +33,8 @@ impl Lockstep {
         connections: usize,
         size: usize,
     ) -> Result<Lockstep> {
-        let mut random = Random::from_seed(1);
         let lanes = (0..connections).map(|number| {
-            let mut value = vec![0; size];
-            random.fill(&mut value);
-            let mut records = BatchBuilder::new();
-            records.append(TIME, None, Some(&value), &[]);
-            let partition = number as i32 % partitions;
-            let request = produce_request(topic, partition, records.build().into(), -1, PATIENCE);
+            let request = one_record(topic, number as i32 % partitions, size);
             Ok((Connection::open(address, PATIENCE)?, request))
         });
         Ok(Lockstep { core, lanes: lanes.collect::<Result<_>>()? })
@@ -55,12 +49,7 @@ impl Lockstep {
             lanes => self.core.hold(|| lanes.iter_mut().map(send).collect())?,
         };
         for ((connection, _), correlation) in self.lanes.iter_mut().zip(sent) {
-            let response = connection.receive::<ProduceRequest>(PRODUCE_VERSION, correlation)?;
-            let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
-            let code = partition.map_or(ErrorCode::UnknownServerError.code(), |partition| partition.error_code);
-            if code != ErrorCode::None.code() {
-                return Err(format!("Produce answered error {code}").into());
-            }
+            ensure_appended(&connection.receive::<ProduceRequest>(PRODUCE_VERSION, correlation)?)?;
         }
         Ok(())
     }
@@ -68,4 +57,19 @@ impl Lockstep {
 
 fn send((connection, request): &mut (Connection, ProduceRequest)) -> Result<i32> {
     Ok(connection.send(PRODUCE_VERSION, request)?)
+}
+
+/// A request with one record, whose value has `size` bytes.
+pub fn one_record(topic: &str, partition: i32, size: usize) -> ProduceRequest {
+    let mut value = vec![0; size];
+    Random::from_seed(1).fill(&mut value);
+    let mut records = BatchBuilder::new();
+    records.append(TIME, None, Some(&value), &[]);
+    produce_request(topic, partition, records.build().into(), -1, PATIENCE)
+}
+
+pub fn ensure_appended(response: &ProduceResponse) -> Result<()> {
+    let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
+    let code = partition.map_or(ErrorCode::UnknownServerError.code(), |partition| partition.error_code);
+    if code == ErrorCode::None.code() { Ok(()) } else { Err(format!("Produce answered error {code}").into()) }
 }

@@ -10,6 +10,7 @@ mod data_core;
 mod load;
 mod lockstep;
 mod profile;
+mod saturation;
 mod source_lines;
 mod stages;
 mod system_calls;
@@ -22,6 +23,8 @@ use cpus::Cpus;
 use load::{DURABILITIES, LOADS, Load};
 use perf::nodes::Result;
 use perf::nodes::subject;
+use perf::nodes::wiring::WiringArguments;
+use saturation::BUSY_LOADS;
 use source_lines::SourceLines;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -32,10 +35,12 @@ use std::process::ExitCode;
 /// names the executable, which needs line tables. The cases: one request at a time (alone) and 64 connections that send
 /// at the same time, with records of 1 KiB; and batches of 64 KiB from 4 connections, for each MB. All with both
 /// settings of `durability`. Fails when something takes 10 % more than the budget file allows.
+///
+/// With --over, it counts a busy node on a port instead, which has no budget (perf/PORTS.md).
 #[derive(Parser)]
 struct Arguments {
     /// Run only the cases with this text in their name, for example `alone, cache`
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "", conflicts_with = "over")]
     only: String,
     /// Print so many functions behind each figure, the most expensive first
     #[arg(long, default_value_t = 0)]
@@ -46,12 +51,17 @@ struct Arguments {
     #[arg(long, default_value = "perf/instructions/budget.toml")]
     budget: PathBuf,
     /// Write the measured figures to the budget file
-    #[arg(long)]
+    #[arg(long, conflicts_with = "over")]
     update: bool,
+    #[command(flatten)]
+    wiring: WiringArguments,
 }
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
+    if arguments.wiring.is_set() {
+        return count_on_port(&arguments).map(|()| ExitCode::SUCCESS);
+    }
     let path = arguments.budget.display();
     let mut budget = match std::fs::read_to_string(&arguments.budget) {
         Ok(text) => Budget::parse(&text).map_err(|error| format!("{path}: {error}"))?,
@@ -88,6 +98,29 @@ fn main() -> Result<ExitCode> {
         println!("Some budgets in {path} are more than 10 % too high: `instructions --update` lowers them.");
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn count_on_port(arguments: &Arguments) -> Result<()> {
+    arguments.wiring.apply()?;
+    let program = subject::program()?;
+    let executable = std::fs::read(&program)?;
+    let mut lines = SourceLines::parse(&executable)?;
+    let mut measured = Vec::new();
+    for (load, windows) in BUSY_LOADS.iter().zip(saturation::run(Cpus::divide()?, &arguments.settings)?) {
+        let mut costs = Vec::new();
+        for (window, units) in windows {
+            costs.push(Costs::of(load.name.to_owned(), &window, units, (&program.to_string_lossy(), &mut lines))?);
+        }
+        measured.extend(costs.into_iter().reduce(Costs::lowest));
+    }
+    println!("{}", table::table(&measured));
+    for (load, costs) in BUSY_LOADS.iter().zip(&measured) {
+        println!("{}", table::capacity(costs, load.unit_bytes()));
+    }
+    if arguments.functions > 0 {
+        measured.iter().for_each(|costs| print!("{}", table::functions(costs, arguments.functions)));
+    }
+    Ok(())
 }
 
 fn measure(cpus: Cpus, settings: &[String], is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Costs>> {

@@ -11,6 +11,10 @@ pub struct Stage {
 /// Instructions belong to the innermost function with a place, also if that function was inlined. So a new file belongs
 /// to the stage of its folder, until it is named here.
 pub const STAGES: &[Stage] = &[
+    // With the driver of DPDK, which is a helper.
+    Stage { name: "port", places: &["dataplane/port/"] },
+    Stage { name: "packet headers, checksums", places: &["dataplane/packet/"] },
+    Stage { name: "TCP", places: &["dataplane/tcp/"] },
     Stage {
         name: "receive, cut frames",
         places: &[
@@ -30,6 +34,17 @@ pub const STAGES: &[Stage] = &[
             "nvme/log/src/lent_buffers.rs",
             "nvme/log/src/partition/",
             "nvme/log/src/partition_table.rs",
+        ],
+    },
+    Stage {
+        name: "read records",
+        places: &[
+            "dataplane/partition/src/fetch.rs",
+            "dataplane/partition/src/fetch_answer.rs",
+            "dataplane/partition/src/log_read.rs",
+            "dataplane/partition/src/read_window.rs",
+            "nvme/log/src/locate.rs",
+            "nvme/log/src/read_cache.rs",
         ],
     },
     Stage { name: "commit", places: &["nvme/format/", "nvme/log/"] },

@@ -6,6 +6,9 @@ use std::fmt::Write;
 /// A helper is named behind a function if it did at least this share of the function's work.
 const HELPER_SHARE: f64 = 0.1;
 const WIDTH: usize = 14;
+/// The assumed speed of a core: 3 GHz, and 1.5 instructions in a cycle.
+const INSTRUCTIONS_PER_SECOND: f64 = 4.5e9;
+const LINK_GIGABITS: f64 = 100.0;
 
 /// A line for each cost and a column for each case.
 pub fn table(measured: &[Costs]) -> String {
@@ -28,6 +31,17 @@ pub fn table(measured: &[Costs]) -> String {
         line(name, &mut measured.iter().map(|costs| amount(costs, name)));
     }
     text
+}
+
+/// What one core would serve if only its instructions limited it. `unit_bytes` are the bytes of records for which the
+/// costs were counted.
+pub fn capacity(costs: &Costs, unit_bytes: f64) -> String {
+    let per_second = INSTRUCTIONS_PER_SECOND / costs.total();
+    let gigabits = per_second * unit_bytes * 8e-9;
+    let (case, rate, cores) = (costs.case.replace(',', ""), grouped(per_second), LINK_GIGABITS / gigabits);
+    format!(
+        "{case}: {rate} a second on one core, or {gigabits:.1} Gbit/s; {LINK_GIGABITS} Gbit/s take {cores:.2} cores"
+    )
 }
 
 /// The `count` most expensive functions behind each cost of a case.
@@ -65,6 +79,13 @@ fn grouped(amount: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_capacity_follows_from_the_instructions() {
+        let lines = vec![Cost { name: "TCP", amount: 900_000.0, functions: Vec::new() }];
+        let text = capacity(&Costs { case: "MB, consumed".to_owned(), lines }, 1e6);
+        assert_eq!(text, "MB consumed: 5,000 a second on one core, or 40.0 Gbit/s; 100 Gbit/s take 2.50 cores");
+    }
 
     #[test]
     fn digits_are_grouped() {

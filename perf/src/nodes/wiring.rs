@@ -53,6 +53,10 @@ pub struct WiringArguments {
 static OF_PROGRAM: OnceLock<WiringOptions> = OnceLock::new();
 
 impl WiringArguments {
+    pub fn is_set(self) -> bool {
+        self.over.is_some()
+    }
+
     /// With `--over`, moves this program into a new network namespace, and gives each later node of Pollux a link. Call
     /// it once, before the program starts threads.
     pub fn apply(self) -> Result<()> {
