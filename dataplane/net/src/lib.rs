@@ -10,6 +10,7 @@
 
 mod host;
 pub mod kernel_socket;
+mod ledger;
 mod net;
 mod ports;
 mod receive_memory;

@@ -4,6 +4,7 @@
 //! their payload out of the frames. After that the ports get their buffers back (dataplane/NETWORK.md).
 
 use crate::StreamId;
+use crate::ledger::{Ledger, Leftovers};
 use crate::send_queue::SendQueue;
 use crate::stream::Socket;
 use crate::stream_table::Readiness;
@@ -13,6 +14,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 use tcp::{ConnectionId, ConnectionInfo, ConnectionNews, Stack, StackCounts, StackEvent};
@@ -51,6 +53,7 @@ pub struct PortStatus {
 struct Stacked {
     port: Box<dyn Port>,
     stack: Stack,
+    ledger: Option<Ledger>,
 }
 
 /// A connection of a port's stack. Dropping it closes the connection.
@@ -61,7 +64,7 @@ pub struct PortSocket {
 
 impl Socket for PortSocket {
     fn receive(&self, into: &mut [u8]) -> io::Result<usize> {
-        let Stacked { port, stack } = &mut *self.stacked.borrow_mut();
+        let Stacked { port, stack, .. } = &mut *self.stacked.borrow_mut();
         stack.receive(self.id, &**port, into)
     }
 
@@ -88,7 +91,9 @@ impl Socket for PortSocket {
 
 impl Drop for PortSocket {
     fn drop(&mut self) {
-        self.stacked.borrow_mut().stack.close(self.id);
+        let Stacked { stack, ledger, .. } = &mut *self.stacked.borrow_mut();
+        stack.close(self.id);
+        ledger.as_ref().inspect(|ledger| ledger.forget(self.id.index()));
     }
 }
 
@@ -97,6 +102,7 @@ struct OpenPort {
     /// By `ConnectionId::index`. The stack reports only connections that were accepted and not closed.
     streams: Vec<Option<(ConnectionId, StreamId)>>,
     is_link_up: bool,
+    leftovers: Leftovers,
 }
 
 struct PortListener {
@@ -119,13 +125,37 @@ pub struct Ports {
 
 impl Ports {
     pub(crate) fn add(&mut self, port: Box<dyn Port>, stack: Stack) -> PortId {
-        let stacked = Rc::new(RefCell::new(Stacked { port, stack }));
-        self.ports.push(OpenPort { stacked, streams: Vec::new(), is_link_up: true });
+        let stacked = Rc::new(RefCell::new(Stacked { port, stack, ledger: None }));
+        self.ports.push(OpenPort { stacked, streams: Vec::new(), is_link_up: true, leftovers: Leftovers::default() });
         PortId(self.ports.len() - 1)
     }
 
     pub fn is_empty(&self) -> bool {
         self.ports.is_empty()
+    }
+
+    /// Notes the port's connections in a file, and ends those that the last process has noted there.
+    pub fn keep_ledger(&mut self, port: PortId, path: &Path) -> io::Result<()> {
+        let (open, (ledger, leftovers)) = (&mut self.ports[port.0], Ledger::open(path)?);
+        (open.stacked.borrow_mut().ledger, open.leftovers) = (Some(ledger), leftovers);
+        Ok(())
+    }
+
+    /// Closes all connections, because the process ends. `has_sent_all` tells when their peers have been told.
+    pub fn close_all(&mut self) {
+        self.listeners.clear();
+        self.ports.iter().for_each(|open| open.stacked.borrow_mut().stack.close_all());
+    }
+
+    /// Sends what is left, and returns whether the ports have taken everything. Lost frames are not sent again.
+    pub fn has_sent_all(&mut self, now: Monotonic) -> bool {
+        self.flush(now);
+        self.ports.iter().all(|open| {
+            let Stacked { port, stack, .. } = &mut *open.stacked.borrow_mut();
+            while stack.next_event().is_some() {}
+            stack.on_time(now);
+            [port.next_deadline(), stack.next_deadline()].into_iter().flatten().all(|at| at > now)
+        })
     }
 
     pub(crate) fn listen(&mut self, id: ListenerId, port: PortId, address: SocketAddr) -> io::Result<()> {
@@ -152,9 +182,9 @@ impl Ports {
             self.check_links(now);
         }
         let (mut frames, mut is_drained) = (0, true);
-        for (index, open) in self.ports.iter().enumerate() {
+        for (index, open) in self.ports.iter_mut().enumerate() {
             let mut stacked = open.stacked.borrow_mut();
-            let Stacked { port, stack } = &mut *stacked;
+            let Stacked { port, stack, .. } = &mut *stacked;
             let count = port.receive(now, BURST);
             if count > 0 {
                 stack.on_burst(now, &**port);
@@ -162,6 +192,9 @@ impl Ports {
             (frames, is_drained) = (frames + count, is_drained && count < BURST);
             // After the frames, so that an acknowledgment that came in time is not called late.
             stack.on_time(now);
+            if open.is_link_up {
+                open.leftovers.due(now).iter().for_each(|(flow, next_hop)| stack.tickle(*flow, *next_hop));
+            }
             drop(stacked);
             // `on_ready` may drop a socket, which borrows the stack.
             while let Some(event) = next_event(&open.stacked) {
@@ -183,7 +216,7 @@ impl Ports {
     fn check_links(&mut self, now: Monotonic) {
         self.next_link_check = now + LINK_INTERVAL;
         for (index, open) in self.ports.iter_mut().enumerate() {
-            let Stacked { port, stack } = &mut *open.stacked.borrow_mut();
+            let Stacked { port, stack, .. } = &mut *open.stacked.borrow_mut();
             let is_up = port.is_link_up();
             if std::mem::replace(&mut open.is_link_up, is_up) != is_up {
                 notify(&mut self.notices, PortId(index), PortNotice::Link { is_up });
@@ -204,21 +237,25 @@ impl Ports {
         }
         let found = self.listeners.iter().filter(|listener| !listener.is_paused).find_map(|listener| {
             let (id, flow) = self.ports[listener.port.0].stacked.borrow_mut().stack.accept(listener.address)?;
-            Some((listener, id, flow.remote))
+            Some((listener, id, flow))
         });
         self.are_all_accepted = found.is_none();
-        let (listener, id, peer) = found?;
+        let (listener, id, flow) = found?;
         let OpenPort { stacked, streams, .. } = &mut self.ports[listener.port.0];
         let stream = open(PortSocket { stacked: Rc::clone(stacked), id });
         streams.resize(streams.len().max(id.index() + 1), None);
         streams[id.index()] = Some((id, stream));
-        Some((listener.id, stream, peer))
+        let Stacked { stack, ledger, .. } = &*stacked.borrow();
+        if let Some((ledger, next_hop)) = ledger.as_ref().zip(stack.last_hop(id)) {
+            ledger.note(id.index(), flow, next_hop);
+        }
+        Some((listener.id, stream, flow.remote))
     }
 
     /// Gives the ports their buffers back.
     pub(crate) fn end_bursts(&mut self) {
         for open in &self.ports {
-            let Stacked { port, stack } = &mut *open.stacked.borrow_mut();
+            let Stacked { port, stack, .. } = &mut *open.stacked.borrow_mut();
             stack.end_burst(&**port);
             port.release();
         }
@@ -227,7 +264,7 @@ impl Ports {
     /// Sends the frames of this turn.
     pub(crate) fn flush(&mut self, now: Monotonic) {
         for open in &self.ports {
-            let Stacked { port, stack } = &mut *open.stacked.borrow_mut();
+            let Stacked { port, stack, .. } = &mut *open.stacked.borrow_mut();
             stack.transmit(now, &mut **port);
             port.flush(now);
             stack.set_held_by_port(port.held_bytes());
@@ -236,8 +273,8 @@ impl Ports {
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         let deadlines = self.ports.iter().flat_map(|open| {
-            let Stacked { port, stack } = &*open.stacked.borrow();
-            [port.next_deadline(), stack.next_deadline()]
+            let Stacked { port, stack, .. } = &*open.stacked.borrow();
+            [port.next_deadline(), stack.next_deadline(), open.leftovers.deadline().filter(|_| open.is_link_up)]
         });
         let clients = (!self.are_all_accepted && !self.listeners.is_empty()).then_some(Monotonic::ZERO);
         deadlines.chain([clients]).flatten().min()
@@ -250,7 +287,7 @@ impl Ports {
     /// The figures of each port. This may be slow, so ask only a few times a second.
     pub fn statuses(&self) -> impl Iterator<Item = PortStatus> {
         self.ports.iter().map(|open| {
-            let Stacked { port, stack } = &*open.stacked.borrow();
+            let Stacked { port, stack, .. } = &*open.stacked.borrow();
             PortStatus {
                 is_link_up: open.is_link_up,
                 port: port.counts(),

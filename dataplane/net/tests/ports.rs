@@ -5,12 +5,12 @@ use arena::Arena;
 use base::{CongestionControl, CoreId, ListenerId, Monotonic, Now, Random, WallMillis};
 use packet::{Flow, Mac};
 use pollux_net::sim::{SimFaults, SimNetwork, SimStreams};
-use pollux_net::{Close, CloseReason, PortNotice, StreamId, Streams};
+use pollux_net::{Close, CloseReason, PortId, PortNotice, StreamId, Streams};
 use port::{Port, SegmentFaults, SimCard, SimSegment};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
-use tcp::{ConnectionId, Stack, StackCounts, StackOptions};
+use tcp::{ConnectionId, Stack, StackCounts, StackOptions, TcpState};
 
 const NODE: u8 = 1;
 const CLIENT: u8 = 2;
@@ -46,6 +46,15 @@ fn options(host: u8) -> StackOptions {
     }
 }
 
+fn node(segment: &SimSegment, host: &SimNetwork) -> Node<SimStreams> {
+    let arena = Arena::heap(CoreId(0), 8 << 20);
+    let mut node = Node::new(SimStreams::new(host.clone(), arena.clone(), Now::default()), arena);
+    let port =
+        node.streams.add_port(Now::default(), segment.attach(SimCard::plain(mac(NODE))).remove(0), options(NODE));
+    node.streams.listen_on_port(LISTENER, port, address(NODE, 9092)).unwrap();
+    node
+}
+
 /// A node with one port, and a client with one connection to it.
 struct Link {
     segment: SimSegment,
@@ -63,15 +72,11 @@ impl Link {
     fn new() -> Link {
         let (segment, host) =
             (SimSegment::new(1, SegmentFaults::default()), SimNetwork::new(Random::from_seed(1), SimFaults::none()));
-        let attach = |host| segment.attach(SimCard::plain(mac(host))).remove(0);
-        let (arena, now) = (Arena::heap(CoreId(0), 8 << 20), Monotonic::ZERO);
-        let mut node = Node::new(SimStreams::new(host.clone(), arena.clone(), Now::default()), arena);
-        let port = node.streams.add_port(Now::default(), attach(NODE), options(NODE));
-        node.streams.listen_on_port(LISTENER, port, address(NODE, 9092)).unwrap();
+        let (node, now) = (node(&segment, &host), Monotonic::ZERO);
         let mut client = Stack::new(options(CLIENT), Arena::heap(CoreId(1), 8 << 20), now);
         let connection =
             client.connect(now, Flow { local: address(CLIENT, 5000), remote: address(NODE, 9092) }).unwrap();
-        let client_port = attach(CLIENT);
+        let client_port = segment.attach(SimCard::plain(mac(CLIENT))).remove(0);
         Link { segment, host, node, client, client_port, connection, unsent: Vec::new(), got: Vec::new(), now }
     }
 
@@ -113,6 +118,10 @@ impl Link {
             assert!(self.now < deadline, "timed out waiting for: {what}");
             self.turn();
         }
+    }
+
+    fn client_state(&self) -> TcpState {
+        self.client.connections(0).next().unwrap().1.state
     }
 
     fn counts(&mut self) -> StackCounts {
@@ -221,4 +230,30 @@ fn a_link_that_goes_down_and_comes_up_is_reported() {
             link.node.streams.ports().next_notice().is_some_and(|(_, notice)| notice == PortNotice::Link { is_up })
         });
     }
+}
+
+#[test]
+fn a_silent_client_learns_at_once_that_the_node_was_killed_and_restarted() {
+    let path = std::env::temp_dir().join(format!("pollux-ledger-{}", std::process::id()));
+    let mut link = Link::new();
+    link.node.streams.ports().keep_ledger(PortId(0), &path).unwrap();
+    link.until("a client", |link| !link.node.opened.is_empty());
+    // A killed process runs no destructors.
+    let _killed = std::mem::replace(&mut link.node, node(&link.segment, &link.host));
+    link.run_for(Duration::from_millis(10));
+    assert_eq!(link.client_state(), TcpState::Established);
+    link.node.streams.ports().keep_ledger(PortId(0), &path).unwrap();
+    std::fs::remove_file(&path).unwrap();
+    link.run_for(Duration::from_millis(1));
+    assert_eq!(link.client_state(), TcpState::Closed);
+}
+
+#[test]
+fn a_node_that_stops_tells_its_clients() {
+    let (mut link, _) = Link::connected();
+    let ports = link.node.streams.ports();
+    ports.close_all();
+    assert!(ports.has_sent_all(link.now));
+    link.run_for(Duration::from_millis(1));
+    assert_eq!(link.client_state(), TcpState::CloseWait);
 }

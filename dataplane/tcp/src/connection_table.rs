@@ -220,6 +220,10 @@ impl ConnectionTable {
         if self.active.is_empty() { self.timers.next_deadline() } else { Some(Monotonic::ZERO) }
     }
 
+    pub(crate) fn ids(&self) -> impl Iterator<Item = ConnectionId> {
+        self.rows.iter().map(|(token, _)| ConnectionId(token))
+    }
+
     /// The connections whose index is at least `first`.
     pub(crate) fn infos(&self, first: usize) -> impl Iterator<Item = (ConnectionId, ConnectionInfo)> {
         self.rows.iter_from(first).map(|(token, row)| (ConnectionId(token), row.entry.info()))

@@ -19,7 +19,7 @@ use arena::{Arena, BufferRef};
 use base::Monotonic;
 use packet::{
     Burst, EthernetFrame, EthernetPayload, Flow, Icmp, IpPacket, Mac, ReceivedFrame, Seq, TCP_HEADER, TcpFlags,
-    TcpSegment, Transmit, ip_header_len,
+    TcpHeader, TcpSegment, Transmit, ip_header_len,
 };
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -378,6 +378,27 @@ impl Stack {
         }
         let freed = held - connection.held();
         self.unacknowledged -= freed;
+    }
+
+    /// Closes all connections and listeners, because the process ends. `transmit` then tells the peers.
+    pub fn close_all(&mut self) {
+        let ids: Vec<ConnectionId> = self.table.ids().collect();
+        ids.into_iter().for_each(|id| self.close(id));
+        self.listeners.clear();
+    }
+
+    /// The MAC address from which the connection's last frame has come.
+    pub fn last_hop(&self, id: ConnectionId) -> Option<Mac> {
+        self.table.get(id)?.seen
+    }
+
+    /// Makes the peer of a connection that an earlier process had send a segment, which then gets a reset. The peer has
+    /// to answer an acknowledgment outside its window (RFC 9293, section 3.10.7.4).
+    pub fn tickle(&mut self, flow: Flow, next_hop: Mac) {
+        let is_ours = self.interface.has_address(flow.local.ip()) && flow.local.is_ipv4() == flow.remote.is_ipv4();
+        if is_ours && self.table.find(&flow).is_none() {
+            self.writer.reply(flow, next_hop, TcpHeader { flags: TcpFlags::ACK, ..TcpHeader::default() });
+        }
     }
 
     /// The link has come up. The stack announces its addresses again.
