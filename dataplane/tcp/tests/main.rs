@@ -1,3 +1,4 @@
 //! The tests of `dataplane/tcp`, in one executable, because linking each takes longer than running it.
 
 mod script;
+mod transfer;

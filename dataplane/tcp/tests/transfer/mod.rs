@@ -1,0 +1,7 @@
+//! Transfers with checked content between two stacks, over the port `sim`.
+
+mod host;
+mod loads;
+mod pair;
+mod seeds;
+mod stream;
