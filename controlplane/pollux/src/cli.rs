@@ -1,6 +1,7 @@
 //! The arguments of the command line, and the configuration that they give a node.
 
 use crate::namespace_tools::{CheckArgs, DumpArgs, ExportArgs, PartitionArgs, RepairArgs};
+use crate::port_tools::{CaptureArgs, ConnectionsArgs};
 use crate::start_error::StartError;
 use base::{DeviceName, FileError};
 use clap::{Args, Parser, Subcommand};
@@ -49,6 +50,11 @@ pub enum Command {
     Import(PartitionArgs),
     /// List the NVMe devices and network cards of this host, and check whether it is ready for a configuration.
     Doctor(DoctorArgs),
+    /// List the TCP connections on the ports of a running node. `ss` does not see them.
+    Connections(ConnectionsArgs),
+    /// Write the frames on the ports of a running node to a pcap file. `tcpdump` does not see them, but reads the file.
+    #[command(after_help = "Example: pollux capture ./pollux-data --peer 10.0.0.7 -w - | tcpdump -n -r -")]
+    Capture(CaptureArgs),
     /// Measure a cluster of Pollux or Apache Kafka, with the options and the output of Kafka's own tools.
     #[command(subcommand, after_help = "Example: pollux perf produce --topic load --create-topic --throughput 10000")]
     Perf(Box<PerfCommand>),

@@ -16,6 +16,11 @@ pub fn namespace_path(data: &Path) -> PathBuf {
     data.join("namespace")
 }
 
+/// The usual run directory.
+pub fn run_path(data: &Path) -> PathBuf {
+    data.join("run")
+}
+
 /// The socket between data plane and control plane.
 pub fn link_path(run_dir: &Path) -> PathBuf {
     run_dir.join("link.sock")
@@ -29,6 +34,11 @@ pub fn counters_path(run_dir: &Path) -> PathBuf {
 /// The socket on which the control plane answers HTTP requests for metrics. The supervisor forwards them.
 pub fn metrics_path(run_dir: &Path) -> PathBuf {
     run_dir.join("metrics.sock")
+}
+
+/// The socket on which a data plane with ports answers `pollux connections` and `pollux capture`.
+pub fn inspection_path(run_dir: &Path) -> PathBuf {
+    run_dir.join("ports.sock")
 }
 
 /// A directory that may be temporary. A temporary one is removed on drop.
@@ -49,7 +59,7 @@ impl RunDirectory {
 
     /// Uses `run` in the data directory, or a temporary directory if that path is too long for a socket.
     pub fn of(data: &Path) -> Result<RunDirectory, StartError> {
-        let path = data.join("run");
+        let path = run_path(data);
         if metrics_path(&path).as_os_str().len() > SOCKET_PATH_MAX {
             return RunDirectory::temporary();
         }

@@ -1,4 +1,4 @@
-//! The executable `pollux`: its command line, the supervisor of a node's two processes, and tools for a stopped node.
+//! The executable `pollux`: its command line, the supervisor of a node's two processes, and tools for operators.
 //!
 //! `pollux start` is the supervisor. It starts `pollux dataplane` and `pollux controlplane`, which do the work. This
 //! crate knows how to start them, and not how they work. Invariant: the two processes never outlive their supervisor.
@@ -15,6 +15,7 @@ mod log_output;
 mod metrics_port;
 mod namespace_tools;
 mod node_ids;
+mod port_tools;
 mod processes;
 mod start_error;
 mod supervisor;
@@ -50,6 +51,8 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
         Command::Export(args) => Ok(namespace_tools::exit_code(namespace_tools::export(&args))),
         Command::Import(args) => Ok(namespace_tools::exit_code(namespace_tools::import(&args))),
         Command::Doctor(args) => Ok(namespace_tools::exit_code(doctor::doctor(&args))),
+        Command::Connections(args) => Ok(namespace_tools::exit_code(port_tools::connections(&args))),
+        Command::Capture(args) => Ok(namespace_tools::exit_code(port_tools::capture(&args))),
         Command::Perf(command) => Ok(match perf_tool::run_perf(&command, &mut std::io::stdout().lock())? {
             true => ExitCode::SUCCESS,
             false => ExitCode::from(start_error::EXIT_FAILURE),

@@ -2,7 +2,9 @@
 
 use crate::cli::{FormatArgs, ProcessArgs};
 use crate::device;
-use crate::directories::{RunDirectory, controlplane_path, counters_path, create, link_path, metrics_path, random};
+use crate::directories::{
+    RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random,
+};
 use crate::node_ids::NodeIds;
 use crate::start_error::{StartError, system};
 use settings::NodeConfig;
@@ -145,6 +147,8 @@ impl Environment {
             directory_id: self.ids.directory_id,
             link: link_path(self.run_dir.path()),
             counters: counters_path(self.run_dir.path()),
+            ledgers: self.run_dir.path().to_owned(),
+            inspection: inspection_path(self.run_dir.path()),
             seed: random()?.next_u64(),
             log_lines_dropped: crate::log_output::lines_dropped,
         })

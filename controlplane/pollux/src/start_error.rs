@@ -35,6 +35,8 @@ pub enum StartError {
     #[error("{0}")]
     Tool(#[from] nvme_tools::ToolError),
     #[error("{0}")]
+    Inspection(#[from] inspect::InspectionError),
+    #[error("{0}")]
     Perf(#[from] perf_tool::PerfError),
     #[error("{} was taken away while the node ran; put it back (the node creates no new one, and keeps trying)", .0.display())]
     TakenAway(PathBuf),

@@ -9,5 +9,6 @@ mod namespace_tools;
 mod pausing;
 mod perf_tool;
 mod placement;
+mod ports;
 mod restart;
 mod stopping;

@@ -1,18 +1,20 @@
 //! Builds each core on its own thread, from what `start` has prepared.
 
 use crate::clock::{self, WATCHDOG_CLOCKS};
-use crate::driver::DrivenCore;
+use crate::driver::{DrivenCore, run_core};
 use crate::listeners::bind_listeners;
 use crate::mesh::Mesh;
 use crate::node_services::{LINK_LISTENER, NodeServices, NodeServicesOptions};
 use crate::open::{MIB, Shared, boot_id, map_memory, may_have_lost};
 use crate::options::{DataplaneError, system};
+use crate::port_monitor::PortMonitor;
+use crate::ports::CorePorts;
 use crate::turn::{Core, CoreParts};
 use arena::{Arena, ArenaSize};
 use base::counters::CoreCounters;
 use base::{CoreId, FileError, PartitionId, Random, Uuid};
 use link::DataplaneHello;
-use net::kernel_socket::{KernelStreams, Poller, SocketOptions};
+use net::kernel_socket::{KernelStreams, Poller};
 use net::{Streams, WaitingStreams};
 use nvme_device::{Calibration, DeviceQueue};
 use nvme_log::{Durability, FlushMethod, Opened, Store, StoreSeed, SuperblockWriter};
@@ -27,6 +29,7 @@ pub(crate) struct CoreSeed {
     pub(crate) mesh: Mesh<<KernelStreams as Streams>::Detached>,
     pub(crate) offload: ThreadedOffload,
     pub(crate) poller: Poller,
+    pub(crate) ports: CorePorts,
 }
 
 /// Smallest receive memory of a core.
@@ -34,18 +37,36 @@ const RECEIVE_BYTES_MIN: usize = 4 * MIB;
 /// Largest size of a compressed batch after decompression.
 const INFLATE_BYTES_MAX: usize = 256 * MIB;
 
+/// A core that is ready to run.
+pub(crate) struct BuiltCore {
+    core: DrivenCore<KernelStreams>,
+    /// Only a node with ports has it.
+    monitor: Option<PortMonitor>,
+}
+
+impl BuiltCore {
+    pub(crate) fn net(&mut self) -> &mut KernelStreams {
+        &mut self.core.context().net
+    }
+
+    /// Runs the core until it has stopped or failed.
+    pub(crate) fn run(self, shared: &Shared) -> Result<(), DataplaneError> {
+        run_core(self.core, self.monitor, shared)
+    }
+}
+
 /// Builds a core on its own thread. `start_services` starts the services of core 0.
 pub(crate) fn build(
     shared: &Shared,
     seed: CoreSeed,
     mut queue: DeviceQueue,
     start_services: impl FnOnce(&mut KernelStreams, &mut Random, Arena) -> Result<Option<NodeServices>, DataplaneError>,
-) -> Result<DrivenCore<KernelStreams>, DataplaneError> {
+) -> Result<BuiltCore, DataplaneError> {
     let (id, now) = (seed.store.core, clock::now());
     let receive = shared.share(shared.options.config.network.receive_budget).max(RECEIVE_BYTES_MIN);
     let request_max = shared.options.config.broker.typed().socket_request_max_bytes.max(0) as usize;
     let arena = map_memory(&mut queue, id, ArenaSize { bytes: receive, oversized_max: request_max })?;
-    let mut net = KernelStreams::new(seed.poller, arena.clone(), socket_options(shared), now);
+    let mut net = KernelStreams::new(seed.poller, arena.clone(), shared.socket_options(), now);
     #[cfg(target_os = "linux")]
     if let Some(descriptor) = queue.wake_descriptor() {
         net.watch(descriptor).map_err(system("watch the device's ring"))?;
@@ -59,8 +80,9 @@ pub(crate) fn build(
     let settings = shared.options.config.broker.clone();
     let partition_options =
         PartitionOptions { node: shared.facts.node, core: id, link_core: CoreId(0), inflate_max: INFLATE_BYTES_MAX };
+    let monitor = seed.ports.start(shared, id, &mut net, receive)?;
     let services = start_services(&mut net, &mut random, store_arena.clone())?;
-    Ok(Core::new(CoreParts {
+    let core = Core::new(CoreParts {
         id,
         store,
         sessions: Sessions::new(now, id, shared.cores(), Arc::clone(&shared.facts), settings.clone(), receive / 2),
@@ -76,18 +98,8 @@ pub(crate) fn build(
         services,
         counters,
         clocks: Some(WATCHDOG_CLOCKS),
-    }))
-}
-
-/// In Kafka's settings, -1 leaves the size of a buffer to the system.
-fn socket_options(shared: &Shared) -> SocketOptions {
-    let values = shared.options.config.broker.typed();
-    let buffer = |bytes: i32| usize::try_from(bytes).ok().filter(|bytes| *bytes > 0);
-    SocketOptions {
-        backlog: values.socket_listen_backlog_size.max(1),
-        send_buffer: buffer(values.socket_send_buffer_bytes),
-        receive_buffer: buffer(values.socket_receive_buffer_bytes),
-    }
+    });
+    Ok(BuiltCore { core, monitor })
 }
 
 /// Binds the listeners and starts the services of core 0. `partitions` are those that each core has recovered.

@@ -6,6 +6,7 @@ use crate::flush_yield::FlushYield;
 use crate::idle_policy::{Idle, IdlePolicy, PAUSE};
 use crate::open::Shared;
 use crate::options::DataplaneError;
+use crate::port_monitor::PortMonitor;
 use crate::turn::Core;
 use base::counters::Counter;
 use base::{CoreId, Monotonic, Now};
@@ -24,11 +25,31 @@ const SPIN_TIME: Duration = Duration::from_micros(30);
 /// thousand requests a second.
 const SPIN_WHEN_PAUSE_BELOW: Duration = Duration::from_micros(300);
 
+/// How long a core that ends may take to tell the clients on its ports.
+const CLOSING_TIME_MAX: Duration = Duration::from_millis(100);
+
 /// A core with a real device and real helper threads, on the network `S`.
 pub(crate) type DrivenCore<S> = Core<S, DeviceQueue, ThreadedOffload>;
 
-/// Runs a core until it has stopped or failed.
-pub(crate) fn run_core(mut core: DrivenCore<impl WaitingStreams>, shared: &Shared) -> Result<(), DataplaneError> {
+/// Runs a core until it has stopped or failed. Only a node with ports has a `monitor`.
+pub(crate) fn run_core(
+    mut core: DrivenCore<impl WaitingStreams>,
+    monitor: Option<PortMonitor>,
+    shared: &Shared,
+) -> Result<(), DataplaneError> {
+    let result = run_turns(&mut core, monitor, shared);
+    // The kernel closes the sockets of a process that ends, but nobody would close the connections on its ports.
+    let (ports, began) = (core.context().net.ports(), clock::monotonic());
+    ports.close_all();
+    while !ports.has_sent_all(clock::monotonic()) && clock::monotonic().since(began) < CLOSING_TIME_MAX {}
+    result
+}
+
+fn run_turns(
+    core: &mut DrivenCore<impl WaitingStreams>,
+    mut monitor: Option<PortMonitor>,
+    shared: &Shared,
+) -> Result<(), DataplaneError> {
     let mut now = clock::now();
     let mut pauses = Pauses::new(now.monotonic);
     let coalesce = shared.options.config.network.coalesce;
@@ -37,7 +58,7 @@ pub(crate) fn run_core(mut core: DrivenCore<impl WaitingStreams>, shared: &Share
     let mut signalled = false;
     let mut counted = Monotonic::ZERO;
     loop {
-        if is_told_to_stop(&mut core, shared) && !signalled {
+        if is_told_to_stop(core, shared) && !signalled {
             signalled = true;
             core.on_signal();
         }
@@ -46,6 +67,10 @@ pub(crate) fn run_core(mut core: DrivenCore<impl WaitingStreams>, shared: &Share
         }
         let work = core.turn(now);
         let worked = work > 0;
+        if let Some(monitor) = &mut monitor {
+            let core = core.context();
+            monitor.poll(now.monotonic, core.net.ports(), &core.counters);
+        }
         if core.is_done(worked) {
             if let DeviceQueue::Spdk(queue) = core.namespace() {
                 queue.prepare_exit();
@@ -58,7 +83,7 @@ pub(crate) fn run_core(mut core: DrivenCore<impl WaitingStreams>, shared: &Share
         }
         if core.next_gauges() != counted {
             counted = core.next_gauges();
-            count_process(&mut core, shared);
+            count_process(core, shared);
         }
         if flush_yield.is_due(now.monotonic, work) && core.namespace().in_flight() > 0 {
             let began = clock::monotonic();
@@ -74,7 +99,7 @@ pub(crate) fn run_core(mut core: DrivenCore<impl WaitingStreams>, shared: &Share
         if step != Idle::Sleep {
             match step {
                 Idle::Yield => std::thread::yield_now(),
-                Idle::Pause => sleep_until(&mut core, clock::monotonic() + PAUSE),
+                Idle::Pause => sleep_until(core, clock::monotonic() + PAUSE),
                 Idle::Poll | Idle::Sleep => {}
             }
             now = clock::now();
@@ -83,13 +108,13 @@ pub(crate) fn run_core(mut core: DrivenCore<impl WaitingStreams>, shared: &Share
         // Requests collect meanwhile, so that one turn serves them together (`network.coalesce_us`). After a long turn,
         // the time has passed, so a fully loaded loop does not sleep.
         if worked && !coalesce.is_zero() {
-            sleep_until(&mut core, now.monotonic + coalesce);
+            sleep_until(core, now.monotonic + coalesce);
         }
         // A core that shares its CPU with other threads never spins.
-        if !shared.plan.crowded && pauses.are_short() && spin(&mut core, &mut now, pauses.last_work) {
+        if !shared.plan.crowded && pauses.are_short() && spin(core, &mut now, pauses.last_work) {
             continue;
         }
-        now = sleep(&mut core, now, until, |core| is_told_to_stop(core, shared) && !signalled);
+        now = sleep(core, now, until, |core| is_told_to_stop(core, shared) && !signalled);
     }
 }
 

@@ -37,6 +37,8 @@ mod node_services;
 mod open;
 mod options;
 mod partition_report;
+mod port_monitor;
+mod ports;
 mod producer_id_supply;
 mod socket_drain;
 mod start;

@@ -37,13 +37,28 @@ fn bind(
     listener: &settings::Listener,
 ) -> Result<BoundListener, DataplaneError> {
     let name = listener.name.clone();
-    let address = resolve(listener)?;
-    let address =
-        net.listen(id, address).map_err(|error| DataplaneError::Listen { name: name.clone(), address, error })?;
-    tracing::info!(listener = name, %address, "listening");
+    let address = match &listener.on_port {
+        // Each core listens on its own queue of the port.
+        Some(on_port) => {
+            let port = &shared.options.config.ports[on_port.port_index].name;
+            on_port.addresses.iter().for_each(|address| tracing::info!(listener = name, port, %address, "listening"));
+            on_port.addresses[0]
+        }
+        None => {
+            let address = resolve(listener)?;
+            let failed = |error| DataplaneError::Listen { name: name.clone(), address, error };
+            let address = net.listen(id, address).map_err(failed)?;
+            tracing::info!(listener = name, %address, "listening");
+            address
+        }
+    };
     let advertised = shared.options.config.advertised.iter().find(|advertised| advertised.name == name);
     let (host, port) = advertised.map_or((listener.host.as_str(), 0), |to| (to.host.as_str(), to.port));
-    let host_name = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+    // The name of the host leads to the kernel's addresses, and not to those of a port.
+    let host_name = || match listener.on_port {
+        Some(_) => address.ip().to_string(),
+        None => rustix::system::uname().nodename().to_string_lossy().into_owned(),
+    };
     Ok(BoundListener {
         id,
         name,

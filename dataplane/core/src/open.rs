@@ -3,10 +3,10 @@
 use crate::clock;
 use crate::cpus::{CpuPlan, lanes_to_format};
 use crate::options::{DataplaneError, DataplaneOptions, system};
-use arena::{Arena, ArenaSize, SharedPages};
+use arena::{Arena, ArenaSize, Dma, SharedPages};
 use base::counters::{self, Words};
 use base::{CoreId, DeviceName, Durability, FileError, NodeId, Now, Random, RepeatedEvents, Uuid};
-use net::kernel_socket::Waker;
+use net::kernel_socket::{SocketOptions, Waker};
 use nvme_device::spdk::{NvmeOpenError, SpdkOptions};
 use nvme_device::{Access, Device, DeviceOpenError, DeviceOpenOptions, DeviceQueue, QueueOptions, Wake};
 use nvme_format::superblock::SuperblockReading;
@@ -33,6 +33,8 @@ pub(crate) struct Shared {
     /// A setting or the measurement of an earlier run says that one durable write is faster than a write and a flush.
     /// With SPDK, this is the default.
     pub(crate) prefers_durable_writes: bool,
+    /// Registers the memory of the log with the cards and with the device. `None` if the device alone decides.
+    pub(crate) log_dma: Option<Arc<dyn Dma>>,
     pub(crate) terminate: Arc<AtomicBool>,
 }
 
@@ -69,6 +71,7 @@ impl Shared {
             words: shared_counters(&options, plan.data.len())?,
             facts: Arc::new(facts),
             prefers_durable_writes,
+            log_dma: None,
             terminate: Arc::default(),
             plan,
             lanes,
@@ -83,6 +86,17 @@ impl Shared {
     /// One core's share of a node-wide budget.
     pub(crate) fn share(&self, budget: u64) -> usize {
         (usize::try_from(budget).unwrap_or(usize::MAX) / self.plan.data.len()).max(MIB)
+    }
+
+    /// In Kafka's settings, -1 leaves the size of a buffer to the system.
+    pub(crate) fn socket_options(&self) -> SocketOptions {
+        let values = self.options.config.broker.typed();
+        let buffer = |bytes: i32| usize::try_from(bytes).ok().filter(|bytes| *bytes > 0);
+        SocketOptions {
+            backlog: values.socket_listen_backlog_size.max(1),
+            send_buffer: buffer(values.socket_send_buffer_bytes),
+            receive_buffer: buffer(values.socket_receive_buffer_bytes),
+        }
     }
 
     pub(crate) fn store_options(&self) -> StoreOptions {
@@ -104,7 +118,9 @@ impl Shared {
     pub(crate) fn store_arena(&self, queue: &mut DeviceQueue, core: CoreId) -> Result<Arena, DataplaneError> {
         let options = self.store_options();
         let bytes = options.copy_out_window + options.tail_cache + options.read_cache + STAGING_BYTES;
-        map_memory(queue, core, ArenaSize { bytes, oversized_max: OVERSIZED_MAX })
+        let (dma, size) =
+            (self.log_dma.clone().or_else(|| queue.dma()), ArenaSize { bytes, oversized_max: OVERSIZED_MAX });
+        Ok(nvme_device::arena_registered_with(dma, queue, &mut clock::now, core, size)?)
     }
 
     /// Creates a core's queue of the device. The queue wakes the core when a request completes.

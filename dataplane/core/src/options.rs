@@ -19,6 +19,10 @@ pub struct DataplaneOptions {
     pub link: PathBuf,
     /// The file with the counters, which the control plane maps.
     pub counters: PathBuf,
+    /// The Unix socket for `pollux connections` and `pollux capture`. Only a node with ports has it.
+    pub inspection: PathBuf,
+    /// The directory in which each core notes its connections on ports, for the next process.
+    pub ledgers: PathBuf,
     pub seed: u64,
     /// Returns how many lines of the log were dropped so far because standard output was too slow.
     pub log_lines_dropped: fn() -> u64,
@@ -43,6 +47,8 @@ impl DataplaneOptions {
 pub enum DataplaneError {
     #[error("{0}")]
     Device(#[from] nvme_device::DeviceOpenError),
+    #[error("{0}")]
+    Port(#[from] port::PortError),
     #[error("{0}")]
     Memory(#[from] nvme_device::ArenaError),
     #[error("{0}")]

@@ -1,18 +1,20 @@
-//! Starts the data plane of a node: opens the device, recovers the namespace, binds the listeners, and runs one pinned
+//! Starts the data plane of a node: opens the ports and the device, recovers the namespace, binds the listeners, and runs one pinned
 //! thread per core.
 
 use crate::build::{CoreSeed, build, build_services};
 use crate::cpus::{CpuPlan, lanes_to_format, pin};
-use crate::driver::run_core;
 use crate::listeners::ListeningSockets;
 use crate::mesh::meshes;
 use crate::open::{Shared, open_namespace};
 use crate::options::{DataplaneError, DataplaneOptions, system};
+use crate::ports::{open_ports, share_out};
 use base::{CoreId, Sleeper};
 use net::kernel_socket::{Poller, Waker};
 use nvme_device::DeviceQueue;
 use nvme_log::{FlushMethod, Opened};
+use nvme_plan::Namespace;
 use offload::{HelperThreads, HelperThreadsOptions};
+use port::OpenPorts;
 use settings::SyncMethod;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -30,17 +32,18 @@ pub fn run_dataplane(
     abort_on_panic();
     // After the next steps, this thread no longer sees all CPUs of the process.
     let lanes = lanes_to_format(&options.config.node.cores)?;
-    // The thread that writes the log is already running.
+    let ports = open_ports(&options, plan.data.len())?;
+    // The thread that writes the log is already running, and so are those of DPDK.
     plan.keep_others_off().map_err(system("move threads off the data cores' CPUs"))?;
     pin(plan.data[0]);
     let shared = Shared::new(options, plan, lanes)?;
     // DPDK starts a thread for interrupts when a device is opened.
     shared.plan.keep_others_off().map_err(system("move threads off the data cores' CPUs"))?;
     let device = shared.device.clone();
-    recover_and_run(shared, listening).map_err(|error| error.on(&device))
+    recover_and_run(shared, ports, listening).map_err(|error| error.on(&device))
 }
 
-fn recover_and_run(mut shared: Shared, listening: impl FnOnce(String)) -> Result<(), DataplaneError> {
+fn recover_and_run(mut shared: Shared, ports: OpenPorts, listening: impl FnOnce(String)) -> Result<(), DataplaneError> {
     let pollers: Result<Vec<Poller>, _> = shared.plan.data.iter().map(|_| Poller::new()).collect();
     let pollers = pollers.map_err(system("create an epoll instance"))?;
     let mut queue = shared.attach(CoreId(0), pollers[0].waker())?;
@@ -48,7 +51,10 @@ fn recover_and_run(mut shared: Shared, listening: impl FnOnce(String)) -> Result
     report(&opened);
     check_metadata(&shared, &opened)?;
     shared.prefers_durable_writes |= follow_measurement(&shared, opened.superblock.flush);
-    run_cores(&Arc::new(shared), opened, pollers, queue, listening)
+    if !shared.options.config.ports.is_empty() {
+        shared.log_dma = ports.dma(queue.dma());
+    }
+    run_cores(&Arc::new(shared), opened, pollers, ports, queue, listening)
 }
 
 /// Jobs of one core that the helper threads have at a time.
@@ -59,6 +65,7 @@ fn run_cores(
     shared: &Arc<Shared>,
     mut opened: Opened,
     pollers: Vec<Poller>,
+    ports: OpenPorts,
     queue: DeviceQueue,
     listening: impl FnOnce(String),
 ) -> Result<(), DataplaneError> {
@@ -71,8 +78,10 @@ fn run_cores(
     let partitions = opened.seeds.iter().map(|seed| (seed.core, seed.partition_ids())).collect();
     watch_signals(shared, pollers[0].waker())?;
     let stores = std::mem::take(&mut opened.seeds);
-    let parts = stores.into_iter().zip(meshes(&sleepers)).zip(offloads.into_iter().zip(pollers));
-    let mut seeds = parts.map(|((store, mesh), (offload, poller))| CoreSeed { store, mesh, offload, poller });
+    let (ports, _inspection) = share_out(shared, ports)?;
+    let parts = stores.into_iter().zip(meshes(&sleepers)).zip(offloads.into_iter().zip(pollers)).zip(ports);
+    let mut seeds =
+        parts.map(|(((store, mesh), (offload, poller)), ports)| CoreSeed { store, mesh, offload, poller, ports });
     let first = seeds.next().expect("there is a core 0");
     let (mut threads, mut joiners) = (Vec::new(), Vec::new());
     let (report, reports) = mpsc::channel();
@@ -94,7 +103,7 @@ fn run_cores(
         listening(services.first_address().unwrap_or_default());
         Ok(Some(services))
     })?;
-    let mut result = run_core(core, shared);
+    let mut result = core.run(shared);
     for thread in threads {
         let ended = thread.join().unwrap_or_else(|_| unreachable!("a panic aborts"));
         result = result.and(ended);
@@ -116,11 +125,11 @@ fn run_other_core(
     let started = queue.and_then(|queue| build(shared, seed, queue, |_, _, _| Ok(None))).and_then(|mut core| {
         // Core 0 neither listens nor sends if it has failed.
         let Some(sockets) = report.send(Ok(())).ok().and_then(|()| sockets.recv().ok()) else { return Ok(None) };
-        sockets.join(&mut core.context().net)?;
+        sockets.join(core.net())?;
         Ok(report.send(Ok(())).ok().map(|()| core))
     });
     match started {
-        Ok(core) => core.map_or(Ok(()), |core| run_core(core, shared)),
+        Ok(core) => core.map_or(Ok(()), |core| core.run(shared)),
         Err(error) => report.send(Err(error)).or_else(|unsent| unsent.0),
     }
 }

@@ -297,11 +297,10 @@ impl Ports {
         })
     }
 
-    /// At most `count` connections of the port, from the index `first` on. A further call begins after the last index.
-    /// None if there is no such port.
-    pub fn connections(&self, port: PortId, first: usize, count: usize) -> Option<Vec<(usize, ConnectionInfo)>> {
-        let stack = &self.ports.get(port.0)?.stacked.borrow().stack;
-        Some(stack.connections(first).take(count).map(|(id, info)| (id.index(), info)).collect())
+    /// Shows at most `count` connections of the port with their indexes, in order from the index `first` on.
+    pub fn connections(&self, port: PortId, first: usize, count: usize, mut show: impl FnMut(usize, ConnectionInfo)) {
+        let stack = &self.ports[port.0].stacked.borrow().stack;
+        stack.connections(first).take(count).for_each(|(id, info)| show(id.index(), info));
     }
 }
 

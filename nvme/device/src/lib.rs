@@ -48,7 +48,7 @@ pub use medium::Medium;
 pub use memory::{MemoryDisk, MemoryNamespace};
 pub use open_error::DeviceOpenError;
 pub use recording::{CrashImage, CrashImages, ImageOptions, RecordedRun, Recorder, Recording};
-pub use registered::{ArenaError, arena_for};
+pub use registered::{ArenaError, arena_for, arena_registered_with};
 pub use sim::{FaultPlan, InjectedFault, Latency, Overlap, PerMillion, SimDisk, SimNamespace, SimOptions, Tear};
 pub use threaded::ThreadedNamespace;
 #[cfg(target_os = "linux")]

@@ -92,7 +92,19 @@ pub fn arena_for(
     owner: CoreId,
     size: ArenaSize,
 ) -> Result<Arena, ArenaError> {
-    let arena = Arena::for_device(owner, size, queue.dma()).map_err(ArenaError::Map)?;
+    let dma = queue.dma();
+    arena_registered_with(dma, queue, clock, owner, size)
+}
+
+/// As `arena_for`, for memory that a network card uses too. `dma` has to register it for the queue's device as well.
+pub fn arena_registered_with(
+    dma: Option<Arc<dyn Dma>>,
+    queue: &mut dyn Namespace,
+    clock: &mut dyn FnMut() -> Now,
+    owner: CoreId,
+    size: ArenaSize,
+) -> Result<Arena, ArenaError> {
+    let arena = Arena::for_device(owner, size, dma).map_err(ArenaError::Map)?;
     if queue.dma().is_some() {
         let [first, others @ ..] = queue.geometry().distant_blocks();
         for allocate in [Arena::try_allocate, Arena::allocate_oversized] {

@@ -92,7 +92,10 @@ impl Running {
         let file = fs::File::create(&log).expect("a log");
         let words: Vec<&str> = prefix.iter().copied().chain([env!("CARGO_BIN_EXE_pollux")]).collect();
         let mut command = Command::new(words[0]);
-        command.args(&words[1..]).arg("start").arg("--data").arg(data).arg("--listen").arg(format!("127.0.0.1:{port}"));
+        command.args(&words[1..]).arg("start").arg("--data").arg(data);
+        if !set.iter().any(|setting| setting.starts_with("listen=")) {
+            command.arg("--listen").arg(format!("127.0.0.1:{port}"));
+        }
         command.args(["--set", "size=\"256MiB\"", "--set", "lane_ring=\"8MiB\""]);
         if metrics != DEFAULT_METRICS_PORT {
             command.args(["--set", &format!("metrics=\"127.0.0.1:{metrics}\"")]);

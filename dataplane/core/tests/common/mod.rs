@@ -57,6 +57,8 @@ pub fn options(directory: &Path, ephemeral: bool, set: &[&str]) -> DataplaneOpti
         directory_id: Uuid(99),
         link: directory.join("link.sock"),
         counters: directory.join("counters"),
+        inspection: directory.join("ports.sock"),
+        ledgers: directory.to_owned(),
         seed: 7,
         log_lines_dropped: || 0,
     }
