@@ -151,11 +151,14 @@ fn the_log_and_the_metrics_show_the_link_and_a_duplicate_address() {
     assert_eq!(metric(&node, "port_link_losses_total"), 1);
     client.call(12, &MetadataRequest::default()).expect("the connection has outlived the loss of the link");
 
-    // The kernel takes the node's address, and announces it when its interface gets another MAC address.
+    // The kernel takes the node's address, and announces it when its interface gets another MAC address. It may have
+    // answered a probe of the node before, so both of its MAC addresses begin alike.
     namespace.inside(|| Ok(std::fs::write("/proc/sys/net/ipv4/conf/tap0/arp_notify", "1")?)).unwrap();
+    namespace.run("ip link set tap0 address 02:00:00:00:77:01").unwrap();
     namespace.run("ip address add 10.0.0.2/24 dev tap0").unwrap();
-    namespace.run("ip link set tap0 address 02:00:00:00:00:77").unwrap();
-    until("the conflict", || (lines("02:00:00:00:00:77") == 1).then_some(()));
+    namespace.run("ip link set tap0 address 02:00:00:00:77:02").unwrap();
+    until("the conflict", || (lines("other=02:00:00:00:77:") > 0).then_some(()));
+    assert!(metric(&node, "port_address_conflicts_total") > 0);
     assert!(node.stop().success());
 }
 

@@ -1,8 +1,9 @@
-//! MAC addresses, and the addresses of a connection.
+//! MAC addresses and VLANs, and the IP addresses that are derived from others.
 
 use std::fmt;
-use std::hash::{Hash, Hasher};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr};
+
+pub(crate) const ETHERTYPE_VLAN: u16 = 0x8100;
 
 /// The address of an Ethernet interface.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -46,35 +47,6 @@ impl fmt::Debug for Mac {
 pub fn solicited_node(address: Ipv6Addr) -> Ipv6Addr {
     let [.., a, b, c] = address.octets();
     Ipv6Addr::from([0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff, a, b, c])
-}
-
-/// The two addresses and two ports of a TCP connection. Both addresses have the same IP version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Flow {
-    pub local: SocketAddr,
-    pub remote: SocketAddr,
-}
-
-/// One call of the hasher. The derived implementation makes eight, and every received frame is looked up.
-impl Hash for Flow {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        let mut bytes = [0; 36];
-        bytes[..2].copy_from_slice(&self.local.port().to_le_bytes());
-        bytes[2..4].copy_from_slice(&self.remote.port().to_le_bytes());
-        let len = match (self.local.ip(), self.remote.ip()) {
-            (IpAddr::V4(local), IpAddr::V4(remote)) => {
-                bytes[4..8].copy_from_slice(&local.octets());
-                bytes[8..12].copy_from_slice(&remote.octets());
-                12
-            }
-            (local, remote) => {
-                bytes[4..20].copy_from_slice(&as_v6(local).octets());
-                bytes[20..].copy_from_slice(&as_v6(remote).octets());
-                36
-            }
-        };
-        state.write(&bytes[..len]);
-    }
 }
 
 pub(crate) fn as_v6(address: IpAddr) -> Ipv6Addr {

@@ -1,6 +1,6 @@
 //! ARP for IPv4 over Ethernet (RFC 826).
 
-use crate::address::Mac;
+use crate::address::{ETHERTYPE_VLAN, Mac};
 use std::net::Ipv4Addr;
 
 pub(crate) const ETHERTYPE_ARP: u16 = 0x0806;
@@ -35,7 +35,14 @@ impl Arp {
         })
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    /// The whole frame, from `sender_mac`.
+    pub fn frame(&self, destination: Mac, vlan: Option<u16>) -> Vec<u8> {
+        let tag = vlan.into_iter().flat_map(|id| [ETHERTYPE_VLAN, id]);
+        let types: Vec<u8> = tag.chain([ETHERTYPE_ARP]).flat_map(u16::to_be_bytes).collect();
+        [&destination.0[..], &self.sender_mac.0, &types, &self.encode()].concat()
+    }
+
+    fn encode(&self) -> Vec<u8> {
         let operation = [if self.is_request { REQUEST } else { REPLY }];
         let (sender, target) = (self.sender.octets(), self.target.octets());
         [&START[..], &operation, &self.sender_mac.0, &sender, &self.target_mac.0, &target].concat()

@@ -1,9 +1,8 @@
 //! Builds frames.
 
-use crate::address::{Mac, as_v6};
-use crate::arp::{Arp, ETHERTYPE_ARP};
+use crate::address::{ETHERTYPE_VLAN, Mac, as_v6};
 use crate::checksum::InternetChecksum;
-use crate::ethernet::{ETHERNET_HEADER, ETHERTYPE_VLAN, VLAN_TAG};
+use crate::ethernet::{ETHERNET_HEADER, VLAN_TAG};
 use crate::exchange::{OutgoingFrame, PayloadPiece, TcpOffload};
 use crate::icmp::{Icmp, NEIGHBOR_HOP_LIMIT};
 use crate::ip::{ETHERTYPE_IPV4, ETHERTYPE_IPV6, HOP_BY_HOP_OPTIONS, IPV4_HEADER, IPV6_HEADER, IpProtocol};
@@ -59,14 +58,6 @@ impl Headers {
         }
         headers.put(ethertype.to_be_bytes());
         headers
-    }
-}
-
-impl Arp {
-    /// The whole frame, from `sender_mac`.
-    pub fn frame(&self, destination: Mac, vlan: Option<u16>) -> Vec<u8> {
-        let headers = Headers::ethernet(self.sender_mac, destination, vlan, ETHERTYPE_ARP);
-        [&headers.bytes[..headers.len], &self.encode()].concat()
     }
 }
 

@@ -1,15 +1,13 @@
 //! Ethernet II frames, with at most one VLAN tag (IEEE 802.1Q).
 
-use crate::address::{Flow, Mac};
+use crate::address::{ETHERTYPE_VLAN, Mac};
 use crate::arp::{Arp, ETHERTYPE_ARP};
-use crate::ip::{ETHERTYPE_IPV4, ETHERTYPE_IPV6, IPV4_HEADER, IPV6_HEADER, IpPacket, IpProtocol, array_at, u16_at};
-use std::net::{IpAddr, SocketAddr};
+use crate::ip::{ETHERTYPE_IPV4, ETHERTYPE_IPV6, IpPacket};
 
 /// Bytes of the header without a VLAN tag.
 pub const ETHERNET_HEADER: usize = 14;
 /// Bytes that a VLAN tag adds to the header.
 pub const VLAN_TAG: usize = 4;
-pub(crate) const ETHERTYPE_VLAN: u16 = 0x8100;
 
 #[derive(Clone, Copy, Debug)]
 pub struct EthernetFrame<'a> {
@@ -49,24 +47,5 @@ impl EthernetFrame<'_> {
             _ => EthernetPayload::Other,
         };
         Some(EthernetFrame { destination: Mac(*destination), source: Mac(*source), vlan, payload })
-    }
-}
-
-impl Flow {
-    /// The connection of a frame that this node sends, from its headers alone. None unless the frame has a TCP segment.
-    /// The node's own segments have neither IP options nor extension headers.
-    pub fn of_sent(headers: &[u8]) -> Option<Flow> {
-        let is_tagged = u16_at(headers, ETHERNET_HEADER - 2)? == ETHERTYPE_VLAN;
-        let ip_at = ETHERNET_HEADER + if is_tagged { VLAN_TAG } else { 0 };
-        let ip = headers.get(ip_at..)?;
-        let (protocol, source, destination, tcp_at): (_, IpAddr, IpAddr, _) = match u16_at(headers, ip_at - 2)? {
-            ETHERTYPE_IPV4 => (*ip.get(9)?, array_at::<4>(ip, 12)?.into(), array_at::<4>(ip, 16)?.into(), IPV4_HEADER),
-            ETHERTYPE_IPV6 => (*ip.get(6)?, array_at::<16>(ip, 8)?.into(), array_at::<16>(ip, 24)?.into(), IPV6_HEADER),
-            _ => return None,
-        };
-        (IpProtocol(protocol) == IpProtocol::TCP).then_some(Flow {
-            local: SocketAddr::new(source, u16_at(ip, tcp_at)?),
-            remote: SocketAddr::new(destination, u16_at(ip, tcp_at + 2)?),
-        })
     }
 }

@@ -1,7 +1,8 @@
 //! The messages of ICMP (RFC 792), ICMPv6 (RFC 4443), Neighbor Discovery (RFC 4861) and Multicast Listener Discovery
 //! (RFC 3810) that a server needs.
 
-use crate::address::{Flow, Mac};
+use crate::address::Mac;
+use crate::flow::Flow;
 use crate::ip::{IPV6_HEADER, IpPacket, IpProtocol, array_at, u16_at, u32_at};
 use crate::sequence::Seq;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

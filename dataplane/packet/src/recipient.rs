@@ -1,7 +1,7 @@
 //! Which cores have to see a received frame.
 
-use crate::address::Flow;
 use crate::ethernet::{EthernetFrame, EthernetPayload};
+use crate::flow::Flow;
 use crate::icmp::Icmp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,8 @@
 //! The TCP header (RFC 9293, section 3.1) with the options of RFC 7323 and RFC 2018.
 
-use crate::address::Flow;
 use crate::ip::{IpPacket, IpProtocol, u16_at, u32_at};
 use crate::sequence::Seq;
 use std::fmt;
-use std::net::SocketAddr;
 use std::ops::BitOr;
 
 /// Bytes of a header without options.
@@ -226,16 +224,5 @@ impl<'a> TcpSegment<'a> {
     pub fn sequence_len(&self) -> u64 {
         let flags = self.header.flags;
         self.payload.len() as u64 + u64::from(flags.has(TcpFlags::SYN)) + u64::from(flags.has(TcpFlags::FIN))
-    }
-}
-
-impl Flow {
-    /// The connection of a received packet. None unless the packet is TCP.
-    #[inline]
-    pub fn of_received(packet: &IpPacket<'_>) -> Option<Flow> {
-        (packet.protocol == IpProtocol::TCP).then_some(Flow {
-            local: SocketAddr::new(packet.destination, u16_at(packet.payload, 2)?),
-            remote: SocketAddr::new(packet.source, u16_at(packet.payload, 0)?),
-        })
     }
 }
