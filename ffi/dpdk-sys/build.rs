@@ -9,7 +9,8 @@ fn main() {
     println!("cargo::rerun-if-changed=c");
     if cfg!(feature = "dpdk") && build().is_none() {
         let advice = if cfg!(feature = "static") {
-            "install DPDK v26.03 and SPDK v26.05 and set PKG_CONFIG_PATH (nvme/SPDK.md), or build without the feature `spdk`"
+            "install DPDK v26.03 and SPDK v26.05 and set PKG_CONFIG_PATH (nvme/SPDK.md), or build without the \
+             feature `spdk`"
         } else {
             "install libdpdk-dev (22.11 or later) or set PKG_CONFIG_PATH, or build without the feature `dpdk`"
         };

@@ -1,7 +1,7 @@
 //! A network port as one core sees it: bursts of frames in and out, the MTU, offloads, the state of the link, and which
 //! core owns a connection.
 //!
-//! `dataplane/net` joins a port and `dataplane/tcp`. `OpenPorts` opens the devices of a node, and `SimSegment` simulates
+//! `dataplane/net` joins a port and `dataplane/tcp`. `OpenPorts` opens the devices of a node. `SimSegment` simulates
 //! a network. This crate keeps no state of a connection. Invariants: a port gets the buffers of a burst back in the
 //! turn in which it gave them out, and a core sees only the segments of connections that it owns. Tests: `tests/`.
 #![forbid(unsafe_code)]

@@ -47,7 +47,7 @@ pub struct OpenPorts {
 }
 
 impl OpenPorts {
-    /// Opens each port with one queue pair for each core. Call this before any thread is pinned, and before SPDK starts.
+    /// Opens each port with one queue pair for each core. Call this before threads are pinned or SPDK starts.
     /// `drive` is the PCI address of the NVMe controller that SPDK will use: DPDK learns of all devices at once.
     pub fn open(ports: &[PortOptions], cores: usize, drive: Option<&str>) -> Result<OpenPorts, PortError> {
         let is_card = |options: &&PortOptions| matches!(Kind::of(&options.device), Kind::Dpdk(Driver::Pci(_)));

@@ -74,8 +74,8 @@ struct pd_offload {
 };
 
 /*
- * Finds the device `name`, or creates it from `arguments`. `interface` is the kernel's interface under a virtual device,
- * and NULL for a card.
+ * Finds the device `name`, or creates it from `arguments`. `interface` is the kernel's interface under a virtual
+ * device, and NULL for a card.
  */
 int pd_open(const char *name, const char *arguments, const char *interface, struct pd_device **device,
 	    struct pd_abilities *abilities);
@@ -104,8 +104,8 @@ int pd_register_thread(void);
 uint16_t pd_receive(struct pd_queue *queue, struct pd_received *frames, uint16_t count);
 void pd_release(struct pd_queue *queue);
 /*
- * Adds a frame to the next burst. It takes `buffers` buffers: one for each external part, and as few as possible for each
- * run of copied parts. `offload` may be NULL. Returns false, and takes nothing, if there is no room.
+ * Adds a frame to the next burst. It takes `buffers` buffers: one for each external part, and as few as possible for
+ * each run of copied parts. `offload` may be NULL. Returns false, and takes nothing, if there is no room.
  */
 bool pd_stage(struct pd_queue *queue, const struct pd_part *parts, uint16_t count, uint16_t buffers,
 	      const struct pd_offload *offload);

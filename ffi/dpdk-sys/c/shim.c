@@ -89,7 +89,8 @@ static int open_interface(struct pd_device *device, const char *interface)
 	if (device->socket < 0) {
 		return -errno;
 	}
-	return setsockopt(device->socket, SOL_PACKET, PACKET_ADD_MEMBERSHIP, &request, sizeof(request)) == 0 ? 0 : -errno;
+	int result = setsockopt(device->socket, SOL_PACKET, PACKET_ADD_MEMBERSHIP, &request, sizeof(request));
+	return result == 0 ? 0 : -errno;
 }
 
 static int find_port(struct pd_device *device, const char *name, const char *arguments)
@@ -199,10 +200,11 @@ static int set_up_rings(const struct pd_device *device, const struct pd_queue *q
 	int node = queue->pool->socket_id;
 
 	int result = rte_eth_dev_adjust_nb_rx_tx_desc(device->port, &receive, &transmit);
-	if (result != 0 || (result = rte_eth_rx_queue_setup(device->port, queue->index, receive, node, NULL, queue->pool))) {
+	if (result != 0 ||
+	    (result = rte_eth_rx_queue_setup(device->port, queue->index, receive, node, NULL, queue->pool)) != 0) {
 		return result;
 	}
-	/* A driver frees sent frames when fewer descriptors than this are free. So each burst frees what is finished. */
+	/* A driver frees sent frames when fewer descriptors than this are free: so in each burst. */
 	config.tx_free_thresh = transmit - RTE_MAX(config.tx_rs_thresh, FREE_THRESHOLD_GAP);
 	if (rte_eth_tx_queue_setup(device->port, queue->index, transmit, node, &config) == 0) {
 		return 0;
@@ -314,7 +316,8 @@ uint16_t pd_receive(struct pd_queue *queue, struct pd_received *frames, uint16_t
 		const struct rte_mbuf *buffer = queue->received[index];
 		const struct rte_ether_hdr *header = rte_pktmbuf_mtod(buffer, const struct rte_ether_hdr *);
 		/* af_packet also shows what the kernel sends through the interface. */
-		if (buffer->data_len < sizeof(*header) || memcmp(&header->src_addr, &queue->mac, sizeof(queue->mac)) == 0) {
+		if (buffer->data_len < sizeof(*header) ||
+		    memcmp(&header->src_addr, &queue->mac, sizeof(queue->mac)) == 0) {
 			continue;
 		}
 		/* RTE_MBUF_F_RX_L4_CKSUM_NONE has this bit too: the field is incomplete, but the bytes are intact. */
@@ -367,7 +370,8 @@ static uint32_t fill(struct pd_queue *queue, struct rte_mbuf **next, const struc
 			struct rte_mbuf_ext_shared_info *shared = &queue->externals[part->token].shared;
 			buffer = *next++;
 			rte_mbuf_ext_refcnt_set(shared, 1);
-			rte_pktmbuf_attach_extbuf(buffer, (void *)part->bytes, (uintptr_t)part->bytes, part->len, shared);
+			void *bytes = (void *)part->bytes;
+			rte_pktmbuf_attach_extbuf(buffer, bytes, (uintptr_t)bytes, part->len, shared);
 			buffer->data_len = part->len;
 			room = 0;
 			continue;

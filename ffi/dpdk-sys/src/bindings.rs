@@ -3,6 +3,8 @@
 pub const PD_BURST: u32 = 64;
 pub const PD_EXTERNAL_MAX: u32 = 1024;
 pub const PD_COPY: u32 = 65535;
+pub const PD_KEY_MAX: u32 = 255;
+pub const PD_TABLE_MAX: u32 = 4096;
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct pd_device {
@@ -41,15 +43,6 @@ pub struct pd_rss {
     pub table: [u16; 4096usize],
     pub table_len: u16,
 }
-impl Default for pd_rss {
-    fn default() -> Self {
-        let mut s = ::std::mem::MaybeUninit::<Self>::uninit();
-        unsafe {
-            ::std::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
-            s.assume_init()
-        }
-    }
-}
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct pd_received {
@@ -57,30 +50,12 @@ pub struct pd_received {
     pub len: u16,
     pub is_checked: bool,
 }
-impl Default for pd_received {
-    fn default() -> Self {
-        let mut s = ::std::mem::MaybeUninit::<Self>::uninit();
-        unsafe {
-            ::std::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
-            s.assume_init()
-        }
-    }
-}
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct pd_part {
     pub bytes: *const u8,
     pub len: u16,
     pub token: u16,
-}
-impl Default for pd_part {
-    fn default() -> Self {
-        let mut s = ::std::mem::MaybeUninit::<Self>::uninit();
-        unsafe {
-            ::std::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
-            s.assume_init()
-        }
-    }
 }
 #[repr(C)]
 #[derive(Debug, Default, Copy, Clone)]

@@ -1,34 +1,16 @@
 //! Opens and starts an Ethernet device.
 
-use crate::bindings::{pd_abilities, pd_device, pd_rss, pd_setup};
+use crate::bindings::{PD_KEY_MAX, PD_TABLE_MAX, pd_abilities, pd_device, pd_rss, pd_setup};
 use crate::eal::Eal;
+use crate::error::{DpdkError, check};
 use crate::queue::IdleQueue;
-use std::ffi::{CStr, CString, c_int};
+use std::ffi::{CStr, CString};
 use std::io;
 use std::ptr::{NonNull, null, null_mut};
 use std::sync::Mutex;
 
-#[derive(Debug, thiserror::Error)]
-#[error("DPDK could not {step}: {error}")]
-pub struct DpdkError {
-    step: String,
-    error: io::Error,
-}
-
-impl DpdkError {
-    pub fn kind(&self) -> io::ErrorKind {
-        self.error.kind()
-    }
-}
-
-/// Translates what a function of the header returns.
-pub(crate) fn check(result: c_int, step: &str) -> Result<usize, DpdkError> {
-    usize::try_from(result)
-        .map_err(|_| DpdkError { step: step.to_owned(), error: io::Error::from_raw_os_error(-result) })
-}
-
 fn c_string(text: &str) -> Result<CString, DpdkError> {
-    CString::new(text).map_err(|error| DpdkError { step: "read the name".to_owned(), error: error.into() })
+    CString::new(text).map_err(|error| DpdkError::new("read the name", error))
 }
 
 /// The MTU of an interface of the kernel.
@@ -46,8 +28,8 @@ pub struct StoppedDevice {
 }
 
 impl StoppedDevice {
-    /// `arguments` are DPDK's device arguments, which begin with the name. `interface` is the kernel's interface under a
-    /// virtual device. A process can open each device only once.
+    /// `arguments` are DPDK's device arguments, which begin with the name. `interface` is the kernel's interface under
+    /// a virtual device. A process can open each device only once.
     pub fn open(_: Eal, arguments: &str, interface: Option<&str>) -> Result<StoppedDevice, DpdkError> {
         static OPENED: Mutex<Vec<CString>> = Mutex::new(Vec::new());
         let step = "open the device";
@@ -55,7 +37,7 @@ impl StoppedDevice {
         let (arguments, interface) = (c_string(arguments)?, interface.map(c_string).transpose()?);
         let mut opened = OPENED.lock().expect("nothing panics with this lock");
         if opened.contains(&name) {
-            return Err(DpdkError { step: step.to_owned(), error: io::ErrorKind::ResourceBusy.into() });
+            return Err(DpdkError::new(step, io::ErrorKind::ResourceBusy));
         }
         let (mut raw, mut abilities) = (null_mut(), pd_abilities::default());
         let interface = interface.as_deref().map_or(null(), CStr::as_ptr);
@@ -93,7 +75,8 @@ unsafe impl Sync for EthernetDevice {}
 impl EthernetDevice {
     /// The key and the table of receive side scaling. None if the device does not use it, or does not tell them.
     pub fn rss(self) -> Option<(Vec<u8>, Vec<u16>)> {
-        let mut rss = pd_rss::default();
+        let mut rss =
+            pd_rss { key: [0; PD_KEY_MAX as usize], key_len: 0, table: [0; PD_TABLE_MAX as usize], table_len: 0 };
         // SAFETY: the device is valid, and the function writes only the struct.
         let result = unsafe { call!(pd_read_rss(self.raw(), &mut rss)) };
         (result == 0).then(|| (rss.key[..rss.key_len.into()].to_vec(), rss.table[..rss.table_len.into()].to_vec()))

@@ -22,11 +22,13 @@ macro_rules! call {
 mod bindings;
 mod device;
 mod eal;
+mod error;
 mod memory;
 mod queue;
 
 pub use bindings::{pd_abilities as EthernetAbilities, pd_setup as EthernetSetup};
-pub use device::{DpdkError, EthernetDevice, StoppedDevice, interface_mtu};
+pub use device::{EthernetDevice, StoppedDevice, interface_mtu};
 pub use eal::{Eal, EalError};
+pub use error::DpdkError;
 pub use memory::CardMemory;
 pub use queue::{EthernetQueue, ExternalPieces, IdleQueue};

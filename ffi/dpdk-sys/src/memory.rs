@@ -1,6 +1,7 @@
 //! The memory from which the cards send without a copy.
 
-use crate::device::{DpdkError, EthernetDevice, check};
+use crate::device::EthernetDevice;
+use crate::error::{DpdkError, check};
 use arena::Dma;
 use std::io;
 use std::ops::Range;
@@ -110,8 +111,7 @@ impl Dma for DriveAndCards {
     fn register(&self, addresses: Range<usize>) -> io::Result<()> {
         self.drive.as_ref().map_or(Ok(()), |drive| drive.register(addresses.clone()))?;
         if let Err(error) = self.cards.add(&addresses) {
-            let bytes = addresses.len();
-            tracing::warn!(bytes, %error, "the network card cannot read a region, so its records are copied; check `ulimit -l`");
+            tracing::warn!(%error, "the network card cannot read memory, so records are copied; raise `ulimit -l`");
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! A queue pair of an Ethernet device, and the references to payload that its card may still read.
 
 use crate::bindings::{PD_BURST, PD_COPY, PD_EXTERNAL_MAX, pd_offload, pd_part, pd_queue, pd_received};
-use crate::device::{DpdkError, check};
+use crate::error::{DpdkError, check};
 use arena::BufferRef;
 use packet::{Burst, OutgoingFrame, PayloadPiece, ReceivedFrame};
 use std::ptr::{NonNull, null};
@@ -64,7 +64,7 @@ impl IdleQueue {
         Ok(EthernetQueue {
             raw: self.raw,
             buffer_bytes: self.buffer_bytes.into(),
-            received: [pd_received::default(); PD_BURST as usize],
+            received: [pd_received { bytes: null(), len: 0, is_checked: false }; PD_BURST as usize],
             count: 0,
             parts: Vec::with_capacity(1 + OutgoingFrame::PIECES_MAX),
             held: vec![None; PD_EXTERNAL_MAX as usize],

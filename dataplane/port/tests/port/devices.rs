@@ -103,7 +103,9 @@ impl Connection<'_> {
         let mut segments = Vec::new();
         for (index, port) in self.ports.iter_mut().enumerate() {
             for (header, payload) in burst(&mut **port, NOW).iter().filter_map(segment) {
-                if header.destination_port == self.header.source_port {
+                if (header.source_port, header.destination_port)
+                    == (self.header.destination_port, self.header.source_port)
+                {
                     assert_eq!(index, self.owner);
                     segments.push((header, payload.to_vec()));
                 }
@@ -113,7 +115,7 @@ impl Connection<'_> {
     }
 }
 
-/// Connects to the kernel, and sends four frames of payload in each direction. Returns the longest payload that arrived.
+/// Connects to the kernel, and sends four frames of payload each way. Returns the longest payload that arrived.
 fn converse(ports: &mut [Box<dyn Port>], arena: &Arena, (kernel, ours): (&str, &str), source_port: u16) -> usize {
     let (facts, listener) = (ports[0].facts(), TcpListener::bind((kernel, 0)).unwrap());
     let envelope = envelope((facts.mac, ours), (KERNEL_MAC, kernel));
