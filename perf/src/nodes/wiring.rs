@@ -69,7 +69,7 @@ impl WiringArguments {
 
 impl WiringOptions {
     /// What `--over` has chosen for the whole program.
-    pub(super) fn of_program() -> Option<WiringOptions> {
+    pub fn of_program() -> Option<WiringOptions> {
         OF_PROGRAM.get().copied()
     }
 }
@@ -171,7 +171,7 @@ impl Wiring {
     }
 
     /// The settings of Pollux that put these listeners on the link.
-    pub(super) fn settings(&self, listeners: &[&str]) -> Vec<String> {
+    pub fn settings(&self, listeners: &[&str]) -> Vec<String> {
         if !self.is_port() {
             return Vec::new();
         }

@@ -20,7 +20,8 @@ use std::time::Duration;
 enum TestedBroker {
     Kafka,
     Pollux,
-    /// Pollux with SPDK in QEMU, on an emulated NVMe controller behind an IOMMU. Each round kills the whole guest
+    /// Pollux with SPDK in QEMU, on an emulated NVMe controller behind an IOMMU. Each round kills the whole guest.
+    /// With `--over tap`, it serves its clients through a virtio-net card on vfio-pci
     Guest,
 }
 
@@ -143,7 +144,9 @@ fn run(arguments: &Arguments) -> Result<()> {
         return kafka.stop();
     }
     if arguments.against == TestedBroker::Guest {
-        return crash::run(&mut Guest::start_new(&options)?, &plan);
+        let mut guest = Guest::start_new(&options)?;
+        crash::run(&mut guest, &plan)?;
+        return guest.check_card();
     }
     let mut pollux = Pollux::start_new(&options)?;
     crash::run(&mut pollux, &plan)?;
