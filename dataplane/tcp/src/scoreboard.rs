@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-/// With this many ranges, the connection sends nothing new, and SACK blocks cut no range in two. So a peer cannot make
-/// an acknowledgment expensive.
+/// With this many ranges, the connection sends nothing new, SACK blocks cut no range in two, and neighboring
+/// retransmissions become one range. So a peer cannot make an acknowledgment expensive.
 const RANGES_MAX: usize = 1024;
 /// Room for this many ranges stays allocated when all are acknowledged.
 const RANGES_KEPT: usize = 8;
@@ -118,6 +118,12 @@ impl Scoreboard {
         self.set_fate(index, Fate::InFlight);
         let range = &mut self.ranges[index];
         (range.at, range.round, range.is_retransmitted) = (now, self.round, true);
+        let is_in_flight_again = |range: &Sent| range.fate == Fate::InFlight && range.is_retransmitted;
+        if self.is_full() && index > 0 && is_in_flight_again(&self.ranges[index - 1]) {
+            // The later time counts for both, so a loss may be found later, but never too early.
+            self.ranges[index].start = self.ranges[index - 1].start;
+            self.ranges.remove(index - 1);
+        }
     }
 
     /// The first range that waits to be sent again.
@@ -318,5 +324,17 @@ mod tests {
         assert!(board.ranges.len() <= RANGES_MAX + 1);
         board.on_ack(millis(2), 100_000, &[], Duration::ZERO);
         assert_eq!((board.pipe(), board.sacked_bytes(), board.ranges.capacity()), (0, 0, RANGES_KEPT));
+    }
+
+    #[test]
+    fn retransmissions_of_tiny_segments_cannot_grow_the_scoreboard_without_limit() {
+        let mut board = sent(500_000);
+        board.lose_all();
+        while let Some(lost) = board.first_lost() {
+            board.begin_round();
+            board.on_retransmitted(millis(1), lost.start..lost.start + 100);
+            assert!(board.ranges.len() <= RANGES_MAX + 1);
+        }
+        assert_eq!(board.pipe(), 500_000);
     }
 }
