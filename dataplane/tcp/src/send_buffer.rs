@@ -136,6 +136,25 @@ impl SendBuffer {
             self.copy_at = None;
             self.short.shrink_to(SHORT_BYTES_KEPT);
             self.pieces.shrink_to(PIECES_KEPT);
+        } else if self.copy_at.is_none() {
+            self.free_acknowledged();
+        }
+    }
+
+    /// Frees memory of which most is acknowledged. The send budget counts only unacknowledged bytes, and a peer can
+    /// withhold its last acknowledgment for ever. While shared pieces are not late, this waits for `copy_late`.
+    fn free_acknowledged(&mut self) {
+        if let Some(Piece { positions, bytes: Bytes::Late(copy) }) = self.pieces.front_mut() {
+            let acknowledged = (self.positions.start - positions.start) as usize;
+            if 2 * acknowledged >= copy.len() {
+                (positions.start, *copy) = (self.positions.start, copy[acknowledged..].into());
+            }
+        }
+        if self.short.capacity() > 4 * self.short.len().max(SHORT_BYTES_KEPT) {
+            self.short.shrink_to(2 * self.short.len());
+        }
+        if self.pieces.capacity() > 4 * self.pieces.len().max(PIECES_KEPT) {
+            self.pieces.shrink_to(2 * self.pieces.len());
         }
     }
 
@@ -161,6 +180,7 @@ impl SendBuffer {
             copied += copy.len();
             (positions.start, *bytes) = (positions.start + acknowledged, Bytes::Late(copy));
         }
+        self.free_acknowledged();
         copied
     }
 }
@@ -207,5 +227,22 @@ mod tests {
             assert_eq!(unacknowledged(&buffer), model);
             assert!(buffer.short.len() <= 2 * model.len());
         }
+    }
+
+    #[test]
+    fn a_peer_that_withholds_the_last_acknowledgment_holds_little_memory() {
+        let (arena, bytes) = (Arena::heap(CoreId(0), 4 << 20), Vec::from_iter((0..1 << 20).map(|at: u32| at as u8)));
+        let mut buffers: [SendBuffer; 3] = Default::default();
+        buffers[0].push_copy(&bytes);
+        buffers[1].push(Monotonic::ZERO, arena.copy(&bytes).unwrap());
+        bytes.chunks(256).for_each(|part| buffers[2].push(Monotonic::ZERO, BufferRef::from_vec(part.to_vec())));
+        let heap_bytes = buffers.map(|mut buffer| {
+            while buffer.copy_late(Monotonic::ZERO + COPY_AFTER) > 0 {}
+            (0..buffer.end()).step_by(1024).for_each(|position| buffer.acknowledge(position + 1000));
+            assert_eq!(unacknowledged(&buffer), bytes[bytes.len() - 24..]);
+            let late = if let Bytes::Late(copy) = &buffer.pieces[0].bytes { copy.len() } else { 0 };
+            late + buffer.short.capacity() + buffer.pieces.capacity() * size_of::<Piece>()
+        });
+        assert!(heap_bytes.iter().all(|bytes| *bytes < 8 << 10), "{heap_bytes:?}");
     }
 }
