@@ -15,6 +15,8 @@ const RETRIES_MAX: u8 = 15;
 /// Segments that a connection may have unacknowledged when the budget is used up. So peers that never acknowledge slow
 /// the others down, but cannot stop them.
 const SEGMENTS_WITHOUT_BUDGET: u64 = 4;
+/// Segments that the sender takes before it has sent them. So a peer with a tiny MSS cannot make one turn long.
+const UNSENT_SEGMENTS_MAX: u64 = 4096;
 
 /// What a timer of the sender has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,7 +126,8 @@ impl Sender {
     pub(crate) fn room(&mut self, now: Monotonic, waiting: u64, budget: u64) -> u64 {
         self.recovery.before_new_data(now);
         let (board, held) = (self.recovery.board(), self.buffer.len());
-        let by_network = self.recovery.allowance().saturating_sub(board.lost_bytes() + self.unsent());
+        let allowance = self.recovery.allowance().min(UNSENT_SEGMENTS_MAX * self.recovery.mss());
+        let by_network = allowance.saturating_sub(board.lost_bytes() + self.unsent());
         let by_peer = self.window_end.saturating_sub(self.buffer.end());
         let by_budget = budget.max((SEGMENTS_WITHOUT_BUDGET * self.recovery.mss()).saturating_sub(held));
         let by_memory = if board.is_full() { 0 } else { self.capacity.saturating_sub(held).min(by_budget) };
@@ -278,5 +281,31 @@ impl Sender {
         };
         self.retries += 1;
         if self.retries > RETRIES_MAX { SenderTimer::GaveUp } else { found }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::congestion::Congestion;
+    use crate::round_trip::RoundTrip;
+    use base::CongestionControl;
+
+    #[test]
+    fn a_peer_with_a_tiny_mss_and_wide_windows_gets_a_limited_number_of_frames_in_one_turn() {
+        let (now, mss, wide) = (Monotonic::ZERO, 76, 4 << 20);
+        let congestion = Congestion::new(CongestionControl::Cubic, wide, false);
+        let mut sender = Sender::new(LossRecovery::new(congestion, RoundTrip::default(), mss, true), wide, wide);
+        for _ in 0..2 {
+            while let room @ 1.. = sender.room(now, wide, wide) {
+                sender.push_copy(&vec![0; room as usize]);
+            }
+            let mut frames = 0;
+            sender.transmit(now, 1, |_, _, _| {
+                frames += 1;
+                true
+            });
+            assert!((1..=4096).contains(&frames) && sender.is_writable(), "{frames}");
+        }
     }
 }
