@@ -281,6 +281,13 @@ impl LossRecovery {
         }
     }
 
+    /// The peer has dropped what the timer has sent into its closed window. The next timeout may be two minutes away.
+    pub(crate) fn on_window_opened(&mut self) {
+        if matches!(self.phase, Phase::AfterTimeout) {
+            self.board.lose_all();
+        }
+    }
+
     /// Without SACK, each duplicate acknowledgment stands for one segment. Returns the bytes that count as delivered.
     fn count_duplicates(&mut self, is_duplicate: bool, advance: u64) -> u64 {
         if is_duplicate && self.flight() > 0 {

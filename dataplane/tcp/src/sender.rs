@@ -172,7 +172,7 @@ impl Sender {
 
     /// `window` is the peer's window in bytes, unless an earlier segment has brought a newer one.
     pub(crate) fn on_ack(&mut self, now: Monotonic, mut ack: Ack<'_>, window: Option<u64>) {
-        let before = self.outstanding();
+        let (before, was_closed) = (self.outstanding(), self.window() == 0);
         if let Some(window) = window {
             ack.is_bare &= window == self.window() && window > 0;
             (self.window_end, self.window_max) = (ack.cumulative + window, self.window_max.max(window));
@@ -185,6 +185,9 @@ impl Sender {
         if !before.is_empty() || ack.is_bare || ack.received_twice.is_some() {
             self.recovery.on_ack(now, &ack);
             self.buffer.acknowledge(ack.cumulative);
+            if was_closed && self.window() > 0 {
+                self.recovery.on_window_opened();
+            }
         }
     }
 
