@@ -105,7 +105,8 @@ impl Connection {
         let is_syn = last.flags.has(TcpFlags::SYN);
         let window = u64::from(last.window) << if is_syn { 0 } else { numbering.send_scale };
         let capacity = (options.receive_buffer as u64).min(u64::from(u16::MAX) << numbering.receive_scale);
-        let mut receiver = Receiver::new(capacity, initial_window(options).into(), mss, local.has_sack);
+        let mut receiver =
+            Receiver::new(capacity, initial_window(options).into(), mss, numbering.receive_scale, local.has_sack);
         if is_syn {
             receiver.ack_now();
         }

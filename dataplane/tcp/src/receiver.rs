@@ -24,6 +24,8 @@ pub(crate) struct Receiver {
     capacity: u64,
     /// Payload bytes of the longest segment that the peer can send.
     mss: u64,
+    /// A header has the window without so many low bits.
+    scale: u8,
     has_sack: bool,
     /// All bytes before this position have arrived.
     next: u64,
@@ -48,11 +50,12 @@ pub(crate) struct Receiver {
 
 impl Receiver {
     /// `window` is the one that the handshake has offered.
-    pub(crate) fn new(capacity: u64, window: u64, mss: u64, has_sack: bool) -> Receiver {
+    pub(crate) fn new(capacity: u64, window: u64, mss: u64, scale: u8, has_sack: bool) -> Receiver {
         Receiver {
             buffer: ReceiveBuffer::default(),
             capacity,
             mss,
+            scale,
             has_sack,
             next: 0,
             ranges: Vec::new(),
@@ -203,7 +206,8 @@ impl Receiver {
     /// peer's window at least doubles by that.
     pub(crate) fn open_window(&mut self, budget: &PageBudget) {
         let unread = self.unread();
-        let least = if unread == 0 { SEGMENTS_WITHOUT_BUDGET * self.mss } else { 0 };
+        let least =
+            if unread == 0 { (SEGMENTS_WITHOUT_BUDGET * self.mss).max(self.mss + (1 << self.scale)) } else { 0 };
         let end = self.next + self.capacity.saturating_sub(unread).min(least.max(budget.free() as u64));
         // Avoidance of the silly window syndrome (RFC 9293, section 3.8.6.2.2).
         let step = self.mss.min(self.capacity / 2);
@@ -218,9 +222,9 @@ impl Receiver {
         }
     }
 
-    /// The window to tell the peer.
+    /// The window to tell the peer, rounded down as the peer will see it.
     pub(crate) fn open(&self) -> u64 {
-        if self.is_starved { 0 } else { self.window_end.saturating_sub(self.next) }
+        if self.is_starved { 0 } else { self.window_end.saturating_sub(self.next) >> self.scale << self.scale }
     }
 
     /// The blocks for the next acknowledgment.
