@@ -134,6 +134,11 @@ impl Connection {
         matches!(self.phase, Phase::Closed(_))
     }
 
+    /// The peer has acknowledged this end's FIN.
+    pub(crate) fn has_delivered_all(&self) -> bool {
+        self.sender.is_fin_acknowledged()
+    }
+
     /// Bytes that count towards the send budget.
     pub(crate) fn held(&self) -> u64 {
         self.sender.held()

@@ -12,6 +12,9 @@ use std::io::ErrorKind;
 /// Connections without an owner that a stack keeps, most of them in TIME-WAIT. Each takes about 1 KiB. Further ones end
 /// at once.
 const ORPHANS_MAX: usize = 16_384;
+/// Above this number of them, one that has delivered everything does not wait in FIN-WAIT-2 or TIME-WAIT. That leaves
+/// room for those that still have a response to deliver.
+const WAITING_ORPHANS_MAX: usize = 12_288;
 
 /// The transmission control block.
 #[derive(Debug)]
@@ -50,6 +53,10 @@ impl Entry {
             Tcb::Connection(connection) => connection.is_closed(),
             Tcb::Failed(_) => true,
         }
+    }
+
+    fn has_delivered_all(&self) -> bool {
+        matches!(&self.tcb, Tcb::Connection(connection) if connection.has_delivered_all())
     }
 
     fn deadline(&self) -> Option<Monotonic> {
@@ -196,7 +203,8 @@ impl ConnectionTable {
                 // The others come first next time, so a full port starves nobody.
                 return self.active.push_back(id);
             }
-            if row.entry.holder == Holder::Nobody && row.entry.has_ended() {
+            let makes_room = self.orphans > WAITING_ORPHANS_MAX && row.entry.has_delivered_all();
+            if row.entry.holder == Holder::Nobody && (row.entry.has_ended() || makes_room) {
                 let row = self.rows.remove(id.0).expect("it was just served");
                 row.timer.inspect(|(token, _)| _ = self.timers.cancel(*token));
                 self.orphans -= usize::from(row.is_orphan);

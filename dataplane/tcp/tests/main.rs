@@ -1,4 +1,5 @@
 //! The tests of `dataplane/tcp`, in one executable, because linking each takes longer than running it.
 
+mod exhaustion;
 mod script;
 mod transfer;
