@@ -376,7 +376,7 @@ impl Connection {
 
     pub(crate) fn news(&self) -> ConnectionNews {
         let (over, peer_finished) = (self.phase != Phase::Open, self.receiver.is_finished());
-        let readable = self.receiver.unread() > 0 || peer_finished || over;
+        let readable = self.receiver.waits_for_read() || peer_finished || over;
         ConnectionNews { readable, writable: self.sender.is_writable() || over, peer_finished, over }
     }
 

@@ -89,6 +89,11 @@ impl Receiver {
         self.next - self.buffer.start()
     }
 
+    /// There are unread bytes, or the window is closed until the owner tries to read.
+    pub(crate) fn waits_for_read(&self) -> bool {
+        self.unread() > 0 || self.is_starved
+    }
+
     /// The window that the peer was told last.
     pub(crate) fn window(&self) -> u64 {
         self.told.end.saturating_sub(self.next)

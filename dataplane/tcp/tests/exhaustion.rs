@@ -3,7 +3,7 @@
 use arena::Arena;
 use base::{CongestionControl, CoreId, Monotonic};
 use packet::{Flow, Mac, Offloads};
-use pollux_tcp::{ConnectionId, Stack, StackOptions};
+use pollux_tcp::{ConnectionId, Stack, StackEvent, StackOptions};
 use std::net::SocketAddr;
 
 const NOW: Monotonic = Monotonic::ZERO;
@@ -92,4 +92,22 @@ fn many_connections_in_time_wait_or_fin_wait_2_do_not_cost_a_client_its_last_res
         }
     }
     assert!(link.server.counts().connections <= 16_384);
+}
+
+#[test]
+fn a_window_that_closed_for_lack_of_memory_before_the_accept_opens_after_it() {
+    let mut link = Link::new(0);
+    let client = link.connect(1);
+    write(&mut link.client, client, b"request");
+    link.settle();
+    let window = |link: &Link| link.client.connections(0).next().unwrap().1.send_window;
+    assert_eq!(window(&link), 0);
+    let server = link.accept();
+    while let Some(event) = link.server.next_event() {
+        if matches!(event, StackEvent::News(_, news) if news.readable) {
+            link.server.receive(server, NO_BURST, &mut [0; 8]).unwrap_err();
+        }
+    }
+    link.settle();
+    assert!(window(&link) > 0);
 }
