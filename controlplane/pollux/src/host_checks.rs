@@ -15,8 +15,10 @@ const HUGEPAGE_COUNTS: &str = "hugepages/hugepages-2048kB";
 /// (nvme/SPDK.md).
 const NODE_BYTES: u64 = 64 << 20;
 const CORE_BYTES: u64 = 100 << 20;
-/// The frame buffers of one queue pair.
-const QUEUE_BYTES: u64 = 32 << 20;
+/// The queue pair of a card has so many frame buffers. Each has at least 2 KiB, and DPDK's header.
+const QUEUE_BUFFERS: u64 = 4096;
+const BUFFER_MIN: u64 = 2048;
+const BUFFER_HEADER: u64 = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Severity {
@@ -105,10 +107,11 @@ impl HostChecks<'_> {
             Cores::Count(count) => count.into(),
             Cores::Cpus(ref cpus) => cpus.len(),
         };
-        let (network, ports) = (&self.config.network, self.config.ports.len() as u64);
+        let (network, ports) = (&self.config.network, &self.config.ports);
+        let buffers = ports.iter().map(|port| QUEUE_BUFFERS * (BUFFER_MIN.max(port.mtu.into()) + BUFFER_HEADER));
         let request = self.config.broker.value("socket.request.max.bytes").and_then(settings::Value::as_integer);
-        let of_core = CORE_BYTES + request.map_or(0, i64::unsigned_abs) + ports * QUEUE_BYTES;
-        let sent = if ports > 0 { network.unacknowledged_budget } else { 0 };
+        let of_core = CORE_BYTES + request.map_or(0, i64::unsigned_abs) + buffers.sum::<u64>();
+        let sent = if ports.is_empty() { 0 } else { network.unacknowledged_budget };
         let budgets = [network.receive_budget, network.copy_out_window, network.tail_cache, network.read_cache, sent];
         budgets.into_iter().fold(NODE_BYTES + of_core * cores as u64, u64::saturating_add).div_ceil(HUGEPAGE)
     }
@@ -326,7 +329,7 @@ mod tests {
     fn each_fault_of_the_host_gets_one_finding_with_its_remedy() {
         let governor = "sys/devices/system/cpu/cpu6/cpufreq/scaling_governor";
         for (file, start, remedy) in [
-            ((PAGES, "52"), "PROBLEM hugepages", "vm.nr_hugepages=1300"),
+            ((PAGES, "52"), "PROBLEM hugepages", "vm.nr_hugepages=1278"),
             (("sys/class/iommu/dmar0", "-"), "PROBLEM IOMMU", "intel_iommu=on"),
             (("CARD/class", "-"), "PROBLEM vfio", "lspci -D"),
             (("CARD/driver", ">../ice"), "PROBLEM vfio", "driverctl set-override 0000:3b:00.0 vfio-pci"),
