@@ -1,7 +1,6 @@
 //! Creates and deletes many topics while processes are killed. A topic whose creation was acknowledged must exist and
 //! accept a record. A topic whose deletion was acknowledged must be gone.
 
-use super::probing;
 use crate::Result;
 use base::WallMillis;
 use batch::BatchBuilder;
@@ -171,7 +170,7 @@ fn attempt(
 ) -> Result<()> {
     let until = Instant::now() + STUCK;
     loop {
-        let end = probing::connect(address, ANSWER).map_err(End::from).and_then(|mut connection| act(&mut connection));
+        let end = Connection::open(address, ANSWER).map_err(End::from).and_then(|mut connection| act(&mut connection));
         match end {
             Ok(()) => return Ok(()),
             Err(End::Again(reason)) if Instant::now() >= until => return Err(format!("{what}: {reason}").into()),

@@ -6,7 +6,6 @@
 pub mod bulk;
 pub mod check;
 pub mod places;
-mod probing;
 pub mod reader;
 pub mod value;
 pub mod writer;

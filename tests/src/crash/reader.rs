@@ -1,9 +1,8 @@
 //! A consumer that always reads the newest records of the first partition, and counts errors and interruptions.
 
 use super::check::log_start;
-use super::probing;
 use crate::Result;
-use perf::client::{CallError, fetch_request};
+use perf::client::{CallError, Connection, fetch_request};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -78,7 +77,7 @@ fn read(
     offset: &mut i64,
     last: &mut Instant,
 ) -> std::result::Result<(), CallError> {
-    let mut connection = probing::connect(address, ANSWER)?;
+    let mut connection = Connection::open(address, ANSWER)?;
     while !shared.stop.load(Ordering::Acquire) {
         let request = fetch_request(topic, 0, *offset, 1 << 20, Duration::from_millis(50));
         let answer = connection.call(FETCH_VERSION, &request)?;

@@ -2,7 +2,6 @@
 //! acknowledged.
 
 use super::places::{WriteSpeed, WrittenPartition};
-use super::probing;
 use super::value::value_of;
 use crate::Result;
 use base::{ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
@@ -234,7 +233,7 @@ impl Writer {
     }
 
     fn work(&mut self) -> std::result::Result<(), End> {
-        let mut connection = probing::connect(self.address, ANSWER)?;
+        let mut connection = Connection::open(self.address, ANSWER)?;
         let producer = self.producer_id(&mut connection)?;
         let mut correlations = VecDeque::new();
         for sent in &self.unacknowledged {
