@@ -1,7 +1,6 @@
 //! Network namespaces without a name. The kernel removes one, with its interfaces and rules, when its last user ends.
 //! So nothing is left behind, even after `kill -9`.
 
-use super::broker::NODE_PATIENCE;
 use super::error::Result;
 use super::process;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -9,6 +8,10 @@ use std::fs::File;
 use std::io::Read;
 use std::os::fd::{AsFd, AsRawFd};
 use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// Time for one command, on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub struct NetworkNamespace {
@@ -53,7 +56,7 @@ impl NetworkNamespace {
     pub fn run(&self, line: &str) -> Result<String> {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net={}", self.path())).args(line.split_whitespace());
-        let finished = process::run(command, line, b"", NODE_PATIENCE)?;
+        let finished = process::run(command, line, b"", PATIENCE)?;
         if finished.success { Ok(finished.out) } else { Err(format!("`{line}` failed: {}", finished.err).into()) }
     }
 
