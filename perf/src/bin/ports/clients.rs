@@ -121,7 +121,7 @@ pub fn produce_in_turn(node: SocketAddr, time: Duration) -> Result<[f64; 2]> {
 pub fn produce_steadily(node: SocketAddr, time: Duration) -> Result<[f64; 2]> {
     let (warm_up, counted) = (STEADY_RATE / 10, (f64::from(STEADY_RATE) * time.as_secs_f64()) as u32);
     let counts = format!("--warmup-records {warm_up} --num-records {}", warm_up + counted);
-    let words = format!("--topic {SMALL_TOPIC} --throughput {STEADY_RATE} {counts}");
+    let words = format!("--topic {SMALL_TOPIC} --connections 4 --throughput {STEADY_RATE} {counts}");
     let [p50, _, p99, _] = producer_test::produce_one_by_one(node, &words.split(' ').collect::<Vec<_>>())?.percentiles;
     Ok([p50, p99])
 }
