@@ -277,8 +277,9 @@ impl Connection {
                 blocks.push(start.max(cumulative).max(outstanding.start)..end);
             }
         }
-        let is_newest =
-            cumulative > outstanding.start || (cumulative == outstanding.start && position >= self.window_from);
+        // After this end has shrunk its window, the peer numbers its newest segments lower than earlier ones.
+        let is_later = position >= self.window_from || self.receiver.is_starved();
+        let is_newest = cumulative > outstanding.start || (cumulative == outstanding.start && is_later);
         if is_newest {
             self.window_from = position;
         }
@@ -376,7 +377,7 @@ impl Connection {
 
     pub(crate) fn news(&self) -> ConnectionNews {
         let (over, peer_finished) = (self.phase != Phase::Open, self.receiver.is_finished());
-        let readable = self.receiver.waits_for_read() || peer_finished || over;
+        let readable = self.receiver.unread() > 0 || self.receiver.is_starved() || peer_finished || over;
         ConnectionNews { readable, writable: self.sender.is_writable() || over, peer_finished, over }
     }
 

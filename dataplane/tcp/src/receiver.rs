@@ -89,9 +89,9 @@ impl Receiver {
         self.next - self.buffer.start()
     }
 
-    /// There are unread bytes, or the window is closed until the owner tries to read.
-    pub(crate) fn waits_for_read(&self) -> bool {
-        self.unread() > 0 || self.is_starved
+    /// The window has shrunk to zero for lack of memory, until the owner tries to read.
+    pub(crate) fn is_starved(&self) -> bool {
+        self.is_starved
     }
 
     /// The window that the peer was told last.
