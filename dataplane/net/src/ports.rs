@@ -117,7 +117,8 @@ struct PortListener {
 pub struct Ports {
     ports: Vec<OpenPort>,
     listeners: Vec<PortListener>,
-    /// The last call of `accept` has left no client waiting, and neither a frame nor an unpaused listener has come since.
+    /// The last call of `accept` has left no client waiting, and neither a frame nor an unpaused listener has come
+    /// since.
     are_all_accepted: bool,
     next_link_check: Monotonic,
     notices: VecDeque<(PortId, PortNotice)>,
@@ -172,7 +173,7 @@ impl Ports {
     }
 
     /// Takes a burst from each port, handles timers, and reports the streams that are ready. `end_bursts` has to
-    /// follow. Returns the number of frames, and whether the ports had no more.
+    /// follow. Returns the number of frames, and whether no frame waits in any port.
     pub(crate) fn begin_bursts(
         &mut self,
         now: Monotonic,
@@ -189,7 +190,8 @@ impl Ports {
             if count > 0 {
                 stack.on_burst(now, &**port);
             }
-            (frames, is_drained) = (frames + count, is_drained && count < BURST);
+            (frames, is_drained) =
+                (frames + count, is_drained && count == 0 && port.next_deadline().is_none_or(|at| at > now));
             // After the frames, so that an acknowledgment that came in time is not called late.
             stack.on_time(now);
             if open.is_link_up {

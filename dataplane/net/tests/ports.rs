@@ -257,3 +257,17 @@ fn a_node_that_stops_tells_its_clients() {
     link.run_for(Duration::from_millis(1));
     assert_eq!(link.client_state(), TcpState::CloseWait);
 }
+
+#[test]
+fn no_poll_is_complete_until_a_port_has_had_no_frame() {
+    let (mut link, stream) = Link::connected();
+    link.unsent = pattern(5, 100);
+    link.turn();
+    // A short burst does not prove that the port is empty: a TAP device ends a burst after so many bytes.
+    let complete = [1, 2].map(|millis| {
+        let before = link.node.streams.complete_polls();
+        link.node.turn_at(Now { monotonic: link.now + Duration::from_millis(millis), wall: WallMillis(0) }, 64);
+        link.node.streams.complete_polls() - before
+    });
+    assert_eq!((complete, link.node.received(stream).len()), ([0, 1], 100));
+}

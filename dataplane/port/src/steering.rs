@@ -50,7 +50,16 @@ impl Steering {
             return Box::new(queue);
         }
         let steering = Arc::clone(self);
-        Box::new(Steered { queue, index, steering, taken: Vec::new(), kept: Vec::new(), passed: 0, ring_drops: 0 })
+        Box::new(Steered {
+            queue,
+            index,
+            steering,
+            taken: Vec::new(),
+            kept: Vec::new(),
+            has_received: false,
+            passed: 0,
+            ring_drops: 0,
+        })
     }
 
     /// Returns false if the ring is full.
@@ -75,6 +84,8 @@ struct Steered<Q> {
     taken: Vec<PassedFrame>,
     /// The indexes of this core's frames in the burst of `queue`.
     kept: Vec<usize>,
+    /// The last burst of `queue` had frames, so more may wait, even if none of them was for this core.
+    has_received: bool,
     passed: u64,
     ring_drops: u64,
 }
@@ -134,9 +145,9 @@ impl<Q: Port> Port for Steered<Q> {
         assert_eq!(self.count(), 0, "the last burst was released");
         // The ring may use half of the budget, and what the device leaves.
         let reserved = self.ring().frames.len().min(budget.div_ceil(2));
-        for index in 0..self.queue.receive(now, budget - reserved) {
-            self.steer(index);
-        }
+        let count = self.queue.receive(now, budget - reserved);
+        (0..count).for_each(|index| self.steer(index));
+        self.has_received = count > 0;
         if self.kept.is_empty() {
             self.queue.release();
         }
@@ -159,7 +170,8 @@ impl<Q: Port> Port for Steered<Q> {
     }
 
     fn next_deadline(&self) -> Option<Monotonic> {
-        if self.ring().frames.is_empty() { self.queue.next_deadline() } else { Some(Monotonic::ZERO) }
+        let may_have_frames = self.has_received || !self.ring().frames.is_empty();
+        if may_have_frames { Some(Monotonic::ZERO) } else { self.queue.next_deadline() }
     }
 
     fn held_bytes(&self) -> usize {

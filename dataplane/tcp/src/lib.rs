@@ -1,8 +1,8 @@
 //! TCP (RFC 9293) for one core and one port, with the parts of ARP, Neighbor Discovery and ICMP that a server needs.
 //!
 //! `dataplane/net` gives a `Stack` frames and the time, and takes frames and events from it. This crate does no I/O and
-//! reads no clock. `dataplane/NETWORK.md` explains the design. Read `stack.rs` first, then `connection.rs`, which joins a
-//! `sender` and a `receiver`. Inside a connection, a *position* counts the bytes of one direction from 0, in 64 bits.
+//! reads no clock. `dataplane/NETWORK.md` explains the design. Read `stack.rs` first, then `connection.rs`, which joins
+//! a `sender` and a `receiver`. Inside a connection, a *position* counts the bytes of one direction from 0, in 64 bits.
 //! Only `connection.rs` and `handshake.rs` know sequence numbers, which wrap around.
 //!
 //! Invariants: no frame causes a panic. No frame of a burst is referred to after `end_burst`. Memory for payload stays

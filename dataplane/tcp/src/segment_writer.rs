@@ -19,11 +19,18 @@ pub(crate) struct SegmentWriter {
     offloads: Offloads,
     /// Segments that no connection sends again: resets, and the answers with SYN cookies.
     replies: VecDeque<(Flow, Mac, TcpHeader)>,
+    are_replies_late: bool,
 }
 
 impl SegmentWriter {
     pub(crate) fn new(options: &StackOptions) -> SegmentWriter {
-        SegmentWriter { mac: options.mac, vlan: options.vlan, offloads: options.offloads, replies: VecDeque::new() }
+        SegmentWriter {
+            mac: options.mac,
+            vlan: options.vlan,
+            offloads: options.offloads,
+            replies: VecDeque::new(),
+            are_replies_late: false,
+        }
     }
 
     /// Segments that one frame may have.
@@ -66,11 +73,21 @@ impl SegmentWriter {
     }
 
     pub(crate) fn transmit_replies(&mut self, port: &mut (impl Transmit + ?Sized)) {
-        while let Some((flow, next_hop, header)) = self.replies.front()
-            && self.write(port, (flow, *next_hop), *header, &[], None)
-        {
-            self.replies.pop_front();
+        while self.transmit_reply(port) {}
+        self.are_replies_late = self.has_replies();
+    }
+
+    /// If the port had no room for the replies last time, one of them goes first. So a port that is always full still
+    /// sends them.
+    pub(crate) fn transmit_late_reply(&mut self, port: &mut (impl Transmit + ?Sized)) {
+        if self.are_replies_late {
+            self.transmit_reply(port);
         }
+    }
+
+    fn transmit_reply(&mut self, port: &mut (impl Transmit + ?Sized)) -> bool {
+        let Some((flow, next_hop, header)) = self.replies.front() else { return false };
+        self.write(port, (flow, *next_hop), *header, &[], None) && self.replies.pop_front().is_some()
     }
 }
 
@@ -82,5 +99,35 @@ pub(crate) fn reset_for(segment: &TcpSegment<'_>) -> TcpHeader {
     } else {
         let ack = header.seq + segment.sequence_len();
         TcpHeader { ack, flags: TcpFlags::RST | TcpFlags::ACK, ..TcpHeader::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use packet::OutgoingFrame;
+
+    /// Takes so many more frames.
+    struct Room(usize);
+
+    impl Transmit for Room {
+        fn send(&mut self, _: &OutgoingFrame<'_>) -> bool {
+            self.0.checked_sub(1).map(|left| self.0 = left).is_some()
+        }
+    }
+
+    #[test]
+    fn a_reply_goes_first_only_after_it_has_found_the_port_full() {
+        let (mac, replies) = (Mac::default(), VecDeque::new());
+        let mut writer =
+            SegmentWriter { mac, vlan: None, offloads: Offloads::default(), replies, are_replies_late: false };
+        let flow = Flow { local: "10.0.0.1:1".parse().unwrap(), remote: "10.0.0.2:2".parse().unwrap() };
+        (0..3).for_each(|_| writer.reply(flow, mac, TcpHeader::default()));
+        let left = [0; 2].map(|_| {
+            writer.transmit_late_reply(&mut Room(9));
+            writer.transmit_replies(&mut Room(0));
+            writer.replies.len()
+        });
+        assert_eq!(left, [3, 2]);
     }
 }

@@ -202,9 +202,9 @@ impl Sender {
         has_payload || self.is_owner_waiting || self.persist_at.is_some()
     }
 
-    /// Sends lost and new bytes in frames of at most `segments_max` segments. `send` gets the positions, the payload and
-    /// whether a FIN follows it, and returns false if the port is full. Returns whether the port took everything, and
-    /// the number of segments that were sent again.
+    /// Sends lost and new bytes in frames of at most `segments_max` segments. `send` gets the positions, the payload
+    /// and whether a FIN follows it, and returns false if the port is full. Returns whether the port took everything,
+    /// and the number of segments that were sent again.
     pub(crate) fn transmit(
         &mut self,
         now: Monotonic,

@@ -314,8 +314,8 @@ impl Stack {
         }
     }
 
-    /// Copies received bytes, as read(2) on a non-blocking socket does. Between `on_burst` and `end_burst`, `burst` must
-    /// be that burst. At other times it is not looked at.
+    /// Copies received bytes, as read(2) on a non-blocking socket does. Between `on_burst` and `end_burst`, `burst`
+    /// must be that burst. At other times it is not looked at.
     pub fn receive(&mut self, id: ConnectionId, burst: &(impl Burst + ?Sized), into: &mut [u8]) -> io::Result<usize> {
         self.connection(id)?.receive(burst, into)
     }
@@ -438,6 +438,7 @@ impl Stack {
         assert!(self.table.in_burst().is_empty(), "payload is acknowledged only after its burst has ended");
         self.now = now;
         self.interface.transmit(port);
+        self.writer.transmit_late_reply(port);
         let writer = &self.writer;
         let serve = |interface: &mut Interface, id, entry: &mut Entry| {
             let Some(next_hop) = entry.neighbor.and_then(|neighbor| interface.mac_of(neighbor)).or(entry.seen) else {
