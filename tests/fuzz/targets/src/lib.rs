@@ -12,6 +12,7 @@
 pub mod batches;
 pub mod coordinate;
 pub mod depth;
+pub mod frames;
 pub mod golden;
 pub mod media;
 pub mod memory;
@@ -23,6 +24,7 @@ pub mod peers;
 pub mod replicas;
 pub mod sessions;
 pub mod socket;
+pub mod stacks;
 pub mod topic_requests;
 
 /// A decoder that is fuzzed.
@@ -78,6 +80,8 @@ targets! {
     options::setting_changes, setting_changes_seeds, 2000;
     options::config_file, config_file_seeds, 1500;
     socket::connection, connection_seeds, 300;
+    frames::ethernet_frame, ethernet_frame_seeds, 30000;
+    stacks::tcp_stack, tcp_stack_seeds, 4000;
 }
 
 pub fn find_target(name: &str) -> Option<&'static Target> {

@@ -55,7 +55,7 @@ fn fuzz(target: &Target) {
     println!("{:24} {good:5} of {:5} seeds and {read:6} of {runs:6} mutations are read", target.name, seeds.len());
 }
 
-/// Two threads share the targets.
+/// Two threads share the targets. The variable FUZZ_TARGET chooses one of them.
 #[test]
 fn every_target_survives_mutations() {
     let next = std::sync::atomic::AtomicUsize::new(0);
@@ -65,6 +65,9 @@ fn every_target_survives_mutations() {
                 loop {
                     let at = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                     let Some(target) = TARGETS.get(at) else { break };
+                    if std::env::var("FUZZ_TARGET").is_ok_and(|name| name != target.name) {
+                        continue;
+                    }
                     let start = std::time::Instant::now();
                     fuzz(target);
                     println!("{:24} {:6.2?}", target.name, start.elapsed());
