@@ -1,9 +1,10 @@
 //! A simulated client's connection. It checks that responses come in the order of the requests.
 
+use crate::client_network::ClientSocket;
 use crate::context::Context;
 use base::Monotonic;
 use bytes::{Bytes, BytesMut};
-use net::sim::{PeerState, SimPeer};
+use net::sim::PeerState;
 use std::collections::VecDeque;
 use std::time::Duration;
 use wire::{ApiKey, Decoder, Request, ResponseKind, encode_request};
@@ -37,7 +38,7 @@ pub enum ReadSpeed {
 
 pub struct Caller {
     name: String,
-    peer: Option<SimPeer>,
+    peer: Option<ClientSocket>,
     inbound: Vec<u8>,
     asked: VecDeque<OpenRequest>,
     next_id: i32,
@@ -47,7 +48,7 @@ pub struct Caller {
 
 impl std::fmt::Debug for Caller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let state = self.peer.as_ref().map(SimPeer::state);
+        let state = self.peer.as_ref().map(ClientSocket::state);
         write!(f, "{} ({state:?}, {} bytes in, {:?})", self.name, self.inbound.len(), self.asked.front())
     }
 }
@@ -75,8 +76,7 @@ impl Caller {
         }
         let pause = Duration::from_millis(1 + context.random.below(50));
         self.retry_at = context.now.monotonic + pause;
-        let from = std::net::SocketAddr::from(([10, 0, 0, 1], 1024 + context.random.below(60_000) as u16));
-        self.peer = context.network.connect(crate::node::address(), from);
+        self.peer = context.network.connect(context.now.monotonic, 1024 + context.random.below(60_000) as u16);
         if self.peer.is_some() {
             context.model.stats.reconnects += 1;
         }
@@ -131,8 +131,8 @@ impl Caller {
         let Some(peer) = &mut self.peer else { return Vec::new() };
         let state = peer.state();
         let bytes = match self.pace {
-            ReadSpeed::Prompt => peer.read(),
-            ReadSpeed::Slow(most) => peer.read_some(context.random.below(most as u64 + 1) as usize),
+            ReadSpeed::Prompt => peer.read(usize::MAX),
+            ReadSpeed::Slow(most) => peer.read(context.random.below(most as u64 + 1) as usize),
         };
         context.trace.bytes(&bytes);
         self.inbound.extend_from_slice(&bytes);
@@ -185,7 +185,7 @@ impl Caller {
 
     /// Resets the connection.
     pub fn reset(&mut self) {
-        if let Some(peer) = &mut self.peer {
+        if let Some(peer) = self.peer.take() {
             peer.reset();
         }
         self.close();

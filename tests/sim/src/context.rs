@@ -1,16 +1,16 @@
 //! What a simulated client may use in its turn.
 
+use crate::client_network::ClientNetwork;
 use crate::cluster::Cluster;
 use crate::model::Model;
 use crate::trace::Trace;
 use base::{Monotonic, Now, PartitionId, Random};
-use net::sim::SimNetwork;
 use std::time::Duration;
 
 pub struct Context<'a> {
     pub now: Now,
     pub random: &'a mut Random,
-    pub network: &'a SimNetwork,
+    pub network: ClientNetwork<'a>,
     pub model: &'a mut Model,
     pub cluster: &'a Cluster,
     pub trace: &'a mut Trace,

@@ -45,6 +45,7 @@ impl Simulator {
         }
         if self.happens(3000) {
             self.network.set_faults(crate::scenario::some_network(&mut self.random));
+            self.port.iter().for_each(|port| port.change_faults(&mut self.random));
         }
         if self.happens(5000) {
             self.fault_counts.clock_steps += 1;

@@ -13,6 +13,7 @@
 mod abusive_client;
 mod admin;
 mod caller;
+mod client_network;
 mod cluster;
 mod consumer;
 mod context;
@@ -22,6 +23,7 @@ mod faults;
 mod model;
 mod node;
 mod pattern;
+mod port_network;
 mod producer;
 mod recorded;
 mod scenario;
@@ -32,8 +34,9 @@ mod trace;
 mod wall_clock;
 
 pub use fault_kinds::{FaultCounts, SimFault};
+pub use port_network::PortEvents;
 pub use recorded::{RecordedCheck, RecordedSimulation, record};
-pub use scenario::Scenario;
+pub use scenario::{PORT_SEEDS, Scenario};
 pub use simulator::SimOutcome;
 pub use stats::Stats;
 pub use trace::Trace;

@@ -6,7 +6,7 @@ use std::panic::AssertUnwindSafe;
 /// Runs the data plane in the simulator.
 #[derive(Parser)]
 struct Arguments {
-    /// The first seed
+    /// The first seed. From 12000000000 on, clients use TCP over a simulated port
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// The number of seeds

@@ -2,6 +2,7 @@
 //! dataplane`.
 
 use crate::cluster::{CLUSTER, DIRECTORY, NODE};
+use crate::port_network::PortNetwork;
 use arena::{Arena, ArenaSize};
 use base::counters::{CoreCounters, CoreReadings, Counter, heap_words, readings};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, Now, Random, Sleeper, Uuid};
@@ -90,6 +91,8 @@ enum State<D: Disk> {
 pub struct Node<D: Disk = SimDisk> {
     pub disk: D,
     pub network: SimNetwork,
+    /// If clients reach the node over a port. The link to the control plane never does.
+    port: Option<PortNetwork>,
     pub options: NodeOptions,
     state: State<D>,
 }
@@ -107,8 +110,8 @@ pub enum TurnResult {
 }
 
 impl<D: Disk> Node<D> {
-    pub fn new(disk: D, network: SimNetwork, options: NodeOptions) -> Node<D> {
-        Node { disk, network, options, state: State::Down }
+    pub fn new(disk: D, network: SimNetwork, port: Option<PortNetwork>, options: NodeOptions) -> Node<D> {
+        Node { disk, network, port, options, state: State::Down }
     }
 
     pub fn is_down(&self) -> bool {
@@ -241,6 +244,8 @@ impl<D: Disk> Node<D> {
         let report = opened.report.clone();
         let mut recovered = Some((SuperblockWriter::new(opened.superblock), opened.slab_pool, opened.view, held));
         let mut cores = Vec::new();
+        let attach = |network: &PortNetwork| network.attach_node(count.into(), self.options.receive_bytes / 4, random);
+        let mut ports = self.port.iter().flat_map(attach).collect::<Vec<_>>().into_iter();
         for (seed, mesh) in opened.seeds.into_iter().zip(meshes(&sleepers)) {
             let id = seed.core;
             let mut random = Random::from_seed(random.next_u64());
@@ -258,7 +263,12 @@ impl<D: Disk> Node<D> {
             let services = recovered
                 .take()
                 .map(|recovered| self.start_services(&mut net, &mut random, &report, recovered, store_arena.clone()));
-            if services.is_none() {
+            if let Some((network, (port, options))) = self.port.as_ref().zip(ports.next()) {
+                let port = net.add_port(now, port, options);
+                net.listen_on_port(ListenerId(0), port, network.node_address()).expect("the address is the port's");
+            } else if services.is_some() {
+                net.listen(ListenerId(0), address()).expect("the address is free");
+            } else {
                 net.join_listener(ListenerId(0), address()).expect("core 0 listens");
             }
             let offload = InlineOffload::disordered(64, Random::from_seed(random.next_u64()));
@@ -291,7 +301,6 @@ impl<D: Disk> Node<D> {
         (superblock, slab_pool, saved, partitions): Recovered,
         memory: Arena,
     ) -> NodeServices {
-        net.listen(ListenerId(0), address()).expect("the address is free");
         net.listen_local(LINK_LISTENER, Path::new(LINK)).expect("the path is free");
         let saved = saved.map(|saved| view::decode_view(&saved.bytes).expect("a view that was saved reads back"));
         let hello = link::DataplaneHello {

@@ -2,6 +2,7 @@
 //! on the number of the seed, so that a few seeds in a row have every kind of fault and feature.
 
 use crate::fault_kinds::SimFault;
+use crate::port_network::PortScenario;
 use base::{BLOCK_SIZE, Random, Uuid};
 use net::sim::SimFaults;
 use nvme_device::sim::{FaultPlan, Latency, PerMillion, SimOptions, Tear};
@@ -9,6 +10,8 @@ use nvme_log::{Durability, OpenOptions, StoreOptions};
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
+/// From this seed on, clients reach the node through TCP and a simulated port.
+pub const PORT_SEEDS: u64 = 12_000_000_000;
 
 #[derive(Clone, Debug)]
 pub struct Scenario {
@@ -38,6 +41,8 @@ pub struct Scenario {
     pub network: SimFaults,
     /// A connection can leave the core on which it has arrived, as with kernel sockets and unlike with a network card.
     pub connections_move: bool,
+    /// The clients use TCP over a simulated port instead of simulated sockets.
+    pub port: Option<PortScenario>,
     /// There are no faults.
     pub peaceful: bool,
 }
@@ -65,6 +70,7 @@ impl Scenario {
             receive_bytes: 8 << 20,
             network: SimFaults::none(),
             connections_move: true,
+            port: None,
             peaceful: true,
         }
     }
@@ -131,6 +137,7 @@ impl Scenario {
             receive_bytes: pick(random, &[4 << 20, 8 << 20, 32 << 20]) as usize,
             network: some_network(random),
             connections_move: seed % 4 < 2,
+            port: (seed >= PORT_SEEDS).then(|| PortScenario::some(random)),
             peaceful: false,
         }
     }

@@ -3,12 +3,14 @@
 
 use crate::abusive_client::AbusiveClient;
 use crate::admin::Admin;
+use crate::client_network::ClientNetwork;
 use crate::consumer::{Consumer, ConsumerOptions};
 use crate::context::Context;
 use crate::control_plane::SimulatedControlPlane;
 use crate::fault_kinds::{FaultCounts, Pending, SimFault};
 use crate::model::Model;
 use crate::node::{Disk, Node, NodeOptions, TurnResult, format};
+use crate::port_network::{PortEvents, PortNetwork};
 use crate::producer::{Producer, ProducerOptions};
 use crate::scenario::Scenario;
 use crate::stats::Stats;
@@ -42,6 +44,7 @@ pub struct SimOutcome {
     pub trace: Trace,
     pub fault_counts: FaultCounts,
     pub stats: Stats,
+    pub port_events: PortEvents,
 }
 
 pub struct Simulator<D: Disk = SimDisk> {
@@ -51,6 +54,7 @@ pub struct Simulator<D: Disk = SimDisk> {
     pub trace: Trace,
     pub(crate) random: Random,
     pub(crate) network: SimNetwork,
+    pub(crate) port: Option<PortNetwork>,
     pub(crate) node: Node<D>,
     pub(crate) control_plane: SimulatedControlPlane,
     pub(crate) clients: Clients,
@@ -114,6 +118,7 @@ impl Simulator {
         let ends = self.now.monotonic + ROUND_TIME;
         self.quiet = false;
         self.network.set_faults(self.scenario.network);
+        self.port.iter().for_each(|port| port.change_faults(&mut self.random));
         self.node.disk.set_faults(self.scenario.device_faults.clone());
         let at = self.random.below(steps);
         for step in 0..steps {
@@ -158,6 +163,7 @@ impl Simulator {
         self.quiet = true;
         self.node.disk.set_faults(FaultPlan::none());
         self.network.set_faults(SimFaults { window: 64 << 10, ..SimFaults::none() });
+        self.port.iter().for_each(PortNetwork::end_faults);
         self.control_plane.retry_at = Monotonic::ZERO;
         if self.node.has_stopped() {
             self.kill("to heal");
@@ -207,6 +213,7 @@ impl<D: Disk> Simulator<D> {
         if !scenario.connections_move {
             network.forbid_moves();
         }
+        let port = scenario.port.map(|port| PortNetwork::new(now.monotonic, port, &mut random));
         let mut options = NodeOptions::new(scenario.open_options());
         options.receive_bytes = scenario.receive_bytes;
         let mut model = Model::default();
@@ -215,8 +222,9 @@ impl<D: Disk> Simulator<D> {
             now,
             model,
             trace: Trace::default(),
-            node: Node::new(disk, network.clone(), options),
+            node: Node::new(disk, network.clone(), port.clone(), options),
             network,
+            port,
             control_plane: SimulatedControlPlane::new(),
             clients,
             restart_at: Monotonic::ZERO,
@@ -246,6 +254,7 @@ impl<D: Disk> Simulator<D> {
             trace: self.trace,
             fault_counts: self.fault_counts,
             stats: self.model.stats,
+            port_events: self.port.as_ref().map(PortNetwork::events).unwrap_or_default(),
         }
     }
 
@@ -259,10 +268,11 @@ impl<D: Disk> Simulator<D> {
         self.pass_time(work > 1, IDLE_STEP);
     }
 
-    /// A turn of the node and of its control plane.
+    /// A turn of the node, of its control plane, and of the clients' TCP.
     pub(crate) fn step_servers(&mut self) -> usize {
         let mut work = self.turn_node();
         let now = self.now;
+        work += self.port.as_ref().map_or(0, |port| port.turn(now.monotonic));
         let Simulator { random, network, model, trace, control_plane, .. } = self;
         control_plane.step(now, random, network, model, trace);
         self.act_on_events();
@@ -338,7 +348,7 @@ impl<D: Disk> Simulator<D> {
         let context = Context {
             now: self.now,
             random: &mut self.random,
-            network: &self.network,
+            network: self.port.as_ref().map_or(ClientNetwork::Sockets(&self.network), ClientNetwork::Port),
             model: &mut self.model,
             cluster: &self.control_plane.cluster,
             trace: &mut self.trace,
@@ -368,7 +378,14 @@ impl<D: Disk> Simulator<D> {
         } else if busy {
             Duration::from_nanos(self.random.below(100_000))
         } else {
-            let due = self.node.next_deadline(self.now).map_or(idle_step, |at| at.since(before));
+            let clients = self.port.as_ref().and_then(PortNetwork::next_deadline);
+            let due = self
+                .node
+                .next_deadline(self.now)
+                .into_iter()
+                .chain(clients)
+                .min()
+                .map_or(idle_step, |at| at.since(before));
             due.clamp(Duration::from_micros(20), idle_step)
         };
         self.now.monotonic = before + step;

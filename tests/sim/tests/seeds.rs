@@ -1,7 +1,8 @@
 //! New seeds, and every seed that ever failed. `POLLUX_SIM_SEEDS` sets how many new seeds run at least, and
 //! `POLLUX_SIM_SECONDS` for how long more of them follow. `POLLUX_SIM_FIRST` sets the first seed, `POLLUX_SIM_STEPS`
-//! the length of each. A run counts what it is there to show, and a count of zero fails it.
+//! the length of each. Half as many seeds run over a port. A run counts what it is there to show, and a count of zero fails it.
 
+use pollux_sim::{PORT_SEEDS, PortEvents};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
@@ -45,7 +46,8 @@ fn run_all(seeds: impl Iterator<Item = (u64, u64)>) -> BTreeMap<&'static str, u6
             continue;
         };
         assert!(outcome.simulated >= pollux_sim::TIME_MIN && outcome.fault_counts.faults() >= pollux_sim::FAULTS_MIN);
-        for (name, count) in outcome.fault_counts.list().into_iter().chain(outcome.stats.list()) {
+        let of_port = outcome.port_events.list().into_iter().filter(|_| seed >= PORT_SEEDS);
+        for (name, count) in outcome.fault_counts.list().into_iter().chain(outcome.stats.list()).chain(of_port) {
             *counts.entry(name).or_default() += count;
         }
     }
@@ -60,19 +62,33 @@ fn seeds_that_failed_before() {
     run_all(seeds.into_iter());
 }
 
-#[test]
-fn seeds_of_this_run() {
-    let (first, least) = (number("POLLUX_SIM_FIRST", 1), number("POLLUX_SIM_SEEDS", FEW_SEEDS));
+/// Runs new seeds, whose numbers are higher by `offset`. Returns how many have run, and how often each event occurred.
+fn run_new(offset: u64, least: u64) -> (u64, BTreeMap<&'static str, u64>) {
+    let first = offset + number("POLLUX_SIM_FIRST", 1);
     let (steps, budget) = (number("POLLUX_SIM_STEPS", 4000), Duration::from_secs(number("POLLUX_SIM_SECONDS", 0)));
     let (began, mut count) = (Instant::now(), 0);
     let seeds = (first..).take_while(|seed| *seed < first + least || began.elapsed() < budget);
     let counts = run_all(seeds.inspect(|_| count += 1).map(|seed| (seed, steps)));
     println!("seeds {first}..{} of {steps} steps", first + count);
     println!("{counts:?}");
+    (count, counts)
+}
+
+#[test]
+fn seeds_over_a_port() {
+    let (count, counts) = run_new(PORT_SEEDS, number("POLLUX_SIM_SEEDS", FEW_SEEDS).div_ceil(2));
+    let asked = PortEvents::default().list().map(|(name, _)| name).into_iter().chain(["batches audited"]);
+    let missing: Vec<_> = asked.filter(|name| count >= FEW_SEEDS / 2 && counts[name] == 0).collect();
+    assert!(missing.is_empty(), "none of these in {count} seeds: {missing:?}");
+}
+
+#[test]
+fn seeds_of_this_run() {
+    let (count, counts) = run_new(0, number("POLLUX_SIM_SEEDS", FEW_SEEDS));
     let asked = |name: &&str| count >= MANY_SEEDS || (count >= FEW_SEEDS && !RARE.contains(name));
     let missing: Vec<_> =
         counts.iter().filter(|(_, count)| **count == 0).map(|(name, _)| *name).filter(asked).collect();
-    assert!(missing.is_empty(), "none of these in {count} seeds from {first}: {missing:?}");
+    assert!(missing.is_empty(), "none of these in {count} seeds: {missing:?}");
 }
 
 #[test]
@@ -80,6 +96,13 @@ fn a_seed_repeats_exactly() {
     let (first, second) = (pollux_sim::run_seed(1001, 1500), pollux_sim::run_seed(1001, 1500));
     assert_eq!(first.trace, second.trace);
     assert!(first.stats.served > 0 && first.fault_counts.opened > 0, "it did something");
+}
+
+#[test]
+fn a_seed_over_a_port_repeats_exactly() {
+    let [first, second] = [(); 2].map(|()| pollux_sim::run_seed(PORT_SEEDS + 1001, 500));
+    assert_eq!(first.trace, second.trace);
+    assert!(first.stats.served > 0, "it did something");
 }
 
 #[test]
