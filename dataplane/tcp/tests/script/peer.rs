@@ -100,6 +100,7 @@ impl Peer {
             segment.suggest("ts", timestamp);
         }
         self.timestamp = segment.number("ts").or(self.timestamp);
+        translate(segment, "echo", |echo| echo + self.subject_first_timestamp);
         segment.suggest("echo", self.subject_timestamp);
         translate(segment, "seq", |seq| seq + self.isn);
         translate(segment, "ack", |ack| ack + self.subject_isn);
