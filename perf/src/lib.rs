@@ -1,5 +1,5 @@
-//! Runs nodes of Apache Kafka and Pollux, sends them records with `pollux perf` or with Kafka's own tool, and measures the
-//! CPU time and memory that they use.
+//! Runs nodes of Apache Kafka and Pollux, sends them records with `pollux perf` or with Kafka's own tool, and measures
+//! the CPU time and memory that they use.
 //!
 //! The executables in `src/bin` use this crate, and `tests` uses its nodes. It knows a broker only by its process, its
 //! settings and its listener, and sends the same records to both. Tests are beside the modules, and in `tests/`.

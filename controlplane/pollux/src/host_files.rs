@@ -1,5 +1,5 @@
-//! What Linux tells about CPUs, PCI devices and network interfaces in /sys and /proc. A missing file means that the host
-//! lacks the feature.
+//! What Linux tells about CPUs, PCI devices and network interfaces in /sys and /proc. A missing file means that the
+//! host lacks the feature.
 
 use std::fs;
 use std::net::{IpAddr, Ipv6Addr};

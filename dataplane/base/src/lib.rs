@@ -1,8 +1,9 @@
 //! Types that all other crates use: ids and units, time, random numbers, timers, counters, checksums, and errors of
 //! file operations.
 //!
-//! This crate knows no messages, and of devices only their names. Invariant: each kind of id and unit has one type here. No value of it
-//! means "none" or "unlimited": that is `Option`, and code that reads Kafka's -1 translates it. Tests: beside the code.
+//! This crate knows no messages, and of devices only their names. Invariant: each kind of id and unit has one type
+//! here. No value of it means "none" or "unlimited": that is `Option`, and code that reads Kafka's -1 translates it.
+//! Tests: beside the code.
 #![forbid(unsafe_code)]
 
 pub mod clock;

@@ -1,5 +1,5 @@
-//! Core 0 admits the clients that any core has accepted: it applies the connection quotas, and gives each client that can
-//! move to the core with the fewest. Meanwhile a client is in the `WaitingRoom` of the core that has accepted it.
+//! Core 0 admits the clients that any core has accepted: it applies the connection quotas, and gives each client that
+//! can move to the core with the fewest. Meanwhile a client is in the `WaitingRoom` of the core that has accepted it.
 
 use crate::connection_quotas::{ConnectionLimits, ConnectionQuotas};
 use crate::context::CoreContext;

@@ -2,7 +2,8 @@
 
 use base::CoreId;
 
-/// A count can be negative for a moment: two cores report the moves of one connection, and the later report may come first.
+/// A count can be negative for a moment: two cores report the moves of one connection, and the later report may come
+/// first.
 #[derive(Debug)]
 pub(crate) struct CoreLoads(Vec<isize>);
 

@@ -41,7 +41,7 @@ pub(crate) fn run_core(
     // The kernel closes the sockets of a process that ends, but nobody would close the connections on its ports.
     let (ports, began) = (core.context().net.ports(), clock::monotonic());
     ports.close_all();
-    while !ports.has_sent_all(clock::monotonic()) && clock::monotonic().since(began) < CLOSING_TIME_MAX {}
+    while !ports.flush_for_exit(clock::monotonic()) && clock::monotonic().since(began) < CLOSING_TIME_MAX {}
     result
 }
 

@@ -1,4 +1,5 @@
-//! The listeners for clients at the start of the data plane. Core 0 binds their sockets, and all cores accept from them.
+//! The listeners for clients at the start of the data plane. Core 0 binds their sockets, and all cores accept from
+//! them.
 
 use crate::open::Shared;
 use crate::options::{DataplaneError, system};

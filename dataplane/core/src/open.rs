@@ -172,8 +172,8 @@ fn wait_for_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result
     }
 }
 
-/// Opens the device for writing, unless its superblock shows that it is not this node's. A mistake in `data.device` must
-/// neither change another node's namespace nor take anybody's reservation.
+/// Opens the device for writing, unless its superblock shows that it is not this node's. A mistake in `data.device`
+/// must neither change another node's namespace nor take anybody's reservation.
 fn open_own_device(options: &DataplaneOptions, lanes: u16, cores: u16) -> Result<Device, DataplaneError> {
     let reserves = matches!(&options.namespace, DeviceName::Nvme(id) if id.pci_address().is_none());
     if reserves {

@@ -16,6 +16,8 @@ use tcp::StackOptions;
 /// The largest buffers of a connection if the settings leave them to the system. Linux lets its buffers grow as far.
 const RECEIVE_BUFFER_DEFAULT: usize = 6 << 20;
 const SEND_BUFFER_DEFAULT: usize = 4 << 20;
+/// A smaller setting counts as this, about as in Linux.
+const RECEIVE_BUFFER_MIN: usize = 4 << 10;
 
 /// Opens the devices of all ports. DPDK starts only once in a process, so it has to learn of SPDK's drive here, too.
 pub(crate) fn open_ports(options: &DataplaneOptions, cores: usize) -> Result<OpenPorts, DataplaneError> {
@@ -66,8 +68,8 @@ pub(crate) fn share_out(
 }
 
 impl CorePorts {
-    /// Adds the queues to the core's network, and listens on them. Runs on the core's pinned thread. `receive_memory` is
-    /// the size of its arena. Returns `None` on a node without ports.
+    /// Adds the queues to the core's network, and listens on them. Runs on the core's pinned thread. `receive_memory`
+    /// is the size of its arena. Returns `None` on a node without ports.
     pub(crate) fn start(
         self,
         shared: &Shared,
@@ -121,7 +123,9 @@ fn stack_options(
         congestion_control: settings.congestion_control,
         backlog: sockets.backlog as usize,
         // Linux doubles these sizes too (socket(7)), so a setting means about the same for both kinds of listener.
-        receive_buffer: sockets.receive_buffer.map_or(RECEIVE_BUFFER_DEFAULT, |bytes| 2 * bytes),
+        receive_buffer: sockets
+            .receive_buffer
+            .map_or(RECEIVE_BUFFER_DEFAULT, |bytes| RECEIVE_BUFFER_MIN.max(2 * bytes)),
         send_buffer: sockets.send_buffer.map_or(SEND_BUFFER_DEFAULT, |bytes| 2 * bytes),
         // The sessions may keep half of the receive memory, and the requests of a turn need some, too.
         receive_budget: receive_memory / 4 / config.ports.len(),

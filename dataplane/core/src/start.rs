@@ -1,5 +1,5 @@
-//! Starts the data plane of a node: opens the ports and the device, recovers the namespace, binds the listeners, and runs one pinned
-//! thread per core.
+//! Starts the data plane of a node: opens the ports and the device, recovers the namespace, binds the listeners, and
+//! runs one pinned thread per core.
 
 use crate::build::{CoreSeed, build, build_services};
 use crate::cpus::{CpuPlan, lanes_to_format, pin};

@@ -1,5 +1,5 @@
-//! The clients that one core has accepted and core 0 has not admitted yet. Their streams are paused, so their bytes stay
-//! in their sockets. `acceptor.rs` is the other half, on core 0.
+//! The clients that one core has accepted and core 0 has not admitted yet. Their streams are paused, so their bytes
+//! stay in their sockets. `acceptor.rs` is the other half, on core 0.
 
 use crate::context::CoreContext;
 use crate::message::{Arrival, CoreMessage, NewClient, NodeMessage, Verdict};

@@ -16,9 +16,11 @@ use std::time::Duration;
 
 /// Connections of one core and one port that are noted. The clients of further ones wait for their timeout.
 const CONNECTIONS_MAX: usize = 32_768;
-/// Words of one connection: the next hop, the two ports, and two for each address. The first is zero if there is none.
+/// One entry has six words: a marker with the next hop's MAC address, both TCP ports, and two words for each IP
+/// address. The first word of a free entry is zero.
 const WORDS: usize = 6;
-/// Each client is tickled so often, because frames get lost. Linux answers such a segment at most twice a second.
+/// The successor tickles each client this many times, because frames get lost. Linux answers such a segment at most
+/// twice a second.
 const ROUNDS: u8 = 3;
 const ROUND_PAUSE: Duration = Duration::from_millis(600);
 /// Clients that are tickled at once, and the pause after them. Their answers must fit the port's ring.

@@ -20,9 +20,9 @@ use tcp::{Stack, StackOptions};
 const ACCEPTS_PER_POLL: usize = 16;
 /// A loop that polls ports asks the host for ready sockets at most this often, because that takes a system call.
 const HOST_INTERVAL: Duration = Duration::from_micros(50);
-/// No receive ring holds more frames. If the ports are never empty, as in a flood, a poll counts as complete after so
-/// many.
-const FRAMES_PER_SWEEP: usize = 16_384;
+/// A poll is complete when no frame waits in any port, and `core/src/socket_drain.rs` waits for such a poll. A flood
+/// never lets the ports run empty, so a poll also counts after this many frames. No receive ring holds more.
+const FRAMES_PER_COMPLETE_POLL: usize = 16_384;
 
 /// The socket of a stream, from either part.
 pub enum AnySocket<S> {
@@ -68,8 +68,7 @@ pub struct Net<H: Host> {
     ports: Ports,
     /// With ports: when the host is polled again.
     next_host_poll: Monotonic,
-    /// Frames since the last poll that has seen all that had arrived.
-    frames_in_sweep: usize,
+    frames_since_complete_poll: usize,
     arena: Arena,
 }
 
@@ -77,7 +76,14 @@ impl<H: Host> Net<H> {
     /// `arena` is the core's memory for received bytes.
     pub(crate) fn with_host(host: H, arena: Arena, now: Now) -> Net<H> {
         let table = StreamTable::new(arena.clone(), now.monotonic);
-        Net { table, host, ports: Ports::default(), next_host_poll: Monotonic::ZERO, frames_in_sweep: 0, arena }
+        Net {
+            table,
+            host,
+            ports: Ports::default(),
+            next_host_poll: Monotonic::ZERO,
+            frames_since_complete_poll: 0,
+            arena,
+        }
     }
 
     /// Serves connections on this core's queue of a port, with a TCP stack of its own. From now on the loop has to
@@ -129,8 +135,8 @@ impl<H: Host> Net<H> {
             self.next_host_poll = now.monotonic + HOST_INTERVAL;
             knows_host = self.host.poll(|stream, readiness| table.on_ready(stream, readiness));
         }
-        let knows_all = knows_host && (is_drained || self.frames_in_sweep >= FRAMES_PER_SWEEP);
-        self.frames_in_sweep = if knows_all { 0 } else { self.frames_in_sweep + frames };
+        let knows_all = knows_host && (is_drained || self.frames_since_complete_poll >= FRAMES_PER_COMPLETE_POLL);
+        self.frames_since_complete_poll = if knows_all { 0 } else { self.frames_since_complete_poll + frames };
         let mut done = table.poll(now, budget, knows_all, events);
         self.ports.end_bursts();
         // The stacks have done the handshakes, so these clients cost little. Busy streams must not keep them out.

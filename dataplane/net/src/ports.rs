@@ -50,7 +50,7 @@ pub struct PortStatus {
 }
 
 /// What the sockets of a port share with `Ports`.
-struct Stacked {
+struct PortAndStack {
     port: Box<dyn Port>,
     stack: Stack,
     ledger: Option<Ledger>,
@@ -58,19 +58,19 @@ struct Stacked {
 
 /// A connection of a port's stack. Dropping it closes the connection.
 pub struct PortSocket {
-    stacked: Rc<RefCell<Stacked>>,
+    shared: Rc<RefCell<PortAndStack>>,
     id: ConnectionId,
 }
 
 impl Socket for PortSocket {
     fn receive(&self, into: &mut [u8]) -> io::Result<usize> {
-        let Stacked { port, stack, .. } = &mut *self.stacked.borrow_mut();
+        let PortAndStack { port, stack, .. } = &mut *self.shared.borrow_mut();
         stack.receive(self.id, &**port, into)
     }
 
     /// Takes only what can leave in this turn. So the queue has exactly the bytes that were never sent.
     fn send(&self, queue: &SendQueue) -> io::Result<usize> {
-        let stack = &mut self.stacked.borrow_mut().stack;
+        let stack = &mut self.shared.borrow_mut().stack;
         let room = stack.send_room(self.id, queue.len())?;
         if room == 0 {
             return Err(io::ErrorKind::WouldBlock.into());
@@ -81,7 +81,7 @@ impl Socket for PortSocket {
     }
 
     fn finish_sending(&mut self) {
-        self.stacked.borrow_mut().stack.finish(self.id);
+        self.shared.borrow_mut().stack.finish(self.id);
     }
 
     fn is_movable(&self) -> bool {
@@ -91,14 +91,14 @@ impl Socket for PortSocket {
 
 impl Drop for PortSocket {
     fn drop(&mut self) {
-        let Stacked { stack, ledger, .. } = &mut *self.stacked.borrow_mut();
+        let PortAndStack { stack, ledger, .. } = &mut *self.shared.borrow_mut();
         stack.close(self.id);
         ledger.as_ref().inspect(|ledger| ledger.forget(self.id.index()));
     }
 }
 
 struct OpenPort {
-    stacked: Rc<RefCell<Stacked>>,
+    shared: Rc<RefCell<PortAndStack>>,
     /// By `ConnectionId::index`. The stack reports only connections that were accepted and not closed.
     streams: Vec<Option<(ConnectionId, StreamId)>>,
     is_link_up: bool,
@@ -126,8 +126,8 @@ pub struct Ports {
 
 impl Ports {
     pub(crate) fn add(&mut self, port: Box<dyn Port>, stack: Stack) -> PortId {
-        let stacked = Rc::new(RefCell::new(Stacked { port, stack, ledger: None }));
-        self.ports.push(OpenPort { stacked, streams: Vec::new(), is_link_up: true, leftovers: Leftovers::default() });
+        let shared = Rc::new(RefCell::new(PortAndStack { port, stack, ledger: None }));
+        self.ports.push(OpenPort { shared, streams: Vec::new(), is_link_up: true, leftovers: Leftovers::default() });
         PortId(self.ports.len() - 1)
     }
 
@@ -135,24 +135,25 @@ impl Ports {
         self.ports.is_empty()
     }
 
-    /// Notes the port's connections in a file, and ends those that the last process has noted there.
+    /// Notes the port's connections in a file from now on. Later polls tickle the clients that the previous process
+    /// noted there.
     pub fn keep_ledger(&mut self, port: PortId, path: &Path) -> io::Result<()> {
         let (open, (ledger, leftovers)) = (&mut self.ports[port.0], Ledger::open(path)?);
-        (open.stacked.borrow_mut().ledger, open.leftovers) = (Some(ledger), leftovers);
+        (open.shared.borrow_mut().ledger, open.leftovers) = (Some(ledger), leftovers);
         Ok(())
     }
 
-    /// Closes all connections, because the process ends. `has_sent_all` tells when their peers have been told.
+    /// Closes all connections, because the process ends. `flush_for_exit` has to follow.
     pub fn close_all(&mut self) {
         self.listeners.clear();
-        self.ports.iter().for_each(|open| open.stacked.borrow_mut().stack.close_all());
+        self.ports.iter().for_each(|open| open.shared.borrow_mut().stack.close_all());
     }
 
     /// Sends what is left, and returns whether the ports have taken everything. Lost frames are not sent again.
-    pub fn has_sent_all(&mut self, now: Monotonic) -> bool {
+    pub fn flush_for_exit(&mut self, now: Monotonic) -> bool {
         self.flush(now);
         self.ports.iter().all(|open| {
-            let Stacked { port, stack, .. } = &mut *open.stacked.borrow_mut();
+            let PortAndStack { port, stack, .. } = &mut *open.shared.borrow_mut();
             while stack.next_event().is_some() {}
             stack.on_time(now);
             [port.next_deadline(), stack.next_deadline()].into_iter().flatten().all(|at| at > now)
@@ -160,7 +161,7 @@ impl Ports {
     }
 
     pub(crate) fn listen(&mut self, id: ListenerId, port: PortId, address: SocketAddr) -> io::Result<()> {
-        self.ports[port.0].stacked.borrow_mut().stack.listen(address)?;
+        self.ports[port.0].shared.borrow_mut().stack.listen(address)?;
         self.listeners.push(PortListener { id, port, address, is_paused: false });
         Ok(())
     }
@@ -184,8 +185,8 @@ impl Ports {
         }
         let (mut frames, mut is_drained) = (0, true);
         for (index, open) in self.ports.iter_mut().enumerate() {
-            let mut stacked = open.stacked.borrow_mut();
-            let Stacked { port, stack, .. } = &mut *stacked;
+            let mut shared = open.shared.borrow_mut();
+            let PortAndStack { port, stack, .. } = &mut *shared;
             let count = port.receive(now, BURST);
             if count > 0 {
                 stack.on_burst(now, &**port);
@@ -197,9 +198,9 @@ impl Ports {
             if open.is_link_up {
                 open.leftovers.due(now).iter().for_each(|(flow, next_hop)| stack.tickle(*flow, *next_hop));
             }
-            drop(stacked);
+            drop(shared);
             // `on_ready` may drop a socket, which borrows the stack.
-            while let Some(event) = next_event(&open.stacked) {
+            while let Some(event) = next_event(&open.shared) {
                 let StackEvent::News(id, news) = event else {
                     notify(&mut self.notices, PortId(index), PortNotice::Address(event));
                     continue;
@@ -218,7 +219,7 @@ impl Ports {
     fn check_links(&mut self, now: Monotonic) {
         self.next_link_check = now + LINK_INTERVAL;
         for (index, open) in self.ports.iter_mut().enumerate() {
-            let Stacked { port, stack, .. } = &mut *open.stacked.borrow_mut();
+            let PortAndStack { port, stack, .. } = &mut *open.shared.borrow_mut();
             let is_up = port.is_link_up();
             if std::mem::replace(&mut open.is_link_up, is_up) != is_up {
                 notify(&mut self.notices, PortId(index), PortNotice::Link { is_up });
@@ -238,16 +239,16 @@ impl Ports {
             return None;
         }
         let found = self.listeners.iter().filter(|listener| !listener.is_paused).find_map(|listener| {
-            let (id, flow) = self.ports[listener.port.0].stacked.borrow_mut().stack.accept(listener.address)?;
+            let (id, flow) = self.ports[listener.port.0].shared.borrow_mut().stack.accept(listener.address)?;
             Some((listener, id, flow))
         });
         self.are_all_accepted = found.is_none();
         let (listener, id, flow) = found?;
-        let OpenPort { stacked, streams, .. } = &mut self.ports[listener.port.0];
-        let stream = open(PortSocket { stacked: Rc::clone(stacked), id });
+        let OpenPort { shared, streams, .. } = &mut self.ports[listener.port.0];
+        let stream = open(PortSocket { shared: Rc::clone(shared), id });
         streams.resize(streams.len().max(id.index() + 1), None);
         streams[id.index()] = Some((id, stream));
-        let Stacked { stack, ledger, .. } = &*stacked.borrow();
+        let PortAndStack { stack, ledger, .. } = &*shared.borrow();
         if let Some((ledger, next_hop)) = ledger.as_ref().zip(stack.last_hop(id)) {
             ledger.note(id.index(), flow, next_hop);
         }
@@ -257,7 +258,7 @@ impl Ports {
     /// Gives the ports their buffers back.
     pub(crate) fn end_bursts(&mut self) {
         for open in &self.ports {
-            let Stacked { port, stack, .. } = &mut *open.stacked.borrow_mut();
+            let PortAndStack { port, stack, .. } = &mut *open.shared.borrow_mut();
             stack.end_burst(&**port);
             port.release();
         }
@@ -266,7 +267,7 @@ impl Ports {
     /// Sends the frames of this turn.
     pub(crate) fn flush(&mut self, now: Monotonic) {
         for open in &self.ports {
-            let Stacked { port, stack, .. } = &mut *open.stacked.borrow_mut();
+            let PortAndStack { port, stack, .. } = &mut *open.shared.borrow_mut();
             stack.transmit(now, &mut **port);
             port.flush(now);
             stack.set_held_by_port(port.held_bytes());
@@ -275,7 +276,7 @@ impl Ports {
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         let deadlines = self.ports.iter().flat_map(|open| {
-            let Stacked { port, stack, .. } = &*open.stacked.borrow();
+            let PortAndStack { port, stack, .. } = &*open.shared.borrow();
             [port.next_deadline(), stack.next_deadline(), open.leftovers.deadline().filter(|_| open.is_link_up)]
         });
         let clients = (!self.are_all_accepted && !self.listeners.is_empty()).then_some(Monotonic::ZERO);
@@ -289,7 +290,7 @@ impl Ports {
     /// The figures of each port. This may be slow, so ask only a few times a second.
     pub fn statuses(&self) -> impl Iterator<Item = PortStatus> {
         self.ports.iter().map(|open| {
-            let Stacked { port, stack, .. } = &*open.stacked.borrow();
+            let PortAndStack { port, stack, .. } = &*open.shared.borrow();
             PortStatus {
                 is_link_up: open.is_link_up,
                 port: port.counts(),
@@ -301,13 +302,13 @@ impl Ports {
 
     /// Shows at most `count` connections of the port with their indexes, in order from the index `first` on.
     pub fn connections(&self, port: PortId, first: usize, count: usize, mut show: impl FnMut(usize, ConnectionInfo)) {
-        let stack = &self.ports[port.0].stacked.borrow().stack;
+        let stack = &self.ports[port.0].shared.borrow().stack;
         stack.connections(first).take(count).for_each(|(id, info)| show(id.index(), info));
     }
 }
 
-fn next_event(stacked: &RefCell<Stacked>) -> Option<StackEvent> {
-    stacked.borrow_mut().stack.next_event()
+fn next_event(shared: &RefCell<PortAndStack>) -> Option<StackEvent> {
+    shared.borrow_mut().stack.next_event()
 }
 
 fn notify(notices: &mut VecDeque<(PortId, PortNotice)>, port: PortId, notice: PortNotice) {

@@ -253,7 +253,7 @@ fn a_node_that_stops_tells_its_clients() {
     let (mut link, _) = Link::connected();
     let ports = link.node.streams.ports();
     ports.close_all();
-    assert!(ports.has_sent_all(link.now));
+    assert!(ports.flush_for_exit(link.now));
     link.run_for(Duration::from_millis(1));
     assert_eq!(link.client_state(), TcpState::CloseWait);
 }

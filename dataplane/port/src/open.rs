@@ -71,8 +71,8 @@ impl OpenPorts {
         Ok(OpenPorts { seeds, memory: is_used.then_some(memory) })
     }
 
-    /// With what the arenas of the log register their memory, so that the cards can send from it. `drive` is what the
-    /// log's device asks for.
+    /// Returns the `Dma` that registers the log's memory with the drive and the cards. `drive` is the `Dma` of the
+    /// log's device.
     pub fn dma(&self, drive: Option<Arc<dyn Dma>>) -> Option<Arc<dyn Dma>> {
         match &self.memory {
             Some(memory) => Some(memory.dma(drive)),

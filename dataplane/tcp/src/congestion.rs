@@ -35,9 +35,9 @@ pub(crate) struct Congestion {
 }
 
 impl Congestion {
-    /// A handshake that lost a segment starts with a window of one segment (RFC 5681, section 3.1).
-    pub(crate) fn new(algorithm: CongestionControl, mss: u64, has_lost: bool) -> Congestion {
-        let window = if has_lost { mss } else { INITIAL_SEGMENTS * mss };
+    /// If the handshake timed out more than once, the window starts at one segment (RFC 6928, section 2).
+    pub(crate) fn new(algorithm: CongestionControl, mss: u64, has_timed_out_twice: bool) -> Congestion {
+        let window = if has_timed_out_twice { mss } else { INITIAL_SEGMENTS * mss };
         Congestion { algorithm, window, threshold: None, window_at_loss: 0.0, epoch: None, growth_left: 0.0 }
     }
 

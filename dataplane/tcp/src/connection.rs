@@ -91,7 +91,7 @@ pub(crate) struct Connection {
 impl Connection {
     /// `last` is the segment that has completed the handshake.
     pub(crate) fn new(now: Monotonic, options: &StackOptions, agreement: Agreement, last: &TcpHeader) -> Connection {
-        let Agreement { local, peer, round_trip, has_lost } = agreement;
+        let Agreement { local, peer, round_trip, has_timed_out_twice } = agreement;
         let numbering = Numbering {
             send_origin: local.initial + 1,
             receive_origin: peer.initial + 1,
@@ -100,7 +100,7 @@ impl Connection {
             timestamps: local.timestamp.zip(peer.timestamp),
         };
         let mss = u64::from(local.mss.min(peer.mss)) - numbering.options_len();
-        let congestion = Congestion::new(options.congestion_control, mss, has_lost);
+        let congestion = Congestion::new(options.congestion_control, mss, has_timed_out_twice);
         let recovery = LossRecovery::new(congestion, round_trip, mss, local.has_sack);
         let is_syn = last.flags.has(TcpFlags::SYN);
         let window = u64::from(last.window) << if is_syn { 0 } else { numbering.send_scale };
@@ -390,7 +390,7 @@ impl Connection {
         pages: &PageBudget,
         counts: &mut StackCounts,
     ) -> bool {
-        self.receiver.open_window(pages);
+        self.receiver.advance_window(pages);
         let (origin, bare) = (self.numbering.send_origin, self.numbering.header(now, &self.receiver));
         if self.is_closed() {
             let reset =
@@ -505,7 +505,7 @@ impl Connection {
             mss: recovery.mss(),
             congestion_window: recovery.window(),
             send_window: self.sender.window(),
-            receive_window: self.receiver.window(),
+            receive_window: self.receiver.advertised_window(),
             unacknowledged: self.sender.held(),
             unread: self.receiver.unread(),
             bytes_acknowledged: self.sender.outstanding().start.min(self.sender.end()),
@@ -526,7 +526,7 @@ impl Numbering {
         TcpHeader {
             ack: self.receive_origin + receiver.expected(),
             flags: TcpFlags::ACK,
-            window: u16::try_from(receiver.open() >> self.receive_scale).unwrap_or(u16::MAX),
+            window: u16::try_from(receiver.window_to_advertise() >> self.receive_scale).unwrap_or(u16::MAX),
             options: TcpOptions { timestamps, ..TcpOptions::default() },
             ..TcpHeader::default()
         }

@@ -129,7 +129,7 @@ pub(crate) struct Agreement {
     pub(crate) peer: Offer,
     pub(crate) round_trip: RoundTrip,
     /// The handshake's timer expired more than once.
-    pub(crate) has_lost: bool,
+    pub(crate) has_timed_out_twice: bool,
 }
 
 /// What a segment does to a handshake.
@@ -193,7 +193,7 @@ impl Handshake {
         let mut round_trip = RoundTrip::after_handshake(self.retries > 0);
         self.sent_once_at.inspect(|sent_at| round_trip.measure(now, *sent_at));
         let (local, peer) = (self.local.agreed_with(&peer), peer.agreed_with(&self.local));
-        HandshakeStep::Complete(Agreement { local, peer, round_trip, has_lost: self.retries > 1 })
+        HandshakeStep::Complete(Agreement { local, peer, round_trip, has_timed_out_twice: self.retries > 1 })
     }
 
     /// Returns false if `send` does, because the port is full.

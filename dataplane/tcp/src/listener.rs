@@ -1,4 +1,4 @@
-//! A listening port: its handshakes, and the connections that wait to be accepted.
+//! A listening TCP port: its handshakes, and the connections that wait to be accepted.
 
 use crate::report::ConnectionId;
 use crate::secret::COOKIE_PERIOD;

@@ -68,6 +68,24 @@ enum Probe {
     },
 }
 
+/// The most bytes that were in flight lately. The value holds until the peer acknowledges the position `until`.
+#[derive(Clone, Copy, Debug, Default)]
+struct PeakFlight {
+    bytes: u64,
+    until: u64,
+}
+
+/// How long RACK waits for a reordered segment. Each round trip with a D-SACK widens it.
+#[derive(Clone, Copy, Debug)]
+struct ReorderingWindow {
+    /// Quarters of the shortest round-trip time.
+    quarters: u32,
+    /// After so many recoveries it is one quarter again.
+    recoveries_left: u8,
+    /// It widens again when the peer has acknowledged this position.
+    widens_from: u64,
+}
+
 #[derive(Debug)]
 pub(crate) struct LossRecovery {
     board: Scoreboard,
@@ -81,12 +99,9 @@ pub(crate) struct LossRecovery {
     undo: Option<Undo>,
     /// Without SACK: segments after a hole that duplicate acknowledgments have reported.
     duplicates: u64,
-    /// The most bytes in flight since the position was sent that is given with them.
-    used: (u64, u64),
+    peak: PeakFlight,
     last_sent_at: Monotonic,
-    /// The reordering window in quarters of the round-trip time, the recoveries for which it still lasts, and the
-    /// position that must be acknowledged before it widens again.
-    reordering: (u32, u8, u64),
+    reordering: ReorderingWindow,
     reordering_at: Option<Monotonic>,
     probe: Probe,
     timeout_at: Option<Monotonic>,
@@ -105,9 +120,9 @@ impl LossRecovery {
             recovery_end: 0,
             undo: None,
             duplicates: 0,
-            used: (0, 0),
+            peak: PeakFlight::default(),
             last_sent_at: Monotonic::ZERO,
-            reordering: (1, 0, 0),
+            reordering: ReorderingWindow { quarters: 1, recoveries_left: 0, widens_from: 0 },
             reordering_at: None,
             probe: Probe::None,
             timeout_at: None,
@@ -182,8 +197,8 @@ impl LossRecovery {
         let Range { start: acknowledged, end: start } = self.board.outstanding();
         self.board.on_sent(now, end);
         self.count_sent(now, end - start, false);
-        if end - acknowledged > self.used.0 || acknowledged >= self.used.1 {
-            self.used = (end - acknowledged, end);
+        if end - acknowledged > self.peak.bytes || acknowledged >= self.peak.until {
+            self.peak = PeakFlight { bytes: end - acknowledged, until: end };
         }
         self.timeout_at.get_or_insert_with(|| now + self.round_trip.timeout(self.backoff));
         self.schedule_probe(now);
@@ -234,7 +249,7 @@ impl LossRecovery {
     /// A probe that was a retransmission has repaired a loss, unless the peer got it twice (RFC 8985, section 7.4).
     fn end_probe(&mut self, was_needless: bool) {
         if matches!(self.probe, Probe::Sent { is_retransmission: true, .. }) && !was_needless {
-            self.congestion.on_loss(self.used.0, self.mss);
+            self.congestion.on_loss(self.peak.bytes, self.mss);
         }
         self.probe = Probe::None;
     }
@@ -271,7 +286,7 @@ impl LossRecovery {
             self.reduce_proportionally(delivered);
         } else if advance > 0 && !was_in_fast_recovery {
             let round_trip = self.round_trip.smoothed().unwrap_or_default();
-            self.congestion.on_delivered(now, delivery.bytes, self.used.0, self.mss, round_trip);
+            self.congestion.on_delivered(now, delivery.bytes, self.peak.bytes, self.mss, round_trip);
         }
         if advance > 0 {
             self.timeout_at = (self.flight() > 0).then(|| now + self.round_trip.timeout(self.backoff));
@@ -306,9 +321,11 @@ impl LossRecovery {
 
     /// Once in a round trip at most.
     fn widen_reordering_window(&mut self) {
-        let (outstanding, (quarters, _, again_from)) = (self.board.outstanding(), self.reordering);
-        if outstanding.start >= again_from {
-            self.reordering = (quarters.saturating_add(1), WIDENING_LASTS, outstanding.end);
+        let outstanding = self.board.outstanding();
+        if outstanding.start >= self.reordering.widens_from {
+            let quarters = self.reordering.quarters.saturating_add(1);
+            self.reordering =
+                ReorderingWindow { quarters, recoveries_left: WIDENING_LASTS, widens_from: outstanding.end };
         }
     }
 
@@ -319,7 +336,7 @@ impl LossRecovery {
         if is_surely_lost && !self.board.has_seen_reordering() {
             return Duration::ZERO;
         }
-        let widened = (self.round_trip.minimum() / 4).saturating_mul(self.reordering.0);
+        let widened = (self.round_trip.minimum() / 4).saturating_mul(self.reordering.quarters);
         widened.min(self.round_trip.smoothed().unwrap_or_default())
     }
 
@@ -372,9 +389,9 @@ impl LossRecovery {
 
     fn end_recovery(&mut self) {
         (self.phase, self.duplicates) = (Phase::Open, 0);
-        self.reordering.1 = self.reordering.1.saturating_sub(1);
-        if self.reordering.1 == 0 {
-            self.reordering.0 = 1;
+        self.reordering.recoveries_left = self.reordering.recoveries_left.saturating_sub(1);
+        if self.reordering.recoveries_left == 0 {
+            self.reordering.quarters = 1;
         }
     }
 

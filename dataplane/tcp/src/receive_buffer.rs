@@ -13,8 +13,8 @@ use std::ops::Range;
 use std::rc::Rc;
 
 const PAGE: u64 = BLOCK_SIZE as u64;
-/// The part of the budget, in percent, that only connections get whose owners are reading. So paused streams and
-/// payload that is out of order cannot stop the others.
+/// This percentage of the budget is reserved for connections whose owners are reading. So paused streams and payload
+/// that is out of order cannot stop the others.
 const RESERVE_PERCENT: usize = 25;
 /// Room for this many pieces of a burst stays allocated in an empty buffer.
 const PIECES_KEPT: usize = 4;

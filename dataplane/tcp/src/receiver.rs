@@ -35,7 +35,8 @@ pub(crate) struct Receiver {
     received_twice: Option<Range<u64>>,
     /// The position of the peer's FIN, which may lie after a hole.
     fin_at: Option<u64>,
-    /// The right edge of the window. It never moves back.
+    /// The receiver takes payload up to this position, which never moves back. The advertised window can still drop to
+    /// zero (`is_starved`).
     window_end: u64,
     /// Payload was dropped for lack of memory. The window is zero until the owner reads.
     is_starved: bool,
@@ -95,7 +96,7 @@ impl Receiver {
     }
 
     /// The window that the peer was told last.
-    pub(crate) fn window(&self) -> u64 {
+    pub(crate) fn advertised_window(&self) -> u64 {
         self.told.end.saturating_sub(self.next)
     }
 
@@ -209,7 +210,7 @@ impl Receiver {
 
     /// Moves the window's right edge as far as the buffer and the budget allow. Asks for an acknowledgment if the
     /// peer's window at least doubles by that.
-    pub(crate) fn open_window(&mut self, budget: &PageBudget) {
+    pub(crate) fn advance_window(&mut self, budget: &PageBudget) {
         let unread = self.unread();
         let least =
             if unread == 0 { (SEGMENTS_WITHOUT_BUDGET * self.mss).max(self.mss + (1 << self.scale)) } else { 0 };
@@ -219,7 +220,7 @@ impl Receiver {
         if end >= self.window_end + step {
             self.window_end = end;
         }
-        let (known, open) = (self.window(), self.open());
+        let (known, open) = (self.advertised_window(), self.window_to_advertise());
         // A peer that has sent nothing can begin with the window of the handshake.
         let is_needed = (self.next > 0 || known == 0) && !self.is_finished();
         if open >= 2 * known && open >= known + step && is_needed {
@@ -228,7 +229,7 @@ impl Receiver {
     }
 
     /// The window to tell the peer, rounded down as the peer will see it.
-    pub(crate) fn open(&self) -> u64 {
+    pub(crate) fn window_to_advertise(&self) -> u64 {
         if self.is_starved { 0 } else { self.window_end.saturating_sub(self.next) >> self.scale << self.scale }
     }
 
@@ -243,10 +244,10 @@ impl Receiver {
         self.acks_due > 0
     }
 
-    /// A segment has told the peer `expected` and `open`. Only one without payload has SACK blocks, and counts as a
-    /// duplicate acknowledgment.
+    /// A segment has told the peer `expected` and `window_to_advertise`. Only one without payload has SACK blocks, and
+    /// counts as a duplicate acknowledgment.
     pub(crate) fn on_ack_sent(&mut self, has_payload: bool) {
-        (self.told, self.ack_at) = (self.expected()..self.next + self.open(), None);
+        (self.told, self.ack_at) = (self.expected()..self.next + self.window_to_advertise(), None);
         if !has_payload {
             (self.acks_due, self.received_twice) = (self.acks_due.saturating_sub(1), None);
         }

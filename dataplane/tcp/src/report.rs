@@ -105,7 +105,7 @@ pub struct StackCounts {
     pub refused_segments: u64,
     /// Segments of a handshake that were dropped because the listener's backlog was full.
     pub backlog_drops: u64,
-    /// Segments whose payload was dropped because the receive budget was used up.
+    /// Segments whose payload was dropped: the receive budget was used up, or the connection had too many holes.
     pub memory_drops: u64,
     /// Segments that were sent again.
     pub retransmissions: u64,

@@ -1,6 +1,6 @@
 //! The stack of one core and one port. It gives each received frame to its connection, its listener or the interface.
 //!
-//! One turn calls, in this order: `on_burst`; `accept` and `receive`; `end_burst`; `send_room` and `send`; `transmit`.
+//! One turn calls, in this order: `on_burst`; `receive`; `end_burst`; `send_room` and `send`; `transmit`. `accept`,
 //! `on_time` and `next_event` may come anywhere. `send` may also come before `end_burst`, but `transmit` must not.
 
 use crate::connection::{Arrival, Connection};
@@ -295,7 +295,12 @@ impl Stack {
         let local = Offer { initial, ..self.offer(self.now, &flow) }.agreed_with(&peer);
         let tcb = Tcb::Handshake(Handshake::new(self.now, local, Some(peer), initial_window(&self.options)));
         let id = self.table.insert(Entry { flow, tcb, holder: Holder::Listener(index), neighbor: None, seen: None });
-        self.establish(id, from, Agreement { local, peer, round_trip: RoundTrip::default(), has_lost: false }, arrival);
+        self.establish(
+            id,
+            from,
+            Agreement { local, peer, round_trip: RoundTrip::default(), has_timed_out_twice: false },
+            arrival,
+        );
     }
 
     fn reset(&mut self, flow: Flow, to: Mac, segment: &TcpSegment<'_>) {

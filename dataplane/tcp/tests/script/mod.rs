@@ -1,4 +1,5 @@
-//! Plays the packet scripts in `../scripts` against our stack and against Linux. `../scripts/README.md` has the language.
+//! Plays the packet scripts in `../scripts` against our stack and against Linux. `../scripts/README.md` has the
+//! language.
 
 mod link;
 #[cfg(target_os = "linux")]

@@ -7,7 +7,8 @@ use std::io;
 pub const SETTINGS: &str =
     "ipv6 isn mtu backlog receive_buffer keepalive cubic neighbors vlan allow receive_budget send_budget";
 
-/// A TCP with its application. Times are microseconds. Sockets are numbered from 0, as `accept` and `connect` make them.
+/// A TCP with its application. Times are microseconds. Sockets are numbered from 0, as `accept` and `connect` make
+/// them.
 pub trait Subject {
     fn now(&self) -> i64;
 

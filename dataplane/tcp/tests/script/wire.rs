@@ -1,5 +1,5 @@
-//! Turns fields into frames, and frames into fields. This code shares nothing with `dataplane/packet`, so a mistake there
-//! cannot hide itself.
+//! Turns fields into frames, and frames into fields. This code shares nothing with `dataplane/packet`, so a mistake
+//! there cannot hide itself.
 
 use super::text::{Fields, Outcome, number};
 use std::net::{IpAddr, Ipv6Addr};

@@ -27,8 +27,8 @@ impl FrameLoss {
         namespace.run(&format!("nft table netdev loss {{ chain arriving {{ {hook} ; {rules} ; }} ; }}")).map(drop)
     }
 
-    /// Says what was dropped since `begin`. Fails if nothing was, or if the rule has seen frames that an offload had not
-    /// cut yet: dropping one of those loses up to 45 segments.
+    /// Says what was dropped since `begin`. Fails if nothing was, or if the rule has seen frames that an offload had
+    /// not cut yet: dropping one of those loses up to 45 segments.
     pub fn verify(wiring: &Wiring) -> Result<String> {
         let listed = wiring.clients().namespace.run("nft list table netdev loss")?;
         let counts = listed.split("counter packets ").skip(1).filter_map(|rest| rest.split(' ').next()?.parse().ok());
