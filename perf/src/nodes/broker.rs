@@ -93,6 +93,10 @@ pub trait BrokerProcess {
     fn clients_address(&self) -> IpAddr {
         Ipv4Addr::LOCALHOST.into()
     }
+    /// Whether the node runs its own TCP.
+    fn has_port(&self) -> bool {
+        false
+    }
     /// Open client connections that have no file descriptor, because they use a port.
     fn connections_on_ports(&self) -> Result<usize> {
         Ok(0)

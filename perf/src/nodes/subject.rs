@@ -225,6 +225,10 @@ impl BrokerProcess for Pollux {
         self.wiring.as_ref().map_or(Ipv4Addr::LOCALHOST, |wiring| wiring.clients().address).into()
     }
 
+    fn has_port(&self) -> bool {
+        self.wiring.as_ref().is_some_and(Wiring::is_port)
+    }
+
     fn connections_on_ports(&self) -> Result<usize> {
         let Some(wiring) = self.wiring.as_ref().filter(|wiring| wiring.is_port()) else { return Ok(0) };
         let address = (Ipv4Addr::LOCALHOST, self.metrics_port);
