@@ -52,6 +52,10 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         let mut work = self.take_completions();
         // 2. Requests of clients become commands to the cores that own the partitions.
         work += self.receive();
+        while self.context.net.holds_frames() {
+            // The batch before has to be appended first, because it decides where the next one lies in the log.
+            work += self.exchange() + self.receive();
+        }
         // 3. Finished jobs, batches, commands and outcomes. Appends are staged here.
         work += self.take_jobs() + self.exchange() + self.apply_assignments();
         // 4. All appends of the turn share one journal commit.

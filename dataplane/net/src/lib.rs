@@ -124,6 +124,10 @@ pub trait Streams {
     /// operations of at most 256 KiB each, and returns how many. Does not read from new clients.
     fn poll(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize;
 
+    /// Whether a stream has reported the first bytes of a frame, and the rest lies in the buffers of a port. Another
+    /// poll in this turn copies that rest straight to the buffer of `set_target`. After `flush`, it is copied twice.
+    fn holds_frames(&self) -> bool;
+
     /// Whether the stream's socket can leave this core. That never changes during a connection.
     fn is_movable(&self, stream: StreamId) -> bool {
         self.table().socket(stream).is_some_and(Socket::is_movable)

@@ -23,6 +23,8 @@ const HOST_INTERVAL: Duration = Duration::from_micros(50);
 /// A poll is complete when no frame waits in any port, and `core/src/socket_drain.rs` waits for such a poll. A flood
 /// never lets the ports run empty, so a poll also counts after this many frames. No receive ring holds more.
 const FRAMES_PER_COMPLETE_POLL: usize = 16_384;
+/// Polls that may read from one burst. Each large request in it needs one. What is unread after them is copied twice.
+const POLLS_PER_BURST: u8 = 8;
 
 /// The socket of a stream, from either part.
 pub enum AnySocket<S> {
@@ -69,6 +71,8 @@ pub struct Net<H: Host> {
     /// With ports: when the host is polled again.
     next_host_poll: Monotonic,
     frames_since_complete_poll: usize,
+    /// 0 when the ports have their buffers back.
+    polls_left_in_burst: u8,
     arena: Arena,
 }
 
@@ -82,6 +86,7 @@ impl<H: Host> Net<H> {
             ports: Ports::default(),
             next_host_poll: Monotonic::ZERO,
             frames_since_complete_poll: 0,
+            polls_left_in_burst: 0,
             arena,
         }
     }
@@ -126,19 +131,36 @@ impl<H: Host> Net<H> {
         done
     }
 
-    /// As `poll`. The frames of a burst count as work, but take nothing from the budget of the streams.
-    fn poll_with_ports(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
+    /// Takes a burst from each port, and asks the host if that is due. Returns the number of frames, and whether all
+    /// ready sockets are known.
+    fn begin_bursts(&mut self, now: Monotonic) -> (usize, bool) {
         let table = &mut self.table;
-        let (frames, is_drained) = self.ports.begin_bursts(now.monotonic, |stream, news| table.on_ready(stream, news));
+        let (frames, is_drained) = self.ports.begin_bursts(now, |stream, news| table.on_ready(stream, news));
         let mut knows_host = false;
-        if now.monotonic >= self.next_host_poll {
-            self.next_host_poll = now.monotonic + HOST_INTERVAL;
+        if now >= self.next_host_poll {
+            self.next_host_poll = now + HOST_INTERVAL;
             knows_host = self.host.poll(|stream, readiness| table.on_ready(stream, readiness));
         }
         let knows_all = knows_host && (is_drained || self.frames_since_complete_poll >= FRAMES_PER_COMPLETE_POLL);
         self.frames_since_complete_poll = if knows_all { 0 } else { self.frames_since_complete_poll + frames };
-        let mut done = table.poll(now, budget, knows_all, events);
+        self.polls_left_in_burst = if frames > 0 { POLLS_PER_BURST } else { 1 };
+        (frames, knows_all)
+    }
+
+    fn end_bursts(&mut self) {
+        self.polls_left_in_burst = 0;
         self.ports.end_bursts();
+    }
+
+    /// As `poll`. The frames of a burst count as work, but take nothing from the budget of the streams.
+    fn poll_with_ports(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
+        let (frames, knows_all) = if self.holds_frames() { (0, false) } else { self.begin_bursts(now.monotonic) };
+        let mut done = self.table.poll(now, budget, knows_all, events);
+        self.polls_left_in_burst -= 1;
+        if self.polls_left_in_burst == 0 || !self.table.has_heads() {
+            self.end_bursts();
+        }
+        let table = &mut self.table;
         // The stacks have done the handshakes, so these clients cost little. Busy streams must not keep them out.
         for _ in 0..ACCEPTS_PER_POLL {
             let Some((listener, stream, peer)) = self.ports.accept(|socket| table.open(AnySocket::Port(socket))) else {
@@ -180,6 +202,11 @@ impl<H: Host> Streams for Net<H> {
         &mut self.ports
     }
 
+    #[inline]
+    fn holds_frames(&self) -> bool {
+        self.polls_left_in_burst > 0
+    }
+
     fn wakes_loop(&self) -> bool {
         self.ports.is_empty()
     }
@@ -203,6 +230,9 @@ impl<H: Host> Streams for Net<H> {
     fn flush(&mut self, now: Now) {
         self.table.flush(now);
         if !self.ports.is_empty() {
+            if self.holds_frames() {
+                self.end_bursts();
+            }
             self.ports.flush(now.monotonic);
         }
     }

@@ -473,6 +473,11 @@ impl<S: Socket> StreamTable<S> {
         self.ended.push_back((id, reason));
     }
 
+    /// Whether a stream waits until its owner has seen its first bytes.
+    pub(crate) fn has_heads(&self) -> bool {
+        !self.heads.is_empty()
+    }
+
     /// Whether the next poll has something to do, without timers and without streams that wait for memory.
     pub(crate) fn has_work(&self) -> bool {
         let has_news = !self.ended.is_empty() || !self.finishing.is_empty() || !self.heads.is_empty();

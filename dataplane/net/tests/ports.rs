@@ -5,7 +5,7 @@ use arena::Arena;
 use base::{CongestionControl, CoreId, ListenerId, Monotonic, Now, Random, WallMillis};
 use packet::{Flow, Mac};
 use pollux_net::sim::{SimFaults, SimNetwork, SimStreams};
-use pollux_net::{Close, CloseReason, PortId, PortNotice, StreamId, Streams};
+use pollux_net::{Close, CloseReason, PortId, PortNotice, StreamEvent, StreamId, Streams};
 use port::{Port, SegmentFaults, SimCard, SimSegment};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -155,7 +155,7 @@ fn neighboring_segments_arrive_as_one_piece_and_take_no_memory_of_the_stack() {
     link.turn();
     let mut events = Vec::new();
     link.node.streams.poll(Now { monotonic: link.now + TURN, wall: WallMillis(0) }, 64, &mut events);
-    let [pollux_net::StreamEvent::Received { stream: from, bytes }] = &events[..] else { panic!("{events:?}") };
+    let [StreamEvent::Received { stream: from, bytes }] = &events[..] else { panic!("{events:?}") };
     assert_eq!((*from, bytes.len(), link.counts().waiting_bytes), (stream, 8 * MSS, 0));
 }
 
@@ -270,4 +270,23 @@ fn no_poll_is_complete_until_a_port_has_had_no_frame() {
         link.node.streams.complete_polls() - before
     });
     assert_eq!((complete, link.node.received(stream).len()), ([0, 1], 100));
+}
+
+#[test]
+fn the_rest_of_a_long_frame_goes_from_its_burst_straight_to_its_buffer() {
+    let (mut link, stream) = Link::connected();
+    let bytes = pattern(6, 8 * MSS);
+    link.node.streams.note_frame(stream, 1 << 20);
+    link.unsent = bytes.clone();
+    link.turn();
+    let (now, mut events) = (Now { monotonic: link.now + TURN, wall: WallMillis(0) }, Vec::new());
+    link.node.streams.poll(now, 64, &mut events);
+    let Some(StreamEvent::Received { bytes: head, .. }) = events.pop() else { panic!("{events:?}") };
+    assert!(link.node.streams.holds_frames() && link.counts().waiting_bytes == 0);
+    let mut buffer = link.node.arena.try_allocate(bytes.len()).unwrap();
+    buffer[..head.len()].copy_from_slice(&head);
+    link.node.streams.set_target(stream, buffer, head.len());
+    link.node.streams.poll(now, 64, &mut events);
+    assert!(matches!(&events[..], [StreamEvent::Filled { buffer, .. }] if buffer[..] == bytes));
+    assert!(!link.node.streams.holds_frames());
 }
