@@ -6,6 +6,7 @@
 
 use super::error::Result;
 use super::network_namespace::NetworkNamespace;
+use super::process::prefixed;
 use clap::{Args, ValueEnum};
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -87,6 +88,16 @@ impl LinkEnd {
     pub fn set_offloads(&self, on: bool) -> Result<()> {
         let state = if on { "on" } else { "off" };
         self.namespace.run(&format!("ethtool -K {} tx {state} tso {state} gso {state}", self.interface)).map(drop)
+    }
+
+    /// Lets the kernel handle the frames that arrive at this end on one CPU (receive packet steering). Otherwise it
+    /// handles them on the CPU of their sender, which no other host could do.
+    pub fn receive_on_cpu(&self, cpu: usize) -> Result<()> {
+        // /sys shows the interfaces of the network namespace in which it was mounted.
+        let setting = format!("/sys/class/net/{}/queues/rx-0/rps_cpus", self.interface);
+        let mut command = prefixed(&self.namespace.prefix(), "unshare".as_ref());
+        command.args(["--mount", "sh", "-c", &format!("mount -t sysfs sysfs /sys && echo {:x} >{setting}", 1 << cpu)]);
+        if command.status()?.success() { Ok(()) } else { Err(format!("cannot write {setting}").into()) }
     }
 
     fn bring_up(&self, mtu: u16) -> Result<()> {

@@ -1,6 +1,6 @@
 //! What is compared with what, and which ratio is required.
 
-use crate::bench_node::{Arrived, BenchNode, Setup};
+use crate::bench_node::{Arrived, BenchNode, CLIENT_CORE, Setup};
 use crate::clients::{self, IdleConnections};
 use crate::frame_loss::FrameLoss;
 use crate::syn_flood::SynFlood;
@@ -44,7 +44,13 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "testpmd",
         what: "consuming large batches, against the full frames that dpdk-testpmd sends",
         figures: &[(THROUGHPUT, AtLeast(0.8))],
-        measure: against_testpmd,
+        measure: |setup| against_testpmd(setup, Some(CLIENT_CORE)),
+    },
+    Scenario {
+        name: "testpmd-inline",
+        what: "the same, while the data core also runs the receiving side of the clients' TCP",
+        figures: &[(THROUGHPUT, Stated)],
+        measure: |setup| against_testpmd(setup, None),
     },
     Scenario {
         name: "tap",
@@ -173,8 +179,13 @@ fn kernel_and_port(setup: &Setup) -> Result<[BenchNode; 2]> {
     Ok([BenchNode::start(setup, LinkDriver::Kernel)?, BenchNode::start(setup, setup.driver)?])
 }
 
-fn against_testpmd(setup: &Setup) -> Result<Vec<Pair>> {
+/// The kernel drops the frames of testpmd at once, but runs TCP for those of the node. With `receiving_cpu`, it does
+/// both on that CPU, so that only the senders are compared.
+fn against_testpmd(setup: &Setup, receiving_cpu: Option<usize>) -> Result<Vec<Pair>> {
     let (mut testpmd, mut node) = (Testpmd::start(setup)?, BenchNode::start(setup, setup.driver)?);
+    if let Some(cpu) = receiving_cpu {
+        [testpmd.wiring(), node.wiring()].into_iter().try_for_each(|wiring| wiring.clients().receive_on_cpu(cpu))?;
+    }
     alternate(setup, |side| match side {
         0 => Ok(vec![testpmd.send(setup.window())?]),
         _ => node.awake(|address| consume(setup, address)),

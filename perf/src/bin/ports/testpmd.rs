@@ -51,6 +51,10 @@ impl Testpmd {
         Ok(Testpmd { paused: Some(PausedProcesses::begin(vec![process.id()])?), process, wiring, _folder: folder })
     }
 
+    pub fn wiring(&self) -> &Wiring {
+        &self.wiring
+    }
+
     /// Lets it send for a while. Returns the Gbit/s that arrive at the other end, with all headers.
     pub fn send(&mut self, time: Duration) -> Result<f64> {
         self.paused = None;
