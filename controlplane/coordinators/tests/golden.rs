@@ -14,7 +14,7 @@ const ANSWERS: &str = include_str!("../../../tests/golden/groups/answers.txt");
 /// Kafka's responses about a group of the new consumer protocol, which Pollux does not support yet.
 const OF_ANOTHER_PROTOCOL: &str = "listed modern ";
 
-fn replayed() -> World {
+pub fn replayed() -> World {
     let mut world = World::unloaded(&[], 1);
     let orders = ANSWERS.lines().next().and_then(|line| line.strip_prefix("topic orders ")).expect("the topic's id");
     world.topics.0.clear();

@@ -2,6 +2,7 @@
 
 mod commits;
 mod common;
+mod compacted;
 mod golden;
 mod limits;
 mod rebalance;

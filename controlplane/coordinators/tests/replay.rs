@@ -13,7 +13,7 @@ use wire::messages::offset_delete_request::{OffsetDeleteRequestPartition, Offset
 use wire::messages::*;
 use wire::{ErrorCode, KafkaString, ResponseKind};
 
-const GROUPS: [&str; 4] = ["one", "two", "three", "four"];
+pub const GROUPS: [&str; 4] = ["one", "two", "three", "four"];
 
 /// A client with one member.
 #[derive(Clone, Debug, Default)]
@@ -222,6 +222,7 @@ impl Play {
             let request = || fetch(&[(group, None)], false);
             let live = self.world.call(9, request());
             assert_eq!(live, again.call(9, request()), "seed {seed}: offsets of {group}");
+            let has_offsets = !live.groups[0].topics.is_empty();
             for partition in 0..3 {
                 let offset = self.world.committed(group, partition);
                 let known = self.offsets.get(&(group, partition)).cloned().unwrap_or_else(|| vec![-1]);
@@ -229,7 +230,12 @@ impl Play {
             }
             let live = self.world.describe(group);
             let replayed = again.describe(group);
-            assert_eq!(live.group_state == "Dead", replayed.group_state == "Dead", "seed {seed}: {group}");
+            // A group that never had a member has no record. Without offsets, nothing in the log stands for it.
+            if has_offsets || !live.protocol_type.is_empty() {
+                assert_eq!(live.group_state == "Dead", replayed.group_state == "Dead", "seed {seed}: {group}");
+            } else if live.group_state == "Dead" {
+                assert_eq!(live, replayed, "seed {seed}: {group}");
+            }
             if live.group_state == "Stable" {
                 assert_eq!(live, replayed, "seed {seed}: {group}");
                 compared += 1;
@@ -237,6 +243,15 @@ impl Play {
         }
         (compared, self.world.logs[&PartitionIndex(0)].count)
     }
+}
+
+/// A node after so many random operations, with all its appends complete.
+pub fn played(seed: u64, steps: usize) -> World {
+    let mut play = Play::new(seed);
+    (0..steps).for_each(|_| play.step());
+    play.world.holding = false;
+    play.world.settle();
+    play.world
 }
 
 #[test]

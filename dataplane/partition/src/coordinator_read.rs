@@ -44,7 +44,9 @@ fn read_slice(
             Some(ReadError::Gone) => {}
             Some(error) => return Err(of_read(error)),
             None => {
-                let (length, next) = whole_batches(&bytes).unwrap_or((0, offset));
+                // Compaction may have left no batch between the offset and the high watermark.
+                let without_batch = if bytes.is_empty() { high_watermark.max(offset) } else { offset };
+                let (length, next) = whole_batches(&bytes).unwrap_or((0, without_batch));
                 let (pieces, log_start) = (first_bytes(bytes, length), context.store.partition(log).log_start());
                 return Ok(Some(InternalSlice { pieces, high_watermark, log_start, next }));
             }

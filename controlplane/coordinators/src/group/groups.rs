@@ -76,6 +76,15 @@ impl Groups {
         is_new
     }
 
+    /// Creates the groups that have offsets but no record. This waits for the end of the log, so that the groups do not
+    /// depend on offsets that were deleted later: compaction removes those (controlplane/README.md rule 18).
+    pub fn create_for_loaded_offsets(&mut self, now: WallMillis) {
+        let ids: Vec<KafkaString> = self.offsets.groups().cloned().collect();
+        for id in ids {
+            self.create_for_offsets(&id, now);
+        }
+    }
+
     /// Loads a classic group from its record. It replaces the group that has this id.
     pub fn load_classic(&mut self, id: KafkaString, record: GroupMetadataValue) {
         self.others.remove(&id);

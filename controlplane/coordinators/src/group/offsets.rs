@@ -84,6 +84,11 @@ impl CommittedOffsets {
         self.committed.group(group)
     }
 
+    /// The groups that have offsets, committed or in open transactions. A group may appear several times.
+    pub fn groups(&self) -> impl Iterator<Item = &KafkaString> {
+        std::iter::once(&self.committed).chain(self.pending.values()).flat_map(|table| table.groups.keys())
+    }
+
     /// Applies a commit, or a tombstone if `commit` is `None`.
     pub fn apply(&mut self, key: CommitKey, commit: Option<Commit>) -> ReplacedOffsets {
         match commit {

@@ -46,13 +46,10 @@ impl StateMachine for Groups {
             DecodedRecord::Known(GroupRecord::Group(group, Some(record))) => self.load_classic(group, record),
             DecodedRecord::Known(GroupRecord::Group(group, None)) => drop(self.remove(&group)),
             DecodedRecord::Known(GroupRecord::Commit(key, None)) => drop(self.offsets_mut().apply(key, None)),
-            DecodedRecord::Known(GroupRecord::Commit(key, Some(commit))) => {
-                self.create_for_offsets(&key.group, commit.committed_at);
-                match position.transaction {
-                    Some(producer) => self.offsets_mut().put_pending(producer, &key, commit),
-                    None => drop(self.offsets_mut().apply(key, Some(commit))),
-                }
-            }
+            DecodedRecord::Known(GroupRecord::Commit(key, Some(commit))) => match position.transaction {
+                Some(producer) => self.offsets_mut().put_pending(producer, &key, commit),
+                None => drop(self.offsets_mut().apply(key, Some(commit))),
+            },
         }
         Ok(())
     }
@@ -62,6 +59,7 @@ impl StateMachine for Groups {
     }
 
     fn on_loaded(&mut self, context: &mut GroupContext<'_>) -> GroupOutcome {
+        self.create_for_loaded_offsets(context.now.wall);
         // Later steps of the wall clock are measured from here.
         self.deletion_time(context.now);
         set_cleanup_timer(context);

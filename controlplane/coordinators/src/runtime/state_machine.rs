@@ -22,7 +22,8 @@ pub(crate) trait StateMachine: Sized {
     /// Returns an empty state machine with the same limits, to load the records from the log again.
     fn emptied(&self) -> Self;
 
-    /// Applies a record from the log.
+    /// Applies a record from the log. Compaction may have removed any record that a later one with the same key
+    /// replaces, so this must not expect any earlier record (controlplane/README.md rule 18).
     fn load(&mut self, position: RecordPosition, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError>;
     /// Applies the end of a transaction from the log.
     fn load_marker(&mut self, producer: ProducerId, committed: bool);
