@@ -1,9 +1,10 @@
-//! Topics that are created on use: those that a client has named in a Metadata request, and the topic of groups.
+//! Topics that are created on use: those that a client has named in a Metadata request, and the coordinators' own.
 
 use base::{Monotonic, RepeatedEvents};
 use image::TopicsImage;
 use settings::BrokerSettings;
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use wire::ErrorCode;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
@@ -31,7 +32,7 @@ impl TopicCreation {
     ) -> Option<CreateTopicsRequest> {
         let is_new = |name: &&String| existing.id(name).is_none() && !self.pending.contains(name.as_str());
         let topics: Vec<CreatableTopic> =
-            names.iter().filter(is_new).filter_map(|name| topic_to_create(name, settings)).collect();
+            names.iter().filter(is_new).map(|name| topic_to_create(name, settings)).collect();
         if topics.is_empty() {
             return None;
         }
@@ -60,28 +61,48 @@ impl TopicCreation {
     }
 }
 
-fn topic_to_create(name: &str, settings: &BrokerSettings) -> Option<CreatableTopic> {
+/// The topics of the coordinators get the settings that Kafka gives them.
+fn topic_to_create(name: &str, settings: &BrokerSettings) -> CreatableTopic {
     let values = settings.typed();
-    let config = |name: &'static str, value: String| CreatableTopicConfig {
+    let config = |name: &'static str, value: &dyn Display| CreatableTopicConfig {
         name: name.into(),
-        value: Some(value.into()),
+        value: Some(value.to_string().into()),
         ..Default::default()
     };
     let (num_partitions, replicas, configs) = match name {
         GROUP_TOPIC => {
             let configs = vec![
-                config("cleanup.policy", "compact".to_owned()),
-                config("compression.type", "producer".to_owned()),
-                config("segment.bytes", values.offsets_topic_segment_bytes.to_string()),
+                config("cleanup.policy", &"compact"),
+                config("compression.type", &"producer"),
+                config("segment.bytes", &values.offsets_topic_segment_bytes),
             ];
             (values.offsets_topic_num_partitions, values.offsets_topic_replication_factor, configs)
         }
-        // Their coordinators do not exist yet, and would need other settings than a client's topic gets.
-        TRANSACTION_TOPIC | SHARE_TOPIC => return None,
+        TRANSACTION_TOPIC => {
+            let configs = vec![
+                config("cleanup.policy", &"compact"),
+                config("compression.type", &"uncompressed"),
+                config("min.insync.replicas", &values.transaction_state_log_min_isr),
+                config("segment.bytes", &values.transaction_state_log_segment_bytes),
+                config("unclean.leader.election.enable", &false),
+            ];
+            (values.transaction_state_log_num_partitions, values.transaction_state_log_replication_factor, configs)
+        }
+        // Its records are changes to earlier ones with the same key, so it must not be compacted.
+        SHARE_TOPIC => {
+            let configs = vec![
+                config("cleanup.policy", &"delete"),
+                config("compression.type", &"producer"),
+                config("min.insync.replicas", &values.share_state_topic_min_isr),
+                config("retention.ms", &-1),
+                config("segment.bytes", &values.share_state_topic_segment_bytes),
+            ];
+            (values.share_state_topic_num_partitions, values.share_state_topic_replication_factor, configs)
+        }
         _ => (values.num_partitions, values.default_replication_factor, Vec::new()),
     };
     let replication_factor = i16::try_from(replicas).unwrap_or(i16::MAX);
-    Some(CreatableTopic { name: name.into(), num_partitions, replication_factor, configs, ..Default::default() })
+    CreatableTopic { name: name.into(), num_partitions, replication_factor, configs, ..Default::default() }
 }
 
 #[cfg(test)]
@@ -94,7 +115,7 @@ mod tests {
         let mut creation = TopicCreation::default();
         let names = [GROUP_TOPIC.to_owned(), TRANSACTION_TOPIC.to_owned(), "t".to_owned()];
         let create = |creation: &mut TopicCreation| creation.create(&names, &TopicsImage::default(), &settings);
-        assert_eq!(create(&mut creation).unwrap().topics.len(), 2);
+        assert_eq!(create(&mut creation).unwrap().topics.len(), 3);
         assert_eq!(create(&mut creation), None);
         creation.on_lost(&names);
         assert!(create(&mut creation).is_some());

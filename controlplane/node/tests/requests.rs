@@ -312,7 +312,7 @@ fn topics_are_created_on_use() {
         principal: "User:ANONYMOUS".into(),
         client_host: "/127.0.0.1".into(),
     };
-    let names = ["u", "not a name", "__consumer_offsets", "__transaction_state"];
+    let names = ["u", "not a name", "__consumer_offsets"];
     world.event(ControlPlaneEvent::Message(used(&names)));
     world.event(ControlPlaneEvent::Message(used(&names)));
     world.settle();

@@ -50,6 +50,38 @@ fn topics_are_deleted_only_if_delete_topic_enable_is_set() {
 }
 
 #[test]
+fn the_topics_of_transactions_and_share_groups_get_kafkas_settings() {
+    let transactions = "cleanup.policy=compact compression.type=uncompressed unclean.leader.election.enable=false";
+    let shares = "cleanup.policy=delete compression.type=producer retention.ms=-1";
+    for (name, prefix, fixed) in [
+        ("__transaction_state", "transaction.state.log", transactions),
+        ("__share_group_state", "share.coordinator.state.topic", shares),
+    ] {
+        let used_with = |replicas: &str| {
+            let own = ["num.partitions=7", "segment.bytes=2000000", "min.isr=4", replicas];
+            let own = own.map(|setting| format!("{prefix}.{setting}"));
+            // The policy of other topics does not matter.
+            let all: Vec<&str> = own.iter().map(String::as_str).chain(["log.cleanup.policy=compact,delete"]).collect();
+            let mut world = served(&all);
+            world.event(ControlPlaneEvent::Message(link::ToControlPlane::AutoCreateTopics {
+                topics: vec![name.to_owned()],
+                principal: "User:ANONYMOUS".into(),
+                client_host: "/127.0.0.1".into(),
+            }));
+            world.settle();
+            world
+        };
+        let mut world = used_with("replication.factor=1");
+        assert_eq!(world.plane().topics[name].partitions.len(), 7);
+        let config = world.plane().assignment(name, 6).config.clone();
+        for expected in fixed.split(' ').chain(["segment.bytes=2000000", "min.insync.replicas=4"]) {
+            assert!(config.iter().any(|(key, value)| format!("{key}={value}") == expected), "{expected}: {config:?}");
+        }
+        assert_eq!(used_with("replication.factor=3").status().topics, 0, "one node cannot hold three replicas");
+    }
+}
+
+#[test]
 fn the_offsets_topic_has_the_partitions_and_segments_that_are_set() {
     let mut world = served(&["offsets.topic.num.partitions=7", "offsets.topic.segment.bytes=2000000"]);
     let asked = |names: &[&str]| link::ToControlPlane::AutoCreateTopics {

@@ -421,10 +421,18 @@ broker_values! {
     producer_id_expiration_ms: i32 = "producer.id.expiration.ms",
     replica_lag_time_max_ms: i64 = "replica.lag.time.max.ms",
     request_timeout_ms: i32 = "request.timeout.ms",
+    share_state_topic_min_isr: i32 = "share.coordinator.state.topic.min.isr",
+    share_state_topic_num_partitions: i32 = "share.coordinator.state.topic.num.partitions",
+    share_state_topic_replication_factor: i32 = "share.coordinator.state.topic.replication.factor",
+    share_state_topic_segment_bytes: i32 = "share.coordinator.state.topic.segment.bytes",
     socket_listen_backlog_size: i32 = "socket.listen.backlog.size",
     socket_receive_buffer_bytes: i32 = "socket.receive.buffer.bytes",
     socket_request_max_bytes: i32 = "socket.request.max.bytes",
     socket_send_buffer_bytes: i32 = "socket.send.buffer.bytes",
+    transaction_state_log_min_isr: i32 = "transaction.state.log.min.isr",
+    transaction_state_log_num_partitions: i32 = "transaction.state.log.num.partitions",
+    transaction_state_log_replication_factor: i32 = "transaction.state.log.replication.factor",
+    transaction_state_log_segment_bytes: i32 = "transaction.state.log.segment.bytes",
 }
 
 #[cfg(test)]
