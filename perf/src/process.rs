@@ -41,6 +41,22 @@ pub fn usage(pids: &[u32]) -> io::Result<Usage> {
     Ok(sum)
 }
 
+/// The sum of the peaks of the resident memory of these processes, in bytes.
+pub fn resident_peak(pids: &[u32]) -> io::Result<u64> {
+    let peak = |pid: &u32| {
+        let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+        line.and_then(|kib| kib.trim().parse::<u64>().ok()).map(|kib| kib << 10).ok_or_else(|| odd("status"))
+    };
+    pids.iter().map(peak).sum()
+}
+
+/// Lowers the peaks to the memory that is resident now (proc_pid_clear_refs(5)), and returns their sum.
+pub fn reset_resident_peak(pids: &[u32]) -> io::Result<u64> {
+    pids.iter().try_for_each(|pid| fs::write(format!("/proc/{pid}/clear_refs"), "5"))?;
+    resident_peak(pids)
+}
+
 fn run_delay(pid: u32) -> io::Result<Duration> {
     let mut sum = Duration::ZERO;
     for task in fs::read_dir(format!("/proc/{pid}/task"))? {

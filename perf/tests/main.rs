@@ -7,6 +7,7 @@ fn every_program_says_how_it_is_used() {
     for program in [
         env!("CARGO_BIN_EXE_builds"),
         env!("CARGO_BIN_EXE_commits"),
+        env!("CARGO_BIN_EXE_compaction"),
         env!("CARGO_BIN_EXE_compare"),
         env!("CARGO_BIN_EXE_counting"),
         env!("CARGO_BIN_EXE_nvme"),

@@ -70,6 +70,11 @@ impl Kafka {
         }
     }
 
+    /// The log directory.
+    pub fn data(&self) -> std::path::PathBuf {
+        self.scratch.path().join("data")
+    }
+
     fn settings_path(&self) -> std::path::PathBuf {
         self.scratch.path().join("server.properties")
     }

@@ -1,0 +1,70 @@
+//! A producer at a fixed rate that notes the latency of each request, so that any span of time can be judged later.
+//!
+//! One thread sends and another one receives. The sender never waits for a response, so a broker that stalls is charged
+//! for every request that was due meanwhile.
+
+use crate::keyed_log::{PRODUCE_VERSION, before_now, check_produced};
+use batch::BatchBuilder;
+use perf::client::{Connection, produce_request};
+use perf::nodes::{NODE_PATIENCE, Result};
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+use wire::messages::ProduceRequest;
+
+const VALUE_BYTES: usize = 1024;
+
+/// When each request was sent, and how long its response took.
+#[derive(Default)]
+pub struct RequestTimes(Vec<(Instant, Duration)>);
+
+impl RequestTimes {
+    /// The 99th percentile in milliseconds of the requests that were sent in these spans. NaN if there are none.
+    pub fn p99(&self, spans: &[&Range<Instant>]) -> f64 {
+        let within = self.0.iter().filter(|(sent, _)| spans.iter().any(|span| span.contains(sent)));
+        let mut latencies: Vec<Duration> = within.map(|(_, latency)| *latency).collect();
+        latencies.sort_unstable();
+        let rank = (latencies.len() * 99).div_ceil(100);
+        rank.checked_sub(1).map_or(f64::NAN, |at| latencies[at].as_secs_f64() * 1e3)
+    }
+}
+
+/// Sends `rate` requests a second with acks=all to partition 0 of the topic, as long as `work` runs.
+pub fn produce_during<T>(
+    broker: SocketAddr,
+    topic: &str,
+    rate: u32,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<(T, RequestTimes)> {
+    let batch = BatchBuilder::new().append(before_now(Duration::ZERO)?, None, Some(&[b'x'; VALUE_BYTES]), &[]).build();
+    let request = produce_request(topic, 0, batch.into(), -1, NODE_PATIENCE);
+    let mut sending = Connection::open(broker, NODE_PATIENCE)?;
+    let mut receiving = Connection::over(sending.try_clone_stream()?, NODE_PATIENCE)?;
+    let (running, ended) = mpsc::channel::<()>();
+    let (sent, in_flight) = mpsc::channel();
+    thread::scope(|scope| {
+        let sender = scope.spawn(move || -> Result<()> {
+            let mut due = Instant::now();
+            while ended.recv_timeout(due.saturating_duration_since(Instant::now())) == Err(RecvTimeoutError::Timeout) {
+                sent.send((Instant::now(), sending.send(PRODUCE_VERSION, &request)?))?;
+                due += Duration::from_secs(1) / rate;
+            }
+            Ok(())
+        });
+        let receiver = scope.spawn(move || -> Result<RequestTimes> {
+            let mut times = RequestTimes::default();
+            for (at, correlation) in in_flight {
+                check_produced(&receiving.receive::<ProduceRequest>(PRODUCE_VERSION, correlation)?)?;
+                times.0.push((at, at.elapsed()));
+            }
+            Ok(times)
+        });
+        let result = work();
+        drop(running);
+        let times = receiver.join().map_err(|_| "the thread that receives responses panicked")??;
+        sender.join().map_err(|_| "the thread that sends requests panicked")??;
+        Ok((result?, times))
+    })
+}
