@@ -24,6 +24,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("base", &[]),
     ("arena", &["base"]),
     ("batch", &["base", "arena"]),
+    ("compaction", &["base", "batch"]),
     ("settings", &["base"]),
     ("codec", &["base"]),
     ("wire", &["base", "codec", "wire-codegen"]),

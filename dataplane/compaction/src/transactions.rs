@@ -1,0 +1,54 @@
+//! Follows the transactions of a log during a pass. The records of an aborted transaction are removed. A transaction
+//! marker has to remain as long as a batch of its transaction does.
+
+use crate::plan::AbortedTransaction;
+use base::{Offset, ProducerId};
+use batch::BatchHeader;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(crate) struct TransactionTracker {
+    /// The first offset of each aborted transaction, by its producer and the offset of its marker.
+    aborted: BTreeMap<(ProducerId, Offset), Offset>,
+    /// Producers whose present transaction has a batch in the log.
+    with_batches: BTreeSet<ProducerId>,
+    /// The markers of the aborted transactions of which a batch remains.
+    aborted_kept: BTreeSet<Offset>,
+}
+
+impl TransactionTracker {
+    pub(crate) fn new(aborted: &[AbortedTransaction]) -> TransactionTracker {
+        let aborted = aborted.iter().map(|aborted| ((aborted.producer, aborted.marker), aborted.first)).collect();
+        TransactionTracker { aborted, with_batches: BTreeSet::new(), aborted_kept: BTreeSet::new() }
+    }
+
+    /// Returns the offset of the marker that has aborted the batch's transaction, if one has.
+    pub(crate) fn aborted_by(&self, header: &BatchHeader) -> Option<Offset> {
+        if !header.attributes.is_transactional() || header.attributes.is_control() {
+            return None;
+        }
+        let (producer, offset) = (header.producer_id, header.last_offset());
+        let ((found, marker), first) = self.aborted.range((producer, offset)..).next()?;
+        (*found == producer && *first <= offset).then_some(*marker)
+    }
+
+    /// The pass has read a batch that is no control batch.
+    pub(crate) fn on_batch(&mut self, header: &BatchHeader) {
+        if header.attributes.is_transactional() {
+            self.with_batches.insert(header.producer_id);
+        }
+    }
+
+    /// The pass has read a marker. Returns whether its transaction had no batch left before the pass.
+    pub(crate) fn on_marker(&mut self, producer: ProducerId) -> bool {
+        !self.with_batches.remove(&producer)
+    }
+
+    /// An empty batch of the transaction that this marker has aborted remains.
+    pub(crate) fn keep_aborted(&mut self, marker: Offset) {
+        self.aborted_kept.insert(marker);
+    }
+
+    pub(crate) fn aborted_kept(&self) -> Vec<Offset> {
+        self.aborted_kept.iter().copied().collect()
+    }
+}
