@@ -158,6 +158,8 @@ impl Partitions {
                 }
             }
             LogEvent::Truncated { .. }
+            | LogEvent::Surveyed(_)
+            | LogEvent::Cleaned { .. }
             | LogEvent::Deleted { .. }
             | LogEvent::Unreadable { .. }
             | LogEvent::ProducersLeftOut { .. }

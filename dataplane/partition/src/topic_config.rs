@@ -60,6 +60,7 @@ impl TopicConfig {
             retention_age: limit(topic.retention_ms).and_then(age),
             flush_messages: (topic.flush_messages < i64::MAX as u64).then_some(topic.flush_messages),
             flush_age: age(topic.flush_ms),
+            compaction: None,
         }
     }
 }

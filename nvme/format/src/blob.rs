@@ -11,6 +11,8 @@ const MAGIC: u32 = u32::from_le_bytes(*b"PXPB");
 const VERSION: u16 = 1;
 /// Version of a blob in which an operator has given up bytes. Each extent lists them.
 const VERSION_GIVEN_UP: u16 = 2;
+/// Version of a blob whose log has a cleaned part. Each extent lists given-up bytes here, too.
+const VERSION_CLEANED: u16 = 3;
 /// Number of batches per producer whose duplicates are recognised, as in Kafka.
 pub const PRODUCER_BATCHES: usize = 5;
 
@@ -129,6 +131,21 @@ pub struct ExtentState {
     pub given_up: Vec<GivenUp>,
 }
 
+/// The cleaned part of a compacted log: what the last pass of the cleaner has written (nvme/README.md#compaction). Its
+/// positions count all bytes that the passes over this partition have written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CleanedLog {
+    /// The first offset of the appended part, which follows.
+    pub end: Offset,
+    pub end_position: Position,
+    /// The records that the pass has left. Retention may have deleted some since.
+    pub records: u64,
+    /// A segment may be empty. There are none if retention has deleted them all.
+    pub segments: Vec<Segment>,
+    /// They are sealed and contiguous, and the last one ends at `end_position`.
+    pub extents: Vec<ExtentState>,
+}
+
 /// A batch, or the rest of one, at the end of the log. It may not be in any readable block yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TailPart {
@@ -156,7 +173,10 @@ pub struct PartitionBlob {
     pub snapshots: Vec<ProducerSnapshot>,
     pub aborted: Vec<AbortedRange>,
     pub ended: Vec<EndedTransaction>,
+    /// The first offset whose keys no pass of the cleaner has read.
     pub dirty_offset: Option<Offset>,
+    /// `segments` and `extents` hold the offsets behind this part.
+    pub cleaned: Option<CleanedLog>,
     /// Size of the largest batch so far. The size of the next extent depends on it.
     pub largest_batch: u32,
     /// Records from this offset on may be lost. The partition refuses appends until the operator accepts the loss.
@@ -222,7 +242,7 @@ impl ExtentState {
         self.offset_of_largest.encode(sink);
         self.entries.encode(sink);
         self.index.encode(sink);
-        if layout == VERSION_GIVEN_UP {
+        if layout >= VERSION_GIVEN_UP {
             self.given_up.encode(sink);
         }
     }
@@ -240,7 +260,7 @@ impl ExtentState {
             offset_of_largest: reader.read()?,
             entries: reader.read()?,
             index: reader.read()?,
-            given_up: if layout == VERSION_GIVEN_UP { reader.read()? } else { Vec::new() },
+            given_up: if layout >= VERSION_GIVEN_UP { reader.read()? } else { Vec::new() },
         };
         let size = state.address.order.bytes();
         let in_order = state.given_up.windows(2).all(|pair| pair[0].to <= pair[1].from);
@@ -250,7 +270,48 @@ impl ExtentState {
     }
 }
 
+impl Stored<'_> for CleanedLog {
+    fn encode(&self, sink: &mut impl Sink) {
+        (self.end, self.end_position).encode(sink);
+        self.records.encode(sink);
+        self.segments.encode(sink);
+        encode_count(self.extents.len(), sink);
+        self.extents.iter().for_each(|extent| extent.encode(VERSION_CLEANED, sink));
+    }
+
+    fn decode(reader: &mut FieldReader<'_>) -> Result<CleanedLog, Malformed> {
+        let log = CleanedLog {
+            end: reader.read()?,
+            end_position: reader.read()?,
+            records: reader.read()?,
+            segments: reader.read()?,
+            extents: (0..reader.read::<u32>()?)
+                .map(|_| ExtentState::decode(VERSION_CLEANED, reader))
+                .collect::<Result<_, _>>()?,
+        };
+        if log.is_sound() { Ok(log) } else { Err(Malformed) }
+    }
+}
+
+impl CleanedLog {
+    fn is_sound(&self) -> bool {
+        let starts = self.extents.iter().map(|extent| extent.position.0).chain([self.end_position.0]);
+        let ends_at = |(extent, end): (&ExtentState, u64)| extent.position.0.checked_add(extent.len) == Some(end);
+        let bases = self.segments.iter().map(|segment| segment.base).chain([self.end]);
+        let positions = self.segments.iter().map(|segment| segment.position.0).chain([self.end_position.0]);
+        self.extents.iter().all(|extent| extent.sealed)
+            && self.extents.iter().zip(starts.skip(1)).all(ends_at)
+            && bases.is_sorted_by(|a, b| a < b)
+            && positions.is_sorted()
+    }
+}
+
 impl PartitionBlob {
+    /// The extents of the cleaned part, and then those of the appended part.
+    pub fn all_extents(&self) -> impl Iterator<Item = &ExtentState> {
+        self.cleaned.iter().flat_map(|cleaned| &cleaned.extents).chain(&self.extents)
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(512 + self.tail_bytes.len());
         let layout = self.layout();
@@ -275,6 +336,7 @@ impl PartitionBlob {
         self.suspect.encode(&mut bytes);
         self.tail.encode(&mut bytes);
         self.tail_bytes.as_slice().encode(&mut bytes);
+        self.cleaned.iter().for_each(|cleaned| cleaned.encode(&mut bytes));
         bytes
     }
 
@@ -298,7 +360,7 @@ impl PartitionBlob {
     pub fn decode(bytes: &[u8]) -> Result<PartitionBlob, Malformed> {
         let mut reader = FieldReader::new(bytes);
         let (magic, layout): (u32, u16) = reader.read()?;
-        if magic != MAGIC || !(VERSION..=VERSION_GIVEN_UP).contains(&layout) {
+        if magic != MAGIC || !(VERSION..=VERSION_CLEANED).contains(&layout) {
             return Err(Malformed);
         }
         let blob = PartitionBlob {
@@ -323,13 +385,17 @@ impl PartitionBlob {
             suspect: reader.read()?,
             tail: reader.read()?,
             tail_bytes: reader.read::<&[u8]>()?.to_vec(),
+            cleaned: if layout == VERSION_CLEANED { Some(reader.read()?) } else { None },
         };
         let sound = reader.rest().is_empty() && blob.layout() == layout && blob.is_sound();
         if sound { Ok(blob) } else { Err(Malformed) }
     }
 
-    /// Returns the version of the layout. Blobs without given-up bytes use the older one.
+    /// Returns the version of the layout: the oldest one that can hold the blob.
     fn layout(&self) -> u16 {
+        if self.cleaned.is_some() {
+            return VERSION_CLEANED;
+        }
         let whole = self.extents.iter().all(|extent| extent.given_up.is_empty());
         if whole { VERSION } else { VERSION_GIVEN_UP }
     }

@@ -4,7 +4,7 @@
 //! notices a missing change, and skips changes that a newer checkpoint contains.
 
 pub use crate::blob::Version;
-use crate::blob::{AbortedRange, GivenUp, ProducerState};
+use crate::blob::{AbortedRange, CleanedLog, GivenUp, ProducerState};
 use crate::codec::{FieldReader, Length, Malformed, Sink, Stored, encode_count, stored};
 use crate::extent::{ExtentAddress, SlabId};
 use crate::index::IndexEntry;
@@ -59,7 +59,7 @@ pub struct ExtentTaken {
     /// Position and offset in the partition's log at which the extent starts.
     pub position: Position,
     pub base_offset: Offset,
-    /// Reserved for compaction: the job that took the extent.
+    /// Reserved, and always `None`. The cleaner names its extents in `Cleaned` instead.
     pub job: Option<u64>,
 }
 
@@ -75,6 +75,17 @@ pub struct Truncated {
     pub segment_largest: (WallMillis, Offset),
     /// Earlier states of the producers that the truncation changes.
     pub producers: Vec<ProducerState>,
+}
+
+/// A finished pass of the cleaner. `log` replaces all records below its end (nvme/README.md#compaction).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cleaned {
+    pub log: CleanedLog,
+    /// The pass has read the keys of the records below this offset.
+    pub dirty_offset: Offset,
+    /// The partition forgets the aborted transactions whose markers lie below `dirty_offset`, except those with these
+    /// markers. The offsets rise.
+    pub aborted_kept: Vec<Offset>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,6 +165,10 @@ pub enum JournalChange<'a> {
         tenancy: Tenancy,
         ranges: Vec<GivenUp>,
     },
+    Cleaned(Cleaned),
+    /// The appended part is empty, and the extents of the cleaned part take its place. A truncation into the cleaned
+    /// part follows.
+    Rejoined,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -217,6 +232,13 @@ macro_rules! stored_changes {
                 }
             }
 
+            /// Returns the size of the change in its record.
+            pub fn encoded_len(&self) -> usize {
+                let mut length = Length(0);
+                self.encode(&mut length);
+                length.0
+            }
+
             fn kind(&self) -> u8 {
                 match self {
                     $(JournalChange::$change { .. } => $kind,)*
@@ -265,6 +287,8 @@ stored_changes! {
     16 "moved" Moved { namespace, state };
     17 "loss-accepted" LossAccepted { end };
     18 "given-up" GivenUp { tenancy, ranges };
+    19 "cleaned" Cleaned(cleaned);
+    20 "rejoined" Rejoined;
 }
 
 stored! {
@@ -274,6 +298,7 @@ stored! {
         if |done| done.headers.len().is_multiple_of(BATCH_HEADER) && done.direct_block.0 < 1 << 48;
     ExtentTaken { extent, tenancy, position, base_offset, job };
     Truncated { to, position, entries, extent_largest, segment_largest, producers };
+    Cleaned { log, dirty_offset, aborted_kept };
     TransactionEnded { producer, epoch, coordinator_epoch, marker, aborted, timestamp };
 }
 

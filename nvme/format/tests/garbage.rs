@@ -29,6 +29,7 @@ fn blob() -> PartitionBlob {
         }],
     };
     PartitionBlob {
+        cleaned: None,
         id: PartitionId { topic: TopicId(Uuid(3)), index: PartitionIndex(1) },
         version: Version(7),
         created_at: 1,

@@ -135,6 +135,11 @@ fn carry_out(effect: CommitEffect, resources: &mut Resources) {
                 partition.on_truncation_durable(version);
             }
         }
+        CommitEffect::Cleaned { slot } => {
+            if let Some(cleaned) = partitions.get_mut(slot).and_then(|partition| partition.parts_mut().cleaned_mut()) {
+                cleaned.on_durable();
+            }
+        }
         CommitEffect::ExtentsFreed { shard, extents } => shards.free_later(shard, journal.commits().durable(), extents),
         CommitEffect::SlabTaken { shard, slab } => {
             shards.on_slab_taken(shard, slab);

@@ -1,5 +1,6 @@
 //! The types in the interface of `Store`.
 
+use crate::cleaning::{LogSurvey, PassError, PassReport};
 use arena::BufferRef;
 use base::{BLOCK_SIZE, BlockRange, LeaderEpoch, Offset, PartitionId, ShardId, SlotToken, Tenancy};
 use nvme_format::index::index_blocks;
@@ -185,9 +186,36 @@ pub struct IndexRead {
     pub(crate) entries: u32,
 }
 
-/// A position in bytes, counted from the first byte that the log ever had.
+/// A position in bytes, counted from the first byte that was ever appended to the log. The bytes that the cleaner writes
+/// count from `CLEANED_POSITIONS` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogPosition(pub u64);
+
+const CLEANED_POSITIONS: u64 = 1 << 63;
+
+impl LogPosition {
+    pub(crate) fn new(part: LogPart, position: u64) -> LogPosition {
+        LogPosition(if part == LogPart::Cleaned { CLEANED_POSITIONS + position } else { position })
+    }
+
+    /// Returns the part, and the position in it.
+    pub(crate) fn split(self) -> (LogPart, u64) {
+        self.0.checked_sub(CLEANED_POSITIONS).map_or((LogPart::Appended, self.0), |within| (LogPart::Cleaned, within))
+    }
+}
+
+/// A compacted log has two parts, each with extents and positions of its own (nvme/README.md#compaction). Other logs
+/// have only the second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LogPart {
+    Cleaned,
+    Appended,
+}
+
+impl LogPart {
+    /// In the order of their offsets.
+    pub(crate) const BOTH: [LogPart; 2] = [LogPart::Cleaned, LogPart::Appended];
+}
 
 /// The result of `Store::relocate`.
 #[derive(Clone, Debug)]
@@ -288,6 +316,10 @@ pub enum LogEvent {
     LogStartMoved { slot: LogSlot, to: Offset },
     /// The end of a truncation for which `Store::truncate` returned `Reading`.
     Truncated { slot: LogSlot, result: Result<Offset, ReadError> },
+    /// The end of `Store::survey_logs`.
+    Surveyed(LogSurvey),
+    /// The end of a pass that `Store::clean` began. With `Ok`, the cleaned log is durable.
+    Cleaned { partition: PartitionId, result: Result<PassReport, PassError> },
     /// The deletion of the partition is durable.
     Deleted { partition: PartitionId },
     /// The snapshot that `Store::save_view` got is durable.

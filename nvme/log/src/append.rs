@@ -304,7 +304,7 @@ impl AppendCall<'_> {
         let largest = map.largest_extent();
         let least = ExtentOrder::holding(Extent::needed_for(batch)).filter(|order| *order <= largest);
         let least = least.ok_or(AppendError::TooLarge { limit: map.batch_max() })?;
-        let wanted = partition.next_extent_order(batch).max(least).min(largest);
+        let wanted = partition.bytes().next_extent_order(partition.largest_batch().max(batch)).max(least).min(largest);
         shards.allocate_data(self.now, partition.shard(), wanted, least)
     }
 

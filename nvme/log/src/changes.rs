@@ -91,7 +91,8 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
             copy_outs.push(slot);
             (partition.bytes().extents().back(), Some(CommitEffect::Truncated { slot, version }))
         }
-        JournalChange::GivenUp { tenancy, .. } => (partition.bytes().extent(*tenancy), None),
+        JournalChange::GivenUp { tenancy, .. } => (partition.parts().extent(*tenancy), None),
+        JournalChange::Cleaned(_) => (None, Some(CommitEffect::Cleaned { slot })),
         JournalChange::LogStartMoved { to } | JournalChange::Restarted { at: to } => {
             (None, Some(CommitEffect::Event(LogEvent::LogStartMoved { slot, to: *to })))
         }

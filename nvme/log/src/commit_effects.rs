@@ -12,6 +12,8 @@ pub enum CommitEffect {
     Appended { slot: LogSlot, version: Version, up_to: Offset },
     /// The truncation with this version is durable, and so are all records that were staged before it.
     Truncated { slot: LogSlot, version: Version },
+    /// The record with which a pass of the cleaner ends is durable.
+    Cleaned { slot: LogSlot },
     /// The extents can be used again when nothing refers to them any more.
     ExtentsFreed { shard: ShardId, extents: Vec<FreedExtent> },
     /// The slab belongs to the shard, and can be written.
@@ -37,6 +39,8 @@ pub struct ReaderLeases {
     count: u32,
     /// End of the newest lease.
     expire: Monotonic,
+    /// Readers that return no lease may read the extent until then.
+    held_until: Option<Monotonic>,
 }
 
 impl ReaderLeases {
@@ -45,13 +49,18 @@ impl ReaderLeases {
         self.expire = expires;
     }
 
+    /// Keeps the extent for readers that know only positions in it.
+    pub fn hold(&mut self, until: Monotonic) {
+        self.held_until = Some(until);
+    }
+
     pub fn give_back(&mut self) {
         self.count = self.count.saturating_sub(1);
     }
 
     /// When the last lease expires, or `None` if there is none.
     pub fn expire(&self) -> Option<Monotonic> {
-        (self.count > 0).then_some(self.expire)
+        (self.count > 0).then_some(self.expire).max(self.held_until)
     }
 }
 

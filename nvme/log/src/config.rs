@@ -5,7 +5,7 @@ use nvme_plan::Geometry;
 use std::time::Duration;
 
 /// Settings of one partition's log.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     /// `segment.bytes`.
     pub segment_bytes: u64,
@@ -24,6 +24,21 @@ pub struct LogConfig {
     pub flush_messages: Option<u64>,
     /// `flush.ms`. It has an effect under `Durability::Cache` only.
     pub flush_age: Option<Duration>,
+    /// `None` if the cleaner must leave the log alone.
+    pub compaction: Option<CompactionConfig>,
+}
+
+/// Settings of a compacted log.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct CompactionConfig {
+    /// `min.cleanable.dirty.ratio`: a pass is due when the dirty share of the log is higher.
+    pub min_dirty_ratio: f64,
+    /// `min.compaction.lag.ms`: a segment with a younger record is not cleaned.
+    pub min_lag: Duration,
+    /// `max.compaction.lag.ms`: a pass is due when the first batch of a dirty segment is older.
+    pub max_lag: Option<Duration>,
+    /// `delete.retention.ms`: how long a tombstone remains after the first pass over it.
+    pub delete_retention: Duration,
 }
 
 /// A log that is not configured yet deletes nothing.
@@ -38,6 +53,7 @@ impl Default for LogConfig {
             retention_age: None,
             flush_messages: None,
             flush_age: None,
+            compaction: None,
         }
     }
 }

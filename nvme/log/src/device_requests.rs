@@ -28,6 +28,12 @@ pub enum Purpose {
     CopyOut(ExtentWrite, Option<IndexPlace>),
     /// A part of a read.
     Read(ReadPlan),
+    /// The read of the cleaner with this number.
+    CleanerRead(Tenancy, u64),
+    /// A write to an extent that the cleaner fills.
+    CleanerWrite(Tenancy),
+    /// Makes all writes of the cleaner durable.
+    CleanerFlush,
     /// A write or flush of a checkpoint.
     Checkpoint,
     /// Zeroes for the ring, ahead of its first use.
@@ -52,6 +58,7 @@ impl Purpose {
         match self {
             Purpose::DirectWrite(write, _) | Purpose::CopyOut(write, _) => Some(write.tenancy),
             Purpose::Read(plan) => Some(plan.tenancy()),
+            Purpose::CleanerRead(tenancy, _) | Purpose::CleanerWrite(tenancy) => Some(*tenancy),
             _ => None,
         }
     }
@@ -64,7 +71,10 @@ impl Purpose {
             Purpose::DirectWrite(..) | Purpose::CopyOut(..) | Purpose::Read(_) | Purpose::RingZeroes => {
                 StopReason::Data(error)
             }
-            Purpose::CommitFlush { .. } | Purpose::PeriodicFlush { .. } => StopReason::Flush(error),
+            Purpose::CleanerRead(..) | Purpose::CleanerWrite(_) => StopReason::Data(error),
+            Purpose::CleanerFlush | Purpose::CommitFlush { .. } | Purpose::PeriodicFlush { .. } => {
+                StopReason::Flush(error)
+            }
             Purpose::Checkpoint => StopReason::Checkpoint(error),
             Purpose::Withdrawal | Purpose::Eviction | Purpose::Trim => return None,
         })
@@ -149,8 +159,15 @@ impl DeviceRequests {
         self.push(Purpose::Eviction, Class::Background, None, Operation::Evict { from });
     }
 
-    pub fn read(&mut self, class: Class, deadline: Option<Monotonic>, plan: ReadPlan, range: BlockRange, into: Buffer) {
-        self.push(Purpose::Read(plan), class, deadline, Operation::Read { range, into });
+    pub fn read(
+        &mut self,
+        class: Class,
+        deadline: Option<Monotonic>,
+        purpose: Purpose,
+        range: BlockRange,
+        into: Buffer,
+    ) {
+        self.push(purpose, class, deadline, Operation::Read { range, into });
     }
 
     fn push(&mut self, purpose: Purpose, class: Class, deadline: Option<Monotonic>, operation: Operation) {

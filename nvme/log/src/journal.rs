@@ -14,7 +14,7 @@ use crate::sum::Sum;
 use arena::Buffer;
 use base::{BLOCK_SIZE, Block, BlockRange, LaneId, Monotonic, Now, Uuid};
 use nvme_format::Generation;
-use nvme_format::journal::{COMMIT_HEADER_SIZE, CommitHeader, CommitKind, first_link};
+use nvme_format::journal::{COMMIT_BLOCKS_MAX, COMMIT_HEADER_SIZE, CommitHeader, CommitKind, first_link};
 use nvme_format::record::JournalRecordView;
 use std::time::Duration;
 
@@ -482,7 +482,12 @@ impl Journal {
         (self.next.position + open - self.trimmed, self.ring_blocks)
     }
 
-    /// Most bytes that a commit may have, and so a record.
+    /// Most bytes of a record that gets a commit of its own.
+    pub fn record_max(&self) -> usize {
+        ((u64::from(COMMIT_BLOCKS_MAX) / 2).min(self.ring_blocks / 16) * BLOCK) as usize
+    }
+
+    /// Most bytes of a commit with several records.
     pub fn commit_max(&self) -> usize {
         COMMIT_MAX.min((self.ring_blocks * BLOCK / 16) as usize)
     }

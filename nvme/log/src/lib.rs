@@ -1,5 +1,5 @@
-//! The log on a raw namespace: appends record batches, finds and reads them, truncates and deletes them, and recovers
-//! them after a crash.
+//! The log on a raw namespace: appends record batches, finds and reads them, truncates, compacts and deletes them,
+//! and recovers them after a crash.
 //!
 //! `Formatting` prepares a namespace and `Opening` recovers it. An opening returns one seed for each core, from which
 //! the core makes its `Store`, and the `SlabPool` of core 0. `dataplane/core` carries their requests to the device and
@@ -20,6 +20,8 @@ mod backpressure;
 mod changes;
 mod checkpoint_storage;
 mod checkpointer;
+mod cleaner;
+mod cleaning;
 mod commit_effects;
 mod commits;
 mod config;
@@ -38,6 +40,7 @@ mod partition;
 mod partition_table;
 mod read_cache;
 mod read_scheduler;
+mod replaced_extents;
 mod resources;
 mod retention;
 mod ring_zeroes;
@@ -55,13 +58,15 @@ mod view_snapshot;
 
 pub use api::*;
 pub use base::Durability;
-pub use config::{LogConfig, StoreOptions};
+pub use cleaning::{LogSurvey, PassError, PassOptions, PassPhase, PassReport};
+pub use config::{CompactionConfig, LogConfig, StoreOptions};
 pub use formatting::{FormatError, FormatOptions, Formatting};
 pub use memory::OVERSIZED_MAX;
 pub use nvme_format::blob::{AbortedRange, EpochStart, ProducerBatch, ProducerState, Segment};
 pub use nvme_format::superblock::FlushMethod;
 pub use opening::{JournalDamage, OpenError, OpenOptions, Opened, Opening, RecoveryReport};
 pub use partition::Partition;
+pub use partition::cleanable::CleanableRange;
 pub use partition::epochs::EpochTable;
 pub use partition::producers::{ProducerTable, Transactions};
 pub use seed::{ShardSeed, StoreSeed};

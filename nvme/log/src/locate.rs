@@ -1,12 +1,13 @@
 //! Finds batches by offset, by position and by timestamp: in memory, on the device, or behind a read that has to come
 //! first.
 
-use crate::api::{Located, LogPosition, LogSlot, Part, ReadPlan, Relocated, Stretch};
+use crate::api::{Located, LogPart, LogPosition, LogSlot, Part, ReadPlan, Relocated, Stretch};
 use crate::partition::Partition;
 use crate::partition::extent::{EntryList, Extent};
 use crate::partition::log_bytes::LogBytes;
 use crate::partition::tail::TailPiece;
 use crate::read_cache::ReadCache;
+use crate::replaced_extents::ReplacedExtents;
 use crate::resources::Resources;
 use arena::BufferRef;
 use base::{Monotonic, Offset, WallMillis};
@@ -33,12 +34,18 @@ pub fn locate(
     if offsets.is_empty() {
         return Located::Nothing;
     }
-    match log.find_batches(offsets, max_bytes) {
+    match log.find_in_either_part(offsets, max_bytes) {
         Err(read) => Located::NeedsRead(read),
         Ok((parts, _)) if parts.is_empty() => Located::Nothing,
         Ok((parts, position)) => {
             resources.memory.note_use();
             give_leases(parts.iter(), leases_expire, resources);
+            let ((part, from), len) = (position.split(), parts.iter().map(Part::len).sum::<usize>());
+            if let Some(log) =
+                resources.partitions.get_mut(slot).and_then(|partition| partition.parts_mut().part_mut(part))
+            {
+                log.extents_at_mut(from..from + len as u64).for_each(|extent| extent.note_located(leases_expire));
+            }
             Located::Found(parts, position)
         }
     }
@@ -48,7 +55,7 @@ fn give_leases<'a>(parts: impl Iterator<Item = &'a Part>, expire: Monotonic, res
     for part in parts {
         let Part::Device(stretch) = part else { continue };
         let partition = resources.partitions.get_mut(stretch.slot);
-        if let Some(extent) = partition.and_then(|partition| partition.bytes_mut().extent_mut(stretch.tenancy)) {
+        if let Some(extent) = partition.and_then(|partition| partition.parts_mut().extent_mut(stretch.tenancy)) {
             extent.leases_mut().add(expire);
         }
     }
@@ -57,34 +64,76 @@ fn give_leases<'a>(parts: impl Iterator<Item = &'a Part>, expire: Monotonic, res
 /// Ends the lease of a stretch that was located.
 pub fn give_back_lease(stretch: &Stretch, resources: &mut Resources) {
     let partition = resources.partitions.get_mut(stretch.slot);
-    match partition.and_then(|partition| partition.bytes_mut().extent_mut(stretch.tenancy)) {
+    match partition.and_then(|partition| partition.parts_mut().extent_mut(stretch.tenancy)) {
         Some(extent) => extent.leases_mut().give_back(),
         None => resources.shards.give_back_lease(stretch.tenancy),
     }
 }
 
-/// Finds the bytes at these positions again, after a reader has let them go. If something has to be read to find the
+/// Finds `len` bytes again, after a reader has let them go. If something has to be read to find the
 /// last of them, returns the first ones. `expire`: when the new leases end.
-pub fn relocate(slot: LogSlot, positions: Range<u64>, expire: Monotonic, resources: &mut Resources) -> Relocated {
-    let Some(log) = SearchedLog::new(slot, resources) else { return Relocated::Gone };
-    let found = log.find_bytes(positions);
+pub fn relocate(
+    slot: LogSlot,
+    from: LogPosition,
+    len: usize,
+    expire: Monotonic,
+    resources: &mut Resources,
+) -> Relocated {
+    let (part, from) = from.split();
+    let Some(log) = SearchedLog::new(slot, resources).and_then(|log| log.part(part)) else { return Relocated::Gone };
+    let found = log.find_bytes(from..from + len as u64, &resources.replaced);
     if let Relocated::Found(parts) = &found {
         give_leases(parts.iter().map(|(part, _)| part), expire, resources);
     }
     found
 }
 
-/// A partition's log, and the cache with the indexes of its extents.
+/// A part of a partition's log, and the cache with the indexes of its extents.
 #[derive(Clone, Copy)]
 pub struct SearchedLog<'a> {
     slot: LogSlot,
     partition: &'a Partition,
+    part: LogPart,
+    bytes: &'a LogBytes,
     cache: &'a ReadCache,
 }
 
 impl<'a> SearchedLog<'a> {
+    /// Returns the appended part.
     pub fn new(slot: LogSlot, resources: &'a Resources) -> Option<SearchedLog<'a>> {
-        Some(SearchedLog { slot, partition: resources.partitions.get(slot)?, cache: &resources.read_cache })
+        let (partition, cache) = (resources.partitions.get(slot)?, &resources.read_cache);
+        Some(SearchedLog { slot, partition, part: LogPart::Appended, bytes: partition.bytes(), cache })
+    }
+
+    fn part(self, part: LogPart) -> Option<SearchedLog<'a>> {
+        Some(SearchedLog { part, bytes: self.partition.parts().part(part)?, ..self })
+    }
+
+    /// The offsets of this part's segments. Its first extent may also hold batches below them, which are deleted or
+    /// replaced.
+    fn offsets(self) -> Range<Offset> {
+        match self.part {
+            LogPart::Cleaned => self.partition.parts().first_kept()..self.partition.parts().appended_from(),
+            LogPart::Appended => self.partition.parts().appended_from()..self.partition.end(),
+        }
+    }
+
+    /// As `find_batches`, in the first part that has any of the batches.
+    fn find_in_either_part(
+        self,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+    ) -> Result<(Vec<Part>, LogPosition), ReadPlan> {
+        let boundary = self.partition.parts().appended_from();
+        if offsets.start < boundary
+            && let Some(cleaned) = self.part(LogPart::Cleaned)
+        {
+            let found = cleaned.find_batches(offsets.clone(), max_bytes)?;
+            if !found.0.is_empty() || offsets.end <= boundary {
+                return Ok(found);
+            }
+        }
+        self.find_batches(offsets.start.max(boundary)..offsets.end, max_bytes)
     }
 
     pub fn partition(self) -> &'a Partition {
@@ -100,15 +149,15 @@ impl<'a> SearchedLog<'a> {
     /// The first batch is returned whole, however large it is. Returns the parts that hold the batches, and the
     /// position of the first.
     pub fn find_batches(self, offsets: Range<Offset>, max_bytes: usize) -> Result<(Vec<Part>, LogPosition), ReadPlan> {
-        let (log, from, upper) = (self.partition.bytes(), offsets.start, offsets.end);
+        let (log, from, upper) = (self.bytes, offsets.start, offsets.end);
         let mut search = Search { source: self, log, from, upper, max_bytes, parts: Vec::new(), start: None, bytes: 0 };
         search.run()?;
-        Ok((search.parts, LogPosition(search.start.unwrap_or(0))))
+        Ok((search.parts, LogPosition::new(self.part, search.start.unwrap_or(0))))
     }
 
-    fn find_bytes(self, positions: Range<u64>) -> Relocated {
+    fn find_bytes(self, positions: Range<u64>, replaced: &'a ReplacedExtents) -> Relocated {
         let (mut at, end) = (positions.start, positions.end);
-        let log = self.partition.bytes();
+        let log = self.bytes;
         if end > log.end() {
             return Relocated::Gone;
         }
@@ -121,7 +170,8 @@ impl<'a> SearchedLog<'a> {
                 at = piece.position + to as u64;
                 continue;
             }
-            let Some(extent) = log.extent_at(at) else { return Relocated::Gone };
+            let extent = log.extent_at(at).or_else(|| replaced.extent_at(self.slot, self.part, at));
+            let Some(extent) = extent else { return Relocated::Gone };
             let entries = match self.entries(extent) {
                 Ok(entries) => entries,
                 Err(read) if found.is_empty() => return Relocated::NeedsRead(read),
@@ -142,7 +192,12 @@ impl<'a> SearchedLog<'a> {
     /// Returns the offset from which a search has to look for the first batch whose largest timestamp is `at` or later.
     /// `None` if all batches are older.
     pub fn locate_time(self, at: WallMillis) -> Result<Option<Offset>, ReadPlan> {
-        let (log, log_start) = (self.partition.bytes(), self.partition.log_start());
+        let mut parts = LogPart::BOTH.into_iter().filter_map(|part| self.part(part));
+        parts.find_map(|part| part.locate_time_in_part(at).transpose()).transpose()
+    }
+
+    fn locate_time_in_part(self, at: WallMillis) -> Result<Option<Offset>, ReadPlan> {
+        let (log, log_start) = (self.bytes, self.partition.log_start().max(self.offsets().start));
         let first = log.index_of(log_start).unwrap_or(0);
         for (number, extent) in log.extents().iter().enumerate().skip(first) {
             if extent.largest().0 < at || extent.state().len == 0 {
@@ -155,7 +210,7 @@ impl<'a> SearchedLog<'a> {
                 (None, Some(open)) => open.base,
                 (None, None) => extent.state().base_offset,
             };
-            let next = log.extents().get(number + 1).map_or(self.partition.end(), |next| next.state().base_offset);
+            let next = log.extents().get(number + 1).map_or(self.offsets().end, |next| next.state().base_offset);
             // The timestamp may be that of a deleted record. Then the rest of the extent has to be searched.
             if next > log_start {
                 return Ok(Some(base.max(log_start)));
@@ -166,14 +221,25 @@ impl<'a> SearchedLog<'a> {
 
     /// Returns the largest timestamp of the batches below `upper`, and the base offset of the first batch that has it.
     pub fn largest_timestamp(self, upper: Offset) -> Result<Option<(WallMillis, Offset)>, ReadPlan> {
-        let (log, mut found) = (self.partition.bytes(), Vec::new());
+        let mut found = Vec::new();
         let mut segments = self.partition.segments().map(|(segment, _)| segment);
         let crossing = segments.find(|segment| {
             found.push((segment.largest_timestamp, segment.offset_of_largest));
             segment.offset_of_largest >= upper
         });
-        // The segment's largest timestamp is not below `upper`, so its extents have to be looked at.
-        let first = crossing.map_or(log.extents().len(), |segment| log.index_of(segment.base).unwrap_or(0));
+        if let Some(segment) = crossing {
+            // The segment's largest timestamp is not below `upper`, so its extents have to be looked at.
+            let cleaned = self.part(LogPart::Cleaned).filter(|part| part.offsets().contains(&segment.base));
+            found.append(&mut cleaned.unwrap_or(self).largest_in_extents(segment.base, upper)?);
+        }
+        let found = found.into_iter().filter(|(time, at)| time.0 >= 0 && *at < upper);
+        Ok(found.max_by_key(|(time, at)| (*time, Reverse(*at))))
+    }
+
+    /// Returns timestamps of batches with their base offsets. The largest one between `from` and `upper` is among them.
+    fn largest_in_extents(self, from: Offset, upper: Offset) -> Result<Vec<(WallMillis, Offset)>, ReadPlan> {
+        let (log, mut found) = (self.bytes, Vec::new());
+        let first = log.index_of(from).unwrap_or(0);
         for extent in log.extents().range(first..).take_while(|extent| extent.state().base_offset < upper) {
             if extent.largest().1 < upper {
                 found.push(extent.largest());
@@ -206,9 +272,8 @@ impl<'a> SearchedLog<'a> {
                 }
             }
         }
-        let kept = self.partition.first_kept()..upper;
-        let found = found.into_iter().filter(|(time, at)| time.0 >= 0 && kept.contains(at));
-        Ok(found.max_by_key(|(time, at)| (*time, Reverse(*at))))
+        found.retain(|(_, at)| *at >= self.offsets().start);
+        Ok(found)
     }
 }
 
@@ -377,7 +442,7 @@ impl<'a> Search<'a> {
         }
         let next = self.log.extents().partition_point(|other| other.position() <= extent.position());
         // The next extent may have been taken for a batch behind a gap, and that batch may have been lost.
-        let end = self.source.partition.end();
+        let end = self.source.offsets().end;
         self.log.extents().get(next).map_or(end, |next| next.state().base_offset.min(end))
     }
 
@@ -444,7 +509,7 @@ impl<'a> Search<'a> {
         if let Some(from) = from {
             self.push(position + from as u64, Part::Memory(bytes.slice(from..at)));
         }
-        goes_on && self.bytes < self.max_bytes
+        goes_on && (self.parts.is_empty() || self.bytes < self.max_bytes)
     }
 }
 

@@ -2,11 +2,11 @@
 //! while a commit is. Nobody gets bytes whose checksum is wrong.
 
 use crate::api::{IndexRead, LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
-use crate::device_requests::READ_BLOCKS;
+use crate::device_requests::{Purpose, READ_BLOCKS};
 use crate::journal::COMMIT_MAX;
 use crate::resources::Resources;
 use arena::{Buffer, BufferRef};
-use base::{BLOCK_SIZE, Block, BlockRange, IdMap, Monotonic, Now};
+use base::{BLOCK_SIZE, Block, BlockRange, IdMap, Monotonic, Now, Tenancy};
 use nvme_format::crc;
 use nvme_format::index::decode_blocks;
 use nvme_plan::{Class, Completion, DeviceError, Geometry, Operation};
@@ -22,7 +22,7 @@ const TAIL_BYTES: u64 = 1 << 20;
 /// After this many tail reads, another read goes first, so that it is not delayed for ever.
 const TAIL_READS_MAX: u32 = 8;
 /// Memory that reads leave to appends.
-const LEFT_TO_APPENDS: usize = 2 * COMMIT_MAX;
+pub const LEFT_TO_APPENDS: usize = 2 * COMMIT_MAX;
 /// Time until the next attempt of a read that found no memory. Nothing tells the store when memory is free again.
 const MEMORY_RETRY: Duration = Duration::from_millis(1);
 /// Least time between two attempts to read a damaged stretch. Without it, a Java consumer that asked again at once had
@@ -36,6 +36,8 @@ pub enum Reader {
     Client(ReadTicket),
     /// The truncation of this partition.
     Truncation(LogSlot),
+    /// The pass of the cleaner, which needs an index.
+    Cleaner,
 }
 
 /// Several readers may wait for one read.
@@ -91,6 +93,7 @@ pub struct ReadScheduler {
     memory_retry: Option<Monotonic>,
     /// Results for truncations.
     for_truncations: Vec<(LogSlot, Result<BufferRef, ReadError>)>,
+    for_cleaner: Option<Result<(), ReadError>>,
 }
 
 impl ReadScheduler {
@@ -129,6 +132,11 @@ impl ReadScheduler {
     /// The next result for a truncation.
     pub fn take_for_truncation(&mut self) -> Option<(LogSlot, Result<BufferRef, ReadError>)> {
         self.for_truncations.pop()
+    }
+
+    /// The result of the cleaner's read, if it has ended.
+    pub fn take_for_cleaner(&mut self) -> Option<Result<(), ReadError>> {
+        self.for_cleaner.take()
     }
 
     /// Returns whether no read waits to be given to the device, and no result for its reader.
@@ -191,7 +199,7 @@ impl ReadScheduler {
         self.memory_retry = None;
         self.queues.pop(class);
         self.in_flight += 1;
-        resources.requests.read(class, deadline, plan, range, into);
+        resources.requests.read(class, deadline, Purpose::Read(plan), range, into);
         true
     }
 
@@ -219,6 +227,7 @@ impl ReadScheduler {
             match reader {
                 Reader::Client(ticket) => resources.events.push(LogEvent::ReadDone { ticket, result }),
                 Reader::Truncation(slot) => self.for_truncations.push((slot, result)),
+                Reader::Cleaner => self.for_cleaner = Some(result.map(drop)),
             }
         }
     }
@@ -272,9 +281,13 @@ fn class_of(plan: &ReadPlan, resources: &Resources) -> Class {
 
 /// Returns whether the extent still holds the bytes. It does until it leaves the quarantine.
 fn is_extent_there(plan: &ReadPlan, resources: &Resources) -> bool {
-    let partition = resources.partitions.get(plan.slot());
-    partition.is_some_and(|partition| partition.bytes().extent(plan.tenancy()).is_some())
-        || resources.shards.is_quarantined(plan.tenancy())
+    is_searchable(plan.slot(), plan.tenancy(), resources) || resources.shards.is_quarantined(plan.tenancy())
+}
+
+/// Returns whether readers can find bytes in the extent.
+fn is_searchable(slot: LogSlot, tenancy: Tenancy, resources: &Resources) -> bool {
+    resources.partitions.get(slot).is_some_and(|partition| partition.parts().extent(tenancy).is_some())
+        || resources.replaced.contains(tenancy)
 }
 
 /// When a stretch whose last read has failed may be read again.
@@ -298,8 +311,9 @@ fn take_index(index: &IndexRead, blocks: &[u8], resources: &mut Resources) -> Re
     if entries.len() < index.entries as usize {
         return Err(ReadError::Corrupt);
     }
-    let partition = resources.partitions.get(index.slot).ok_or(ReadError::Gone)?;
-    partition.bytes().extent(index.tenancy).ok_or(ReadError::Gone)?;
+    if !is_searchable(index.slot, index.tenancy, resources) {
+        return Err(ReadError::Gone);
+    }
     resources.read_cache.add_index(index.tenancy, entries);
     Ok(BufferRef::empty())
 }
@@ -307,7 +321,7 @@ fn take_index(index: &IndexRead, blocks: &[u8], resources: &mut Resources) -> Re
 /// Reports a damaged stretch, once until it can be read again.
 fn report_unreadable(stretch: &Stretch, error: ReadError, resources: &mut Resources) {
     let Some(partition) = resources.partitions.get(stretch.slot) else { return };
-    let Some(extent) = partition.bytes().extent(stretch.tenancy) else { return };
+    let Some(extent) = partition.parts().extent(stretch.tenancy) else { return };
     let entries = extent.entries(&resources.read_cache);
     let entry =
         entries.and_then(|entries| entries.get(entries.partition_point(|entry| entry.position < stretch.position)));

@@ -9,6 +9,7 @@ use crate::memory::Memory;
 use crate::page_cache::PageCache;
 use crate::partition_table::{PartitionQueue, PartitionTable};
 use crate::read_cache::ReadCache;
+use crate::replaced_extents::ReplacedExtents;
 use crate::shards::Shards;
 
 pub struct Resources {
@@ -17,6 +18,7 @@ pub struct Resources {
     pub copy_outs: PartitionQueue,
     /// Partitions that changed in a way that makes their blob in the checkpoint under way invalid.
     pub stale_blobs: Vec<LogSlot>,
+    pub replaced: ReplacedExtents,
     pub shards: Shards,
     pub journal: Journal,
     pub memory: Memory,

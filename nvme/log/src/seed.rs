@@ -80,6 +80,7 @@ pub fn load(seed: StoreSeed, options: &StoreOptions, arena: Arena) -> LoadedStor
             partitions: PartitionTable::default(),
             copy_outs: PartitionQueue::default(),
             stale_blobs: Vec::new(),
+            replaced: Default::default(),
             shards: Shards::new(seed.cores, seed.geometry.trims),
             journal: Journal::new(seed.namespace, seed.journal, ring, policy, options.marker_delay),
             memory: Memory::new(arena),
@@ -95,7 +96,7 @@ pub fn load(seed: StoreSeed, options: &StoreOptions, arena: Arena) -> LoadedStor
     for shard in seed.shards {
         let (id, shards) = (shard.id, &mut store.resources.shards);
         shards.add(id, map, &shard.slabs, shard.next_version, shard.next_tenancy);
-        let data = shard.partitions.iter().flat_map(|(blob, _)| blob.extents.iter().map(|extent| extent.address));
+        let data = shard.partitions.iter().flat_map(|(blob, _)| blob.all_extents().map(|extent| extent.address));
         for extent in shard.checkpoints.extents().iter().chain(&shard.held).copied().chain(data) {
             shards.take(id, extent).expect("an opening found one owner for each extent");
         }

@@ -281,6 +281,11 @@ impl Shards {
         (sum(ExtentAllocator::free_units) * EXTENT_UNIT, sum(ExtentAllocator::total_units) * EXTENT_UNIT)
     }
 
+    /// Returns whether the slab pool has no slab left for data.
+    pub fn is_full(&self) -> bool {
+        self.is_full
+    }
+
     /// Returns whether the namespace has space for another partition, also in its checkpoints.
     pub fn has_room_for_partition(&self) -> bool {
         !self.is_full || self.shards.iter().any(Shard::has_room_for_partition)

@@ -6,6 +6,8 @@ use crate::api::*;
 use crate::append::{Appender, BatchSource};
 use crate::changes::{self, HighWatermarks};
 use crate::checkpointer::Checkpointer;
+use crate::cleaner::Cleaner;
+use crate::cleaning::{PassOptions, PassPhase};
 use crate::config::{LogConfig, StoreOptions};
 use crate::copy_out::CopyOut;
 use crate::device_requests::Purpose;
@@ -21,7 +23,7 @@ use crate::tail_cache::TailCache;
 use crate::truncations::Truncations;
 use crate::view_snapshot::SavedView;
 use arena::{Arena, Buffer, BufferRef};
-use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, Tenancy, WallMillis};
+use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, Tenancy, WallMillis, Work};
 use batch::{BatchHeader, CheckedBatch};
 use nvme_format::blob::GivenUp;
 use nvme_format::record::JournalChange;
@@ -38,6 +40,7 @@ pub struct Store {
     truncations: Truncations,
     checkpointer: Checkpointer,
     retention: Retention,
+    cleaner: Cleaner,
     high_watermarks: HighWatermarks,
     acknowledgements: Acknowledgements,
     ring_zeroes: RingZeroes,
@@ -60,6 +63,7 @@ impl Store {
         let ring_zeroes = RingZeroes::new(new_ring, &mut resources.journal);
         Store {
             resources,
+            cleaner: Cleaner::new(map, Random::from_seed(random.clone().next_u64()), options.read_deadline),
             appender: Appender::new(map, geometry.direct_write_from, random),
             copy_out: CopyOut::default(),
             tail_cache,
@@ -85,7 +89,7 @@ impl Store {
             resources.journal.drop_unused();
             self.appender.poll(resources);
             self.high_watermarks.poll(now, resources);
-            if self.retention.poll(now, resources, truncations) && !self.is_stopping {
+            if self.retention.poll(now, resources, truncations, self.cleaner.slot()) && !self.is_stopping {
                 checkpointer.request_for_empty_shards(resources);
             }
             checkpointer.view_mut().poll(resources);
@@ -119,6 +123,10 @@ impl Store {
             self.acknowledgements.poll(now, resources);
             self.tail_cache.poll(now.monotonic, resources);
             self.copy_out.poll(now, resources);
+            if self.cleaner.is_busy() && self.cleaner.poll(now, resources, &mut self.reads, &self.truncations) {
+                self.retention.on_pass_ended(now, resources, &self.truncations);
+            }
+            resources.replaced.expire(now.monotonic, &mut resources.read_cache);
             let flushed = resources.journal.commits().flushed();
             let has_freed = resources.shards.poll_quarantine(now, flushed, &resources.requests);
             if resources.shards.poll_trims(now, &mut resources.requests) || has_freed {
@@ -168,6 +176,7 @@ impl Store {
             self.ring_zeroes.next_deadline(self.is_stopping, journal),
             self.tail_cache.idle_deadline(&self.resources),
             self.reads.next_deadline(),
+            self.cleaner.next_deadline(),
             backpressure.next_deadline(requests.is_idle()),
             Some(self.retention.next_deadline()),
         ];
@@ -179,6 +188,7 @@ impl Store {
         let is_gone = completion.result == Err(DeviceError::Gone);
         match (purpose, completion.result) {
             (Purpose::Read(plan), _) => self.reads.on_read(now, plan, completion, &mut self.resources),
+            (Purpose::CleanerRead(_, number), _) => self.cleaner.on_read(number, completion),
             (Purpose::Eviction, _) => self.resources.page_cache.on_evicted(),
             (Purpose::Trim, _) => {
                 self.resources.shards.on_trimmed();
@@ -219,8 +229,9 @@ impl Store {
             Purpose::CopyOut(write, index) => self.copy_out.on_written(write, index, resources),
             Purpose::Checkpoint => self.checkpointer.on_written(),
             Purpose::RingZeroes => self.ring_zeroes.on_written(resources),
+            Purpose::CleanerWrite(_) | Purpose::CleanerFlush => self.cleaner.on_written(),
             Purpose::Withdrawal => {}
-            Purpose::Read(_) | Purpose::Eviction | Purpose::Trim => {
+            Purpose::Read(_) | Purpose::CleanerRead(..) | Purpose::Eviction | Purpose::Trim => {
                 unreachable!("the caller handles what writes nothing")
             }
         }
@@ -235,6 +246,7 @@ impl Store {
         let Resources { partitions, journal, events, .. } = &mut self.resources;
         journal.fail();
         events.push(LogEvent::NamespaceStopped { reason });
+        self.cleaner.on_namespace_stopped(events);
         for (slot, partition) in partitions.iter().filter(|(_, partition)| partition.durable_end() < partition.end()) {
             events.push(LogEvent::AppendFailed { slot, from: partition.durable_end() });
         }
@@ -245,6 +257,7 @@ impl Store {
     pub fn stop(&mut self) {
         if !self.is_stopping {
             self.is_stopping = true;
+            self.cleaner.stop();
             self.checkpointer.request();
             self.resources.backpressure.stop();
         }
@@ -422,7 +435,7 @@ impl Store {
     /// Readers skip them.
     pub fn give_up(&mut self, slot: LogSlot, tenancy: Tenancy, ranges: &[GivenUp]) -> Result<(), ChangeError> {
         let partition = self.resources.partitions.get(slot).ok_or(ChangeError::Unknown)?;
-        let extent = partition.bytes().extent(tenancy).ok_or(ChangeError::Unknown)?;
+        let extent = partition.parts().extent(tenancy).ok_or(ChangeError::Unknown)?;
         if ranges.iter().any(|range| range.from >= range.to || u64::from(range.to) > extent.state().len) {
             return Err(ChangeError::OutOfRange);
         }
@@ -433,6 +446,36 @@ impl Store {
     /// follows when it is durable.
     pub fn save_view(&mut self, bytes: Vec<u8>, metadata_offset: i64) -> Result<(), ChangeError> {
         self.checkpointer.view_mut().save(SavedView { metadata_offset, bytes }, &mut self.resources)
+    }
+
+    /// Looks for the log that the cleaner should clean next, at some logs in each turn. `LogEvent::Surveyed` follows.
+    pub fn survey_logs(&mut self) {
+        self.cleaner.survey(&mut self.resources);
+    }
+
+    /// Begins a pass over what `Partition::cleanable` allows now. `LogEvent::Cleaned` follows. Returns false if a pass
+    /// is under way, the store stops, or the log has nothing to clean.
+    pub fn clean(&mut self, now: Now, slot: LogSlot, options: PassOptions) -> bool {
+        self.cleaner.begin(now, slot, options, &self.resources)
+    }
+
+    /// Changes `PassOptions::bytes_per_second` of the pass under way.
+    pub fn limit_cleaning(&mut self, bytes_per_second: Option<u64>) {
+        self.cleaner.limit(bytes_per_second);
+    }
+
+    /// The next job of a pass, for a helper thread. The owner asks after each `poll_background`.
+    pub fn take_cleaner_job(&mut self) -> Option<Box<dyn Work>> {
+        self.cleaner.take_job()
+    }
+
+    /// The job has run.
+    pub fn on_cleaner_job(&mut self, work: Box<dyn Work>) {
+        self.cleaner.on_job(work);
+    }
+
+    pub fn pass_phase(&self) -> Option<PassPhase> {
+        self.cleaner.phase()
     }
 
     /// Asks for a checkpoint now.
@@ -459,12 +502,12 @@ impl Store {
     /// As `locate`, also for deleted records that are still there.
     pub fn locate_all(&mut self, now: Now, slot: LogSlot, from: Offset, upper: Offset, max_bytes: usize) -> Located {
         let expires = now.monotonic + self.lease_time;
-        locate(slot, from..upper, max_bytes, Partition::first_kept, expires, &mut self.resources)
+        locate(slot, from..upper, max_bytes, |partition| partition.parts().first_kept(), expires, &mut self.resources)
     }
 
     /// Finds bytes again that were located before. May return only the first of them, if an index has to be read.
     pub fn relocate(&mut self, now: Now, slot: LogSlot, position: LogPosition, bytes: usize) -> Relocated {
-        relocate(slot, position.0..position.0 + bytes as u64, now.monotonic + self.lease_time, &mut self.resources)
+        relocate(slot, position, bytes, now.monotonic + self.lease_time, &mut self.resources)
     }
 
     /// Returns the offset from which a search has to look for the first batch whose largest timestamp is `at` or later.

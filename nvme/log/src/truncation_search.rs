@@ -125,9 +125,8 @@ impl TruncationSearch {
 
     /// Returns whether no further batch lies before the cut, though `next` expects one.
     pub fn is_at_end(&self, partition: &Partition) -> bool {
-        let log = partition.bytes();
-        let is_cut = log.tail().at_position(self.position).is_some_and(|piece| piece.last >= self.to);
-        is_cut || self.position >= log.end()
+        // A batch before the cut that cannot be found is in the commit that is being built, and so in the tail.
+        partition.bytes().tail().at_position(self.position).is_none_or(|piece| piece.last >= self.to)
     }
 
     /// Looks at the batches in `bytes`, which contain the batch `next`. Of a batch in several stretches, `bytes` has
@@ -141,7 +140,9 @@ impl TruncationSearch {
                 break;
             }
             if header.last_offset() >= self.next {
-                let starts_segment = partition.segments().any(|(segment, _)| segment.base == header.base_offset);
+                // The cleaner may have removed the first batches of a segment.
+                let bases = self.next.min(header.base_offset)..=header.base_offset;
+                let starts_segment = partition.segments().any(|(segment, _)| bases.contains(&segment.base));
                 self.add_batch(&header, BatchView::parse(&bytes[at..]).ok().map(|(view, _)| view), starts_segment);
             }
             at += header.size as usize;

@@ -124,8 +124,14 @@ impl Truncation {
 
     fn step(&mut self, slot: LogSlot, resources: &mut Resources, reads: &mut ReadScheduler) -> Progress {
         let Some(log) = SearchedLog::new(slot, resources).filter(|_| !self.is_reading) else { return Progress::Waits };
+        // A cut in the cleaned part takes three changes, each of which leaves a valid log. The first empties the
+        // appended part, and the second makes the cleaned part the appended one.
+        let to = self.to.max(log.partition().parts().appended_from());
+        if to > self.to && to == log.partition().end() {
+            return change(resources, slot, JournalChange::Rejoined).map_or(Progress::Waits, |()| Progress::Continues);
+        }
         let Some(search) = &mut self.search else {
-            match TruncationSearch::start(log, self.to) {
+            match TruncationSearch::start(log, to) {
                 Ok(search) => self.search = Some(search),
                 Err(read) => return self.read(slot, read, resources, reads),
             }
@@ -136,7 +142,7 @@ impl Truncation {
             return Progress::Continues;
         }
         if let Some(next) = search.next(log.partition()) {
-            let found = log.find_batches(next..self.to, 1).map(|(parts, _)| parts.into_iter().next());
+            let found = log.find_batches(next..to, 1).map(|(parts, _)| parts.into_iter().next());
             match found {
                 Err(read) => return self.read(slot, read, resources, reads),
                 Ok(Some(Part::Device(stretch))) => {
@@ -154,7 +160,11 @@ impl Truncation {
         match search.finish(log) {
             Err(read) => self.read(slot, read, resources, reads),
             Ok(truncated) => match change(resources, slot, JournalChange::Truncated(truncated)) {
-                Ok(()) => Progress::Done,
+                Ok(()) if to == self.to => Progress::Done,
+                Ok(()) => {
+                    self.search = None;
+                    Progress::Continues
+                }
                 Err(_) => Progress::Waits,
             },
         }

@@ -91,6 +91,8 @@ pub(crate) fn ranges_value(ranges: &[GivenUp]) -> Vec<Value> {
 
 fn change_line(line: DumpLine, change: &JournalChange<'_>) -> DumpLine {
     match change {
+        JournalChange::Cleaned(cleaned) => line.with("end", cleaned.log.end.0),
+        JournalChange::Rejoined => line,
         JournalChange::AppendInline { facts, batches } => facts_line(line, facts).with("bytes", batches.len()),
         JournalChange::AppendDirect { facts, done } => done_line(facts_line(line, facts), done),
         JournalChange::Created { created_at } => line.with("created_at", *created_at),

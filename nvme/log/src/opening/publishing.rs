@@ -254,7 +254,7 @@ impl RecoveryStore {
 /// partition loses its records.
 fn take_extents(partition: &mut Partition, resources: &mut Resources) {
     let shard = partition.shard();
-    let extents: Vec<ExtentAddress> = partition.bytes().extents().iter().map(|extent| extent.state().address).collect();
+    let extents: Vec<ExtentAddress> = partition.extents().map(|extent| extent.state().address).collect();
     let taken = extents.iter().take_while(|extent| resources.shards.take(shard, **extent).is_ok()).count();
     if taken < extents.len() {
         extents[..taken].iter().for_each(|extent| resources.shards.free(shard, *extent));

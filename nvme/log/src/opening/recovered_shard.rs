@@ -268,7 +268,7 @@ impl RecoveredShard {
 
     /// Returns all extents of the partitions and of the checkpoint.
     fn extents(&self) -> impl Iterator<Item = ExtentAddress> {
-        let extents = self.partitions.values().flat_map(|recovered| recovered.partition.bytes().extents());
+        let extents = self.partitions.values().flat_map(|recovered| recovered.partition.extents());
         extents.map(|extent| extent.state().address).chain(self.storage.iter().copied())
     }
 
@@ -293,9 +293,14 @@ impl RecoveredShard {
 
     fn replay_change(&mut self, link: &Link, change: &JournalChange<'_>, commit: &Commit, behind_damage: bool) {
         self.next_version = self.next_version.max(link.version.0 + 1);
-        if let JournalChange::ExtentTaken(taken) = change {
+        let newest_tenancy = match change {
+            JournalChange::ExtentTaken(taken) => Some(taken.tenancy),
+            JournalChange::Cleaned(cleaned) => cleaned.log.extents.last().map(|extent| extent.tenancy),
+            _ => None,
+        };
+        if let Some(tenancy) = newest_tenancy {
             // The upper 16 bits are the shard's number.
-            self.next_tenancy = self.next_tenancy.max((taken.tenancy.0 & ((1 << 48) - 1)) + 1);
+            self.next_tenancy = self.next_tenancy.max((tenancy.0 & ((1 << 48) - 1)) + 1);
         }
         if let Some(end) = self.unreadable.get_mut(&link.partition) {
             *end = (*end).max(end_shown_by(change));
@@ -352,6 +357,7 @@ fn end_shown_by(change: &JournalChange<'_>) -> Offset {
         | JournalChange::EpochStarted { offset, .. }
         | JournalChange::HighWatermark { offset }
         | JournalChange::LossAccepted { end: offset } => *offset,
+        JournalChange::Cleaned(cleaned) => cleaned.log.end,
         _ => Offset::ZERO,
     }
 }

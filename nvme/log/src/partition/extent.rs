@@ -9,7 +9,7 @@ use crate::api::{IndexRead, LogSlot, ReadPlan, Stretch};
 use crate::commit_effects::{FreedExtent, ReaderLeases};
 use crate::read_cache::ReadCache;
 use crate::sum::Sum;
-use base::{BLOCK_SIZE, BlockRange, Offset, PartitionId, WallMillis};
+use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset, PartitionId, WallMillis};
 use batch::{BatchHeader, NO_TIMESTAMP};
 use nvme_format::blob::{ExtentState, GivenUp, IndexPlace};
 use nvme_format::crc;
@@ -19,7 +19,7 @@ use std::ops::Range;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
 /// A stretch ends when it has this many bytes.
-const STRETCH_TARGET: u64 = 8 * 1024;
+pub const STRETCH_TARGET: u64 = 8 * 1024;
 /// No stretch is longer. A larger batch has several.
 pub const STRETCH_MAX: u64 = 64 * 1024;
 /// Most bytes that one copy-out writes.
@@ -43,6 +43,8 @@ pub struct Extent {
     /// Direct writes beyond `submitted` that a recovery found on the device.
     direct: Vec<(u64, u64)>,
     leases: ReaderLeases,
+    /// Until then, a reader may ask for bytes of the extent by their position.
+    located_until: Monotonic,
     /// Start value for the CRCs of stretches.
     seed: u32,
 }
@@ -123,6 +125,19 @@ impl Extent {
 
     pub fn leases_mut(&mut self) -> &mut ReaderLeases {
         &mut self.leases
+    }
+
+    pub fn note_located(&mut self, until: Monotonic) {
+        self.located_until = until;
+    }
+
+    pub fn located_until(&self) -> Monotonic {
+        self.located_until
+    }
+
+    /// Gives the extent another position in the log.
+    pub fn move_to(&mut self, position: u64) {
+        self.state.position.0 = position;
     }
 
     /// Returns all index entries, or `None` if some are in index blocks that have to be read first.
@@ -512,7 +527,8 @@ impl Extent {
     pub fn from_state(partition: PartitionId, state: ExtentState) -> Extent {
         let seed = crc::stretch_seed(partition, state.address.start, state.tenancy);
         let (open, leases, index_write) = (None, ReaderLeases::default(), IndexWrite::NotYet);
-        let mut extent = Extent { state, open, index_write, in_flight: Vec::new(), direct: Vec::new(), leases, seed };
+        let (in_flight, direct, located_until) = (Vec::new(), Vec::new(), Monotonic::ZERO);
+        let mut extent = Extent { state, open, index_write, in_flight, direct, leases, located_until, seed };
         if let Some(place) = extent.state.index {
             let end = u64::from(place.block) * BLOCK + index_blocks(place.entries as usize) * BLOCK;
             extent.state.submitted = extent.state.submitted.max(end.min(extent.state.address.order.bytes()));

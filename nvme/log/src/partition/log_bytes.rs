@@ -10,9 +10,12 @@ use base::{BLOCK_SIZE, Offset, PartitionId, Position, Tenancy};
 use batch::BatchHeader;
 use nvme_format::blob::{ExtentState, TailPart};
 use nvme_format::record::{AppendDirect, ExtentTaken, Truncated};
-use nvme_format::{ExtentAddress, Malformed};
+use nvme_format::{ExtentAddress, ExtentOrder, Malformed};
 use std::collections::VecDeque;
 use std::ops::Range;
+
+/// A new extent holds at least this many of the largest batch so far.
+const BATCHES_PER_EXTENT: u64 = 4;
 
 #[derive(Debug, Default)]
 pub struct LogBytes {
@@ -51,6 +54,12 @@ pub enum TailEviction {
 impl LogBytes {
     pub fn new(partition: PartitionId) -> LogBytes {
         LogBytes { partition, ..LogBytes::default() }
+    }
+
+    /// Returns a log of sealed extents, the last of which ends at `end`.
+    pub fn sealed(partition: PartitionId, end: u64, extents: &[ExtentState]) -> LogBytes {
+        let extents = extents.iter().map(|state| Extent::from_state(partition, state.clone())).collect();
+        LogBytes { partition, extents, end, ..LogBytes::default() }
     }
 
     pub fn end(&self) -> u64 {
@@ -96,6 +105,34 @@ impl LogBytes {
     /// The extent that a truncation at `position` cuts in two.
     pub fn extent_cut_at(&self, position: u64) -> Option<&Extent> {
         self.extent_at(position).filter(|extent| extent.position() < position)
+    }
+
+    /// The extents that hold bytes at these positions.
+    pub fn extents_at_mut(&mut self, positions: Range<u64>) -> impl Iterator<Item = &mut Extent> {
+        let first = self.extents.partition_point(|extent| extent.end() <= positions.start);
+        self.extents.range_mut(first..).take_while(move |extent| extent.position() < positions.end)
+    }
+
+    /// The extents that `delete_before` would free.
+    pub fn extents_before(&self, start: u64) -> impl Iterator<Item = &Extent> {
+        self.extents.iter().take_while(move |extent| extent.state().sealed && extent.end() <= start)
+    }
+
+    /// The size of the extent that the next batch should get, if there is space for it. `largest` is the size of the
+    /// largest batch so far.
+    pub fn next_extent_order(&self, largest: u64) -> ExtentOrder {
+        let doubled = self.extents.back().map_or(ExtentOrder::SMALLEST, |last| last.state().address.order.next());
+        doubled.max(ExtentOrder::holding(largest * BATCHES_PER_EXTENT).unwrap_or(ExtentOrder::LARGEST))
+    }
+
+    /// Moves the sealed extents of another part of the log behind the end of this one, which has no extents.
+    pub fn adopt(&mut self, other: &mut LogBytes) {
+        assert!(self.extents.is_empty(), "the extents of a log are contiguous");
+        self.extents = std::mem::take(&mut other.extents);
+        for extent in &mut self.extents {
+            extent.move_to(self.end);
+            self.end = extent.end();
+        }
     }
 
     /// Seals the active extent. The next batches go to this one.

@@ -1,16 +1,19 @@
 //! One partition's log. Its state is the result of all its journal records in order (nvme/README.md rule 2): `append`
 //! and `apply` run when a record is staged, and again when a recovery replays the record.
 
+pub mod cleanable;
+pub mod cleaned;
 pub mod epochs;
 pub mod extent;
 pub mod log_bytes;
+pub mod parts;
 pub mod pending_records;
 pub mod producers;
+pub mod segments;
 pub mod tail;
 
 mod durable_end;
 mod producer_snapshots;
-mod segments;
 
 use crate::commit_effects::FreedExtent;
 use crate::config::LogConfig;
@@ -18,23 +21,23 @@ use crate::sum::Sum;
 use arena::BufferRef;
 use base::{Offset, PartitionId, Position, Random, ShardId, WallMillis};
 use batch::BatchHeader;
+use cleanable::CleanableRange;
+use cleaned::CleanedPart;
 use durable_end::DurableEnd;
 use epochs::EpochTable;
 use extent::{DirectWrite, Extent};
 use log_bytes::LogBytes;
+use nvme_format::Malformed;
 use nvme_format::blob::{PartitionBlob, ProducerSnapshot, Segment};
 use nvme_format::decisions::Continuity;
 use nvme_format::directory::BlobPlace;
-use nvme_format::record::{AppendDirect, AppendFacts, JournalChange, Link, TransactionEnded, Truncated, Version};
-use nvme_format::{ExtentOrder, Malformed};
+use nvme_format::record::{AppendDirect, AppendFacts, Cleaned, JournalChange, Link, Truncated, Version};
+use parts::LogParts;
 use pending_records::PendingRecords;
 use producer_snapshots::ProducerSnapshots;
 use producers::{ProducerTable, Transactions};
 use segments::Segments;
 use tail::TailBytes;
-
-/// A new extent holds at least this many of the largest batch so far.
-const BATCHES_PER_EXTENT: u64 = 4;
 
 #[derive(Default)]
 pub struct Partition {
@@ -48,8 +51,7 @@ pub struct Partition {
     durable: DurableEnd,
     high_watermark: Offset,
     epochs: EpochTable,
-    segments: Segments,
-    bytes: LogBytes,
+    parts: LogParts,
     producers: ProducerTable,
     snapshots: ProducerSnapshots,
     transactions: Transactions,
@@ -76,7 +78,7 @@ pub struct Partition {
 
 impl Partition {
     pub(crate) fn new(id: PartitionId, shard: ShardId, version: Version, created_at: i64) -> Partition {
-        Partition { id, shard, version, created_at, bytes: LogBytes::new(id), changed: true, ..Partition::default() }
+        Partition { id, shard, version, created_at, parts: LogParts::new(id), changed: true, ..Partition::default() }
     }
 
     pub fn id(&self) -> PartitionId {
@@ -138,18 +140,29 @@ impl Partition {
 
     /// The size of the log as Kafka counts it.
     pub fn size(&self) -> u64 {
-        self.bytes.end() - self.segments.first().position.0
+        self.parts.size()
     }
 
     /// The segments, oldest first, each with its size as clients see it.
-    pub fn segments(&self) -> impl Iterator<Item = (&Segment, u64)> {
-        let end = self.bytes.end();
-        self.segments.iter().enumerate().map(move |(index, segment)| (segment, self.segments.bytes(index, end)))
+    pub fn segments(&self) -> impl Iterator<Item = (&Segment, u64)> + Clone {
+        self.parts.segments()
     }
 
-    /// The first offset whose bytes are still there. It may lie below the log start.
-    pub(crate) fn first_kept(&self) -> Offset {
-        self.segments.first().base
+    /// The extents of both parts of the log.
+    pub fn extents(&self) -> impl Iterator<Item = &Extent> {
+        self.parts.extents()
+    }
+
+    /// The first offset whose keys no pass of the cleaner has read.
+    pub fn dirty_offset(&self) -> Offset {
+        self.dirty_offset.unwrap_or(self.log_start)
+    }
+
+    /// What a pass of the cleaner may clean now. `None` if the log is not compacted.
+    pub fn cleanable(&self, now: WallMillis) -> Option<CleanableRange> {
+        let config = self.config.compaction.filter(|_| self.suspect.is_none())?;
+        let stable = self.first_unstable(self.high_watermark).unwrap_or(self.high_watermark).min(self.high_watermark);
+        Some(CleanableRange::new(self.segments(), self.dirty_offset()..stable, &config, now))
     }
 
     /// Offset from which on records may be lost. The partition refuses appends until the loss is repaired or accepted.
@@ -157,12 +170,21 @@ impl Partition {
         self.suspect
     }
 
+    /// The bytes of the appended part.
     pub fn bytes(&self) -> &LogBytes {
-        &self.bytes
+        self.parts.bytes()
     }
 
     pub(crate) fn bytes_mut(&mut self) -> &mut LogBytes {
-        &mut self.bytes
+        self.parts.bytes_mut()
+    }
+
+    pub(crate) fn parts(&self) -> &LogParts {
+        &self.parts
+    }
+
+    pub(crate) fn parts_mut(&mut self) -> &mut LogParts {
+        &mut self.parts
     }
 
     /// Records that wait for a direct write.
@@ -172,6 +194,10 @@ impl Partition {
 
     pub(crate) fn pending_mut(&mut self) -> &mut PendingRecords {
         &mut self.pending
+    }
+
+    pub(crate) fn config(&self) -> &LogConfig {
+        &self.config
     }
 
     pub(crate) fn configure(&mut self, config: LogConfig) {
@@ -186,12 +212,9 @@ impl Partition {
         link
     }
 
-    /// The size of the extent that the next batch should get, if there is space for it.
-    pub(crate) fn next_extent_order(&self, batch: u64) -> ExtentOrder {
-        let doubled =
-            self.bytes.extents().back().map_or(ExtentOrder::SMALLEST, |last| last.state().address.order.next());
-        let largest = u64::from(self.largest_batch).max(batch);
-        doubled.max(ExtentOrder::holding(largest * BATCHES_PER_EXTENT).unwrap_or(ExtentOrder::LARGEST))
+    /// The size of the largest batch so far.
+    pub(crate) fn largest_batch(&self) -> u64 {
+        self.largest_batch.into()
     }
 
     /// Decides about the segment of the next batch, and returns what its record says. `append` or `append_direct`
@@ -203,13 +226,13 @@ impl Partition {
         appended_at: WallMillis,
         random: &mut Random,
     ) -> (Link, AppendFacts) {
-        let position = self.bytes.end();
-        let rolls = self.segments.rolls(header, position, &self.config);
+        let position = self.bytes().end();
+        let rolls = self.parts.appended_segments().rolls(header, position, &self.config);
         if rolls {
             let most = self.config.segment_jitter.as_millis().min(i64::MAX as u128 / 2) as u64;
-            self.segments.set_jitter(random.below(most + 1) as i64);
+            self.parts.appended_segments_mut().set_jitter(random.below(most + 1) as i64);
         }
-        let tenancy = self.bytes.extents().back().expect("an extent was taken").state().tenancy;
+        let tenancy = self.bytes().extents().back().expect("an extent was taken").state().tenancy;
         let facts = AppendFacts { rolls, previous_end: self.end, appended_at, position: Position(position), tenancy };
         (self.link(version), facts)
     }
@@ -217,7 +240,7 @@ impl Partition {
     /// Appends a batch with this sum at the end of the log. `bytes` and `place` are the same bytes.
     pub(crate) fn append(&mut self, header: &BatchHeader, summed: (&[u8], Sum), place: TailBytes, facts: &AppendFacts) {
         self.note_batch(header, facts.rolls, facts.appended_at);
-        self.bytes.append(header, summed, place);
+        self.bytes_mut().append(header, summed, place);
     }
 
     /// As `append`, for a batch whose whole blocks the caller writes now.
@@ -228,7 +251,7 @@ impl Partition {
         facts: &AppendFacts,
     ) -> DirectWrite {
         self.note_batch(header, facts.rolls, facts.appended_at);
-        self.bytes.append_direct(header, bytes, sum)
+        self.bytes_mut().append_direct(header, bytes, sum)
     }
 
     /// The record of an append is in the commit that is being built. Returns whether it is the first of this partition.
@@ -239,20 +262,20 @@ impl Partition {
     /// The commit that was being built is closed, and its bytes are in this buffer. Returns the version of the newest
     /// append in it, and the offset behind that append.
     pub(crate) fn on_commit_closed(&mut self, buffer: &BufferRef) -> Option<(Version, Offset)> {
-        self.bytes.on_commit_closed(buffer);
+        self.bytes_mut().on_commit_closed(buffer);
         self.staged.take()
     }
 
     /// Notes everything about a batch except its bytes, which follow. `rolls`: it starts a segment.
     fn note_batch(&mut self, header: &BatchHeader, rolls: bool, appended_at: WallMillis) {
-        let position = self.bytes.end();
+        let position = self.bytes().end();
         if rolls {
-            self.segments.roll(header.base_offset, position);
+            self.parts.appended_segments_mut().roll(header.base_offset, position);
         }
         if self.snapshots.is_due(position, rolls) {
             self.take_snapshot(header.base_offset);
         }
-        self.segments.note_batch(header, appended_at);
+        self.parts.appended_segments_mut().note_batch(header, appended_at);
         self.epochs.start(header.partition_leader_epoch, header.base_offset);
         self.producers.note(header);
         self.largest_batch = self.largest_batch.max(header.size);
@@ -261,15 +284,15 @@ impl Partition {
     }
 
     fn take_snapshot(&mut self, offset: Offset) {
-        let segment = self.segments.active();
+        let segment = self.parts.appended_segments().active();
         let snapshot = ProducerSnapshot {
             offset,
-            position: Position(self.bytes.end()),
+            position: Position(self.bytes().end()),
             largest_timestamp: segment.largest_timestamp,
             offset_of_largest: segment.offset_of_largest,
             producers: self.producers.states(),
         };
-        self.snapshots.add(snapshot, &self.segments);
+        self.snapshots.add(snapshot, self.parts.appended_segments());
     }
 
     /// Makes a change that is not an append. Returns the link for its record, and the extents that it freed.
@@ -284,8 +307,8 @@ impl Partition {
             }
             JournalChange::Created { created_at } => self.created_at = *created_at,
             JournalChange::Deleted => return self.restart(self.end),
-            JournalChange::ExtentTaken(taken) => self.bytes.take_extent(taken),
-            JournalChange::ExtentFreed { tenancy, .. } => return self.bytes.delete_extent(*tenancy),
+            JournalChange::ExtentTaken(taken) => self.bytes_mut().take_extent(taken),
+            JournalChange::ExtentFreed { tenancy, .. } => return self.bytes_mut().delete_extent(*tenancy),
             JournalChange::Truncated(truncated) => return self.truncate(truncated),
             JournalChange::LogStartMoved { to } => return self.move_log_start(*to),
             JournalChange::Restarted { at } => return self.restart(*at),
@@ -295,7 +318,11 @@ impl Partition {
                 self.journaled_high_watermark = *offset;
             }
             JournalChange::TransactionBegun { producer, first, .. } => self.producers.begin(*producer, *first),
-            JournalChange::TransactionEnded(ended) => self.end_transaction(ended),
+            JournalChange::TransactionEnded(ended) => {
+                if let Some(first) = self.producers.end_transaction(ended) {
+                    self.transactions.end(ended, first, self.producers.first_open());
+                }
+            }
             JournalChange::Aborted(range) => self.transactions.add_aborted(*range),
             JournalChange::DirtyOffset { offset } => self.dirty_offset = Some(*offset),
             JournalChange::Moved { .. } => {}
@@ -303,24 +330,28 @@ impl Partition {
                 self.suspect = None;
                 self.high_watermark = self.high_watermark.min(*end);
             }
-            JournalChange::GivenUp { tenancy, ranges } => {
-                if let Some(extent) = self.bytes.extent_mut(*tenancy) {
-                    extent.give_up(ranges);
-                }
+            JournalChange::GivenUp { tenancy, ranges } => self.parts.give_up(*tenancy, ranges),
+            JournalChange::Cleaned(cleaned) => return self.swap(cleaned),
+            JournalChange::Rejoined => {
+                self.snapshots = ProducerSnapshots::default();
+                return self.parts.rejoin();
             }
         }
         Vec::new()
     }
 
-    fn end_transaction(&mut self, ended: &TransactionEnded) {
-        let Some(first) = self.producers.end_transaction(ended) else { return };
-        self.transactions.end(ended, first, self.producers.first_open());
+    /// Replaces the records below the end of the new cleaned part.
+    fn swap(&mut self, cleaned: &Cleaned) -> Vec<FreedExtent> {
+        self.dirty_offset = Some(cleaned.dirty_offset.max(self.log_start));
+        self.advance_high_watermark(cleaned.log.end);
+        self.transactions.on_cleaned(cleaned);
+        self.snapshots.delete_before(cleaned.log.end);
+        self.parts.swap(self.id, &cleaned.log)
     }
 
     /// Removes all records, also those that wait for a direct write. The log goes on at an offset.
     fn restart(&mut self, at: Offset) -> Vec<FreedExtent> {
         let mut freed = self.pending.cancel();
-        self.segments = Segments::new(at, self.bytes.end());
         self.snapshots = ProducerSnapshots::default();
         self.epochs = EpochTable::default();
         self.producers = ProducerTable::default();
@@ -329,7 +360,7 @@ impl Partition {
         self.durable.reset(at);
         self.staged = None;
         self.dirty_offset = None;
-        freed.append(&mut self.bytes.delete_all());
+        freed.append(&mut self.parts.restart(at));
         freed
     }
 
@@ -338,10 +369,8 @@ impl Partition {
             return Vec::new();
         }
         self.log_start = to;
-        self.segments.delete_before(to);
+        let freed = self.parts.delete_before(to, self.end);
         if to >= self.end {
-            self.segments = Segments::new(to, self.bytes.end());
-            self.bytes.seal(to);
             self.snapshots = ProducerSnapshots::default();
             self.take_snapshot(to);
         }
@@ -350,13 +379,12 @@ impl Partition {
         self.snapshots.delete_before(to);
         self.high_watermark = self.high_watermark.max(to);
         self.dirty_offset = self.dirty_offset.map(|dirty| dirty.max(to));
-        self.bytes.delete_before(self.segments.first().position.0)
+        freed
     }
 
     /// Removes everything from an offset on (nvme/README.md rule 11).
     fn truncate(&mut self, truncated: &Truncated) -> Vec<FreedExtent> {
         let to = truncated.to;
-        self.segments.truncate(to, truncated.segment_largest);
         self.end = to;
         self.durable.truncate(self.version, to);
         self.staged = self.staged.map(|(version, up_to)| (version, up_to.min(to)));
@@ -366,7 +394,7 @@ impl Partition {
         self.snapshots.truncate(to);
         self.high_watermark = self.high_watermark.min(to);
         self.dirty_offset = self.dirty_offset.map(|dirty| dirty.min(to));
-        self.bytes.truncate(truncated)
+        self.parts.truncate(truncated)
     }
 
     /// The append with this version is durable. Returns the new durable end if it rose.
@@ -411,16 +439,6 @@ impl Partition {
         (self.high_watermark > self.journaled_high_watermark).then_some(self.high_watermark)
     }
 
-    /// Returns the log start that retention wants, if it is not the present one.
-    pub(crate) fn retained_from(&self, now: WallMillis) -> Option<Offset> {
-        if !self.config.deletes || self.suspect.is_some() {
-            return None;
-        }
-        let end = (self.end, self.bytes.end());
-        let to = self.segments.retained_from(&self.config, now, end, self.high_watermark)?;
-        Some(to.min(self.durable.offset())).filter(|to| *to > self.log_start)
-    }
-
     /// Forgets producers that wrote nothing since `before`. Returns their number.
     pub(crate) fn expire_producers(&mut self, before: WallMillis) -> usize {
         let expired = self.producers.expire(before);
@@ -461,23 +479,24 @@ impl Partition {
     }
 
     pub(crate) fn to_blob(&self, staged: &[u8]) -> PartitionBlob {
-        let (tail, tail_bytes) = self.bytes.checkpoint_tail(staged);
+        let (tail, tail_bytes) = self.bytes().checkpoint_tail(staged);
         PartitionBlob {
             id: self.id,
             version: self.version,
             created_at: self.created_at,
             log_start: self.log_start,
             end: self.end,
-            end_position: Position(self.bytes.end()),
+            end_position: Position(self.bytes().end()),
             high_watermark: self.high_watermark,
             epochs: self.epochs.starts().to_vec(),
-            segments: self.segments.iter().copied().collect(),
-            extents: self.bytes.extents().iter().map(Extent::to_state).collect(),
+            segments: self.parts.appended_segments().iter().copied().collect(),
+            extents: self.bytes().extents().iter().map(Extent::to_state).collect(),
             producers: self.producers.states(),
             snapshots: self.snapshots.iter().cloned().collect(),
             aborted: self.transactions.all_aborted().to_vec(),
             ended: self.transactions.ended().to_vec(),
             dirty_offset: self.dirty_offset,
+            cleaned: self.parts.cleaned().map(|cleaned| cleaned.to_log(self.parts.appended_from())),
             largest_batch: self.largest_batch,
             suspect: self.suspect,
             tail,
@@ -491,15 +510,15 @@ impl Partition {
         shard: ShardId,
         place: Option<BlobPlace>,
     ) -> Result<Partition, Malformed> {
-        let end_position = blob.end_position.0;
+        let cleaned = blob.cleaned.map(|log| CleanedPart::new(blob.id, &log));
+        let bytes = LogBytes::from_checkpoint(blob.id, blob.end_position.0, blob.extents, &blob.tail, blob.tail_bytes)?;
         let mut partition = Partition {
             log_start: blob.log_start,
             end: blob.end,
             high_watermark: blob.high_watermark,
             journaled_high_watermark: blob.high_watermark,
             epochs: EpochTable::from_starts(blob.epochs),
-            segments: Segments::from_list(blob.segments).ok_or(Malformed)?,
-            bytes: LogBytes::from_checkpoint(blob.id, end_position, blob.extents, &blob.tail, blob.tail_bytes)?,
+            parts: LogParts::from_checkpoint(cleaned, Segments::from_list(blob.segments).ok_or(Malformed)?, bytes),
             producers: ProducerTable::from_states(blob.producers),
             snapshots: ProducerSnapshots::from_list(blob.snapshots),
             transactions: Transactions::new(blob.aborted, blob.ended),
@@ -523,9 +542,9 @@ impl Partition {
 
     /// Returns whether a replayed append continues the log.
     pub(crate) fn is_continued_by(&self, facts: &AppendFacts) -> bool {
-        let active = self.bytes.active_extent().filter(|extent| extent.state().tenancy == facts.tenancy);
+        let active = self.bytes().active_extent().filter(|extent| extent.state().tenancy == facts.tenancy);
         active.is_some_and(|extent| extent.end() == facts.position.0)
-            && facts.position.0 == self.bytes.end()
+            && facts.position.0 == self.bytes().end()
             && facts.previous_end == self.end
     }
 
@@ -538,12 +557,12 @@ impl Partition {
         done: &AppendDirect<'_>,
         remainder: &BufferRef,
     ) -> bool {
-        if !self.bytes.replay_direct(headers, done) {
+        if !self.bytes_mut().replay_direct(headers, done) {
             return false;
         }
         for (number, header) in headers.iter().enumerate() {
             self.note_batch(header, facts.rolls && number == 0, facts.appended_at);
-            self.bytes.replay_batch(header, done.direct_from.0 + done.direct_len, remainder);
+            self.bytes_mut().replay_batch(header, done.direct_from.0 + done.direct_len, remainder);
         }
         true
     }

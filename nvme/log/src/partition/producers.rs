@@ -3,7 +3,7 @@
 use base::{Offset, ProducerEpoch, ProducerId, WallMillis};
 use batch::{BatchHeader, EndTransaction, NO_TIMESTAMP};
 use nvme_format::blob::{AbortedRange, EndedTransaction, PRODUCER_BATCHES, ProducerBatch, ProducerState};
-use nvme_format::record::TransactionEnded;
+use nvme_format::record::{Cleaned, TransactionEnded};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Coordinator epoch of a producer without any transaction marker, as in Kafka.
@@ -195,6 +195,13 @@ impl Transactions {
 
     pub(crate) fn on_high_watermark(&mut self, high_watermark: Offset) {
         self.ended.retain(|ended| ended.marker >= high_watermark);
+    }
+
+    /// Forgets the aborted transactions whose batches a pass of the cleaner has removed.
+    pub(crate) fn on_cleaned(&mut self, cleaned: &Cleaned) {
+        let is_kept =
+            |marker: Offset| marker >= cleaned.dirty_offset || cleaned.aborted_kept.binary_search(&marker).is_ok();
+        self.aborted.retain(|range| is_kept(range.last));
     }
 
     pub(crate) fn delete_before(&mut self, log_start: Offset) {

@@ -16,7 +16,7 @@ pub struct Segments {
     jitter: i64,
 }
 
-fn empty_segment(base: Offset, position: u64) -> Segment {
+pub fn empty_segment(base: Offset, position: u64) -> Segment {
     Segment {
         base,
         position: Position(position),
@@ -27,7 +27,7 @@ fn empty_segment(base: Offset, position: u64) -> Segment {
     }
 }
 
-fn millis(duration: Duration) -> i64 {
+pub fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
@@ -60,10 +60,9 @@ impl Segments {
         self.segments.back().expect("a log has a segment")
     }
 
-    /// Size of a segment as clients see it: the bytes up to the next one. `end` is the position of the log's end.
-    pub fn bytes(&self, index: usize, end: u64) -> u64 {
-        let end = self.segments.get(index + 1).map_or(end, |next| next.position.0);
-        end - self.segments[index].position.0
+    /// The segments with their sizes as clients see them. `end` is the position of the log's end.
+    pub fn with_sizes(&self, end: u64) -> impl Iterator<Item = (&Segment, u64)> + Clone {
+        with_sizes(&self.segments, end)
     }
 
     /// Returns whether a batch at position `end` needs a new segment, by Kafka's rules.
@@ -96,11 +95,7 @@ impl Segments {
 
     pub fn note_batch(&mut self, header: &BatchHeader, appended_at: WallMillis) {
         let segment = self.segments.back_mut().expect("a log has a segment");
-        if header.max_timestamp > segment.largest_timestamp {
-            segment.largest_timestamp = header.max_timestamp;
-            segment.offset_of_largest = header.base_offset;
-        }
-        segment.rolls_from.get_or_insert(header.max_timestamp);
+        note_in_segment(segment, header);
         segment.modified = appended_at;
     }
 
@@ -124,39 +119,51 @@ impl Segments {
             (segment.largest_timestamp, segment.offset_of_largest) = largest;
         }
     }
+}
 
-    /// Returns the log start that retention wants: behind all segments that are too old or exceed the size limit, and
-    /// that lie below the high watermark. `None` if no segment is to be deleted. The log ends at `end` and position
-    /// `end_at`.
-    pub fn retained_from(
-        &self,
-        config: &LogConfig,
-        now: WallMillis,
-        (end, end_at): (Offset, u64),
-        high_watermark: Offset,
-    ) -> Option<Offset> {
-        let mut deleted = 0;
-        if let Some(age) = config.retention_age {
-            let expired = |segment: &Segment| {
-                let timestamp = segment.largest_timestamp;
-                let newest = if timestamp.0 >= 0 { timestamp } else { segment.modified };
-                now.0.saturating_sub(newest.0) > millis(age)
-            };
-            while self.segments.get(deleted).is_some_and(expired) && self.bytes(deleted, end_at) > 0 {
-                deleted += 1;
-            }
+/// Returns the log start that retention wants: behind all segments that are too old or exceed the size limit, and that
+/// lie below the high watermark. `None` if no segment is to be deleted. `segments` are all segments of a log with their
+/// sizes, and the log ends at `end`.
+pub fn retained_from<'a>(
+    segments: impl Iterator<Item = (&'a Segment, u64)> + Clone,
+    config: &LogConfig,
+    now: WallMillis,
+    (end, high_watermark): (Offset, Offset),
+) -> Option<Offset> {
+    let mut size: u64 = config.retention_bytes.map_or(0, |_| segments.clone().map(|(_, bytes)| bytes).sum());
+    let (mut segments, mut by_age, mut log_start) = (segments.peekable(), true, None);
+    while let Some((segment, bytes)) = segments.next() {
+        let next = segments.peek().map(|(next, _)| next.base);
+        // The active segment is not deleted while it is empty, and never for its size.
+        by_age &= config.retention_age.is_some_and(|age| now.0.saturating_sub(newest_time(segment).0) > millis(age))
+            && (bytes > 0 || next.is_some());
+        let by_size = next.is_some() && config.retention_bytes.is_some_and(|limit| size >= limit.saturating_add(bytes));
+        if !(by_age || by_size) || next.unwrap_or(end) > high_watermark {
+            break;
         }
-        if let Some(limit) = config.retention_bytes {
-            // The active segment is not deleted for its size.
-            let mut size: u64 = (deleted..self.segments.len()).map(|index| self.bytes(index, end_at)).sum();
-            while deleted + 1 < self.segments.len() && size >= limit.saturating_add(self.bytes(deleted, end_at)) {
-                size -= self.bytes(deleted, end_at);
-                deleted += 1;
-            }
-        }
-        let mut ends = (1..=deleted).rev().map(|next| self.segments.get(next).map_or(end, |segment| segment.base));
-        ends.find(|end| *end <= high_watermark)
+        (size, log_start) = (size.saturating_sub(bytes), Some(next.unwrap_or(end)));
     }
+    log_start
+}
+
+/// The time from which the age of a segment counts: its largest timestamp, or else the time of its last append.
+pub fn newest_time(segment: &Segment) -> WallMillis {
+    if segment.largest_timestamp.0 >= 0 { segment.largest_timestamp } else { segment.modified }
+}
+
+/// Notes a batch at the end of a segment.
+pub fn note_in_segment(segment: &mut Segment, header: &BatchHeader) {
+    if header.max_timestamp > segment.largest_timestamp {
+        segment.largest_timestamp = header.max_timestamp;
+        segment.offset_of_largest = header.base_offset;
+    }
+    segment.rolls_from.get_or_insert(header.max_timestamp);
+}
+
+/// Pairs segments with their sizes. The last one ends at the position `end`.
+pub fn with_sizes(segments: &VecDeque<Segment>, end: u64) -> impl Iterator<Item = (&Segment, u64)> + Clone {
+    let ends = segments.iter().skip(1).map(|next| next.position.0).chain([end]);
+    segments.iter().zip(ends).map(|(segment, end)| (segment, end - segment.position.0))
 }
 
 #[cfg(test)]
@@ -209,8 +216,8 @@ mod tests {
         let retained = |age: Option<u64>, bytes: Option<u64>, high_watermark: i64| {
             let mut config = LogConfig::default();
             (config.retention_age, config.retention_bytes) = (age.map(Duration::from_millis), bytes);
-            let end = (Offset(40), 4000);
-            segments.retained_from(&config, WallMillis(4000), end, Offset(high_watermark)).map(|offset| offset.0)
+            let ends = (Offset(40), Offset(high_watermark));
+            retained_from(segments.with_sizes(4000), &config, WallMillis(4000), ends).map(|offset| offset.0)
         };
         assert_eq!(retained(None, None, 40), None);
         assert_eq!(retained(Some(2999), None, 40), Some(20), "the first two are 4,000 and 3,000 ms old");

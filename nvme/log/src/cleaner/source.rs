@@ -1,0 +1,234 @@
+//! Reads the segments of one scan from the first byte to the last: from memory what is there, and the rest from the
+//! device. It reads several stretches at once, and past the cache for consumers.
+
+use super::worker::{Chunk, StretchCheck};
+use crate::api::{LogPart, LogSlot, ReadError, ReadPlan};
+use crate::cleaning::PassError;
+use crate::device_requests::Purpose;
+use crate::partition::Partition;
+use crate::partition::extent::Extent;
+use crate::partition::log_bytes::LogBytes;
+use crate::read_cache::ReadCache;
+use crate::read_scheduler::{LEFT_TO_APPENDS, ReadScheduler, Reader};
+use crate::resources::Resources;
+use arena::{BufferRef, Parcel};
+use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset};
+use nvme_plan::{Class, Completion, DeviceError, Operation};
+use std::collections::VecDeque;
+use std::ops::Range;
+
+const BLOCK: u64 = BLOCK_SIZE as u64;
+
+/// The result of an attempt to read on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadStep {
+    /// So many bytes were taken from memory, or the device was asked for them.
+    Began(usize),
+    /// The scan is read to its end, or an index has to come first.
+    Nothing,
+    NoMemory,
+}
+
+pub struct Source {
+    slot: LogSlot,
+    /// The positions that were not asked for yet.
+    unread: VecDeque<(LogPart, Range<u64>)>,
+    /// The chunks that the worker has not got, in order. The bytes are `None` while the device reads them.
+    chunks: VecDeque<(Option<Parcel>, Chunk)>,
+    /// Number of the first of `chunks`.
+    first_number: u64,
+    /// Reads of chunks that the device has not answered.
+    in_flight: usize,
+    /// The index of the extent with this base offset is being read.
+    awaited_index: Option<Offset>,
+    /// The last read found no memory.
+    lacks_memory: bool,
+}
+
+impl Source {
+    pub fn new(slot: LogSlot) -> Source {
+        let (unread, chunks) = (VecDeque::new(), VecDeque::new());
+        Source { slot, unread, chunks, first_number: 0, in_flight: 0, awaited_index: None, lacks_memory: false }
+    }
+
+    /// Begins a scan of the segments that have some of these offsets.
+    pub fn begin(&mut self, partition: &Partition, offsets: Range<Offset>) {
+        assert!(self.is_all_ready() && self.chunks.is_empty(), "the scan before has ended");
+        let next_bases = partition.segments().skip(1).map(|(next, _)| next.base);
+        for ((segment, bytes), next) in partition.segments().zip(next_bases) {
+            if segment.base >= offsets.end || next <= offsets.start {
+                continue;
+            }
+            let part =
+                if segment.base < partition.parts().appended_from() { LogPart::Cleaned } else { LogPart::Appended };
+            match self.unread.back_mut().filter(|(last, _)| *last == part) {
+                Some((_, positions)) => positions.end += bytes,
+                None => self.unread.push_back((part, segment.position.0..segment.position.0 + bytes)),
+            }
+        }
+        self.unread.retain(|(_, positions)| !positions.is_empty());
+    }
+
+    /// Asks for nothing more in this scan.
+    pub fn skip_rest(&mut self) {
+        self.unread.clear();
+    }
+
+    /// Returns whether `take_ready` would return all the rest of the scan.
+    pub fn is_all_ready(&self) -> bool {
+        self.unread.is_empty() && self.in_flight() == 0
+    }
+
+    /// Reads of chunks and of an index that have not ended.
+    pub fn in_flight(&self) -> usize {
+        self.in_flight + usize::from(self.awaited_index.is_some())
+    }
+
+    /// Bytes that were asked for, and that the worker has not got.
+    pub fn bytes_ahead(&self) -> usize {
+        self.chunks.iter().map(|(_, chunk)| chunk.wanted.len()).sum()
+    }
+
+    /// Returns whether `take_ready` has `wanted` bytes, or has some whose memory the next read waits for.
+    pub fn has_ready(&self, wanted: usize) -> bool {
+        let ready = self.chunks.iter().take_while(|(bytes, _)| bytes.is_some());
+        ready.map(|(_, chunk)| chunk.wanted.len()).sum::<usize>() >= if self.lacks_memory { 1 } else { wanted }
+    }
+
+    pub fn take_ready(&mut self) -> Option<(Parcel, Chunk)> {
+        let (bytes, chunk) = self.chunks.pop_front_if(|(bytes, _)| bytes.is_some())?;
+        self.first_number += 1;
+        Some((bytes?, chunk))
+    }
+
+    /// Asks for the next chunk. It has at most `len_max` bytes, or else one stretch.
+    pub fn read_next(
+        &mut self,
+        (len_max, deadline): (usize, Monotonic),
+        resources: &mut Resources,
+        reads: &mut ReadScheduler,
+    ) -> ReadStep {
+        let Some((part, positions)) = self.unread.front().cloned().filter(|_| self.awaited_index.is_none()) else {
+            return ReadStep::Nothing;
+        };
+        let Resources { partitions, read_cache, memory, requests, .. } = resources;
+        let log =
+            partitions.get(self.slot).and_then(|partition| partition.parts().part(part)).expect("the log is unchanged");
+        let extent = log.extent_at(positions.start).expect("an extent holds each byte of a segment");
+        if let Some(lost) = extent.given_up_at(positions.start - extent.position()) {
+            self.advance_to(extent.position() + u64::from(lost.to));
+            return ReadStep::Began(0);
+        }
+        let lost = extent.state().given_up.iter().map(|lost| extent.position() + u64::from(lost.from));
+        let end = lost.filter(|lost| *lost > positions.start).fold(positions.end.min(extent.end()), u64::min);
+        let len_max = len_max.min(requests.transfer_max() as usize * BLOCK_SIZE);
+        let (bytes, chunk, read) = match from_memory(log, positions.start..end.min(positions.start + len_max as u64)) {
+            Some(bytes) => {
+                let (len, from) = (bytes.len(), extent.state().base_offset);
+                (Some(bytes), Chunk { wanted: 0..len, from, seed: 0, checks: Vec::new() }, len)
+            }
+            None => {
+                let (blocks, chunk) = match on_device(self.slot, extent, positions.start..end, len_max, read_cache) {
+                    Ok(found) => found,
+                    Err(index) => {
+                        self.awaited_index = Some(extent.state().base_offset);
+                        reads.request(index, Reader::Cleaner);
+                        return ReadStep::Began(index.range().bytes() as usize);
+                    }
+                };
+                let into = memory.allocate_for_read(blocks.bytes() as usize, LEFT_TO_APPENDS);
+                self.lacks_memory = into.is_none();
+                let Some(into) = into else {
+                    return ReadStep::NoMemory;
+                };
+                let purpose =
+                    Purpose::CleanerRead(extent.state().tenancy, self.first_number + self.chunks.len() as u64);
+                requests.read(Class::Background, Some(deadline), purpose, blocks, into);
+                self.in_flight += 1;
+                (None, chunk, blocks.bytes() as usize)
+            }
+        };
+        self.advance_to(positions.start + chunk.wanted.len() as u64);
+        self.chunks.push_back((bytes, chunk));
+        ReadStep::Began(read)
+    }
+
+    fn advance_to(&mut self, position: u64) {
+        if let Some((_, positions)) = self.unread.front_mut() {
+            positions.start = position;
+        }
+        self.unread.pop_front_if(|(_, positions)| positions.is_empty());
+    }
+
+    /// The device has answered the read of the chunk with this number.
+    pub fn on_read(&mut self, number: u64, completion: Completion) -> Result<(), PassError> {
+        self.in_flight -= 1;
+        let (bytes, chunk) = &mut self.chunks[(number - self.first_number) as usize];
+        match (completion.result, completion.operation) {
+            (Ok(()), Some(Operation::Read { into, .. })) => *bytes = Some(into.freeze().into_parcel()),
+            (result, _) => {
+                return Err(PassError::Unreadable {
+                    from: chunk.from,
+                    error: result.err().or(Some(DeviceError::Gone)),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the result of the read of an index, if there is one.
+    pub fn poll_index(&mut self, reads: &mut ReadScheduler) -> Result<(), PassError> {
+        let Some(result) = reads.take_for_cleaner() else { return Ok(()) };
+        let from = self.awaited_index.take().expect("the pass has asked for the index");
+        match result {
+            // Without memory, the next step asks again.
+            Ok(()) | Err(ReadError::NoMemory) => Ok(()),
+            Err(ReadError::Gone | ReadError::Stopped) => Err(PassError::Interrupted),
+            Err(ReadError::Corrupt) => Err(PassError::Unreadable { from, error: None }),
+            Err(ReadError::Device(error)) => Err(PassError::Unreadable { from, error: Some(error) }),
+        }
+    }
+}
+
+/// Returns a copy of the first of these bytes, as far as they are in memory.
+fn from_memory(log: &LogBytes, positions: Range<u64>) -> Option<Parcel> {
+    let mut copy = Vec::new();
+    for piece in log.tail().pieces_from(log.tail().index_at(positions.start)?) {
+        let at = positions.start + copy.len() as u64;
+        let Some(bytes) = piece.ready().filter(|_| piece.position <= at && at < positions.end) else { break };
+        copy.reserve((positions.end - at) as usize);
+        copy.extend_from_slice(
+            &bytes[(at - piece.position) as usize..(positions.end.min(piece.end()) - piece.position) as usize],
+        );
+    }
+    (!copy.is_empty()).then(|| BufferRef::from_vec(copy).into_parcel())
+}
+
+/// Returns the blocks with the first stretches of these bytes, or the read of the index that has to come first.
+fn on_device(
+    slot: LogSlot,
+    extent: &Extent,
+    positions: Range<u64>,
+    len_max: usize,
+    cache: &ReadCache,
+) -> Result<(BlockRange, Chunk), ReadPlan> {
+    let entries = extent.entries(cache).ok_or_else(|| extent.index_read(slot))?;
+    let wanted = positions.start - extent.position()..positions.end - extent.position();
+    let index = entries.partition_point(|entry| entry.end() <= wanted.start);
+    let first = entries.get(index).filter(|first| first.end() <= extent.written());
+    let first = first.expect("bytes that are not in memory are on the device");
+    let start = u64::from(first.position) / BLOCK * BLOCK;
+    let end_max = (start + len_max as u64).min(extent.written()).max(first.end());
+    let (mut checks, mut end) = (Vec::new(), start);
+    for entry in (index..).map_while(|index| entries.get(index)) {
+        if entry.end() > end_max || u64::from(entry.position) >= wanted.end {
+            break;
+        }
+        let bytes = (u64::from(entry.position) - start) as usize..(entry.end() - start) as usize;
+        checks.push(StretchCheck { bytes, crc: entry.crc, base: extent.offset_at(entry.offset) });
+        end = entry.end();
+    }
+    let wanted = (wanted.start - start) as usize..(wanted.end.min(end) - start) as usize;
+    let chunk = Chunk { wanted, from: extent.offset_at(first.offset), seed: extent.seed(), checks };
+    Ok((extent.state().address.range(start, end.next_multiple_of(BLOCK)), chunk))
+}

@@ -1,0 +1,304 @@
+//! The part of a pass that runs on a helper thread: it checks the bytes that were read, cuts them into batches for the
+//! `Compactor`, and prepares the index of what remains. The worker is the job itself, and travels with all its state.
+
+use crate::cleaning::PassError;
+use crate::partition::extent::{STRETCH_MAX, STRETCH_TARGET};
+use crate::partition::segments::note_in_segment;
+use crate::sum::Sum;
+use arena::Parcel;
+use base::{Offset, WallMillis, Work};
+use batch::{BATCH_HEADER_SIZE, BatchError, BatchHeader, BatchView, Codec, NO_TIMESTAMP};
+use compaction::{CompactionCounts, CompactionPlan, Compactor, Scan};
+use nvme_format::blob::Segment;
+use nvme_format::crc;
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// A job ends after so many compressed batches. Each may inflate to `PassOptions::inflate_max`, and a node that stops
+/// waits for the job.
+const COMPRESSED_A_JOB: u32 = 16;
+
+/// What the bytes of one read contain.
+pub struct Chunk {
+    /// The bytes that continue the scan. They may begin and end within a batch.
+    pub wanted: Range<usize>,
+    /// About the offset at which they begin, for error messages.
+    pub from: Offset,
+    /// The start value for the CRCs of the stretches.
+    pub seed: u32,
+    /// Empty for bytes from memory.
+    pub checks: Vec<StretchCheck>,
+}
+
+pub struct StretchCheck {
+    pub bytes: Range<usize>,
+    pub crc: u32,
+    pub base: Offset,
+}
+
+/// Batches that remain, and the runs into which they are divided.
+#[derive(Default)]
+pub struct CleanedBatches {
+    pub bytes: Vec<u8>,
+    pub runs: Vec<BatchRun>,
+}
+
+/// Batches that go into the same extent: those of one stretch, or one large batch.
+pub struct BatchRun {
+    pub offsets: Range<Offset>,
+    pub len: usize,
+    /// The largest timestamp, and the base offset of the first batch that has it.
+    pub largest: (WallMillis, Offset),
+    /// The sums of its stretches.
+    pub sums: Vec<Sum>,
+}
+
+/// What the rewrite has found out.
+pub struct Rewritten {
+    pub counts: CompactionCounts,
+    /// Their positions count from the first byte that remains.
+    pub segments: Vec<Segment>,
+    pub aborted_kept: Vec<Offset>,
+}
+
+/// The map of keys is large, so the helper thread allocates it and frees it.
+enum State {
+    Planned(CompactionPlan),
+    Running(Box<Compactor>),
+    Ended,
+}
+
+/// What the worker does when it has processed all its input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Afterwards {
+    Continue,
+    EndScan,
+    /// The pass has failed. The worker drops its input, too.
+    Abandon,
+}
+
+pub struct Worker {
+    state: State,
+    input: VecDeque<(Parcel, Chunk)>,
+    afterwards: Afterwards,
+    /// The beginning of a batch whose rest is in the next chunk.
+    partial: Vec<u8>,
+    /// The offset behind the last batch of this scan.
+    next: Offset,
+    compressed_left: u32,
+    output: OutputIndex,
+    result: Result<Option<Rewritten>, PassError>,
+}
+
+impl Worker {
+    /// No batch that remains may be larger than `batch_max`.
+    pub fn new(plan: CompactionPlan, batch_max: u64) -> Worker {
+        Worker {
+            state: State::Planned(plan),
+            input: VecDeque::new(),
+            afterwards: Afterwards::Continue,
+            partial: Vec::new(),
+            next: Offset::ZERO,
+            compressed_left: 0,
+            output: OutputIndex { batch_max, ..OutputIndex::default() },
+            result: Ok(None),
+        }
+    }
+
+    /// The present scan, and the offset up to which the pass cleans. `None` before the first job and after the last.
+    pub fn scan(&self) -> Option<(Scan, Offset)> {
+        let State::Running(compactor) = &self.state else { return None };
+        Some((compactor.scan(), compactor.cleaned_until()))
+    }
+
+    /// Returns whether the present scan needs no further batches.
+    pub fn has_enough(&self) -> bool {
+        self.scan().is_some_and(|(scan, until)| scan == Scan::Dirty && self.next >= until)
+    }
+
+    /// Returns whether the last job has left work for another one.
+    pub fn is_unfinished(&self) -> bool {
+        !self.input.is_empty()
+    }
+
+    pub fn add_input(&mut self, chunks: impl Iterator<Item = (Parcel, Chunk)>, afterwards: Afterwards) {
+        self.input.extend(chunks);
+        self.afterwards = afterwards;
+    }
+
+    /// The rewrite sorts its batches into these empty segments.
+    pub fn set_segments(&mut self, segments: Vec<Segment>) {
+        self.output.segments = segments;
+    }
+
+    /// Takes the batches that the last job has left over.
+    pub fn take_batches(&mut self) -> CleanedBatches {
+        std::mem::take(&mut self.output.batches)
+    }
+
+    /// Returns the result of the rewrite after its last job.
+    pub fn take_result(&mut self) -> Result<Option<Rewritten>, PassError> {
+        std::mem::replace(&mut self.result, Ok(None))
+    }
+
+    fn process(&mut self) -> Result<Option<Rewritten>, PassError> {
+        let mut compactor = match std::mem::replace(&mut self.state, State::Ended) {
+            _ if self.afterwards == Afterwards::Abandon => return Err(PassError::Interrupted),
+            State::Planned(plan) => Box::new(Compactor::new(plan)),
+            State::Running(compactor) => compactor,
+            State::Ended => panic!("a worker that has ended gets no job"),
+        };
+        if compactor.scan() == Scan::Rewrite {
+            self.output.batches.bytes.reserve(self.input.iter().map(|(_, chunk)| chunk.wanted.len()).sum());
+        }
+        self.compressed_left = COMPRESSED_A_JOB;
+        while self.compressed_left > 0
+            && let Some((bytes, mut chunk)) = self.input.pop_front()
+        {
+            check(&bytes, &mut chunk)?;
+            chunk.wanted.start += self.add_bytes(&bytes[chunk.wanted.clone()], &mut compactor)?;
+            if !chunk.wanted.is_empty() {
+                self.input.push_front((bytes, chunk));
+            }
+        }
+        self.output.close_run();
+        if self.input.is_empty() && self.afterwards == Afterwards::EndScan {
+            if !std::mem::take(&mut self.partial).is_empty() && self.next < compactor.cleaned_until() {
+                return Err(PassError::Unreadable { from: self.next, error: None });
+            }
+            if compactor.scan() == Scan::Rewrite {
+                let (counts, aborted_kept) = compactor.finish();
+                return Ok(Some(Rewritten { counts, segments: self.output.finish(), aborted_kept }));
+            }
+            compactor.end_scan();
+            self.next = Offset::ZERO;
+        }
+        self.state = State::Running(compactor);
+        Ok(None)
+    }
+
+    /// Hands the batches in these bytes to the compactor, until the job has done enough. Returns the bytes that it took.
+    fn add_bytes(&mut self, bytes: &[u8], compactor: &mut Compactor) -> Result<usize, PassError> {
+        let mut rest = bytes;
+        while !rest.is_empty() && self.compressed_left > 0 {
+            if self.partial.is_empty()
+                && let Ok((batch, after)) = BatchView::parse(rest)
+            {
+                self.add_batch(&batch, compactor)?;
+                rest = after;
+                continue;
+            }
+            let mut partial = std::mem::take(&mut self.partial);
+            while let Err(BatchError::Incomplete { have, need }) = BatchView::parse(&partial)
+                && !rest.is_empty()
+            {
+                let (piece, after) = rest.split_at(rest.len().min(need.max(BATCH_HEADER_SIZE) - have));
+                partial.extend_from_slice(piece);
+                rest = after;
+            }
+            match BatchView::parse(&partial) {
+                Ok((batch, _)) => {
+                    self.add_batch(&batch, compactor)?;
+                    partial.clear();
+                }
+                Err(BatchError::Incomplete { .. }) => {}
+                Err(_) => return Err(PassError::Unreadable { from: self.next, error: None }),
+            }
+            self.partial = partial;
+        }
+        Ok(bytes.len() - rest.len())
+    }
+
+    fn add_batch(&mut self, batch: &BatchView<'_>, compactor: &mut Compactor) -> Result<(), PassError> {
+        let (offset, at) = (batch.base_offset(), self.output.batches.bytes.len());
+        self.next = batch.next_offset();
+        self.compressed_left -= u32::from(batch.codec() != Ok(Codec::None));
+        let added = compactor.add(batch, &mut self.output.batches.bytes);
+        added.map_err(|error| PassError::InvalidBatch { offset, error })?;
+        match BatchView::parse(&self.output.batches.bytes[at..]).map(|(remaining, _)| remaining.header()) {
+            Ok(header) => self.output.add(&header),
+            Err(_) => Ok(()),
+        }
+    }
+}
+
+impl Work for Worker {
+    fn run(&mut self) {
+        self.result = self.process();
+        if self.result.is_err() {
+            self.input.clear();
+        }
+    }
+}
+
+/// Compares the stretches of a chunk with their CRCs, once.
+fn check(bytes: &[u8], chunk: &mut Chunk) -> Result<(), PassError> {
+    let seed = chunk.seed;
+    match chunk.checks.drain(..).find(|stretch| crc::append_bytes(seed, &bytes[stretch.bytes.clone()]) != stretch.crc) {
+        Some(damaged) => Err(PassError::Unreadable { from: damaged.base, error: None }),
+        None => Ok(()),
+    }
+}
+
+/// Sorts the batches that remain into segments and runs.
+#[derive(Default)]
+struct OutputIndex {
+    batch_max: u64,
+    batches: CleanedBatches,
+    /// The run that takes the next batch, and where it begins in `batches`.
+    open: Option<(BatchRun, usize)>,
+    segments: Vec<Segment>,
+    /// Segments whose first offset was reached.
+    begun: usize,
+    /// Bytes of all batches so far.
+    position: u64,
+}
+
+impl OutputIndex {
+    /// Notes the batch that was just appended to `batches`.
+    fn add(&mut self, header: &BatchHeader) -> Result<(), PassError> {
+        let (size, base) = (header.size as usize, header.base_offset);
+        if size as u64 > self.batch_max {
+            return Err(PassError::BatchTooLarge { offset: base, limit: self.batch_max });
+        }
+        while self.begun == 0 || self.segments.get(self.begun).is_some_and(|next| next.base <= base) {
+            self.begin_segment();
+        }
+        note_in_segment(&mut self.segments[self.begun - 1], header);
+        if self.open.as_ref().is_some_and(|(run, _)| (run.len + size) as u64 > STRETCH_MAX) {
+            self.close_run();
+        }
+        let empty = BatchRun { offsets: base..base, len: 0, largest: (NO_TIMESTAMP, base), sums: Vec::new() };
+        let (run, _) = self.open.get_or_insert((empty, self.batches.bytes.len() - size));
+        (run.offsets.end, run.len) = (header.next_offset(), run.len + size);
+        if header.max_timestamp > run.largest.0 {
+            run.largest = (header.max_timestamp, base);
+        }
+        if run.len as u64 >= STRETCH_TARGET {
+            self.close_run();
+        }
+        self.position += size as u64;
+        Ok(())
+    }
+
+    /// A run stays within a segment, so that its offsets fit into the index of an extent.
+    fn begin_segment(&mut self) {
+        self.close_run();
+        self.segments[self.begun].position.0 = self.position;
+        self.begun += 1;
+    }
+
+    fn close_run(&mut self) {
+        if let Some((mut run, at)) = self.open.take() {
+            run.sums = self.batches.bytes[at..at + run.len].chunks(STRETCH_MAX as usize).map(Sum::of).collect();
+            self.batches.runs.push(run);
+        }
+    }
+
+    fn finish(&mut self) -> Vec<Segment> {
+        while self.begun < self.segments.len() {
+            self.begin_segment();
+        }
+        std::mem::take(&mut self.segments)
+    }
+}

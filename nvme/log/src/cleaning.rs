@@ -1,0 +1,93 @@
+//! The types in the interface of a store's cleaner (nvme/README.md#compaction).
+
+use base::{Offset, PartitionId};
+use compaction::CompactionError;
+use nvme_plan::DeviceError;
+use std::ops::Range;
+use std::time::Duration;
+
+/// What the cleaner has found among the compacted logs of a store.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct LogSurvey {
+    /// The log with the highest dirty ratio among those for which a pass is due, and that ratio.
+    pub dirtiest: Option<(PartitionId, f64)>,
+    /// The highest dirty ratio, whether or not a pass is due. Uncleanable logs do not count.
+    pub max_dirty_ratio: f64,
+    /// Logs whose last pass has failed, and their dirty bytes.
+    pub uncleanable_partitions: u64,
+    pub uncleanable_bytes: u64,
+}
+
+/// What one pass may use.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct PassOptions {
+    /// Its part of `log.cleaner.dedupe.buffer.size`.
+    pub map_bytes: usize,
+    /// `log.cleaner.io.buffer.load.factor`.
+    pub load_factor: f64,
+    /// Its part of `log.cleaner.io.max.bytes.per.second`, for reads and writes together.
+    pub bytes_per_second: Option<u64>,
+    /// The most bytes that one compressed batch may inflate to.
+    pub inflate_max: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum PassPhase {
+    /// The pass reads the keys of the dirty records.
+    Mapping,
+    /// The keys did not fit into the map. The pass looks for the clean records that a part of them supersedes.
+    Marking,
+    /// The pass writes what remains to new extents.
+    Rewriting,
+    /// The new extents are written, and have to be flushed before the journal may name them.
+    Flushing,
+    /// The journal record that replaces the old extents is staged, but not durable.
+    Swapping,
+}
+
+/// What a pass has done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PassReport {
+    /// The offsets whose keys it has read.
+    pub dirty: Range<Offset>,
+    /// The size of the segments that it has replaced, and of the new ones.
+    pub bytes_before: u64,
+    pub bytes_after: u64,
+    pub records_before: u64,
+    pub records_after: u64,
+    /// Records that it has removed because they have no key.
+    pub without_key: u64,
+    /// Ranges of hash prefixes into which it has divided the keys.
+    pub prefixes: u32,
+    /// The memory that it took for keys.
+    pub map_bytes: usize,
+    /// Bytes that it has read and written.
+    pub io_bytes: u64,
+    pub took: Duration,
+}
+
+/// Why a pass has left the log as it was. After each error but `Interrupted`, the log counts as uncleanable.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PassError {
+    #[error("the log was changed or deleted meanwhile, or the node stops")]
+    Interrupted,
+    #[error(
+        "the namespace has no space for a copy of the records that remain; delete topics, lower retention, or enlarge \
+         data.size or the file system"
+    )]
+    NoSpace,
+    /// `error` is `None` if the device has answered, but the bytes failed their checksum.
+    #[error(
+        "the records from about offset {from} on cannot be read ({}); stop the node and run `pollux check`",
+        error.map_or("wrong checksum".to_owned(), |error| error.to_string())
+    )]
+    Unreadable { from: Offset, error: Option<DeviceError> },
+    #[error("the batch at offset {offset} is invalid: {error}; delete it with kafka-delete-records.sh")]
+    InvalidBatch { offset: Offset, error: CompactionError },
+    #[error(
+        "the batch at offset {offset} would grow to more than {limit} bytes; delete it with kafka-delete-records.sh"
+    )]
+    BatchTooLarge { offset: Offset, limit: u64 },
+    #[error("the list of its {segments} segments does not fit into the journal; raise segment.bytes")]
+    TooManySegments { segments: usize },
+}

@@ -1,0 +1,51 @@
+//! Extents that a pass of the cleaner has replaced, while responses that began before may still need them.
+//!
+//! A response names some of its bytes by their position in the log, and holds no lease on them. So a replaced extent can
+//! be found by position until the lease time has passed since a reader last located bytes in it. Its blocks stay in
+//! quarantine for as long (nvme/README.md rule 7).
+
+use crate::api::{LogPart, LogSlot};
+use crate::partition::extent::Extent;
+use crate::read_cache::ReadCache;
+use base::{Monotonic, Tenancy};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A partition, a part of its log, and the position at which an extent ends there.
+type Place = (LogSlot, LogPart, u64);
+
+#[derive(Default)]
+pub struct ReplacedExtents {
+    extents: BTreeMap<Place, Extent>,
+    tenancies: BTreeSet<Tenancy>,
+    expiries: BTreeSet<(Monotonic, Place)>,
+}
+
+impl ReplacedExtents {
+    pub fn add(&mut self, slot: LogSlot, part: LogPart, extent: Extent) {
+        let place = (slot, part, extent.end());
+        self.tenancies.insert(extent.state().tenancy);
+        self.expiries.insert((extent.located_until(), place));
+        self.extents.insert(place, extent);
+    }
+
+    /// The extent that held the byte at this position.
+    pub fn extent_at(&self, slot: LogSlot, part: LogPart, position: u64) -> Option<&Extent> {
+        let (_, extent) = self.extents.range((slot, part, position.checked_add(1)?)..=(slot, part, u64::MAX)).next()?;
+        (extent.position() <= position).then_some(extent)
+    }
+
+    pub fn contains(&self, tenancy: Tenancy) -> bool {
+        self.tenancies.contains(&tenancy)
+    }
+
+    /// Forgets the extents whose time is over. The quarantine wakes the store then.
+    pub fn expire(&mut self, now: Monotonic, cache: &mut ReadCache) {
+        while let Some((_, place)) = self.expiries.first().copied().filter(|(at, _)| *at <= now) {
+            self.expiries.pop_first();
+            if let Some(extent) = self.extents.remove(&place) {
+                self.tenancies.remove(&extent.state().tenancy);
+                cache.remove_index(extent.state().tenancy);
+            }
+        }
+    }
+}
