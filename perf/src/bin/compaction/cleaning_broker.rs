@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Linux keeps the first 15 characters of a thread's name.
 const KAFKAS_CLEANER_THREAD: &str = "kafka-log-clean";
 /// The line that Pollux logs after a pass, and its field with the end of the dirty range.
-const PASS_LINE: &str = "cleaned a partition";
+const PASS_LINE: &str = "cleaned a compacted log";
 const DIRTY_END_FIELD: &str = "dirty_end=";
 
 pub trait CleaningBroker: BrokerProcess {
@@ -43,8 +43,8 @@ impl CleaningBroker for Kafka {
 
 impl CleaningBroker for Pollux {
     fn dirty_offset(&self, topic: &str) -> Result<Option<u64>> {
-        let (log, partition) = (self.logged()?, format!("{topic}-0"));
-        let mut passes = log.lines().rev().filter(|line| line.contains(PASS_LINE) && line.contains(&partition));
+        let (log, topic) = (self.logged()?, format!("topic={topic:?}"));
+        let mut passes = log.lines().rev().filter(|line| line.contains(PASS_LINE) && line.contains(&topic));
         Ok(passes.find_map(|line| line.split_once(DIRTY_END_FIELD)?.1.split(' ').next()?.parse().ok()))
     }
 
