@@ -60,6 +60,19 @@ fn recover_and_run(mut shared: Shared, ports: OpenPorts, listening: impl FnOnce(
 /// Jobs of one core that the helper threads have at a time.
 const HELPER_JOBS: usize = 64;
 
+/// Each core cleans one log at a time, with one job at a time. So one background thread for each core is enough for any
+/// value of `log.cleaner.threads`.
+fn helper_options(plan: &CpuPlan) -> HelperThreadsOptions {
+    HelperThreadsOptions {
+        threads: 1,
+        nice: 5,
+        background_threads: plan.data.len(),
+        background_nice: 10,
+        capacity: HELPER_JOBS,
+        cpus: plan.others.clone(),
+    }
+}
+
 /// Runs core 0 on this thread, and each other core on a thread of its own. `queue` is the device's queue for core 0.
 fn run_cores(
     shared: &Arc<Shared>,
@@ -71,8 +84,7 @@ fn run_cores(
 ) -> Result<(), DataplaneError> {
     let sleeper = |waker: Waker| Arc::new(Sleeper::new(move || waker.wake()));
     let sleepers: Vec<Arc<Sleeper>> = pollers.iter().map(|poller| sleeper(poller.waker())).collect();
-    let cpus = shared.plan.others.clone();
-    let helpers = HelperThreadsOptions { threads: 1, capacity: HELPER_JOBS, nice: 5, cpus };
+    let helpers = helper_options(&shared.plan);
     let (_helpers, offloads) =
         HelperThreads::start(&helpers, sleepers.clone()).map_err(system("start helper threads"))?;
     let partitions = opened.seeds.iter().map(|seed| (seed.core, seed.partition_ids())).collect();

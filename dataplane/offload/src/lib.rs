@@ -16,14 +16,15 @@ pub use threads::{HelperThreads, HelperThreadsOptions, ThreadedOffload};
 
 use base::Work;
 
-/// The urgency of a job. Helpers take a job only if no job of a higher class waits.
+/// The urgency of a job. A helper takes a job only if no job of a higher class waits for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum JobClass {
     /// A client waits for the result, for example for the check of a compressed batch.
     Request,
     /// Updates of the cluster's metadata. They may take milliseconds.
     Image,
-    /// No client waits for the result.
+    /// No client waits for the result, for example in the log cleaner. These jobs may take tens of milliseconds. They
+    /// have threads of their own, so that no other job waits for them.
     Background,
 }
 

@@ -14,14 +14,21 @@ use std::thread::{self, JoinHandle, Thread};
 
 #[derive(Clone, Debug)]
 pub struct HelperThreadsOptions {
+    /// Threads for `JobClass::Request` and `JobClass::Image`.
     pub threads: usize,
+    /// Added to the nice value of these threads, so that data cores have priority.
+    pub nice: i32,
+    /// Threads for `JobClass::Background`.
+    pub background_threads: usize,
+    pub background_nice: i32,
     /// Jobs that one core can have at the helpers.
     pub capacity: usize,
-    /// Added to the threads' nice value, so that data cores have priority.
-    pub nice: i32,
     /// The CPUs of the threads. Empty for all CPUs that the process can use.
     pub cpus: Vec<usize>,
 }
+
+const FOREGROUND: &[JobClass] = &[JobClass::Request, JobClass::Image];
+const BACKGROUND: &[JobClass] = &[JobClass::Background];
 
 /// The finished job, or the panic that ended it.
 type Outcome = Result<Job, Box<dyn Any + Send>>;
@@ -35,6 +42,8 @@ struct CoreQueues {
 }
 
 struct Helper {
+    /// The classes whose jobs the helper runs, the highest first.
+    classes: &'static [JobClass],
     sleeper: Sleeper,
     thread: Arc<OnceLock<Thread>>,
 }
@@ -65,7 +74,12 @@ impl HelperThreads {
         options: &HelperThreadsOptions,
         cores: Vec<Arc<Sleeper>>,
     ) -> io::Result<(HelperThreads, Vec<ThreadedOffload>)> {
-        assert!(options.threads > 0 && options.capacity > 0, "there is at least one thread, and room for a job");
+        assert!(options.threads > 0 && options.background_threads > 0, "each class of jobs has a thread");
+        assert!(options.capacity > 0, "there is room for a job");
+        let foreground = (0..options.threads).map(|number| (FOREGROUND, options.nice, format!("helper-{number}")));
+        let background = (0..options.background_threads)
+            .map(|number| (BACKGROUND, options.background_nice, format!("background-{number}")));
+        let helpers: Vec<_> = foreground.chain(background).collect();
         let capacity = options.capacity;
         let queues = |core| CoreQueues {
             submitted: std::array::from_fn(|_| ArrayQueue::new(capacity)),
@@ -74,13 +88,13 @@ impl HelperThreads {
         };
         let shared = Arc::new(Shared {
             cores: cores.into_iter().map(queues).collect(),
-            helpers: (0..options.threads).map(|_| Helper::new()).collect(),
+            helpers: helpers.iter().map(|(classes, ..)| Helper::new(classes)).collect(),
             stopping: AtomicBool::new(false),
         });
         let mut started = HelperThreads { shared: shared.clone(), threads: Vec::new() };
-        for index in 0..options.threads {
-            let (shared, nice, cpus) = (shared.clone(), options.nice, options.cpus.clone());
-            let thread = thread::Builder::new().name(format!("helper-{index}")).spawn(move || {
+        for (index, (_, nice, name)) in helpers.into_iter().enumerate() {
+            let (shared, cpus) = (shared.clone(), options.cpus.clone());
+            let thread = thread::Builder::new().name(name).spawn(move || {
                 place_current_thread(nice, &cpus);
                 shared.help(index);
             })?;
@@ -107,7 +121,7 @@ impl Drop for HelperThreads {
 }
 
 impl Helper {
-    fn new() -> Helper {
+    fn new(classes: &'static [JobClass]) -> Helper {
         let thread = Arc::new(OnceLock::<Thread>::new());
         let sleeping = thread.clone();
         let sleeper = Sleeper::new(move || {
@@ -115,7 +129,7 @@ impl Helper {
                 thread.unpark();
             }
         });
-        Helper { sleeper, thread }
+        Helper { classes, sleeper, thread }
     }
 }
 
@@ -126,16 +140,16 @@ impl Shared {
         helper.thread.set(thread::current()).expect("a helper starts once");
         let mut first = index;
         while !self.stopping.load(Ordering::SeqCst) {
-            if let Some((core, job)) = self.take(&mut first) {
+            if let Some((core, job)) = self.take(helper.classes, &mut first) {
                 self.run(core, job);
                 continue;
             }
             helper.sleeper.announce();
-            match self.take(&mut first) {
+            match self.take(helper.classes, &mut first) {
                 Some((core, job)) => {
                     if !helper.sleeper.retract() {
                         // Another core has woken this helper for a job, which must not wait for the job taken here.
-                        self.wake_one();
+                        self.wake_one(helper.classes[0]);
                     }
                     self.run(core, job);
                     continue;
@@ -147,10 +161,10 @@ impl Shared {
         }
     }
 
-    /// The next job: of the highest class that waits, and from the cores in turn.
-    fn take(&self, first: &mut usize) -> Option<(usize, Job)> {
+    /// The next job: of the highest of these classes that waits, and from the cores in turn.
+    fn take(&self, classes: &[JobClass], first: &mut usize) -> Option<(usize, Job)> {
         let count = self.cores.len();
-        for class in JobClass::ALL {
+        for &class in classes {
             for step in 0..count {
                 let core = (*first + step) % count;
                 if let Some(job) = self.cores[core].submitted[class as usize].pop() {
@@ -162,9 +176,9 @@ impl Shared {
         None
     }
 
-    /// Wakes one sleeping helper, if there is one.
-    fn wake_one(&self) {
-        let _ = self.helpers.iter().any(|helper| helper.sleeper.notify());
+    /// Wakes one sleeping helper for a job of this class, if there is one.
+    fn wake_one(&self, class: JobClass) {
+        let _ = self.helpers.iter().any(|helper| helper.classes.contains(&class) && helper.sleeper.notify());
     }
 
     fn run(&self, core: usize, mut job: Job) {
@@ -187,7 +201,7 @@ impl Offload for ThreadedOffload {
         self.in_flight += 1;
         let pushed = self.shared.cores[self.core].submitted[class as usize].push(Job { token, work });
         assert!(pushed.is_ok(), "the queue has room for all jobs of its core");
-        self.shared.wake_one();
+        self.shared.wake_one(class);
         Ok(())
     }
 
@@ -224,11 +238,14 @@ mod tests {
         Call::result(job.work)
     }
 
+    fn options(threads: usize, capacity: usize) -> HelperThreadsOptions {
+        HelperThreadsOptions { threads, nice: 5, background_threads: 2, background_nice: 5, capacity, cpus: vec![] }
+    }
+
     fn start(threads: usize, cores: usize, capacity: usize) -> (HelperThreads, Vec<ThreadedOffload>) {
         let current = thread::current();
         let sleeper = Arc::new(Sleeper::new(move || current.unpark()));
-        let options = HelperThreadsOptions { threads, capacity, nice: 5, cpus: vec![] };
-        HelperThreads::start(&options, vec![sleeper; cores]).unwrap()
+        HelperThreads::start(&options(threads, capacity), vec![sleeper; cores]).unwrap()
     }
 
     fn drain(end: &mut ThreadedOffload, count: usize) -> Vec<Job> {
@@ -267,15 +284,40 @@ mod tests {
         let (go, gate) = mpsc::channel::<()>();
         let (note, order) = mpsc::channel::<u64>();
         assert!(ends[0].submit(JobClass::Request, JobToken(0), call(move || gate.recv().map_or(1, |()| 0))).is_ok());
-        for (class, token, core) in [(JobClass::Background, 3, 0), (JobClass::Image, 2, 1), (JobClass::Request, 1, 1)] {
+        for (class, token, core) in [(JobClass::Image, 2, 1), (JobClass::Request, 1, 1)] {
             let note = note.clone();
             let body = call(move || note.send(token).map_or(1, |()| 0));
             assert!(ends[core].submit(class, JobToken(token), body).is_ok());
         }
         go.send(()).unwrap();
-        drain(&mut ends[0], 2);
+        drain(&mut ends[0], 1);
         drain(&mut ends[1], 2);
-        assert_eq!(order.try_iter().collect::<Vec<_>>(), [1, 2, 3]);
+        assert_eq!(order.try_iter().collect::<Vec<_>>(), [1, 2]);
+    }
+
+    #[test]
+    fn background_jobs_run_side_by_side_and_delay_no_other_job() {
+        let (_threads, mut ends) = start(1, 3, 8);
+        let (entered, running) = mpsc::channel::<()>();
+        let mut gates = Vec::new();
+        for end in &mut ends {
+            let (entered, (go, gate)) = (entered.clone(), mpsc::channel::<()>());
+            let body = call(move || {
+                let _ = entered.send(());
+                gate.recv().map_or(1, |()| 0)
+            });
+            assert!(end.submit(JobClass::Background, JobToken(0), body).is_ok());
+            gates.push(go);
+        }
+        // Both background threads are busy, and the third job waits for them.
+        (0..2).for_each(|_| running.recv_timeout(Duration::from_secs(20)).unwrap());
+        for class in FOREGROUND {
+            assert!(ends[0].submit(*class, JobToken(1), call(|| 7)).is_ok());
+            assert_eq!(result(drain(&mut ends[0], 1).remove(0)), 7);
+        }
+        assert!(running.try_recv().is_err());
+        drop(gates);
+        ends.iter_mut().for_each(|end| assert_eq!(drain(end, 1)[0].token, JobToken(0)));
     }
 
     /// The core and the helpers sleep when they have nothing to do. If a wake is lost, the test times out.
@@ -283,12 +325,12 @@ mod tests {
     fn sleeping_helpers_and_cores_are_woken() {
         let current = thread::current();
         let sleeper = Arc::new(Sleeper::new(move || current.unpark()));
-        let options = HelperThreadsOptions { threads: 2, capacity: 4, nice: 0, cpus: vec![0] };
+        let options = HelperThreadsOptions { nice: 0, background_nice: 0, cpus: vec![0], ..options(2, 4) };
         let (_threads, mut ends) = HelperThreads::start(&options, vec![sleeper.clone()]).unwrap();
         let end = &mut ends[0];
         let mut finished = Vec::new();
         for i in 0..2000 {
-            assert!(end.submit(JobClass::Request, JobToken(i), call(move || i)).is_ok());
+            assert!(end.submit(JobClass::ALL[i as usize % 3], JobToken(i), call(move || i)).is_ok());
             loop {
                 sleeper.announce();
                 if end.poll(4, &mut finished) > 0 {
