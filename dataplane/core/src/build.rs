@@ -12,6 +12,7 @@ use crate::ports::CorePorts;
 use crate::turn::{Core, CoreParts};
 use arena::{Arena, ArenaSize};
 use base::counters::CoreCounters;
+use base::limits::INFLATE_BYTES_MAX;
 use base::{CoreId, FileError, PartitionId, Random, Uuid};
 use link::DataplaneHello;
 use net::kernel_socket::{KernelStreams, Poller};
@@ -34,8 +35,6 @@ pub(crate) struct CoreSeed {
 
 /// Smallest receive memory of a core.
 const RECEIVE_BYTES_MIN: usize = 4 * MIB;
-/// Largest size of a compressed batch after decompression.
-const INFLATE_BYTES_MAX: usize = 256 * MIB;
 
 /// A core that is ready to run.
 pub(crate) struct BuiltCore {

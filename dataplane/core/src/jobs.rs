@@ -14,6 +14,7 @@ pub(crate) enum JobOwner {
     Sessions(PendingRequestId),
     View,
     Calibration,
+    Cleaner,
 }
 
 pub(crate) struct Jobs<O> {
@@ -49,7 +50,7 @@ impl<O: Offload> Jobs<O> {
             let class = match owner {
                 JobOwner::Partitions(_) | JobOwner::Sessions(_) => JobClass::Request,
                 JobOwner::View => JobClass::Image,
-                JobOwner::Calibration => JobClass::Background,
+                JobOwner::Calibration | JobOwner::Cleaner => JobClass::Background,
             };
             let token = JobToken(self.next_token);
             if let Err(work) = self.offload.submit(class, token, work) {

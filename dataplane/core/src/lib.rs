@@ -13,6 +13,8 @@ mod assignment_distributor;
 mod assignments_in_progress;
 mod build;
 mod calibration;
+mod cleaner_report;
+mod cleaner_schedule;
 mod clients;
 mod clock;
 mod connection_quotas;

@@ -1,11 +1,11 @@
 //! The messages between cores. Their types say which component of the receiving core handles them.
 
 use arena::Parcel;
-use base::{CoreId, ListenerId};
+use base::{CoreId, ListenerId, PartitionId};
 use handoff::{Command, Outcome};
 use link::{PartitionAssignment, PartitionRemoval, StoredPartition, ToControlPlane};
 use net::StreamId;
-use nvme_log::{SlabPoolReply, SlabPoolRequest, StopReason};
+use nvme_log::{PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
 use session::MovingConnection;
 use settings::BrokerSettings;
 use std::net::SocketAddr;
@@ -127,8 +127,33 @@ pub enum StorageMessage {
     NamespaceStopped {
         reason: StopReason,
     },
+    Cleaner(CleanerOrder),
     /// Make everything durable and stop. Answered by `NodeMessage::Stopped`.
     Stop,
+}
+
+/// From the schedule of the log cleaner on core 0 to the storage of one core.
+#[derive(Clone, Copy, Debug)]
+pub enum CleanerOrder {
+    /// Look for the dirtiest log. Answered by `CleanerNews::Surveyed`.
+    Survey,
+    /// Begin a pass. Answered by `CleanerNews::PassEnded` or `CleanerNews::PassRefused`.
+    Clean { partition: PartitionId, options: PassOptions },
+    /// The pass under way has this share of `log.cleaner.io.max.bytes.per.second` now.
+    Limit { bytes_per_second: Option<u64> },
+}
+
+/// From the storage of one core to the schedule of the log cleaner.
+#[derive(Debug)]
+pub enum CleanerNews {
+    /// The dirtiest of the core's logs that are due for a pass, and its dirty ratio.
+    Surveyed(Option<(PartitionId, f64)>),
+    PassEnded {
+        partition: PartitionId,
+        result: Box<Result<PassReport, PassError>>,
+    },
+    /// The core has begun no pass.
+    PassRefused,
 }
 
 /// From any core to the services of core 0.
@@ -175,6 +200,10 @@ pub enum NodeMessage {
         drain: u64,
     },
     Slabs(SlabPoolRequest),
+    Cleaner {
+        core: CoreId,
+        news: CleanerNews,
+    },
     Stopped,
 }
 

@@ -1,15 +1,18 @@
-//! The services that only core 0 has: it admits clients, and speaks to the control plane for all cores.
+//! The services that only core 0 has: it admits clients, schedules the log cleaner, and speaks to the control
+//! plane for all cores.
 
 use crate::acceptor::Acceptor;
 use crate::assignment_distributor::AssignmentDistributor;
 use crate::calibration::FlushCalibration;
+use crate::cleaner_report::log_pass;
+use crate::cleaner_schedule::CleanerSchedule;
 use crate::connection_quotas::ConnectionLimits;
 use crate::context::CoreContext;
 use crate::control_plane_link::ControlPlaneLink;
 use crate::coordinator_requests::{append_answer, append_command, read_command, read_refusal};
 use crate::effective_settings::EffectiveSettings;
 use crate::jobs::JobOwner;
-use crate::message::{ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
+use crate::message::{CleanerNews, ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
 use crate::partition_report::PartitionReportCollector;
 use crate::producer_id_supply::ProducerIdSupply;
 use crate::socket_drain::SocketDrainCollector;
@@ -28,7 +31,7 @@ use nvme_plan::{Completion, Plan, Token};
 use offload::Offload;
 use partition::NamespaceSpace;
 use session::core_of_forward;
-use settings::BrokerSettings;
+use settings::{BrokerSettings, CleanerSettings};
 use std::sync::Arc;
 use view::{MetadataError, View, ViewBuilder, ViewUpdate, ViewUpdateResult, ViewUpdater};
 
@@ -71,8 +74,11 @@ pub struct NodeServices {
     superblock: SuperblockWriter,
     slab_pool: SlabPool,
     calibration: FlushCalibration,
-    /// Something has happened since the last `poll` that may lead to requests to the device.
+    cleaner: CleanerSchedule,
+    /// Something has happened since the last `poll` that may lead to requests to the device or to the cores.
     may_have_requests: bool,
+    /// The earlier deadline of the slab pool and the cleaner. Every turn asks for it, and few change it.
+    next_poll: Option<Monotonic>,
     memory: Arena,
     /// The number of cores that have not stopped. `None` until a stop is asked for.
     stopping: Option<usize>,
@@ -88,6 +94,7 @@ impl NodeServices {
         NodeServices {
             link: ControlPlaneLink::default(),
             view: ViewUpdater::new(ViewBuilder::new(hello.cluster_id.clone(), options.view)),
+            cleaner: CleanerSchedule::new(hello.cores, CleanerSettings::of(&options.settings)),
             settings: EffectiveSettings::new(hello.node_id, options.settings),
             acceptor: Acceptor::new(hello.cores, hello.listeners.len() as u16),
             assignments,
@@ -98,6 +105,7 @@ impl NodeServices {
             slab_pool: options.slab_pool,
             calibration: FlushCalibration::new(options.calibration),
             may_have_requests: true,
+            next_poll: None,
             memory: options.memory,
             stopping: None,
             hello,
@@ -312,10 +320,27 @@ impl NodeServices {
                 self.slab_pool.on_request(core.now, request);
                 self.send_slabs(core);
             }
+            NodeMessage::Cleaner { core: from, news } => self.on_cleaner_news(core, from, news),
             NodeMessage::Stopped => {
                 self.stopping = self.stopping.map(|cores| cores.saturating_sub(1));
                 self.report_stop(core.now);
             }
+        }
+    }
+
+    /// The next `poll` sends the orders that follow from the news.
+    fn on_cleaner_news(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, from: CoreId, news: CleanerNews) {
+        match news {
+            CleanerNews::Surveyed(dirtiest) => {
+                if self.cleaner.on_surveyed(core.now.monotonic, from, dirtiest) {
+                    core.counters.set(Counter::CleanerLastRun, u64::try_from(core.now.wall.0).unwrap_or(0));
+                }
+            }
+            CleanerNews::PassEnded { partition, result } => {
+                log_pass(self.view(), partition, &result);
+                self.cleaner.on_pass_ended(from);
+            }
+            CleanerNews::PassRefused => self.cleaner.on_pass_refused(from),
         }
     }
 
@@ -375,7 +400,13 @@ impl NodeServices {
             let names = self.hello.listeners.iter().map(|listener| listener.name.as_str());
             self.acceptor.set_limits(ConnectionLimits::from_settings(&settings, names));
             core.mesh.send_all(|| CoreMessage::Settings(Box::new(settings.clone())));
+            self.cleaner.set_settings(CleanerSettings::of(&settings));
         }
+        // A stored view may lack a setting of the cluster that keeps records.
+        if view.is_confirmed() {
+            self.cleaner.start(core.now.monotonic);
+        }
+        self.may_have_requests = true;
         core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::View(Arc::clone(view))));
     }
 
@@ -399,9 +430,9 @@ impl NodeServices {
         NamespaceSpace { total: self.slab_pool.pool_bytes(), unowned: self.slab_pool.unowned_bytes() }
     }
 
-    /// Puts requests of the superblock and of the slab pool into the plan.
+    /// Puts requests of the superblock and of the slab pool into the plan, and sends the orders of the cleaner.
     pub(crate) fn poll(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, plan: &mut Plan) {
-        let is_due = self.slab_pool.next_deadline().is_some_and(|at| at <= core.now.monotonic);
+        let is_due = self.next_poll.is_some_and(|at| at <= core.now.monotonic);
         if !std::mem::take(&mut self.may_have_requests) && !is_due {
             return;
         }
@@ -411,6 +442,16 @@ impl NodeServices {
         self.superblock.poll(core.now, plan);
         self.slab_pool.poll(core.now, plan);
         self.send_slabs(core);
+        self.cleaner.on_time(core.now.monotonic);
+        // A core that stops gets no orders, so the cleaner waits for its answer until the process ends.
+        for (to, order) in self.cleaner.take_orders().filter(|_| self.stopping.is_none()) {
+            core.mesh.send(to, CoreMessage::Storage(StorageMessage::Cleaner(order)));
+        }
+        self.plan_next_poll();
+    }
+
+    fn plan_next_poll(&mut self) {
+        self.next_poll = self.slab_pool.next_deadline().into_iter().chain(self.cleaner.next_deadline()).min();
     }
 
     /// The file system may have space for a growth that it refused. Called from time to time.
@@ -435,6 +476,7 @@ impl NodeServices {
         self.may_have_requests = true;
         if SlabPool::owns(completion.token) {
             self.slab_pool.on_completion(now, completion);
+            self.plan_next_poll();
             return Ok(());
         }
         let result = self.superblock.on_completion(completion).map_err(StopReason::Superblock);
@@ -483,10 +525,7 @@ impl NodeServices {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
-        [self.slab_pool.next_deadline(), self.acceptor.next_deadline(), self.link.next_deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        [self.next_poll, self.acceptor.next_deadline(), self.link.next_deadline()].into_iter().flatten().min()
     }
 }
 

@@ -1,10 +1,11 @@
 //! The partitions of one core, and the log that stores them.
 
 use crate::assignments_in_progress::{AssignmentsInProgress, LocalPartitions};
+use crate::cleaner_report::{count_pass, count_survey};
 use crate::context::CoreContext;
 use crate::jobs::JobOwner;
 use crate::log_event_queue::LogEventQueue;
-use crate::message::{CoreMessage, NodeMessage, StorageMessage};
+use crate::message::{CleanerNews, CleanerOrder, CoreMessage, NodeMessage, StorageMessage};
 use crate::partition_report::PartitionReport;
 use arena::Buffer;
 use base::counters::{CoreCounters, Counter, Histogram};
@@ -101,7 +102,8 @@ impl Storage {
         self.partitions.set_broker_settings(settings);
     }
 
-    pub(crate) fn on_message(&mut self, now: Now, message: StorageMessage) {
+    pub(crate) fn on_message(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, message: StorageMessage) {
+        let now = core.now;
         match message {
             StorageMessage::Assign(assignments) => {
                 let mut target = LocalPartitions { now, partitions: &mut self.partitions, store: &mut self.store };
@@ -124,12 +126,31 @@ impl Storage {
             }
             StorageMessage::FlushMethod { durable_writes } => self.store.set_durable_writes(durable_writes),
             StorageMessage::NamespaceStopped { reason } => self.store.stop_namespace(reason),
+            StorageMessage::Cleaner(order) => self.on_cleaner_order(core, order),
             StorageMessage::Stop if !self.is_stopping => {
                 self.is_stopping = true;
                 self.store.stop();
             }
             StorageMessage::Stop => {}
         }
+    }
+
+    fn on_cleaner_order(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, order: CleanerOrder) {
+        match order {
+            CleanerOrder::Survey => self.store.survey_logs(),
+            CleanerOrder::Clean { partition, options } => {
+                if self.store.find(partition).is_some_and(|log| self.store.clean(core.now, log, options)) {
+                    core.counters.set(Counter::CleanerRunningPasses, 1);
+                } else {
+                    tell_cleaner(core, CleanerNews::PassRefused);
+                }
+            }
+            CleanerOrder::Limit { bytes_per_second } => self.store.limit_cleaning(bytes_per_second),
+        }
+    }
+
+    pub(crate) fn on_cleaner_job(&mut self, work: Box<dyn Work>) {
+        self.store.on_cleaner_job(work);
     }
 
     /// The outputs of finished jobs are sent with the next `send_outputs`.
@@ -146,8 +167,11 @@ impl Storage {
         self.store.poll(now, plan, self.events.newest());
     }
 
-    pub(crate) fn poll_background(&mut self, now: Now, plan: &mut Plan) {
-        self.store.poll_background(now, plan, self.events.newest());
+    pub(crate) fn poll_background(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, plan: &mut Plan) {
+        self.store.poll_background(core.now, plan, self.events.newest());
+        if let Some(work) = self.store.take_cleaner_job() {
+            core.jobs.submit(core.now.monotonic, JobOwner::Cleaner, work);
+        }
     }
 
     /// The next event of the log within the turn's budget.
@@ -182,6 +206,15 @@ impl Storage {
                 if self.producers_left_out.begins(core.now.monotonic, ()) {
                     warn_of_producers_left_out(partition, count);
                 }
+            }
+            LogEvent::Surveyed(survey) => {
+                count_survey(&core.counters, &survey);
+                tell_cleaner(core, CleanerNews::Surveyed(survey.dirtiest));
+            }
+            LogEvent::Cleaned { partition, result } => {
+                count_pass(&core.counters, &result);
+                core.counters.set(Counter::CleanerRunningPasses, 0);
+                tell_cleaner(core, CleanerNews::PassEnded { partition, result: Box::new(result) });
             }
             LogEvent::ViewSaved { .. } => {}
             LogEvent::Stopped => {
@@ -339,6 +372,10 @@ impl Storage {
             counters.set(gauge, value);
         }
     }
+}
+
+fn tell_cleaner(core: &mut CoreContext<impl Streams, impl Offload>, news: CleanerNews) {
+    core.send_to_node(NodeMessage::Cleaner { core: core.id, news });
 }
 
 pub(crate) fn warn_of_producers_left_out(partition: PartitionId, count: usize) {

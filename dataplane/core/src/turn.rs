@@ -279,6 +279,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             match (owner, &mut self.services) {
                 (JobOwner::Partitions(id), _) => self.storage.on_job(core.now, id, work),
                 (JobOwner::Sessions(request_id), _) => self.clients.on_job(core, request_id, work),
+                (JobOwner::Cleaner, _) => self.storage.on_cleaner_job(work),
                 (JobOwner::View, Some(services)) => services.on_view_job(core, work),
                 (JobOwner::Calibration, Some(services)) => services.on_calibration_job(core, work),
                 (JobOwner::View | JobOwner::Calibration, None) => unreachable!("only core 0 submits these jobs"),
@@ -386,7 +387,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 self.storage.set_settings(*settings);
             }
             CoreMessage::Clients(message) => self.clients.on_message(core, message),
-            CoreMessage::Storage(message) => self.storage.on_message(core.now, message),
+            CoreMessage::Storage(message) => self.storage.on_message(core, message),
             CoreMessage::Node(message) => self.services.as_mut().expect(TO_CORE_0).on_message(core, message),
         }
     }
@@ -424,7 +425,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
 
     fn submit_background(&mut self) -> usize {
         let core = &mut self.context;
-        self.storage.poll_background(core.now, self.device.background());
+        self.storage.poll_background(core, self.device.background());
         if self.device.background().is_empty() {
             return 0;
         }

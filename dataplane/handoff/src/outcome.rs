@@ -104,6 +104,8 @@ pub struct FetchedRecords {
     pub bytes: u32,
     /// Length of the first batch. It is returned whole, even above the client's limits.
     pub first_batch: u32,
+    /// The fetch must not wait for more bytes, because these begin in an older segment than the last visible record.
+    pub ends_wait: bool,
 }
 
 /// News about one partition of a waiting fetch.

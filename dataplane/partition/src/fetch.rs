@@ -57,6 +57,8 @@ struct Entry {
     asked: FetchEntry,
     /// The length of the first batch. Known after an attempt that could not read it whole.
     first_batch: Option<usize>,
+    /// The base offset of the first batch of the answer. It lies behind the fetch offset if that is in a gap.
+    first_offset: Offset,
     /// Set if the fetch may wait for more records of the partition.
     to_wait: Option<EntryToWait>,
     /// The answer without its records. Its offsets are taken before the records are located.
@@ -107,7 +109,7 @@ impl FetchRequest {
     /// Returns true when the entry of the read is done.
     pub(crate) fn advance(&mut self, context: &mut Context<'_>, table: &PartitionTable, read: &mut LogRead) -> bool {
         let number = read.owner().entry;
-        let result = loop {
+        let mut result = loop {
             if read.is_to_locate()
                 && let Err(error) = self.locate(context, table, read)
             {
@@ -120,10 +122,14 @@ impl FetchRequest {
             }
         };
         let entry = &self.entries[number];
-        match &result {
+        match &mut result {
             Ok(records) => {
+                // As in Kafka, only the newest segment is worth a wait. So a fetch from the cleaned part of a log never
+                // waits, although its answer ends where that part ends.
+                records.ends_wait =
+                    (1..self.bytes_min).contains(&records.bytes) && entry.begins_in_older_segment(context.store, table);
                 self.bytes = self.bytes.saturating_add(records.bytes);
-                self.may_wait &= records.diverging.is_none();
+                self.may_wait &= records.diverging.is_none() && !records.ends_wait;
                 self.to_wait.extend(entry.to_wait.map(|entry| EntryToWait { reported: records.bytes, ..entry }));
             }
             Err(_) => self.may_wait = false,
@@ -201,6 +207,7 @@ impl FetchRequest {
 impl Entry {
     fn new(asked: FetchEntry) -> Entry {
         Entry {
+            first_offset: asked.offset,
             asked,
             first_batch: None,
             to_wait: None,
@@ -208,6 +215,12 @@ impl Entry {
             position: LogPosition(0),
             rest: Vec::new(),
         }
+    }
+
+    /// Whether a segment begins between the first batch of the answer and the end of what the reader may see.
+    fn begins_in_older_segment(&self, store: &Store, table: &PartitionTable) -> bool {
+        let (Some(replica), Some(to_wait)) = (table.replica(self.asked.partition), self.to_wait) else { return false };
+        store.partition(replica.log()).is_in_older_segment(self.first_offset, to_wait.visible_end)
     }
 
     /// Completes the answer with the records that were read. Returns none if the records have to be located
@@ -222,7 +235,9 @@ impl Entry {
         let (ready_bytes, rest_bytes) = (total(&ready), self.rest.iter().map(NamedPart::len).sum::<usize>());
         // After a failure, the answer ends before the piece that could not be read.
         let length = if failure.is_none() { ready_bytes + rest_bytes } else { ready_bytes };
-        let first_batch = header_at(&ready, 0).map_or(0, |header| header.size as usize);
+        let header = header_at(&ready, 0);
+        let first_batch = header.map_or(0, |header| header.size as usize);
+        self.first_offset = header.map_or(self.asked.offset, |header| header.base_offset);
         let is_whole = first_batch <= length;
         if failure.is_some() || !is_whole {
             self.rest.drain(..).for_each(|part| part.release(store));

@@ -49,6 +49,8 @@ struct Search {
     limits: InflateLimits,
     /// All batches before this offset were searched. None before the index was read.
     cursor: Option<Offset>,
+    /// The largest timestamp and the offset of its batch, as the index has told them last.
+    largest: Option<(WallMillis, Offset)>,
     /// The batches of the present stretch that are not searched yet.
     unsearched: Option<Bytes>,
 }
@@ -156,6 +158,7 @@ fn begin_entry(
         is_end_uncertain,
         limits: replica.rules().inflate,
         cursor: None,
+        largest: None,
         unsearched: None,
     };
     Ok(State::Searching(search))
@@ -188,8 +191,9 @@ impl Search {
             };
             match self.search(&batches)? {
                 Found::Record(found) => return self.result(Some(found)).map(Some),
-                // The index has told in which stretch the largest timestamp is, so no other is searched.
-                Found::Nothing if matches!(self.target, Target::Largest(_)) => return self.result(None).map(Some),
+                // The index has told in which stretch the largest timestamp is, so no other is searched. But a pass
+                // of the cleaner may have removed the record since, so the index is asked again.
+                Found::Nothing if matches!(self.target, Target::Largest(_)) => self.cursor = None,
                 Found::Nothing => {}
                 Found::LongBatch(batch) => {
                     let query = self.time_query(context.store.partition(self.log).log_start());
@@ -234,7 +238,9 @@ impl Search {
             (Some(cursor), _) => Ok(Some(cursor)),
             (None, Target::AtOrAfter(time)) => store.locate_time(self.log, time),
             (None, Target::Largest(_)) => store.largest_timestamp(self.log, self.visible_end).map(|found| {
-                let (largest, offset) = found?;
+                // If the index names the same batch again, then the cleaner has left that batch without records.
+                let (largest, offset) = found.filter(|_| found != self.largest)?;
+                self.largest = found;
                 self.target = Target::Largest(largest);
                 Some(offset)
             }),
@@ -257,8 +263,8 @@ impl Search {
         };
         self.cursor = Some(cursor);
         match located {
-            // The segment was deleted in the meantime. Another record has the largest timestamp now.
-            Located::OutOfRange if matches!(self.target, Target::Largest(_)) => self.cursor = None,
+            // The batch was deleted in the meantime. Another record has the largest timestamp now.
+            Located::Nothing | Located::OutOfRange if matches!(self.target, Target::Largest(_)) => self.cursor = None,
             Located::Nothing | Located::OutOfRange => return false,
             Located::NeedsRead(plan) => read.read_index(context, plan),
             Located::Found(parts, _) => read.read_parts(context, parts),

@@ -1,7 +1,7 @@
 //! The settings of one topic, in the forms that the store and the checks of batches need.
 
 use batch::{AppendOrigin, AppendRules, Codec, Compression, InflateLimits};
-use nvme_log::LogConfig;
+use nvme_log::{CompactionConfig, LogConfig};
 use settings::{CompressionType, RetentionLimit, SettingTexts, TopicSettings};
 use std::time::Duration;
 
@@ -51,16 +51,25 @@ impl TopicConfig {
 
     pub(crate) fn log_config(&self) -> LogConfig {
         let topic = &self.settings;
+        // Only a segment that has rolled can be cleaned, so `max.compaction.lag.ms` limits the age of the active one.
+        let max_lag_ms = if topic.cleanup_policy.compact { topic.max_compaction_lag_ms } else { u64::MAX };
+        // Kafka draws a jitter that is less than both of these settings, and subtracts it from the smaller age.
+        let jitter_ms = topic.segment_jitter_ms.min(topic.segment_ms).saturating_sub(1);
         LogConfig {
             segment_bytes: u64::from(topic.segment_bytes),
-            segment_age: age(topic.segment_ms),
-            segment_jitter: Duration::from_millis(topic.segment_jitter_ms.min(i64::MAX as u64)),
+            segment_age: age(topic.segment_ms.min(max_lag_ms)),
+            segment_jitter: Duration::from_millis(jitter_ms),
             deletes: topic.cleanup_policy.delete && topic.cleanup_allowed,
             retention_bytes: limit(topic.retention_bytes),
             retention_age: limit(topic.retention_ms).and_then(age),
             flush_messages: (topic.flush_messages < i64::MAX as u64).then_some(topic.flush_messages),
             flush_age: age(topic.flush_ms),
-            compaction: None,
+            compaction: (topic.cleanup_policy.compact && topic.cleanup_allowed).then(|| CompactionConfig {
+                min_dirty_ratio: topic.min_cleanable_dirty_ratio,
+                min_lag: Duration::from_millis(topic.min_compaction_lag_ms),
+                max_lag: age(topic.max_compaction_lag_ms),
+                delete_retention: Duration::from_millis(topic.delete_retention_ms),
+            }),
         }
     }
 }

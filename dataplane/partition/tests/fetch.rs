@@ -354,7 +354,7 @@ fn records_are_deleted_up_to_the_watermark() {
     assert_eq!(list(&mut node, P(1), OffsetQuery::Earliest).map(|found| found.offset), Ok(Some(Offset(10))));
 }
 
-fn list(node: &mut Node, partition: PartitionId, query: OffsetQuery) -> Result<ListedOffset, ListOffsetsError> {
+pub fn list(node: &mut Node, partition: PartitionId, query: OffsetQuery) -> Result<ListedOffset, ListOffsetsError> {
     list_as(node, partition, query, ReaderKind::Consumer(Isolation::ReadUncommitted), 11)
 }
 
@@ -374,7 +374,7 @@ fn list_as(
     entries.remove(0).1
 }
 
-fn found(result: Result<ListedOffset, ListOffsetsError>) -> Result<(i64, i64), ListOffsetsError> {
+pub fn found(result: Result<ListedOffset, ListOffsetsError>) -> Result<(i64, i64), ListOffsetsError> {
     result.map(|found| (found.offset.map_or(-1, |offset| offset.0), found.timestamp.unwrap_or(-1)))
 }
 
@@ -541,7 +541,8 @@ fn retention_moves_the_log_start_and_wakes_fetches_before_it() {
         let at = node.now.wall.0;
         node.produce(Acks::All, P(1), builder(1, 1000, at).build()).expect("appended");
     }
-    let request_id = wait_at(&mut node, vec![entry(P(1), 3, 10_000)], 1 << 20);
+    // Only a fetch from the active segment waits.
+    let request_id = wait_at(&mut node, vec![entry(P(1), 19, 10_000)], 1 << 20);
     for _ in 0..15 {
         node.pass(Duration::from_secs(1));
     }

@@ -1,6 +1,7 @@
 //! The integration tests of `dataplane/partition`. They are one executable, because linking several takes longer.
 
 mod common;
+mod compaction;
 mod damage;
 mod fetch;
 mod many_waiters;

@@ -90,7 +90,7 @@ fn two_replicas(partition: PartitionId, epoch: i32, isr: &[i32]) -> ReplicaAssig
     }
 }
 
-fn follow(node: &mut Node, partition: PartitionId, offset: i64) {
+pub fn follow(node: &mut Node, partition: PartitionId, offset: i64) {
     let mut command = node.fetch_command(vec![entry(partition, offset, 1)], false);
     command.reader = ReaderKind::Follower(NodeId(2));
     let request_id = command.request_id;

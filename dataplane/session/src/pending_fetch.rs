@@ -302,7 +302,7 @@ impl PendingFetch {
     fn count(&mut self, fetched: &FetchedPartition) {
         let (bytes, in_memory) = match &fetched.result {
             Ok(records) => {
-                self.is_urgent |= records.diverging.is_some();
+                self.is_urgent |= records.diverging.is_some() || records.ends_wait;
                 (u64::from(records.bytes), records.ready.iter().map(|parcel| parcel.len()).sum())
             }
             Err(_) => {
@@ -428,6 +428,15 @@ mod tests {
         assert!(!fetch.on_news(ID, &mut effects, &news(100)));
         assert_eq!(commands(&mut effects), [None, Some(false)]);
         assert!(fetch.on_fetched(ID, &mut effects, found(100)), "the response can be made");
+    }
+
+    #[test]
+    fn a_fetch_with_records_of_an_older_segment_does_not_wait() {
+        let (mut fetch, mut effects) = pending(100);
+        let timer = timer(&mut effects);
+        assert!(!fetch.begin(ID, &mut effects, timer));
+        let result = Ok(FetchedRecords { bytes: 10, ends_wait: true, ..Default::default() });
+        assert!(fetch.on_fetched(ID, &mut effects, vec![FetchedPartition { index: EntryIndex(0), result }]));
     }
 
     #[test]

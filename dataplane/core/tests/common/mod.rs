@@ -75,6 +75,13 @@ pub fn start_with(directory: &Path, ephemeral: bool, set: &[&str]) -> Dataplane 
     Dataplane { thread, address }
 }
 
+/// Settings by name.
+type Texts<'a> = [(&'a str, &'a str)];
+
+fn owned(texts: &Texts) -> Vec<(String, String)> {
+    texts.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+}
+
 /// The control plane's end of the link.
 pub struct ControlPlane {
     pub socket: UnixStream,
@@ -121,6 +128,11 @@ impl ControlPlane {
 
     /// Sends assignments and metadata for one topic with `partitions` partitions, and waits until they are applied.
     pub fn state(&mut self, offset: i64, epoch: i32, partitions: i32) {
+        self.state_with(offset, epoch, partitions, &[], &[]);
+    }
+
+    /// As `state`, with settings of the topic and dynamic settings of all brokers.
+    pub fn state_with(&mut self, offset: i64, epoch: i32, partitions: i32, topic: &Texts, cluster: &Texts) {
         let hello = self.hello.clone().unwrap();
         self.say(ToDataplane::Hello(ControlPlaneHello {
             protocol_version: PROTOCOL_VERSION,
@@ -140,7 +152,7 @@ impl ControlPlane {
             replicas: vec![NodeId(1)],
             isr: vec![NodeId(1)],
             recovering: false,
-            config: vec![],
+            config: owned(topic),
         });
         let assignments = assignments.collect();
         let part = AssignmentsPart {
@@ -174,9 +186,14 @@ impl ControlPlane {
                 listeners: vec![(listener.name, listener.advertised_host, listener.advertised_port, 0)],
             }),
             ViewChange::Topic(ViewTopic { id: TOPIC, name: "t".into(), partitions: view_partitions.collect() }),
+            ViewChange::Config { resource: ConfigResource::BrokerDefault, entries: owned(cluster) },
         ];
         self.say(ToDataplane::View(Box::new(ViewPart { provenance, is_whole: true, last: true, changes })));
         self.say(ToDataplane::ProducerIds { first: 1000, count: 1000 });
+        self.wait_until_applied(offset);
+    }
+
+    fn wait_until_applied(&mut self, offset: i64) {
         let mut waiting = 2;
         while waiting > 0 {
             match self.next() {

@@ -7,6 +7,7 @@ use batch::{BatchBuilder, BatchProducer, Batches};
 use handoff::*;
 use nvme_device::sim::{SimDisk, SimNamespace, SimOptions};
 use nvme_log::{FormatOptions, Formatting, LogEvent, OpenOptions, Opening, SlabPool, Store, StoreOptions};
+use nvme_log::{LogSurvey, PassError, PassReport};
 use nvme_plan::{Completion, Namespace, Plan};
 use pollux_partition::{AssignmentError, JobId, PartitionOptions, Partitions, ReplicaAssignment};
 use settings::BrokerSettings;
@@ -35,6 +36,9 @@ pub struct Node {
     pub disorder: bool,
     pub outcomes: Vec<Outcome>,
     pub notices: Vec<PartitionNotice>,
+    /// What the store has told of its cleaner.
+    pub surveys: Vec<LogSurvey>,
+    pub passes: Vec<Result<PassReport, PassError>>,
     next_request: u32,
 }
 
@@ -129,6 +133,8 @@ impl Node {
             disorder: false,
             outcomes: Vec::new(),
             notices: Vec::new(),
+            surveys: Vec::new(),
+            passes: Vec::new(),
             next_request: 0,
         }
     }
@@ -143,6 +149,10 @@ impl Node {
         let now = self.now;
         self.store.poll(now, &mut self.plan, &mut self.events);
         self.store.poll_background(now, &mut self.plan, &mut self.events);
+        if let Some(mut work) = self.store.take_cleaner_job() {
+            work.run();
+            self.store.on_cleaner_job(work);
+        }
         while let Some(request) = self.store.take_slab_request() {
             self.slab_pool.on_request(now, request);
         }
@@ -162,7 +172,11 @@ impl Node {
             }
         }
         for event in std::mem::take(&mut self.events) {
-            self.partitions.on_log_event(now, &mut self.store, event);
+            match event {
+                LogEvent::Surveyed(survey) => self.surveys.push(survey),
+                LogEvent::Cleaned { result, .. } => self.passes.push(result),
+                event => self.partitions.on_log_event(now, &mut self.store, event),
+            }
         }
         if !self.hold_work {
             for (id, mut work) in std::mem::take(&mut self.work) {
@@ -214,6 +228,17 @@ impl Node {
             self.turn();
         }
         panic!("{what} does not come");
+    }
+
+    /// Runs turns until `take` finds something.
+    pub fn wait_for<T>(&mut self, mut take: impl FnMut(&mut Node) -> Option<T>) -> T {
+        for _ in 0..200_000 {
+            if let Some(found) = take(self) {
+                return found;
+            }
+            self.turn();
+        }
+        panic!("it does not come");
     }
 
     pub fn apply(&mut self, assignment: ReplicaAssignment) -> Result<(), AssignmentError> {

@@ -143,6 +143,11 @@ impl Partition {
         self.parts.size()
     }
 
+    /// Whether `offset` lies in the cleaned part, or in an older segment than `other`.
+    pub fn is_in_older_segment(&self, offset: Offset, other: Offset) -> bool {
+        offset < self.parts.appended_segments().base_of(other)
+    }
+
     /// The segments, oldest first, each with its size as clients see it.
     pub fn segments(&self) -> impl Iterator<Item = (&Segment, u64)> + Clone {
         self.parts.segments()

@@ -60,6 +60,11 @@ impl Segments {
         self.segments.back().expect("a log has a segment")
     }
 
+    /// The base of the segment that holds an offset. For an offset below the first segment, the base of that one.
+    pub fn base_of(&self, offset: Offset) -> Offset {
+        self.segments[self.segments.partition_point(|segment| segment.base <= offset).saturating_sub(1)].base
+    }
+
     /// The segments with their sizes as clients see them. `end` is the position of the log's end.
     pub fn with_sizes(&self, end: u64) -> impl Iterator<Item = (&Segment, u64)> + Clone {
         with_sizes(&self.segments, end)

@@ -1,0 +1,148 @@
+//! The log cleaner in a whole data plane with two cores: its schedule, its limits and its metrics.
+
+use crate::common::*;
+use base::WallMillis;
+use base::counters::{self, Counter};
+use batch::BatchBuilder;
+use std::sync::Arc;
+use std::time::Instant;
+
+const PARTITIONS: i32 = 4;
+const RATE: &str = "log.cleaner.io.max.bytes.per.second";
+/// Each log has so many records of one key in its first segment, and one record in the active segment.
+const DUPLICATES: i64 = 10;
+const VALUE_BYTES: usize = 10_000;
+
+struct CleaningNode {
+    dataplane: Dataplane,
+    plane: ControlPlane,
+    words: counters::Words,
+    /// The metadata offset of the last change.
+    offset: i64,
+    _directory: Directory,
+}
+
+impl CleaningNode {
+    /// Starts a node with full logs that are not compacted yet.
+    fn start(name: &str, set: &[&str]) -> CleaningNode {
+        let directory = Directory::new(name);
+        let usual = ["cores=2", "size=\"256MiB\"", "durability=\"cache\"", "log.cleaner.backoff.ms=0"];
+        let dataplane = start(&directory.0, false, &[&usual, set].concat());
+        let plane = ControlPlane::connect(&directory.0);
+        let words = Arc::new(arena::SharedPages::open(&directory.0.join("counters")).unwrap());
+        let mut node = CleaningNode { dataplane, plane, words, offset: 0, _directory: directory };
+        node.configure("", &[]);
+        let mut client = Client::connect(&node.dataplane);
+        for partition in 0..PARTITIONS {
+            for offset in 0..=DUPLICATES {
+                let time = WallMillis(1_700_000_000_000 + offset / DUPLICATES * 2000);
+                let batch = BatchBuilder::new().append(time, Some(b"key"), Some(&[b'v'; VALUE_BYTES]), &[]).build();
+                assert_eq!(client.produce(partition, batch.into()).base_offset, offset);
+            }
+        }
+        node
+    }
+
+    /// Sets the cleanup policy of the topic, and the dynamic settings of the cluster.
+    fn configure(&mut self, policy: &str, cluster: &[(&str, &str)]) {
+        self.offset += 1;
+        let topic = [("cleanup.policy", policy), ("segment.ms", "1000")];
+        self.plane.state_with(self.offset, 0, PARTITIONS, &topic, cluster);
+    }
+
+    fn sum(&self, counter: Counter) -> u64 {
+        counters::readings(&self.words).iter().map(|core| core.get(counter)).sum()
+    }
+
+    fn wait_until(&self, what: &str, holds: impl Fn(&CleaningNode) -> bool) {
+        let began = Instant::now();
+        while !holds(self) {
+            assert!(began.elapsed() < DEADLINE, "waited in vain for {what}");
+            std::thread::park_timeout(std::time::Duration::from_millis(1));
+        }
+    }
+
+    fn wait_for_surveys(&self, count: usize) {
+        for _ in 0..count {
+            let before = self.sum(Counter::CleanerLastRun);
+            self.wait_until("a survey", |node| node.sum(Counter::CleanerLastRun) != before);
+        }
+    }
+
+    fn wait_until_all_is_clean(&self) {
+        self.wait_until("all passes", |node| node.sum(Counter::CleanerPasses) == PARTITIONS as u64);
+    }
+
+    fn stop(self) {
+        self.plane.stop(self.dataplane);
+    }
+}
+
+#[test]
+fn each_dirty_log_is_cleaned_once_and_then_the_cleaner_only_looks_for_work() {
+    let mut node = CleaningNode::start("cleaner", &[]);
+    node.configure("compact", &[]);
+    node.wait_until_all_is_clean();
+    let mut client = Client::connect(&node.dataplane);
+    for partition in 0..PARTITIONS {
+        assert_eq!(values(&client.fetch(partition, 0, 0))[0].0, DUPLICATES - 1);
+    }
+    let removed = PARTITIONS as u64 * (DUPLICATES as u64 - 1);
+    assert_eq!(node.sum(Counter::CleanerRemovedRecords), removed);
+    assert_eq!(node.sum(Counter::CleanerRemovedBytes) / VALUE_BYTES as u64, removed);
+
+    node.wait_for_surveys(2);
+    let (began, jobs) = (Instant::now(), node.sum(Counter::OffloadJobs));
+    node.wait_for_surveys(20);
+    assert!(began.elapsed().as_millis() >= 150, "a backoff of 0 leaves a pause");
+    assert_eq!((node.sum(Counter::CleanerPasses), node.sum(Counter::OffloadJobs)), (PARTITIONS as u64, jobs));
+    for gauge in [Counter::CleanerMaxDirtyPercent, Counter::CleanerRunningPasses, Counter::CleanerFailedPasses] {
+        assert_eq!(node.sum(gauge), 0, "{gauge:?}");
+    }
+    node.stop();
+}
+
+#[test]
+fn the_number_of_passes_and_their_rate_change_while_the_node_runs() {
+    // At one byte per second, no pass ends.
+    let mut node =
+        CleaningNode::start("cleaner-threads", &[&format!("{RATE}=1"), "log.cleaner.dedupe.buffer.size=4194304"]);
+    let running = |node: &CleaningNode| node.sum(Counter::CleanerRunningPasses);
+    node.configure("compact", &[]);
+    node.wait_until("a pass", |node| running(node) > 0);
+    node.wait_for_surveys(5);
+    assert_eq!((running(&node), node.sum(Counter::CleanerMaxDirtyPercent)), (1, 2 * 100));
+    let more = [("log.cleaner.threads", "2"), ("log.cleaner.dedupe.buffer.size", "8388608")];
+    node.configure("compact", &more);
+    node.wait_until("a pass on each core", |node| running(node) == 2);
+    node.configure("", &more);
+    node.wait_until("the end of both passes", |node| node.sum(Counter::CleanerInterruptedPasses) == 2);
+    node.configure("compact", &more);
+    node.wait_until("new passes", |node| running(node) == 2);
+    assert_eq!(node.sum(Counter::CleanerPasses), 0);
+    node.configure("compact", &[more[0], more[1], (RATE, "1e9")]);
+    node.wait_until_all_is_clean();
+    node.stop();
+}
+
+#[test]
+fn a_node_stops_while_a_pass_waits_for_its_bytes() {
+    let mut node = CleaningNode::start("cleaner-stop", &[&format!("{RATE}=0")]);
+    node.configure("compact", &[]);
+    node.wait_until("a pass", |node| node.sum(Counter::CleanerRunningPasses) > 0);
+    node.stop();
+}
+
+#[test]
+fn short_passes_on_two_cores_stay_within_the_rate_together() {
+    const BYTES_PER_SECOND: f64 = 1e6;
+    let rate = format!("{RATE}={BYTES_PER_SECOND}");
+    let mut node = CleaningNode::start("cleaner-rate", &[&rate, "log.cleaner.threads=2"]);
+    let began = Instant::now();
+    node.configure("compact", &[]);
+    node.wait_until_all_is_clean();
+    let (took, bytes) = (began.elapsed().as_secs_f64(), node.sum(Counter::CleanerIoBytes));
+    assert!(bytes > PARTITIONS as u64 * DUPLICATES as u64 * VALUE_BYTES as u64, "each log was read");
+    assert!(bytes as f64 <= BYTES_PER_SECOND * took, "{bytes} bytes in {took} s");
+    node.stop();
+}
