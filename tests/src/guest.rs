@@ -68,15 +68,15 @@ impl Guest {
         if self.wiring.is_none() {
             return Ok(());
         }
-        let is_released = || Ok((self.metric("held_bytes")? == 0).then_some(()));
+        let is_released = || Ok((self.port_metric("held_bytes")? == 0).then_some(()));
         wait::until("the card to release the memory of the log", NODE_PATIENCE, is_released)?;
         let log = std::fs::read_to_string(self.scratch.path().join("log"))?;
         let opened = log.lines().find(|line| line.contains("the network device is open")).unwrap_or_default();
         let [received, passed, sent, segmented, refused] =
             ["received_frames", "passed_frames", "sent_frames", "segmented_frames", "send_errors"]
-                .map(|name| self.metric(&format!("{name}_total")));
+                .map(|name| self.port_metric(&format!("{name}_total")));
         let (received, passed, sent, segmented, refused) = (received?, passed?, sent?, segmented?, refused?);
-        let external = self.metric("external_bytes_total")?;
+        let external = self.port_metric("external_bytes_total")?;
         println!("{}", opened.trim());
         println!("since the last start, the card received {received} frames, of which {passed} went through a ring");
         println!(
@@ -87,7 +87,7 @@ impl Guest {
     }
 
     /// The sum of a metric of the port over all cores.
-    fn metric(&self, name: &str) -> Result<u64> {
+    fn port_metric(&self, name: &str) -> Result<u64> {
         let (name, mut stream, mut page) =
             (format!("pollux_port_{name}"), TcpStream::connect(self.forwarded)?, String::new());
         stream.set_read_timeout(Some(NODE_PATIENCE))?;

@@ -8,6 +8,7 @@
 
 pub mod abuse;
 pub mod cases;
+mod compacted;
 pub mod crash;
 pub mod differential;
 pub mod guest;

@@ -101,6 +101,10 @@ pub trait BrokerProcess {
     fn connections_on_ports(&self) -> Result<usize> {
         Ok(0)
     }
+    /// The sum of a metric of Pollux over all its labels.
+    fn metric(&self, name: &str) -> Result<f64> {
+        Err(format!("{} has no metric {name}", self.name()).into())
+    }
     /// Starts the node and returns at once.
     fn launch(&mut self) -> Result<()>;
     /// Waits until the node serves clients. Returns an error if the node ends.

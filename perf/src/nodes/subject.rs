@@ -158,22 +158,6 @@ impl Pollux {
         &self.data
     }
 
-    /// The sum of a metric over all its labels.
-    pub fn metric(&self, name: &str) -> Result<f64> {
-        let address = (Ipv4Addr::LOCALHOST, self.metrics_port);
-        let mut stream = match &self.wiring {
-            Some(wiring) => wiring.node().namespace.inside(|| Ok(TcpStream::connect(address)?))?,
-            None => TcpStream::connect(address)?,
-        };
-        stream.set_read_timeout(Some(NODE_PATIENCE))?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-        let mut page = String::new();
-        stream.read_to_string(&mut page)?;
-        let by_labels = page.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
-        let values = by_labels.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
-        Ok(values.reduce(|sum, value| sum + value).ok_or_else(|| format!("the metrics have no {name}"))?)
-    }
-
     /// The whole log.
     pub fn logged(&self) -> Result<String> {
         Ok(std::fs::read_to_string(self.log())?)
@@ -247,6 +231,21 @@ impl BrokerProcess for Pollux {
 
     fn connections_on_ports(&self) -> Result<usize> {
         if self.has_port() { Ok(self.metric("pollux_connections")? as usize) } else { Ok(0) }
+    }
+
+    fn metric(&self, name: &str) -> Result<f64> {
+        let address = (Ipv4Addr::LOCALHOST, self.metrics_port);
+        let mut stream = match &self.wiring {
+            Some(wiring) => wiring.node().namespace.inside(|| Ok(TcpStream::connect(address)?))?,
+            None => TcpStream::connect(address)?,
+        };
+        stream.set_read_timeout(Some(NODE_PATIENCE))?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+        let mut page = String::new();
+        stream.read_to_string(&mut page)?;
+        let by_labels = page.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
+        let values = by_labels.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
+        Ok(values.reduce(|sum, value| sum + value).ok_or_else(|| format!("the metrics have no {name}"))?)
     }
 
     fn launch(&mut self) -> Result<()> {

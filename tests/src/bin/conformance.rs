@@ -98,8 +98,14 @@ fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &Scratch) -> Re
     static NUMBER: AtomicUsize = AtomicUsize::new(0);
     let log = scratch.path().join(format!("log-{}", NUMBER.fetch_add(1, Ordering::Relaxed)));
     let java = RefCell::new(Runner::start(classes, &log)?);
-    let options =
-        BrokerOptions { own: arguments.own.clone(), nvme_tcp: arguments.nvme_tcp, ..BrokerOptions::default() };
+    // Cases about compaction wait for the cleaner.
+    let settings = [("log.cleaner.backoff.ms".to_owned(), "100".to_owned())].into();
+    let options = BrokerOptions {
+        settings,
+        own: arguments.own.clone(),
+        nvme_tcp: arguments.nvme_tcp,
+        ..BrokerOptions::default()
+    };
     Ok(ComparedBrokers { brokers: start(arguments.against, &options)?, java })
 }
 

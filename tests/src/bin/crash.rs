@@ -80,6 +80,9 @@ struct Arguments {
     /// Also create, fill and delete so many topics again and again
     #[arg(long, default_value_t = 0)]
     bulk: usize,
+    /// Also write and read a compacted topic, whose log is cleaned all the time
+    #[arg(long)]
+    compacted: bool,
     /// Run `pollux check` on the stopped node at the end
     #[arg(long)]
     check: bool,
@@ -128,6 +131,7 @@ fn plan(arguments: &Arguments) -> Plan {
         mixture: PartitionKinds { codecs: arguments.codecs, plain: arguments.plain },
         retention: arguments.retention.map(|bytes| Retention { bytes, segment: arguments.segment }),
         bulk: arguments.bulk,
+        compacted: arguments.compacted,
         victims,
         seed: arguments.seed,
     }
@@ -135,8 +139,14 @@ fn plan(arguments: &Arguments) -> Plan {
 
 fn run(arguments: &Arguments) -> Result<()> {
     arguments.wiring.apply()?;
-    let options =
-        BrokerOptions { own: arguments.own.clone(), nvme_tcp: arguments.nvme_tcp, ..BrokerOptions::default() };
+    let backoff = arguments.compacted.then(|| ("log.cleaner.backoff.ms".to_owned(), "10".to_owned()));
+    let settings = backoff.into_iter().collect();
+    let options = BrokerOptions {
+        settings,
+        own: arguments.own.clone(),
+        nvme_tcp: arguments.nvme_tcp,
+        ..BrokerOptions::default()
+    };
     let plan = plan(arguments);
     if arguments.against == TestedBroker::Kafka {
         let mut kafka = Kafka::start_new(&options)?;

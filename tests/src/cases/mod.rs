@@ -5,6 +5,7 @@ pub(crate) mod case;
 pub mod known;
 pub mod run;
 pub(crate) mod traps;
+mod traps_compaction;
 mod traps_connections;
 pub(crate) mod traps_groups;
 mod traps_large;
@@ -33,6 +34,7 @@ pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<
     cases.extend(tools_edges::CASES.iter().map(|(name, run)| Case::new(*name, run)));
     let traps = [
         traps::CASES,
+        traps_compaction::CASES,
         traps_connections::CASES,
         traps_groups::CASES,
         traps_large::CASES,

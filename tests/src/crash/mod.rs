@@ -5,15 +5,18 @@
 
 pub mod bulk;
 pub mod check;
+mod compaction;
 pub mod places;
 pub mod reader;
 pub mod value;
 pub mod writer;
 
+use crate::compacted::TOPIC_SETTINGS;
 use crate::node::{BrokerProcess, ProcessesToKill};
 use crate::{Result, wait};
 use bulk::BulkProducer;
 use check::{Extent, ReadRange, Retention};
+use compaction::CompactionLoad;
 use perf::client::Connection;
 use places::{PartitionKinds, WriteSpeed, WrittenPartition};
 use reader::Reader;
@@ -25,6 +28,7 @@ use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, InitProducerIdReq
 use writer::Writers;
 
 const TOPIC: &str = "crash";
+const COMPACTED_TOPIC: &str = "crash-compacted";
 const PATIENCE: Duration = Duration::from_secs(90);
 /// After each kill, the check starts so many records before the last one that it has read.
 const OVERLAP: i64 = 1000;
@@ -47,6 +51,8 @@ pub struct Plan {
     pub retention: Option<Retention>,
     /// So many topics are created and deleted all the time. 0 for none.
     pub bulk: usize,
+    /// A compacted topic is written and read, too.
+    pub compacted: bool,
     pub victims: Vec<ProcessesToKill>,
     pub seed: u64,
 }
@@ -58,6 +64,7 @@ struct Run<'a> {
     writers: Writers,
     reader: Reader,
     bulk: Option<BulkProducer>,
+    compaction: Option<CompactionLoad>,
     /// The offset from which each partition is read after the next kill.
     from: Vec<i64>,
     longest: [Duration; 2],
@@ -74,12 +81,16 @@ pub fn run(broker: &mut dyn BrokerProcess, plan: &Plan) -> Result<()> {
     for topic in &topics {
         create_with(address, topic, plan.partitions, kept.iter().flatten())?;
     }
+    if plan.compacted {
+        create_with(address, COMPACTED_TOPIC, 1, &TOPIC_SETTINGS.map(|(name, value)| (name, value.to_owned())))?;
+    }
     let places = places::places(&topics, plan.partitions, plan.mixture);
     let mut run = Run {
         plan,
         writers: Writers::start(address, &places, plan.pace, plan.seed)?,
         reader: Reader::start(address, TOPIC)?,
         bulk: (plan.bulk > 0).then(|| BulkProducer::start(address, plan.bulk)).transpose()?,
+        compaction: plan.compacted.then(|| CompactionLoad::start(address, COMPACTED_TOPIC)).transpose()?,
         from: vec![0; places.len()],
         places,
         longest: [Duration::ZERO; 2],
@@ -133,6 +144,7 @@ impl Run<'_> {
         if let Some(bulk) = self.bulk {
             bulk.finish()?;
         }
+        self.compaction.map_or(Ok(()), CompactionLoad::finish)?;
         let (places, retention) = (&self.places, self.plan.retention);
         let acknowledged_records = self.writers.finish()?;
         let all = |address| {
