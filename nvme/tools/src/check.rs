@@ -278,7 +278,7 @@ fn compare(walks: &[JournalWalk], opened: &RecoveryReport, findings: &mut Vec<Fi
 /// Names the partitions in a slab that two shards claim.
 fn name_owners(slab: SlabId, map: RegionMap, shards: &[ShardImage], findings: &mut Vec<Finding>) {
     for blob in image::partitions(shards) {
-        if blob.extents.iter().any(|extent| map.slab_of(extent.address.start) == Some(slab)) {
+        if blob.all_extents().any(|extent| map.slab_of(extent.address.start) == Some(slab)) {
             let text = format!("partition {} has data in slab {slab}", blob.id);
             findings.push(Finding::new(Severity::Damage, "two owners", text).at(blob.id, Offset::ZERO));
         }
@@ -306,7 +306,7 @@ fn check_state(
         let faults = if report.quick {
             partition_check::check_blob(blob)
         } else {
-            let (counts, faults) = partition_check::read_all(source, blob, &mut |_, _| {});
+            let (counts, faults) = partition_check::read_all(source, blob, &mut |_, _, _| {});
             report.extents += counts.extents;
             report.stretches += counts.stretches;
             report.batches += counts.batches;
@@ -325,7 +325,7 @@ fn check_state(
 /// Returns the offsets that an operator gave up before. Adjacent ranges are combined.
 fn given_up(blob: &PartitionBlob) -> Vec<GivenUpOffsets> {
     let mut offsets: Vec<GivenUpOffsets> = Vec::new();
-    for range in blob.extents.iter().flat_map(|extent| &extent.given_up).filter(|range| range.next > blob.log_start) {
+    for range in blob.all_extents().flat_map(|extent| &extent.given_up).filter(|range| range.next > blob.log_start) {
         let (from, to) = (range.first.max(blob.log_start).0, range.next.0);
         match offsets.last_mut() {
             Some(last) if last.to == from => last.to = to,

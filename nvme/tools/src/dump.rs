@@ -1,10 +1,11 @@
 //! `dump`: prints what a namespace stores, one item per line. Partitions are shown as the next start would find them,
 //! and everything else as it is on the medium.
 
-use crate::dump_line::{DumpLine, ranges_value, record_line};
+use crate::dump_line::{DumpLine, cleaned_line, ranges_value, record_line};
 use crate::error::ToolError;
 use crate::image::{self, CopyState, ShardImage, SlotState};
 use crate::journal_walk;
+use crate::log_part::{LogPart, parts_of};
 use crate::overlay::Overlay;
 use crate::partition_check;
 use crate::source::DeviceSource;
@@ -205,32 +206,17 @@ fn partition(blob: &PartitionBlob, out: Out<'_>) -> std::io::Result<()> {
         .with("log_start", blob.log_start.0)
         .with("end", blob.end.0)
         .with("high_watermark", blob.high_watermark.0)
+        .with("dirty_offset", blob.dirty_offset.map(|offset| offset.0))
         .with("bytes", partition_check::bytes_of(blob))
         .with("created_at", blob.created_at)
         .with("version", blob.version.0)
         .with("suspect", blob.suspect.map(|from| from.0))
         .with("epochs", epochs))?;
-    for segment in &blob.segments {
-        out(DumpLine::new("segment")
-            .with("partition", id.as_str())
-            .with("base", segment.base.0)
-            .with("position", segment.position.0)
-            .with("largest_timestamp", segment.largest_timestamp.0)
-            .with("offset_of_largest", segment.offset_of_largest.0))?;
+    if let Some(cleaned) = &blob.cleaned {
+        out(cleaned_line(DumpLine::new("cleaned").with("partition", id.as_str()), cleaned))?;
     }
-    for extent in &blob.extents {
-        out(DumpLine::new("extent")
-            .with("partition", id.as_str())
-            .with("block", extent.address.start.0)
-            .with("bytes", extent.address.order.bytes())
-            .with("tenancy", extent.tenancy.0)
-            .with("position", extent.position.0)
-            .with("base_offset", extent.base_offset.0)
-            .with("used", extent.len)
-            .with("sealed", extent.sealed)
-            .with("entries", extent.entries.len())
-            .with("indexed", extent.index.map(|place| place.entries))
-            .with("given_up", ranges_value(&extent.given_up)))?;
+    for part in parts_of(blob) {
+        log_part(&id, part, out)?;
     }
     for producer in &blob.producers {
         out(DumpLine::new("producer")
@@ -249,12 +235,40 @@ fn partition(blob: &PartitionBlob, out: Out<'_>) -> std::io::Result<()> {
     Ok(())
 }
 
+fn log_part(id: &str, part: LogPart<'_>, out: Out<'_>) -> std::io::Result<()> {
+    for segment in part.segments {
+        out(DumpLine::new("segment")
+            .with("partition", id)
+            .with("part", part.name())
+            .with("base", segment.base.0)
+            .with("position", segment.position.0)
+            .with("largest_timestamp", segment.largest_timestamp.0)
+            .with("offset_of_largest", segment.offset_of_largest.0))?;
+    }
+    for extent in part.extents {
+        out(DumpLine::new("extent")
+            .with("partition", id)
+            .with("part", part.name())
+            .with("block", extent.address.start.0)
+            .with("bytes", extent.address.order.bytes())
+            .with("tenancy", extent.tenancy.0)
+            .with("position", extent.position.0)
+            .with("base_offset", extent.base_offset.0)
+            .with("used", extent.len)
+            .with("sealed", extent.sealed)
+            .with("entries", extent.entries.len())
+            .with("indexed", extent.index.map(|place| place.entries))
+            .with("given_up", ranges_value(&extent.given_up)))?;
+    }
+    Ok(())
+}
+
 fn batches(source: &mut Overlay, id: PartitionId, out: Out<'_>) -> Result<(), ToolError> {
     let blob = trial::opened_partition(source, id)?;
     let mut result = Ok(());
-    let (_, faults) = partition_check::read_all(source, &blob, &mut |position, view| {
+    let (_, faults) = partition_check::read_all(source, &blob, &mut |part, position, view| {
         if result.is_ok() {
-            result = out(batch_line(position, view));
+            result = out(batch_line(part, position, view));
         }
     });
     result?;
@@ -264,17 +278,19 @@ fn batches(source: &mut Overlay, id: PartitionId, out: Out<'_>) -> Result<(), To
     Ok(())
 }
 
-fn batch_line(position: u64, view: &BatchView<'_>) -> DumpLine {
+fn batch_line(part: &str, position: u64, view: &BatchView<'_>) -> DumpLine {
     let producer = view.producer();
     DumpLine::new("batch")
         .with("base", view.base_offset().0)
         .with("last", view.last_offset().0)
+        .with("part", part)
         .with("position", position)
         .with("bytes", view.size())
         .with("records", view.records_count())
         .with("epoch", view.partition_leader_epoch().0)
         .with("base_timestamp", view.base_timestamp().0)
         .with("max_timestamp", view.max_timestamp().0)
+        .with("delete_horizon", view.header().delete_horizon().map(|horizon| horizon.0))
         .with("codec", view.codec().map_or_else(|_| "unknown".to_owned(), |codec| format!("{codec:?}").to_lowercase()))
         .with("crc", view.crc())
         .with("producer", producer.map(|stamp| stamp.id).map(|ProducerId(id)| id))

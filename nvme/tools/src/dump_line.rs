@@ -1,6 +1,6 @@
 //! One line of a dump, as text or as JSON.
 
-use nvme_format::blob::GivenUp;
+use nvme_format::blob::{CleanedLog, GivenUp};
 use nvme_format::record::{AppendDirect, AppendFacts, JournalChange, JournalRecord, JournalRecordView};
 use serde_json::{Map, Value, json};
 use std::fmt;
@@ -89,9 +89,20 @@ pub(crate) fn ranges_value(ranges: &[GivenUp]) -> Vec<Value> {
     ranges.iter().map(|range| json!([range.first.0, range.next.0])).collect()
 }
 
+pub(crate) fn cleaned_line(line: DumpLine, log: &CleanedLog) -> DumpLine {
+    let extents: Vec<u64> = log.extents.iter().map(|extent| extent.address.start.0).collect();
+    line.with("end", log.end.0)
+        .with("end_position", log.end_position.0)
+        .with("records", log.records)
+        .with("segments", log.segments.len())
+        .with("extents", extents)
+}
+
 fn change_line(line: DumpLine, change: &JournalChange<'_>) -> DumpLine {
     match change {
-        JournalChange::Cleaned(cleaned) => line.with("end", cleaned.log.end.0),
+        JournalChange::Cleaned(cleaned) => cleaned_line(line, &cleaned.log)
+            .with("dirty_offset", cleaned.dirty_offset.0)
+            .with("aborted_kept", cleaned.aborted_kept.len()),
         JournalChange::Rejoined => line,
         JournalChange::AppendInline { facts, batches } => facts_line(line, facts).with("bytes", batches.len()),
         JournalChange::AppendDirect { facts, done } => done_line(facts_line(line, facts), done),

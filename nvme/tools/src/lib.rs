@@ -3,7 +3,7 @@
 //! `controlplane/pollux` calls them. Only `repair` with `accept_loss` and `import` change the namespace. `check` tries
 //! the next opening with the code of `nvme/log`, and keeps all writes in memory. Invariant: the next start finds what
 //! `check` predicts. Tests: `tests/check.rs` damages namespaces in every way and opens them afterwards,
-//! `tests/files.rs` runs the tools on real files.
+//! `tests/files.rs` runs the tools on real files, and `tests/cleaned.rs` on compacted logs.
 #![forbid(unsafe_code)]
 
 mod batch_stream;
@@ -15,6 +15,7 @@ mod error;
 mod image;
 mod inspect;
 mod journal_walk;
+mod log_part;
 mod overlay;
 mod ownership;
 mod partition_check;

@@ -32,7 +32,7 @@ pub(crate) fn check(map: RegionMap, blocks: u64, shards: &[ShardImage], findings
         let storage = directory.storage.iter().map(|extent| (*extent, format!("the checkpoint of shard {shard}")));
         let data = checkpoint
             .partitions()
-            .flat_map(|blob| blob.extents.iter().map(|extent| (extent.address, format!("partition {}", blob.id))));
+            .flat_map(|blob| blob.all_extents().map(|extent| (extent.address, format!("partition {}", blob.id))));
         claims.extend(storage.chain(data).map(|(extent, owner)| Claim { extent, shard, owner }));
     }
     for claim in &claims {

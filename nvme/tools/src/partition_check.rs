@@ -1,9 +1,10 @@
 //! Reads all records of a partition, and checks that blob, index and batches agree.
 
 use crate::batch_stream::{BatchStream, BatchSummary, VisitBatch};
+use crate::log_part::{LogPart, parts_of};
 use crate::overlay::Overlay;
 use base::{BLOCK_SIZE, Offset, Tenancy, WallMillis};
-use batch::NO_TIMESTAMP;
+use batch::{BatchView, NO_TIMESTAMP};
 use nvme_format::blob::{ExtentState, GivenUp, PartitionBlob};
 use nvme_format::crc;
 use nvme_format::index::{IndexEntry, decode_blocks, index_blocks};
@@ -17,6 +18,9 @@ pub(crate) struct Fault {
     /// Bytes that cannot be read, with the tenancy of their extent. A repair can give them up.
     pub unreadable: Option<(Tenancy, GivenUp)>,
 }
+
+/// Called for each batch with the name of its part of the log, and its position in that part.
+pub(crate) type VisitLogBatch<'a> = &'a mut dyn FnMut(&'static str, u64, &BatchView<'_>);
 
 /// Counts what was read without a fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,41 +53,24 @@ fn group_of(extent: &ExtentState, entries: &[IndexEntry], number: usize, next: O
 
 /// Returns the size of the partition's data in bytes.
 pub(crate) fn bytes_of(blob: &PartitionBlob) -> u64 {
-    blob.extents.iter().map(|extent| extent.len).sum()
+    blob.all_extents().map(|extent| extent.len).sum()
 }
 
 /// Checks that the parts of a blob agree, without reading any records.
 pub(crate) fn check_blob(blob: &PartitionBlob) -> Vec<Fault> {
     let mut faults = Vec::new();
     let mut say = |from: Offset, text: String| faults.push(Fault { from, text, unreadable: None });
-    for pair in blob.extents.windows(2) {
-        if pair[0].position.0 + pair[0].len != pair[1].position.0 || pair[0].base_offset > pair[1].base_offset {
-            let text = format!(
-                "there is a gap between its extents: one ends at position {}, and the next begins at {}",
-                pair[0].position.0 + pair[0].len,
-                pair[1].position.0
-            );
-            say(pair[1].base_offset, text);
-        }
+    for part in parts_of(blob) {
+        check_part(part, &mut say);
     }
-    if let Some(last) = blob.extents.last()
-        && last.position.0 + last.len != blob.end_position.0
+    if let (Some(cleaned), Some(first)) = (&blob.cleaned, blob.segments.first())
+        && cleaned.end != first.base
     {
-        say(
-            last.base_offset,
-            format!("its log ends at position {}, but its last extent does not", blob.end_position.0),
-        );
+        let (end, base) = (cleaned.end, first.base);
+        say(end.min(base), format!("its cleaned part ends at offset {end}, but its appended part begins at {base}"));
     }
     if blob.segments.is_empty() {
         say(blob.log_start, "it has no segments".into());
-    }
-    for pair in blob.segments.windows(2) {
-        if pair[0].base >= pair[1].base || pair[0].position > pair[1].position {
-            say(
-                pair[1].base,
-                format!("its segments at offsets {} and {} are in the wrong order", pair[0].base, pair[1].base),
-            );
-        }
     }
     for pair in blob.epochs.windows(2) {
         if pair[0].epoch >= pair[1].epoch || pair[0].offset >= pair[1].offset {
@@ -99,34 +86,80 @@ pub(crate) fn check_blob(blob: &PartitionBlob) -> Vec<Fault> {
     faults
 }
 
-/// Reads the whole log, and calls `visit` for every intact batch.
-pub(crate) fn read_all(source: &mut Overlay, blob: &PartitionBlob, visit: VisitBatch<'_>) -> (Counts, Vec<Fault>) {
-    let first = blob.extents.first();
-    let (at, next) = first.map_or((blob.end_position.0, blob.end), |extent| (extent.position.0, extent.base_offset));
-    let mut reading = Reading {
-        source,
-        blob,
-        stream: BatchStream::new(at, next),
-        counts: Counts::default(),
-        faults: check_blob(blob),
-        lost: false,
-        segments_met: 0,
-        last_end: 0,
-    };
-    for (number, extent) in blob.extents.iter().enumerate() {
-        let next = blob.extents.get(number + 1).map_or(blob.end, |next| next.base_offset);
-        reading.extent(extent, next, visit);
+fn check_part(part: LogPart<'_>, say: &mut impl FnMut(Offset, String)) {
+    for pair in part.extents.windows(2) {
+        if pair[0].position.0 + pair[0].len != pair[1].position.0 || pair[0].base_offset > pair[1].base_offset {
+            let text = format!(
+                "there is a gap between its extents: one ends at position {}, and the next begins at {}",
+                pair[0].position.0 + pair[0].len,
+                pair[1].position.0
+            );
+            say(pair[1].base_offset, text);
+        }
     }
-    reading.finish();
-    (reading.counts, reading.faults)
+    if let Some(last) = part.extents.last()
+        && last.position.0 + last.len != part.end_position.0
+    {
+        say(
+            last.base_offset,
+            format!("its {} part ends at position {}, but its last extent does not", part.name(), part.end_position.0),
+        );
+    }
+    for pair in part.segments.windows(2) {
+        if pair[0].base >= pair[1].base || pair[0].position > pair[1].position {
+            say(
+                pair[1].base,
+                format!("its segments at offsets {} and {} are in the wrong order", pair[0].base, pair[1].base),
+            );
+        }
+    }
 }
 
+/// Reads the whole log, and calls `visit` for every intact batch that is not dead.
+pub(crate) fn read_all(source: &mut Overlay, blob: &PartitionBlob, visit: VisitLogBatch<'_>) -> (Counts, Vec<Fault>) {
+    let (mut counts, mut faults) = (Counts::default(), check_blob(blob));
+    for part in parts_of(blob) {
+        let first = part.extents.first();
+        let (at, next) = first.map_or((part.end_position, part.end), |extent| (extent.position, extent.base_offset));
+        let mut reading = Reading {
+            source,
+            blob,
+            part,
+            stream: BatchStream::new(at.0, next),
+            counts: &mut counts,
+            faults: &mut faults,
+            lost: false,
+            segments_met: 0,
+            last_end: 0,
+        };
+        let mut records = 0;
+        let mut visit_live = |position, view: &BatchView<'_>| {
+            records += u64::try_from(view.records_count()).unwrap_or(0);
+            if view.last_offset() >= part.live_from {
+                visit(part.name(), position, view);
+            }
+        };
+        for (number, extent) in part.extents.iter().enumerate() {
+            let next = part.extents.get(number + 1).map_or(part.end, |next| next.base_offset);
+            reading.extent(extent, next, &mut visit_live);
+        }
+        reading.finish();
+        // Retention and repairs may have removed records since the pass, so there may be fewer.
+        if let Some(cleaned) = blob.cleaned.as_ref().filter(|cleaned| part.is_cleaned && records > cleaned.records) {
+            reading.say(next, format!("its cleaned part has {records} records, but should have {}", cleaned.records));
+        }
+    }
+    (counts, faults)
+}
+
+/// Reads one part of a log.
 struct Reading<'a> {
     source: &'a mut Overlay,
     blob: &'a PartitionBlob,
+    part: LogPart<'a>,
     stream: BatchStream,
-    counts: Counts,
-    faults: Vec<Fault>,
+    counts: &'a mut Counts,
+    faults: &'a mut Vec<Fault>,
     /// Something was skipped. Reading continues with the next stretch that begins with a batch.
     lost: bool,
     /// Segments whose start was reached.
@@ -156,6 +189,17 @@ impl Reading<'_> {
         self.faults.push(Fault { from, text, unreadable: None });
     }
 
+    /// Notes a range of an extent that cannot be read. Dead batches in it are no loss.
+    fn say_unreadable(&mut self, extent: &ExtentState, range: GivenUp, text: String) {
+        let range = GivenUp { first: range.first.max(self.part.live_from), ..range };
+        self.faults.push(Fault { from: range.first, text, unreadable: Some((extent.tenancy, range)) });
+    }
+
+    /// Returns whether the cleaned part has replaced all batches before this offset.
+    fn is_dead_before(&self, next: Offset) -> bool {
+        self.part.live_from > Offset::ZERO && next <= self.part.live_from
+    }
+
     /// `next` is the first offset behind the extent.
     fn extent(&mut self, extent: &ExtentState, next: Offset, visit: VisitBatch<'_>) {
         self.counts.extents += 1;
@@ -163,7 +207,7 @@ impl Reading<'_> {
             self.say(self.stream.next(), "a batch is cut off at the end of its extent".into());
         }
         self.stream.restart(extent.position.0, extent.base_offset);
-        self.lost = is_lost(extent);
+        self.lost = is_lost(extent) || self.is_dead_before(next);
         if self.lost {
             return;
         }
@@ -173,8 +217,11 @@ impl Reading<'_> {
                 let text = format!("the index of its extent ({}) cannot be used: {why}", extent.address.whole());
                 // Without the index, no checksum proves the contents of the extent.
                 let whole = GivenUp { from: 0, to: extent.len as u32, first: extent.base_offset, next };
-                let unreadable = Some((extent.tenancy, whole)).filter(|_| extent.sealed && extent.len > 0);
-                self.faults.push(Fault { from: extent.base_offset, text, unreadable });
+                if extent.sealed && extent.len > 0 {
+                    self.say_unreadable(extent, whole, text);
+                } else {
+                    self.say(extent.base_offset, text);
+                }
                 self.lost = true;
                 return;
             }
@@ -199,7 +246,7 @@ impl Reading<'_> {
 
     /// Returns the first offset behind the last index entry, if the extent has such records.
     fn open_base(&self, extent: &ExtentState, closed: u64) -> Option<Offset> {
-        let part = self.blob.tail.iter().find(|part| part.position.0 == extent.position.0 + closed)?;
+        let part = self.part.tail.iter().find(|part| part.position.0 == extent.position.0 + closed)?;
         (closed < extent.len).then_some(part.base)
     }
 
@@ -229,7 +276,7 @@ impl Reading<'_> {
     /// Returns bytes of an extent, from the device or from the tail in the blob.
     fn bytes(&mut self, extent: &ExtentState, from: u64, to: u64) -> Result<Vec<u8>, String> {
         let position = extent.position.0 + from;
-        let tail = self.blob.tail.first().map_or(u64::MAX, |part| part.position.0);
+        let tail = self.part.tail.first().map_or(u64::MAX, |part| part.position.0);
         if let Some(skip) = position.checked_sub(tail) {
             let bytes = self.blob.tail_bytes.get(skip as usize..(skip + to - from) as usize);
             return bytes.map(<[u8]>::to_vec).ok_or_else(|| "the bytes are missing in the checkpoint".into());
@@ -244,7 +291,8 @@ impl Reading<'_> {
         let Stretch { extent, entry, .. } = place;
         let base = Offset(extent.base_offset.0.saturating_add(i64::from(entry.offset)));
         let name = format!("the stretch at position {} of its extent ({})", entry.position, extent.address.whole());
-        if extent.given_up.iter().any(|range| range.from <= entry.position && entry.position < range.to) {
+        let is_given_up = extent.given_up.iter().any(|range| (range.from..range.to).contains(&entry.position));
+        if is_given_up || self.is_dead_before(place.group.next) {
             return self.skip(place, progress);
         }
         let unreadable = match self.bytes(extent, u64::from(entry.position), entry.end()) {
@@ -255,8 +303,7 @@ impl Reading<'_> {
         let bytes = match unreadable {
             Ok(bytes) => bytes,
             Err(text) => {
-                let unreadable = Some((extent.tenancy, place.group));
-                self.faults.push(Fault { from: base, text, unreadable });
+                self.say_unreadable(extent, place.group, text);
                 return self.skip(place, progress);
             }
         };
@@ -327,12 +374,12 @@ impl Reading<'_> {
 
     /// Checks a batch against the segments and leader epochs of the partition.
     fn check_batch(&mut self, batch: &BatchSummary) {
-        while let Some(segment) = self.blob.segments.get(self.segments_met)
+        while let Some(segment) = self.part.segments.get(self.segments_met)
             && segment.position.0 <= batch.position
         {
             self.segments_met += 1;
             // Segments that begin among unreadable batches cannot be checked.
-            let within = segment.position.0 < self.last_end && segment.position.0 >= self.blob.extents[0].position.0;
+            let within = segment.position.0 < self.last_end && segment.position.0 >= self.part.extents[0].position.0;
             if within && self.segments_met > 1 {
                 self.say(segment.base, format!("its segment at offset {} begins within a batch", segment.base));
             }
@@ -343,7 +390,14 @@ impl Reading<'_> {
                 );
             }
         }
-        if batch.base < self.blob.log_start || batch.epoch.0 < 0 {
+        if let Some(next) = self.part.segments.get(self.segments_met)
+            && self.part.is_cleaned
+            && next.base <= batch.base
+        {
+            let text = format!("the batch at offset {} lies before its segment at offset {}", batch.base, next.base);
+            self.say(batch.base, text);
+        }
+        if batch.base < self.blob.log_start.max(self.part.live_from) || batch.epoch.0 < 0 {
             return;
         }
         let covering = self.blob.epochs.iter().rev().find(|start| start.offset <= batch.base);
@@ -387,17 +441,17 @@ impl Reading<'_> {
     }
 
     fn finish(&mut self) {
-        if self.lost || self.blob.extents.is_empty() {
+        if self.lost || self.part.extents.is_empty() {
             return;
         }
         if !self.stream.is_between_batches() {
             self.say(self.stream.next(), "its last batch is incomplete".into());
-        } else if self.stream.next() > self.blob.end {
+        } else if self.stream.next() > self.part.end {
             // The reverse is no fault: after a truncation within a batch, the whole batch is gone, but the log ends at
-            // the requested offset, as in Kafka.
-            let text =
-                format!("its log ends at offset {}, but its batches end at {}", self.blob.end, self.stream.next());
-            self.say(self.blob.end, text);
+            // the requested offset, as in Kafka. The cleaner removes batches, too.
+            let (name, end) = (self.part.name(), self.part.end);
+            let text = format!("its {name} part ends at offset {end}, but its batches end at {}", self.stream.next());
+            self.say(self.part.end, text);
         }
     }
 }

@@ -39,8 +39,8 @@ impl TransferSummary {
     }
 }
 
-/// Writes all batches that contain offsets of the range to `out`, from a namespace.
-/// Fails if one of them is damaged.
+/// Writes all batches that contain offsets of the range to `out`, as a consumer would get them. Fails if one of them is
+/// damaged.
 pub fn export(
     name: &DeviceName,
     partition: PartitionId,
@@ -52,7 +52,7 @@ pub fn export(
     let from = offsets.start.max(blob.log_start);
     let mut done = TransferSummary::default();
     let mut result = Ok(());
-    let (_, faults) = partition_check::read_all(&mut overlay, &blob, &mut |_, batch| {
+    let (_, faults) = partition_check::read_all(&mut overlay, &blob, &mut |_, _, batch| {
         if batch.last_offset() >= from && batch.base_offset() < offsets.end && result.is_ok() {
             result = out.write_all(batch.bytes());
             done = done.with(&batch.header());
@@ -66,9 +66,9 @@ pub fn export(
     }
 }
 
-/// Appends the batches of a segment file to a partition that has no records. Batches keep their offsets. If the
-/// segment is damaged, the batches before the damage are imported. `seed` is for the random numbers of the new
-/// generation.
+/// Appends the batches of a segment file to a partition that has no records. Batches keep their offsets, so a compacted
+/// log keeps its gaps. If the segment is damaged, the batches before the damage are imported. `seed` is for the random
+/// numbers of the new generation.
 pub fn import(
     name: &DeviceName,
     partition: PartitionId,

@@ -37,7 +37,7 @@ pub(crate) struct Search {
 pub(crate) fn search(source: &mut Overlay, shards: &[ShardImage]) -> Search {
     let mut search = Search::default();
     for blob in image::partitions(shards) {
-        let (_, faults) = partition_check::read_all(source, blob, &mut |_, _| {});
+        let (_, faults) = partition_check::read_all(source, blob, &mut |_, _, _| {});
         let mut extents: Vec<(Tenancy, Vec<GivenUp>)> = Vec::new();
         for fault in faults {
             let Some((tenancy, range)) = fault.unreadable else {
@@ -69,7 +69,7 @@ fn add(ranges: &mut Vec<GivenUp>, range: GivenUp) {
 
 /// Returns the end of the last readable record, if unreadable ones follow it.
 fn new_end(blob: &PartitionBlob, extents: &[(Tenancy, Vec<GivenUp>)]) -> Option<Offset> {
-    let earlier = blob.extents.iter().flat_map(|extent| &extent.given_up);
+    let earlier = blob.all_extents().flat_map(|extent| &extent.given_up);
     let mut ranges: Vec<&GivenUp> = earlier.chain(extents.iter().flat_map(|(_, ranges)| ranges)).collect();
     ranges.sort_by_key(|range| range.first);
     let mut end = blob.end;

@@ -11,20 +11,20 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// A file that is removed at the end of the test.
-struct Temporary(PathBuf);
+pub struct Temporary(PathBuf);
 
 impl Temporary {
-    fn holding(name: &str, medium: &Medium) -> Temporary {
+    pub fn holding(name: &str, medium: &Medium) -> Temporary {
         let path = std::env::temp_dir().join(format!("pollux-tools-{}-{name}", std::process::id()));
         medium.store(&File::create(&path).expect("created")).expect("written");
         Temporary(path)
     }
 
-    fn name(&self) -> base::DeviceName {
+    pub fn name(&self) -> base::DeviceName {
         base::DeviceName::Path(self.0.clone())
     }
 
-    fn medium(&self) -> Medium {
+    pub fn medium(&self) -> Medium {
         Medium::load(&File::open(&self.0).expect("opened")).expect("read")
     }
 }
@@ -35,7 +35,7 @@ impl Drop for Temporary {
     }
 }
 
-fn lines(name: &base::DeviceName, what: &str) -> Vec<DumpLine> {
+pub fn lines(name: &base::DeviceName, what: &str) -> Vec<DumpLine> {
     let mut lines = Vec::new();
     let what: DumpTarget = what.parse().expect("something that can be dumped");
     dump(name, what, &mut |line| {

@@ -2,6 +2,7 @@
 
 mod check;
 mod checkpoints;
+mod cleaned;
 mod common;
 mod files;
 mod spdk;

@@ -17,7 +17,7 @@ use std::time::Duration;
 const EXTENTS: RepairOptions = RepairOptions { extents: true };
 
 /// Returns the offsets and the bytes of all batches of a partition.
-fn batches(node: &mut Node, id: PartitionId) -> Vec<(Range<i64>, Vec<u8>)> {
+pub fn batches(node: &mut Node, id: PartitionId) -> Vec<(Range<i64>, Vec<u8>)> {
     let (core, slot) = node.find(id);
     let start = node.stores[core].partition(slot).log_start();
     let (bytes, _) = node.read(id, start).expect("it can be read");
@@ -26,7 +26,7 @@ fn batches(node: &mut Node, id: PartitionId) -> Vec<(Range<i64>, Vec<u8>)> {
 }
 
 /// Repairs a copy. Only the records that the plan names are missing, and the log goes on.
-fn gives_up(medium: &Medium, damaged: &Medium, id: PartitionId, ends_log: bool) {
+pub fn gives_up(medium: &Medium, damaged: &Medium, id: PartitionId, ends_log: bool) {
     let mut before = open(&disk_of(medium), 2);
     let whole = batches(&mut before, id);
     let (core, slot) = before.find(id);

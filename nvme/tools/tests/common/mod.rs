@@ -161,6 +161,30 @@ impl Node {
         }
     }
 
+    /// Runs one pass of the cleaner over all segments but the active one.
+    pub fn clean(&mut self, id: PartitionId) {
+        self.settle();
+        let ((core, slot), now) = (self.find(id), self.now);
+        let end = self.stores[core].partition(slot).end();
+        self.stores[core].record_high_watermark(now, slot, end);
+        let options =
+            PassOptions { map_bytes: 1 << 20, load_factor: 0.9, bytes_per_second: None, inflate_max: 1 << 20 };
+        assert!(self.stores[core].clean(now, slot, options), "there is something to clean");
+        for _ in 0..100_000 {
+            self.turn();
+            if let Some(mut job) = self.stores[core].take_cleaner_job() {
+                job.run();
+                self.stores[core].on_cleaner_job(job);
+            }
+            if let Some(at) = self.events[core].iter().position(|event| matches!(event, LogEvent::Cleaned { .. })) {
+                let event = self.events[core].remove(at);
+                assert!(matches!(event, LogEvent::Cleaned { result: Ok(_), .. }), "{event:?}");
+                return self.settle();
+            }
+        }
+        panic!("the pass does not end");
+    }
+
     pub fn find(&self, id: PartitionId) -> (usize, LogSlot) {
         let found = self.stores.iter().enumerate().find_map(|(core, store)| Some((core, store.find(id)?)));
         found.unwrap_or_else(|| panic!("{id} is not there"))
