@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 pub mod batches;
+pub mod cleaning;
 pub mod coordinate;
 pub mod depth;
 pub mod frames;
@@ -58,6 +59,7 @@ targets! {
     batches::record_batch, record_batch_seeds, 8000;
     batches::inner_records, inner_records_seeds, 4000;
     batches::compressed, compressed_seeds, 4000;
+    cleaning::compacted_log, compacted_log_seeds, 4000;
     media::superblock, superblock_seeds, 3000;
     media::journal_commit, journal_commit_seeds, 10000;
     media::journal_record, journal_record_seeds, 30000;

@@ -338,6 +338,9 @@ fn changes() -> Vec<JournalChange<'static>> {
         JournalChange::DirtyOffset { offset: Offset(2) },
         JournalChange::Moved { namespace: Uuid(2), state: MoveState::Current },
         JournalChange::LossAccepted { end: Offset(2) },
+        JournalChange::GivenUp { tenancy: Tenancy(4), ranges: extent_state().given_up },
+        JournalChange::Cleaned(Cleaned { log: cleaned_log(), dirty_offset: Offset(8), aborted_kept: vec![Offset(3)] }),
+        JournalChange::Rejoined,
     ]
 }
 
@@ -382,16 +385,19 @@ pub fn root_seeds() -> Vec<Vec<u8>> {
     vec![used(root), used(elsewhere), Vec::new()]
 }
 
-pub fn partition_blob_seeds() -> Vec<Vec<u8>> {
-    let segment = Segment {
+fn segment() -> Segment {
+    Segment {
         base: Offset(2),
         position: Position(0),
         largest_timestamp: WallMillis(3),
         offset_of_largest: Offset(4),
         rolls_from: Some(WallMillis(1)),
         modified: WallMillis(9),
-    };
-    let state = ExtentState {
+    }
+}
+
+fn extent_state() -> ExtentState {
+    ExtentState {
         address: extent(),
         tenancy: Tenancy(4),
         position: Position(0),
@@ -404,7 +410,19 @@ pub fn partition_blob_seeds() -> Vec<Vec<u8>> {
         entries: vec![entry(0)],
         index: Some(IndexPlace { block: 3, entries: 1 }),
         given_up: vec![GivenUp { from: 0, to: 900, first: Offset(2), next: Offset(8) }],
-    };
+    }
+}
+
+/// Two extents, and two segments of which the second is empty.
+fn cleaned_log() -> CleanedLog {
+    let first = ExtentState { sealed: true, ..extent_state() };
+    let second = ExtentState { position: Position(1000), base_offset: Offset(8), given_up: vec![], ..first.clone() };
+    let segments = vec![segment(), Segment { base: Offset(10), position: Position(2000), ..segment() }];
+    CleanedLog { end: Offset(12), end_position: Position(2000), records: 5, segments, extents: vec![first, second] }
+}
+
+/// Blobs in each of the three layouts.
+pub fn partition_blob_seeds() -> Vec<Vec<u8>> {
     let snapshot = ProducerSnapshot {
         offset: Offset(2),
         position: Position(0),
@@ -422,8 +440,8 @@ pub fn partition_blob_seeds() -> Vec<Vec<u8>> {
         end_position: Position(1000),
         high_watermark: Offset(8),
         epochs: vec![EpochStart { epoch: LeaderEpoch(0), offset: Offset(2) }],
-        segments: vec![segment],
-        extents: vec![state],
+        segments: vec![segment()],
+        extents: vec![extent_state()],
         producers: vec![producer()],
         snapshots: vec![snapshot],
         aborted: vec![range],
@@ -450,7 +468,9 @@ pub fn partition_blob_seeds() -> Vec<Vec<u8>> {
         tail_bytes: vec![],
         ..full.clone()
     };
-    vec![full.encode(), bare.encode()]
+    let cleaned = PartitionBlob { cleaned: Some(cleaned_log()), ..full.clone() };
+    let emptied = CleanedLog { segments: vec![], extents: vec![], ..cleaned_log() };
+    vec![full.encode(), bare.encode(), cleaned.encode(), PartitionBlob { cleaned: Some(emptied), ..bare }.encode()]
 }
 
 pub fn directory_seeds() -> Vec<Vec<u8>> {
