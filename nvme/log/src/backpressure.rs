@@ -107,7 +107,7 @@ impl Backpressure {
 }
 
 /// Three quarters of the ring stop the reading from producers, and 15/16 stop appends (nvme/README.md rule 9).
-fn level_of(used: u64, blocks: u64) -> PressureLevel {
+pub fn level_of(used: u64, blocks: u64) -> PressureLevel {
     if used * 16 >= blocks * 15 {
         PressureLevel::Refusing
     } else if used * 4 >= blocks * 3 {

@@ -4,7 +4,8 @@
 //! partitions go on: a blob may contain changes from behind that place, and a replay skips them. A directory for each
 //! shard follows, and when everything is flushed, the roots.
 
-use crate::api::{LogEvent, LogSlot};
+use crate::api::{LogEvent, LogSlot, PressureLevel};
+use crate::backpressure::level_of;
 use crate::checkpoint_storage::CheckpointStorage;
 use crate::device_requests::Purpose;
 use crate::journal::{JournalMark, RingShare};
@@ -191,8 +192,11 @@ impl Checkpointer {
             self.rewrite(slot);
         }
         if self.round.is_none() {
-            let (written, (_, ring)) = (resources.journal.mark().position, resources.journal.ring_use());
-            if !self.is_wanted && (written - self.last_start) * RING_PART < ring {
+            let (written, (used, ring)) = (resources.journal.mark().position, resources.journal.ring_use());
+            // What was written during a slow checkpoint is freed only by the second one after it. Producers may be
+            // stopped by then, so that their appends never ask for that checkpoint.
+            let is_pressed = level_of(used, ring) > PressureLevel::None;
+            if !self.is_wanted && !is_pressed && (written - self.last_start) * RING_PART < ring {
                 return;
             }
             self.round = Some(self.begin_round(resources));

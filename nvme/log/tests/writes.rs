@@ -101,3 +101,20 @@ fn batches_in_lent_buffers_survive_a_power_cut_in_whatever_order_they_come() {
     let slot = node.store().find(partition(1)).expect("recovered");
     assert!(node.read_all(0, slot, end, 1 << 20) == expected);
 }
+
+/// The cleaner's simulation has found a ring that stayed full, because no further checkpoint began.
+#[test]
+fn a_ring_that_has_filled_during_a_checkpoint_is_freed() {
+    // Commits do not wait for a flush, but a checkpoint does.
+    let (mut node, slot, mut random) = start(Durability::Cache, Duration::from_secs(5));
+    let bytes = batch(&mut random, 1, 10_000, START.wall);
+    let is_pressed = |(used, ring): (u64, u64)| used * 4 >= ring * 3;
+    node.store().checkpoint();
+    node.turn();
+    while !is_pressed(node.store().journal_use()) {
+        node.append(slot, &bytes, 0).expect("appended");
+        node.turn();
+    }
+    node.turns(20_000);
+    assert!(!is_pressed(node.store().journal_use()), "{:?}", node.store().journal_use());
+}
