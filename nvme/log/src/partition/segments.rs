@@ -115,7 +115,10 @@ impl Segments {
     /// its offset.
     pub fn truncate(&mut self, to: Offset, largest: (WallMillis, Offset)) {
         while self.segments.len() > 1 && self.active().base >= to {
-            self.segments.pop_back();
+            if self.segments.pop_back().is_some_and(|removed| removed.base == to) {
+                // The segment before stays whole. `largest` may be that of the removed one.
+                return;
+            }
         }
         let segment = self.segments.back_mut().expect("a log has a segment");
         if to <= segment.base {
@@ -213,6 +216,13 @@ mod tests {
         segments.set_jitter(0);
         assert!(segments.rolls(&header(1 << 31, 0), 1000, &config), "the relative offset has 31 bits");
         assert!(!segments.rolls(&header(1 << 31, 0), 0, &config), "an empty segment takes any batch");
+    }
+
+    #[test]
+    fn a_cut_between_two_segments_keeps_the_largest_timestamp_of_the_first() {
+        let mut segments = segments(3);
+        segments.truncate(Offset(20), (NO_TIMESTAMP, Offset(20)));
+        assert_eq!((segments.active().base, segments.active().largest_timestamp), (Offset(10), WallMillis(1000)));
     }
 
     #[test]
