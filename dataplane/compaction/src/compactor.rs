@@ -1,6 +1,7 @@
 //! One pass over a log: the order of its scans, and what becomes of each batch.
 
 use crate::deduplication::Deduplication;
+use crate::mistakes::Mistake;
 use crate::plan::{CompactionPlan, LastOfProducer};
 use crate::transactions::TransactionTracker;
 use base::{Offset, TimestampType, WallMillis};
@@ -167,8 +168,8 @@ impl Compactor {
 
     /// A marker whose transaction has no batch left is treated like a tombstone. Other control records remain.
     fn rewrite_control(&mut self, batch: &BatchView<'_>, out: &mut Vec<u8>) -> Result<usize, CompactionError> {
-        let is_marker = matches!(EndTransaction::from_batch(batch), Ok(Some(_)));
-        let is_obsolete = is_marker && self.transactions.on_marker(batch.producer_id());
+        let marker = EndTransaction::from_batch(batch).ok().flatten();
+        let is_obsolete = marker.is_some_and(|end| self.transactions.on_marker(batch.producer_id(), end.committed));
         if is_obsolete && self.is_expired(&batch.header()) {
             return Ok(0);
         }
@@ -244,7 +245,8 @@ impl Compactor {
     }
 
     fn is_expired(&self, header: &BatchHeader) -> bool {
-        header.delete_horizon().is_some_and(|horizon| horizon <= self.plan.deletion_time)
+        let now = WallMillis(self.plan.deletion_time.0 + i64::from(Mistake::EarlyTombstoneRemoval.is_made()));
+        header.delete_horizon().is_some_and(|horizon| horizon <= now)
     }
 
     /// Returns whether the header of a batch remains when all its records are removed.

@@ -9,6 +9,7 @@
 
 use crate::key_map::{KeyHash, KeyMap, MapFull, PREFIXES, SLOT_BYTES};
 use crate::marks::Marks;
+use crate::mistakes::Mistake;
 use crate::plan::KeyBudget;
 use base::Offset;
 use batch::{BatchHeader, RecordError, Records};
@@ -175,7 +176,12 @@ impl Deduplication {
                     older.into_iter().for_each(|older| self.dirty.marks.set(older.into()));
                     break;
                 }
-                Err(MapFull) => self.narrow_range(number)?,
+                Err(MapFull) => {
+                    self.narrow_range(number)?;
+                    if Mistake::NewestRecordLost.is_made() {
+                        self.dirty.marks.set(number);
+                    }
+                }
             }
         }
         Ok(())

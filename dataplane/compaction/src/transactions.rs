@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct TransactionTracker {
     /// The first offset of each aborted transaction, by its producer and the offset of its marker.
     aborted: BTreeMap<(ProducerId, Offset), Offset>,
-    /// Producers whose present transaction has a batch in the log.
-    with_batches: BTreeSet<ProducerId>,
+    /// Producers whose present transaction has a batch in the log, each with whether that batch is aborted.
+    with_batches: BTreeSet<(ProducerId, bool)>,
     /// The markers of the aborted transactions of which a batch remains.
     aborted_kept: BTreeSet<Offset>,
 }
@@ -34,13 +34,14 @@ impl TransactionTracker {
     /// The pass has read a batch that is no control batch.
     pub(crate) fn on_batch(&mut self, header: &BatchHeader) {
         if header.attributes.is_transactional() {
-            self.with_batches.insert(header.producer_id);
+            self.with_batches.insert((header.producer_id, self.aborted_by(header).is_some()));
         }
     }
 
-    /// The pass has read a marker. Returns whether its transaction had no batch left before the pass.
-    pub(crate) fn on_marker(&mut self, producer: ProducerId) -> bool {
-        !self.with_batches.remove(&producer)
+    /// The pass has read a marker. Returns whether its transaction had no batch left before the pass. As in Kafka, a
+    /// transaction that was aborted below the log start is forgotten, so its batches do not keep its marker.
+    pub(crate) fn on_marker(&mut self, producer: ProducerId, is_commit: bool) -> bool {
+        !self.with_batches.remove(&(producer, !is_commit))
     }
 
     /// An empty batch of the transaction that this marker has aborted remains.

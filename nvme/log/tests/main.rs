@@ -1,6 +1,7 @@
 //! The integration tests of `nvme/log`. They are one executable, which links faster than several.
 
 mod basic;
+mod cleaning;
 mod common;
 mod cost;
 mod faults;

@@ -12,6 +12,7 @@ use crate::resources::Resources;
 use arena::Buffer;
 use base::{BLOCK_SIZE, Block, Now, PartitionId, Position, ShardId};
 use batch::NO_TIMESTAMP;
+use compaction::Mistake;
 use nvme_format::blob::{ExtentState, IndexPlace};
 use nvme_format::index::{IndexEntry, encode_blocks, index_blocks};
 use nvme_format::{ExtentOrder, crc};
@@ -109,6 +110,9 @@ impl Output {
 
     /// Makes everything durable that `is_written` has confirmed.
     pub fn flush(&mut self, now: Now, resources: &mut Resources) {
+        if Mistake::SwapWithoutFlush.is_made() {
+            return;
+        }
         resources.requests.flush(now, Class::Background, Purpose::CleanerFlush);
         self.in_flight += 1;
     }

@@ -111,6 +111,8 @@ pub struct Node {
     pub uncached: usize,
     /// The writes of core 0 in the order of their submission.
     pub writes: Vec<(Class, BlockRange)>,
+    /// Bytes that core 0 has read and written in the background.
+    pub background_bytes: u64,
 }
 
 pub fn options(cores: u16) -> OpenOptions {
@@ -210,6 +212,7 @@ impl Node {
             zeroed: 0,
             uncached: 0,
             writes: Vec::new(),
+            background_bytes: 0,
         }
     }
 
@@ -219,6 +222,12 @@ impl Node {
 
     /// Gives every core and the device one turn.
     pub fn turn(&mut self) {
+        self.submit_requests();
+        self.complete_requests();
+    }
+
+    /// The first half of a turn: the cores work, and the device gets their requests.
+    pub fn submit_requests(&mut self) {
         let now = self.now;
         let Node { cores, slab_pool, superblock_writer, zeroed, writes, .. } = self;
         for core in cores.iter_mut() {
@@ -241,6 +250,11 @@ impl Node {
             Operation::Write { range, .. } | Operation::WriteZeroes { range } => Some((request.class, range)),
             _ => None,
         }));
+        for request in cores[0].plan.iter().filter(|request| request.class == Class::Background) {
+            if let Operation::Read { range, .. } | Operation::Write { range, .. } = request.operation {
+                self.background_bytes += range.bytes();
+            }
+        }
         for core in cores.iter_mut() {
             let zeroes = |request: &DeviceRequest| match request.operation {
                 Operation::WriteZeroes { range } => u64::from(range.count),
@@ -249,8 +263,13 @@ impl Node {
             *zeroed += core.plan.iter().map(zeroes).sum::<u64>();
             submit(&mut *core.queue, now, &mut core.plan);
         }
+    }
+
+    /// The second half of a turn: time passes, and the cores get the completions.
+    pub fn complete_requests(&mut self) {
         tick(&mut self.now, &self.disk);
         let now = self.now;
+        let Node { cores, slab_pool, superblock_writer, .. } = self;
         for core in cores.iter_mut() {
             core.queue.poll(now, usize::MAX, &mut core.completions);
             for completion in core.completions.drain(..) {
