@@ -26,7 +26,7 @@ impl CleaningNode {
     /// Starts a node with full logs that are not compacted yet.
     fn start(name: &str, set: &[&str]) -> CleaningNode {
         let directory = Directory::new(name);
-        let usual = ["cores=2", "size=\"256MiB\"", "durability=\"cache\"", "log.cleaner.backoff.ms=0"];
+        let usual = ["cores=2", "size=\"64MiB\"", "durability=\"cache\"", "log.cleaner.backoff.ms=0"];
         let dataplane = start(&directory.0, false, &[&usual, set].concat());
         let plane = ControlPlane::connect(&directory.0);
         let words = Arc::new(arena::SharedPages::open(&directory.0.join("counters")).unwrap());
@@ -144,5 +144,26 @@ fn short_passes_on_two_cores_stay_within_the_rate_together() {
     let (took, bytes) = (began.elapsed().as_secs_f64(), node.sum(Counter::CleanerIoBytes));
     assert!(bytes > PARTITIONS as u64 * DUPLICATES as u64 * VALUE_BYTES as u64, "each log was read");
     assert!(bytes as f64 <= BYTES_PER_SECOND * took, "{bytes} bytes in {took} s");
+    node.stop();
+}
+
+#[test]
+fn a_log_for_whose_pass_there_is_no_space_is_uncleanable_and_keeps_its_records() {
+    let mut node = CleaningNode::start("cleaner-full", &[]);
+    let (mut client, value) = (Client::connect(&node.dataplane), vec![b'v'; 200_000]);
+    let is_appended = |number: &i64| {
+        let time = WallMillis(1_700_000_000_000 + 2000 * (number + 2));
+        let batch = BatchBuilder::new().append(time, Some(&number.to_be_bytes()), Some(&value), &[]).build();
+        client.produce(0, batch.into()).error_code == 0
+    };
+    let appended = (0..).take_while(is_appended).count();
+    node.configure("compact", &[]);
+    let dirty = (appended - 1) * value.len();
+    node.wait_until("the log to be uncleanable", |node| node.sum(Counter::CleanerUncleanableBytes) > dirty as u64);
+    node.wait_for_surveys(10);
+    let (failed, uncleanable) = (Counter::CleanerFailedPasses, Counter::CleanerUncleanablePartitions);
+    assert!((1..=PARTITIONS as u64).contains(&node.sum(failed)), "no pass is repeated at once");
+    assert!(node.sum(uncleanable) > 0);
+    assert_eq!(values(&client.fetch(0, 0, 0))[0].0, 0);
     node.stop();
 }

@@ -374,6 +374,8 @@ fn a_slow_client_gets_the_rest_of_its_response_after_passes() {
     fill(&mut node, 0);
     // The first response is from the appended part, and the second one from the cleaned part.
     for round in [1, 3] {
+        // This reads the indexes.
+        offsets_from(&mut node, 0);
         let expected = node.fetch(P, 0, 1 << 20).expect("it can be fetched");
         let expected = node.whole(expected, 100_000);
         let answer = node.fetch(P, 0, 1 << 20).expect("it can be fetched");
@@ -381,7 +383,7 @@ fn a_slow_client_gets_the_rest_of_its_response_after_passes() {
         let answer = node.give_back(answer);
         for round in [round, round + 1] {
             fill(&mut node, round);
-            assert!(clean(&mut node).records_after == 30);
+            assert_eq!(clean(&mut node).records_after, 30);
             node.pass(Duration::from_secs(10));
             node.turns(100);
         }
