@@ -131,7 +131,7 @@ pub struct ExtentState {
     pub given_up: Vec<GivenUp>,
 }
 
-/// The cleaned part of a compacted log: what the last pass of the cleaner has written (nvme/README.md#compaction). Its
+/// The cleaned part of a compacted log: what the last pass of the cleaner has written (nvme/COMPACTION.md). Its
 /// positions count all bytes that the passes over this partition have written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CleanedLog {

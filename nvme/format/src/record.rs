@@ -77,7 +77,7 @@ pub struct Truncated {
     pub producers: Vec<ProducerState>,
 }
 
-/// A finished pass of the cleaner. `log` replaces all records below its end (nvme/README.md#compaction).
+/// A finished pass of the cleaner. `log` replaces all records below its end (nvme/COMPACTION.md).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cleaned {
     pub log: CleanedLog,

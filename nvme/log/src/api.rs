@@ -204,7 +204,7 @@ impl LogPosition {
     }
 }
 
-/// A compacted log has two parts, each with extents and positions of its own (nvme/README.md#compaction). Other logs
+/// A compacted log has two parts, each with extents and positions of its own (nvme/COMPACTION.md). Other logs
 /// have only the second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LogPart {

@@ -1,4 +1,4 @@
-//! The types in the interface of a store's cleaner (nvme/README.md#compaction).
+//! The types in the interface of a store's cleaner (nvme/COMPACTION.md).
 
 use base::{Offset, PartitionId};
 use compaction::CompactionError;

@@ -70,7 +70,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("spdk-sys", &["dpdk-sys"]),
     ("nvme-format", &["base"]),
     ("nvme-plan", &["base", "arena"]),
-    ("nvme-log", &["base", "arena", "batch", "nvme-format", "nvme-plan"]),
+    ("nvme-log", &["base", "arena", "batch", "compaction", "nvme-format", "nvme-plan"]),
     ("nvme-device", &["base", "arena", "nvme-plan", "spdk-sys"]),
     ("nvme-tools", &["base", "arena", "batch", "nvme-format", "nvme-plan", "nvme-log", "nvme-device"]),
     ("link", &["base"]),

@@ -1,4 +1,4 @@
-//! Compacts logs (nvme/README.md#compaction). The owner of the store decides when: it asks for a survey of the logs, and
+//! Compacts logs (nvme/COMPACTION.md). The owner of the store decides when: it asks for a survey of the logs, and
 //! then for a pass over one of them.
 //!
 //! Read first: `pass.rs`. It moves batches from `source.rs` through `worker.rs` to `output.rs`, as fast as `pacer.rs`

@@ -1,4 +1,4 @@
-//! The cleaned part of a compacted log: what the last pass of the cleaner has written (nvme/README.md#compaction).
+//! The cleaned part of a compacted log: what the last pass of the cleaner has written (nvme/COMPACTION.md).
 
 use super::extent::Extent;
 use super::log_bytes::LogBytes;

@@ -1,4 +1,4 @@
-//! The segments and bytes of a partition's log, in two parts (nvme/README.md#compaction). The cleaned part holds the
+//! The segments and bytes of a partition's log, in two parts (nvme/COMPACTION.md). The cleaned part holds the
 //! offsets below the first segment of the appended part. A log that the cleaner never passed over has only the latter.
 
 use super::cleaned::CleanedPart;
