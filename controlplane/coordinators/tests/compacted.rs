@@ -8,7 +8,7 @@ use crate::replay::{GROUPS, played};
 use base::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
 use batch::{BatchBuilder, BatchProducer, BatchView, Batches, Codec, EndTransaction, RecordView};
 use bytes::BytesMut;
-use pollux_coordinators::CoordinatorEvent;
+use pollux_coordinators::{CoordinatorEvent, LogSlice, ReadResult};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::messages::*;
@@ -131,18 +131,34 @@ fn with_transactions(log: &Log, random: &mut Random) -> Log {
     mixed
 }
 
-/// Loads the log on a node like `original`. `between_reads` may replace the log.
-fn loaded(original: &World, log: Log, mut between_reads: impl FnMut(&Log) -> Option<Log>) -> World {
+/// A node like `original` that waits for its first read of this log.
+fn unloaded(original: &World, log: Log) -> World {
     let mut world = World::unloaded(&[], 1);
     (world.now, world.topics, world.holding) = (original.now, original.topics.clone(), true);
     world.logs.insert(ONLY, log);
     world.lead(0);
+    world
+}
+
+/// Loads the log batch by batch. `between_reads` may replace the log.
+fn loaded(original: &World, log: Log, mut between_reads: impl FnMut(&Log) -> Option<Log>) -> World {
+    let mut world = unloaded(original, log);
     while let Some((id, partition, offset)) = world.reads.pop_front() {
         world.read(id, partition, offset);
         let replaced = between_reads(&world.logs[&ONLY]);
         world.logs.extend(replaced.map(|log| (ONLY, log)));
     }
     world.holding = false;
+    world
+}
+
+/// Loads the log with one read, in which the coordinator sees the records that replace others.
+fn loaded_at_once(original: &World, log: &Log) -> World {
+    let mut world = unloaded(original, log.clone());
+    let (id, ..) = world.reads.pop_front().expect("the first read");
+    let slice = LogSlice { batches: log.bytes.clone().into(), high_watermark: Offset(log.end), next: Offset(log.end) };
+    world.holding = false;
+    world.raw_event(CoordinatorEvent::Read { id, result: ReadResult::Slice(slice) });
     world
 }
 
@@ -168,6 +184,7 @@ fn compare(original: &World, whole: &Log, seed: u64) -> usize {
     let any_end = |random: &mut Random| Offset(random.below(whole.end as u64 + 1) as i64);
     let mut log = whole.clone();
     for (pass, end) in [any_end(&mut random), any_end(&mut random), Offset(whole.end)].into_iter().enumerate() {
+        assert_eq!(responses(loaded_at_once(original, &log)), expected, "seed {seed}, before pass {pass}");
         // Tombstones outlive a load, so the passes during one do not remove any.
         let during = |log: &Log| random.chance(1, 12).then(|| cleaned(log, any_end(&mut random), false, &mut random));
         assert_eq!(responses(loaded(original, log.clone(), during)), expected, "seed {seed}, during pass {pass}");
