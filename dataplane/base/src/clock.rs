@@ -16,6 +16,14 @@ impl Monotonic {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
+    /// The earliest of some deadlines. The largest time counts as none, because it never comes. Every turn of a loop
+    /// calls this. It compiles to code without branches, which `flatten` and `min` of an iterator do not.
+    #[inline]
+    pub fn earliest<const N: usize>(deadlines: [Option<Monotonic>; N]) -> Option<Monotonic> {
+        let earliest = deadlines.iter().fold(u64::MAX, |earliest, at| earliest.min(at.map_or(u64::MAX, |at| at.0)));
+        (earliest != u64::MAX).then_some(Monotonic(earliest))
+    }
+
     /// Whole milliseconds, rounded down.
     pub fn millis(self) -> u64 {
         self.0 / 1_000_000
@@ -103,6 +111,12 @@ mod tests {
 
     fn ahead(clock: &mut DeletionClock, minutes: u64, by: i64) -> i64 {
         clock.look(at(minutes, by)).0 - at(minutes, 0).wall.0
+    }
+
+    #[test]
+    fn the_earliest_deadline_is_found() {
+        assert_eq!(Monotonic::earliest([Some(Monotonic(7)), None, Some(Monotonic(3))]), Some(Monotonic(3)));
+        assert_eq!(Monotonic::earliest([None, Some(Monotonic::ZERO + Duration::MAX)]), None);
     }
 
     #[test]

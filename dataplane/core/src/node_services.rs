@@ -451,7 +451,7 @@ impl NodeServices {
     }
 
     fn plan_next_poll(&mut self) {
-        self.next_poll = self.slab_pool.next_deadline().into_iter().chain(self.cleaner.next_deadline()).min();
+        self.next_poll = Monotonic::earliest([self.slab_pool.next_deadline(), self.cleaner.next_deadline()]);
     }
 
     /// The file system may have space for a growth that it refused. Called from time to time.
@@ -525,7 +525,7 @@ impl NodeServices {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
-        [self.next_poll, self.acceptor.next_deadline(), self.link.next_deadline()].into_iter().flatten().min()
+        Monotonic::earliest([self.next_poll, self.acceptor.next_deadline(), self.link.next_deadline()])
     }
 }
 

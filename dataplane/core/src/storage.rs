@@ -354,7 +354,7 @@ impl Storage {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
-        self.store.next_deadline().into_iter().chain(self.partitions.next_deadline()).min()
+        Monotonic::earliest([self.store.next_deadline(), self.partitions.next_deadline()])
     }
 
     pub(crate) fn set_gauges(&self, counters: &CoreCounters) {

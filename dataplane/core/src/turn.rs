@@ -521,7 +521,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             self.storage.failed().map(|(ends_at, _)| ends_at),
             self.memory.next_deadline(),
         ];
-        deadlines.into_iter().flatten().min()
+        Monotonic::earliest(deadlines)
     }
 
     /// Whether something has arrived from another core, the device or a helper thread. The last check before a sleep.

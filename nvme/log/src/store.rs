@@ -180,7 +180,7 @@ impl Store {
             backpressure.next_deadline(requests.is_idle()),
             Some(self.retention.next_deadline()),
         ];
-        deadlines.into_iter().flatten().min().filter(|_| self.stop_reason.is_none())
+        Monotonic::earliest(deadlines).filter(|_| self.stop_reason.is_none())
     }
 
     pub fn on_completion(&mut self, now: Now, completion: Completion, events: &mut Vec<LogEvent>) {
