@@ -397,9 +397,12 @@ impl Extent {
             return closed;
         }
         let count = self.state.entries.partition_point(|entry| entry.end() <= written);
+        let first = self.state.entries.first().map(|entry| u64::from(entry.position));
         match count.checked_sub(1) {
             Some(last) => self.state.entries[last].end(),
-            None => self.state.entries.first().map_or(closed.min(written), |entry| u64::from(entry.position)),
+            // The write of the index has overtaken one of the data, and only the index knows where stretches end.
+            None if self.state.index.is_some() && first.is_none_or(|first| first > written) => 0,
+            None => first.unwrap_or(closed.min(written)),
         }
     }
 

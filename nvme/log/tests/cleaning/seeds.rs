@@ -8,6 +8,8 @@ use compaction::Mistake;
 use std::panic::catch_unwind;
 
 const SEEDS: u64 = 1000;
+/// Seeds that have failed before. They run every time.
+const FAILED_BEFORE: [u64; 1] = [1693];
 
 /// What must happen in a run, beside a power cut in each phase.
 const KINDS: [&str; 22] = [
@@ -46,7 +48,8 @@ fn a_crash_in_any_phase_leaves_the_log_as_before_or_after_the_pass() {
     let seeds = number_from_environment("POLLUX_CLEANER_SEEDS").unwrap_or(SEEDS);
     let mut tally = Tally::default();
     let failure = |seed| try_seed(seed).map(|counts| tally.add(counts)).err().map(|why| format!("seed {seed}: {why}"));
-    let failures: Vec<String> = (first..first + seeds).filter_map(failure).take(FAILURES_MAX).collect();
+    let failures: Vec<String> =
+        (first..first + seeds).chain(FAILED_BEFORE).filter_map(failure).take(FAILURES_MAX).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     println!("{seeds} seeds from {first}: {tally:?}");
     if seeds >= SEEDS {
