@@ -325,6 +325,7 @@ impl SimulatedControlPlane {
         let rules = TopicRules {
             retention_bytes: value("retention.bytes").and_then(|bytes| bytes.parse().ok()),
             append_time: value("message.timestamp.type") == Some("LogAppendTime"),
+            compacted: value("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
         };
         for index in 0..partitions {
             model.add_partition(PartitionId { topic: id, index: PartitionIndex(index as i32) }, rules);

@@ -224,6 +224,13 @@ impl<D: Disk> Simulator<D> {
             config.push(("segment.bytes", (1 << 20).to_string()));
             config.push(("retention.bytes", (1 << (20 + self.random.below(2))).to_string()));
         }
+        if self.scenario.compaction && (self.control_plane.cluster.topics() == 0 || !self.happens(4)) {
+            // Retention and DeleteRecords need the policy `delete`.
+            let deletes = self.scenario.deletes || !config.is_empty();
+            config.push(("cleanup.policy", if deletes { "compact,delete" } else { "compact" }.to_owned()));
+            config.push(("segment.ms", (1 + self.random.below(1500)).to_string()));
+            config.push(("min.cleanable.dirty.ratio", if self.happens(2) { "0.1" } else { "0.5" }.to_owned()));
+        }
         let first = self.scenario.append_time && self.control_plane.cluster.topics() == 0;
         if first || self.happens(4) {
             config.push(("message.timestamp.type", "LogAppendTime".to_owned()));

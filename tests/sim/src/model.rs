@@ -2,6 +2,7 @@
 //! contradicts it. It knows the node only through its clients.
 
 use crate::cluster::Cluster;
+use crate::compacted::MissingRecords;
 use crate::pattern;
 use crate::stats::Stats;
 use crate::wall_clock::WallClock;
@@ -55,6 +56,7 @@ pub struct TopicRules {
     pub retention_bytes: Option<u64>,
     /// The topic has LogAppendTime.
     pub append_time: bool,
+    pub compacted: bool,
 }
 
 /// What is known of the log of a partition.
@@ -76,6 +78,7 @@ pub struct Log {
     /// Bytes that were sent to the partition and may still use space.
     bytes: usize,
     largest: usize,
+    missing: MissingRecords,
 }
 
 /// High watermark and log start at a moment.
@@ -254,9 +257,9 @@ impl Model {
     }
 
     /// The space that the partitions need at most. The first extent has four times the size of the largest batch, and
-    /// each further extent doubles.
+    /// each further extent doubles. The cleaner makes a copy of a compacted log.
     pub fn space_needed(&self) -> usize {
-        let of = |log: &Log| 2 * log.bytes + (8 * log.largest).max(64 << 10);
+        let of = |log: &Log| (2 * log.bytes + (8 * log.largest).max(64 << 10)) << u8::from(log.rules.compacted);
         // Each of the sixteen shards has its own slabs.
         (64 << 20) + self.logs.values().filter(|log| !log.deleted).map(of).sum::<usize>()
     }
@@ -400,9 +403,12 @@ impl Model {
             let header = view.header();
             let (base, next) = (header.base_offset.0, header.next_offset().0);
             let continues = if first { base <= from && next > from } else { base == position };
+            let continues = continues || (base > position && self.logs[&partition].rules.compacted);
             assert!(continues, "{partition}: a batch at {base}..{next} follows {position} in an answer from {from}");
-            let batch = self.check_batch(partition, &view);
-            if !self.log(partition).deleted {
+            let (batch, offsets) = self.check_batch(partition, &view);
+            self.log(partition).missing.note(position..next, &offsets);
+            self.stats.empty_batches_served += u64::from(batch.is_none());
+            if let Some(batch) = batch.filter(|_| !self.logs[&partition].deleted) {
                 self.place(now, batch, base, view.size());
                 self.see(partition, &view);
             }
@@ -421,7 +427,8 @@ impl Model {
         let log = self.log(partition);
         let node_time = view.timestamp_type() == TimestampType::LogAppendTime;
         assert_eq!(node_time, log.rules.append_time, "{partition}: {header:?} has another's time");
-        self.see_as(partition, base, BatchFingerprint { crc: header.crc, epoch: header.partition_leader_epoch.0 });
+        let crc = if log.rules.compacted { 0 } else { header.crc };
+        self.see_as(partition, base, BatchFingerprint { crc, epoch: header.partition_leader_epoch.0 });
         self.stamp(partition, base, largest);
     }
 
@@ -434,31 +441,43 @@ impl Model {
         }
     }
 
-    /// Checks every byte of the batch. Returns its number.
-    fn check_batch(&self, partition: PartitionId, view: &BatchView<'_>) -> u64 {
-        let header = view.header();
+    /// Checks every byte of the batch. Returns its number, unless it is empty, and the offsets of its records.
+    fn check_batch(&self, partition: PartitionId, view: &BatchView<'_>) -> (Option<u64>, Vec<i64>) {
+        let (header, compacted) = (view.header(), self.logs[&partition].rules.compacted);
         let bad = |why: String| -> ! { panic!("{partition} serves a bad batch: {why}: {header:?}") };
         if let Err(error) = view.check_crc().and_then(|()| view.check_counts()) {
             bad(error.to_string());
         }
         let codec = view.codec().unwrap_or_else(|error| bad(format!("{error:?}")));
         let body = batch::inflate(codec, view.body(), INFLATE_MAX).unwrap_or_else(|error| bad(error.to_string()));
-        let mut found = None;
-        for (number, record) in (0..).zip(Records::new(&body, view.records_count())) {
+        let (mut found, mut offsets) = (None, Vec::new());
+        for record in Records::new(&body, view.records_count()) {
             let record = record.unwrap_or_else(|error| bad(error.to_string()));
+            let (number, offset) = (record.offset_delta as u32, header.base_offset.0 + i64::from(record.offset_delta));
             let tag = pattern::read(record.value.unwrap_or_default()).unwrap_or_else(|error| bad(error));
             if tag.partition != partition || tag.record != number || found.is_some_and(|batch| batch != tag.batch) {
                 bad(format!("record {number} is {tag:?}"));
             }
+            let key = pattern::key(tag.batch, number);
+            if record.key != compacted.then_some(&key[..]) || offsets.last() >= Some(&offset) {
+                bad(format!("record {number} has the key {:?}, and follows {offsets:?}", record.key));
+            }
             found = Some(tag.batch);
+            offsets.push(offset);
         }
-        let batch = found.unwrap_or_else(|| bad("no records".to_owned()));
+        if !compacted && header.records_count != header.last_offset_delta + 1 {
+            bad("records are missing".to_owned());
+        }
+        let Some(batch) = found else { return (None, offsets) };
         let Some(sent) = self.sent.get(batch as usize) else { bad(format!("batch {batch} was never sent")) };
         let producer = header.producer().map(|stamp| (stamp.id.0, stamp.base_sequence.0));
-        if sent.partition != partition || sent.records != header.records_count as u32 || sent.producer != producer {
+        if sent.partition != partition
+            || sent.records != header.last_offset_delta as u32 + 1
+            || sent.producer != producer
+        {
             bad(format!("batch {batch} was sent as {sent:?}"));
         }
-        batch
+        (found, offsets)
     }
 
     /// Handles a power loss with `durability = "cache"`. Records that were young when the node last ran may be gone.
@@ -475,6 +494,8 @@ impl Model {
             (log.watermark, log.promised_start) = (old.watermark, old.promised_start);
             log.log_start = old.promised_start;
             log.risen = VecDeque::from([old]);
+            // The record that has superseded a missing one may be lost, and the missing one back.
+            log.missing = MissingRecords::default();
         }
     }
 
@@ -486,7 +507,7 @@ impl Model {
         assert!(end >= log.watermark, "{partition} ends at {end}, and {} was told", log.watermark);
         let mut position = start;
         for (base, placed) in log.placed.iter().filter(|(_, placed)| placed.next > start) {
-            assert!(*base <= position, "{partition} has nothing at {position}..{base}");
+            assert!(*base <= position || log.rules.compacted, "{partition} has nothing at {position}..{base}");
             position = placed.next;
         }
         assert!(position == end, "{partition} ends at {end}, its records at {position}");
@@ -494,6 +515,8 @@ impl Model {
         let sequences = self.audit_sequences(partition, log);
         let epochs = audit_epochs(partition, log, start);
         let retention = self.audit_retention(partition, log, start);
+        let batches = log.placed.iter().map(|(base, placed)| (*base..placed.next, placed.batch));
+        self.stats.removals_checked += log.missing.audit(partition, start, batches);
         self.stats.audited_batches += audited;
         self.stats.sequences_checked += sequences;
         self.stats.epochs_checked += epochs;
@@ -527,7 +550,7 @@ impl Model {
         let Some(kept) = log.rules.retention_bytes else {
             panic!("{partition} starts at {start}: nobody deleted beyond {}", log.deletes_asked)
         };
-        if self.losses > 0 {
+        if self.losses > 0 || log.rules.compacted {
             return false;
         }
         let bytes: usize = log.placed.values().filter(|placed| placed.next > start).map(|placed| placed.bytes).sum();

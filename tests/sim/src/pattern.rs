@@ -25,6 +25,12 @@ fn pattern(tag: Tag) -> impl Iterator<Item = [u8; 8]> {
     })
 }
 
+/// The key of a record in a compacted topic. Half of the records share 16 keys, and the others have 4,096.
+pub fn key(batch: u64, record: u32) -> [u8; 2] {
+    let mixed = (batch << 10 | u64::from(record)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    ((mixed >> 48) as u16 % if mixed >> 47 & 1 == 0 { 16 } else { 4096 }).to_be_bytes()
+}
+
 pub fn value(tag: Tag, length: usize) -> Vec<u8> {
     let length = length.max(LENGTH_MIN);
     let mut bytes = Vec::with_capacity(length + 8);

@@ -233,7 +233,13 @@ impl Producer {
                 let tag = Tag { partition: line.partition, batch, record };
                 let most = self.options.value_max.min(BATCH_BYTES_MAX / records as usize);
                 let length = context.random.below(most as u64) as usize;
-                builder.append(WallMillis(at), None, Some(&pattern::value(tag, length)), &[]);
+                let key = context.model.logs[&line.partition].rules.compacted.then(|| pattern::key(batch, record));
+                builder.append(
+                    WallMillis(at),
+                    key.as_ref().map(|key| &key[..]),
+                    Some(&pattern::value(tag, length)),
+                    &[],
+                );
             }
             line.next_sequence = sequence_after(line.next_sequence, records);
             let bytes = Bytes::from(builder.build());

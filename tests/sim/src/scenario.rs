@@ -7,11 +7,14 @@ use base::{BLOCK_SIZE, Random, Uuid};
 use net::sim::SimFaults;
 use nvme_device::sim::{FaultPlan, Latency, PerMillion, SimOptions, Tear};
 use nvme_log::{Durability, OpenOptions, StoreOptions};
+use settings::{BrokerSettings, NodeConfig};
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
 /// From this seed on, clients reach the node through TCP and a simulated port.
 pub const PORT_SEEDS: u64 = 12_000_000_000;
+/// From this seed on, most topics are compacted, and clients use sockets again.
+pub const COMPACTION_SEEDS: u64 = 24_000_000_000;
 
 #[derive(Clone, Debug)]
 pub struct Scenario {
@@ -30,6 +33,7 @@ pub struct Scenario {
     pub full: bool,
     pub deletes: bool,
     pub retention: bool,
+    pub compaction: bool,
     /// The first topic has LogAppendTime.
     pub append_time: bool,
     pub producers: usize,
@@ -61,6 +65,7 @@ impl Scenario {
             full: false,
             deletes: false,
             retention: false,
+            compaction: false,
             append_time: false,
             producers: 2,
             consumers: 2,
@@ -128,6 +133,7 @@ impl Scenario {
             full,
             deletes: !seed.is_multiple_of(2),
             retention: seed % 3 == 2,
+            compaction: seed >= COMPACTION_SEEDS,
             append_time: seed.is_multiple_of(2),
             producers: 1 + random.below(6) as usize,
             consumers: 1 + random.below(8) as usize,
@@ -137,7 +143,7 @@ impl Scenario {
             receive_bytes: pick(random, &[4 << 20, 8 << 20, 32 << 20]) as usize,
             network: some_network(random),
             connections_move: seed % 4 < 2,
-            port: (seed >= PORT_SEEDS).then(|| PortScenario::some(random)),
+            port: (PORT_SEEDS..COMPACTION_SEEDS).contains(&seed).then(|| PortScenario::some(random)),
             peaceful: false,
         }
     }
@@ -183,6 +189,16 @@ fn small_store() -> StoreOptions {
         high_watermark_interval: Duration::from_millis(100),
         ..StoreOptions::default()
     }
+}
+
+/// The settings of a node whose cleaner looks for work often, and is sometimes throttled.
+pub fn eager_cleaner(random: &mut Random) -> BrokerSettings {
+    let mut settings = vec![format!("log.cleaner.backoff.ms={}", 10 + random.below(300))];
+    settings.push(format!("log.cleaner.threads={}", 1 + random.below(3)));
+    if random.chance(1, 3) {
+        settings.push(format!("log.cleaner.io.max.bytes.per.second={}", 20 * MIB));
+    }
+    NodeConfig::laptop(&settings).expect("the settings are valid").broker
 }
 
 pub fn some_network(random: &mut Random) -> SimFaults {

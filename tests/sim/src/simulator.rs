@@ -12,7 +12,7 @@ use crate::model::Model;
 use crate::node::{Disk, Node, NodeOptions, TurnResult, format};
 use crate::port_network::{PortEvents, PortNetwork};
 use crate::producer::{Producer, ProducerOptions};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, eager_cleaner};
 use crate::stats::Stats;
 use crate::trace::Trace;
 use base::{Monotonic, Now, Random, WallMillis};
@@ -216,6 +216,9 @@ impl<D: Disk> Simulator<D> {
         let port = scenario.port.map(|port| PortNetwork::new(now.monotonic, port, &mut random));
         let mut options = NodeOptions::new(scenario.open_options());
         options.receive_bytes = scenario.receive_bytes;
+        if scenario.compaction {
+            options.broker = eager_cleaner(&mut random);
+        }
         let mut model = Model::default();
         model.clock.set(now);
         Simulator {

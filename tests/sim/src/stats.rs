@@ -24,10 +24,18 @@ pub struct Stats {
     pub sequences_checked: u64,
     pub epochs_checked: u64,
     pub retention_checked: u64,
+    /// Records of compacted topics that an audit has found to be missing, and superseded.
+    pub removals_checked: u64,
+    pub empty_batches_served: u64,
 }
 
 impl Stats {
-    /// All counts by name.
+    /// The counts that only compacted topics raise, by name.
+    pub fn list_of_compaction(&self) -> [(&'static str, u64); 2] {
+        [("removed records audited", self.removals_checked), ("empty batches served", self.empty_batches_served)]
+    }
+
+    /// The other counts by name.
     pub fn list(&self) -> Vec<(&'static str, u64)> {
         let refused = |code: i16| self.refused.get(&code).copied().unwrap_or_default();
         vec![

@@ -26,10 +26,10 @@ fn time_at(times: &[i64], index: i64) -> Option<i64> {
 }
 
 /// Checks the answer for the time `at`. `floor` is what was known when the request was sent. Topics with retention
-/// are left out, because the model does not know which records retention has deleted.
+/// or compaction are left out, because the model does not know which records they have lost.
 pub fn told_time(model: &mut Model, partition: PartitionId, floor: KnownOffsets, at: i64, told: ToldTime) {
     let log = &model.logs[&partition];
-    if log.deleted || log.rules.retention_bytes.is_some() {
+    if log.deleted || log.rules.retention_bytes.is_some() || log.rules.compacted {
         return;
     }
     // Only records count that were in the log when the request was sent and still are.
@@ -59,7 +59,7 @@ pub fn told_time(model: &mut Model, partition: PartitionId, floor: KnownOffsets,
 /// compared.
 pub fn told_largest_time(model: &mut Model, partition: PartitionId, floor: KnownOffsets, told: ToldTime) {
     let log = &model.logs[&partition];
-    if log.deleted || log.rules.retention_bytes.is_some() || log.deletes_asked > 0 {
+    if log.deleted || log.rules.retention_bytes.is_some() || log.rules.compacted || log.deletes_asked > 0 {
         return;
     }
     for (base, placed) in log.placed.iter().filter(|(_, placed)| placed.next <= floor.watermark) {

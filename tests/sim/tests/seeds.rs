@@ -1,8 +1,9 @@
 //! New seeds, and every seed that ever failed. `POLLUX_SIM_SEEDS` sets how many new seeds run at least, and
 //! `POLLUX_SIM_SECONDS` for how long more of them follow. `POLLUX_SIM_FIRST` sets the first seed, `POLLUX_SIM_STEPS`
-//! the length of each. Half as many seeds run over a port. A run counts what it is there to show, and a count of zero fails it.
+//! the length of each. Half as many seeds run over a port, and as many with compacted topics. A run counts what it is
+//! there to show, and a count of zero fails it.
 
-use pollux_sim::{PORT_SEEDS, PortEvents};
+use pollux_sim::{COMPACTION_SEEDS, PORT_SEEDS, PortEvents, Stats};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
@@ -46,8 +47,10 @@ fn run_all(seeds: impl Iterator<Item = (u64, u64)>) -> BTreeMap<&'static str, u6
             continue;
         };
         assert!(outcome.simulated >= pollux_sim::TIME_MIN && outcome.fault_counts.faults() >= pollux_sim::FAULTS_MIN);
-        let of_port = outcome.port_events.list().into_iter().filter(|_| seed >= PORT_SEEDS);
-        for (name, count) in outcome.fault_counts.list().into_iter().chain(outcome.stats.list()).chain(of_port) {
+        let of_port = outcome.port_events.list().into_iter().filter(|_| (PORT_SEEDS..COMPACTION_SEEDS).contains(&seed));
+        let of_compaction = outcome.stats.list_of_compaction().into_iter().filter(|_| seed >= COMPACTION_SEEDS);
+        let of_all = outcome.fault_counts.list().into_iter().chain(outcome.stats.list());
+        for (name, count) in of_all.chain(of_port).chain(of_compaction) {
             *counts.entry(name).or_default() += count;
         }
     }
@@ -83,6 +86,14 @@ fn seeds_over_a_port() {
 }
 
 #[test]
+fn seeds_with_compacted_topics() {
+    let (count, counts) = run_new(COMPACTION_SEEDS, number("POLLUX_SIM_SEEDS", FEW_SEEDS));
+    let asked = Stats::default().list_of_compaction().map(|(name, _)| name);
+    let missing: Vec<_> = asked.into_iter().filter(|name| count >= FEW_SEEDS && counts[name] == 0).collect();
+    assert!(missing.is_empty(), "none of these in {count} seeds: {missing:?}");
+}
+
+#[test]
 fn seeds_of_this_run() {
     let (count, counts) = run_new(0, number("POLLUX_SIM_SEEDS", FEW_SEEDS));
     let asked = |name: &&str| count >= MANY_SEEDS || (count >= FEW_SEEDS && !RARE.contains(name));
@@ -103,6 +114,13 @@ fn a_seed_over_a_port_repeats_exactly() {
     let [first, second] = [(); 2].map(|()| pollux_sim::run_seed(PORT_SEEDS + 1001, 500));
     assert_eq!(first.trace, second.trace);
     assert!(first.stats.served > 0, "it did something");
+}
+
+#[test]
+fn a_seed_with_compacted_topics_repeats_exactly() {
+    let [first, second] = [(); 2].map(|()| pollux_sim::run_seed(COMPACTION_SEEDS + 1001, 1000));
+    assert_eq!(first.trace, second.trace);
+    assert!(first.stats.removals_checked > 0, "it did something");
 }
 
 #[test]
