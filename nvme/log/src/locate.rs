@@ -377,14 +377,18 @@ impl<'a> Search<'a> {
                 continue;
             }
             let next = entries.get(end).map(|entry| extent.offset_at(entry.offset));
-            let next = next.unwrap_or_else(|| self.end_of_entries(extent));
+            let mut next = next.unwrap_or_else(|| self.end_of_entries(extent));
             let last = *entries.get(end - 1).expect("the group is not empty");
             let len = (last.end() - u64::from(first.position)) as usize;
             let is_large = end - index > 1;
             let is_first = self.parts.is_empty();
-            if is_first && is_large && base < self.from && !self.reaches(extent, &first)? {
-                index = end;
-                continue;
+            if is_first && is_large && (base < self.from || next > self.upper) {
+                // Either offset may lie in a gap behind the batch.
+                next = self.large_header(extent, &first)?.map_or(next, |header| header.next_offset());
+                if next <= self.from {
+                    index = end;
+                    continue;
+                }
             }
             if let Some(plan) = self.unreadable_stretch(extent, entries, index..end) {
                 // What comes before is returned first. Only a response that would begin here waits for the next
@@ -426,13 +430,11 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns whether the large batch that starts with this entry contains the offset. The offset may be in a gap
-    /// behind it.
-    fn reaches(&self, extent: &Extent, entry: &IndexEntry) -> Result<bool, ReadPlan> {
+    /// Returns the header of the large batch that starts with this entry, unless it is neither written nor in memory.
+    fn large_header(&self, extent: &Extent, entry: &IndexEntry) -> Result<Option<BatchHeader>, ReadPlan> {
         let piece = self.log.tail().at_position(extent.position() + u64::from(entry.position));
         let bytes = self.cached(extent, entry)?.or_else(|| piece.and_then(TailPiece::ready));
-        let header = bytes.and_then(|bytes| header_of(bytes));
-        Ok(header.is_none_or(|header| header.last_offset() >= self.from))
+        Ok(bytes.and_then(|bytes| header_of(bytes)))
     }
 
     /// The offset behind the last index entry.
