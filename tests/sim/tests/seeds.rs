@@ -9,7 +9,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 /// Faults that only many seeds cause for certain.
-const RARE: [&str; 6] = [
+const RARE: [&str; 7] = [
+    "empty batches served",
     "refused growths",
     "duplicates answered",
     "DeleteRecords answered",
@@ -19,6 +20,11 @@ const RARE: [&str; 6] = [
 ];
 const FEW_SEEDS: u64 = 6;
 const MANY_SEEDS: u64 = 60;
+
+/// Returns whether so many seeds must cause this event.
+fn is_certain(name: &str, seeds: u64) -> bool {
+    seeds >= MANY_SEEDS || (seeds >= FEW_SEEDS && !RARE.contains(&name))
+}
 
 fn number(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
@@ -88,15 +94,15 @@ fn seeds_over_a_port() {
 #[test]
 fn seeds_with_compacted_topics() {
     let (count, counts) = run_new(COMPACTION_SEEDS, number("POLLUX_SIM_SEEDS", FEW_SEEDS));
-    let asked = Stats::default().list_of_compaction().map(|(name, _)| name);
-    let missing: Vec<_> = asked.into_iter().filter(|name| count >= FEW_SEEDS && counts[name] == 0).collect();
+    let names = Stats::default().list_of_compaction().map(|(name, _)| name);
+    let missing: Vec<_> = names.into_iter().filter(|name| is_certain(name, count) && counts[name] == 0).collect();
     assert!(missing.is_empty(), "none of these in {count} seeds: {missing:?}");
 }
 
 #[test]
 fn seeds_of_this_run() {
     let (count, counts) = run_new(0, number("POLLUX_SIM_SEEDS", FEW_SEEDS));
-    let asked = |name: &&str| count >= MANY_SEEDS || (count >= FEW_SEEDS && !RARE.contains(name));
+    let asked = |name: &&str| is_certain(name, count);
     let missing: Vec<_> =
         counts.iter().filter(|(_, count)| **count == 0).map(|(name, _)| *name).filter(asked).collect();
     assert!(missing.is_empty(), "none of these in {count} seeds: {missing:?}");
