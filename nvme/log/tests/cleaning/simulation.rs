@@ -39,6 +39,10 @@ struct Simulation {
     faults: FaultPlan,
     /// A crash cuts the power. Otherwise it only ends the process.
     cuts_power: bool,
+    /// Operations that interrupt a pass are rare, so that long passes reach their end.
+    is_calm: bool,
+    /// Gaps in the offsets are multiples of this. With wide gaps, a tiny map has no room for a mark for each offset.
+    gap_unit: i64,
     node: ModelledNode,
     workloads: BTreeMap<PartitionId, Workload>,
     fetches: Vec<Fetch>,
@@ -92,7 +96,19 @@ impl Simulation {
         let node = open(&disk, &options, &mut random, &mut now);
         let node = ModelledNode::new(node, are_promises_durable, Random::from_seed(random.next_u64()));
         disk.set_faults(faults.clone());
-        Simulation { random, disk, options, faults, cuts_power, node, workloads: BTreeMap::new(), fetches: Vec::new() }
+        let (is_calm, gap_unit) = (seed.is_multiple_of(2), if seed % 4 == 2 { 1000 } else { 1 });
+        Simulation {
+            random,
+            disk,
+            options,
+            faults,
+            cuts_power,
+            is_calm,
+            gap_unit,
+            node,
+            workloads: BTreeMap::new(),
+            fetches: Vec::new(),
+        }
     }
 
     /// Leaves a little space for the logs, and then often too little for a pass.
@@ -224,6 +240,7 @@ impl Simulation {
             }
             210..215 => compare_lookups(&mut self.node, id, &mut self.random),
             215..220 => self.node.store(core).limit_cleaning(pick(&mut self.random, &[None, Some(5 * MIB)])),
+            220..230 if self.is_calm && self.random.chance(7, 8) => self.node.half_turn(),
             220..223 if start < some_offset && some_offset <= durable_end => self.node.set_log_start(id, some_offset),
             223..228 if some_offset < end => self.node.truncate(id, some_offset),
             228 => self.node.delete(id),
@@ -236,7 +253,7 @@ impl Simulation {
         let batch =
             self.workloads.get_mut(&id).expect("each log has one").batch(&mut self.random, self.node.now().wall);
         let gap = if self.random.chance(1, 20) { 1 + self.random.below(5) as i64 } else { 0 };
-        if !self.node.append(id, &batch, gap) {
+        if !self.node.append(id, &batch, gap * self.gap_unit) {
             self.node.turn();
         }
     }
