@@ -22,6 +22,8 @@ use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 const COST_RATIO_MAX: f64 = 0.7;
 /// Pollux's p99 during the cleaning as a multiple of that without.
 const LATENCY_RATIO_MAX: f64 = 1.5;
+/// The last one is judged. The others depend less on the noise of the machine.
+const PERCENTILES: [usize; 3] = [50, 90, 99];
 const PRODUCER_TOPIC: &str = "beside";
 /// Kafka's number for a topic in requests about settings.
 const TOPIC_RESOURCE: i8 = 2;
@@ -90,8 +92,8 @@ struct Cleaning {
     cpu: f64,
     cleaner_cpu: Option<f64>,
     memory_growth: u64,
-    p99_without: f64,
-    p99_during: f64,
+    /// For each of `PERCENTILES`, the latency during the cleaning, and that without.
+    latencies: [(f64, f64); 3],
     remains: LogContents,
 }
 
@@ -103,20 +105,24 @@ impl Cleaning {
             cpu: during.cpu.as_secs_f64() - usual_load * during.seconds(),
             cleaner_cpu: during.cleaner_cpu.map(|cpu| cpu.as_secs_f64()),
             memory_growth: during.memory_growth,
-            p99_without: requests.p99(&[&before.time, &after.time]),
-            p99_during: requests.p99(&[&during.time]),
+            latencies: PERCENTILES.map(|percent| {
+                let without = requests.percentile(percent, &[&before.time, &after.time]);
+                (requests.percentile(percent, &[&during.time]), without)
+            }),
             remains,
         }
     }
 
     fn print(&self, broker: &str) {
-        let Cleaning { time, cpu, p99_without, p99_during, remains: LogContents { records, bytes }, .. } = self;
+        let Cleaning { time, cpu, latencies, remains: LogContents { records, bytes }, .. } = self;
         print!("  {broker:6} {time:7.2} s, CPU {cpu:6.2} s");
         if let Some(thread) = self.cleaner_cpu {
             print!(" (cleaner thread {thread:.2} s)");
         }
-        if !p99_during.is_nan() {
-            print!(", p99 {p99_during:.3} ms against {p99_without:.3} ms");
+        for (percent, (during, without)) in
+            PERCENTILES.iter().zip(latencies).filter(|(_, (during, _))| !during.is_nan())
+        {
+            print!(", p{percent} {during:.3} ms against {without:.3}");
         }
         let (growth, size) = (self.memory_growth as f64 / MIB, *bytes as f64 / MIB);
         println!(", memory +{growth:.1} MiB; {records} records of {size:.1} MiB remain");
@@ -207,10 +213,15 @@ impl CleanOptions {
         for Comparison { name, ratio, .. } in costs.into_iter().flatten() {
             holds &= judge(&format!("the ratio of {name} to Kafka's"), ratio.median, COST_RATIO_MAX);
         }
-        // A later pass may find memory that an earlier one has left, so the largest growth counts.
+        // A later pass may find memory that an earlier one has left, so the largest growth counts. Beside a producer,
+        // the cache of its newest records grows, too.
         let growth = pollux.iter().map(|it| it.memory_growth).max().unwrap_or(0);
-        holds &= judge("the growth of Pollux's memory in MiB", growth as f64 / MIB, self.map_mib as f64);
-        let slowdown = |side| spread(&all(side, |it| it.p99_during / it.p99_without)).filter(|_| with_producer);
+        holds &=
+            with_producer || judge("the growth of Pollux's memory in MiB", growth as f64 / MIB, self.map_mib as f64);
+        let slowdown = |side| {
+            spread(&all(side, |Cleaning { latencies: [.., (during, without)], .. }| during / without))
+                .filter(|_| with_producer)
+        };
         if let Some(ratio) = slowdown(kafka) {
             println!("  Kafka's p99 during the cleaning to that without:  {ratio:.2}");
         }

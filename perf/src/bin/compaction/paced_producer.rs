@@ -21,12 +21,12 @@ const VALUE_BYTES: usize = 1024;
 pub struct RequestTimes(Vec<(Instant, Duration)>);
 
 impl RequestTimes {
-    /// The 99th percentile in milliseconds of the requests that were sent in these spans. NaN if there are none.
-    pub fn p99(&self, spans: &[&Range<Instant>]) -> f64 {
+    /// A percentile in milliseconds of the requests that were sent in these spans. NaN if there are none.
+    pub fn percentile(&self, percent: usize, spans: &[&Range<Instant>]) -> f64 {
         let within = self.0.iter().filter(|(sent, _)| spans.iter().any(|span| span.contains(sent)));
         let mut latencies: Vec<Duration> = within.map(|(_, latency)| *latency).collect();
         latencies.sort_unstable();
-        let rank = (latencies.len() * 99).div_ceil(100);
+        let rank = (latencies.len() * percent).div_ceil(100);
         rank.checked_sub(1).map_or(f64::NAN, |at| latencies[at].as_secs_f64() * 1e3)
     }
 }
