@@ -43,4 +43,4 @@ pub use slots::{SlotToken, Slots};
 pub use timer_wheel::{TimerToken, TimerWheel};
 pub use units::*;
 pub use uuid::Uuid;
-pub use work::{Call, Work};
+pub use work::{Call, Work, give_way, give_way_on_this_thread};

@@ -56,6 +56,13 @@ pub struct Compactor {
     /// For each record of the present batch, whether it remains.
     remains: Vec<bool>,
     builder: BatchBuilder,
+    inflater: Inflater,
+}
+
+/// Decompresses batches, and counts the bytes.
+struct Inflater {
+    batch_max: usize,
+    total: u64,
 }
 
 /// The uncompressed records of a batch.
@@ -65,16 +72,19 @@ struct Body<'a> {
     bytes: Cow<'a, [u8]>,
 }
 
-impl<'a> Body<'a> {
-    fn of(batch: &BatchView<'a>, inflate_max: usize) -> Result<Body<'a>, CompactionError> {
+impl Inflater {
+    fn body<'a>(&mut self, batch: &BatchView<'a>) -> Result<Body<'a>, CompactionError> {
         let codec = batch.codec().map_err(|unknown| CompactionError::UnknownCodec(unknown.0))?;
         let bytes = match codec {
             Codec::None => Cow::Borrowed(batch.body()),
-            _ => Cow::Owned(inflate(codec, batch.body(), inflate_max)?),
+            _ => Cow::Owned(inflate(codec, batch.body(), self.batch_max)?),
         };
+        self.total += bytes.len() as u64;
         Ok(Body { header: batch.header(), codec, bytes })
     }
+}
 
+impl Body<'_> {
     fn records(&self) -> Records<'_> {
         Records::new(&self.bytes, self.header.records_count)
     }
@@ -90,6 +100,7 @@ impl Compactor {
             counts: CompactionCounts::default(),
             remains: Vec::new(),
             builder: BatchBuilder::new(),
+            inflater: Inflater { batch_max: plan.inflate_max, total: 0 },
             plan,
         }
     }
@@ -104,6 +115,11 @@ impl Compactor {
         self.deduplication.offsets().end
     }
 
+    /// The uncompressed bytes of all records that it has looked at. Its work grows with them.
+    pub fn bytes_seen(&self) -> u64 {
+        self.inflater.total
+    }
+
     /// Takes the next batch of the present scan. The rewrite appends what remains of it to `out`.
     pub fn add(&mut self, batch: &BatchView<'_>, out: &mut Vec<u8>) -> Result<(), CompactionError> {
         let (header, dirty) = (batch.header(), self.deduplication.offsets());
@@ -114,10 +130,10 @@ impl Compactor {
             }
             _ if header.attributes.is_control() || self.transactions.aborted_by(&header).is_some() => {}
             Scan::Dirty if header.last_offset() >= dirty.start && header.base_offset < dirty.end => {
-                self.deduplication.add_dirty(&header, Body::of(batch, self.plan.inflate_max)?.records())?;
+                self.deduplication.add_dirty(&header, self.inflater.body(batch)?.records())?;
             }
             Scan::Clean if header.base_offset < dirty.start => {
-                self.deduplication.mark_clean(&header, Body::of(batch, self.plan.inflate_max)?.records())?;
+                self.deduplication.mark_clean(&header, self.inflater.body(batch)?.records())?;
             }
             Scan::Dirty | Scan::Clean => {}
         }
@@ -173,7 +189,7 @@ impl Compactor {
         if is_obsolete && self.is_expired(&batch.header()) {
             return Ok(0);
         }
-        let body = Body::of(batch, self.plan.inflate_max)?;
+        let body = self.inflater.body(batch)?;
         self.remains.clear();
         for record in body.records() {
             self.remains.push(record.map(|_| true)?);
@@ -182,7 +198,7 @@ impl Compactor {
     }
 
     fn rewrite_records(&mut self, batch: &BatchView<'_>, out: &mut Vec<u8>) -> Result<usize, CompactionError> {
-        let body = Body::of(batch, self.plan.inflate_max)?;
+        let body = self.inflater.body(batch)?;
         let (header, until) = (&body.header, self.cleaned_until());
         let is_expired = self.is_expired(header);
         let mut has_tombstone = false;
@@ -198,7 +214,8 @@ impl Compactor {
             self.remains.push(remains);
         }
         drop(is_superseded);
-        // Older records of a key behind `until` are still there. Its tombstone must outlive them by the whole retention.
+        // The pass has not read the keys from `until` on, so a tombstone there may still have older records. Its batch
+        // gets no horizon yet.
         self.write(batch, &body, has_tombstone && header.last_offset() < until, out)
     }
 

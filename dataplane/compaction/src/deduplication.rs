@@ -11,7 +11,7 @@ use crate::key_map::{KeyHash, KeyMap, MapFull, PREFIXES, SLOT_BYTES};
 use crate::marks::Marks;
 use crate::mistakes::Mistake;
 use crate::plan::KeyBudget;
-use base::Offset;
+use base::{Offset, give_way};
 use batch::{BatchHeader, RecordError, Records};
 use siphasher::sip128::SipHasher13;
 use std::ops::Range;
@@ -20,12 +20,12 @@ use std::ops::Range;
 const BUDGET_MIN: u64 = 128;
 const BUDGET_MAX: u64 = i32::MAX as u64;
 /// The same for the load factor. A search in a fuller map passes hundreds of slots.
-const LOAD_FACTOR_MIN: f64 = 0.05;
+const LOAD_FACTOR_MIN: f64 = 0.1;
 const LOAD_FACTOR_MAX: f64 = 0.95;
-/// The marks may take this part of the budget.
-const MARKS_PART_MAX: u64 = 2;
-/// The marks get this part of the budget if the log has too many records for them.
-const MARKS_PART_OF_LONG_LOG: u64 = 16;
+/// The marks may take the budget divided by this.
+const MARKS_DIVISOR: u64 = 2;
+/// The marks get the budget divided by this if the log has too many records for them.
+const MARKS_DIVISOR_OF_LONG_LOG: u64 = 16;
 /// Keys whose slots are loaded together.
 const GROUP: usize = 64;
 /// A range of prefixes is chosen so that its expected keys fill this share of the map.
@@ -73,10 +73,10 @@ impl Deduplication {
         let load_factor = budget.load_factor.clamp(LOAD_FACTOR_MIN, LOAD_FACTOR_MAX);
         let keys_in = |slots: u64| ((slots as f64 * load_factor) as u64).clamp(1, slots - 1);
         let (mut clean, mut dirty) = (budget.clean_records, budget.dirty_records.max(1));
-        let may_divide = Marks::bytes_for(clean).saturating_add(Marks::bytes_for(dirty)) <= bytes / MARKS_PART_MAX
+        let may_divide = Marks::bytes_for(clean).saturating_add(Marks::bytes_for(dirty)) <= bytes / MARKS_DIVISOR
             && u32::try_from(dirty).is_ok();
         if !may_divide {
-            (clean, dirty) = (0, dirty.min(bytes / MARKS_PART_OF_LONG_LOG * 8));
+            (clean, dirty) = (0, dirty.min(bytes / MARKS_DIVISOR_OF_LONG_LOG * 8));
         }
         let slots_max = (bytes - Marks::bytes_for(clean) - Marks::bytes_for(dirty)) / SLOT_BYTES as u64;
         // A map that is half empty is faster. It takes no more than the budget either.
@@ -119,7 +119,8 @@ impl Deduplication {
         (self.clean.next, self.dirty.next) = (0, 0);
     }
 
-    /// Empties the map for the next range of prefixes. Hashes spread evenly, so the last range tells how wide it can be.
+    /// Empties the map for the next range of prefixes. Hashes spread evenly, so the last range tells how wide it can
+    /// be.
     pub(crate) fn next_range(&mut self) {
         let Range { start, end } = self.prefixes;
         let width = ((end - start) as f64 * EXPECTED_FILL / self.map.fill()) as u64;
@@ -158,6 +159,7 @@ impl Deduplication {
     }
 
     fn insert_group(&mut self) {
+        give_way();
         self.map.prefetch(self.group.iter().map(|keyed| keyed.hash));
         for index in 0..self.group.len() {
             let keyed = self.group[index];
@@ -224,6 +226,7 @@ impl Deduplication {
     }
 
     fn look_up_group(&mut self) {
+        give_way();
         self.map.prefetch(self.group.iter().map(|keyed| keyed.hash));
         for keyed in self.group.drain(..).filter(|keyed| self.map.contains(keyed.hash)) {
             self.clean.marks.set(keyed.number);

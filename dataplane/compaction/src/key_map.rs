@@ -3,6 +3,7 @@
 //! The table stores a hash of 128 bits in place of the key, as Kafka's does. Among a billion keys, two have the same
 //! hash with a probability of 10^-21.
 
+use base::give_way;
 use siphasher::sip128::SipHasher13;
 use std::hint::black_box;
 
@@ -12,6 +13,9 @@ pub(crate) const SLOT_BYTES: usize = size_of::<u32>() + size_of::<Slot>();
 pub(crate) const PREFIXES: u64 = 1 << 32;
 /// The prefix in a free slot. No hash has it.
 const FREE: u32 = 0;
+
+/// Work on the whole map gives way to other threads after so many slots. Their prefixes fill one page of memory.
+const SLOTS_AT_ONCE: usize = 1024;
 
 /// The 96 bits of a hash behind its prefix, and then the number of a record.
 type Slot = [u32; 4];
@@ -50,7 +54,14 @@ impl KeyMap {
     /// One slot always stays free, because a search ends there.
     pub(crate) fn new(slots: usize, keys_max: usize) -> KeyMap {
         assert!((1..slots).contains(&keys_max) && u32::try_from(slots).is_ok(), "{keys_max} keys in {slots} slots");
-        KeyMap { prefixes: vec![FREE; slots], slots: vec![[0; 4]; slots], keys: 0, keys_max }
+        let mut map = KeyMap { prefixes: vec![FREE; slots], slots: vec![[0; 4]; slots], keys: 0, keys_max };
+        // The kernel provides each page at its first write. A page that is read first, as by `prefetch`, faults twice.
+        map.clear();
+        for slots in map.slots.chunks_mut(SLOTS_AT_ONCE / 4) {
+            black_box(slots)[0] = [0; 4];
+            give_way();
+        }
+        map
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -110,6 +121,9 @@ impl KeyMap {
         // No search passes a free slot. So a key that is inserted again lands among the slots that were visited.
         let free = self.prefixes.iter().position(|prefix| *prefix == FREE).expect("one slot stays free");
         for at in (free..self.slots.len()).chain(0..free) {
+            if at % SLOTS_AT_ONCE == 0 {
+                give_way();
+            }
             let prefix = std::mem::replace(&mut self.prefixes[at], FREE);
             if prefix == FREE {
                 continue;
@@ -123,7 +137,10 @@ impl KeyMap {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.prefixes.fill(FREE);
+        for prefixes in self.prefixes.chunks_mut(SLOTS_AT_ONCE) {
+            black_box(prefixes).fill(FREE);
+            give_way();
+        }
         self.keys = 0;
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn log_pass(view: &View, partition: PartitionId, result: &Result<Pass
                 bytes_after = report.bytes_after,
                 records_before = report.records_before,
                 records_after = report.records_after,
-                hash_prefixes = report.prefixes,
+                hash_ranges = report.prefixes,
                 map_bytes = report.map_bytes,
                 took_ms = report.took.as_millis() as u64,
                 "cleaned a compacted log"

@@ -92,10 +92,13 @@ impl HelperThreads {
             stopping: AtomicBool::new(false),
         });
         let mut started = HelperThreads { shared: shared.clone(), threads: Vec::new() };
-        for (index, (_, nice, name)) in helpers.into_iter().enumerate() {
+        for (index, (classes, nice, name)) in helpers.into_iter().enumerate() {
             let (shared, cpus) = (shared.clone(), options.cpus.clone());
             let thread = thread::Builder::new().name(name).spawn(move || {
                 place_current_thread(nice, &cpus);
+                if classes == BACKGROUND {
+                    base::give_way_on_this_thread();
+                }
                 shared.help(index);
             })?;
             started.threads.push(thread);

@@ -42,7 +42,7 @@ impl CleanerSettings {
             enabled: broker.value("log.cleaner.enable").and_then(Value::as_boolean).expect(HAS_DEFAULT),
             backoff: backoff.clamp(BACKOFF_MIN, BACKOFF_MAX),
             threads: threads as usize,
-            map_bytes: (integer("log.cleaner.dedupe.buffer.size") / threads).clamp(0, MAP_BYTES_MAX) as usize,
+            map_bytes: (integer("log.cleaner.dedupe.buffer.size") / threads).clamp(1, MAP_BYTES_MAX) as usize,
             load_factor: if load_factor < LOAD_FACTOR_MAX { load_factor.max(LOAD_FACTOR_MIN) } else { LOAD_FACTOR_MAX },
             // Kafka never pauses for a negative rate or for NaN, and pauses for ever for a rate of 0.
             bytes_per_second: (0.0..u64::MAX as f64).contains(&rate).then(|| (rate as u64).max(1)),

@@ -23,7 +23,6 @@ pub struct Acknowledgements {
     flushes: bool,
     /// The shortest `flush.ms` of a partition, or the store's own interval.
     flush_interval: Duration,
-    is_flushing: bool,
     last_flush: Monotonic,
     /// An append waits for a flush.
     is_flush_wanted: bool,
@@ -76,7 +75,6 @@ impl Acknowledgements {
 
     /// A periodic flush up to this commit is complete. Carries out the effects that waited for it.
     pub fn on_flush(&mut self, sequence: u64, resources: &mut Resources) {
-        self.is_flushing = false;
         resources.page_cache.on_flushed(&mut resources.requests);
         while let Some(effect) = self.release(sequence) {
             carry_out(effect, resources);
@@ -99,7 +97,7 @@ impl Acknowledgements {
             return;
         }
         let Resources { journal, requests, page_cache, backpressure, .. } = resources;
-        (self.is_flushing, self.is_flush_wanted, self.last_flush) = (true, false, now.monotonic);
+        (self.is_flush_wanted, self.last_flush) = (false, now.monotonic);
         requests.flush(now, Class::Background, Purpose::PeriodicFlush { sequence: journal.commits().durable() });
         page_cache.on_flush_begun();
         backpressure.on_freed();
@@ -107,7 +105,7 @@ impl Acknowledgements {
 
     /// When the next flush is due.
     pub fn next_deadline(&self, resources: &Resources) -> Option<Monotonic> {
-        if !self.flushes || self.is_flushing {
+        if !self.flushes || resources.page_cache.is_flushing() {
             return None;
         }
         if resources.page_cache.is_full() {

@@ -186,8 +186,8 @@ pub struct IndexRead {
     pub(crate) entries: u32,
 }
 
-/// A position in bytes, counted from the first byte that was ever appended to the log. The bytes that the cleaner writes
-/// count from `CLEANED_POSITIONS` on.
+/// A position in bytes, counted from the first byte that was ever appended to the log. The bytes that the cleaner
+/// writes count from `CLEANED_POSITIONS` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogPosition(pub u64);
 

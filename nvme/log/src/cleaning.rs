@@ -66,6 +66,9 @@ pub struct PassReport {
     pub took: Duration,
 }
 
+const REMOVE_SEGMENT: &str = "copy the topic without this batch, or add `delete` to cleanup.policy and let retention or \
+                              kafka-delete-records.sh remove its segment and all older ones";
+
 /// Why a pass has left the log as it was. After each error but `Interrupted`, the log counts as uncleanable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PassError {
@@ -82,11 +85,9 @@ pub enum PassError {
         error.map_or("wrong checksum".to_owned(), |error| error.to_string())
     )]
     Unreadable { from: Offset, error: Option<DeviceError> },
-    #[error("the batch at offset {offset} is invalid: {error}; delete it with kafka-delete-records.sh")]
+    #[error("the batch at offset {offset} is invalid: {error}; {REMOVE_SEGMENT}")]
     InvalidBatch { offset: Offset, error: CompactionError },
-    #[error(
-        "the batch at offset {offset} would grow to more than {limit} bytes; delete it with kafka-delete-records.sh"
-    )]
+    #[error("the batch at offset {offset} would grow to more than {limit} bytes; {REMOVE_SEGMENT}")]
     BatchTooLarge { offset: Offset, limit: u64 },
     #[error("the list of its {segments} segments does not fit into the journal; raise segment.bytes")]
     TooManySegments { segments: usize },

@@ -40,14 +40,17 @@ pub fn locate(
         Ok((parts, position)) => {
             resources.memory.note_use();
             give_leases(parts.iter(), leases_expire, resources);
-            let ((part, from), len) = (position.split(), parts.iter().map(Part::len).sum::<usize>());
-            if let Some(log) =
-                resources.partitions.get_mut(slot).and_then(|partition| partition.parts_mut().part_mut(part))
-            {
-                log.extents_at_mut(from..from + len as u64).for_each(|extent| extent.note_located(leases_expire));
-            }
+            note_located(slot, (position, parts.iter().map(Part::len).sum()), leases_expire, resources);
             Located::Found(parts, position)
         }
+    }
+}
+
+/// A reader may ask for these bytes by their position until then, also after a pass of the cleaner has replaced them.
+fn note_located(slot: LogSlot, (from, len): (LogPosition, usize), until: Monotonic, resources: &mut Resources) {
+    let (part, from) = from.split();
+    if let Some(log) = resources.partitions.get_mut(slot).and_then(|partition| partition.parts_mut().part_mut(part)) {
+        log.extents_at_mut(from..from + len as u64).for_each(|extent| extent.note_located(until));
     }
 }
 
@@ -79,6 +82,7 @@ pub fn relocate(
     expire: Monotonic,
     resources: &mut Resources,
 ) -> Relocated {
+    note_located(slot, (from, len), expire, resources);
     let (part, from) = from.split();
     let Some(log) = SearchedLog::new(slot, resources).and_then(|log| log.part(part)) else { return Relocated::Gone };
     let found = log.find_bytes(from..from + len as u64, &resources.replaced);

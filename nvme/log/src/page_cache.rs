@@ -31,6 +31,7 @@ pub struct PageCache {
     flushing: u64,
     /// Bytes that were flushed since the last eviction began.
     flushed: u64,
+    is_flushing: bool,
     is_evicting: bool,
 }
 
@@ -55,12 +56,18 @@ impl PageCache {
     }
 
     pub fn on_flush_begun(&mut self) {
-        self.flushing = std::mem::take(&mut self.written);
+        (self.flushing, self.is_flushing) = (std::mem::take(&mut self.written), true);
+    }
+
+    /// Returns whether the store's periodic flush is in flight.
+    pub fn is_flushing(&self) -> bool {
+        self.is_flushing
     }
 
     /// Evicts flushed data if there is enough of it. Reads bypass the page cache, so the data would only take memory
     /// from other programs. Later writes are also faster when they reuse the freed pages.
     pub fn on_flushed(&mut self, requests: &mut DeviceRequests) {
+        self.is_flushing = false;
         self.flushed += std::mem::take(&mut self.flushing);
         if self.flushed >= EVICT_AFTER_BYTES && !self.is_evicting {
             (self.flushed, self.is_evicting) = (0, true);

@@ -1,7 +1,7 @@
 //! Extents that a pass of the cleaner has replaced, while responses that began before may still need them.
 //!
-//! A response names some of its bytes by their position in the log, and holds no lease on them. So a replaced extent can
-//! be found by position until the lease time has passed since a reader last located bytes in it. Its blocks stay in
+//! A response names some of its bytes by their position in the log, and holds no lease on them. So a replaced extent
+//! can be found by position until the lease time has passed since a reader last located bytes in it. Its blocks stay in
 //! quarantine for as long (nvme/README.md rule 7).
 
 use crate::api::{LogPart, LogSlot};

@@ -45,14 +45,14 @@ impl Retention {
         self.due = self.due.min(now.monotonic + DELAY_WHEN_FULL);
     }
 
-    /// Looks at some partitions when a round is due. Returns whether a round has begun. `cleaned` is the partition that
+    /// Looks at some partitions when a round is due. Returns whether a round has begun. `in_pass` is the partition that
     /// the cleaner works on. It waits for the end of the pass as in Kafka, unless the namespace is full.
     pub fn poll(
         &mut self,
         now: Now,
         resources: &mut Resources,
         truncations: &Truncations,
-        cleaned: Option<LogSlot>,
+        in_pass: Option<LogSlot>,
     ) -> bool {
         if now.monotonic < self.due {
             return false;
@@ -63,7 +63,7 @@ impl Retention {
         }
         let wall = self.clock.look(now);
         for slot in self.queue.drain(self.queue.len().saturating_sub(BATCH)..) {
-            if cleaned == Some(slot) && !resources.shards.is_full() {
+            if in_pass == Some(slot) && !resources.shards.is_full() {
                 self.postponed = Some(slot);
             } else {
                 delete_old(slot, wall, resources, truncations);

@@ -454,9 +454,9 @@ impl Store {
     }
 
     /// Begins a pass over what `Partition::cleanable` allows now. `LogEvent::Cleaned` follows. Returns false if a pass
-    /// is under way, the store stops, or the log has nothing to clean.
+    /// is under way, the store stops, or the log has nothing to clean or is being truncated.
     pub fn clean(&mut self, now: Now, slot: LogSlot, options: PassOptions) -> bool {
-        self.cleaner.begin(now, slot, options, &self.resources)
+        !self.truncations.is_running(slot) && self.cleaner.begin(now, slot, options, &self.resources)
     }
 
     /// Changes `PassOptions::bytes_per_second` of the pass under way.

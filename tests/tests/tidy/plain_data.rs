@@ -7,7 +7,6 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
         &[
             "Appended",
             "BatchRun",
-            "Chunk",
             "CleanableRange",
             "CleanedBatches",
             "ClosedCommit",
@@ -29,6 +28,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "PassReport",
             "PassStart",
             "PendingRecord",
+            "ReadChunk",
             "RecoveryReport",
             "Rewritten",
             "SavedView",

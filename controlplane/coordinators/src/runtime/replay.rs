@@ -35,7 +35,8 @@ pub(super) fn replay_slice<M: StateMachine>(machine: &mut M, position: Offset, s
 struct PlainRecords<'a> {
     /// The offset and the value of the newest record of each key.
     newest: HashMap<&'a [u8], (Offset, &'a [u8])>,
-    /// All tombstones count, because they also affect open transactions.
+    /// Tombstones are not dropped here. One may also delete what an open transaction has written, which a later plain
+    /// record does not replace.
     tombstones: Vec<(Offset, &'a [u8])>,
 }
 

@@ -6,7 +6,7 @@ use crate::api::AppendError;
 use crate::cleaning::PassError;
 use crate::commit_effects::FreedExtent;
 use crate::device_requests::Purpose;
-use crate::partition::extent::Extent;
+use crate::partition::extent::{Extent, STRETCH_TARGET};
 use crate::read_scheduler::LEFT_TO_APPENDS;
 use crate::resources::Resources;
 use arena::Buffer;
@@ -20,6 +20,9 @@ use nvme_plan::Class;
 use std::collections::VecDeque;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
+/// Most index entries of an extent, twice as many as the largest one usually has. A job of which little remains makes a
+/// short stretch, and the loop has to encode the whole index in one turn.
+const ENTRIES_MAX: usize = 2 * (ExtentOrder::LARGEST.bytes() / STRETCH_TARGET) as usize;
 
 /// The result of an attempt to write on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +55,8 @@ pub struct Output {
     buffer: Option<(Buffer, usize)>,
     /// No more batches will come.
     is_closed: bool,
+    /// The shard had no space for the next extent.
+    was_refused: bool,
     in_flight: usize,
 }
 
@@ -71,6 +76,7 @@ impl Output {
             indexed: (0, 0),
             buffer: None,
             is_closed: false,
+            was_refused: false,
             in_flight: 0,
         }
     }
@@ -183,8 +189,11 @@ impl Output {
         let address = match resources.shards.allocate_data(now, self.shard, wanted, least) {
             Ok(address) => address,
             Err(AppendError::Pressure) => return Ok(false),
+            // The refusal may be an old one. The shard has just asked again.
+            Err(_) if !std::mem::replace(&mut self.was_refused, true) => return Ok(false),
             Err(_) => return Err(PassError::NoSpace),
         };
+        self.was_refused = false;
         self.extents.push(ExtentState {
             address,
             tenancy: resources.shards.take_tenancy(self.shard),
@@ -276,6 +285,8 @@ impl Output {
 
 /// Returns whether the run fits, together with the index blocks that the extent will then need.
 fn fits(extent: &ExtentState, run: &BatchRun) -> bool {
-    let blocks = (extent.len + run.len as u64).div_ceil(BLOCK) + index_blocks(extent.entries.len() + run.sums.len());
-    blocks <= extent.address.order.blocks() && u32::try_from(run.offsets.end.0 - extent.base_offset.0).is_ok()
+    let entries = extent.entries.len() + run.sums.len();
+    entries <= ENTRIES_MAX
+        && (extent.len + run.len as u64).div_ceil(BLOCK) + index_blocks(entries) <= extent.address.order.blocks()
+        && u32::try_from(run.offsets.end.0 - extent.base_offset.0).is_ok()
 }

@@ -1,7 +1,7 @@
 //! One pass over a log: the scans that its worker asks for, the flush of the new extents, and the swap.
 
 use super::output::{Output, WriteStep};
-use super::pacer::{Pacer, Pause};
+use super::pacer::{JournalLoad, Pacer, Pause};
 use super::source::{ReadStep, Source};
 use super::swap::Replacement;
 use super::worker::{Afterwards, Rewritten, Worker};
@@ -25,6 +25,9 @@ const JOB_MIN: usize = 256 << 10;
 const WAITING_MAX: usize = 1 << 20;
 /// A turn begins no further request after so many bytes (dataplane/README.md rule 1).
 const BYTES_A_TURN: usize = 256 << 10;
+/// The map leaves the budget divided by this to the bytes on their way, but no more than they take.
+const BUFFERS_DIVISOR: usize = 16;
+const BUFFERS_MAX: usize = 8 * WAITING_MAX;
 /// Time until the next attempt of a step that found no memory, no slab, or no room in the journal.
 const RETRY: Duration = Duration::from_millis(1);
 
@@ -67,8 +70,9 @@ pub struct Pass {
     is_scan_handed_over: bool,
     output: Output,
     pacer: Pacer,
-    /// Known from the start of the rewrite on, and from its end on.
+    /// Set when the rewrite begins.
     replacement: Option<Replacement>,
+    /// Set when the rewrite ends.
     rewritten: Option<Rewritten>,
     /// The first error. The pass ends when its requests and its worker have.
     error: Option<PassError>,
@@ -156,8 +160,8 @@ impl Pass {
         self.wake_at(Monotonic::ZERO);
     }
 
-    /// Does a turn's share of the work. Returns the result when the pass has ended. `must_end`: the pass is to leave the
-    /// log as it is, if it still can.
+    /// Does a turn's share of the work. Returns the result when the pass has ended. `must_end`: the pass is to leave
+    /// the log as it is, if it still can.
     pub fn poll(
         &mut self,
         now: Now,
@@ -276,10 +280,14 @@ impl Pass {
         resources: &mut Resources,
         reads: &mut ReadScheduler,
     ) -> Result<(), PassError> {
+        let commits = resources.journal.commits();
+        // A write to the page cache waits for a read in flight, and that read may wait for a flush.
+        let is_writing = commits.any_in_flight() || resources.page_cache.is_flushing();
+        let journal = if is_writing { JournalLoad::Writing } else { JournalLoad::IdleSince(commits.last_activity()) };
         let mut bytes = 0;
         while bytes < BYTES_A_TURN {
             let in_flight = self.source.in_flight() + self.output.in_flight();
-            let len = match self.pacer.allowance(now.monotonic, resources.journal.commits(), in_flight) {
+            let len = match self.pacer.allowance(now.monotonic, journal, in_flight) {
                 Ok(len) => len,
                 Err(Pause::ForCompletion) => return Ok(()),
                 Err(Pause::Until(at)) => {
@@ -373,7 +381,7 @@ fn plan(partition: &Partition, dirty: Range<Offset>, start: &PassStart) -> Optio
             .collect(),
         inflate_max: start.options.inflate_max,
         keys: KeyBudget {
-            bytes: start.options.map_bytes,
+            bytes: start.options.map_bytes - (start.options.map_bytes / BUFFERS_DIVISOR).min(BUFFERS_MAX),
             load_factor: start.options.load_factor,
             clean_records: records_max(partition.parts().first_kept()..dirty.start),
             dirty_records: records_max(dirty.clone()),

@@ -1,7 +1,7 @@
 //! Reads the segments of one scan from the first byte to the last: from memory what is there, and the rest from the
 //! device. It reads several stretches at once, and past the cache for consumers.
 
-use super::worker::{Chunk, StretchCheck};
+use super::worker::{ReadChunk, StretchCheck};
 use crate::api::{LogPart, LogSlot, ReadError, ReadPlan};
 use crate::cleaning::PassError;
 use crate::device_requests::Purpose;
@@ -12,7 +12,7 @@ use crate::read_cache::ReadCache;
 use crate::read_scheduler::{LEFT_TO_APPENDS, ReadScheduler, Reader};
 use crate::resources::Resources;
 use arena::{BufferRef, Parcel};
-use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset};
+use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset, Tenancy};
 use nvme_plan::{Class, Completion, DeviceError, Operation};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -34,13 +34,16 @@ pub struct Source {
     /// The positions that were not asked for yet.
     unread: VecDeque<(LogPart, Range<u64>)>,
     /// The chunks that the worker has not got, in order. The bytes are `None` while the device reads them.
-    chunks: VecDeque<(Option<Parcel>, Chunk)>,
+    chunks: VecDeque<(Option<Parcel>, ReadChunk)>,
     /// Number of the first of `chunks`.
     first_number: u64,
     /// Reads of chunks that the device has not answered.
     in_flight: usize,
     /// The index of the extent with this base offset is being read.
     awaited_index: Option<Offset>,
+    /// The extent whose index the pass has brought into the cache. The pass takes it out again before it reads the next
+    /// one, so that it does not displace the indexes of consumers.
+    own_index: Option<Tenancy>,
     /// The last read found no memory.
     lacks_memory: bool,
 }
@@ -48,7 +51,16 @@ pub struct Source {
 impl Source {
     pub fn new(slot: LogSlot) -> Source {
         let (unread, chunks) = (VecDeque::new(), VecDeque::new());
-        Source { slot, unread, chunks, first_number: 0, in_flight: 0, awaited_index: None, lacks_memory: false }
+        Source {
+            slot,
+            unread,
+            chunks,
+            first_number: 0,
+            in_flight: 0,
+            awaited_index: None,
+            own_index: None,
+            lacks_memory: false,
+        }
     }
 
     /// Begins a scan of the segments that have some of these offsets.
@@ -95,7 +107,7 @@ impl Source {
         ready.map(|(_, chunk)| chunk.wanted.len()).sum::<usize>() >= if self.lacks_memory { 1 } else { wanted }
     }
 
-    pub fn take_ready(&mut self) -> Option<(Parcel, Chunk)> {
+    pub fn take_ready(&mut self) -> Option<(Parcel, ReadChunk)> {
         let (bytes, chunk) = self.chunks.pop_front_if(|(bytes, _)| bytes.is_some())?;
         self.first_number += 1;
         Some((bytes?, chunk))
@@ -125,13 +137,17 @@ impl Source {
         let (bytes, chunk, read) = match from_memory(log, positions.start..end.min(positions.start + len_max as u64)) {
             Some(bytes) => {
                 let (len, from) = (bytes.len(), extent.state().base_offset);
-                (Some(bytes), Chunk { wanted: 0..len, from, seed: 0, checks: Vec::new() }, len)
+                (Some(bytes), ReadChunk { wanted: 0..len, from, seed: 0, checks: Vec::new() }, len)
             }
             None => {
                 let (blocks, chunk) = match on_device(self.slot, extent, positions.start..end, len_max, read_cache) {
                     Ok(found) => found,
                     Err(index) => {
                         self.awaited_index = Some(extent.state().base_offset);
+                        self.own_index
+                            .replace(index.tenancy())
+                            .into_iter()
+                            .for_each(|old| read_cache.remove_index(old));
                         reads.request(index, Reader::Cleaner);
                         return ReadStep::Began(index.range().bytes() as usize);
                     }
@@ -211,7 +227,7 @@ fn on_device(
     positions: Range<u64>,
     len_max: usize,
     cache: &ReadCache,
-) -> Result<(BlockRange, Chunk), ReadPlan> {
+) -> Result<(BlockRange, ReadChunk), ReadPlan> {
     let entries = extent.entries(cache).ok_or_else(|| extent.index_read(slot))?;
     let wanted = positions.start - extent.position()..positions.end - extent.position();
     let index = entries.partition_point(|entry| entry.end() <= wanted.start);
@@ -229,6 +245,6 @@ fn on_device(
         end = entry.end();
     }
     let wanted = (wanted.start - start) as usize..(wanted.end.min(end) - start) as usize;
-    let chunk = Chunk { wanted, from: extent.offset_at(first.offset), seed: extent.seed(), checks };
+    let chunk = ReadChunk { wanted, from: extent.offset_at(first.offset), seed: extent.seed(), checks };
     Ok((extent.state().address.range(start, end.next_multiple_of(BLOCK)), chunk))
 }

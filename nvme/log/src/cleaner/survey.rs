@@ -43,8 +43,8 @@ impl Surveyor {
         self.running.is_some()
     }
 
-    /// Looks at some logs, and returns the result after the last one. A pass over `cleaned` is under way.
-    pub fn poll(&mut self, now: Now, partitions: &PartitionTable, cleaned: Option<LogSlot>) -> Option<LogSurvey> {
+    /// Looks at some logs, and returns the result after the last one. A pass over `in_pass` is under way.
+    pub fn poll(&mut self, now: Now, partitions: &PartitionTable, in_pass: Option<LogSlot>) -> Option<LogSurvey> {
         let Progress { next, mut found } = self.running.take()?;
         let mut steps = 0;
         for (slot, partition) in partitions.iter_from(next) {
@@ -54,8 +54,8 @@ impl Surveyor {
             }
             steps += 1;
             if partition.config().compaction.is_some() {
-                steps += partition.segments().size_hint().0;
-                self.look_at(now, (slot, partition), cleaned == Some(slot), &mut found);
+                steps += partition.parts().segment_count();
+                self.look_at(now, (slot, partition), in_pass == Some(slot), &mut found);
             }
         }
         let is_compacted = |partition: &Partition| partition.config().compaction.is_some();
@@ -63,7 +63,7 @@ impl Surveyor {
         Some(found)
     }
 
-    fn look_at(&mut self, now: Now, (slot, partition): (LogSlot, &Partition), is_cleaned: bool, found: &mut LogSurvey) {
+    fn look_at(&mut self, now: Now, (slot, partition): (LogSlot, &Partition), is_in_pass: bool, found: &mut LogSurvey) {
         let (Some(range), Some(config)) = (partition.cleanable(now.wall), &partition.config().compaction) else {
             return;
         };
@@ -75,10 +75,10 @@ impl Surveyor {
         if retry.is_some() {
             found.uncleanable_partitions += 1;
             found.uncleanable_bytes += range.dirty_bytes;
-        } else if !is_cleaned {
+        } else {
             found.max_dirty_ratio = found.max_dirty_ratio.max(ratio);
         }
-        let is_due = range.is_due(config) && !is_cleaned && retry.is_none_or(|retry| retry.at <= now.monotonic);
+        let is_due = range.is_due(config) && !is_in_pass && retry.is_none_or(|retry| retry.at <= now.monotonic);
         if is_due && found.dirtiest.is_none_or(|(_, highest)| ratio > highest) {
             found.dirtiest = Some((partition.id(), ratio));
         }

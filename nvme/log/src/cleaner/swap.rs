@@ -27,8 +27,9 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Takes the segments up to the end of the dirty offsets, and all cleaned ones. Also returns the new segments, still
-    /// empty. As in Kafka, old segments are merged while they fit into `segment.bytes` with all that they have now.
+    /// Takes the segments up to the end of the dirty offsets, and all cleaned ones. Also returns the new segments,
+    /// still empty. As in Kafka, old segments are merged while they fit into `segment.bytes` with all that they have
+    /// now.
     pub fn new(partition: &Partition, dirty: Range<Offset>) -> (Replacement, Vec<Segment>) {
         let until = dirty.end.max(partition.parts().appended_from());
         let (mut merged, mut merged_bytes, mut all_bytes) = (Vec::<Segment>::new(), 0, 0);
@@ -78,29 +79,24 @@ impl Replacement {
         (output, rewritten): (&Output, &Rewritten),
         resources: &mut Resources,
     ) -> Result<bool, PassError> {
-        let cleaned = self.record(output, rewritten);
-        let segments = cleaned.log.segments.len();
-        let record = JournalChange::Cleaned(cleaned);
-        if record.encoded_len() > resources.journal.record_max() {
-            return Err(PassError::TooManySegments { segments });
-        }
         let partition = resources.partitions.get_mut(slot).expect("the log is unchanged");
-        let is_wanted = |(_, extent): &(LogPart, &Extent)| extent.located_until() > now;
+        let is_wanted = |(_, extent): &(LogPart, &Extent)| extent.located_until() > now && extent.state().len > 0;
         if self.extents(partition).filter(is_wanted).any(|(_, extent)| !extent.is_complete()) {
             // The swap drops the bytes in memory, so readers under way have to find them on the device.
             resources.copy_outs.push(slot);
             return Ok(false);
         }
+        let record = JournalChange::Cleaned(self.record(output, rewritten));
+        if record.encoded_len() > resources.journal.record_max() {
+            return Err(PassError::TooManySegments { segments: rewritten.segments.len() });
+        }
         let wanted: Vec<_> =
             self.extents(partition).filter(is_wanted).map(|(part, extent)| (part, extent.clone())).collect();
-        for part in LogPart::BOTH {
-            let end = if part == LogPart::Appended { self.end.1 } else { u64::MAX };
-            for extent in partition.parts_mut().part_mut(part).into_iter().flat_map(|log| log.extents_at_mut(0..end)) {
-                let until = extent.located_until();
-                if until > now && extent.state().sealed && extent.end() <= end {
-                    extent.leases_mut().hold(until);
-                }
-            }
+        // A reader that knows only a position has no lease. The hold keeps its extent in quarantine.
+        for (part, copy) in &wanted {
+            let log = partition.parts_mut().part_mut(*part).expect("the extent is from this part");
+            log.extents_at_mut(copy.position()..copy.end())
+                .for_each(|extent| extent.leases_mut().hold(copy.located_until()));
         }
         match change(resources, slot, record) {
             Ok(()) => wanted.into_iter().for_each(|(part, extent)| resources.replaced.add(slot, part, extent)),

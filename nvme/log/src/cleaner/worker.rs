@@ -6,20 +6,19 @@ use crate::partition::extent::{STRETCH_MAX, STRETCH_TARGET};
 use crate::partition::segments::note_in_segment;
 use crate::sum::Sum;
 use arena::Parcel;
-use base::{Offset, WallMillis, Work};
-use batch::{BATCH_HEADER_SIZE, BatchError, BatchHeader, BatchView, Codec, NO_TIMESTAMP};
+use base::{Offset, WallMillis, Work, give_way};
+use batch::{BATCH_HEADER_SIZE, BatchError, BatchHeader, BatchView, NO_TIMESTAMP};
 use compaction::{CompactionCounts, CompactionPlan, Compactor, Scan};
 use nvme_format::blob::Segment;
 use nvme_format::crc;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// A job ends after so many compressed batches. Each may inflate to `PassOptions::inflate_max`, and a node that stops
-/// waits for the job.
-const COMPRESSED_A_JOB: u32 = 16;
+/// A job ends after so many uncompressed bytes. Its input may inflate to gigabytes, and a node that stops waits for it.
+const BYTES_A_JOB: u64 = 8 << 20;
 
 /// What the bytes of one read contain.
-pub struct Chunk {
+pub struct ReadChunk {
     /// The bytes that continue the scan. They may begin and end within a batch.
     pub wanted: Range<usize>,
     /// About the offset at which they begin, for error messages.
@@ -79,13 +78,14 @@ pub enum Afterwards {
 
 pub struct Worker {
     state: State,
-    input: VecDeque<(Parcel, Chunk)>,
+    input: VecDeque<(Parcel, ReadChunk)>,
     afterwards: Afterwards,
     /// The beginning of a batch whose rest is in the next chunk.
     partial: Vec<u8>,
     /// The offset behind the last batch of this scan.
     next: Offset,
-    compressed_left: u32,
+    /// The job ends when `Compactor::bytes_seen` reaches this.
+    job_end: u64,
     output: OutputIndex,
     result: Result<Option<Rewritten>, PassError>,
 }
@@ -99,7 +99,7 @@ impl Worker {
             afterwards: Afterwards::Continue,
             partial: Vec::new(),
             next: Offset::ZERO,
-            compressed_left: 0,
+            job_end: 0,
             output: OutputIndex { batch_max, ..OutputIndex::default() },
             result: Ok(None),
         }
@@ -121,7 +121,7 @@ impl Worker {
         !self.input.is_empty()
     }
 
-    pub fn add_input(&mut self, chunks: impl Iterator<Item = (Parcel, Chunk)>, afterwards: Afterwards) {
+    pub fn add_input(&mut self, chunks: impl Iterator<Item = (Parcel, ReadChunk)>, afterwards: Afterwards) {
         self.input.extend(chunks);
         self.afterwards = afterwards;
     }
@@ -131,7 +131,7 @@ impl Worker {
         self.output.segments = segments;
     }
 
-    /// Takes the batches that the last job has left over.
+    /// Takes the output of the last job.
     pub fn take_batches(&mut self) -> CleanedBatches {
         std::mem::take(&mut self.output.batches)
     }
@@ -151,8 +151,8 @@ impl Worker {
         if compactor.scan() == Scan::Rewrite {
             self.output.batches.bytes.reserve(self.input.iter().map(|(_, chunk)| chunk.wanted.len()).sum());
         }
-        self.compressed_left = COMPRESSED_A_JOB;
-        while self.compressed_left > 0
+        self.job_end = compactor.bytes_seen() + BYTES_A_JOB;
+        while compactor.bytes_seen() < self.job_end
             && let Some((bytes, mut chunk)) = self.input.pop_front()
         {
             check(&bytes, &mut chunk)?;
@@ -177,10 +177,11 @@ impl Worker {
         Ok(None)
     }
 
-    /// Hands the batches in these bytes to the compactor, until the job has done enough. Returns the bytes that it took.
+    /// Hands the batches in these bytes to the compactor, until the job has done enough. Returns the bytes that it
+    /// took.
     fn add_bytes(&mut self, bytes: &[u8], compactor: &mut Compactor) -> Result<usize, PassError> {
         let mut rest = bytes;
-        while !rest.is_empty() && self.compressed_left > 0 {
+        while !rest.is_empty() && compactor.bytes_seen() < self.job_end {
             if self.partial.is_empty()
                 && let Ok((batch, after)) = BatchView::parse(rest)
             {
@@ -211,8 +212,8 @@ impl Worker {
 
     fn add_batch(&mut self, batch: &BatchView<'_>, compactor: &mut Compactor) -> Result<(), PassError> {
         let (offset, at) = (batch.base_offset(), self.output.batches.bytes.len());
+        give_way();
         self.next = batch.next_offset();
-        self.compressed_left -= u32::from(batch.codec() != Ok(Codec::None));
         let added = compactor.add(batch, &mut self.output.batches.bytes);
         added.map_err(|error| PassError::InvalidBatch { offset, error })?;
         match BatchView::parse(&self.output.batches.bytes[at..]).map(|(remaining, _)| remaining.header()) {
@@ -232,7 +233,7 @@ impl Work for Worker {
 }
 
 /// Compares the stretches of a chunk with their CRCs, once.
-fn check(bytes: &[u8], chunk: &mut Chunk) -> Result<(), PassError> {
+fn check(bytes: &[u8], chunk: &mut ReadChunk) -> Result<(), PassError> {
     let seed = chunk.seed;
     match chunk.checks.drain(..).find(|stretch| crc::append_bytes(seed, &bytes[stretch.bytes.clone()]) != stretch.crc) {
         Some(damaged) => Err(PassError::Unreadable { from: damaged.base, error: None }),

@@ -8,8 +8,8 @@ use base::{Offset, PartitionId, Position};
 use nvme_format::blob::{CleanedLog, Segment};
 use std::collections::VecDeque;
 
-/// A partition keeps this part when it has become empty. Its end position tells the next pass where to go on, so that no
-/// reader finds other bytes at a position that it knows.
+/// A partition keeps this part when it has become empty. Its end position tells the next pass where to go on, so that
+/// no reader finds other bytes at a position that it knows.
 #[derive(Debug)]
 pub struct CleanedPart {
     segments: VecDeque<Segment>,

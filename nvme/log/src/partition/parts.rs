@@ -40,6 +40,10 @@ impl LogParts {
         self.cleaned.iter().flat_map(|cleaned| cleaned.segments()).chain(self.segments.with_sizes(self.bytes.end()))
     }
 
+    pub fn segment_count(&self) -> usize {
+        self.cleaned().map_or(0, |cleaned| cleaned.segments().size_hint().0) + self.segments.iter().size_hint().0
+    }
+
     /// The first offset whose bytes are still there. It may lie below the log start.
     pub fn first_kept(&self) -> Offset {
         self.cleaned.as_ref().and_then(|cleaned| cleaned.first_base()).unwrap_or(self.appended_from())
@@ -110,7 +114,7 @@ impl LogParts {
         freed
     }
 
-    /// Makes the cleaned part the appended one, which has no records.
+    /// Moves the cleaned part into the appended part. The appended part must be empty.
     pub fn rejoin(&mut self) -> Vec<FreedExtent> {
         let end = self.appended_from();
         let Some(cleaned) = &mut self.cleaned else { return Vec::new() };

@@ -95,8 +95,8 @@ pub fn finish_pass(node: &mut Node) -> Result<PassReport, PassError> {
     ended.expect("the pass ends")
 }
 
-/// Reads a log from an offset on, also below the log start, with at most `max` bytes in a fetch. The log must not change
-/// meanwhile.
+/// Reads a log from an offset on, also below the log start, with at most `max` bytes in a fetch. The log must not
+/// change meanwhile.
 pub fn read_log(
     node: &mut Node,
     (core, slot): (usize, LogSlot),

@@ -128,7 +128,8 @@ fn records(log: &[BatchView<'_>]) -> Option<BTreeMap<Offset, (Record, bool)>> {
     Some(all)
 }
 
-/// Exactly those records are gone that have no key, are expired tombstones, or have a newer record among the dirty ones.
+/// Exactly those records are gone that have no key, are expired tombstones, or have a newer record among the dirty
+/// ones.
 fn compare(
     before: &BTreeMap<Offset, (Record, bool)>,
     after: &BTreeMap<Offset, (Record, bool)>,
