@@ -7,7 +7,11 @@ use crate::region::{RegionMap, SUPERBLOCK_COPIES};
 use base::{BLOCK_SIZE, Block, NodeId, Uuid};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXSB");
-const VERSION: u32 = 1;
+/// The version of the whole media format. Each opening writes it, so that an older executable refuses the namespace: it
+/// would take newer records and blobs for damage. Version 2 has compacted logs.
+const VERSION: u32 = 2;
+/// The oldest version that this code can read.
+const VERSION_MIN: u32 = 1;
 /// Longest cluster id in bytes. Kafka's tools make ids of 22 characters.
 pub const CLUSTER_ID_MAX: usize = 64;
 /// Limit for the size of a namespace in blocks. With it, sizes in bytes never overflow.
@@ -75,12 +79,13 @@ impl Superblock {
     /// valid.
     pub fn encode(&self, copy: usize) -> Vec<u8> {
         assert!(copy < SUPERBLOCK_COPIES && self.cluster.len() <= CLUSTER_ID_MAX);
-        crc::encode_block(Superblock::head(copy), self)
+        crc::encode_block(Superblock::head(VERSION, copy), self)
     }
 
     pub(crate) fn decode(block: &[u8], copy: usize) -> Result<Superblock, Malformed> {
         let mut reader = crc::open_block(block)?;
-        if reader.read::<((u64, u32), (u32, u32))>()? != Superblock::head(copy) {
+        let head: ((u64, u32), (u32, u32)) = reader.read()?;
+        if !(VERSION_MIN..=VERSION).any(|version| head == Superblock::head(version, copy)) {
             return Err(Malformed);
         }
         let superblock = reader.read()?;
@@ -89,8 +94,8 @@ impl Superblock {
     }
 
     /// Returns what each copy begins with.
-    fn head(copy: usize) -> ((u64, u32), (u32, u32)) {
-        ((MAGIC, VERSION), (copy as u32, BLOCK_SIZE as u32))
+    fn head(version: u32, copy: usize) -> ((u64, u32), (u32, u32)) {
+        ((MAGIC, version), (copy as u32, BLOCK_SIZE as u32))
     }
 
     fn is_sound(&self) -> bool {
@@ -201,6 +206,15 @@ mod tests {
 
     fn reading(copies: [Vec<u8>; 4]) -> SuperblockReading {
         read([&copies[0], &copies[1], &copies[2], &copies[3]])
+    }
+
+    #[test]
+    fn an_older_format_is_read_and_a_newer_one_is_refused() {
+        let copies =
+            |version| [0, 1, 2, 3].map(|copy| crc::encode_block(Superblock::head(version, copy), &superblock(1)));
+        assert!(matches!(reading(copies(1)), SuperblockReading::Present { .. }));
+        assert_eq!(reading(copies(VERSION + 1)), SuperblockReading::Unreadable);
+        assert_ne!(copies(1)[0], superblock(1).encode(0), "executables without compaction must refuse it");
     }
 
     /// Goes through every interruption of an update from sequence 1 to 2. Each copy is old, new or garbage, in the

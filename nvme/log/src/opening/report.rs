@@ -17,7 +17,8 @@ pub enum OpenError {
     NotFormatted,
     #[error(
         "the namespace has no intact superblock, and nothing was changed: put the right file or a copy of it there; \
-         `pollux check` shows what this one holds; to start with an empty namespace, move this one away"
+         `pollux check` shows what this one holds; a namespace that a newer version of Pollux has opened needs \
+         that version; to start with an empty namespace, move this one away"
     )]
     Unreadable,
     #[error(
