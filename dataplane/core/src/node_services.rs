@@ -18,7 +18,7 @@ use crate::producer_id_supply::ProducerIdSupply;
 use crate::socket_drain::SocketDrainCollector;
 use arena::Arena;
 use base::counters::Counter;
-use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, Work};
+use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, RepeatedEvents, Work};
 use bytes::Bytes;
 use handoff::{FetchError, InternalAppendError, InternalSlice};
 use link::{
@@ -26,7 +26,7 @@ use link::{
 };
 use net::{Close, StreamEvent, StreamId, Streams};
 use nvme_device::Calibration;
-use nvme_log::{SlabPool, StopReason, SuperblockWriter};
+use nvme_log::{PassError, SlabPool, StopReason, SuperblockWriter};
 use nvme_plan::{Completion, Plan, Token};
 use offload::Offload;
 use partition::NamespaceSpace;
@@ -75,6 +75,8 @@ pub struct NodeServices {
     slab_pool: SlabPool,
     calibration: FlushCalibration,
     cleaner: CleanerSchedule,
+    /// Passes that find no space are tried again every second. This keeps them from filling the log with warnings.
+    without_space: RepeatedEvents<PartitionId>,
     /// Something has happened since the last `poll` that may lead to requests to the device or to the cores.
     may_have_requests: bool,
     /// The earlier deadline of the slab pool and the cleaner. Every turn asks for it, and few change it.
@@ -104,6 +106,7 @@ impl NodeServices {
             superblock: options.superblock,
             slab_pool: options.slab_pool,
             calibration: FlushCalibration::new(options.calibration),
+            without_space: RepeatedEvents::default(),
             may_have_requests: true,
             next_poll: None,
             memory: options.memory,
@@ -337,7 +340,9 @@ impl NodeServices {
                 }
             }
             CleanerNews::PassEnded { partition, result } => {
-                log_pass(self.view(), partition, &result);
+                if *result != Err(PassError::NoSpace) || self.without_space.begins(core.now.monotonic, partition) {
+                    log_pass(self.view(), partition, &result);
+                }
                 self.cleaner.on_pass_ended(from);
             }
             CleanerNews::PassRefused => self.cleaner.on_pass_refused(from),

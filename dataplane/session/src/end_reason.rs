@@ -44,7 +44,9 @@ pub enum EndReason {
     TooManyLargeRequests,
     #[error("a Produce request with acks=0 failed. Only the end of the connection can tell the client")]
     FailedProduceWithoutAcks,
-    #[error("records were deleted, or could not be read from the device, after a part of the response had been sent")]
+    #[error(
+        "records were deleted or compacted, or could not be read from the device, after a part of the response had been sent"
+    )]
     UnreadableRecords,
     #[error(
         "the client sent {0}, which needs the control plane, and that is down or was restarted. The response has no \

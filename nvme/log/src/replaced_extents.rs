@@ -18,6 +18,7 @@ pub struct ReplacedExtents {
     extents: BTreeMap<Place, Extent>,
     tenancies: BTreeSet<Tenancy>,
     expiries: BTreeSet<(Monotonic, Place)>,
+    bytes: u64,
 }
 
 impl ReplacedExtents {
@@ -25,6 +26,7 @@ impl ReplacedExtents {
         let place = (slot, part, extent.end());
         self.tenancies.insert(extent.state().tenancy);
         self.expiries.insert((extent.located_until(), place));
+        self.bytes += extent.state().address.order.bytes();
         self.extents.insert(place, extent);
     }
 
@@ -32,6 +34,16 @@ impl ReplacedExtents {
     pub fn extent_at(&self, slot: LogSlot, part: LogPart, position: u64) -> Option<&Extent> {
         let (_, extent) = self.extents.range((slot, part, position.checked_add(1)?)..=(slot, part, u64::MAX)).next()?;
         (extent.position() <= position).then_some(extent)
+    }
+
+    /// The space that the extents take on the device.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns whether any of the extents is from an earlier cleaned part of this log.
+    pub fn has_copy_of(&self, slot: LogSlot) -> bool {
+        self.extents.range((slot, LogPart::Cleaned, 0)..=(slot, LogPart::Cleaned, u64::MAX)).next().is_some()
     }
 
     pub fn contains(&self, tenancy: Tenancy) -> bool {
@@ -44,6 +56,7 @@ impl ReplacedExtents {
             self.expiries.pop_first();
             if let Some(extent) = self.extents.remove(&place) {
                 self.tenancies.remove(&extent.state().tenancy);
+                self.bytes -= extent.state().address.order.bytes();
                 cache.remove_index(extent.state().tenancy);
             }
         }

@@ -63,7 +63,7 @@ impl Store {
         let ring_zeroes = RingZeroes::new(new_ring, &mut resources.journal);
         Store {
             resources,
-            cleaner: Cleaner::new(map, Random::from_seed(random.clone().next_u64()), options.read_deadline),
+            cleaner: Cleaner::new(map, cores, Random::from_seed(random.clone().next_u64()), options.read_deadline),
             appender: Appender::new(map, geometry.direct_write_from, random),
             copy_out: CopyOut::default(),
             tail_cache,

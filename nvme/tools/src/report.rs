@@ -251,6 +251,7 @@ impl fmt::Display for RepairReport {
         for loss in &self.losses {
             writeln!(f, "  {loss}")?;
         }
+        writeln!(f, "in a compacted topic, a key whose newest record is lost may show an older value again")?;
         if !self.accepted {
             writeln!(f, "nothing was changed")?;
         }

@@ -17,12 +17,16 @@ use crate::cleaning::{PassError, PassOptions, PassPhase};
 use crate::read_scheduler::ReadScheduler;
 use crate::resources::Resources;
 use crate::truncations::Truncations;
-use base::{DeletionClock, Monotonic, Now, Random, Work};
+use base::{BLOCK_SIZE, DeletionClock, Monotonic, Now, Random, Work};
 use nvme_format::region::RegionMap;
 use nvme_plan::Completion;
 use pass::{Pass, PassStart};
 use std::time::Duration;
 use survey::Surveyor;
+
+/// The replaced extents of all cores that wait for readers may take the namespace divided by this, and one more copy of
+/// each log. Without a limit, a log that is read and cleaned every second would be there 60 times.
+const REPLACED_DIVISOR: u64 = 16;
 
 pub struct Cleaner {
     map: RegionMap,
@@ -38,8 +42,9 @@ pub struct Cleaner {
 }
 
 impl Cleaner {
-    pub fn new(map: RegionMap, random: Random, read_deadline: Duration) -> Cleaner {
-        let (clock, surveyor) = (DeletionClock::default(), Surveyor::default());
+    pub fn new(map: RegionMap, cores: u16, random: Random, read_deadline: Duration) -> Cleaner {
+        let replaced_max = map.blocks_max * BLOCK_SIZE as u64 / REPLACED_DIVISOR / u64::from(cores);
+        let (clock, surveyor) = (DeletionClock::default(), Surveyor::new(replaced_max));
         Cleaner { map, read_deadline, random, clock, surveyor, pass: None, is_stopping: false }
     }
 
@@ -92,7 +97,7 @@ impl Cleaner {
         if self.surveyor.is_running() {
             // The clock finds a step by comparing with its last look, so it has to look between passes, too.
             self.clock.look(now);
-            let survey = self.surveyor.poll(now, &resources.partitions, self.slot());
+            let survey = self.surveyor.poll(now, resources, self.slot());
             resources.events.extend(survey.map(LogEvent::Surveyed));
         }
         let Some(pass) = &mut self.pass else { return false };
@@ -100,8 +105,7 @@ impl Cleaner {
         let Some(result) = pass.poll(now, must_end, resources, reads) else { return false };
         match &result {
             Ok(_) => self.surveyor.on_cleaned(pass.slot()),
-            Err(PassError::Interrupted) => {}
-            Err(_) => self.surveyor.on_failed(now.monotonic, pass.slot()),
+            Err(error) => self.surveyor.on_failed(now.monotonic, pass.slot(), error, pass.took(now.monotonic)),
         }
         resources.events.push(LogEvent::Cleaned { partition: pass.partition(), result });
         self.pass = None;
@@ -145,7 +149,7 @@ impl Cleaner {
     /// `poll` will not be called again, so the survey and the pass end here.
     pub fn on_namespace_stopped(&mut self, events: &mut Vec<LogEvent>) {
         self.is_stopping = true;
-        if std::mem::take(&mut self.surveyor).is_running() {
+        if self.surveyor.cancel() {
             events.push(LogEvent::Surveyed(Default::default()));
         }
         if let Some(pass) = self.pass.take() {

@@ -121,6 +121,10 @@ impl Pass {
         self.phase
     }
 
+    pub fn took(&self, now: Monotonic) -> Duration {
+        now.since(self.began)
+    }
+
     pub fn next_deadline(&self) -> Option<Monotonic> {
         self.deadline
     }
@@ -351,7 +355,7 @@ impl Pass {
             prefixes: counts.prefixes,
             map_bytes: counts.map_bytes,
             io_bytes: self.pacer.total(),
-            took: now.since(self.began),
+            took: self.took(now),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Looks for the log that is to be cleaned next, and remembers the logs that could not be cleaned.
 
 use crate::api::LogSlot;
-use crate::cleaning::LogSurvey;
+use crate::cleaning::{LogSurvey, PassError};
 use crate::partition::Partition;
-use crate::partition_table::PartitionTable;
+use crate::resources::Resources;
 use base::{Monotonic, Now};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,9 +13,15 @@ const STEPS_A_TURN: usize = 2048;
 /// Time until a pass is tried again that has failed. It doubles with each failure. Kafka tries only after a restart.
 const RETRY_FIRST: Duration = Duration::from_secs(60);
 const RETRY_MAX: Duration = Duration::from_secs(3600);
+/// Space may be free at any moment, and producers fill it again. So a pass that found none is tried again after a
+/// second, or after so many times the time that it took.
+const RETRY_FOR_SPACE: Duration = Duration::from_secs(1);
+const RETRY_FOR_SPACE_FACTOR: u32 = 10;
 
-#[derive(Default)]
 pub struct Surveyor {
+    /// Most bytes of replaced extents that wait for readers. With more, no log gets a further copy that may have to
+    /// wait.
+    replaced_max: u64,
     running: Option<Progress>,
     uncleanable: BTreeMap<LogSlot, Retry>,
 }
@@ -34,6 +40,15 @@ struct Retry {
 }
 
 impl Surveyor {
+    pub fn new(replaced_max: u64) -> Surveyor {
+        Surveyor { replaced_max, running: None, uncleanable: BTreeMap::new() }
+    }
+
+    /// Ends the survey without a result. Returns whether one was under way.
+    pub fn cancel(&mut self) -> bool {
+        self.running.take().is_some()
+    }
+
     /// Begins a survey, unless one is under way.
     pub fn begin(&mut self) {
         self.running.get_or_insert_default();
@@ -44,8 +59,9 @@ impl Surveyor {
     }
 
     /// Looks at some logs, and returns the result after the last one. A pass over `in_pass` is under way.
-    pub fn poll(&mut self, now: Now, partitions: &PartitionTable, in_pass: Option<LogSlot>) -> Option<LogSurvey> {
+    pub fn poll(&mut self, now: Now, resources: &Resources, in_pass: Option<LogSlot>) -> Option<LogSurvey> {
         let Progress { next, mut found } = self.running.take()?;
+        let Resources { partitions, replaced, .. } = resources;
         let mut steps = 0;
         for (slot, partition) in partitions.iter_from(next) {
             if steps >= STEPS_A_TURN {
@@ -55,7 +71,9 @@ impl Surveyor {
             steps += 1;
             if partition.config().compaction.is_some() {
                 steps += partition.parts().segment_count();
-                self.look_at(now, (slot, partition), in_pass == Some(slot), &mut found);
+                let has_to_wait =
+                    in_pass == Some(slot) || (replaced.bytes() > self.replaced_max && replaced.has_copy_of(slot));
+                self.look_at(now, (slot, partition), has_to_wait, &mut found);
             }
         }
         let is_compacted = |partition: &Partition| partition.config().compaction.is_some();
@@ -63,7 +81,13 @@ impl Surveyor {
         Some(found)
     }
 
-    fn look_at(&mut self, now: Now, (slot, partition): (LogSlot, &Partition), is_in_pass: bool, found: &mut LogSurvey) {
+    fn look_at(
+        &mut self,
+        now: Now,
+        (slot, partition): (LogSlot, &Partition),
+        has_to_wait: bool,
+        found: &mut LogSurvey,
+    ) {
         let (Some(range), Some(config)) = (partition.cleanable(now.wall), &partition.config().compaction) else {
             return;
         };
@@ -78,7 +102,7 @@ impl Surveyor {
         } else {
             found.max_dirty_ratio = found.max_dirty_ratio.max(ratio);
         }
-        let is_due = range.is_due(config) && !is_in_pass && retry.is_none_or(|retry| retry.at <= now.monotonic);
+        let is_due = range.is_due(config) && !has_to_wait && retry.is_none_or(|retry| retry.at <= now.monotonic);
         if is_due && found.dirtiest.is_none_or(|(_, highest)| ratio > highest) {
             found.dirtiest = Some((partition.id(), ratio));
         }
@@ -88,8 +112,14 @@ impl Surveyor {
         self.uncleanable.remove(&slot);
     }
 
-    pub fn on_failed(&mut self, now: Monotonic, slot: LogSlot) {
-        let delay = self.uncleanable.get(&slot).map_or(RETRY_FIRST, |retry| (retry.delay * 2).min(RETRY_MAX));
+    /// A pass has failed after it had run for the time `took`.
+    pub fn on_failed(&mut self, now: Monotonic, slot: LogSlot, error: &PassError, took: Duration) {
+        let delay = match (error, self.uncleanable.get(&slot)) {
+            (PassError::Interrupted, _) => return,
+            (PassError::NoSpace, _) => (took * RETRY_FOR_SPACE_FACTOR).clamp(RETRY_FOR_SPACE, RETRY_MAX),
+            (_, Some(retry)) => (retry.delay * 2).clamp(RETRY_FIRST, RETRY_MAX),
+            (_, None) => RETRY_FIRST,
+        };
         self.uncleanable.insert(slot, Retry { at: now + delay, delay });
     }
 }

@@ -204,6 +204,47 @@ fn an_uncleanable_log_is_counted_and_tried_again_ever_more_rarely() {
 }
 
 #[test]
+fn a_pass_that_found_no_space_is_tried_again_soon_after_space_is_free() {
+    let mut bench = Bench::new(0);
+    let (slot, ballast) = (bench.create(1, Some(EAGER)), bench.create(2, None));
+    bench.fill(slot, 120, 1, 500_000);
+    let mut builder = BatchBuilder::new();
+    let batch = builder.append(bench.node.now.wall, None, Some(&vec![7; 500_000]), &[]).build();
+    while bench.node.append(ballast, &batch, 0) != Err(AppendError::Full) {}
+    for _ in 0..3 {
+        let began = bench.node.now.monotonic;
+        assert_eq!(bench.clean(slot, UNLIMITED), Err(PassError::NoSpace));
+        let pause = (10 * bench.node.now.monotonic.since(began)).max(Duration::from_secs(1));
+        assert!(pause < MINUTE && bench.survey().dirtiest.is_none());
+        bench.wait(pause);
+        assert!(bench.survey().dirtiest.is_some());
+    }
+    bench.node.store().delete(ballast).expect("deleted");
+    bench.wait(Duration::from_secs(1));
+    bench.node.turns(500);
+    bench.clean(slot, UNLIMITED).expect("the first attempt finds the free space");
+}
+
+#[test]
+fn copies_that_wait_for_readers_do_not_fill_the_namespace() {
+    let mut bench = Bench::new(0);
+    let slot = bench.create(1, Some(EAGER));
+    bench.fill(slot, 20, 1, 500_000);
+    let mut passes = 0;
+    while bench.survey().dirtiest.is_some() {
+        bench.clean(slot, UNLIMITED).expect("there is space");
+        bench.fill(slot, 1, 1, 100);
+        let end = bench.node.store().partition(slot).end();
+        bench.node.read_all(0, slot, end, 1 << 20);
+        passes += 1;
+    }
+    assert!((2..=3).contains(&passes), "{passes} copies of 10 MB in 256 MiB");
+    bench.wait(MINUTE);
+    bench.node.turn();
+    assert!(bench.survey().dirtiest.is_some(), "no reader needs the copies any more");
+}
+
+#[test]
 fn a_damaged_block_is_not_copied_and_does_not_hold_up_other_logs() {
     let mut bench = Bench::new(0);
     let damaged = bench.create(1, Some(EAGER));
