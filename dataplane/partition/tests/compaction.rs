@@ -315,7 +315,8 @@ fn the_size_of_a_log_counts_what_remains() {
     assert_eq!(logs[0].size as usize, 4 * record(0, "a", Some(b"value")).build().len() + batch::BATCH_HEADER_SIZE);
 }
 
-/// The batch that a coordinator gets from an offset on, and the offset from which it reads on.
+/// Reads from `offset` as a coordinator does. Returns the offsets that the read finds, and the offset for the next
+/// read.
 fn read_for_coordinator(node: &mut Node, offset: i64) -> (Vec<i64>, i64) {
     let read =
         InternalRead { id: 5, partition: P, expected_epoch: LeaderEpoch(0), offset: Offset(offset), bytes_max: 1 };

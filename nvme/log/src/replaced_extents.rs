@@ -1,8 +1,8 @@
 //! Extents that a pass of the cleaner has replaced, while responses that began before may still need them.
 //!
-//! A response names some of its bytes by their position in the log, and holds no lease on them. So a replaced extent
-//! can be found by position until the lease time has passed since a reader last located bytes in it. Its blocks stay in
-//! quarantine for as long (nvme/README.md rule 7).
+//! A response names some of its bytes by their position in the log, and holds no lease on them. So the store keeps each
+//! replaced extent readable. It does so for one lease time after a reader last located bytes in the extent. Until then,
+//! the extent stays in quarantine (nvme/README.md rule 7).
 
 use crate::api::{LogPart, LogSlot};
 use crate::partition::extent::Extent;

@@ -124,8 +124,8 @@ impl Truncation {
 
     fn step(&mut self, slot: LogSlot, resources: &mut Resources, reads: &mut ReadScheduler) -> Progress {
         let Some(log) = SearchedLog::new(slot, resources).filter(|_| !self.is_reading) else { return Progress::Waits };
-        // A cut in the cleaned part takes three changes, each of which leaves a valid log. The first empties the
-        // appended part. The second moves the cleaned part there. The third cuts it.
+        // A truncation into the cleaned part needs three journal records. The first empties the appended part. The
+        // second moves the cleaned part there. The third cuts that part. The log is valid after each of them.
         let to = self.to.max(log.partition().parts().appended_from());
         if to > self.to && to == log.partition().end() {
             return change(resources, slot, JournalChange::Rejoined).map_or(Progress::Waits, |()| Progress::Continues);

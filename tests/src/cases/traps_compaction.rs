@@ -3,6 +3,7 @@
 
 use super::case::{CaseContext, KafkaCannotRun};
 use super::traps::{TIME, by_time, delete_records, fetch, produce};
+use super::traps_retention::{EARLIEST, LATEST, MAX_TIMESTAMP};
 use crate::compacted::{CompactedPartition, TOPIC_SETTINGS};
 use crate::node::{BrokerOptions, BrokerProcess};
 use crate::raw::RawConnection;
@@ -23,9 +24,6 @@ pub const CASES: &[(&str, Run)] = &[
 ];
 
 const PATIENCE: Duration = Duration::from_secs(60);
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
-const MAX_TIMESTAMP: i64 = -3;
 const PASSES: &str = "pollux_cleaner_passes_total";
 
 fn record(time: i64, key: &str, value: Option<&[u8]>) -> BatchBuilder {

@@ -21,9 +21,9 @@ pub const CASES: &[(&str, Run)] = &[
 ];
 
 const PATIENCE: Duration = Duration::from_secs(60);
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
-const MAX_TIMESTAMP: i64 = -3;
+pub(super) const EARLIEST: i64 = -2;
+pub(super) const LATEST: i64 = -1;
+pub(super) const MAX_TIMESTAMP: i64 = -3;
 const OFFSET_OUT_OF_RANGE: i64 = 1;
 
 fn now_ms() -> i64 {

@@ -11,10 +11,10 @@ use crate::read_scheduler::LEFT_TO_APPENDS;
 use crate::resources::Resources;
 use arena::Buffer;
 use base::{BLOCK_SIZE, Block, Now, PartitionId, Position, ShardId};
-use batch::NO_TIMESTAMP;
 use compaction::Mistake;
 use nvme_format::blob::{ExtentState, IndexPlace};
 use nvme_format::index::{IndexEntry, encode_blocks, index_blocks};
+use nvme_format::record::ExtentTaken;
 use nvme_format::{ExtentOrder, crc};
 use nvme_plan::Class;
 use std::collections::VecDeque;
@@ -61,7 +61,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// `start` is the position of the first byte in the cleaned part of the log.
+    /// The output begins at the position `start`, which is where the previous cleaned part of the log ends.
     pub fn new((partition, shard): (PartitionId, ShardId), largest_extent: ExtentOrder, start: u64) -> Output {
         Output {
             partition,
@@ -177,8 +177,8 @@ impl Output {
         }
     }
 
-    /// Takes an extent for the next run. Each is twice as large as the one before, because nobody knows how much will
-    /// remain. Returns false if a slab has to come first.
+    /// Takes an extent for the next run. The size of the output is not known in advance, so each new extent is twice as
+    /// large as the one before. Returns false if the shard has to get a slab first.
     fn take_extent(&mut self, now: Now, resources: &mut Resources) -> Result<bool, PassError> {
         let run = &self.queue[0].runs[self.indexed.0];
         let holding = |bytes| ExtentOrder::holding(Extent::needed_for(bytes)).unwrap_or(ExtentOrder::LARGEST);
@@ -194,20 +194,9 @@ impl Output {
             Err(_) => return Err(PassError::NoSpace),
         };
         self.was_refused = false;
-        self.extents.push(ExtentState {
-            address,
-            tenancy: resources.shards.take_tenancy(self.shard),
-            position: Position(self.position),
-            base_offset: run.offsets.start,
-            len: 0,
-            submitted: 0,
-            sealed: false,
-            largest_timestamp: NO_TIMESTAMP.0,
-            offset_of_largest: run.offsets.start,
-            entries: Vec::new(),
-            index: None,
-            given_up: Vec::new(),
-        });
+        let (tenancy, position) = (resources.shards.take_tenancy(self.shard), Position(self.position));
+        let taken = ExtentTaken { extent: address, tenancy, position, base_offset: run.offsets.start, job: None };
+        self.extents.push(Extent::new(self.partition, &taken).state().clone());
         assert!(self.open_extent().is_some_and(|extent| fits(extent, run)), "a run fits an empty extent");
         Ok(true)
     }

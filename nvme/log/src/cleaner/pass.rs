@@ -25,7 +25,7 @@ const JOB_MIN: usize = 256 << 10;
 const WAITING_MAX: usize = 1 << 20;
 /// A turn begins no further request after so many bytes (dataplane/README.md rule 1).
 const BYTES_A_TURN: usize = 256 << 10;
-/// The map leaves the budget divided by this to the bytes on their way, but no more than they take.
+/// The pass keeps 1/16 of its memory budget for read and write buffers, and 8 MiB at most. The keys get the rest.
 const BUFFERS_DIVISOR: usize = 16;
 const BUFFERS_MAX: usize = 8 * WAITING_MAX;
 /// Time until the next attempt of a step that found no memory, no slab, or no room in the journal.
@@ -58,7 +58,7 @@ enum WorkerPlace {
 pub struct Pass {
     slot: LogSlot,
     partition: PartitionId,
-    /// `Partition::revision` when the pass began.
+    /// `LogParts::revision` when the pass began.
     revision: (Offset, u32),
     began: Monotonic,
     read_deadline: Duration,
@@ -86,7 +86,8 @@ impl Pass {
         let dirty = range.first_dirty..range.first_uncleanable;
         let mut source = Source::new(slot);
         source.begin(partition, dirty.clone());
-        // A batch grows by its delete horizon, or if its producer compressed it better. It has to fit an extent.
+        // A rewritten batch can be larger than the original: it may get a delete horizon, or compress less well. The
+        // limit leaves room for that, and such a batch still fits into one extent.
         let worker = Worker::new(plan(partition, dirty, start)?, start.map.batch_max() * 3 / 2);
         let position = partition.parts().cleaned().map_or(0, |cleaned| cleaned.bytes().end());
         Some(Pass {

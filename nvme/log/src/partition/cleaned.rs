@@ -2,7 +2,7 @@
 
 use super::extent::Extent;
 use super::log_bytes::LogBytes;
-use super::segments::{Segments, empty_segment, with_sizes};
+use super::segments::{Segments, drop_before, empty_segment, with_sizes};
 use crate::commit_effects::FreedExtent;
 use base::{Offset, PartitionId, Position};
 use nvme_format::blob::{CleanedLog, Segment};
@@ -75,9 +75,7 @@ impl CleanedPart {
         if end <= log_start {
             return self.delete_all();
         }
-        while self.segments.get(1).is_some_and(|next| next.base <= log_start) {
-            self.segments.pop_front();
-        }
+        drop_before(&mut self.segments, log_start);
         self.bytes.delete_before(self.bytes.end() - self.size())
     }
 

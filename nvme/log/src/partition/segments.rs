@@ -106,9 +106,7 @@ impl Segments {
 
     /// Drops the segments that end at or below the new log start.
     pub fn delete_before(&mut self, log_start: Offset) {
-        while self.segments.len() > 1 && self.segments[1].base <= log_start {
-            self.segments.pop_front();
-        }
+        drop_before(&mut self.segments, log_start);
     }
 
     /// Removes the offsets from `to` on. `largest` is the largest timestamp of what remains in the last segment, and
@@ -166,6 +164,13 @@ pub fn note_in_segment(segment: &mut Segment, header: &BatchHeader) {
         segment.offset_of_largest = header.base_offset;
     }
     segment.rolls_from.get_or_insert(header.max_timestamp);
+}
+
+/// Drops the segments that end at or below the log start. The last segment always stays.
+pub fn drop_before(segments: &mut VecDeque<Segment>, log_start: Offset) {
+    while segments.get(1).is_some_and(|next| next.base <= log_start) {
+        segments.pop_front();
+    }
 }
 
 /// Pairs segments with their sizes. The last one ends at the position `end`.

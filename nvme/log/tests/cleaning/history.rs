@@ -52,7 +52,7 @@ impl History {
         self.states.push((Step::Deletion, None));
     }
 
-    /// The newest step that matches is durable, and so are all before it.
+    /// Notes that the newest step for which `matches` is true has become durable, together with all earlier steps.
     pub fn acknowledge(&mut self, matches: impl Fn(Step) -> bool) {
         let newest = self.states.iter().rposition(|(step, _)| matches(*step));
         self.states.drain(..newest.unwrap_or(0));

@@ -36,7 +36,7 @@ impl Setup {
         Duration::from_millis(self.backoff_ms)
     }
 
-    /// The options for a broker of either kind, with these further settings of Kafka.
+    /// Returns the options with which to start Kafka or Pollux. `more` adds broker settings, by their names in Kafka.
     pub fn broker_options(&self, more: &[(&str, u64)]) -> BrokerOptions {
         let common = [
             ("log.cleaner.backoff.ms", self.backoff_ms),
