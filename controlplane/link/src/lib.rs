@@ -10,16 +10,18 @@ mod assignments;
 pub mod frame;
 mod to_control_plane;
 mod to_dataplane;
+mod transactions;
 mod view;
 
 pub use assignments::*;
 pub use frame::{Framer, LinkFrameError};
 pub use to_control_plane::*;
 pub use to_dataplane::*;
+pub use transactions::*;
 pub use view::*;
 
 /// Both ends must have the same version. Raise it with every change of a message.
-pub const PROTOCOL_VERSION: u16 = 2;
+pub const PROTOCOL_VERSION: u16 = 3;
 
 /// Largest message in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;

@@ -1,5 +1,6 @@
 //! Messages from the data plane to the control plane.
 
+use crate::transactions::VerificationMessage;
 use base::{ConnectionId, LeaderEpoch, ListenerId, NodeId, Offset, PartitionEpoch, PartitionId, Uuid};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -80,6 +81,14 @@ pub enum ToControlPlane {
     /// Answer to `ToDataplane::DrainSockets`, with its number. The data plane has forwarded all requests that had
     /// arrived when it was asked, as far as it had credit and memory.
     SocketsDrained(u64),
+    /// Answered by `ToDataplane::TransactionVerified`.
+    VerifyTransaction(Box<VerificationMessage>),
+    /// Answers `ToDataplane::WriteMarkers` for some of its partitions. Each partition gets exactly one of Kafka's error
+    /// codes. NONE means that its marker is below the high watermark.
+    MarkersWritten {
+        id: u64,
+        error_codes: Vec<(PartitionId, i16)>,
+    },
 }
 
 /// The data plane's first message on every connection.

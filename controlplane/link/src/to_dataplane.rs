@@ -1,6 +1,7 @@
 //! Messages from the control plane to the data plane.
 
 use crate::assignments::AssignmentsPart;
+use crate::transactions::MarkersMessage;
 use crate::view::ViewPart;
 use base::{LeaderEpoch, NodeId, Offset, PartitionId, Uuid};
 use bytes::Bytes;
@@ -49,6 +50,15 @@ pub enum ToDataplane {
     /// Read what clients have sent so far, forward their requests, and then answer with
     /// `ToControlPlane::SocketsDrained` and this number. A newer number replaces an unanswered one.
     DrainSockets(u64),
+    /// Answers `ToControlPlane::VerifyTransaction` with one of Kafka's error codes for each partition, in their order.
+    /// They are the codes of AddPartitionsToTxn. NONE means that the coordinator has stored the partition as a part of
+    /// the transaction.
+    TransactionVerified {
+        id: u64,
+        error_codes: Vec<i16>,
+    },
+    /// Answered by `ToControlPlane::MarkersWritten`.
+    WriteMarkers(Box<MarkersMessage>),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -269,6 +269,7 @@ impl ControlPlane {
                     self.broker.on_directory_failed(directory);
                 }
             }
+            ToControlPlane::VerifyTransaction(_) | ToControlPlane::MarkersWritten { .. } => {}
             ToControlPlane::Stopped => {
                 tracing::info!("the data plane has stopped");
                 self.shutdown.on_dataplane_stopped();

@@ -6,6 +6,7 @@
 //! Tests: beside the code.
 #![forbid(unsafe_code)]
 
+pub mod authorization;
 pub mod clock;
 pub mod counters;
 pub mod crc32c;
@@ -17,6 +18,7 @@ pub mod ip_network;
 pub mod java_hash;
 pub mod limits;
 pub mod maps;
+pub mod producer_id_stock;
 pub mod random;
 pub mod repeated_events;
 pub mod setting_values;
@@ -27,6 +29,7 @@ pub mod units;
 pub mod uuid;
 pub mod work;
 
+pub use authorization::{AclOperation, AclResource, authorize};
 pub use clock::{DeletionClock, Monotonic, Now, WallMillis};
 pub use device_name::{DeviceName, TransportId};
 pub use directory_lock::{DirectoryLock, LockError};
@@ -35,6 +38,7 @@ pub use ids::*;
 pub use ip_network::IpNetwork;
 pub use java_hash::{coordinator_partition, java_hash};
 pub use maps::{IdHasher, IdMap};
+pub use producer_id_stock::ProducerIdStock;
 pub use random::Random;
 pub use repeated_events::{RepeatedEvent, RepeatedEvents};
 pub use setting_values::{CongestionControl, Durability, TimestampType};

@@ -276,6 +276,7 @@ impl NodeServices {
                 self.producer_ids.on_block(first, count);
                 (0..self.hello.cores).for_each(|to| self.send_producer_ids(core, CoreId(to)));
             }
+            ToDataplane::TransactionVerified { .. } | ToDataplane::WriteMarkers(_) => {}
             ToDataplane::Stop => self.stop(core),
             ToDataplane::Ping(number) => self.link.stage(&ToControlPlane::Pong(number)),
             ToDataplane::DrainSockets(number) => {

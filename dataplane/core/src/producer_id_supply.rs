@@ -1,7 +1,7 @@
 //! Core 0's producer ids: it gets blocks of them from the control plane and gives each core a share. So cores answer
 //! InitProducerId while no control plane runs (dataplane/README.md rule 20).
 
-use view::ProducerIdStock;
+use base::ProducerIdStock;
 
 /// Ids that a core gets at once.
 const SHARE: u32 = 250;

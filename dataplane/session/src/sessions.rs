@@ -27,7 +27,7 @@ use crate::response::{Answer, reply, response_bytes};
 use crate::response_queue::ResponseSlot;
 use crate::route::{Route, route};
 use crate::view_requests::{self, Thread, ViewResponse, is_about_cluster};
-use base::{CoreId, ListenerId, Monotonic, Now, Work};
+use base::{CoreId, ListenerId, Monotonic, Now, ProducerIdStock, Work};
 use bytes::Bytes;
 use handoff::{DirectAnswer, Outcome, PendingRequestId};
 use link::{PART_BYTES, ToControlPlane};
@@ -36,7 +36,7 @@ use settings::BrokerSettings;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use view::{ProducerIdStock, View};
+use view::View;
 use wire::messages::{ApiVersionsRequest, InitProducerIdRequest};
 use wire::{ApiKey, DecodeError, Message};
 

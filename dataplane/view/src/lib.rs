@@ -7,14 +7,12 @@
 #![forbid(unsafe_code)]
 
 mod builder;
-mod producer_id_stock;
 mod saved;
 mod shared_map;
 mod snapshot;
 mod view_updater;
 
 pub use builder::{MetadataError, ViewBuilder};
-pub use producer_id_stock::ProducerIdStock;
 pub use saved::{SavedViewError, decode_view, encode_view};
 pub use snapshot::{Topic, View};
 pub use view_updater::{AssignmentSetId, ViewUpdate, ViewUpdateResult, ViewUpdater};

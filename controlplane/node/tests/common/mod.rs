@@ -324,6 +324,8 @@ pub fn count_downs(downs: &[ToDataplane]) -> BTreeMap<&'static str, usize> {
             ToDataplane::Stop => "stop",
             ToDataplane::Ping(_) => "ping",
             ToDataplane::DrainSockets(_) => "read all",
+            ToDataplane::TransactionVerified { .. } => "verified",
+            ToDataplane::WriteMarkers(_) => "markers",
         };
         *counts.entry(name).or_default() += 1;
     }

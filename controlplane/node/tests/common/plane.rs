@@ -237,6 +237,7 @@ impl Plane {
                 self.ups.push_back(ToControlPlane::Stopped);
             }
             ToDataplane::Ping(number) => self.ups.push_back(ToControlPlane::Pong(number)),
+            ToDataplane::TransactionVerified { .. } | ToDataplane::WriteMarkers(_) => {}
             ToDataplane::DrainSockets(_) if self.never_done_reading => {}
             ToDataplane::DrainSockets(number) => self.ups.push_back(ToControlPlane::SocketsDrained(number)),
         }

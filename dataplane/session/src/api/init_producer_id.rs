@@ -1,7 +1,7 @@
 //! InitProducerId for producers without a transactional id (KIP-98). The node has a stock of ids, so that these
 //! producers can start while the control plane is down. Transactions do not exist yet.
 
-use view::ProducerIdStock;
+use base::ProducerIdStock;
 use wire::ErrorCode;
 use wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 

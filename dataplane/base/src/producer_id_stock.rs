@@ -1,7 +1,8 @@
-//! A stock of producer ids from the control plane. Each core answers InitProducerId without a transactional id from its
-//! own stock, so new idempotent producers can start while no control plane runs (dataplane/README.md rule 20).
+//! A stock of producer ids from the controller. Each data core answers InitProducerId without a transactional id from
+//! its own stock, so new idempotent producers can start while no control plane runs (dataplane/README.md rule 20). The
+//! transaction coordinators have another.
 
-use base::ProducerId;
+use crate::ids::ProducerId;
 use std::collections::VecDeque;
 
 /// Producer ids that no producer has.
