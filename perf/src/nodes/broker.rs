@@ -23,6 +23,8 @@ pub(crate) fn common_settings() -> BTreeMap<String, String> {
         ("offsets.topic.num.partitions", "8"),
         ("transaction.state.log.replication.factor", "1"),
         ("transaction.state.log.min.isr", "1"),
+        ("transaction.state.log.num.partitions", "8"),
+        ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200"),
         ("share.coordinator.state.topic.replication.factor", "1"),
         ("share.coordinator.state.topic.min.isr", "1"),
         ("group.initial.rebalance.delay.ms", "0"),

@@ -18,7 +18,7 @@ const FEATURES: [&str; 6] = [
     "metadata.version=33",
     "eligible.leader.replicas.version=1",
     "group.version=0",
-    "transaction.version=0",
+    "transaction.version=2",
     "share.version=0",
     "streams.version=0",
 ];
