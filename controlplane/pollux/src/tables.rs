@@ -15,19 +15,56 @@ pub fn table(name: &str) -> Option<String> {
     }
 }
 
-/// Each API with its versions in Pollux and in Kafka 4.4.
+/// Each API with its versions in Pollux and in Kafka 4.4, and with the reason for what Pollux leaves out.
 fn apis() -> String {
-    let mut out = String::from("| API | key | Pollux | Kafka 4.4 |\n|---|---|---|---|\n");
+    let mut out = String::from("| API | key | Pollux | Kafka 4.4 | left out |\n|---|---|---|---|---|\n");
     for api in ApiKey::ALL.iter().filter(|api| api.info().on_broker) {
         let kafka = api.advertised_versions();
         let ours = match route::route(*api) {
             Some(_) => format!("{}-{}", kafka.min, kafka.max),
             None => "no".to_owned(),
         };
-        writeln!(out, "| {} | {} | {ours} | {}-{} |", api.name(), api.code(), kafka.min, kafka.max)
+        let left_out = left_out(*api).unwrap_or_default();
+        writeln!(out, "| {} | {} | {ours} | {}-{} | {left_out} |", api.name(), api.code(), kafka.min, kafka.max)
             .expect("writing to a string cannot fail");
     }
     out
+}
+
+/// What Pollux lacks of an API, and why.
+fn left_out(api: ApiKey) -> Option<&'static str> {
+    use ApiKey::*;
+    Some(match api {
+        InitProducerId => "version 6: two-phase commit (KIP-939) is unstable in Kafka 4.4",
+        SaslHandshake | SaslAuthenticate | DescribeUserScramCredentials | AlterUserScramCredentials => {
+            "there is no SASL yet"
+        }
+        CreateDelegationToken | RenewDelegationToken | ExpireDelegationToken | DescribeDelegationToken => {
+            "delegation tokens need SASL"
+        }
+        DescribeAcls | CreateAcls | DeleteAcls => "there are no ACLs yet",
+        AlterReplicaLogDirs => "a node has one namespace, so a replica has nowhere to move",
+        DescribeClientQuotas | AlterClientQuotas => "there are no quotas yet",
+        ConsumerGroupHeartbeat | ConsumerGroupDescribe => "the new consumer protocol (KIP-848) is not there yet",
+        GetTelemetrySubscriptions | PushTelemetry => "Kafka advertises client metrics (KIP-714) only with a plugin",
+        ShareGroupHeartbeat
+        | ShareGroupDescribe
+        | ShareFetch
+        | ShareAcknowledge
+        | InitializeShareGroupState
+        | ReadShareGroupState
+        | WriteShareGroupState
+        | DeleteShareGroupState
+        | ReadShareGroupStateSummary
+        | DescribeShareGroupOffsets
+        | AlterShareGroupOffsets
+        | DeleteShareGroupOffsets => "there are no share groups (KIP-932) yet",
+        StreamsGroupHeartbeat | StreamsGroupDescribe | StreamsGroupTopologyDescriptionUpdate => {
+            "there are no streams groups (KIP-1071) yet; Kafka Streams uses classic groups"
+        }
+        AddRaftVoter | RemoveRaftVoter | UnregisterController => "a cluster has one node so far",
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
@@ -61,6 +98,14 @@ mod tests {
                     "{document} is out of date: run UPDATE_TABLES=1 cargo test -p pollux"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn exactly_what_is_left_out_has_a_reason() {
+        for api in ApiKey::ALL.iter().copied().filter(|api| api.info().on_broker) {
+            let is_left_out = route::route(api).is_none() || api.info().latest_unstable;
+            assert_eq!(left_out(api).is_some(), is_left_out, "{api}");
         }
     }
 

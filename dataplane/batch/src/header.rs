@@ -385,6 +385,12 @@ impl<'a> BatchView<'a> {
     }
 }
 
+/// Whether the bytes have the attribute of a transactional batch in its place. Nothing else is checked.
+#[inline]
+pub fn looks_transactional(bytes: &[u8]) -> bool {
+    bytes.get(at::ATTRIBUTES + 1).is_some_and(|low| Attributes(u16::from(*low)).is_transactional())
+}
+
 /// Reads the size of a batch. The checks run in Kafka's order: the smallest length of any version, the version, missing
 /// bytes, and the smallest length of this version.
 fn claimed_size(bytes: &[u8]) -> Result<usize, BatchError> {

@@ -30,6 +30,8 @@ const STOP_READ_WITHIN: Duration = Duration::from_secs(3);
 pub(crate) struct ControlPlaneLink {
     stream: Option<StreamId>,
     framer: Framer,
+    /// The control plane's `Hello` has come on this connection.
+    is_greeted: bool,
     /// Messages that the next `flush` sends.
     staged: Vec<u8>,
     /// Bytes that the control plane had not read at the last flush.
@@ -52,6 +54,15 @@ pub(crate) struct ControlPlaneLink {
 impl ControlPlaneLink {
     pub(crate) fn is_up(&self) -> bool {
         self.stream.is_some()
+    }
+
+    pub(crate) fn on_hello(&mut self) {
+        self.is_greeted = true;
+    }
+
+    /// Whether a question can be sent now, and may get an answer soon.
+    pub(crate) fn takes_questions(&self) -> bool {
+        self.is_greeted && !self.has_backlog()
     }
 
     pub(crate) fn owns(&self, stream: StreamId) -> bool {
@@ -99,11 +110,16 @@ impl ControlPlaneLink {
         }
         let may_be_lost =
             matches!(message, ToControlPlane::AutoCreateTopics { .. } | ToControlPlane::ConnectionClosed(_));
-        if may_be_lost && self.unread + self.staged.len() >= LINK_BACKLOG_BYTES_MAX {
+        if may_be_lost && self.has_backlog() {
             self.dropped += 1;
             return;
         }
         frame::encode(message, &mut self.staged);
+    }
+
+    /// Whether the control plane has so much to read that it gets only the messages that it needs.
+    fn has_backlog(&self) -> bool {
+        self.unread + self.staged.len() >= LINK_BACKLOG_BYTES_MAX
     }
 
     /// Sends the body of a large request.

@@ -1,33 +1,120 @@
-//! Appends and reads of the coordinators, which run in the control plane: their messages as commands to the cores that
-//! own the partitions, and the outcomes as messages.
+//! Appends, reads and transaction markers of the coordinators, which run in the control plane: their messages as
+//! commands to the cores that own the partitions, and the outcomes as messages.
+//!
+//! Every control plane numbers its requests anew. So commands get ids of the data plane, and the outcome of a command
+//! from an earlier connection is dropped.
 
 use arena::BufferRef;
-use base::{Monotonic, Offset};
-use handoff::{Command, FetchError, Internal, InternalAppend, InternalAppendError, InternalRead, PartitionError};
-use link::{InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal, ToControlPlane};
+use base::{CoreId, IdMap, Monotonic, Offset, PartitionId};
+use handoff::{
+    Command, FetchError, Internal, InternalAppend, InternalAppendError, InternalRead, PartitionError, ProduceError,
+    WriteMarkers,
+};
+use link::{
+    InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal, MarkersMessage,
+    ToControlPlane, TransactionMarker,
+};
+use session::ErrorCode;
+use session::limits::ENTRIES_A_COMMAND;
+use std::collections::BTreeMap;
 use std::time::Duration;
+use view::View;
 
 /// After this time, the coordinator is told that its append may or may not be in the log.
 const APPEND_TIME_MAX: Duration = Duration::from_secs(30);
 
-pub(crate) fn append_command(now: Monotonic, append: InternalAppendMessage) -> Command {
-    Command::Internal(Internal::Append(InternalAppend {
-        id: append.id,
-        partition: append.partition,
-        expected_epoch: append.expected_epoch,
-        batches: BufferRef::from_vec(append.batches.into()).into_parcel(),
-        deadline: now + APPEND_TIME_MAX,
-    }))
+/// The commands without an outcome that the present control plane has asked for.
+#[derive(Debug, Default)]
+pub(crate) struct CoordinatorRequests {
+    /// The control plane's id, by the id of the command.
+    link_ids: IdMap<u64, u64>,
+    last_id: u64,
 }
 
-pub(crate) fn read_command(read: InternalReadMessage) -> Command {
-    Command::Internal(Internal::Read(InternalRead {
-        id: read.id,
-        partition: read.partition,
-        expected_epoch: read.expected_epoch,
-        offset: read.offset,
-        bytes_max: read.bytes_max,
-    }))
+impl CoordinatorRequests {
+    pub(crate) fn append_command(&mut self, now: Monotonic, append: InternalAppendMessage) -> Command {
+        Command::Internal(Internal::Append(InternalAppend {
+            id: self.begin(append.id),
+            partition: append.partition,
+            expected_epoch: append.expected_epoch,
+            batches: BufferRef::from_vec(append.batches.into()).into_parcel(),
+            deadline: now + APPEND_TIME_MAX,
+        }))
+    }
+
+    pub(crate) fn read_command(&mut self, read: InternalReadMessage) -> Command {
+        Command::Internal(Internal::Read(InternalRead {
+            id: self.begin(read.id),
+            partition: read.partition,
+            expected_epoch: read.expected_epoch,
+            offset: read.offset,
+            bytes_max: read.bytes_max,
+        }))
+    }
+
+    /// The commands for the cores that own the partitions, and the answer for the partitions that no core owns.
+    pub(crate) fn marker_commands(
+        &mut self,
+        now: Monotonic,
+        view: &View,
+        message: MarkersMessage,
+    ) -> (Vec<(CoreId, Command)>, Option<ToControlPlane>) {
+        let (mut by_core, mut error_codes) = (BTreeMap::<CoreId, Vec<PartitionId>>::new(), Vec::new());
+        for partition in message.partitions {
+            match view.core_of(partition) {
+                Some(core) => by_core.entry(core).or_default().push(partition),
+                None => error_codes.push((partition, error_without_core(view, partition).code())),
+            }
+        }
+        let TransactionMarker { producer_id, producer_epoch, commits, coordinator_epoch, raises_epoch } =
+            message.marker;
+        let mut commands = Vec::new();
+        for (core, partitions) in &by_core {
+            for partitions in partitions.chunks(ENTRIES_A_COMMAND) {
+                let markers = WriteMarkers {
+                    id: self.begin(message.id),
+                    producer_id,
+                    producer_epoch,
+                    commits,
+                    coordinator_epoch,
+                    raises_epoch,
+                    partitions: partitions.to_vec(),
+                    deadline: now + APPEND_TIME_MAX,
+                };
+                commands.push((*core, Command::Internal(Internal::WriteMarkers(markers))));
+            }
+        }
+        let has_errors = !error_codes.is_empty();
+        (commands, has_errors.then_some(ToControlPlane::MarkersWritten { id: message.id, error_codes }))
+    }
+
+    /// A command has its outcome. Returns the id for the answer, unless an earlier control plane has asked.
+    pub(crate) fn finish(&mut self, id: u64) -> Option<u64> {
+        self.link_ids.remove(&id)
+    }
+
+    pub(crate) fn on_link_down(&mut self) {
+        self.link_ids.clear();
+    }
+
+    fn begin(&mut self, link_id: u64) -> u64 {
+        self.last_id += 1;
+        self.link_ids.insert(self.last_id, link_id);
+        self.last_id
+    }
+}
+
+/// A coordinator gives up on a partition that is deleted. A stored view may lack a partition that exists.
+fn error_without_core(view: &View, partition: PartitionId) -> ErrorCode {
+    let exists = view.topic_by_id(partition.topic).is_some_and(|topic| topic.partition(partition.index).is_some());
+    if exists || !view.is_confirmed() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::UnknownTopicOrPartition }
+}
+
+pub(crate) fn markers_answer(id: u64, results: Vec<(PartitionId, Result<(), ProduceError>)>) -> ToControlPlane {
+    let code =
+        |result: Result<(), _>| result.err().map_or(ErrorCode::None, |error| session::produce_error_code(&error));
+    let error_codes = results.into_iter().map(|(partition, result)| (partition, code(result).code())).collect();
+    ToControlPlane::MarkersWritten { id, error_codes }
 }
 
 pub(crate) fn append_answer(id: u64, result: Result<Offset, InternalAppendError>) -> ToControlPlane {
@@ -51,4 +138,30 @@ pub(crate) fn read_refusal(id: u64, error: FetchError) -> ToControlPlane {
         error => InternalReadRefusal::Failed { message: format!("{error:?}") },
     };
     ToControlPlane::InternalRead { id, result: Err(refusal) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::LeaderEpoch;
+
+    #[test]
+    fn the_outcome_for_an_earlier_control_plane_is_not_taken_for_that_of_a_new_request() {
+        let read = |requests: &mut CoordinatorRequests| {
+            let (partition, expected_epoch) = (PartitionId::default(), LeaderEpoch(0));
+            let message = InternalReadMessage { id: 7, partition, expected_epoch, offset: Offset(0), bytes_max: 1 };
+            let Command::Internal(Internal::Read(read)) = requests.read_command(message) else { panic!("a read") };
+            read.id
+        };
+        let mut requests = CoordinatorRequests::default();
+        let old = read(&mut requests);
+        requests.on_link_down();
+        let new = read(&mut requests);
+        assert_eq!([old, new, new].map(|id| requests.finish(id)), [None, Some(7), None]);
+    }
+
+    #[test]
+    fn a_stored_view_does_not_say_that_a_partition_is_deleted() {
+        assert_eq!(error_without_core(&View::default(), PartitionId::default()), ErrorCode::NotLeaderOrFollower);
+    }
 }

@@ -2,8 +2,8 @@
 
 use arena::Parcel;
 use base::{CoreId, ListenerId, PartitionId};
-use handoff::{Command, Outcome};
-use link::{PartitionAssignment, PartitionRemoval, StoredPartition, ToControlPlane};
+use handoff::{Command, Internal, Outcome};
+use link::{PartitionAssignment, PartitionRemoval, StoredPartition, ToControlPlane, VerificationMessage};
 use net::StreamId;
 use nvme_log::{PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
 use session::MovingConnection;
@@ -128,6 +128,13 @@ pub enum StorageMessage {
         reason: StopReason,
     },
     Cleaner(CleanerOrder),
+    /// The transaction coordinator's answer to a question of this core. Without error codes, no answer will come.
+    TransactionVerified {
+        id: u64,
+        error_codes: Vec<i16>,
+    },
+    /// The control plane is gone, and answers no question that it got.
+    LinkDown,
     /// Make everything durable and stop. Answered by `NodeMessage::Stopped`.
     Stop,
 }
@@ -181,6 +188,8 @@ pub enum NodeMessage {
     },
     /// A message to the control plane.
     ToControlPlane(Box<ToControlPlane>),
+    /// Answered by `StorageMessage::TransactionVerified`.
+    VerifyTransaction(Box<VerificationMessage>),
     /// The body of a large request, for the control plane.
     Body {
         id: u64,
@@ -214,6 +223,7 @@ impl<D> CoreMessage<D> {
             CoreMessage::Command(command) => partitions_asked(command),
             CoreMessage::Outcome(outcome) => partitions_answered(outcome),
             CoreMessage::Node(NodeMessage::StoredPartitions { partitions, .. }) => partitions.len(),
+            CoreMessage::Storage(StorageMessage::TransactionVerified { error_codes, .. }) => error_codes.len(),
             _ => 0,
         }
     }
@@ -229,6 +239,7 @@ fn partitions_asked(command: &Command) -> usize {
         Command::DescribeProducers(command) => command.entries.len(),
         Command::DescribeLogs(command) => command.partitions.len(),
         Command::ReadWindow(command) => command.ranges.len(),
+        Command::Internal(Internal::WriteMarkers(command)) => command.partitions.len(),
         Command::Cancel(_) | Command::Internal(_) => 0,
     }
 }
@@ -243,6 +254,7 @@ fn partitions_answered(outcome: &Outcome) -> usize {
         Outcome::RecordsDeleted { entries, .. } => entries.len(),
         Outcome::ProducersDescribed { entries, .. } => entries.len(),
         Outcome::LogsDescribed { logs, .. } => logs.len(),
+        Outcome::MarkersWritten { results, .. } => results.len(),
         Outcome::Window { .. } | Outcome::InternalAppended { .. } | Outcome::InternalRead { .. } => 0,
     }
 }

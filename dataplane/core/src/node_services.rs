@@ -9,7 +9,7 @@ use crate::cleaner_schedule::CleanerSchedule;
 use crate::connection_quotas::ConnectionLimits;
 use crate::context::CoreContext;
 use crate::control_plane_link::ControlPlaneLink;
-use crate::coordinator_requests::{append_answer, append_command, read_command, read_refusal};
+use crate::coordinator_requests::{CoordinatorRequests, append_answer, markers_answer, read_refusal};
 use crate::effective_settings::EffectiveSettings;
 use crate::jobs::JobOwner;
 use crate::message::{CleanerNews, ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
@@ -20,7 +20,7 @@ use arena::Arena;
 use base::counters::Counter;
 use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, RepeatedEvents, Work};
 use bytes::Bytes;
-use handoff::{FetchError, InternalAppendError, InternalSlice};
+use handoff::{InternalSlice, Outcome};
 use link::{
     DataplaneHello, InternalAppendRefusal, InternalReadRefusal, InternalSliceMessage, ToControlPlane, ToDataplane,
 };
@@ -42,6 +42,8 @@ pub const LINK_LISTENER: ListenerId = ListenerId(u16::MAX);
 const LINK_ITEMS_A_TURN: usize = 64;
 /// Copying this many bytes of a long message counts as one item.
 const ITEM_BYTES: usize = 8 << 10;
+/// Finding the cores of this many transaction markers counts as one item.
+const MARKERS_AN_ITEM: usize = 16;
 
 /// What core 0's services start with.
 pub struct NodeServicesOptions {
@@ -64,6 +66,7 @@ pub struct NodeServicesOptions {
 pub struct NodeServices {
     hello: DataplaneHello,
     link: ControlPlaneLink,
+    coordinator_requests: CoordinatorRequests,
     view: ViewUpdater,
     settings: EffectiveSettings,
     acceptor: Acceptor,
@@ -95,6 +98,7 @@ impl NodeServices {
         }
         NodeServices {
             link: ControlPlaneLink::default(),
+            coordinator_requests: CoordinatorRequests::default(),
             view: ViewUpdater::new(ViewBuilder::new(hello.cluster_id.clone(), options.view)),
             cleaner: CleanerSchedule::new(hello.cores, CleanerSettings::of(&options.settings)),
             settings: EffectiveSettings::new(hello.node_id, options.settings),
@@ -167,8 +171,7 @@ impl NodeServices {
 
     fn on_link_opened(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, stream: StreamId) {
         if self.link.is_up() {
-            self.drop_link_state();
-            core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::LinkDown));
+            self.drop_link_state(core);
         }
         self.link.on_opened(&mut core.net, stream);
         self.link.stage(&ToControlPlane::Hello(Box::new(DataplaneHello {
@@ -185,9 +188,8 @@ impl NodeServices {
 
     fn on_link_closed(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         self.link.on_closed();
-        self.drop_link_state();
+        self.drop_link_state(core);
         core.counters.set(Counter::LinkUp, 0);
-        core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::LinkDown));
         if self.view().is_confirmed() {
             tracing::warn!(
                 "lost the connection to the control plane; produce and fetch continue with the last metadata"
@@ -200,7 +202,10 @@ impl NodeServices {
     }
 
     /// Forgets what the control plane had begun to say. It sends everything again on its next connection.
-    fn drop_link_state(&mut self) {
+    fn drop_link_state(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::LinkDown));
+        core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::LinkDown));
+        self.coordinator_requests.on_link_down();
         self.view.push(ViewUpdate::Disconnected);
         self.assignments.on_link_down();
         self.producer_ids.on_link_down();
@@ -241,7 +246,10 @@ impl NodeServices {
                 let ours = self.hello.cluster_id.clone();
                 return Err(MetadataError::OtherCluster { ours, theirs: hello.cluster_id });
             }
-            ToDataplane::Hello(_) => core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::LinkUp)),
+            ToDataplane::Hello(_) => {
+                self.link.on_hello();
+                core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::LinkUp));
+            }
             ToDataplane::Assignments(part) => {
                 self.assignments.on_part(*part, self.view.published())?;
                 self.send_assignments(core);
@@ -263,10 +271,13 @@ impl NodeServices {
                     self.link.stage(&ToControlPlane::InternalAppended { id, result });
                     return Ok(());
                 };
-                core.mesh.send(owner, CoreMessage::Command(append_command(core.now.monotonic, append)));
+                let command = self.coordinator_requests.append_command(core.now.monotonic, append);
+                core.mesh.send(owner, CoreMessage::Command(command));
             }
             ToDataplane::InternalRead(read) => match self.view().core_of(read.partition) {
-                Some(owner) => core.mesh.send(owner, CoreMessage::Command(read_command(read))),
+                Some(owner) => {
+                    core.mesh.send(owner, CoreMessage::Command(self.coordinator_requests.read_command(read)))
+                }
                 None => {
                     let result = Err(InternalReadRefusal::OtherEpoch { current: None });
                     self.link.stage(&ToControlPlane::InternalRead { id: read.id, result });
@@ -276,7 +287,13 @@ impl NodeServices {
                 self.producer_ids.on_block(first, count);
                 (0..self.hello.cores).for_each(|to| self.send_producer_ids(core, CoreId(to)));
             }
-            ToDataplane::TransactionVerified { .. } | ToDataplane::WriteMarkers(_) => {}
+            ToDataplane::TransactionVerified { id, error_codes } => send_verified(core, id, error_codes),
+            ToDataplane::WriteMarkers(markers) => {
+                let (commands, refusal) =
+                    self.coordinator_requests.marker_commands(core.now.monotonic, self.view.published(), *markers);
+                commands.into_iter().for_each(|(to, command)| core.mesh.send(to, CoreMessage::Command(command)));
+                refusal.iter().for_each(|refusal| self.link.stage(refusal));
+            }
             ToDataplane::Stop => self.stop(core),
             ToDataplane::Ping(number) => self.link.stage(&ToControlPlane::Pong(number)),
             ToDataplane::DrainSockets(number) => {
@@ -303,6 +320,10 @@ impl NodeServices {
                 }
             }
             NodeMessage::ToControlPlane(message) => self.link.stage(&message),
+            NodeMessage::VerifyTransaction(question) if self.link.takes_questions() => {
+                self.link.stage(&ToControlPlane::VerifyTransaction(question));
+            }
+            NodeMessage::VerifyTransaction(question) => send_verified(core, question.id, Vec::new()),
             NodeMessage::Body { id, bytes } => self.link.send_body(id, core.arena.open(bytes)),
             NodeMessage::AssignmentsApplied { core: from, number } => {
                 if let Some((set, placements)) = self.assignments.on_applied(from, number) {
@@ -416,18 +437,19 @@ impl NodeServices {
         core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::View(Arc::clone(view))));
     }
 
-    pub(crate) fn on_internal_appended(&mut self, id: u64, result: Result<base::Offset, InternalAppendError>) {
-        self.link.stage(&append_answer(id, result));
-    }
-
-    pub(crate) fn on_internal_read(&mut self, arena: &Arena, id: u64, result: Result<InternalSlice, FetchError>) {
-        match result {
-            Ok(InternalSlice { pieces, log_start, high_watermark, next }) => {
+    /// Handles the outcome of a command that a coordinator has asked for.
+    pub(crate) fn on_outcome(&mut self, arena: &Arena, id: u64, outcome: Outcome) {
+        let Some(id) = self.coordinator_requests.finish(id) else { return };
+        match outcome {
+            Outcome::InternalAppended { result, .. } => self.link.stage(&append_answer(id, result)),
+            Outcome::MarkersWritten { results, .. } => self.link.stage(&markers_answer(id, results)),
+            Outcome::InternalRead { result: Err(error), .. } => self.link.stage(&read_refusal(id, error)),
+            Outcome::InternalRead { result: Ok(InternalSlice { pieces, log_start, high_watermark, next }), .. } => {
                 let pieces = pieces.into_iter().map(|piece| arena.open(piece)).collect();
                 let end = InternalSliceMessage { batches: Bytes::new(), log_start, high_watermark, next };
                 self.link.send_slice(id, pieces, end);
             }
-            Err(error) => self.link.stage(&read_refusal(id, error)),
+            other => unreachable!("{other:?} is for a session"),
         }
     }
 
@@ -540,11 +562,17 @@ fn forward(core: &mut CoreContext<impl Streams, impl Offload>, id: u64, message:
     core.mesh.send(core_of_forward(id), CoreMessage::Clients(message));
 }
 
+/// Sends the answer about a transaction to the core that has asked.
+fn send_verified(core: &mut CoreContext<impl Streams, impl Offload>, id: u64, error_codes: Vec<i16>) {
+    core.mesh.send(core_of_forward(id), CoreMessage::Storage(StorageMessage::TransactionVerified { id, error_codes }));
+}
+
 /// How much a message takes of a turn's budget, in addition to one for itself.
 fn items(message: &ToDataplane) -> usize {
     match message {
         ToDataplane::Assignments(part) => part.assignments.len() + part.removals.len(),
         ToDataplane::View(part) => part.changes.len(),
+        ToDataplane::WriteMarkers(markers) => markers.partitions.len() / MARKERS_AN_ITEM,
         ToDataplane::AnswerPart { bytes, .. } | ToDataplane::InternalAppendPart { bytes, .. } => {
             bytes.len() / ITEM_BYTES
         }

@@ -9,15 +9,15 @@ use crate::message::{CleanerNews, CleanerOrder, CoreMessage, NodeMessage, Storag
 use crate::partition_report::PartitionReport;
 use arena::Buffer;
 use base::counters::{CoreCounters, Counter, Histogram};
-use base::{Monotonic, Now, PartitionId, RepeatedEvents, Uuid, Work};
-use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice};
-use link::ToControlPlane;
+use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, Uuid, Work};
+use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice, Verification};
+use link::{ToControlPlane, VerificationMessage};
 use net::Streams;
 use nvme_log::{LogEvent, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
 use nvme_plan::{Completion, DeviceError, Plan};
 use offload::Offload;
-use partition::{JobId, NamespaceSpace, PartitionOutputs, Partitions};
-use session::ArrivingBatch;
+use partition::{JobId, NamespaceSpace, PartitionOutputs, Partitions, TransactionCounts};
+use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
 use std::time::Duration;
 
@@ -127,6 +127,10 @@ impl Storage {
             StorageMessage::FlushMethod { durable_writes } => self.store.set_durable_writes(durable_writes),
             StorageMessage::NamespaceStopped { reason } => self.store.stop_namespace(reason),
             StorageMessage::Cleaner(order) => self.on_cleaner_order(core, order),
+            StorageMessage::TransactionVerified { id, error_codes } => {
+                self.partitions.on_verified(now, &mut self.store, id - first_id_of(core.id), &error_codes);
+            }
+            StorageMessage::LinkDown => self.partitions.on_link_down(now, &mut self.store),
             StorageMessage::Stop if !self.is_stopping => {
                 self.is_stopping = true;
                 self.store.stop();
@@ -241,6 +245,9 @@ impl Storage {
                 core.counters.add(counter, std::mem::take(count));
             }
         }
+        if let Some(counts) = counts.transactions.take() {
+            count_transactions(&core.counters, &counts);
+        }
         for took in counts.append_times.drain(..) {
             core.counters.record(Histogram::Append, took + core.watchdog.elapsed());
         }
@@ -260,6 +267,10 @@ impl Storage {
                 }
                 PartitionNotice::DirectoryFailed { reason } => {
                     core.send_to_control_plane(ToControlPlane::DirectoryFailed { directory: self.directory, reason });
+                }
+                PartitionNotice::VerifyTransaction(verification) => {
+                    let message = verification_message(core.id, verification);
+                    core.send_to_node(NodeMessage::VerifyTransaction(Box::new(message)));
                 }
             }
         }
@@ -372,6 +383,24 @@ impl Storage {
             counters.set(gauge, value);
         }
     }
+}
+
+const _: () = assert!(handoff::VERIFIED_PARTITIONS_MAX <= link::TRANSACTION_PARTITIONS_MAX);
+
+/// As with forwarded requests, the id names the core that waits for the answer.
+fn verification_message(core: CoreId, verification: Verification) -> VerificationMessage {
+    let Verification { number, transactional_id, producer_id, producer_epoch, adds, partitions } = verification;
+    let id = first_id_of(core) + number;
+    VerificationMessage { id, transactional_id, producer_id, producer_epoch, adds, partitions }
+}
+
+fn count_transactions(counters: &CoreCounters, counts: &TransactionCounts) {
+    let page = counters.page();
+    page.add(Counter::Verifications, counts.verifications);
+    page.add(Counter::VerificationFailures, counts.verification_failures);
+    page.add(Counter::CommitMarkers, counts.commit_markers);
+    page.add(Counter::AbortMarkers, counts.abort_markers);
+    page.add(Counter::MarkersRefused, counts.markers_refused);
 }
 
 fn tell_cleaner(core: &mut CoreContext<impl Streams, impl Offload>, news: CleanerNews) {

@@ -373,12 +373,11 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 }
                 self.storage.on_command(core.now, command);
             }
-            CoreMessage::Outcome(Outcome::InternalAppended { id, result }) => {
-                self.services.as_mut().expect(TO_CORE_0).on_internal_appended(id, result);
-            }
-            CoreMessage::Outcome(Outcome::InternalRead { id, result }) => {
-                self.services.as_mut().expect(TO_CORE_0).on_internal_read(&core.arena, id, result);
-            }
+            CoreMessage::Outcome(
+                outcome @ (Outcome::InternalAppended { id, .. }
+                | Outcome::InternalRead { id, .. }
+                | Outcome::MarkersWritten { id, .. }),
+            ) => self.services.as_mut().expect(TO_CORE_0).on_outcome(&core.arena, id, outcome),
             CoreMessage::Outcome(outcome) => self.clients.on_outcome(core, outcome),
             CoreMessage::Client(client) => self.clients.attach(core, client),
             CoreMessage::MovedClient(client) => self.clients.on_moved(core, *client),

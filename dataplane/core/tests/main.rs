@@ -13,3 +13,4 @@ mod link;
 mod partitions;
 mod socket_drain;
 mod spdk;
+mod transactions;

@@ -2,7 +2,8 @@
 //! core. Entries keep the order of the request.
 
 use arena::Parcel;
-use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId};
+use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId};
+use std::sync::Arc;
 
 /// The request that waits for the outcome: its core, and its slot there (a `base::SlotToken`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -30,7 +31,7 @@ pub enum Command {
     DeleteRecords(DeleteRecords),
     DescribeProducers(DescribeProducers),
     DescribeLogs(DescribeLogs),
-    /// An append or a read for a coordinator, which runs in the control plane.
+    /// An append, a read or a transaction marker for a coordinator, which runs in the control plane.
     Internal(Internal),
 }
 
@@ -62,6 +63,8 @@ pub struct Produce {
     pub version: i16,
     /// How long the answer may wait for replicas.
     pub deadline: Monotonic,
+    /// The transactional id of a request that has transactional batches.
+    pub transactional_id: Option<Arc<str>>,
     pub entries: Vec<ProduceEntry>,
 }
 
@@ -249,6 +252,23 @@ pub struct DescribeLogs {
 pub enum Internal {
     Append(InternalAppend),
     Read(InternalRead),
+    WriteMarkers(WriteMarkers),
+}
+
+/// Ends a producer's transaction in partitions of one core (KIP-98).
+#[derive(Debug)]
+pub struct WriteMarkers {
+    pub id: u64,
+    pub producer_id: ProducerId,
+    pub producer_epoch: ProducerEpoch,
+    /// False if the transaction is aborted.
+    pub commits: bool,
+    pub coordinator_epoch: i32,
+    /// The transaction ended under transaction version 2, so `producer_epoch` is above that of its batches (KIP-1228).
+    pub raises_epoch: bool,
+    /// None of them twice.
+    pub partitions: Vec<PartitionId>,
+    pub deadline: Monotonic,
 }
 
 /// An append of a coordinator. It is refused if the partition has another leader epoch than when the coordinator loaded

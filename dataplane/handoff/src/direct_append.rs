@@ -25,6 +25,8 @@ pub struct DirectAppend {
     /// The whole request, and where its batch for this partition is.
     pub frame: BufferRef,
     pub records: Range<usize>,
+    /// Where the transactional id is in the frame, if the request has one. It is valid UTF-8.
+    pub transactional_id: Option<Range<u32>>,
 }
 
 /// A batch is acknowledged or refused.

@@ -63,11 +63,26 @@ pub enum ProduceError {
     TimedOut,
     OutOfOrderSequence(String),
     InvalidProducerEpoch(String),
-    /// The partition is not part of the producer's transaction (KIP-890).
+    /// The producer's transaction ended before the batch was appended, or the batch is not a part of the open one.
     InvalidTransactionState(String),
+    /// It is not certain that the partition belongs to the producer's transaction (KIP-890).
+    Unverified(VerificationError),
+    /// A transaction coordinator with a higher epoch has written a marker for the producer.
+    CoordinatorFenced(String),
     UnknownProducer(String),
     /// The namespace is full.
     Full,
+}
+
+/// Why a partition may not begin a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VerificationError {
+    /// The partition knows a higher epoch of the producer, and has not asked the transaction coordinator.
+    StaleEpoch,
+    /// The coordinator has not answered in time, or too many batches wait for its answers.
+    NoAnswer,
+    /// The coordinator has answered with this error code of AddPartitionsToTxn.
+    Refused(i16),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -59,6 +59,11 @@ pub enum Outcome {
         id: u64,
         result: Result<InternalSlice, FetchError>,
     },
+    /// One result for each partition of the command. A marker without an error is below the high watermark.
+    MarkersWritten {
+        id: u64,
+        results: Vec<(PartitionId, Result<(), ProduceError>)>,
+    },
 }
 
 #[derive(Debug)]

@@ -1,11 +1,36 @@
 //! News of a core's partitions for the control plane.
 
-use base::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId};
+use base::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId, ProducerEpoch, ProducerId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartitionNotice {
     /// Asks for another set of in-sync replicas (AlterPartition, KIP-497).
-    ProposeIsr { partition: PartitionId, epoch: LeaderEpoch, partition_epoch: PartitionEpoch, isr: Vec<NodeId> },
+    ProposeIsr {
+        partition: PartitionId,
+        epoch: LeaderEpoch,
+        partition_epoch: PartitionEpoch,
+        isr: Vec<NodeId>,
+    },
     /// The namespace has stopped, so its partitions are offline.
-    DirectoryFailed { reason: String },
+    DirectoryFailed {
+        reason: String,
+    },
+    VerifyTransaction(Verification),
 }
+
+/// Asks the transaction coordinator whether partitions belong to a producer's transaction (KIP-890).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verification {
+    /// A core never uses a number twice.
+    pub number: u64,
+    pub transactional_id: String,
+    pub producer_id: ProducerId,
+    pub producer_epoch: ProducerEpoch,
+    /// The coordinator first adds the partitions to the transaction.
+    pub adds: bool,
+    /// At most `VERIFIED_PARTITIONS_MAX`, and none of them twice.
+    pub partitions: Vec<PartitionId>,
+}
+
+/// Partitions in one `Verification`. A core handles the answer in one turn, and takes up to 5 us for each.
+pub const VERIFIED_PARTITIONS_MAX: usize = 64;

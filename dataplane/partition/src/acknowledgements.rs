@@ -49,7 +49,7 @@ impl Acknowledgements {
     /// are durable on this node.
     pub(crate) fn expire(&mut self, request: ProduceId, durable: Offset) -> Vec<PendingAck> {
         for pending in &mut self.until_committed {
-            pending.late |= matches!(pending.owner, AppendOwner::Producer { request: its, .. } if its == request);
+            pending.late |= pending.owner.produce_id() == Some(request);
         }
         self.take_late(durable)
     }
@@ -73,6 +73,12 @@ impl Acknowledgements {
     /// Drops the append of a coordinator, which gets no acknowledgement any more.
     pub(crate) fn forget_coordinator(&mut self, request: RequestToken) {
         self.until_committed.retain(|pending| pending.owner != AppendOwner::Coordinator { request });
+    }
+
+    /// The same for a transaction marker.
+    pub(crate) fn forget_marker(&mut self, request: RequestToken) {
+        let is_its = |owner| matches!(owner, AppendOwner::Marker { request: its, .. } if its == request);
+        self.until_committed.retain(|pending| !is_its(pending.owner));
     }
 
     pub(crate) fn take_all(&mut self) -> Vec<PendingAck> {

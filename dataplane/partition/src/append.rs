@@ -1,30 +1,54 @@
 //! Appends the queued batches of a partition to its log, and acknowledges them: the last steps of a Produce request,
-//! and of an append by a coordinator.
+//! of an append by a coordinator, and of a transaction marker.
 
 use crate::acknowledgements::PendingAck;
 use crate::append_queue::{AppendOwner, BatchBytes, BatchState, ProduceId};
 use crate::append_requests::AppendRequests;
 use crate::effects::{Context, Effects, JobOwner};
+use crate::guards::Guards;
+use crate::marker_requests::MarkerRequests;
+use crate::parked_batches::ParkedBatches;
 use crate::partition_table::{Partition, PartitionTable};
-use crate::refusals::{of_append, of_sequence};
+use crate::producer_checks::KnownProducer;
+use crate::refusals::of_append;
 use crate::replica::Replica;
 use crate::retries::Retry;
-use crate::sequence::{Verdict, judge};
 use crate::tokens::{PartitionToken, RequestToken};
-use base::{Offset, WallMillis};
-use batch::{AppendOrigin, AppendRules, BatchHeader, TimestampType, ValidationResult};
+use base::Offset;
+use batch::{AppendOrigin, AppendRules, BatchHeader, BatchView, EndTransaction, TimestampType, ValidationResult};
 use handoff::{Acks, AppendedBatch, DirectAnswer, PartitionError, ProduceError, Produced};
-use nvme_log::{AppendMode, Store};
+use nvme_log::AppendMode;
 
 pub(crate) struct Appender {
     pub(crate) requests: AppendRequests,
+    pub(crate) markers: MarkerRequests,
+    pub(crate) parked: ParkedBatches,
+    pub(crate) guards: Guards,
+    /// `transaction.partition.verification.enable`.
+    verifies: bool,
     /// A copy of a received batch in which the leader changes the timestamps. The memory is reused.
     scratch: Vec<u8>,
 }
 
 impl Appender {
-    pub(crate) fn new() -> Appender {
-        Appender { requests: AppendRequests::default(), scratch: Vec::new() }
+    pub(crate) fn new(verifies: bool) -> Appender {
+        Appender {
+            requests: AppendRequests::default(),
+            markers: MarkerRequests::default(),
+            parked: ParkedBatches::default(),
+            guards: Guards::default(),
+            verifies,
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Whether a transaction may begin only after its coordinator has confirmed it.
+    pub(crate) fn verifies(&self) -> bool {
+        self.verifies
+    }
+
+    pub(crate) fn set_verifies(&mut self, verifies: bool) {
+        self.verifies = verifies;
     }
 
     /// Appends the batches at the front of the queue, up to the first one that is still being checked, or for which the
@@ -32,7 +56,12 @@ impl Appender {
     pub(crate) fn run_queue(&mut self, context: &mut Context<'_>, token: PartitionToken, partition: &mut Partition) {
         while let Some(first) = partition.append_queue.first_mut() {
             let owner = first.owner;
-            if matches!(owner, AppendOwner::Coordinator { request } if !self.requests.is_coordinator_waiting(request)) {
+            let is_answered = match owner {
+                AppendOwner::Producer { .. } => false,
+                AppendOwner::Coordinator { request } => !self.requests.is_coordinator_waiting(request),
+                AppendOwner::Marker { request, .. } => self.markers.unanswered(request).is_none(),
+            };
+            if is_answered {
                 partition.append_queue.remove_first();
                 continue;
             }
@@ -109,6 +138,7 @@ impl Appender {
                     acknowledgements.await_committed(pending);
                 }
             }
+            AppendOwner::Marker { .. } => acknowledgements.await_committed(pending),
         }
     }
 
@@ -156,12 +186,17 @@ impl Appender {
             AppendOwner::Coordinator { request } => {
                 self.requests.answer_coordinator(effects, request, result.map(|_| ()));
             }
+            AppendOwner::Marker { request, .. } => {
+                self.markers.answer(effects, request, replica.id(), result.map(|_| ()));
+            }
         }
     }
 
     /// Refuses all batches that are not in the log yet.
     pub(crate) fn refuse_queue(&mut self, context: &mut Context<'_>, partition: &mut Partition, error: PartitionError) {
-        for owner in partition.append_queue.take_all() {
+        let id = partition.replica.id();
+        self.guards.remove_partition(id);
+        for owner in partition.append_queue.take_all().chain(self.parked.take_partition(id)) {
             self.finish(context, &partition.replica, owner, Err(ProduceError::Partition(error)));
         }
     }
@@ -194,6 +229,7 @@ impl Appender {
     pub(crate) fn expire(&mut self, context: &mut Context<'_>, partition: &mut Partition, request: ProduceId) {
         let Partition { replica, acknowledgements, append_queue, .. } = partition;
         let durable = context.store.partition(replica.log()).durable_end();
+        self.parked.note_overdue(replica.id(), request);
         let late = acknowledgements.expire(request, durable).into_iter().map(|pending| pending.owner);
         for owner in late.chain(append_queue.take_blocked(request)) {
             self.finish(context, replica, owner, Err(ProduceError::TimedOut));
@@ -214,7 +250,7 @@ impl Appender {
         self.requests.answer_coordinator(effects, request, Err(ProduceError::TimedOut));
     }
 
-    /// Checks for duplicates and sequence errors (dataplane/README.md rule 10), and appends the batch. Returns the
+    /// Checks the batch against the state of its producer (dataplane/README.md rule 10), and appends it. Returns the
     /// number of new bytes in the log, which is 0 for a duplicate. `None` if the store has no room now.
     fn append(
         &mut self,
@@ -223,7 +259,7 @@ impl Appender {
         owner: AppendOwner,
         (bytes, checked): (&mut BatchBytes, &ValidationResult),
     ) -> Option<Result<(PendingAck, usize), ProduceError>> {
-        let Context { now, store, .. } = context;
+        let Context { now, store, effects } = context;
         let leadership = replica.leadership();
         if !leadership.is_leader() {
             return Some(Err(ProduceError::Partition(PartitionError::NotLeader)));
@@ -231,16 +267,26 @@ impl Appender {
         let (log, epoch) = (replica.log(), leadership.epoch());
         let log_start = store.partition(log).log_start();
         let pending = |end, answer| PendingAck { owner, end, answer, appended_at: now.monotonic, late: false };
-        if owner.origin() == AppendOrigin::Client {
-            match check_producer(store, replica, &checked.header) {
-                Ok(None) => {}
-                Ok(Some((base_offset, last, timestamp))) => {
-                    // Kafka tells the timestamp of a duplicate on CreateTime topics too.
-                    let append_time = Some(timestamp.0);
-                    let answer = AppendedBatch { base_offset, append_time, log_start };
-                    return Some(Ok((pending(last.plus(1), answer), 0)));
+        let (header, mut marker) = (&checked.header, None);
+        if let Some(producer) = header.producer() {
+            let stored = store.partition(log);
+            let known = KnownProducer { partition: replica.id(), state: stored.producers().get(producer.id) };
+            if owner.origin() == AppendOrigin::Client {
+                match known.check_client_batch((header, &producer), stored.end(), &self.guards, self.verifies) {
+                    Ok(None) => {}
+                    Ok(Some((base_offset, last, timestamp))) => {
+                        // Kafka tells the timestamp of a duplicate on CreateTime topics too.
+                        let answer = AppendedBatch { base_offset, append_time: Some(timestamp.0), log_start };
+                        return Some(Ok((pending(last.plus(1), answer), 0)));
+                    }
+                    Err(error) => return Some(Err(error)),
                 }
-                Err(error) => return Some(Err(error)),
+            } else {
+                marker = marker_in(bytes.as_slice());
+                let check = |marker| known.check_marker(&producer, marker, owner.raises_epoch());
+                if let Err(error) = marker.map_or_else(|| known.check_epoch(&producer), check) {
+                    return Some(Err(error));
+                }
             }
         }
         let mode = AppendMode::Leader { epoch };
@@ -260,6 +306,9 @@ impl Appender {
         };
         match result {
             Ok(appended) => {
+                if header.attributes.is_transactional() {
+                    self.on_transactional_batch(effects, replica, owner, header, marker);
+                }
                 let is_append_time = replica.rules().timestamp_type == TimestampType::LogAppendTime;
                 let append_time = is_append_time.then_some(now.wall.0);
                 let answer = AppendedBatch { base_offset: appended.first, append_time, log_start };
@@ -267,6 +316,22 @@ impl Appender {
             }
             Err(error) => of_append(error).map(Err),
         }
+    }
+
+    /// A batch of a transaction, or its marker, is in the log.
+    #[inline(never)]
+    fn on_transactional_batch(
+        &mut self,
+        effects: &mut Effects,
+        replica: &Replica,
+        owner: AppendOwner,
+        header: &BatchHeader,
+        marker: Option<EndTransaction>,
+    ) {
+        let Some(marker) = marker else { return self.guards.remove(replica.id(), header.producer_id) };
+        self.guards.on_marker(replica.id(), header.producer_id, header.producer_epoch, owner.raises_epoch());
+        let counts = effects.transaction_counts();
+        *if marker.committed { &mut counts.commit_markers } else { &mut counts.abort_markers } += 1;
     }
 }
 
@@ -277,23 +342,7 @@ fn count_append_time(context: &mut Context<'_>, pending: &PendingAck) {
     }
 }
 
-/// Checks a batch against the state of its producer. Returns the first offset, the last offset and the timestamp of the
-/// original if the batch is a duplicate.
-fn check_producer(
-    store: &Store,
-    replica: &Replica,
-    header: &BatchHeader,
-) -> Result<Option<(Offset, Offset, WallMillis)>, ProduceError> {
-    let (id, log) = (replica.id(), replica.log());
-    if header.attributes.is_transactional() {
-        let message = format!("no transaction is open on {id}: this cluster has no transaction coordinator yet");
-        return Err(ProduceError::InvalidTransactionState(message));
-    }
-    let Some(producer) = header.producer() else { return Ok(None) };
-    let stored = store.partition(log);
-    match judge(stored.producers().get(producer.id), stored.end(), &producer) {
-        Verdict::Append => Ok(None),
-        Verdict::Duplicate { base, last, timestamp } => Ok(Some((base, last, timestamp))),
-        refused => Err(of_sequence(refused, id, &producer).expect("the verdict is a refusal")),
-    }
+/// A malformed marker is none. The store refuses it.
+fn marker_in(batch: &[u8]) -> Option<EndTransaction> {
+    EndTransaction::from_batch(&BatchView::parse(batch).ok()?.0).ok()?
 }

@@ -17,6 +17,7 @@ use std::rc::Rc;
 pub(crate) enum AppendOwner {
     Producer { request: ProduceId, index: EntryIndex, acks: Acks },
     Coordinator { request: RequestToken },
+    Marker { request: RequestToken, raises_epoch: bool },
 }
 
 /// A Produce request: one that came with a command, or one of a session of this core.
@@ -30,7 +31,19 @@ impl AppendOwner {
     pub(crate) fn origin(self) -> AppendOrigin {
         match self {
             AppendOwner::Producer { .. } => AppendOrigin::Client,
-            AppendOwner::Coordinator { .. } => AppendOrigin::Coordinator,
+            AppendOwner::Coordinator { .. } | AppendOwner::Marker { .. } => AppendOrigin::Coordinator,
+        }
+    }
+
+    /// Whether the batch is a marker whose epoch is above that of its transaction's batches (KIP-1228).
+    pub(crate) fn raises_epoch(self) -> bool {
+        matches!(self, AppendOwner::Marker { raises_epoch: true, .. })
+    }
+
+    pub(crate) fn produce_id(self) -> Option<ProduceId> {
+        match self {
+            AppendOwner::Producer { request, .. } => Some(request),
+            AppendOwner::Coordinator { .. } | AppendOwner::Marker { .. } => None,
         }
     }
 }
@@ -180,7 +193,7 @@ impl AppendQueue {
     pub(crate) fn take_blocked(&mut self, request: ProduceId) -> Vec<AppendOwner> {
         let mut taken = Vec::new();
         self.batches.retain(|QueuedBatch { owner, state, .. }| {
-            let is_of_request = matches!(owner, AppendOwner::Producer { request: its, .. } if *its == request);
+            let is_of_request = owner.produce_id() == Some(request);
             let is_blocked = self.blocked && is_of_request && matches!(state, BatchState::Ready(..));
             taken.extend(is_blocked.then_some(*owner));
             !is_blocked

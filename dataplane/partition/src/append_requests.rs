@@ -12,7 +12,7 @@ struct ProduceRequest {
     answers: Vec<Produced>,
     /// Entries without an answer.
     unanswered: usize,
-    /// The partitions of the entries that were not refused at once. One may occur several times.
+    /// The partitions of the entries. One may occur several times.
     partitions: Vec<PartitionToken>,
     deadline: Option<TimerToken>,
 }
@@ -54,7 +54,7 @@ impl AppendRequests {
         self.produces.insert(request)
     }
 
-    /// All entries have been refused, answered, or queued in `partitions`. A request that still waits gets its
+    /// All entries have been refused, answered, parked, or queued in `partitions`. A request that still waits gets its
     /// deadline.
     pub(crate) fn await_produce(
         &mut self,

@@ -4,7 +4,7 @@
 use crate::retries::RetryQueue;
 use crate::tokens::{PartitionToken, RequestToken};
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, Work};
-use handoff::{DirectAnswer, Outcome, PartitionNotice};
+use handoff::{DirectAnswer, Outcome, PartitionNotice, Verification};
 use nvme_log::{ReadTicket, Store};
 use std::time::Duration;
 
@@ -36,8 +36,21 @@ pub struct PartitionCounts {
     pub refused: u64,
     /// Fetches that had to wait for records.
     pub fetch_waits: u64,
+    /// None while there is nothing to count, so that other requests pay one comparison.
+    pub transactions: Option<TransactionCounts>,
     /// For each acknowledged batch of a producer, the time from its append to its acknowledgement.
     pub append_times: Vec<Duration>,
+}
+
+#[derive(Debug, Default)]
+pub struct TransactionCounts {
+    /// Partitions that the transaction coordinator was asked about, and those that it did not confirm.
+    pub verifications: u64,
+    pub verification_failures: u64,
+    /// Transaction markers that were appended, and those that got an error.
+    pub commit_markers: u64,
+    pub abort_markers: u64,
+    pub markers_refused: u64,
 }
 
 /// Names a job that a helper thread runs. The finished job comes back with the same id.
@@ -72,6 +85,9 @@ pub(crate) enum JobOwner {
 pub(crate) enum Timer {
     ProduceDeadline(RequestToken),
     CoordinatorAppendDeadline(RequestToken),
+    MarkersDeadline(RequestToken),
+    /// The transaction coordinator has not answered the question with this number.
+    VerificationDeadline(u64),
     DeleteRecordsDeadline(RequestToken),
     /// The search of a ListOffsets request gave way to other work and continues now.
     ContinueSearch(ReadOwner),
@@ -118,6 +134,10 @@ impl Effects {
         &mut self.outputs.counts
     }
 
+    pub(crate) fn transaction_counts(&mut self) -> &mut TransactionCounts {
+        self.outputs.counts.transactions.get_or_insert_default()
+    }
+
     pub(crate) fn answer_directly(&mut self, answer: DirectAnswer) {
         self.outputs.counts.refused += u64::from(answer.produced.result.is_err());
         self.direct_answers.push(answer);
@@ -137,6 +157,14 @@ impl Effects {
 
     pub(crate) fn notify_control_plane(&mut self, notice: PartitionNotice) {
         self.outputs.notices.push(notice);
+    }
+
+    /// The newest notice, if it is a question to the transaction coordinator.
+    pub(crate) fn unsent_verification(&mut self) -> Option<&mut Verification> {
+        match self.outputs.notices.last_mut()? {
+            PartitionNotice::VerifyTransaction(verification) => Some(verification),
+            _ => None,
+        }
     }
 
     pub(crate) fn set_timer(&mut self, deadline: Monotonic, timer: Timer) -> TimerToken {

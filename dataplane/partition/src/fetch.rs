@@ -185,7 +185,7 @@ impl FetchRequest {
             Located::Nothing => read.read_parts(context, Vec::new()),
             _ if bytes_max.is_none() => return Err(FetchError::NegativeSize),
             Located::NeedsRead(plan) => read.read_index(context, plan),
-            Located::Found(parts, position) => {
+            Located::Found(parts, position, next) => {
                 let available = parts.iter().map(Part::len).sum();
                 to_wait.available = u32::try_from(available).unwrap_or(u32::MAX);
                 let window = limits.window(number, available, limit);
@@ -193,7 +193,7 @@ impl FetchRequest {
                 answer.rest.drain(RANGES_MAX.min(answer.rest.len())..).rev().for_each(|part| part.release(store));
                 limits.take(number, &answer.ready, &answer.rest);
                 if *reader == ReaderKind::Consumer(Isolation::ReadCommitted) && !answer.ready.is_empty() {
-                    let aborted = store.partition(log).transactions().aborted(offset, entry.answer.last_stable_offset);
+                    let aborted = store.partition(log).transactions().aborted(offset, next);
                     entry.answer.aborted = aborted.map(|range| (range.producer, range.first)).collect();
                 }
                 (entry.position, entry.rest) = (position, answer.rest);

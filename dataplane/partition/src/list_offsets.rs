@@ -267,7 +267,7 @@ impl Search {
             Located::Nothing | Located::OutOfRange if matches!(self.target, Target::Largest(_)) => self.cursor = None,
             Located::Nothing | Located::OutOfRange => return false,
             Located::NeedsRead(plan) => read.read_index(context, plan),
-            Located::Found(parts, _) => read.read_parts(context, parts),
+            Located::Found(parts, ..) => read.read_parts(context, parts),
         }
         true
     }

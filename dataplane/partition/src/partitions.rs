@@ -10,8 +10,9 @@ use crate::describe::{NamespaceSpace, on_describe_logs, on_describe_producers, o
 use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, ReadOwner, Timer};
 use crate::fetch::FetchRequest;
 use crate::list_offsets::OffsetLookup;
+use crate::markers::{on_markers_deadline, on_write_markers};
 use crate::partition_table::PartitionTable;
-use crate::produce::{on_direct_append, on_produce};
+use crate::produce::{on_direct_append, on_produce, on_verified};
 use crate::producer_expiry::ProducerExpiry;
 use crate::read_requests::{ReadRequest, ReadRequests};
 use crate::read_window::WindowRequest;
@@ -72,7 +73,7 @@ impl Partitions {
             node: options.node,
             core: options.core,
             table: PartitionTable::default(),
-            appender: Appender::new(),
+            appender: Appender::new(broker.typed().transaction_partition_verification_enable),
             reads: ReadRequests::default(),
             waiting_fetches: WaitingFetches::default(),
             deletions: Deletions::default(),
@@ -109,6 +110,21 @@ impl Partitions {
             Command::DescribeLogs(describe) => on_describe_logs(context, table, self.space, describe),
             Command::Internal(Internal::Append(append)) => on_coordinator_append(context, table, appender, append),
             Command::Internal(Internal::Read(read)) => self.read(now, store, ReadRequest::Coordinator(read)),
+            Command::Internal(Internal::WriteMarkers(markers)) => on_write_markers(context, table, appender, markers),
+        }
+    }
+
+    /// The transaction coordinator has answered the `Verification` with this number: one of Kafka's error codes for
+    /// each partition. Without codes, no answer will come.
+    pub fn on_verified(&mut self, now: Now, store: &mut Store, number: u64, error_codes: &[i16]) {
+        let Partitions { table, appender, effects, .. } = self;
+        on_verified(&mut Context { now, store, effects }, table, appender, number, error_codes);
+    }
+
+    /// The control plane is gone, and answers no `Verification` that it got.
+    pub fn on_link_down(&mut self, now: Now, store: &mut Store) {
+        for number in self.appender.parked.open_questions() {
+            self.on_verified(now, store, number, &[]);
         }
     }
 
@@ -200,9 +216,13 @@ impl Partitions {
             match timer {
                 Timer::ProduceDeadline(request) => appender.on_produce_deadline(context, table, request),
                 Timer::CoordinatorAppendDeadline(request) => appender.on_coordinator_deadline(effects, table, request),
+                Timer::MarkersDeadline(request) => on_markers_deadline(context, table, appender, request),
+                Timer::VerificationDeadline(number) => on_verified(context, table, appender, number, &[]),
                 Timer::DeleteRecordsDeadline(request) => self.deletions.on_deadline(effects, request),
                 Timer::ContinueSearch(owner) => self.continue_entry(now, store, owner),
-                Timer::ExpireProducers => self.producer_expiry.check_some(context, table, settings.broker()),
+                Timer::ExpireProducers => {
+                    self.producer_expiry.check_some(context, table, &mut appender.guards, settings.broker());
+                }
                 Timer::UpdateSettings => settings.update_some(context, table),
                 Timer::RetryRefused => self.retry_some(now, store),
             }
@@ -347,6 +367,7 @@ impl Partitions {
 
     /// The settings of all topics follow from these, apart from what topics set themselves.
     pub fn set_broker_settings(&mut self, broker: BrokerSettings) {
+        self.appender.set_verifies(broker.typed().transaction_partition_verification_enable);
         self.settings.set_broker(broker, &self.table, &mut self.effects);
     }
 
@@ -362,7 +383,7 @@ impl Partitions {
 
     /// Commands without an outcome.
     pub fn pending(&self) -> usize {
-        self.appender.requests.len() + self.reads.len() + self.deletions.len()
+        self.appender.requests.len() + self.appender.markers.len() + self.reads.len() + self.deletions.len()
     }
 
     /// Fetches that wait for records.

@@ -1,19 +1,24 @@
-//! Produce: what is checked before a batch may queue for its log. `append.rs` has the steps that follow.
+//! Produce: what happens before a batch may queue for its log. The first batch of a transaction waits for the
+//! transaction coordinator (dataplane/TRANSACTIONS.md). Then every batch is checked. `append.rs` has the steps that
+//! follow.
 
 use crate::append::Appender;
 use crate::append_queue::{AppendOwner, BatchBytes, ProduceId};
 use crate::effects::Context;
+use crate::parked_batches::{ClientBatch, ParkedBatch};
 use crate::partition_table::{Partition, PartitionTable};
+use crate::producer_checks::KnownProducer;
 use crate::refusals::of_validation;
 use crate::replica::Replica;
 use crate::tokens::PartitionToken;
 use base::{Offset, WallMillis};
 use batch::check::check_inline;
-use batch::{AppendRules, ValidationResult};
+use batch::{AppendRules, BatchView, ValidationResult};
 use handoff::{
     Acks, DirectAnswer, DirectAppend, EntryIndex, MalformedRecords, Outcome, PartitionError, Produce, ProduceError,
-    Produced,
+    Produced, VerificationError,
 };
+use std::ops::Range;
 
 /// The first version of Produce that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
@@ -24,7 +29,7 @@ pub(crate) fn on_produce(
     appender: &mut Appender,
     command: Produce,
 ) {
-    let Produce { request_id, acks, version, deadline, entries, .. } = command;
+    let Produce { request_id, acks, version, deadline, transactional_id, entries } = command;
     if entries.is_empty() {
         let outcome = Outcome::Produced { request_id, last: true, entries: Vec::new() };
         return context.effects.answer(request_id.core, outcome);
@@ -37,10 +42,13 @@ pub(crate) fn on_produce(
             appender.requests.answer_entry(context.effects, request, unknown_partition(entry.index));
             continue;
         };
-        let bytes = entry.records.map(BatchBytes::Received);
-        if append_batch(context, appender, (token, partition), (owner, acks), version, bytes) {
-            queued_in.push(token);
+        let batch = ClientBatch { owner, version, bytes: entry.records.map(BatchBytes::Received) };
+        if transactional_id.is_none() && appender.parked.is_empty() {
+            append_batch(context, appender, (token, partition), batch);
+        } else {
+            park_or_append(context, appender, (token, partition), batch, transactional_id.as_deref());
         }
+        queued_in.push(token);
     }
     appender.requests.await_produce(context.effects, request, deadline, queued_in);
 }
@@ -52,12 +60,19 @@ pub(crate) fn on_direct_append(
     appender: &mut Appender,
     append: DirectAppend,
 ) {
-    let DirectAppend { request_id, index, partition, acks, version, frame, records } = append;
+    let DirectAppend { request_id, index, partition, acks, version, frame, records, transactional_id } = append;
     let Some(place) = table.find_mut(partition) else {
         return context.effects.answer_directly(DirectAnswer { request_id, produced: unknown_partition(index) });
     };
     let owner = AppendOwner::Producer { request: ProduceId::Direct(request_id), index, acks };
-    append_batch(context, appender, place, (owner, acks), version, Some(BatchBytes::InFrame(frame, records)));
+    let batch = |frame| ClientBatch { owner, version, bytes: Some(BatchBytes::InFrame(frame, records)) };
+    if transactional_id.is_none() && appender.parked.is_empty() {
+        return append_batch(context, appender, place, batch(frame));
+    }
+    // The id is copied, because the log writes a large batch in place only if nothing else refers to the frame.
+    let text = |at: Range<u32>| String::from_utf8_lossy(&frame[at.start as usize..at.end as usize]);
+    let transactional_id = transactional_id.map(|at| text(at).into_owned());
+    park_or_append(context, appender, place, batch(frame), transactional_id.as_deref());
 }
 
 fn unknown_partition(index: EntryIndex) -> Produced {
@@ -65,25 +80,99 @@ fn unknown_partition(index: EntryIndex) -> Produced {
     Produced { index, result, log_start: Offset::ZERO }
 }
 
-/// Checks a batch of a client, and appends it. Returns false if it was refused before it was the partition's turn.
+/// Parks a batch that would begin a transaction, and every batch whose producer has parked ones. As in Kafka, that
+/// comes before the checks of the batch.
+#[inline(never)]
+fn park_or_append(
+    context: &mut Context<'_>,
+    appender: &mut Appender,
+    (token, partition): (PartitionToken, &mut Partition),
+    batch: ClientBatch,
+    transactional_id: Option<&str>,
+) {
+    let replica = &partition.replica;
+    let view = batch.bytes.as_ref().and_then(|bytes| BatchView::parse(bytes.as_slice()).ok());
+    let header = view.map(|(view, _)| view.header()).filter(|_| replica.check_leader(None).is_ok());
+    let Some((header, producer)) = header.and_then(|header| Some((header, header.producer()?))) else {
+        return append_batch(context, appender, (token, partition), batch);
+    };
+    let (id, owner) = (replica.id(), batch.owner);
+    let mut waits = appender.parked.has_producer(id, producer.id);
+    let may_ask = transactional_id.is_some() && (appender.verifies() || batch.adds_partition());
+    if !waits && may_ask && header.attributes.is_transactional() {
+        let state = context.store.partition(replica.log()).producers().get(producer.id);
+        let known = KnownProducer { partition: id, state };
+        if known.check_epoch(&producer).is_err() {
+            let error = ProduceError::Unverified(VerificationError::StaleEpoch);
+            return appender.finish(context, replica, owner, Err(error));
+        }
+        let is_confirmed = appender.guards.get(id, producer.id).is_some_and(|guard| guard.is_verified(producer.epoch));
+        waits = !known.has_open_transaction(producer.epoch) && !is_confirmed;
+        if waits {
+            appender.guards.note(context.now.monotonic, id, &producer, batch.adds_partition());
+        }
+    }
+    // A batch that is too large is refused whatever the coordinator says, so it takes no memory.
+    if !waits || header.size > replica.rules().batch_bytes_max {
+        append_batch(context, appender, (token, partition), batch);
+    } else if !appender.parked.park((context.now.monotonic, context.effects), (id, &producer), batch, transactional_id)
+    {
+        context.effects.transaction_counts().verification_failures += 1;
+        appender.finish(context, replica, owner, Err(ProduceError::Unverified(VerificationError::NoAnswer)));
+    }
+}
+
+/// The coordinator has answered a question with these error codes, in the order of its partitions. Without a code, a
+/// partition gets no answer any more.
+pub(crate) fn on_verified(
+    context: &mut Context<'_>,
+    table: &mut PartitionTable,
+    appender: &mut Appender,
+    question: u64,
+    error_codes: &[i16],
+) {
+    let Some(released) = appender.parked.release(context.effects, question) else { return };
+    for (number, (id, batches)) in released.batches.into_iter().enumerate() {
+        let Some((token, partition)) = table.find_mut(id).filter(|_| !batches.is_empty()) else { continue };
+        let error = match error_codes.get(number) {
+            Some(0) => None,
+            Some(code) => Some(VerificationError::Refused(*code)),
+            None => Some(VerificationError::NoAnswer),
+        };
+        match error {
+            None => appender.guards.on_verified(id, released.producer, released.epoch),
+            Some(_) => context.effects.transaction_counts().verification_failures += 1,
+        }
+        for (place, ParkedBatch { batch, transactional_id, is_overdue, .. }) in batches.into_iter().enumerate() {
+            let owner = batch.owner;
+            // The answer is about the first batch. The others begin again, as if they arrived now.
+            match error.filter(|error| place == 0 || *error == VerificationError::NoAnswer) {
+                Some(error) => {
+                    appender.finish(context, &partition.replica, owner, Err(ProduceError::Unverified(error)))
+                }
+                None if place == 0 => append_batch(context, appender, (token, partition), batch),
+                None => park_or_append(context, appender, (token, partition), batch, transactional_id.as_deref()),
+            }
+            if let Some(request) = owner.produce_id().filter(|_| is_overdue) {
+                appender.expire(context, partition, request);
+            }
+        }
+    }
+}
+
+/// Checks a batch of a client, and appends it.
+#[inline]
 fn append_batch(
     context: &mut Context<'_>,
     appender: &mut Appender,
     (token, partition): (PartitionToken, &mut Partition),
-    (owner, acks): (AppendOwner, Acks),
-    version: i16,
-    bytes: Option<BatchBytes>,
-) -> bool {
+    ClientBatch { owner, version, bytes }: ClientBatch,
+) {
     let rules = AppendRules { zstd_allowed: version >= ZSTD_SINCE, ..*partition.replica.rules() };
-    match check(context.now.wall, &partition.replica, acks, &rules, bytes) {
-        Ok((bytes, checked)) => {
-            appender.append_or_queue(context, (token, partition), owner, bytes, &rules, checked);
-            true
-        }
-        Err(error) => {
-            appender.finish(context, &partition.replica, owner, Err(error));
-            false
-        }
+    let needs_min_isr = matches!(owner, AppendOwner::Producer { acks: Acks::All, .. });
+    match check(context.now.wall, &partition.replica, needs_min_isr, &rules, bytes) {
+        Ok((bytes, checked)) => appender.append_or_queue(context, (token, partition), owner, bytes, &rules, checked),
+        Err(error) => appender.finish(context, &partition.replica, owner, Err(error)),
     }
 }
 
@@ -92,12 +181,12 @@ fn append_batch(
 fn check(
     now: WallMillis,
     replica: &Replica,
-    acks: Acks,
+    needs_min_isr: bool,
     rules: &AppendRules,
     records: Option<BatchBytes>,
 ) -> Result<(BatchBytes, Option<ValidationResult>), ProduceError> {
     replica.check_leader(None).map_err(ProduceError::Partition)?;
-    if acks == Acks::All && !replica.has_min_isr() {
+    if needs_min_isr && !replica.has_min_isr() {
         return Err(ProduceError::NotEnoughReplicas);
     }
     let Some(records) = records else {

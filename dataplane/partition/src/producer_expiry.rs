@@ -2,6 +2,7 @@
 //! `producer.id.expiration.check.interval.ms`, all partitions are checked, some in each turn.
 
 use crate::effects::{Context, Effects, Timer};
+use crate::guards::Guards;
 use crate::partition_table::PartitionTable;
 use crate::tokens::PartitionToken;
 use base::{DeletionClock, Now, WallMillis};
@@ -24,12 +25,19 @@ impl ProducerExpiry {
     }
 
     /// Begins a round or continues it, and sets the timer for the next call.
-    pub(crate) fn check_some(&mut self, context: &mut Context<'_>, table: &PartitionTable, broker: &BrokerSettings) {
+    pub(crate) fn check_some(
+        &mut self,
+        context: &mut Context<'_>,
+        table: &PartitionTable,
+        guards: &mut Guards,
+        broker: &BrokerSettings,
+    ) {
         let Context { now, store, effects } = context;
         if self.unchecked.is_empty() {
             self.unchecked = table.tokens();
         }
         let age = i64::from(broker.typed().producer_id_expiration_ms);
+        guards.expire(now.monotonic, Duration::from_millis(age.unsigned_abs()));
         // Kafka forgets a producer that is as old as the limit. The store forgets those that are older than the time it
         // is given.
         let before = WallMillis(self.clock.look(*now).0.saturating_sub(age).saturating_add(1));

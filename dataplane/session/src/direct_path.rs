@@ -43,6 +43,7 @@ pub fn begin<S>(
             version: request.info.version,
             frame,
             records: records.clone(),
+            transactional_id: produce.transactional_id(),
         });
     }
     Some(produce)

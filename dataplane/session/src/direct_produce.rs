@@ -5,6 +5,7 @@ use crate::client_view::ClientView;
 use crate::limits::ENTRIES_A_COMMAND;
 use crate::recent_topics::RecentTopics;
 use crate::request::{PRODUCE_TOPIC_IDS_SINCE, Request, RequestInfo};
+use crate::transactional_batches::TransactionalBatches;
 use base::{CoreId, ListenerId, Monotonic, PartitionId, TopicId};
 use handoff::{Acks, Produced};
 use std::ops::Range;
@@ -24,6 +25,8 @@ pub struct DirectProduce {
     response: ProduceResponseDraft,
     /// The partitions, and where their batches are in the frame of the request.
     batches: Vec<(PartitionId, Range<usize>)>,
+    /// Where the transactional id is in the frame, if the request has transactional batches.
+    transactional_id: Option<Range<u32>>,
     unanswered: usize,
     refused: Vec<Produced>,
 }
@@ -43,10 +46,11 @@ impl DirectProduce {
         let (flexible, by_id) =
             (ProduceRequest::message_version(version)?.flexible, version >= PRODUCE_TOPIC_IDS_SINCE);
         let d = &mut request.body();
-        let has_transaction = d.nullable_text_bytes(flexible).ok()?.is_some();
+        let (transactional_id, id_end) = (d.nullable_text_bytes(flexible).ok()?, d.position());
         let acks = Acks::from_number(d.i16().ok()?)?;
         let timeout = Duration::from_millis(u64::try_from(d.i32().ok()?).ok()?);
-        let topic_count = d.nullable_count(flexible).ok()?.filter(|count| *count > 0 && !has_transaction)?;
+        let topic_count = d.nullable_count(flexible).ok()?.filter(|count| *count > 0)?;
+        let mut transactional = TransactionalBatches::default();
         self.batches.clear();
         self.response.begin(version, correlation_id, topic_count);
         for _ in 0..topic_count {
@@ -60,11 +64,12 @@ impl DirectProduce {
             for _ in 0..partition_count {
                 let index = d.i32().ok()?;
                 let (partition, owner) = cluster.locate(Some(topic), index, by_id).ok()?;
-                let length = d.nullable_slice(flexible).ok()??.len();
+                let records = d.nullable_slice(flexible).ok()??;
+                transactional.note(records, true);
                 if owner != core || self.batches.len() == ENTRIES_A_COMMAND {
                     return None;
                 }
-                self.batches.push((partition, d.position() - length..d.position()));
+                self.batches.push((partition, d.position() - records.len()..d.position()));
                 self.response.partition(index);
                 d.end_struct(flexible).ok()?;
             }
@@ -72,6 +77,12 @@ impl DirectProduce {
             d.end_struct(flexible).ok()?;
         }
         d.end_struct(flexible).ok()?;
+        self.transactional_id = None;
+        if !transactional.is_empty() {
+            let id =
+                std::str::from_utf8(transactional_id?).ok().filter(|id| transactional.refusal(Some(id)).is_none())?;
+            self.transactional_id = Some((id_end - id.len()) as u32..id_end as u32);
+        }
         self.response.end();
         self.unanswered = self.batches.len();
         (self.listener, self.wants_response) = (listener, acks != Acks::None);
@@ -96,6 +107,10 @@ impl DirectProduce {
     /// The partitions, and where their batches are in the frame of the request.
     pub fn batches(&self) -> &[(PartitionId, Range<usize>)] {
         &self.batches
+    }
+
+    pub fn transactional_id(&self) -> Option<Range<u32>> {
+        self.transactional_id.clone()
     }
 
     pub fn began(&self) -> Monotonic {

@@ -2,6 +2,7 @@
 
 use handoff::{
     DeleteRecordsError, FetchError, InvalidRecord, ListOffsetsError, MalformedRecords, PartitionError, ProduceError,
+    VerificationError,
 };
 use wire::ErrorCode;
 
@@ -36,8 +37,36 @@ pub fn produce_error_code(error: &ProduceError) -> ErrorCode {
         ProduceError::OutOfOrderSequence(_) => ErrorCode::OutOfOrderSequenceNumber,
         ProduceError::InvalidProducerEpoch(_) => ErrorCode::InvalidProducerEpoch,
         ProduceError::InvalidTransactionState(_) => ErrorCode::InvalidTxnState,
+        ProduceError::Unverified(VerificationError::StaleEpoch) => ErrorCode::InvalidProducerEpoch,
+        ProduceError::Unverified(VerificationError::NoAnswer) => ErrorCode::NotEnoughReplicas,
+        ProduceError::Unverified(VerificationError::Refused(code)) => match ErrorCode::from_code(*code) {
+            Some(ErrorCode::ProducerFenced) => ErrorCode::InvalidProducerEpoch,
+            // Clients do not expect an error about a coordinator from Produce. All of them retry after this one.
+            None
+            | Some(
+                ErrorCode::NetworkException
+                | ErrorCode::CoordinatorLoadInProgress
+                | ErrorCode::CoordinatorNotAvailable
+                | ErrorCode::NotCoordinator,
+            ) => ErrorCode::NotEnoughReplicas,
+            Some(error) => error,
+        },
+        ProduceError::CoordinatorFenced(_) => ErrorCode::TransactionCoordinatorFenced,
         ProduceError::UnknownProducer(_) => ErrorCode::UnknownProducerId,
         ProduceError::Full => ErrorCode::KafkaStorageError,
+    }
+}
+
+/// From these versions of Produce on, clients know TRANSACTION_ABORTABLE and CONCURRENT_TRANSACTIONS (KIP-890).
+const ABORTABLE_SINCE: i16 = 11;
+const CONCURRENT_SINCE: i16 = 12;
+
+/// The error code in the response to a Produce request of this version.
+pub fn produce_response_code(error: &ProduceError, version: i16) -> ErrorCode {
+    match produce_error_code(error) {
+        ErrorCode::TransactionAbortable if version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState,
+        ErrorCode::ConcurrentTransactions if version < CONCURRENT_SINCE => ErrorCode::NotEnoughReplicas,
+        code => code,
     }
 }
 
@@ -54,20 +83,35 @@ pub fn has_log_start(error: &ProduceError, version: i16) -> bool {
         | ProduceError::InvalidTimestamp { .. }
         | ProduceError::Undecodable(_)
         | ProduceError::OutOfOrderSequence(_)
-        | ProduceError::InvalidProducerEpoch(_) => true,
+        | ProduceError::InvalidProducerEpoch(_)
+        | ProduceError::InvalidTransactionState(_) => true,
         _ => false,
     }
 }
 
 /// The error message in the response to a failed Produce, and the errors of single records. Kafka sends a message with
-/// errors of single records, and if it cannot read the batches. Pollux also sends one if the namespace is full, to say
-/// what helps.
-pub fn produce_error_message(error: ProduceError) -> Option<(String, Vec<InvalidRecord>)> {
+/// errors of single records, if it cannot read the batches, and with two errors of a verification. Pollux also sends
+/// one if the namespace is full, to say what helps.
+pub fn produce_error_message(error: ProduceError, version: i16) -> Option<(String, Vec<InvalidRecord>)> {
     match error {
         ProduceError::InvalidRecord { message, records } | ProduceError::InvalidTimestamp { message, records } => {
             Some((message, records)).filter(|(_, records)| !records.is_empty())
         }
         ProduceError::Malformed(MalformedRecords::Framing(message)) => Some((message, Vec::new())),
+        ProduceError::Unverified(reason) => {
+            let message = match (produce_response_code(&error, version), reason) {
+                (ErrorCode::InvalidTxnState, _) => "The partition is not a part of the producer's transaction.".into(),
+                (ErrorCode::NotEnoughReplicas, VerificationError::Refused(code)) => format!(
+                    "The transaction coordinator cannot confirm the transaction now ({}). Send the batch again.",
+                    ErrorCode::name_of(code)
+                ),
+                (ErrorCode::NotEnoughReplicas, _) => {
+                    "The transaction coordinator has not confirmed the transaction yet. Send the batch again.".into()
+                }
+                _ => return None,
+            };
+            Some((message, Vec::new()))
+        }
         ProduceError::Full => {
             let message = "The namespace is full: delete topics, lower retention or enlarge data.size.";
             Some((message.into(), Vec::new()))

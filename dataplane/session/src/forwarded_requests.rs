@@ -11,7 +11,7 @@ use crate::end_reason::EndReason;
 use crate::limits::{FORWARD_WAIT_BYTES_MAX, FORWARD_WAIT_MAX};
 use crate::link_credit::LinkCredit;
 use crate::outputs::{AnsweredRequest, Effects, Timer};
-use crate::request::{Request, RequestInfo, open_frame};
+use crate::request::{PRINCIPAL, Request, RequestInfo, open_frame};
 use crate::response::{Answer, reply, reply_of_control_plane};
 use crate::response_queue::ResponseSlot;
 use crate::unavailable_response::unavailable_response;
@@ -59,7 +59,12 @@ struct UnsentRequest {
     timer: TimerToken,
 }
 
-/// The core that a forwarded request came from.
+/// The ids of a core's requests to the control plane count up from this one.
+pub fn first_id_of(core: CoreId) -> u64 {
+    u64::from(core.0) << 48
+}
+
+/// The core that a request to the control plane came from.
 pub fn core_of_forward(id: u64) -> CoreId {
     CoreId((id >> 48) as u16)
 }
@@ -67,7 +72,7 @@ pub fn core_of_forward(id: u64) -> CoreId {
 impl ForwardedRequests {
     pub fn new(core: CoreId) -> ForwardedRequests {
         ForwardedRequests {
-            last_id: u64::from(core.0) << 48,
+            last_id: first_id_of(core),
             requests: BTreeMap::new(),
             unsent: BTreeMap::new(),
             unsent_bytes: 0,
@@ -95,7 +100,7 @@ impl ForwardedRequests {
             connection: client.id,
             listener: client.listener,
             listener_name: context.node.client_view(client.listener).listener_name.to_owned(),
-            principal: "User:ANONYMOUS".into(),
+            principal: PRINCIPAL.into(),
             client_host: format!("/{}", client.host()),
             api_key: info.api.code(),
             api_version: info.version,

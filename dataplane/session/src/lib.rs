@@ -44,6 +44,7 @@ pub mod route;
 mod sessions;
 #[cfg(test)]
 mod test_streams;
+mod transactional_batches;
 mod unavailable_response;
 mod view_requests;
 
@@ -53,7 +54,8 @@ pub use context::{NodeFacts, Turn};
 pub use end_reason::EndReason;
 pub use errors::produce_error_code;
 pub use fetch_session_cache::FetchSessionCounts;
-pub use forwarded_requests::core_of_forward;
+pub use forwarded_requests::{core_of_forward, first_id_of};
 pub use moving_connection::MovingConnection;
 pub use outputs::{AnsweredRequest, HelperJob, SessionOutputs};
 pub use sessions::Sessions;
+pub use wire::ErrorCode;

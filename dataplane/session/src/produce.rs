@@ -6,10 +6,12 @@ use crate::errors;
 use crate::limits::PRODUCE_COMMANDS_MAX;
 use crate::request::{PRODUCE_TOPIC_IDS_SINCE, RequestInfo, open_frame};
 use crate::response::response_bytes;
+use crate::transactional_batches::TransactionalBatches;
 use arena::BufferRef;
 use base::{CoreId, Monotonic, PartitionId, PartitionIndex, TopicId};
 use handoff::{Acks, Command, EntryIndex, PendingRequestId, Produce, ProduceEntry, Produced};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 use wire::messages::ProduceResponse;
 use wire::messages::produce_request::ProduceRequestView;
@@ -31,6 +33,8 @@ pub struct PendingProduce {
     acks: Acks,
     version: i16,
     deadline: Monotonic,
+    /// Set if the request has transactional batches.
+    transactional_id: Option<Arc<str>>,
     response: ProduceResponse,
     /// For each entry, the positions of its topic and its partition in the response.
     positions: Vec<(u32, u32)>,
@@ -54,11 +58,13 @@ impl PendingProduce {
             acks: acks.unwrap_or(Acks::All),
             version,
             deadline: began + Duration::from_millis(request.timeout_ms.max(0) as u64),
+            transactional_id: None,
             response: ProduceResponse::default(),
             positions: Vec::new(),
             partition_count: 0,
             entries: EntryQueue::default(),
         };
+        let mut transactional = TransactionalBatches::default();
         for (t, topic) in request.topic_data.iter().enumerate() {
             let (by_id, name) = (version >= PRODUCE_TOPIC_IDS_SINCE, topic.name.lossy());
             let view = cluster.view;
@@ -74,6 +80,9 @@ impl PendingProduce {
                     ..Default::default()
                 };
                 let located = acks.and_then(|_| cluster.locate(found.map(|topic| &**topic), partition.index, by_id));
+                if let Some(records) = partition.records {
+                    transactional.note(records.bytes(), located.is_ok());
+                }
                 match located {
                     Err(error) => answer.error_code = error.code(),
                     Ok(_) if is_closed => answer.error_code = ErrorCode::InvalidTopicException.code(),
@@ -93,7 +102,22 @@ impl PendingProduce {
                 ..Default::default()
             });
         }
+        if !transactional.is_empty() {
+            pending.transactional_id = request.transactional_id.map(|id| Arc::from(id.lossy()));
+            if let Some((error, message)) = transactional.refusal(pending.transactional_id.as_deref()) {
+                pending.refuse_all(error, message);
+            }
+        }
         Ok(pending)
+    }
+
+    /// Gives every partition this error, and sends no batch.
+    fn refuse_all(&mut self, error: ErrorCode, message: Option<&'static str>) {
+        self.entries = EntryQueue::default();
+        let message = message.filter(|_| self.version >= RECORD_ERRORS_SINCE);
+        for answer in self.response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
+            (answer.error_code, answer.error_message) = (error.code(), message.map(KafkaString::from_static));
+        }
     }
 
     pub fn partition_count(&self) -> usize {
@@ -114,7 +138,7 @@ impl PendingProduce {
         frame: &BufferRef,
         commands: &mut Vec<(CoreId, Command)>,
     ) -> usize {
-        let PendingProduce { acks, version, deadline, entries, .. } = self;
+        let PendingProduce { acks, version, deadline, transactional_id, entries, .. } = self;
         let (acks, version, deadline) = (*acks, *version, *deadline);
         while outstanding < PRODUCE_COMMANDS_MAX && !entries.is_empty() {
             let batch = entries.next_batch(|(index, partition, records)| {
@@ -122,7 +146,8 @@ impl PendingProduce {
                 ProduceEntry { index, partition, records }
             });
             outstanding += send_batch(batch, commands, |entries| {
-                Command::Produce(Produce { request_id, acks, version, deadline, entries })
+                let transactional_id = transactional_id.clone();
+                Command::Produce(Produce { request_id, acks, version, deadline, transactional_id, entries })
             });
         }
         outstanding
@@ -211,12 +236,12 @@ fn fill(answer: &mut PartitionProduceResponse, version: i16, entry: Produced) {
             answer.log_start_offset = appended.log_start.0;
         }
         Err(error) => {
-            answer.error_code = errors::produce_error_code(&error).code();
+            answer.error_code = errors::produce_response_code(&error, version).code();
             if errors::has_log_start(&error, version) {
                 answer.log_start_offset = entry.log_start.0;
             }
             if version >= RECORD_ERRORS_SINCE
-                && let Some((message, records)) = errors::produce_error_message(error)
+                && let Some((message, records)) = errors::produce_error_message(error, version)
             {
                 answer.error_message = Some(KafkaString::from(message));
                 answer.record_errors = records.into_iter().map(record_error).collect();

@@ -7,6 +7,9 @@ use base::ListenerId;
 use link::WHOLE_REQUEST_BYTES_MAX;
 use wire::{ApiKey, Decoder, RequestHeaderView, TextView};
 
+/// Who sends a request. No listener authenticates its clients yet.
+pub const PRINCIPAL: &str = "User:ANONYMOUS";
+
 /// From this version on, a Produce request names topics by id (KIP-516).
 pub const PRODUCE_TOPIC_IDS_SINCE: i16 = 13;
 

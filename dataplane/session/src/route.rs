@@ -32,6 +32,11 @@ const TABLE: &[(ApiKey, Route)] = &[
     (ApiKey::DeleteRecords, Route::Partitions),
     (ApiKey::InitProducerId, Route::View),
     (ApiKey::OffsetForLeaderEpoch, Route::Partitions),
+    (ApiKey::AddPartitionsToTxn, Route::ControlPlane),
+    (ApiKey::AddOffsetsToTxn, Route::ControlPlane),
+    (ApiKey::EndTxn, Route::ControlPlane),
+    (ApiKey::WriteTxnMarkers, Route::ControlPlane),
+    (ApiKey::TxnOffsetCommit, Route::ControlPlane),
     (ApiKey::DescribeConfigs, Route::ControlPlane),
     (ApiKey::AlterConfigs, Route::ControlPlane),
     (ApiKey::DescribeLogDirs, Route::Partitions),
@@ -47,6 +52,8 @@ const TABLE: &[(ApiKey, Route)] = &[
     (ApiKey::DescribeCluster, Route::View),
     (ApiKey::DescribeProducers, Route::Partitions),
     (ApiKey::UnregisterBroker, Route::ControlPlane),
+    (ApiKey::DescribeTransactions, Route::ControlPlane),
+    (ApiKey::ListTransactions, Route::ControlPlane),
     (ApiKey::ListConfigResources, Route::ControlPlane),
     (ApiKey::DescribeTopicPartitions, Route::View),
 ];
@@ -60,7 +67,8 @@ pub fn route(api: ApiKey) -> Option<Route> {
     TABLE.iter().find(|(served, _)| *served == api).map(|(_, route)| *route)
 }
 
-/// Whether a request of this API may go to the control plane.
+/// Whether a request of this API may go to the control plane, and so begins only with credit of the link.
+/// InitProducerId is left out, because producers without a transactional id must not wait for the control plane.
 pub(crate) fn may_go_up(api: ApiKey) -> bool {
     api == ApiKey::FindCoordinator || route(api) == Some(Route::ControlPlane)
 }

@@ -22,7 +22,7 @@ use crate::moving_connection::MovingConnection;
 use crate::outputs::{AnsweredRequest, Effects, SessionOutputs, Timer, drop_on_helper};
 use crate::pending_requests::{HelperOutcome, PendingRequests};
 use crate::recent_topics::RecentTopics;
-use crate::request::{Request, RequestInfo};
+use crate::request::{PRINCIPAL, Request, RequestInfo};
 use crate::response::{Answer, reply, response_bytes};
 use crate::response_queue::ResponseSlot;
 use crate::route::{Route, route};
@@ -263,7 +263,7 @@ impl Sessions {
                 let answer = self.pending.on_outcome(context, request_id, outcome);
                 self.reply_and_advance(turn, answer);
             }
-            Outcome::InternalAppended { .. } | Outcome::InternalRead { .. } => {
+            Outcome::InternalAppended { .. } | Outcome::InternalRead { .. } | Outcome::MarkersWritten { .. } => {
                 unreachable!("the core sends these to the link")
             }
         }
@@ -463,7 +463,13 @@ impl Sessions {
         let info = request.info;
         let bytes = match info.api {
             ApiKey::ApiVersions => self.api_versions(slot.stream, request)?,
-            ApiKey::InitProducerId => self.init_producer_id(request)?,
+            ApiKey::InitProducerId => {
+                let body = InitProducerIdRequest::decode(&mut request.body(), info.version)?;
+                let response = init_producer_id::answer(&mut self.producer_ids, &body, request.frame.len());
+                let Some(response) = response else { return Ok(Begun::ForControlPlane) };
+                self.effects.outputs.producer_ids_wanted |= self.producer_ids.count() < PRODUCER_IDS_LOW;
+                response_bytes(info, &response)
+            }
             api => {
                 if is_about_cluster(api) && self.node.client_view(info.listener).endpoints().next().is_none() {
                     return Ok(Begun::Here(Some(Answer { slot, reply: Err(EndReason::NoBrokerInService(api)) })));
@@ -497,13 +503,6 @@ impl Sessions {
         Ok(response_bytes(info, &api_versions::answer(cluster, &body, info.version)))
     }
 
-    fn init_producer_id(&mut self, request: &Request) -> Result<Vec<u8>, DecodeError> {
-        let body = InitProducerIdRequest::decode(&mut request.body(), request.info.version)?;
-        let response = init_producer_id::answer(&mut self.producer_ids, &body);
-        self.effects.outputs.producer_ids_wanted |= self.producer_ids.count() < PRODUCER_IDS_LOW;
-        Ok(response_bytes(request.info, &response))
-    }
-
     /// Asks the control plane to create topics that a client's Metadata request named, if auto.create.topics.enable is
     /// set.
     fn create_topics(&mut self, stream: StreamId, topics: Vec<String>) {
@@ -520,7 +519,7 @@ impl Sessions {
                 bytes <= PART_BYTES
             };
             let topics = std::iter::from_fn(|| topics.next_if(&mut fits)).collect();
-            let (principal, client_host) = ("User:ANONYMOUS".to_owned(), client.host());
+            let (principal, client_host) = (PRINCIPAL.to_owned(), client.host());
             self.effects.outputs.up.push(ToControlPlane::AutoCreateTopics { topics, principal, client_host });
         }
     }

@@ -1,6 +1,7 @@
 //! The response to a request that the control plane cannot answer now (dataplane/README.md rule 20). Requests of groups
-//! get COORDINATOR_NOT_AVAILABLE, so that clients retry.
+//! and of transactions get COORDINATOR_NOT_AVAILABLE, so that clients retry.
 
+use crate::api::init_producer_id;
 use crate::request::RequestInfo;
 use crate::response::response_bytes;
 use wire::messages::*;
@@ -47,8 +48,82 @@ pub fn unavailable_response(info: RequestInfo, body: &[u8]) -> Option<Vec<u8>> {
             });
             response_bytes(info, &DeleteGroupsResponse { results: results.collect(), ..Default::default() })
         }
+        ApiKey::InitProducerId => response_bytes(info, &init_producer_id::refused(ErrorCode::CoordinatorNotAvailable)),
+        ApiKey::AddOffsetsToTxn => plain!(AddOffsetsToTxnResponse),
+        ApiKey::EndTxn => plain!(EndTxnResponse),
+        ApiKey::ListTransactions => plain!(ListTransactionsResponse),
+        ApiKey::AddPartitionsToTxn if version >= ADD_PARTITIONS_BATCHED_SINCE => plain!(AddPartitionsToTxnResponse),
+        ApiKey::AddPartitionsToTxn => {
+            response_bytes(info, &add_partitions_to_txn(Message::decode(&mut d, version).ok()?, code))
+        }
+        ApiKey::TxnOffsetCommit => {
+            response_bytes(info, &txn_offset_commit(Message::decode(&mut d, version).ok()?, code))
+        }
+        ApiKey::WriteTxnMarkers => response_bytes(info, &write_txn_markers(Message::decode(&mut d, version).ok()?)),
+        ApiKey::DescribeTransactions => {
+            response_bytes(info, &describe_transactions(Message::decode(&mut d, version).ok()?, code))
+        }
         _ => return None,
     })
+}
+
+/// First version with several transactions in one request, and with one error for all of them.
+const ADD_PARTITIONS_BATCHED_SINCE: i16 = 4;
+
+fn add_partitions_to_txn(request: AddPartitionsToTxnRequest, code: i16) -> AddPartitionsToTxnResponse {
+    use add_partitions_to_txn_response::{AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult};
+    let partition = |partition_index| AddPartitionsToTxnPartitionResult {
+        partition_index,
+        partition_error_code: code,
+        ..Default::default()
+    };
+    let topics = request.v3_and_below_topics.into_iter().map(|topic| AddPartitionsToTxnTopicResult {
+        name: topic.name,
+        results_by_partition: topic.partitions.into_iter().map(partition).collect(),
+        ..Default::default()
+    });
+    AddPartitionsToTxnResponse { results_by_topic_v3_and_below: topics.collect(), ..Default::default() }
+}
+
+fn txn_offset_commit(request: TxnOffsetCommitRequest, code: i16) -> TxnOffsetCommitResponse {
+    use txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
+    let partition =
+        |partition_index| TxnOffsetCommitResponsePartition { partition_index, error_code: code, ..Default::default() };
+    let topics = request.topics.into_iter().map(|topic| TxnOffsetCommitResponseTopic {
+        name: topic.name,
+        topic_id: topic.topic_id,
+        partitions: topic.partitions.iter().map(|asked| partition(asked.partition_index)).collect(),
+        ..Default::default()
+    });
+    TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+}
+
+/// This request goes to leaders, so its senders retry after NOT_LEADER_OR_FOLLOWER, and not after an error about a
+/// coordinator.
+fn write_txn_markers(request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+    use write_txn_markers_request::WritableTxnMarkerTopic;
+    use write_txn_markers_response::*;
+    let error_code = ErrorCode::NotLeaderOrFollower.code();
+    let partition =
+        |partition_index| WritableTxnMarkerPartitionResult { partition_index, error_code, ..Default::default() };
+    let topic = |topic: WritableTxnMarkerTopic| WritableTxnMarkerTopicResult {
+        name: topic.name,
+        partitions: topic.partition_indexes.into_iter().map(partition).collect(),
+        ..Default::default()
+    };
+    let markers = request.markers.into_iter().map(|marker| WritableTxnMarkerResult {
+        producer_id: marker.producer_id,
+        topics: marker.topics.into_iter().map(topic).collect(),
+        ..Default::default()
+    });
+    WriteTxnMarkersResponse { markers: markers.collect(), ..Default::default() }
+}
+
+fn describe_transactions(request: DescribeTransactionsRequest, code: i16) -> DescribeTransactionsResponse {
+    let states = request.transactional_ids.into_iter().map(|transactional_id| {
+        describe_transactions_response::TransactionState { error_code: code, transactional_id, ..Default::default() }
+    });
+    DescribeTransactionsResponse { transaction_states: states.collect(), ..Default::default() }
 }
 
 fn offset_commit(request: OffsetCommitRequest, code: i16) -> OffsetCommitResponse {
@@ -128,8 +203,16 @@ mod tests {
     use wire::{RequestKind, ResponseKind};
 
     #[test]
-    fn every_group_request_gets_a_response_in_every_version() {
-        let requests: [RequestKind; 10] = [
+    fn every_request_to_a_coordinator_gets_a_response_in_every_version() {
+        let requests: [RequestKind; 18] = [
+            InitProducerIdRequest::default().into(),
+            AddPartitionsToTxnRequest::default().into(),
+            AddOffsetsToTxnRequest::default().into(),
+            EndTxnRequest::default().into(),
+            WriteTxnMarkersRequest::default().into(),
+            TxnOffsetCommitRequest::default().into(),
+            DescribeTransactionsRequest::default().into(),
+            ListTransactionsRequest::default().into(),
             HeartbeatRequest::default().into(),
             JoinGroupRequest::default().into(),
             SyncGroupRequest::default().into(),
@@ -143,12 +226,12 @@ mod tests {
         ];
         for request in requests {
             let api = request.api();
-            assert_eq!(route::route(api), Some(Route::ControlPlane));
+            assert!(route::route(api) == Some(Route::ControlPlane) || api == ApiKey::InitProducerId);
             for version in api.stable_versions().iter() {
                 let mut out = bytes::BytesMut::new();
                 request.encode(&mut out, version).unwrap();
                 let info = RequestInfo { listener: ListenerId(0), api, version, correlation_id: 7 };
-                let bytes = unavailable_response(info, &out).expect("groups get a response");
+                let bytes = unavailable_response(info, &out).expect("a response");
                 let mut d = Decoder::new(&bytes[4..]);
                 assert_eq!(wire::read_response_header(&mut d, api, version), Ok(7));
                 ResponseKind::decode(api, version, &mut d).unwrap();

@@ -232,8 +232,8 @@ pub enum Located {
     /// There is no batch between the offset and the upper bound.
     Nothing,
     OutOfRange,
-    /// Whole batches in order, and the position of the first one, which contains the offset.
-    Found(Vec<Part>, LogPosition),
+    /// Whole batches in order, the position of the first one, which contains the offset, and an offset behind the last.
+    Found(Vec<Part>, LogPosition, Offset),
     NeedsRead(ReadPlan),
 }
 

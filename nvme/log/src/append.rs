@@ -187,7 +187,7 @@ impl AppendCall<'_> {
         source: BatchSource<'a>,
     ) -> Result<Incoming<'a>, AppendError> {
         let partition = self.resources.partitions.get(self.slot).ok_or(AppendError::Unknown)?;
-        let marker = if header.attributes.is_control() {
+        let marker = if header.attributes.is_control() && header.producer().is_some() {
             let (view, _) = BatchView::parse(source.bytes()).map_err(|_| AppendError::Malformed)?;
             EndTransaction::from_batch(&view).map_err(|_| AppendError::Malformed)?
         } else {

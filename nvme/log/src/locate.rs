@@ -16,6 +16,9 @@ use nvme_format::index::IndexEntry;
 use std::cmp::Reverse;
 use std::ops::Range;
 
+/// The parts that hold consecutive batches, the position of the first batch, and an offset behind the last one.
+type FoundBatches = (Vec<Part>, LogPosition, Offset);
+
 /// Finds the batches of `offsets`, which must not begin below `first`, and gives the reader leases on their extents.
 pub fn locate(
     slot: LogSlot,
@@ -36,12 +39,12 @@ pub fn locate(
     }
     match log.find_in_either_part(offsets, max_bytes) {
         Err(read) => Located::NeedsRead(read),
-        Ok((parts, _)) if parts.is_empty() => Located::Nothing,
-        Ok((parts, position)) => {
+        Ok((parts, ..)) if parts.is_empty() => Located::Nothing,
+        Ok((parts, position, next)) => {
             resources.memory.note_use();
             give_leases(parts.iter(), leases_expire, resources);
             note_located(slot, (position, parts.iter().map(Part::len).sum()), leases_expire, resources);
-            Located::Found(parts, position)
+            Located::Found(parts, position, next)
         }
     }
 }
@@ -123,11 +126,7 @@ impl<'a> SearchedLog<'a> {
     }
 
     /// As `find_batches`, in the first part that has any of the batches.
-    fn find_in_either_part(
-        self,
-        offsets: Range<Offset>,
-        max_bytes: usize,
-    ) -> Result<(Vec<Part>, LogPosition), ReadPlan> {
+    fn find_in_either_part(self, offsets: Range<Offset>, max_bytes: usize) -> Result<FoundBatches, ReadPlan> {
         let boundary = self.partition.parts().appended_from();
         if offsets.start < boundary
             && let Some(cleaned) = self.part(LogPart::Cleaned)
@@ -150,13 +149,13 @@ impl<'a> SearchedLog<'a> {
     }
 
     /// Finds the batches from the one that contains `offsets.start`, all below `offsets.end`, of at most `max_bytes`.
-    /// The first batch is returned whole, however large it is. Returns the parts that hold the batches, and the
-    /// position of the first.
-    pub fn find_batches(self, offsets: Range<Offset>, max_bytes: usize) -> Result<(Vec<Part>, LogPosition), ReadPlan> {
+    /// The first batch is returned whole, however large it is.
+    pub fn find_batches(self, offsets: Range<Offset>, max_bytes: usize) -> Result<FoundBatches, ReadPlan> {
         let (log, from, upper) = (self.bytes, offsets.start, offsets.end);
-        let mut search = Search { source: self, log, from, upper, max_bytes, parts: Vec::new(), start: None, bytes: 0 };
+        let mut search =
+            Search { source: self, log, from, upper, max_bytes, parts: Vec::new(), start: None, bytes: 0, next: from };
         search.run()?;
-        Ok((search.parts, LogPosition::new(self.part, search.start.unwrap_or(0))))
+        Ok((search.parts, LogPosition::new(self.part, search.start.unwrap_or(0)), search.next))
     }
 
     fn find_bytes(self, positions: Range<u64>, replaced: &'a ReplacedExtents) -> Relocated {
@@ -291,6 +290,8 @@ struct Search<'a> {
     /// Position of the first byte that was found.
     start: Option<u64>,
     bytes: usize,
+    /// All batches that were found lie below this offset.
+    next: Offset,
 }
 
 impl<'a> Search<'a> {
@@ -326,6 +327,7 @@ impl<'a> Search<'a> {
                 return;
             }
             self.push(piece.position, Part::Memory(bytes.clone()));
+            self.next = piece.last.plus(1);
         }
     }
 
@@ -407,6 +409,8 @@ impl<'a> Search<'a> {
                 }
             } else if next > self.upper || self.is_full(len) || !self.add_all(extent, entries, index..end) {
                 return Ok(false);
+            } else {
+                self.next = next;
             }
             index = end;
         }
@@ -509,6 +513,7 @@ impl<'a> Search<'a> {
                     break;
                 }
                 from.get_or_insert(at);
+                self.next = last.plus(1);
             }
             at += size;
         }

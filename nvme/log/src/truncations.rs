@@ -144,7 +144,7 @@ impl Truncation {
         if let Some(next) = search.next(log.partition()) {
             // The search itself stops at the cut. `find_batches` would leave out a large batch if the cut lies in a gap
             // behind it.
-            let found = log.find_batches(next..log.partition().end(), 1).map(|(parts, _)| parts.into_iter().next());
+            let found = log.find_batches(next..log.partition().end(), 1).map(|(parts, ..)| parts.into_iter().next());
             match found {
                 Err(read) => return self.read(slot, read, resources, reads),
                 Ok(Some(Part::Device(stretch))) => {

@@ -140,7 +140,7 @@ fn damaged_batches_are_never_returned() {
     let (mut good, mut corrupt) = (0, 0);
     for from in 0..end.0 {
         let now = node.now;
-        let Located::Found(parts, _) = node.store().locate(now, slot, Offset(from), end, 1) else { continue };
+        let Located::Found(parts, ..) = node.store().locate(now, slot, Offset(from), end, 1) else { continue };
         for part in parts {
             let Part::Device(stretch) = part else { continue };
             let ticket = node.store().read_leased(stretch);

@@ -37,7 +37,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("handoff", &["base", "arena", "batch"]),
     ("offload", &["base"]),
     ("view", &["base", "settings", "link"]),
-    ("session", &["base", "arena", "wire", "net", "handoff", "view", "settings", "link"]),
+    ("session", &["base", "arena", "batch", "wire", "net", "handoff", "view", "settings", "link"]),
     ("partition", &["base", "arena", "batch", "handoff", "settings", "nvme-log"]),
     ("replication", &["base", "arena", "wire", "handoff", "view"]),
     (

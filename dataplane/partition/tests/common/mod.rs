@@ -261,6 +261,7 @@ impl Node {
             request_id: self.request_id(),
             acks,
             version: 11,
+            transactional_id: None,
             deadline: self.now.monotonic + Duration::from_secs(30),
             entries: entries.into_iter().enumerate().map(entry).collect(),
         }

@@ -1,7 +1,8 @@
-//! FindCoordinator for groups (KIP-699), once `__consumer_offsets` exists.
+//! FindCoordinator for groups and transactional ids (KIP-699), once the topic of their coordinators exists.
 
 use crate::client_view::ClientView;
-use base::coordinator_partition;
+use crate::request::PRINCIPAL;
+use base::{AclOperation, AclResource, authorize, coordinator_partition};
 use view::Topic;
 use wire::messages::find_coordinator_response::Coordinator;
 use wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -10,30 +11,39 @@ use wire::{ErrorCode, KafkaString};
 /// From this version on, a request has a list of keys.
 const LISTS_SINCE: i16 = 4;
 const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
 const GROUP_TOPIC: &str = "__consumer_offsets";
+const TRANSACTION_TOPIC: &str = "__transaction_state";
 
-/// `None` if the control plane has to answer: the key is not a group's, or `__consumer_offsets` has to be created.
+/// `None` if the control plane has to answer: the key is of another type, or the topic has to be created.
 pub fn answer(
     cluster: ClientView<'_>,
     request: &FindCoordinatorRequest,
     version: i16,
 ) -> Option<FindCoordinatorResponse> {
     let key_type = if version >= 1 { request.key_type } else { GROUP };
-    if key_type != GROUP {
-        return None;
-    }
-    let topic = cluster.view.topic(GROUP_TOPIC).filter(|topic| !topic.partitions.is_empty())?;
+    let name = match key_type {
+        GROUP => GROUP_TOPIC,
+        TRANSACTION => TRANSACTION_TOPIC,
+        _ => return None,
+    };
+    let topic = cluster.view.topic(name).filter(|topic| !topic.partitions.is_empty())?;
+    let find = |key: &KafkaString| {
+        let is_allowed =
+            key_type != TRANSACTION || authorize(PRINCIPAL, AclOperation::Describe, AclResource::TransactionalId(key));
+        if is_allowed { find(cluster, topic, key) } else { refused(key, ErrorCode::TransactionalIdAuthorizationFailed) }
+    };
     if version >= LISTS_SINCE {
         // Kafka sends an empty message with each key of a list.
         let find_one = |key: &KafkaString| {
-            let found = find(cluster, topic, key);
+            let found = find(key);
             let error_message = Some(KafkaString::from_static(""));
             if found.error_code == 0 { Coordinator { error_message, ..found } } else { found }
         };
         let coordinators = request.coordinator_keys.iter().map(find_one).collect();
         return Some(FindCoordinatorResponse { coordinators, ..Default::default() });
     }
-    let found = find(cluster, topic, &request.key);
+    let found = find(&request.key);
     Some(FindCoordinatorResponse {
         error_code: found.error_code,
         error_message: found.error_message,
@@ -56,14 +66,12 @@ fn find(cluster: ClientView<'_>, topic: &Topic, key: &KafkaString) -> Coordinato
             error_message: Some(KafkaString::from_static("NONE")),
             ..Default::default()
         },
-        None => Coordinator {
-            key: key.clone(),
-            node_id: -1,
-            port: -1,
-            error_code: ErrorCode::CoordinatorNotAvailable.code(),
-            ..Default::default()
-        },
+        None => refused(key, ErrorCode::CoordinatorNotAvailable),
     }
+}
+
+fn refused(key: &KafkaString, error: ErrorCode) -> Coordinator {
+    Coordinator { key: key.clone(), node_id: -1, port: -1, error_code: error.code(), ..Default::default() }
 }
 
 #[cfg(test)]
@@ -73,7 +81,7 @@ mod tests {
     use base::NodeId;
 
     #[test]
-    fn the_coordinator_of_a_group_is_known_once_the_topic_of_groups_exists() {
+    fn a_coordinator_is_known_once_its_topic_exists() {
         let request = FindCoordinatorRequest { key: KafkaString::from_static("a"), ..Default::default() };
         let empty = view(vec![broker(1, false, &["A"])]);
         let cluster = ClientView { view: &empty, node: NodeId(1), cluster_id: "c", listener_name: "A" };
@@ -81,6 +89,10 @@ mod tests {
         let full = view(vec![broker(1, false, &["A"]), topic(1, GROUP_TOPIC, &[Some(1)])]);
         let cluster = ClientView { view: &full, ..cluster };
         assert_eq!(answer(cluster, &request, 3).unwrap().node_id, 1);
+        let transaction = FindCoordinatorRequest { key_type: TRANSACTION, ..request.clone() };
+        assert_eq!(answer(cluster, &transaction, 3), None);
+        let other = view(vec![broker(1, false, &["A"]), topic(2, TRANSACTION_TOPIC, &[Some(1)])]);
+        assert_eq!(answer(ClientView { view: &other, ..cluster }, &transaction, 3).unwrap().node_id, 1);
         let share = FindCoordinatorRequest { key_type: 2, ..request.clone() };
         assert_eq!(answer(cluster, &share, 6), None);
         let leaderless = view(vec![broker(1, false, &["A"]), topic(1, GROUP_TOPIC, &[None])]);

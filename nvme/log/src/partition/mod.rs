@@ -132,10 +132,10 @@ impl Partition {
     }
 
     /// The first offset that consumers of committed records may not read: that of an open transaction, or of one whose
-    /// end is not below the high watermark.
+    /// end is not below the high watermark. If such a transaction began before the log start, it is the log start.
     pub fn first_unstable(&self, high_watermark: Offset) -> Option<Offset> {
         let unreplicated = self.transactions.first_unreplicated(high_watermark);
-        self.producers.first_open().into_iter().chain(unreplicated).min()
+        self.producers.first_open().into_iter().chain(unreplicated).min().map(|first| first.max(self.log_start))
     }
 
     /// The size of the log as Kafka counts it.

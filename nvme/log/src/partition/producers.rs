@@ -152,6 +152,7 @@ pub fn transaction_ended(header: &BatchHeader, marker: &EndTransaction) -> Trans
 /// The transactions of a partition that have ended, as far as consumers need them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transactions {
+    /// In the order of their markers.
     aborted: Vec<AbortedRange>,
     /// Those whose marker is not below the high watermark.
     ended: Vec<EndedTransaction>,
@@ -164,7 +165,11 @@ impl Transactions {
 
     /// The aborted transactions that overlap `from..upper`, in the order of their markers.
     pub fn aborted(&self, from: Offset, upper: Offset) -> impl Iterator<Item = &AbortedRange> {
-        self.aborted.iter().filter(move |range| range.last >= from && range.first < upper)
+        let later = &self.aborted[self.aborted.partition_point(|range| range.last < from)..];
+        // No transaction that ends after a marker begins below the last stable offset of that marker. These offsets
+        // never fall.
+        let count = later.partition_point(|range| range.last_stable < upper) + 1;
+        later.iter().take(count).filter(move |range| range.first < upper)
     }
 
     pub fn all_aborted(&self) -> &[AbortedRange] {
@@ -205,7 +210,7 @@ impl Transactions {
     }
 
     pub(crate) fn delete_before(&mut self, log_start: Offset) {
-        self.aborted.retain(|range| range.last >= log_start);
+        self.aborted.drain(..self.aborted.partition_point(|range| range.last < log_start));
     }
 
     pub(crate) fn truncate(&mut self, to: Offset) {

@@ -113,7 +113,7 @@ pub fn read_log(
                 let ticket = node.cores[core].store.read(plan);
                 node.wait_read(core, ticket)?;
             }
-            Located::Found(parts, _) => {
+            Located::Found(parts, ..) => {
                 for part in parts {
                     match part {
                         Part::Memory(bytes) => all.extend_from_slice(&bytes),

@@ -345,7 +345,7 @@ impl Node {
                     self.wait_read(core, ticket).expect("it can be read");
                     continue;
                 }
-                Located::Found(parts, _) => parts,
+                Located::Found(parts, ..) => parts,
             };
             let mut bytes = Vec::new();
             for part in parts {
@@ -394,7 +394,7 @@ pub fn stretch(node: &mut Node, slot: LogSlot, from: i64) -> Stretch {
                 let ticket = node.store().read(plan);
                 node.wait_read(0, ticket).expect("it can be read");
             }
-            Located::Found(parts, _) => match parts.into_iter().next() {
+            Located::Found(parts, ..) => match parts.into_iter().next() {
                 Some(Part::Device(stretch)) => return stretch,
                 other => panic!("{from} is in memory: {other:?}"),
             },

@@ -221,7 +221,7 @@ impl Node {
                     self.wait(core, ticket).map_err(|error| (from, error))?;
                     continue;
                 }
-                Located::Found(parts, _) => parts,
+                Located::Found(parts, ..) => parts,
             };
             let mut bytes = Vec::new();
             for part in parts {
