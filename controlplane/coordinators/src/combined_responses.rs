@@ -3,18 +3,25 @@
 use crate::group::no_offset;
 use crate::messages::{Output, TopicLookup};
 use crate::response::{CombinedId, ResponsePart, WaitingClient};
+use crate::transaction_terms::PartitionName;
 use base::Uuid;
 use std::collections::BTreeMap;
+use wire::messages::add_partitions_to_txn_response::AddPartitionsToTxnResult;
 use wire::messages::delete_groups_response::DeletableGroupResult;
 use wire::messages::describe_groups_response::DescribedGroup;
+use wire::messages::describe_transactions_response::TransactionState;
 use wire::messages::list_groups_response::ListedGroup;
 use wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use wire::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 };
+use wire::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
 use wire::messages::{
-    DeleteGroupsResponse, DescribeGroupsResponse, LeaveGroupResponse, ListGroupsResponse, OffsetFetchResponse,
+    AddPartitionsToTxnResponse, DeleteGroupsResponse, DescribeGroupsResponse, DescribeTransactionsResponse,
+    LeaveGroupResponse, ListGroupsResponse, ListTransactionsResponse, OffsetFetchResponse, WriteTxnMarkersResponse,
 };
 use wire::{ErrorCode, ResponseKind};
 
@@ -28,6 +35,10 @@ const FETCH_ERROR_SINCE: i16 = 2;
 pub(crate) const FETCHES_GROUPS_SINCE: i16 = 8;
 /// From this version on, OffsetFetch has topic ids.
 pub(crate) const TOPIC_IDS_SINCE: i16 = 10;
+/// From this version on, AddPartitionsToTxn has several transactions, and only brokers send it (KIP-890).
+pub(crate) const BATCHED_ADD_SINCE: i16 = 4;
+/// From this version on, clients expect COORDINATOR_LOAD_IN_PROGRESS from TxnOffsetCommit.
+const COMMIT_KNOWS_LOADING_SINCE: i16 = 2;
 /// The operations on a group, as a bit field of Kafka's AclOperation: read, delete, describe, describe configs and
 /// alter configs. All clients may do all of them, because there are no ACLs yet.
 const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
@@ -46,6 +57,12 @@ pub(crate) fn in_version(response: ResponseKind, version: i16) -> ResponseKind {
             let own = response.members.first().map_or(0, |member| member.error_code);
             let error_code = if response.error_code == 0 { own } else { response.error_code };
             LeaveGroupResponse { error_code, ..Default::default() }.into()
+        }
+        ResponseKind::TxnOffsetCommit(mut response) if version < COMMIT_KNOWS_LOADING_SINCE => {
+            let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            let loading = partitions.filter(|one| one.error_code == ErrorCode::CoordinatorLoadInProgress.code());
+            loading.for_each(|one| one.error_code = ErrorCode::CoordinatorNotAvailable.code());
+            response.into()
         }
         other => other,
     }
@@ -69,9 +86,17 @@ struct CombinedResponse {
 #[derive(Debug)]
 pub(crate) enum Parts {
     Fetch(Vec<FetchedGroup>),
-    Describe { groups: Vec<Option<DescribedGroup>>, with_operations: bool },
+    Describe {
+        groups: Vec<Option<DescribedGroup>>,
+        with_operations: bool,
+    },
     Delete(Vec<Option<DeletableGroupResult>>),
     List(Result<Vec<ListedGroup>, ErrorCode>),
+    Add(Vec<Option<AddPartitionsToTxnResult>>),
+    /// By producer id.
+    Markers(BTreeMap<i64, BTreeMap<PartitionName, ErrorCode>>),
+    DescribeTransactions(Vec<Option<TransactionState>>),
+    ListTransactions(ListTransactionsResponse),
 }
 
 #[derive(Debug)]
@@ -116,6 +141,16 @@ impl CombinedResponses {
             }
             Parts::List(Ok(groups)) => ListGroupsResponse { groups, ..Default::default() }.into(),
             Parts::List(Err(error)) => ListGroupsResponse { error_code: error.code(), ..Default::default() }.into(),
+            Parts::Add(results) => add_response(results.into_iter().flatten().collect(), version).into(),
+            Parts::Markers(results) => {
+                let markers = results.into_iter().map(marker_result).collect();
+                WriteTxnMarkersResponse { markers, ..Default::default() }.into()
+            }
+            Parts::DescribeTransactions(states) => {
+                let transaction_states = states.into_iter().flatten().collect();
+                DescribeTransactionsResponse { transaction_states, ..Default::default() }.into()
+            }
+            Parts::ListTransactions(response) => response.into(),
         };
         Some(Output::Respond { token, response })
     }
@@ -138,9 +173,42 @@ impl Parts {
                 (Ok(_), Err(error)) => *all = Err(error),
                 (Err(_), _) => {}
             },
+            (Parts::Add(results), ResponsePart::Added(position, result)) => results[position] = Some(result),
+            (Parts::Markers(all), ResponsePart::Marked(producer_id, results)) => {
+                all.entry(producer_id).or_default().extend(results);
+            }
+            (Parts::DescribeTransactions(states), ResponsePart::DescribedTransactions(part)) => {
+                part.into_iter().for_each(|(position, state)| states[position] = Some(state));
+            }
+            (Parts::ListTransactions(response), ResponsePart::ListedTransactions(part)) => match part {
+                Ok(states) if response.error_code == 0 => response.transaction_states.extend(states),
+                Ok(_) => {}
+                Err(error) => *response = ListTransactionsResponse { error_code: error.code(), ..Default::default() },
+            },
             (parts, part) => unreachable!("{part:?} does not belong to {parts:?}"),
         }
     }
+}
+
+fn add_response(results: Vec<AddPartitionsToTxnResult>, version: i16) -> AddPartitionsToTxnResponse {
+    if version >= BATCHED_ADD_SINCE {
+        return AddPartitionsToTxnResponse { results_by_transaction: results, ..Default::default() };
+    }
+    let results_by_topic_v3_and_below = results.into_iter().flat_map(|only| only.topic_results).collect();
+    AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() }
+}
+
+fn marker_result((producer_id, results): (i64, BTreeMap<PartitionName, ErrorCode>)) -> WritableTxnMarkerResult {
+    let mut topics: Vec<WritableTxnMarkerTopicResult> = Vec::new();
+    for (PartitionName { topic: name, index }, error) in results {
+        let (partition_index, error_code) = (index.0, error.code());
+        let result = WritableTxnMarkerPartitionResult { partition_index, error_code, ..Default::default() };
+        match topics.last_mut().filter(|last| last.name == name) {
+            Some(last) => last.partitions.push(result),
+            None => topics.push(WritableTxnMarkerTopicResult { name, partitions: vec![result], ..Default::default() }),
+        }
+    }
+    WritableTxnMarkerResult { producer_id, topics, ..Default::default() }
 }
 
 fn fetch_response(groups: Vec<FetchedGroup>, version: i16, topics: &dyn TopicLookup) -> ResponseKind {

@@ -1,15 +1,25 @@
-//! The group coordinators of a node: events in, responses and log operations out.
+//! The coordinators of a node: events in, responses and log operations out.
 
 use crate::combined_responses::{CombinedResponses, in_version};
-use crate::group::{GroupSettings, MembersMemory};
-use crate::messages::{CoordinatorEvent, Output, TopicLookup};
-use crate::requests::handle_request;
+use crate::deleted_topics::DeletedTopics;
+use crate::group::{GroupSettings, Groups, MembersMemory};
+use crate::marker_writes::MarkerWrites;
+use crate::messages::{Authorize, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, Output, TopicLookup};
+use crate::requests::{GROUP_APIS, handle_request};
 use crate::response::Reply;
 use crate::runtime::ShardContext;
 use crate::shards::Shards;
-use base::{Monotonic, Now, Random};
+use crate::transaction::{TransactionSettings, TransactionalIds};
+use crate::transaction_calls::TransactionCalls;
+use crate::transaction_requests::{TRANSACTION_APIS, handle_transaction_request};
+use crate::turn::CoordinatorTurn;
+use base::{Monotonic, Now, ProducerIdStock, Random};
 use settings::BrokerSettings;
+use std::mem::take;
 use wire::ApiKey;
+
+/// The transaction coordinators ask for more producer ids when they have fewer than this.
+const PRODUCER_IDS_LOW: u32 = 500;
 
 #[derive(Clone, Debug)]
 pub struct CoordinatorOptions {
@@ -18,97 +28,152 @@ pub struct CoordinatorOptions {
     pub random: Random,
     /// The memory limit for the members of all groups. `MEMBERS_BYTES_MAX`, except in tests.
     pub members_bytes_max: usize,
+    /// `base::authorize`, except in tests.
+    pub authorize: Authorize,
 }
 
 pub struct Coordinators {
-    shards: Shards,
+    groups: Shards<Groups>,
+    transactions: Shards<TransactionalIds>,
+    deleted_topics: DeletedTopics,
     combined: CombinedResponses,
+    calls: TransactionCalls,
+    markers: MarkerWrites,
+    producer_ids: ProducerIdStock,
+    authorize: Authorize,
     random: Random,
-    /// The last number that named an append or a read.
+    /// The last number that named an append, a read, a call or markers.
     last_id: u64,
 }
 
 impl Coordinators {
     pub fn new(options: CoordinatorOptions) -> Coordinators {
-        let batch_bytes_max = usize::try_from(options.settings.typed().message_max_bytes).unwrap_or(0);
-        let settings = GroupSettings::from_broker(&options.settings);
-        let memory = MembersMemory::new(options.members_bytes_max);
+        let CoordinatorOptions { settings, random, members_bytes_max, authorize } = options;
+        let batch_bytes_max = usize::try_from(settings.typed().message_max_bytes).unwrap_or(0);
+        let groups = Groups::new(MembersMemory::new(members_bytes_max));
+        let transaction_settings = TransactionSettings::from_broker(&settings, 0);
         Coordinators {
-            shards: Shards::new(settings, batch_bytes_max, memory),
+            groups: Shards::new(groups, GroupSettings::from_broker(&settings), batch_bytes_max),
+            transactions: Shards::new(TransactionalIds::default(), transaction_settings, batch_bytes_max),
+            deleted_topics: DeletedTopics::default(),
             combined: CombinedResponses::default(),
-            random: options.random,
+            calls: TransactionCalls::new(),
+            markers: MarkerWrites::default(),
+            producer_ids: ProducerIdStock::default(),
+            authorize,
+            random,
             last_id: 0,
         }
     }
 
     /// Whether the coordinators serve this API.
     pub fn serves(api: ApiKey) -> bool {
-        matches!(
-            api,
-            ApiKey::OffsetCommit
-                | ApiKey::OffsetFetch
-                | ApiKey::OffsetDelete
-                | ApiKey::JoinGroup
-                | ApiKey::SyncGroup
-                | ApiKey::Heartbeat
-                | ApiKey::LeaveGroup
-                | ApiKey::DescribeGroups
-                | ApiKey::ListGroups
-                | ApiKey::DeleteGroups
-        )
+        GROUP_APIS.contains(&api) || TRANSACTION_APIS.contains(&api)
     }
 
     /// Handles one event. Its records are appended by `end_turn`.
     pub fn handle(&mut self, now: Now, event: CoordinatorEvent, topics: &dyn TopicLookup, outputs: &mut Vec<Output>) {
-        let replies = self.run(now, outputs, |shards, combined, context| match event {
-            CoordinatorEvent::Request(request) => handle_request(shards, combined, context, topics, *request),
-            CoordinatorEvent::Appended { id, result } => shards.on_appended(context, id, result),
-            CoordinatorEvent::Read { id, result } => shards.on_read(context, id, result),
-            CoordinatorEvent::OffsetsTopic { topic, partitions } => {
-                shards.on_offsets_topic(context, topic, partitions);
+        let (random, last_id, producer_ids) = (&mut self.random, &mut self.last_id, &mut self.producer_ids);
+        let mut turn = CoordinatorTurn {
+            groups: &mut self.groups,
+            transactions: &mut self.transactions,
+            combined: &mut self.combined,
+            context: ShardContext::new(now, random, last_id, producer_ids, outputs),
+            topics,
+            authorize: self.authorize,
+        };
+        let (calls, markers) = (&mut self.calls, &mut self.markers);
+        match event {
+            CoordinatorEvent::Request(request) => on_request(&mut turn, calls, markers, *request),
+            CoordinatorEvent::Verify { token, verification } => calls.verify(&mut turn, token, *verification),
+            CoordinatorEvent::Appended { id, result } => {
+                turn.groups.on_appended(&mut turn.context, id, result);
+                turn.transactions.on_appended(&mut turn.context, id, result);
             }
-            CoordinatorEvent::Leading { partition, epoch } => shards.on_leading(context, partition, epoch),
-            CoordinatorEvent::Resigned { partition, epoch } => shards.on_resigned(context, partition, epoch),
-            CoordinatorEvent::TopicDeleted { topic, name } => shards.on_topic_deleted(context, topic, &name),
-            CoordinatorEvent::SettingsChanged(settings) => shards.set_settings(GroupSettings::from_broker(&settings)),
-            CoordinatorEvent::BatchBytesMax(bytes) => shards.set_batch_bytes_max(bytes as usize),
-            CoordinatorEvent::Time { until } => shards.on_time(context, until),
-        });
-        for reply in replies {
-            match reply {
-                Reply::Whole(client, response) => {
-                    let response = in_version(response, client.version);
-                    outputs.push(Output::Respond { token: client.token, response });
-                }
-                Reply::Part(id, part) => {
-                    self.combined.add_part(id, part);
-                    outputs.extend(self.combined.finish(id, topics));
-                }
+            CoordinatorEvent::Read { id, result } => {
+                turn.groups.on_read(&mut turn.context, id, &result);
+                turn.transactions.on_read(&mut turn.context, id, &result);
+            }
+            CoordinatorEvent::MarkersWritten { id, error_codes } => markers.on_written(&mut turn, id, error_codes),
+            CoordinatorEvent::LinkLost => markers.on_link_lost(&mut turn),
+            CoordinatorEvent::Topic(CoordinatorKind::Group, event) => {
+                turn.groups.on_topic_event(&mut turn.context, event);
+            }
+            CoordinatorEvent::Topic(CoordinatorKind::Transaction, event) => {
+                turn.transactions.on_topic_event(&mut turn.context, event);
+            }
+            CoordinatorEvent::TopicDeleted { topic, name } => self.deleted_topics.add(turn.groups, topic, &name),
+            CoordinatorEvent::SettingsChanged(settings) => {
+                let level = turn.transactions.settings().level;
+                turn.groups.set_settings(GroupSettings::from_broker(&settings));
+                turn.transactions.set_settings(TransactionSettings::from_broker(&settings, level));
+            }
+            CoordinatorEvent::TransactionVersion(level) => {
+                turn.transactions.set_settings(TransactionSettings { level, ..*turn.transactions.settings() });
+            }
+            CoordinatorEvent::ProducerIds { first, count } => turn.context.producer_ids.add(first, count),
+            CoordinatorEvent::Time { until } => {
+                turn.groups.on_time(&mut turn.context, until);
+                turn.transactions.on_time(&mut turn.context, until);
+                calls.on_time(&mut turn, until);
             }
         }
+        self.deleted_topics.delete_offsets(turn.groups, &mut turn.context);
+        deliver(&mut turn, calls, markers);
     }
 
     /// Appends the records of the events since the last call. So the records of many requests share a batch.
     pub fn end_turn(&mut self, now: Now, outputs: &mut Vec<Output>) {
-        let replies = self.run(now, outputs, |shards, _, context| shards.flush(context));
-        assert!(replies.is_empty(), "a reply follows from an event");
+        let mut context = ShardContext::new(now, &mut self.random, &mut self.last_id, &mut self.producer_ids, outputs);
+        self.groups.flush(&mut context);
+        self.transactions.flush(&mut context);
+        assert!(context.replies.is_empty(), "a reply follows from an event");
     }
 
     /// When the event `Time` is due at the latest.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.shards.next_deadline()
+        let transactions = self.transactions.next_deadline();
+        Monotonic::earliest([self.groups.next_deadline(), transactions, self.calls.next_deadline()])
     }
 
-    fn run(
-        &mut self,
-        now: Now,
-        outputs: &mut Vec<Output>,
-        call: impl FnOnce(&mut Shards, &mut CombinedResponses, &mut ShardContext<'_>),
-    ) -> Vec<Reply> {
-        let mut replies = Vec::new();
-        let (limits, random, last_id) = (self.shards.limits(), &mut self.random, &mut self.last_id);
-        let mut context = ShardContext { now, random, limits, last_id, replies: &mut replies, outputs };
-        call(&mut self.shards, &mut self.combined, &mut context);
-        replies
+    /// Whether the caller should have a block of producer ids allocated, and bring it with the event `ProducerIds`.
+    pub fn needs_producer_ids(&self) -> bool {
+        !self.transactions.is_empty() && self.producer_ids.count() < PRODUCER_IDS_LOW
+    }
+}
+
+fn on_request(
+    turn: &mut CoordinatorTurn<'_>,
+    calls: &mut TransactionCalls,
+    markers: &mut MarkerWrites,
+    request: CoordinatorRequest,
+) {
+    if TRANSACTION_APIS.contains(&request.body.api()) {
+        handle_transaction_request(turn, calls, markers, request);
+    } else {
+        handle_request(turn, request);
+    }
+}
+
+/// Passes on what the shards have left in the context. That may cause further replies.
+fn deliver(turn: &mut CoordinatorTurn<'_>, calls: &mut TransactionCalls, markers: &mut MarkerWrites) {
+    while !turn.context.replies.is_empty() || !turn.context.markers_orders.is_empty() {
+        // Replies come first. So offsets that a reply admits to a transaction are queued before its marker.
+        let (replies, orders) = (take(&mut turn.context.replies), take(&mut turn.context.markers_orders));
+        for reply in replies {
+            match reply {
+                Reply::Whole(client, response) => {
+                    let response = in_version(response, client.version);
+                    turn.context.outputs.push(Output::Respond { token: client.token, response });
+                }
+                Reply::Part(id, part) => {
+                    turn.combined.add_part(id, part);
+                    turn.context.outputs.extend(turn.combined.finish(id, turn.topics));
+                }
+                Reply::Call(id, answer) => calls.on_answer(turn, id, &answer),
+                Reply::Marker(id, partition, error) => markers.on_group_marker(turn, id, partition, error),
+            }
+        }
+        orders.into_iter().for_each(|order| markers.write_for_coordinator(turn, order));
     }
 }

@@ -1,7 +1,11 @@
 //! The events that the coordinators handle, and the work that they ask for.
 
-use base::{LeaderEpoch, Monotonic, Offset, PartitionId, PartitionIndex, TopicId};
+use base::{
+    AclOperation, AclResource, GROUP_TOPIC, LeaderEpoch, Monotonic, Offset, PartitionId, PartitionIndex,
+    TRANSACTION_TOPIC, TopicId,
+};
 use bytes::Bytes;
+use link::{MarkersMessage, VerificationMessage};
 use settings::BrokerSettings;
 use wire::{ErrorCode, KafkaString, RequestKind, ResponseKind};
 
@@ -17,13 +21,33 @@ pub struct AppendId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// The client that sent a request. The caller has already checked its rights.
+/// Whether a principal may do an operation on a resource.
+pub type Authorize = fn(&str, AclOperation, AclResource<'_>) -> bool;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CoordinatorKind {
+    Group,
+    Transaction,
+}
+
+impl CoordinatorKind {
+    /// The internal topic that stores the state of this kind of coordinator.
+    pub const fn topic(self) -> &'static str {
+        match self {
+            CoordinatorKind::Group => GROUP_TOPIC,
+            CoordinatorKind::Transaction => TRANSACTION_TOPIC,
+        }
+    }
+}
+
+/// The client that sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Client {
     /// Empty if the request header had none.
     pub client_id: KafkaString,
     /// The address without the port. DescribeGroups shows it with a slash in front, as Kafka does.
     pub host: KafkaString,
+    pub principal: KafkaString,
 }
 
 /// A request of one of the APIs for which `Coordinators::serves` returns true.
@@ -38,6 +62,11 @@ pub struct CoordinatorRequest {
 #[derive(Clone, Debug)]
 pub enum CoordinatorEvent {
     Request(Box<CoordinatorRequest>),
+    /// Partitions ask whether they belong to a transaction. Answered by `Output::Verified`.
+    Verify {
+        token: RequestToken,
+        verification: Box<VerificationMessage>,
+    },
     /// The result of an `Append`.
     Appended {
         id: AppendId,
@@ -48,34 +77,45 @@ pub enum CoordinatorEvent {
         id: ReadId,
         result: ReadResult,
     },
-    /// The topic `__consumer_offsets` exists with this number of partitions, or was deleted if the number is 0. Before
-    /// this event, the coordinators ignore `Leading`.
-    OffsetsTopic {
-        topic: TopicId,
-        partitions: u32,
+    /// Results of `WriteMarkers`.
+    MarkersWritten {
+        id: u64,
+        error_codes: Vec<(PartitionId, i16)>,
     },
-    /// This node became leader of a partition of the offsets topic, so it loads the groups of this partition.
-    Leading {
-        partition: PartitionIndex,
-        epoch: LeaderEpoch,
-    },
-    /// This node is no longer leader of a partition of the offsets topic. `epoch` is the new epoch, if it is known.
-    Resigned {
-        partition: PartitionIndex,
-        epoch: Option<LeaderEpoch>,
-    },
+    /// The data plane has disconnected, so no results of markers will come.
+    LinkLost,
+    /// Something has happened to the topic of this kind of coordinator.
+    Topic(CoordinatorKind, TopicEvent),
     /// A topic was deleted, so its committed offsets are deleted, too.
     TopicDeleted {
         topic: TopicId,
         name: KafkaString,
     },
     SettingsChanged(BrokerSettings),
-    /// max.message.bytes of the offsets topic. Before this event, the broker's message.max.bytes applies.
-    BatchBytesMax(u32),
+    /// The finalised level of `transaction.version`. Before this event it is 0.
+    TransactionVersion(i16),
+    /// A block of producer ids for transactional producers.
+    ProducerIds {
+        first: i64,
+        count: u32,
+    },
     /// Runs the timers that are due at `until`. The caller has first passed on all requests that had arrived by then.
     Time {
         until: Monotonic,
     },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TopicEvent {
+    /// The topic exists with this number of partitions, or was deleted if the number is 0. Before this event, the
+    /// coordinators ignore `Leading`.
+    Exists { topic: TopicId, partitions: u32 },
+    /// This node became leader of a partition, so it loads the groups or transactional ids of this partition.
+    Leading { partition: PartitionIndex, epoch: LeaderEpoch },
+    /// This node is no longer leader of a partition. `epoch` is the new epoch, if it is known.
+    Resigned { partition: PartitionIndex, epoch: Option<LeaderEpoch> },
+    /// max.message.bytes of the topic. Before this event, the broker's message.max.bytes applies.
+    BatchBytesMax(u32),
 }
 
 /// What the caller has to do.
@@ -85,7 +125,13 @@ pub enum Output {
         token: RequestToken,
         response: ResponseKind,
     },
-    /// Append one record batch, but only if the partition still has this leader epoch.
+    /// One error code for each partition of the question, in their order.
+    Verified {
+        token: RequestToken,
+        error_codes: Vec<i16>,
+    },
+    WriteMarkers(Box<MarkersMessage>),
+    /// Append record batches, but only if the partition still has this leader epoch.
     Append {
         id: AppendId,
         partition: PartitionId,
@@ -103,13 +149,13 @@ pub enum Output {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendResult {
-    /// The batch is below the high watermark. `base` is the offset of its first record.
+    /// The batches are below the high watermark. `base` is the offset of the first record.
     Done { base: Offset },
     /// Nothing was appended, and nothing will be appended later.
     Refused(ErrorCode),
     /// The partition has another leader epoch, or no leader.
     OtherEpoch,
-    /// Nobody knows whether the batch is in the log.
+    /// Nobody knows which of the batches are in the log.
     Unknown,
 }
 
@@ -140,4 +186,8 @@ pub trait TopicLookup {
     fn name(&self, id: TopicId) -> Option<KafkaString>;
     /// The number of partitions. `None` if the topic does not exist.
     fn partitions(&self, name: &str) -> Option<u32>;
+
+    fn has_partition(&self, topic: &str, index: i32) -> bool {
+        u32::try_from(index).is_ok_and(|index| index < self.partitions(topic).unwrap_or(0))
+    }
 }

@@ -1,17 +1,16 @@
-//! Passes client requests to the shards of their groups, after the checks that need no group. If this node has no
-//! active shard for a group, the response is an error.
+//! Passes the requests about groups to their shards, after the checks that need no group. If this node has no active
+//! shard for a group, the response is an error.
 
 use crate::combined_responses::{
-    CombinedResponses, FETCHES_GROUPS_SINCE, FetchedGroup, LEAVES_SEVERAL_SINCE, Parts, TOPIC_IDS_SINCE, refused_topic,
+    FETCHES_GROUPS_SINCE, FetchedGroup, LEAVES_SEVERAL_SINCE, Parts, TOPIC_IDS_SINCE, refused_topic,
 };
 use crate::group::{
-    CommitRequest, GroupContext, GroupFilter, GroupOutcome, Groups, JoinAttempt, commit_offsets, delete_groups,
-    delete_offsets, describe_groups, fetch_offsets, heartbeat, join, join_error, leave, list_groups, sync, sync_error,
+    CommitRequest, GroupFilter, JoinAttempt, commit_offsets, delete_groups, delete_offsets, describe_groups,
+    fetch_offsets, heartbeat, join, join_error, leave, list_groups, sync, sync_error,
 };
 use crate::messages::{Client, CoordinatorRequest, TopicLookup};
-use crate::response::{CombinedId, Reply, ResponsePart, WaitingClient};
-use crate::runtime::ShardContext;
-use crate::shards::Shards;
+use crate::response::{Reply, ResponsePart, WaitingClient};
+use crate::turn::CoordinatorTurn;
 use base::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::delete_groups_response::DeletableGroupResult;
@@ -28,22 +27,29 @@ use wire::messages::{
     LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse,
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, SyncGroupRequest,
 };
-use wire::{ErrorCode, KafkaString, RequestKind, ResponseKind};
+use wire::{ApiKey, ErrorCode, KafkaString, RequestKind, ResponseKind};
 
 /// From this version on, SyncGroup names the protocol type and the protocol.
 const SYNC_NAMES_PROTOCOL_SINCE: i16 = 5;
 /// The limit for the committed metadata in one OffsetFetch response. Only requests that repeat partitions exceed it.
 const FETCHED_METADATA_MAX: usize = 256 << 20;
 
-pub(crate) fn handle_request(
-    shards: &mut Shards,
-    combined: &mut CombinedResponses,
-    context: &mut ShardContext<'_>,
-    topics: &dyn TopicLookup,
-    request: CoordinatorRequest,
-) {
+pub(crate) const GROUP_APIS: [ApiKey; 10] = [
+    ApiKey::OffsetCommit,
+    ApiKey::OffsetFetch,
+    ApiKey::OffsetDelete,
+    ApiKey::JoinGroup,
+    ApiKey::SyncGroup,
+    ApiKey::Heartbeat,
+    ApiKey::LeaveGroup,
+    ApiKey::DescribeGroups,
+    ApiKey::ListGroups,
+    ApiKey::DeleteGroups,
+];
+
+pub(crate) fn handle_request(turn: &mut CoordinatorTurn<'_>, request: CoordinatorRequest) {
     let client = WaitingClient { token: request.token, version: request.version };
-    let mut handler = RequestHandler { shards, combined, context, topics, client };
+    let mut handler = RequestHandler { turn, client };
     match request.body {
         RequestKind::OffsetCommit(body) => handler.commit_offsets(body),
         RequestKind::OffsetFetch(body) => handler.fetch_offsets(body),
@@ -61,10 +67,7 @@ pub(crate) fn handle_request(
 
 /// One request, and what is needed to answer it.
 struct RequestHandler<'a, 'c> {
-    shards: &'a mut Shards,
-    combined: &'a mut CombinedResponses,
-    context: &'a mut ShardContext<'c>,
-    topics: &'a dyn TopicLookup,
+    turn: &'a mut CoordinatorTurn<'c>,
     client: WaitingClient,
 }
 
@@ -72,18 +75,13 @@ struct RequestHandler<'a, 'c> {
 type PositionedGroups = Vec<(usize, KafkaString)>;
 
 impl RequestHandler<'_, '_> {
-    fn run(&mut self, at: PartitionIndex, operation: impl FnOnce(&mut Groups, &mut GroupContext<'_>) -> GroupOutcome) {
-        let shard = self.shards.get_mut(at).expect("of_group and refusals name shards of this node");
-        shard.run(self.context, operation);
-    }
-
     fn respond(&mut self, response: impl Into<ResponseKind>) {
-        self.context.replies.push(Reply::whole(self.client, response));
+        self.turn.respond(self.client, response);
     }
 
     /// The shard of a group whose id must not be empty.
     fn shard_of(&self, group: &str) -> Result<PartitionIndex, ErrorCode> {
-        if group.is_empty() { Err(ErrorCode::InvalidGroupId) } else { self.shards.of_group(group) }
+        if group.is_empty() { Err(ErrorCode::InvalidGroupId) } else { self.turn.groups.of_key(group) }
     }
 
     fn join(&mut self, client: &Client, mut body: JoinGroupRequest) {
@@ -95,13 +93,13 @@ impl RequestHandler<'_, '_> {
         if body.group_id.is_empty() {
             return self.respond(join_error(&body.member_id, ErrorCode::InvalidGroupId));
         }
-        if !self.shards.session_timeouts_ms().contains(&body.session_timeout_ms) {
+        if !self.turn.groups.settings().session_timeouts_ms().contains(&body.session_timeout_ms) {
             return self.respond(join_error(&body.member_id, ErrorCode::InvalidSessionTimeout));
         }
-        match self.shards.of_group(&body.group_id) {
-            Ok(at) => {
-                self.run(at, |groups, context| join(context, groups, &JoinAttempt { waiting, client, request: &body }))
-            }
+        match self.turn.groups.of_key(&body.group_id) {
+            Ok(at) => self.turn.run_groups(at, |groups, context| {
+                join(context, groups, &JoinAttempt { waiting, client, request: &body })
+            }),
             Err(error) => self.respond(join_error("", error)),
         }
     }
@@ -115,7 +113,7 @@ impl RequestHandler<'_, '_> {
             self.shard_of(&body.group_id)
         };
         match shard {
-            Ok(at) => self.run(at, |groups, context| sync(context, groups, client, body)),
+            Ok(at) => self.turn.run_groups(at, |groups, context| sync(context, groups, client, body)),
             Err(error) => self.respond(sync_error(error)),
         }
     }
@@ -123,7 +121,7 @@ impl RequestHandler<'_, '_> {
     fn heartbeat(&mut self, body: &HeartbeatRequest) {
         let client = self.client;
         match self.shard_of(&body.group_id) {
-            Ok(at) => self.run(at, |groups, context| heartbeat(context, groups, client, body)),
+            Ok(at) => self.turn.run_groups(at, |groups, context| heartbeat(context, groups, client, body)),
             // The member's session starts anew when the group is loaded, so nothing is wrong.
             Err(ErrorCode::CoordinatorLoadInProgress) => self.respond(HeartbeatResponse::default()),
             Err(error) => self.respond(HeartbeatResponse { error_code: error.code(), ..Default::default() }),
@@ -135,7 +133,9 @@ impl RequestHandler<'_, '_> {
         let only = [MemberIdentity { member_id: body.member_id.clone(), ..Default::default() }];
         let members = if client.version < LEAVES_SEVERAL_SINCE { &only[..] } else { &body.members[..] };
         match self.shard_of(&body.group_id) {
-            Ok(at) => self.run(at, |groups, context| leave(context, groups, client, &body.group_id, members)),
+            Ok(at) => {
+                self.turn.run_groups(at, |groups, context| leave(context, groups, client, &body.group_id, members))
+            }
             Err(error) => self.respond(LeaveGroupResponse { error_code: error.code(), ..Default::default() }),
         }
     }
@@ -144,13 +144,13 @@ impl RequestHandler<'_, '_> {
         let client = self.client;
         let mut refused = Vec::new();
         for topic in std::mem::take(&mut body.topics) {
-            body.topics.extend(check_commit(topic, client.version, self.topics, &mut refused));
+            body.topics.extend(check_commit(topic, client.version, self.turn.topics, &mut refused));
         }
         if !body.topics.is_empty() {
-            match self.shards.of_group(&body.group_id) {
+            match self.turn.groups.of_key(&body.group_id) {
                 Ok(at) => {
                     let commit = CommitRequest { client, request: body, refused };
-                    return self.run(at, |groups, context| commit_offsets(context, groups, commit));
+                    return self.turn.run_groups(at, |groups, context| commit_offsets(context, groups, commit));
                 }
                 Err(error) => {
                     refused.extend(body.topics.iter().map(|topic| commit_error(topic, &topic.partitions, error)));
@@ -164,7 +164,7 @@ impl RequestHandler<'_, '_> {
         let client = self.client;
         let mut refused = Vec::new();
         for topic in &mut body.topics {
-            let count = self.topics.partitions(&topic.name).unwrap_or(0);
+            let count = self.turn.topics.partitions(&topic.name).unwrap_or(0);
             let unknown: Vec<_> = topic.partitions.extract_if(.., |one| !exists(one.partition_index, count)).collect();
             if !unknown.is_empty() {
                 let refuse = |partition: OffsetDeleteRequestPartition| OffsetDeleteResponsePartition {
@@ -177,16 +177,9 @@ impl RequestHandler<'_, '_> {
         }
         body.topics.retain(|topic| !topic.partitions.is_empty());
         match self.shard_of(&body.group_id) {
-            Ok(at) => self.run(at, |groups, _| delete_offsets(groups, client, &body, refused)),
+            Ok(at) => self.turn.run_groups(at, |groups, _| delete_offsets(groups, client, &body, refused)),
             Err(error) => self.respond(OffsetDeleteResponse { error_code: error.code(), ..Default::default() }),
         }
-    }
-
-    /// Starts a response that is combined from parts. One without missing parts is complete at once.
-    fn combine(&mut self, missing_parts: usize, parts: Parts) -> CombinedId {
-        let id = self.combined.begin(self.client, missing_parts, parts);
-        self.context.outputs.extend(self.combined.finish(id, self.topics));
-        id
     }
 
     fn fetch_offsets(&mut self, body: OffsetFetchRequest) {
@@ -194,7 +187,7 @@ impl RequestHandler<'_, '_> {
         let mut groups = fetched_groups(body, version);
         let (mut served, mut seen) = (Vec::new(), BTreeSet::new());
         for (position, group) in groups.iter_mut().enumerate() {
-            name_topics(group, version, self.topics);
+            name_topics(group, version, self.turn.topics);
             let group_id = &group.request.group_id;
             match self.shard_once(&mut seen, group_id) {
                 Ok(at) => served.push((at, position, group.request.clone())),
@@ -204,19 +197,19 @@ impl RequestHandler<'_, '_> {
                 }
             }
         }
-        let id = self.combine(served.len(), Parts::Fetch(groups));
+        let id = self.turn.combine(self.client, served.len(), Parts::Fetch(groups));
         let mut metadata_left = FETCHED_METADATA_MAX;
         for (at, position, request) in served {
-            self.run(at, |groups, _| {
+            self.turn.run_groups(at, |groups, _| {
                 fetch_offsets(groups, id, (position, &request), require_stable, &mut metadata_left)
             });
         }
     }
 
-    /// As `Shards::of_group`, but each request may name a group only once. Otherwise a short request could name a large
+    /// As `Shards::of_key`, but each request may name a group only once. Otherwise a short request could name a large
     /// group so often that the response needs too much memory.
     fn shard_once(&self, seen: &mut BTreeSet<KafkaString>, group: &KafkaString) -> Result<PartitionIndex, ErrorCode> {
-        let at = self.shards.of_group(group)?;
+        let at = self.turn.groups.of_key(group)?;
         if seen.insert(group.clone()) { Ok(at) } else { Err(ErrorCode::InvalidRequest) }
     }
 
@@ -245,9 +238,9 @@ impl RequestHandler<'_, '_> {
         let refuse = |group_id, error_code| DescribedGroup { group_id, error_code, ..Default::default() };
         let (served, groups) = self.by_shard(&body.groups, refuse);
         let parts = Parts::Describe { groups, with_operations: body.include_authorized_operations };
-        let id = self.combine(served.len(), parts);
+        let id = self.turn.combine(self.client, served.len(), parts);
         for (at, requested) in served {
-            self.run(at, |groups, _| describe_groups(groups, id, &requested, version));
+            self.turn.run_groups(at, |groups, _| describe_groups(groups, id, &requested, version));
         }
     }
 
@@ -257,22 +250,20 @@ impl RequestHandler<'_, '_> {
         groups.retain(|group| seen.insert(group.clone()));
         let refuse = |group_id, error_code| DeletableGroupResult { group_id, error_code, ..Default::default() };
         let (served, results) = self.by_shard(&groups, refuse);
-        let id = self.combine(served.len(), Parts::Delete(results));
+        let id = self.turn.combine(self.client, served.len(), Parts::Delete(results));
         for (at, requested) in served {
-            self.run(at, |groups, _| delete_groups(groups, id, &requested));
+            self.turn.run_groups(at, |groups, _| delete_groups(groups, id, &requested));
         }
     }
 
     fn list_groups(&mut self, body: ListGroupsRequest) {
         let filter = GroupFilter { states: body.states_filter, types: body.types_filter };
-        // Another node lists the groups of shards that this node no longer leads.
-        let is_led = |(_, refusal): &(PartitionIndex, Option<ErrorCode>)| *refusal != Some(ErrorCode::NotCoordinator);
-        let shards: Vec<(PartitionIndex, Option<ErrorCode>)> = self.shards.refusals().filter(is_led).collect();
-        let id = self.combine(shards.len(), Parts::List(Ok(Vec::new())));
+        let shards = self.turn.groups.to_list();
+        let id = self.turn.combine(self.client, shards.len(), Parts::List(Ok(Vec::new())));
         for (at, refusal) in shards {
             match refusal {
-                None => self.run(at, |groups, _| list_groups(groups, id, &filter)),
-                Some(error) => self.context.replies.push(Reply::Part(id, ResponsePart::Listed(Err(error)))),
+                None => self.turn.run_groups(at, |groups, _| list_groups(groups, id, &filter)),
+                Some(error) => self.turn.context.replies.push(Reply::Part(id, ResponsePart::Listed(Err(error)))),
             }
         }
     }

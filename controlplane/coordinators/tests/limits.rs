@@ -5,7 +5,7 @@ use crate::common;
 use base::{PartitionIndex, TopicId, Uuid};
 use common::groups::{fetch, join, join_static, leave, protocol, sync};
 use common::{World, error};
-use pollux_coordinators::{CoordinatorEvent, RequestToken};
+use pollux_coordinators::{CoordinatorEvent, CoordinatorKind, RequestToken, TopicEvent};
 use std::time::Duration;
 use wire::messages::*;
 use wire::{ErrorCode, KafkaString};
@@ -164,9 +164,15 @@ fn assignments_take_memory() {
 fn a_resigned_shard_returns_its_memory() {
     let mut world = limited();
     let count = fill(&mut world, 20_000);
-    world.event(CoordinatorEvent::Resigned { partition: PartitionIndex(0), epoch: None });
+    world.event(CoordinatorEvent::Topic(
+        CoordinatorKind::Group,
+        TopicEvent::Resigned { partition: PartitionIndex(0), epoch: None },
+    ));
     world.lead(0);
     assert_eq!(fill(&mut world, 20_000), count);
-    world.event(CoordinatorEvent::OffsetsTopic { topic: TopicId(Uuid(78)), partitions: 1 });
+    world.event(CoordinatorEvent::Topic(
+        CoordinatorKind::Group,
+        TopicEvent::Exists { topic: TopicId(Uuid(78)), partitions: 1 },
+    ));
     assert!(world.coordinators.next_deadline().is_none(), "nothing is left of them");
 }

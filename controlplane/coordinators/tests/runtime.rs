@@ -6,7 +6,9 @@ use base::{LeaderEpoch, Offset, PartitionIndex, TopicId, Uuid};
 use bytes::Bytes;
 use common::groups::{commit, fetch, heartbeat, join, leave, sync};
 use common::{EPOCH, ORDERS, World, error};
-use pollux_coordinators::{AppendResult, CoordinatorEvent, LogSlice, ReadId, ReadResult, RequestToken};
+use pollux_coordinators::{
+    AppendResult, CoordinatorEvent, CoordinatorKind, LogSlice, ReadId, ReadResult, RequestToken, TopicEvent,
+};
 use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::*;
@@ -191,7 +193,10 @@ fn a_resigned_shard_acknowledges_nothing() {
     let (_, joining) = world.enter("members");
     world.holding = true;
     let waiting = world.ask(8, commit("g", "orders", &[(0, 2)]));
-    world.event(CoordinatorEvent::Resigned { partition: ZERO, epoch: Some(EPOCH) });
+    world.event(CoordinatorEvent::Topic(
+        CoordinatorKind::Group,
+        TopicEvent::Resigned { partition: ZERO, epoch: Some(EPOCH) },
+    ));
     assert_eq!(commit_error(&mut world, waiting), ErrorCode::NotCoordinator);
     assert_eq!(world.error_of::<JoinGroupResponse>(joining), ErrorCode::NotCoordinator);
     // The append succeeds later. No client gets a response.
@@ -200,7 +205,10 @@ fn a_resigned_shard_acknowledges_nothing() {
     assert_eq!(world.error_of::<HeartbeatResponse>(token), ErrorCode::NotCoordinator);
     assert!(world.call(4, ListGroupsRequest::default()).groups.is_empty());
     world.holding = false;
-    world.event(CoordinatorEvent::Leading { partition: ZERO, epoch: LeaderEpoch(EPOCH.0) });
+    world.event(CoordinatorEvent::Topic(
+        CoordinatorKind::Group,
+        TopicEvent::Leading { partition: ZERO, epoch: LeaderEpoch(EPOCH.0) },
+    ));
     assert_eq!(world.committed("g", 0), 2);
 }
 
@@ -208,9 +216,15 @@ fn a_resigned_shard_acknowledges_nothing() {
 fn an_old_leader_epoch_is_ignored() {
     let mut world = World::new(&[]);
     world.commit_errors(8, commit("g", "orders", &[(0, 2)]));
-    world.event(CoordinatorEvent::Leading { partition: ZERO, epoch: LeaderEpoch(1) });
-    world.event(CoordinatorEvent::Leading { partition: ZERO, epoch: EPOCH });
-    world.event(CoordinatorEvent::Resigned { partition: ZERO, epoch: Some(LeaderEpoch(EPOCH.0 - 1)) });
+    world.event(CoordinatorEvent::Topic(
+        CoordinatorKind::Group,
+        TopicEvent::Leading { partition: ZERO, epoch: LeaderEpoch(1) },
+    ));
+    world.event(CoordinatorEvent::Topic(CoordinatorKind::Group, TopicEvent::Leading { partition: ZERO, epoch: EPOCH }));
+    world.event(CoordinatorEvent::Topic(
+        CoordinatorKind::Group,
+        TopicEvent::Resigned { partition: ZERO, epoch: Some(LeaderEpoch(EPOCH.0 - 1)) },
+    ));
     assert_eq!(world.committed("g", 0), 2);
     // The partition has another epoch. This node does not know the new leader yet, but stops serving the groups.
     world.holding = true;
@@ -355,7 +369,10 @@ fn responses_combine_groups_of_all_partitions() {
 fn a_new_offsets_topic_has_no_groups() {
     let mut world = World::new(&[]);
     world.commit_errors(8, commit("g", "orders", &[(0, 1)]));
-    world.event(CoordinatorEvent::OffsetsTopic { topic: TopicId(Uuid(78)), partitions: 1 });
+    world.event(CoordinatorEvent::Topic(
+        CoordinatorKind::Group,
+        TopicEvent::Exists { topic: TopicId(Uuid(78)), partitions: 1 },
+    ));
     let token = world.ask(8, commit("g", "orders", &[(0, 4)]));
     assert_eq!(commit_error(&mut world, token), ErrorCode::NotCoordinator);
 }

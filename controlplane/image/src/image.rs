@@ -35,6 +35,7 @@ pub struct Features {
 }
 
 pub const FEATURE_KRAFT: &str = "kraft.version";
+pub const FEATURE_TRANSACTION: &str = "transaction.version";
 pub const FEATURE_ELR: &str = "eligible.leader.replicas.version";
 
 impl Features {

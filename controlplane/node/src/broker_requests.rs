@@ -10,8 +10,8 @@ use wire::KafkaString;
 use wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use wire::messages::broker_registration_request::{Feature, Listener};
 use wire::messages::{
-    AllocateProducerIdsRequest, AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatRequest,
-    BrokerRegistrationRequest,
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest, AlterPartitionResponse,
+    BrokerHeartbeatRequest, BrokerRegistrationRequest,
 };
 
 /// Producer ids in a block that the controller allocates.
@@ -120,6 +120,15 @@ pub(crate) fn is_registered_as(known: &BrokerRegistration, request: &BrokerRegis
 /// The blocks to allocate for a data plane that has this many producer ids left.
 pub(crate) fn missing_producer_id_blocks(left: u32) -> u32 {
     (PRODUCER_ID_BLOCKS * PRODUCER_ID_BLOCK).saturating_sub(left) / PRODUCER_ID_BLOCK
+}
+
+/// The first id and the length of the block. `None` if the controller has refused.
+pub(crate) fn producer_id_block(response: &AllocateProducerIdsResponse) -> Option<(i64, u32)> {
+    if response.error_code != 0 {
+        tracing::warn!(code = response.error_code, "the controller refused to allocate producer ids");
+        return None;
+    }
+    Some((response.producer_id_start, u32::try_from(response.producer_id_len).unwrap_or(0)))
 }
 
 /// The data plane needs no answer: the next assignment has the partition's real state.

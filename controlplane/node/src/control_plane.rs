@@ -2,14 +2,14 @@
 //! what the components ask for.
 
 use crate::broker::{Broker, BrokerAction, BrokerContext};
-use crate::broker_requests::{BrokerIdentity, log_isr_error, missing_producer_id_blocks};
+use crate::broker_requests::{BrokerIdentity, log_isr_error, missing_producer_id_blocks, producer_id_block};
 use crate::client_request::{decode, is_for_controller};
 use crate::config_changes::ScreenedResources;
+use crate::coordination::Coordination;
 use crate::dataplane_link::{Caller, DataplaneLink};
 use crate::effective_settings::EffectiveSettings;
 use crate::events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason};
-use crate::find_coordinator::{find_coordinator, is_for_groups};
-use crate::group_coordination::GroupCoordination;
+use crate::find_coordinator::{coordinator_kind, find_coordinator};
 use crate::metadata_pipeline::MetadataPipeline;
 use crate::metadata_startup::{ControlPlaneStartError, load_metadata};
 use crate::pending_responses::{PendingResponses, Requester};
@@ -17,7 +17,7 @@ use crate::run_record::RunRecord;
 use crate::shutdown::{Shutdown, ShutdownProgress, ShutdownStep};
 use crate::status::ControlPlaneStatus;
 use crate::stray_partitions::StrayPartitions;
-use crate::topic_creation::{GROUP_TOPIC, TopicCreation};
+use crate::topic_creation::TopicCreation;
 use base::{Monotonic, Now, Random, Uuid};
 use controller::ReadContext;
 use coordinators::Coordinators;
@@ -26,8 +26,8 @@ use link::{ControlPlaneHello, DataplaneHello, ForwardedRequest, PROTOCOL_VERSION
 use quorum::protocol::describe_quorum_response;
 use quorum::{DirectoryReader, LoadReport};
 use std::time::Duration;
+use wire::messages::FindCoordinatorRequest;
 use wire::messages::alter_partition_request::PartitionData;
-use wire::messages::{AllocateProducerIdsResponse, FindCoordinatorRequest};
 use wire::{RequestKind, ResponseKind};
 
 pub struct ControlPlane {
@@ -38,7 +38,7 @@ pub struct ControlPlane {
     link: DataplaneLink,
     broker: Broker,
     responses: PendingResponses,
-    groups: GroupCoordination,
+    coordination: Coordination,
     topic_creation: TopicCreation,
     strays: StrayPartitions,
     shutdown: Shutdown,
@@ -67,7 +67,7 @@ impl ControlPlane {
             link: DataplaneLink::default(),
             broker: Broker::new(BrokerIdentity::new(node, &cluster_id, settings), record, seed()),
             responses: PendingResponses::default(),
-            groups: GroupCoordination::new(node, settings.clone(), options.largest_batch, seed()),
+            coordination: Coordination::new(node, settings.clone(), options.largest_batch, seed()),
             topic_creation: TopicCreation::default(),
             strays: StrayPartitions::default(),
             shutdown: Shutdown::default(),
@@ -120,7 +120,7 @@ impl ControlPlane {
         let deadlines = [
             self.metadata.next_deadline(),
             self.broker.next_deadline().filter(|_| can_advance),
-            self.groups.next_deadline(),
+            self.coordination.next_deadline(),
             self.shutdown.next_deadline(),
         ];
         if self.exit.is_some() { None } else { deadlines.into_iter().flatten().min() }
@@ -146,7 +146,10 @@ impl ControlPlane {
 
     /// Lets the components work until none has anything left to do. Each may make work for the others.
     fn advance(&mut self, now: Now) {
-        self.groups.advance_timers(now.monotonic, &mut self.link);
+        self.coordination.advance_timers(now.monotonic, &mut self.link);
+        if self.broker.is_unfenced() && self.metadata.is_controller() && self.coordination.asks_for_producer_ids() {
+            self.allocate_producer_ids(1, Requester::TransactionalProducerIds, now);
+        }
         while self.exit.is_none() {
             let mut has_work = self.metadata.advance_quorum(now);
             self.take_metadata_outputs();
@@ -158,7 +161,7 @@ impl ControlPlane {
                 has_work = true;
             }
             has_work |= self.advance_responses(now);
-            has_work |= self.groups.advance(now, self.metadata.image(), &mut self.link);
+            has_work |= self.coordination.advance(now, self.metadata.image(), &mut self.link);
             has_work |= self.advance_shutdown(now);
             if !has_work {
                 break;
@@ -168,7 +171,7 @@ impl ControlPlane {
             self.metadata.write_snapshot_if_due(now);
             self.take_metadata_outputs();
             // While requests wait in memory, further large ones stay with the data plane.
-            if !self.groups.has_waiting_requests() {
+            if !self.coordination.has_waiting_requests() {
                 self.link.request_bodies();
             }
         }
@@ -191,9 +194,9 @@ impl ControlPlane {
     /// Gives a new image to everyone who needs it.
     fn publish(&mut self, publication: &Publication) {
         if self.settings.on_publication(publication) {
-            self.groups.on_settings_changed(self.settings.current().clone());
+            self.coordination.on_settings_changed(self.settings.current().clone());
         }
-        self.groups.on_publication(publication, self.settings.current());
+        self.coordination.on_publication(publication, self.settings.current());
         if self.link.is_initialized() {
             let origin = self.metadata.image_origin(&self.cluster_id, self.options.node);
             self.link.send_changes(publication, self.options.node, &origin);
@@ -243,13 +246,13 @@ impl ControlPlane {
             ToControlPlane::AssignmentsApplied { metadata_offset } => {
                 self.link.on_assignments_applied(metadata_offset);
                 self.metadata.forget_removed_until(self.link.applied().assignments);
-                self.groups.on_assignments_applied();
+                self.coordination.on_assignments_applied();
             }
             ToControlPlane::ViewApplied { metadata_offset } => self.link.on_view_applied(metadata_offset),
-            ToControlPlane::InternalAppended { id, result } => self.groups.on_appended(id, result, now.monotonic),
-            ToControlPlane::InternalReadPart { id, bytes } => self.groups.on_read_part(id, &bytes),
-            ToControlPlane::InternalRead { id, result } => self.groups.on_read(id, result, &mut self.link),
-            ToControlPlane::RequestProducerIds => self.allocate_producer_ids(1, now),
+            ToControlPlane::InternalAppended { id, result } => self.coordination.on_appended(id, result, now.monotonic),
+            ToControlPlane::InternalReadPart { id, bytes } => self.coordination.on_read_part(id, &bytes),
+            ToControlPlane::InternalRead { id, result } => self.coordination.on_read(id, result, &mut self.link),
+            ToControlPlane::RequestProducerIds => self.allocate_producer_ids(1, Requester::ProducerIds, now),
             ToControlPlane::ProposeIsr { partition, epoch, partition_epoch, isr } => {
                 let Some(broker_epoch) = self.broker.epoch() else { return };
                 let proposal = PartitionData {
@@ -269,13 +272,14 @@ impl ControlPlane {
                     self.broker.on_directory_failed(directory);
                 }
             }
-            ToControlPlane::VerifyTransaction(_) | ToControlPlane::MarkersWritten { .. } => {}
+            ToControlPlane::VerifyTransaction(verification) => self.coordination.verify(verification),
+            ToControlPlane::MarkersWritten { id, error_codes } => self.coordination.on_markers_written(id, error_codes),
             ToControlPlane::Stopped => {
                 tracing::info!("the data plane has stopped");
                 self.shutdown.on_dataplane_stopped();
             }
             ToControlPlane::SocketsDrained(number) => {
-                self.groups.on_sockets_drained(number, self.link.large_requests().announced());
+                self.coordination.on_sockets_drained(number, self.link.large_requests().announced());
             }
         }
     }
@@ -297,7 +301,7 @@ impl ControlPlane {
         self.strays = StrayPartitions::default();
         self.responses.drop_clients();
         self.broker.on_connection_changed();
-        self.groups.on_link_lost();
+        self.coordination.on_link_lost();
     }
 
     /// Sends the data plane hello and its images, and handles the requests that have waited for that.
@@ -320,7 +324,7 @@ impl ControlPlane {
             "sent the data plane its partitions and the cluster's metadata"
         );
         self.check_strays();
-        self.allocate_producer_ids(missing_producer_id_blocks(producer_ids), now);
+        self.allocate_producer_ids(missing_producer_id_blocks(producer_ids), Requester::ProducerIds, now);
         for request in self.link.take_early_requests() {
             self.on_request(request, now);
         }
@@ -374,18 +378,13 @@ impl ControlPlane {
                 let screened = ScreenedResources::screen_replacing(&mut request, &reading);
                 self.change_configs(caller, screened, &request.into(), now);
             }
-            RequestKind::FindCoordinator(request) => {
-                self.find_coordinator(caller, &request, &forwarded.listener_name, now)
-            }
+            RequestKind::FindCoordinator(request) => self.find_coordinator(caller, &request, &forwarded, now),
             RequestKind::DescribeQuorum(request) => {
                 let described = self.metadata.quorum().describe(now);
                 let response = describe_quorum_response(&request, described.as_ref(), caller.version);
                 self.link.respond(caller, &response.into());
             }
-            request if Coordinators::serves(caller.api) => {
-                let client_id = forwarded.client_id.as_deref().unwrap_or_default();
-                self.groups.request(caller, client_id, &forwarded.client_host, request);
-            }
+            request if Coordinators::serves(caller.api) => self.coordination.request(caller, &forwarded, request),
             request if is_for_controller(caller.api) => {
                 self.ask_controller(caller.version, &request, Requester::Client(caller, None), now);
             }
@@ -408,11 +407,17 @@ impl ControlPlane {
         }
     }
 
-    fn find_coordinator(&mut self, caller: Caller, request: &FindCoordinatorRequest, listener: &str, now: Now) {
-        if is_for_groups(request, caller.version) {
-            self.create_topics(&[GROUP_TOPIC.to_owned()], now);
+    fn find_coordinator(
+        &mut self,
+        caller: Caller,
+        request: &FindCoordinatorRequest,
+        from: &ForwardedRequest,
+        now: Now,
+    ) {
+        if let Some(kind) = coordinator_kind(request, caller.version) {
+            self.create_topics(&[kind.topic().to_owned()], now);
         }
-        let response = find_coordinator(request, caller.version, self.metadata.image(), listener);
+        let response = find_coordinator(request, caller.version, self.metadata.image(), from);
         self.link.respond(caller, &response.into());
     }
 
@@ -428,11 +433,11 @@ impl ControlPlane {
         }
     }
 
-    fn allocate_producer_ids(&mut self, blocks: u32, now: Now) {
+    fn allocate_producer_ids(&mut self, blocks: u32, requester: Requester, now: Now) {
         let Some(epoch) = self.broker.epoch() else { return };
         let request = self.broker.identity().producer_ids(epoch).into();
         for _ in 0..blocks {
-            self.ask_as_broker(&request, Requester::ProducerIds, now);
+            self.ask_as_broker(&request, requester.clone(), now);
         }
     }
 
@@ -472,21 +477,19 @@ impl ControlPlane {
             (Requester::Broker(step), response) => {
                 self.with_broker(now, |broker, context| broker.on_response(step, &response, context));
             }
-            (Requester::ProducerIds, ResponseKind::AllocateProducerIds(response)) => self.on_producer_ids(&response),
+            (Requester::ProducerIds, ResponseKind::AllocateProducerIds(response)) => {
+                if let Some((first, count)) = producer_id_block(&response).filter(|_| self.link.is_initialized()) {
+                    self.link.send(ToDataplane::ProducerIds { first, count });
+                }
+            }
+            (Requester::TransactionalProducerIds, ResponseKind::AllocateProducerIds(response)) => {
+                self.coordination.on_producer_ids(producer_id_block(&response));
+            }
             (Requester::TopicCreation(names), ResponseKind::CreateTopics(response)) => {
                 self.topic_creation.on_response(&names, &response, now.monotonic);
             }
             (Requester::Isr(partition), ResponseKind::AlterPartition(response)) => log_isr_error(partition, &response),
             (requester, response) => unreachable!("{:?} is no response for {requester:?}", response.api()),
-        }
-    }
-
-    fn on_producer_ids(&mut self, response: &AllocateProducerIdsResponse) {
-        if response.error_code != 0 {
-            tracing::warn!(code = response.error_code, "the controller refused to allocate producer ids");
-        } else if self.link.is_initialized() {
-            let count = u32::try_from(response.producer_id_len).unwrap_or(0);
-            self.link.send(ToDataplane::ProducerIds { first: response.producer_id_start, count });
         }
     }
 
@@ -497,6 +500,7 @@ impl ControlPlane {
                 Requester::Client(caller, _) => self.link.close_client(caller.id),
                 Requester::Broker(_) => self.broker.start_over(),
                 Requester::TopicCreation(names) => self.topic_creation.on_lost(&names),
+                Requester::TransactionalProducerIds => self.coordination.on_producer_ids(None),
                 Requester::ProducerIds | Requester::Isr(_) => {}
             }
         }

@@ -1,9 +1,10 @@
 //! FindCoordinator (KIP-699). The data plane answers most of these requests itself. It forwards a request when the
-//! topic of groups does not exist yet, or when the client asks for a kind of coordinator that Pollux does not have.
+//! coordinator's topic does not exist yet, or when the client asks for a kind of coordinator that Pollux does not have.
 
-use crate::topic_creation::GROUP_TOPIC;
-use base::coordinator_partition;
+use base::{AclOperation, AclResource, authorize, coordinator_partition};
+use coordinators::CoordinatorKind;
 use image::MetadataImage;
+use link::ForwardedRequest;
 use wire::messages::find_coordinator_response::Coordinator;
 use wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use wire::{ErrorCode, KafkaString};
@@ -16,22 +17,32 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
-/// The client needs the topic of groups.
-pub(crate) fn is_for_groups(request: &FindCoordinatorRequest, version: i16) -> bool {
-    version < KINDS_SINCE || request.key_type == GROUP
+/// The kind of coordinator that the client looks for, if Pollux has it.
+pub(crate) fn coordinator_kind(request: &FindCoordinatorRequest, version: i16) -> Option<CoordinatorKind> {
+    match if version < KINDS_SINCE { GROUP } else { request.key_type } {
+        GROUP => Some(CoordinatorKind::Group),
+        TRANSACTION => Some(CoordinatorKind::Transaction),
+        _ => None,
+    }
 }
 
 pub(crate) fn find_coordinator(
     request: &FindCoordinatorRequest,
     version: i16,
     image: &MetadataImage,
-    listener: &str,
+    from: &ForwardedRequest,
 ) -> FindCoordinatorResponse {
-    let find = |key: &KafkaString| match request.key_type {
-        _ if is_for_groups(request, version) => find_group(key, image, listener)
+    let may_describe = |id: &str| authorize(&from.principal, AclOperation::Describe, AclResource::TransactionalId(id));
+    let find = |key: &KafkaString| match coordinator_kind(request, version) {
+        Some(CoordinatorKind::Transaction) if !may_describe(key) => {
+            refused(key, ErrorCode::TransactionalIdAuthorizationFailed, "Transactional Id authorization failed.")
+        }
+        Some(kind) => find_leader(kind, key, image, &from.listener_name)
             .unwrap_or_else(|| refused(key, ErrorCode::CoordinatorNotAvailable, "The coordinator is not available.")),
-        TRANSACTION | SHARE => refused(key, ErrorCode::UnsupportedVersion, "The version of API is not supported."),
-        _ => refused(
+        None if request.key_type == SHARE => {
+            refused(key, ErrorCode::UnsupportedVersion, "The version of API is not supported.")
+        }
+        None => refused(
             key,
             ErrorCode::InvalidRequest,
             "This most likely occurs because of a request being malformed by the client library or the message was \
@@ -53,13 +64,13 @@ pub(crate) fn find_coordinator(
     }
 }
 
-fn find_group(group: &KafkaString, image: &MetadataImage, listener: &str) -> Option<Coordinator> {
-    let topic = image.topics.named(GROUP_TOPIC)?;
-    let at = coordinator_partition(group, u32::try_from(topic.partitions.len()).ok().filter(|count| *count > 0)?);
+fn find_leader(kind: CoordinatorKind, key: &KafkaString, image: &MetadataImage, listener: &str) -> Option<Coordinator> {
+    let topic = image.topics.named(kind.topic())?;
+    let at = coordinator_partition(key, u32::try_from(topic.partitions.len()).ok().filter(|count| *count > 0)?);
     let leader = image.cluster.broker(topic.partition(at)?.leader?)?;
     let endpoint = leader.endpoints.iter().find(|endpoint| endpoint.name == listener)?;
     Some(Coordinator {
-        key: group.clone(),
+        key: key.clone(),
         node_id: leader.id.0,
         host: endpoint.host.clone(),
         port: endpoint.port.into(),

@@ -1,17 +1,16 @@
 //! Formats the metadata directory of a new node, and builds the metadata pipeline from the files of a formatted one.
 
 use crate::events::ControlPlaneOptions;
-use crate::features::{ELR_MAX, supported_features};
+use crate::features::{highest_levels, supported_features};
 use crate::metadata_pipeline::MetadataPipeline;
 use base::{NodeId, Now, Random, Uuid};
 use bytes::Bytes;
 use controller::{Controller, ControllerOptions};
-use image::{FEATURE_ELR, FeatureRange, MetadataRecord, MetadataVersion};
+use image::{FeatureRange, MetadataRecord, MetadataVersion};
 use quorum::{
     Config, DirectoryReader, KRaftVersionRange, LoadReport, MetaProperties, Quorum, QuorumFormatOptions,
     QuorumLoadError, ReplicaKey, SnapshotPolicy, Step, Voter, VoterEndpoint, VoterSet,
 };
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::MetadataRecordKind;
 
@@ -128,7 +127,7 @@ fn controller_options(
 
 /// The first records of a new cluster.
 fn own_bootstrap() -> Vec<MetadataRecord> {
-    controller::bootstrap_records(MetadataVersion::LATEST, &BTreeMap::from([(FEATURE_ELR.to_owned(), ELR_MAX)]))
+    controller::bootstrap_records(MetadataVersion::LATEST, &highest_levels())
 }
 
 /// Decodes the records that a formatting tool has left for the first controller, or returns those of `format_steps` if

@@ -14,7 +14,10 @@ pub(crate) enum Requester {
     /// If the client changes settings, the response also names the resources that this broker has refused.
     Client(Caller, Option<ScreenedResources>),
     Broker(BrokerStep),
+    /// A block for the data plane.
     ProducerIds,
+    /// A block for the transaction coordinators.
+    TransactionalProducerIds,
     /// Topics that are created on use.
     TopicCreation(Vec<String>),
     Isr(PartitionId),

@@ -1,6 +1,6 @@
 //! Topics that are created on use: those that a client has named in a Metadata request, and the coordinators' own.
 
-use base::{Monotonic, RepeatedEvents};
+use base::{GROUP_TOPIC, Monotonic, RepeatedEvents, SHARE_TOPIC, TRANSACTION_TOPIC};
 use image::TopicsImage;
 use settings::BrokerSettings;
 use std::collections::BTreeSet;
@@ -8,11 +8,6 @@ use std::fmt::Display;
 use wire::ErrorCode;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
-
-/// The topic that stores groups and their offsets.
-pub(crate) const GROUP_TOPIC: &str = "__consumer_offsets";
-const TRANSACTION_TOPIC: &str = "__transaction_state";
-const SHARE_TOPIC: &str = "__share_group_state";
 
 #[derive(Debug, Default)]
 pub(crate) struct TopicCreation {

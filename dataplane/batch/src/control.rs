@@ -114,11 +114,13 @@ pub struct EndTransaction {
 impl EndTransaction {
     const VALUE_SIZE: usize = 6;
 
-    fn kind(self) -> ControlKind {
+    /// The kind of its control record.
+    pub fn kind(self) -> ControlKind {
         if self.committed { ControlKind::Commit } else { ControlKind::Abort }
     }
 
-    fn value(self) -> [u8; Self::VALUE_SIZE] {
+    /// The value of its control record.
+    pub fn value(self) -> [u8; Self::VALUE_SIZE] {
         let mut value = [0; Self::VALUE_SIZE];
         value[..2].copy_from_slice(&VERSION.to_be_bytes());
         value[2..].copy_from_slice(&self.coordinator_epoch.to_be_bytes());

@@ -22,12 +22,8 @@ impl Topic {
 
     /// Whether this is one of Kafka's own topics.
     pub fn is_internal(&self) -> bool {
-        is_internal(&self.name)
+        base::is_internal_topic(&self.name)
     }
-}
-
-pub(crate) fn is_internal(name: &str) -> bool {
-    matches!(name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
 }
 
 /// Settings of a resource that differ from the defaults, by their Kafka names.

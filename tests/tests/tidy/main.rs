@@ -78,7 +78,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The assignments and the view that an image is told as are the link's messages.
     ("image", &["base", "wire", "settings", "link"]),
     ("controller", &["base", "batch", "wire", "image", "settings"]),
-    ("coordinators", &["base", "batch", "wire", "image", "settings"]),
+    ("coordinators", &["base", "batch", "wire", "image", "settings", "link"]),
     ("node", &["base", "batch", "wire", "image", "settings", "link", "quorum", "controller", "coordinators", "view"]),
     ("perf-tool", &["base", "batch", "wire"]),
     // The dataplane's counter pages are mapped by the arena's code.

@@ -5,7 +5,10 @@ use crate::error::{ApiError, ApiResult};
 use crate::records::{config, feature_level};
 use crate::request_context::{ActiveController, Decision};
 use base::NodeId;
-use image::{FEATURE_ELR, FEATURE_KRAFT, FeatureRange, MetadataRecord, MetadataVersion, Resource, resource_type};
+use image::{
+    FEATURE_ELR, FEATURE_KRAFT, FEATURE_TRANSACTION, FeatureRange, MetadataRecord, MetadataVersion, Resource,
+    resource_type,
+};
 use std::collections::BTreeMap;
 use wire::messages::update_features_request::FeatureUpdateKey;
 use wire::messages::update_features_response::UpdatableFeatureResult;
@@ -15,7 +18,7 @@ use wire::{ErrorCode, KafkaString};
 /// The features of Kafka 4.4 besides metadata.version and kraft.version. For each level, the metadata.version that it
 /// requires.
 const KNOWN: [(&str, &[i16]); 5] = [
-    ("transaction.version", &[0, 0, 0]),
+    (FEATURE_TRANSACTION, &[0, 0, 0]),
     ("group.version", &[0, 0]),
     (FEATURE_ELR, &[0, 23]),
     ("share.version", &[0, 0, 0]),

@@ -41,9 +41,7 @@ pub(crate) fn commit_offsets(context: &mut GroupContext<'_>, groups: &Groups, co
         for partition in &topic.partitions {
             let error = match allowed {
                 Err(error) => error,
-                Ok(()) if metadata_units(partition) > context.settings.offset_metadata_units_max => {
-                    ErrorCode::OffsetMetadataTooLarge
-                }
+                Ok(()) if is_metadata_too_large(context, partition) => ErrorCode::OffsetMetadataTooLarge,
                 Ok(()) => {
                     let key = CommitKey {
                         group: group.clone(),
@@ -70,8 +68,9 @@ pub(crate) fn commit_offsets(context: &mut GroupContext<'_>, groups: &Groups, co
 }
 
 /// As in Kafka, offset.metadata.max.bytes limits the number of UTF-16 units.
-fn metadata_units(partition: &OffsetCommitRequestPartition) -> usize {
-    partition.committed_metadata.as_ref().map_or(0, |metadata| metadata.encode_utf16().count())
+pub(super) fn is_metadata_too_large(context: &GroupContext<'_>, partition: &OffsetCommitRequestPartition) -> bool {
+    let units = partition.committed_metadata.as_ref().map_or(0, |metadata| metadata.encode_utf16().count());
+    units > context.settings.offset_metadata_units_max
 }
 
 /// Whether this member may commit offsets. If so, its session starts anew.
@@ -114,7 +113,7 @@ fn check_commit(
     }
 }
 
-fn new_commit(
+pub(super) fn new_commit(
     partition: &OffsetCommitRequestPartition,
     topic: TopicId,
     now: WallMillis,
@@ -185,7 +184,7 @@ fn check_delete<'a>(groups: &'a Groups, id: &str) -> Result<&'a ClassicGroup, Er
 
 /// If the request names a topic more than once, this puts the results of its partitions together. `parts` returns the
 /// name, id and partitions of a topic.
-fn merge_topics<T, P>(topics: Vec<T>, parts: impl Fn(&mut T) -> (KafkaString, Uuid, &mut Vec<P>)) -> Vec<T> {
+pub(super) fn merge_topics<T, P>(topics: Vec<T>, parts: impl Fn(&mut T) -> (KafkaString, Uuid, &mut Vec<P>)) -> Vec<T> {
     let mut merged: Vec<T> = Vec::with_capacity(topics.len());
     let mut positions = HashMap::new();
     for mut topic in topics {

@@ -20,6 +20,7 @@ mod settings;
 mod state_machine;
 mod static_members;
 mod sync;
+mod transactional_offsets;
 
 pub(crate) use clean_up::delete_topic;
 pub(crate) use commit_offsets::{CommitRequest, commit_offsets, delete_offsets};
@@ -33,3 +34,4 @@ pub(crate) use members_memory::MembersMemory;
 pub(crate) use operation::{GroupContext, GroupOutcome, join_error, sync_error};
 pub(crate) use settings::GroupSettings;
 pub(crate) use sync::sync;
+pub(crate) use transactional_offsets::{TransactionalCommit, commit_transactional_offsets, end_transaction};

@@ -1,7 +1,8 @@
 //! The offsets of all groups of a shard: the committed ones, and those that open transactions will commit.
 
 use super::records::{Commit, CommitKey};
-use base::{PartitionIndex, ProducerId};
+use crate::transaction_terms::ProducerIdentity;
+use base::{PartitionIndex, ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
 use wire::KafkaString;
 
@@ -57,6 +58,32 @@ pub(crate) struct CommittedOffsets {
     committed: OffsetTable,
     /// The offsets that open transactions will commit, by the producer of the transaction.
     pending: BTreeMap<ProducerId, OffsetTable>,
+    /// The epoch of each open transaction.
+    epochs: BTreeMap<ProducerId, ProducerEpoch>,
+}
+
+/// What a commit inside a transaction has replaced. `undo_pending` restores it.
+#[derive(Debug)]
+pub(crate) struct ReplacedPending {
+    producer: ProducerId,
+    /// `None` if the commit has opened the transaction.
+    epoch: Option<ProducerEpoch>,
+    key: CommitKey,
+    commit: Option<Commit>,
+}
+
+impl ReplacedPending {
+    pub fn key(&self) -> &CommitKey {
+        &self.key
+    }
+}
+
+/// A transaction that a marker has ended, with the offsets that it has replaced. `reopen` restores both.
+#[derive(Debug)]
+pub(crate) struct EndedTransaction {
+    producer: ProducerIdentity,
+    pending: OffsetTable,
+    replaced: Vec<ReplacedOffsets>,
 }
 
 /// The offsets that a record replaced. `undo` restores them.
@@ -118,22 +145,49 @@ impl CommittedOffsets {
         };
     }
 
-    pub fn put_pending(&mut self, producer: ProducerId, key: &CommitKey, commit: Commit) {
-        self.pending.entry(producer).or_default().put(key, commit);
+    pub fn put_pending(&mut self, producer: ProducerIdentity, key: CommitKey, commit: Commit) -> ReplacedPending {
+        let epoch = self.epochs.insert(producer.id, producer.epoch);
+        let commit = self.pending.entry(producer.id).or_default().put(&key, commit);
+        ReplacedPending { producer: producer.id, epoch, key, commit }
     }
 
-    /// Ends a transaction. An offset that was committed after the transaction's own record stays.
-    pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
-        let Some(table) = self.pending.remove(&producer) else { return };
-        if !committed {
+    pub fn undo_pending(&mut self, ReplacedPending { producer, epoch, key, commit }: ReplacedPending) {
+        let Some(epoch) = epoch else {
+            self.epochs.remove(&producer);
+            self.pending.remove(&producer);
             return;
-        }
-        for (key, commit) in table.iter() {
+        };
+        self.epochs.insert(producer, epoch);
+        let table = self.pending.get_mut(&producer).expect("later records were undone first");
+        match commit {
+            Some(commit) => table.put(&key, commit),
+            None => table.remove(&key),
+        };
+    }
+
+    /// The epoch under which a producer has committed offsets in its open transaction.
+    pub fn open_epoch(&self, producer: ProducerId) -> Option<ProducerEpoch> {
+        self.epochs.get(&producer).copied()
+    }
+
+    /// Ends a transaction, if it has offsets here. An offset that was committed after the transaction's own record
+    /// stays.
+    pub fn end_transaction(&mut self, id: ProducerId, committed: bool) -> Option<EndedTransaction> {
+        let (epoch, pending) = self.epochs.remove(&id).zip(self.pending.remove(&id))?;
+        let mut replaced = Vec::new();
+        for (key, commit) in pending.iter().filter(|_| committed) {
             let newer = self.committed.get(&key.group, &key.topic, key.partition);
             if newer.is_none_or(|newer| newer.record < commit.record) {
-                self.committed.put(&key, commit.clone());
+                replaced.push(self.apply(key, Some(commit.clone())));
             }
         }
+        Some(EndedTransaction { producer: ProducerIdentity { id, epoch }, pending, replaced })
+    }
+
+    pub fn reopen(&mut self, EndedTransaction { producer, pending, replaced }: EndedTransaction) {
+        replaced.into_iter().for_each(|replaced| self.undo(replaced));
+        self.epochs.insert(producer.id, producer.epoch);
+        self.pending.insert(producer.id, pending);
     }
 
     /// Whether an open transaction will commit an offset for this partition.
@@ -198,7 +252,7 @@ mod tests {
     fn undoing_a_tombstone_restores_committed_and_pending_offsets() {
         let mut offsets = CommittedOffsets::default();
         offsets.apply(key(0), Some(commit(1)));
-        offsets.put_pending(ProducerId(7), &key(0), commit(2));
+        offsets.put_pending(ProducerIdentity::new(7, 0), key(0), commit(2));
         let before = offsets.clone();
         let replaced = offsets.apply(key(0), None);
         assert_eq!((committed(&offsets), offsets.is_pending("g", "t", PartitionIndex(0))), (None, false));
@@ -210,7 +264,7 @@ mod tests {
     fn a_transaction_does_not_replace_a_later_commit() {
         for (later, expected) in [(1, 2), (3, 3)] {
             let mut offsets = CommittedOffsets::default();
-            offsets.put_pending(ProducerId(7), &key(0), commit(2));
+            offsets.put_pending(ProducerIdentity::new(7, 0), key(0), commit(2));
             offsets.apply(key(0), Some(commit(later)));
             offsets.end_transaction(ProducerId(7), true);
             assert_eq!((committed(&offsets), offsets.has_open_transaction("g")), (Some(expected), false));

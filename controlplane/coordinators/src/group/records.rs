@@ -2,8 +2,10 @@
 //! groups.
 
 use crate::runtime::EncodedRecord;
-use base::{LeaderEpoch, Offset, PartitionIndex, TopicId, Uuid, WallMillis};
-use bytes::BytesMut;
+use crate::transaction_terms::ProducerIdentity;
+use base::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, Uuid, WallMillis};
+use batch::control::EndTransaction;
+use bytes::{Bytes, BytesMut};
 use wire::messages::{GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue};
 use wire::{DecodeError, Decoder, EncodeError, GroupRecordKey, GroupRecordValue, KafkaString};
 
@@ -35,6 +37,10 @@ pub(crate) struct CommitKey {
 pub(crate) enum GroupRecord {
     Commit(CommitKey, Option<Commit>),
     Group(KafkaString, Option<GroupMetadataValue>),
+    /// A commit that counts when this producer's transaction is committed.
+    PendingCommit(ProducerIdentity, CommitKey, Commit),
+    /// The control record that ends a producer's transaction.
+    Marker(ProducerId, EndTransaction),
 }
 
 /// The version in which Kafka 4.4 writes groups.
@@ -47,14 +53,11 @@ const COMMIT_EXPIRING_VERSION: i16 = 1;
 impl GroupRecord {
     pub fn encode(&self) -> Result<EncodedRecord, EncodeError> {
         let (key, value) = match self {
-            GroupRecord::Commit(key, commit) => {
-                let key =
-                    OffsetCommitKey { group: key.group.clone(), topic: key.topic.clone(), partition: key.partition.0 };
-                let version = commit.as_ref().map_or(COMMIT_VERSION, |commit| {
-                    if commit.expires_at.is_some() { COMMIT_EXPIRING_VERSION } else { COMMIT_VERSION }
-                });
-                let value = commit.as_ref().map(|commit| (GroupRecordValue::OffsetCommit(commit.to_value()), version));
-                (GroupRecordKey::OffsetCommit(key), value)
+            GroupRecord::Commit(key, commit) => (key.to_key(), commit.as_ref().map(Commit::to_versioned_value)),
+            GroupRecord::PendingCommit(_, key, commit) => (key.to_key(), Some(commit.to_versioned_value())),
+            GroupRecord::Marker(_, end) => {
+                let (key, value) = (Bytes::copy_from_slice(&end.kind().key()), Bytes::copy_from_slice(&end.value()));
+                return Ok(EncodedRecord { key, value: Some(value) });
             }
             GroupRecord::Group(group, value) => {
                 let key = GroupMetadataKey { group: group.clone() };
@@ -72,7 +75,18 @@ impl GroupRecord {
     }
 }
 
+impl CommitKey {
+    fn to_key(&self) -> GroupRecordKey {
+        OffsetCommitKey { group: self.group.clone(), topic: self.topic.clone(), partition: self.partition.0 }.into()
+    }
+}
+
 impl Commit {
+    fn to_versioned_value(&self) -> (GroupRecordValue, i16) {
+        let version = if self.expires_at.is_some() { COMMIT_EXPIRING_VERSION } else { COMMIT_VERSION };
+        (GroupRecordValue::OffsetCommit(self.to_value()), version)
+    }
+
     fn to_value(&self) -> OffsetCommitValue {
         OffsetCommitValue {
             offset: self.offset,
@@ -186,6 +200,7 @@ mod tests {
                 GroupRecord::Commit(_, Some(commit)) if commit.expires_at.is_some() => 0,
                 GroupRecord::Commit(_, value) => 1 + usize::from(value.is_none()),
                 GroupRecord::Group(..) => 3,
+                other => panic!("{other:?} is not decoded from a record"),
             };
             counts[kind] += 1;
             let written = record.encode().expect("the record can be encoded");

@@ -1,7 +1,9 @@
 //! The settings of the group coordinator.
 
+use crate::runtime::{ShardSettings, millis, read_bytes};
 use batch::{Codec, Compression};
 use settings::BrokerSettings;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,18 +20,10 @@ pub(crate) struct GroupSettings {
     pub load_bytes_max: u32,
 }
 
-/// The largest read while loading, which is the size of the largest batch. All partitions share the memory for reads.
-const LOAD_BYTES_MAX: i64 = 16 << 20;
-
-fn millis(value: i64) -> Duration {
-    Duration::from_millis(u64::try_from(value).unwrap_or(0))
-}
-
 impl GroupSettings {
     pub fn from_broker(broker: &BrokerSettings) -> GroupSettings {
         let values = broker.typed();
         let codec = u8::try_from(values.offsets_topic_compression_codec).map(Codec::from_id);
-        let load_bytes = broker.value("offsets.load.buffer.size").and_then(settings::Value::as_integer);
         GroupSettings {
             session_timeout_min: millis(values.group_min_session_timeout_ms.into()),
             session_timeout_max: millis(values.group_max_session_timeout_ms.into()),
@@ -41,8 +35,28 @@ impl GroupSettings {
             commit_timeout: millis(values.offsets_commit_timeout_ms.into()),
             // The settings are validated, so an unknown codec does not occur.
             compression: codec.ok().and_then(Result::ok).unwrap_or(Codec::None).into(),
-            load_bytes_max: load_bytes.unwrap_or(LOAD_BYTES_MAX).clamp(1, LOAD_BYTES_MAX) as u32,
+            load_bytes_max: read_bytes(broker, "offsets.load.buffer.size"),
         }
+    }
+
+    /// The session timeouts that members may request, in milliseconds.
+    pub fn session_timeouts_ms(&self) -> RangeInclusive<i32> {
+        let millis = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
+        millis(self.session_timeout_min)..=millis(self.session_timeout_max)
+    }
+}
+
+impl ShardSettings for GroupSettings {
+    fn compression(&self) -> Compression {
+        self.compression
+    }
+
+    fn reply_timeout(&self) -> Duration {
+        self.commit_timeout
+    }
+
+    fn read_bytes_max(&self) -> u32 {
+        self.load_bytes_max
     }
 }
 

@@ -8,7 +8,7 @@ use super::classic_group::ClassicGroup;
 use super::clean_up::{clean_up, set_cleanup_timer};
 use super::groups::Groups;
 use super::leave::expire_member;
-use super::offsets::ReplacedOffsets;
+use super::offsets::{EndedTransaction, ReplacedOffsets, ReplacedPending};
 use super::operation::{GroupContext, GroupEffect, GroupOutcome, GroupTimer};
 use super::rebalance::{on_join_timer, on_sync_timer, refuse_waiting_members, restart_session, start_rebalance};
 use super::records::{Commit, DecodedRecord, GroupRecord, decode};
@@ -21,10 +21,11 @@ use wire::{DecodeError, EncodeError, ErrorCode, KafkaString};
 
 /// What takes a record back.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly all records are commits, for which a box would cost time")]
 pub(crate) enum GroupUndo {
     Nothing,
     Commit { replaced: ReplacedOffsets, created_group: bool },
+    PendingCommit { replaced: ReplacedPending, created_group: bool },
+    Marker(EndedTransaction),
     GroupRemoved(Box<ClassicGroup>),
 }
 
@@ -42,12 +43,15 @@ impl StateMachine for Groups {
     fn load(&mut self, position: RecordPosition, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         match decode(position.offset, key, value)? {
             DecodedRecord::Ignored => {}
+            DecodedRecord::Known(GroupRecord::PendingCommit(..) | GroupRecord::Marker(..)) => {
+                unreachable!("the batch tells these apart, not the record")
+            }
             DecodedRecord::OtherGroup(group, exists) => self.load_other(group, exists),
             DecodedRecord::Known(GroupRecord::Group(group, Some(record))) => self.load_classic(group, record),
             DecodedRecord::Known(GroupRecord::Group(group, None)) => drop(self.remove(&group)),
             DecodedRecord::Known(GroupRecord::Commit(key, None)) => drop(self.offsets_mut().apply(key, None)),
             DecodedRecord::Known(GroupRecord::Commit(key, Some(commit))) => match position.transaction {
-                Some(producer) => self.offsets_mut().put_pending(producer, &key, commit),
+                Some(producer) => drop(self.offsets_mut().put_pending(producer, key, commit)),
                 None => drop(self.offsets_mut().apply(key, Some(commit))),
             },
         }
@@ -91,6 +95,15 @@ impl StateMachine for Groups {
                 let commit = commit.map(|commit| Commit { record: offset, ..commit });
                 GroupUndo::Commit { replaced: self.offsets_mut().apply(key, commit), created_group }
             }
+            GroupRecord::PendingCommit(producer, key, commit) => {
+                let created_group = self.create_for_offsets(&key.group, commit.committed_at);
+                let replaced = self.offsets_mut().put_pending(producer, key, Commit { record: offset, ..commit });
+                GroupUndo::PendingCommit { replaced, created_group }
+            }
+            GroupRecord::Marker(producer, end) => self
+                .offsets_mut()
+                .end_transaction(producer, end.committed)
+                .map_or(GroupUndo::Nothing, GroupUndo::Marker),
             // The operation has already changed the group. Its effect does the rest.
             GroupRecord::Group(_, Some(_)) => GroupUndo::Nothing,
             GroupRecord::Group(group, None) => {
@@ -109,6 +122,14 @@ impl StateMachine for Groups {
                     self.remove_if_unused(&group);
                 }
             }
+            GroupUndo::PendingCommit { replaced, created_group } => {
+                let group = replaced.key().group.clone();
+                self.offsets_mut().undo_pending(replaced);
+                if created_group {
+                    self.remove_if_unused(&group);
+                }
+            }
+            GroupUndo::Marker(ended) => self.offsets_mut().reopen(ended),
             GroupUndo::GroupRemoved(group) => self.restore(*group),
         }
     }

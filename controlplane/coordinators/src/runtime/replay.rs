@@ -2,6 +2,7 @@
 
 use super::state_machine::{RecordPosition, StateMachine};
 use crate::messages::LogSlice;
+use crate::transaction_terms::ProducerIdentity;
 use base::Offset;
 use batch::{BatchHeader, BatchView, Batches, ControlKind, InflateLimits, Records, Walk, walk_records};
 use std::collections::HashMap;
@@ -79,8 +80,9 @@ fn replay_markers<M: StateMachine>(machine: &mut M, position: Offset, view: &Bat
 }
 
 fn replay_records<M: StateMachine>(machine: &mut M, position: Offset, view: &BatchView<'_>) -> Result<(), String> {
-    let transaction = view.is_transactional().then(|| view.producer_id());
     let header = view.header();
+    let transaction =
+        view.is_transactional().then_some(ProducerIdentity { id: header.producer_id, epoch: header.producer_epoch });
     let mut failure = None;
     let walked = walk_records(view, INFLATE_LIMITS, |_, record| {
         let offset = header.offset_at(record.offset_delta);

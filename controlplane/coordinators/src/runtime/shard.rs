@@ -1,41 +1,50 @@
 //! A shard: one partition of an internal topic with its state machine, from loading to unloading.
 
 use super::replay::replay_slice;
+use super::settings::ShardSettings;
 use super::state_machine::{EncodedRecord, OperationContext, OperationOutcome, StateMachine};
 use super::timers::Timers;
-use super::write_queue::{BatchLimits, PendingOperation, WriteQueue};
+use super::write_queue::{BatchLimits, PendingOperation, Placement, WriteQueue};
 use crate::messages::{AppendId, AppendResult, Output, ReadId, ReadResult};
 use crate::response::Reply;
-use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random};
+use crate::transaction_terms::MarkersOrder;
+use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, ProducerIdStock, Random};
 use std::time::Duration;
 use wire::ErrorCode;
 
 /// The pause before a shard tries again to load its partition.
 const LOAD_RETRY_TIME: Duration = Duration::from_secs(1);
-
-/// What the settings say about writing and loading.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ShardLimits {
-    pub batch: BatchLimits,
-    /// How long a reply waits for its append.
-    pub reply_timeout: Duration,
-    pub read_bytes_max: u32,
-}
+/// How long records that nobody waits for may wait for later ones, with which they then share a commit of the device.
+const LINGER_TIME: Duration = Duration::from_millis(10);
 
 /// What a shard gets with every call.
 pub(crate) struct ShardContext<'a> {
     pub now: Now,
     pub random: &'a mut Random,
-    pub limits: ShardLimits,
-    /// The last number that named an append or a read.
+    /// The last number that named an append, a read, a call or markers.
     pub last_id: &'a mut u64,
-    pub replies: &'a mut Vec<Reply>,
+    pub producer_ids: &'a mut ProducerIdStock,
     pub outputs: &'a mut Vec<Output>,
+    pub replies: Vec<Reply>,
+    pub markers_orders: Vec<MarkersOrder>,
 }
 
-fn next_id(context: &mut ShardContext<'_>) -> u64 {
-    *context.last_id += 1;
-    *context.last_id
+impl<'a> ShardContext<'a> {
+    pub fn new(
+        now: Now,
+        random: &'a mut Random,
+        last_id: &'a mut u64,
+        producer_ids: &'a mut ProducerIdStock,
+        outputs: &'a mut Vec<Output>,
+    ) -> ShardContext<'a> {
+        ShardContext { now, random, last_id, producer_ids, outputs, replies: Vec::new(), markers_orders: Vec::new() }
+    }
+
+    /// A number that the coordinators of this run have not used before.
+    pub fn next_id(&mut self) -> u64 {
+        *self.last_id += 1;
+        *self.last_id
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +67,7 @@ pub(crate) struct Shard<M: StateMachine> {
     state: ShardState,
     machine: M,
     settings: M::Settings,
+    limits: BatchLimits,
     timers: Timers<M::Timer>,
     writes: WriteQueue<M::Undo, M::Effect>,
 }
@@ -69,10 +79,11 @@ impl<M: StateMachine> Shard<M> {
         partition: PartitionId,
         epoch: LeaderEpoch,
         machine: M,
-        settings: M::Settings,
+        (settings, batch_bytes_max): (M::Settings, usize),
     ) -> Shard<M> {
+        let limits = BatchLimits { bytes_max: batch_bytes_max, compression: settings.compression() };
         let (state, writes) = (ShardState::Failed { retry: None }, WriteQueue::new(Offset::ZERO));
-        let mut shard = Shard { partition, epoch, state, machine, settings, timers: Timers::new(), writes };
+        let mut shard = Shard { partition, epoch, state, machine, settings, limits, timers: Timers::new(), writes };
         shard.read(context, Offset::ZERO);
         shard
     }
@@ -85,8 +96,9 @@ impl<M: StateMachine> Shard<M> {
         matches!(self.state, ShardState::Failed { .. })
     }
 
-    pub fn set_settings(&mut self, settings: M::Settings) {
+    pub fn set_settings(&mut self, settings: M::Settings, batch_bytes_max: usize) {
         self.settings = settings;
+        self.limits = BatchLimits { bytes_max: batch_bytes_max, compression: settings.compression() };
     }
 
     pub fn awaits_append(&self, id: AppendId) -> bool {
@@ -116,32 +128,34 @@ impl<M: StateMachine> Shard<M> {
         ) -> OperationOutcome<M::Record, M::Effect>,
     ) {
         assert!(self.state == ShardState::Active, "only an active shard runs operations");
-        let outcome = operation(&mut self.machine, &mut operation_context(context, &self.settings, &mut self.timers));
-        let reply_deadline = context.now.monotonic + context.limits.reply_timeout;
-        let OperationOutcome { records, divisible, effect, reply } = outcome;
+        let outcome = operation(
+            &mut self.machine,
+            &mut operation_context(context, (&self.settings, self.limits), &mut self.timers),
+        );
+        let reply_deadline = context.now.monotonic + self.settings.reply_timeout();
+        let OperationOutcome { records, divisible, owner, may_linger, effect, reply } = outcome;
         if records.is_empty() {
             assert!(effect.is_none(), "only records have an effect");
             context.replies.extend(reply.and_then(|reply| self.writes.hold(reply, reply_deadline)));
             return;
         }
         let operation = PendingOperation { reply, reply_deadline, effect };
-        if let Err(error) = self.write(context, records, divisible) {
+        if let Err(error) = self.write(context.now, records, Placement { divisible, owner, limits: self.limits }) {
             return self.refuse(context, operation, error);
         }
-        self.writes.end(operation);
+        self.writes.end(operation, may_linger.then(|| context.now.monotonic + LINGER_TIME));
     }
 
-    fn write(&mut self, context: &ShardContext<'_>, records: Vec<M::Record>, divisible: bool) -> Result<(), ErrorCode> {
+    fn write(&mut self, now: Now, records: Vec<M::Record>, placement: Placement) -> Result<(), ErrorCode> {
         let encoded: Result<Vec<EncodedRecord>, _> = records.iter().map(M::encode).collect();
         let encoded = encoded.map_err(|error| {
             tracing::warn!(partition = %self.partition, %error, "refused a request: its record cannot be encoded");
             ErrorCode::UnknownServerError
         })?;
-        let limits = context.limits.batch;
-        self.writes.begin(&encoded, divisible, limits)?;
+        self.writes.begin(&encoded, placement)?;
         for (record, encoded) in records.into_iter().zip(&encoded) {
             let undo = self.machine.apply(self.writes.next_offset(), record);
-            self.writes.add(context.now.wall, encoded, divisible, limits, undo);
+            self.writes.add(now.wall, encoded, placement, undo);
         }
         Ok(())
     }
@@ -153,9 +167,9 @@ impl<M: StateMachine> Shard<M> {
         }
     }
 
-    /// Sends the next batch, if no other is being appended.
+    /// Sends the next append, if no other is under way.
     pub fn flush(&mut self, context: &mut ShardContext<'_>) {
-        if let Some((id, batches)) = self.writes.next_append(|| AppendId(next_id(context))) {
+        if let Some((id, batches)) = self.writes.next_append(context.now.monotonic, || AppendId(context.next_id())) {
             let (partition, expected_epoch) = (self.partition, self.epoch);
             context.outputs.push(Output::Append { id, partition, expected_epoch, batches });
         }
@@ -180,7 +194,7 @@ impl<M: StateMachine> Shard<M> {
         tracing::warn!(
             partition = %self.partition,
             ?result,
-            "an append of a group coordinator had an unexpected result: the coordinator loads its partition again"
+            "an append of a coordinator had an unexpected result: the coordinator loads its partition again"
         );
         self.unload(context, ErrorCode::NotCoordinator);
         self.reload(context);
@@ -198,7 +212,12 @@ impl<M: StateMachine> Shard<M> {
     fn roll_back(&mut self, context: &mut ShardContext<'_>, error: ErrorCode) {
         let refused = self.writes.take_refused();
         refused.undos.into_iter().for_each(|undo| self.machine.undo(undo));
-        refused.operations.into_iter().for_each(|operation| self.refuse(context, operation, error));
+        // These errors are about the producer of the first batch. The other clients repeat their requests.
+        let is_personal = matches!(error, ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced);
+        for (position, operation) in refused.operations.into_iter().enumerate() {
+            let error = if is_personal && position > 0 { ErrorCode::CoordinatorNotAvailable } else { error };
+            self.refuse(context, operation, error);
+        }
     }
 
     /// Answers all waiting requests with an error. Afterwards the shard must be dropped or loaded again.
@@ -206,7 +225,8 @@ impl<M: StateMachine> Shard<M> {
         let operations = self.writes.take_refused().operations;
         let replies = operations.into_iter().filter_map(|operation| operation.reply);
         context.replies.extend(replies.map(|reply| reply.failed(error)));
-        self.machine.on_unloading(&mut operation_context(context, &self.settings, &mut self.timers), error);
+        self.machine
+            .on_unloading(&mut operation_context(context, (&self.settings, self.limits), &mut self.timers), error);
         self.timers.clear();
     }
 
@@ -217,22 +237,22 @@ impl<M: StateMachine> Shard<M> {
     }
 
     fn read(&mut self, context: &mut ShardContext<'_>, offset: Offset) {
-        let read = ReadId(next_id(context));
+        let read = ReadId(context.next_id());
         self.transition_to(ShardState::Loading { read, position: offset });
         context.outputs.push(Output::Read {
             id: read,
             partition: self.partition,
             expected_epoch: self.epoch,
             offset,
-            bytes_max: context.limits.read_bytes_max,
+            bytes_max: self.settings.read_bytes_max(),
         });
     }
 
-    pub fn on_read(&mut self, context: &mut ShardContext<'_>, id: ReadId, result: ReadResult) {
+    pub fn on_read(&mut self, context: &mut ShardContext<'_>, id: ReadId, result: &ReadResult) {
         let ShardState::Loading { read, position } = self.state else { unreachable!("only a loading shard reads") };
         assert!(read == id, "the caller has checked awaits_read");
-        match result {
-            ReadResult::Slice(slice) => match replay_slice(&mut self.machine, position, &slice) {
+        match *result {
+            ReadResult::Slice(ref slice) => match replay_slice(&mut self.machine, position, slice) {
                 Ok(()) if slice.next >= slice.high_watermark => {
                     self.writes = WriteQueue::new(slice.next);
                     self.transition_to(ShardState::Active);
@@ -249,7 +269,7 @@ impl<M: StateMachine> Shard<M> {
             }
             ReadResult::OutOfRange { .. } => self.fail_load(context, "the log ends before the records already read"),
             ReadResult::OtherEpoch => self.transition_to(ShardState::Failed { retry: None }),
-            ReadResult::Failed(why) => self.fail_load(context, &why),
+            ReadResult::Failed(ref why) => self.fail_load(context, why),
         }
     }
 
@@ -258,8 +278,9 @@ impl<M: StateMachine> Shard<M> {
             partition = %self.partition,
             epoch = %self.epoch,
             why,
-            "cannot load a partition of group metadata: its groups are not available. The node tries again every second. \
-             If the log of the data plane reports damaged data, stop the node and run `pollux repair --extents`"
+            "a coordinator cannot load its partition: its groups or transactional ids are not available. The node tries \
+             again every second. If the log of the data plane reports damaged data, stop the node and run \
+             `pollux repair --extents`"
         );
         self.transition_to(ShardState::Failed { retry: Some(context.now.monotonic + LOAD_RETRY_TIME) });
     }
@@ -300,16 +321,19 @@ impl<M: StateMachine> Shard<M> {
 
 fn operation_context<'a, T, S>(
     context: &'a mut ShardContext<'_>,
-    settings: &'a S,
+    (settings, limits): (&'a S, BatchLimits),
     timers: &'a mut Timers<T>,
 ) -> OperationContext<'a, T, S> {
     OperationContext {
         now: context.now,
         settings,
-        batch_bytes_max: context.limits.batch.uncompressed_bytes_max(),
+        batch_bytes_max: limits.uncompressed_bytes_max(),
         random: &mut *context.random,
         timers,
-        replies: &mut *context.replies,
+        replies: &mut context.replies,
+        markers_orders: &mut context.markers_orders,
+        producer_ids: &mut *context.producer_ids,
+        last_id: &mut *context.last_id,
     }
 }
 

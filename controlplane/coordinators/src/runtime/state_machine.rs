@@ -1,8 +1,10 @@
 //! What the runtime asks of a state machine, such as the group coordinator.
 
+use super::settings::ShardSettings;
 use super::timers::Timers;
 use crate::response::Reply;
-use base::{Now, Offset, ProducerId, Random};
+use crate::transaction_terms::{MarkersOrder, ProducerIdentity};
+use base::{Now, Offset, ProducerId, ProducerIdStock, Random};
 use bytes::Bytes;
 use wire::{DecodeError, EncodeError, ErrorCode};
 
@@ -17,7 +19,7 @@ pub(crate) trait StateMachine: Sized {
     /// Work that follows when an operation's records are appended or refused.
     type Effect;
     type Timer: Clone + Ord;
-    type Settings;
+    type Settings: ShardSettings;
 
     /// Returns an empty state machine with the same limits, to load the records from the log again.
     fn emptied(&self) -> Self;
@@ -55,7 +57,7 @@ type Outcome<M> = OperationOutcome<<M as StateMachine>::Record, <M as StateMachi
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecordPosition {
     pub offset: Offset,
-    pub transaction: Option<ProducerId>,
+    pub transaction: Option<ProducerIdentity>,
 }
 
 /// A record as bytes. A record without a value is a tombstone.
@@ -75,6 +77,34 @@ pub(crate) struct OperationContext<'a, T, S> {
     pub timers: &'a mut Timers<T>,
     /// Replies that can leave at once.
     pub replies: &'a mut Vec<Reply>,
+    pub markers_orders: &'a mut Vec<MarkersOrder>,
+    pub producer_ids: &'a mut ProducerIdStock,
+    pub last_id: &'a mut u64,
+}
+
+impl<T, S> OperationContext<'_, T, S> {
+    /// A number that the coordinators of this run have not used before.
+    pub fn next_id(&mut self) -> u64 {
+        *self.last_id += 1;
+        *self.last_id
+    }
+}
+
+/// Whose batch the records of an operation go into. `is_confirmed` says that a transaction coordinator of this node
+/// knows the producer's epoch as the current one. Otherwise the partition may well refuse the batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BatchOwner {
+    /// Operations share their batches.
+    Coordinator,
+    Transaction {
+        producer: ProducerIdentity,
+        is_confirmed: bool,
+    },
+    /// The only record is a transaction marker.
+    Marker {
+        producer: ProducerIdentity,
+        is_confirmed: bool,
+    },
 }
 
 /// What an operation wants to append, and what follows.
@@ -83,6 +113,9 @@ pub(crate) struct OperationOutcome<R, E> {
     pub records: Vec<R>,
     /// Whether the records may be spread over several batches. Otherwise all of them are appended, or none.
     pub divisible: bool,
+    pub owner: BatchOwner,
+    /// The append may wait a moment for the records of later operations.
+    pub may_linger: bool,
     pub effect: Option<E>,
     /// This reply leaves when the records are appended. Without records, it waits for the records of earlier
     /// operations.
@@ -91,7 +124,14 @@ pub(crate) struct OperationOutcome<R, E> {
 
 impl<R, E> OperationOutcome<R, E> {
     pub fn nothing() -> Self {
-        OperationOutcome { records: Vec::new(), divisible: false, effect: None, reply: None }
+        OperationOutcome {
+            records: Vec::new(),
+            divisible: false,
+            owner: BatchOwner::Coordinator,
+            may_linger: false,
+            effect: None,
+            reply: None,
+        }
     }
 
     pub fn reply(reply: Reply) -> Self {

@@ -1,18 +1,19 @@
-//! The batches that a shard appends to its partition, one after the other.
+//! The appends of a shard to its partition, one after the other.
 //!
-//! Only one batch is sent at a time. So a batch is never in the log without the batches before it, on whose records it
-//! may depend. Meanwhile, new records are collected in the last batch of the queue.
+//! Only one append is under way at a time. So a record is never in the log without the records before it, on which it
+//! may depend. Meanwhile, new records are collected in the last append of the queue. An append is one batch, unless it
+//! has records of transactions: each producer's records, and each marker, are a batch of their own.
 
-use super::state_machine::EncodedRecord;
+use super::state_machine::{BatchOwner, EncodedRecord};
 use crate::messages::AppendId;
 use crate::response::Reply;
-use base::{Monotonic, Offset, WallMillis};
-use batch::{BATCH_HEADER_SIZE, BatchBuilder, Compression};
+use base::{Monotonic, Offset, Sequence, WallMillis};
+use batch::{BATCH_HEADER_SIZE, BatchBuilder, BatchProducer, Compression};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use wire::ErrorCode;
 
-/// If more batches wait, operations that write are refused.
+/// If the waiting records would fill more batches of the largest size, operations that write are refused.
 const QUEUED_BATCHES_MAX: usize = 8;
 
 /// The limit for the records of a compressed batch before compression. The next start of the node has to inflate them.
@@ -22,7 +23,7 @@ const UNCOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// and the number of headers.
 const RECORD_OVERHEAD_MAX: usize = 5 + 1 + 10 + 5 + 5 + 5 + 1;
 
-/// What the offsets topic accepts as one batch.
+/// What the topic accepts as one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchLimits {
     pub bytes_max: usize,
@@ -65,19 +66,57 @@ pub(crate) struct PendingOperation<E> {
     pub effect: Option<E>,
 }
 
-struct PendingBatch<U, E> {
+/// How the records of an operation go into batches.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Placement {
+    /// Whether the records may be spread over several appends.
+    pub divisible: bool,
+    pub owner: BatchOwner,
+    pub limits: BatchLimits,
+}
+
+struct PendingAppend<U, E> {
     first_offset: Offset,
-    builder: BatchBuilder,
+    /// The batches before the last one.
+    closed: Vec<u8>,
+    last: BatchBuilder,
+    last_owner: BatchOwner,
     /// One for each record, in their order.
     undos: Vec<U>,
     operations: Vec<PendingOperation<E>>,
+    /// Nobody waits for these records, so they wait until then for others.
+    lingers_until: Option<Monotonic>,
+}
+
+impl<U, E> PendingAppend<U, E> {
+    fn size(&self) -> usize {
+        self.closed.len() + self.last.size()
+    }
 }
 
 /// `U` undoes a record, and `E` is the effect of an operation.
 pub(crate) struct WriteQueue<U, E> {
     next_offset: Offset,
-    appending: Option<(AppendId, PendingBatch<U, E>)>,
-    queued: VecDeque<PendingBatch<U, E>>,
+    appending: Option<(AppendId, PendingAppend<U, E>)>,
+    queued: VecDeque<PendingAppend<U, E>>,
+}
+
+/// An empty batch for the records of this owner.
+fn new_batch(Placement { owner, limits, .. }: Placement) -> BatchBuilder {
+    let mut builder = BatchBuilder::new();
+    match owner {
+        BatchOwner::Coordinator => builder.compression(limits.compression),
+        BatchOwner::Transaction { producer, .. } => {
+            // As in Kafka, the partition does not check the sequence of a coordinator's batch.
+            let producer = BatchProducer { id: producer.id, epoch: producer.epoch, base_sequence: Some(Sequence(0)) };
+            builder.compression(limits.compression).transactional(true).producer(producer)
+        }
+        BatchOwner::Marker { producer, .. } => {
+            let producer = BatchProducer { id: producer.id, epoch: producer.epoch, base_sequence: None };
+            builder.control(true).transactional(true).producer(producer)
+        }
+    };
+    builder
 }
 
 /// What a refused append leaves behind.
@@ -100,86 +139,127 @@ impl<U, E> WriteQueue<U, E> {
     }
 
     /// Prepares a batch for the records of an operation, or says why they cannot be written.
-    pub fn begin(&mut self, records: &[EncodedRecord], divisible: bool, limits: BatchLimits) -> Result<(), ErrorCode> {
+    pub fn begin(&mut self, records: &[EncodedRecord], placement: Placement) -> Result<(), ErrorCode> {
+        let Placement { divisible, limits, .. } = placement;
         let mut parts = records.chunks(if divisible { 1 } else { records.len() });
         if !parts.all(|part| limits.allow(part)) {
             return Err(ErrorCode::UnknownServerError);
         }
         let bytes: usize = records.iter().map(record_bytes).sum();
-        let fits = self.has_room(bytes, limits);
-        if self.queued.len() >= QUEUED_BATCHES_MAX && !fits {
+        // Two appends in a row hold more than one batch can, unless an unconfirmed batch begins the second.
+        let is_long = || {
+            self.queued.len() >= QUEUED_BATCHES_MAX
+                && self.queued.iter().map(PendingAppend::size).sum::<usize>()
+                    >= QUEUED_BATCHES_MAX * limits.bytes_max / 2
+        };
+        if !self.has_room(bytes, placement) && is_long() {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        if !divisible && !fits {
-            self.open_batch(limits);
+        if !divisible {
+            self.make_room(bytes, placement);
         }
         Ok(())
     }
 
     /// Adds a record of the operation that has begun.
-    pub fn add(&mut self, at: WallMillis, record: &EncodedRecord, divisible: bool, limits: BatchLimits, undo: U) {
-        if divisible && !self.has_room(record_bytes(record), limits) {
-            self.open_batch(limits);
+    pub fn add(&mut self, at: WallMillis, record: &EncodedRecord, placement: Placement, undo: U) {
+        if placement.divisible {
+            self.make_room(record_bytes(record), placement);
         }
-        let batch = self.queued.back_mut().expect("begin opened a batch");
-        batch.builder.append(at, Some(&record.key), record.value.as_deref(), &[]);
-        batch.undos.push(undo);
+        let append = self.queued.back_mut().expect("there is room for the record");
+        append.last.append(at, Some(&record.key), record.value.as_deref(), &[]);
+        append.undos.push(undo);
         self.next_offset = self.next_offset.plus(1);
     }
 
-    /// Ends the operation after its last record.
-    pub fn end(&mut self, operation: PendingOperation<E>) {
-        self.queued.back_mut().expect("begin opened a batch").operations.push(operation);
+    /// Ends the operation after its last record. With `lingers_until`, its records wait until then for others.
+    pub fn end(&mut self, operation: PendingOperation<E>, lingers_until: Option<Monotonic>) {
+        let append = self.queued.back_mut().expect("the operation has added a record");
+        let earlier = if append.operations.is_empty() { lingers_until } else { append.lingers_until };
+        append.lingers_until = lingers_until.and(earlier);
+        append.operations.push(operation);
     }
 
-    fn has_room(&self, bytes: usize, limits: BatchLimits) -> bool {
-        self.queued.back().is_some_and(|batch| batch.builder.size() + bytes <= limits.bytes_max)
+    /// Whether the last append can take records of this size. A batch that the partition may refuse has to be the first
+    /// of its append, because the refusal of a later one would leave a part of the append in the log.
+    fn has_room(&self, bytes: usize, Placement { owner, limits, .. }: Placement) -> bool {
+        let Some(last) = self.queued.back() else { return false };
+        let header = match owner {
+            BatchOwner::Coordinator if last.last_owner == owner => 0,
+            BatchOwner::Transaction { is_confirmed: false, .. } | BatchOwner::Marker { is_confirmed: false, .. } => {
+                return false;
+            }
+            _ => BATCH_HEADER_SIZE,
+        };
+        last.size() + header + bytes <= limits.bytes_max
     }
 
-    fn open_batch(&mut self, limits: BatchLimits) {
-        let mut builder = BatchBuilder::new();
-        builder.compression(limits.compression);
-        let first_offset = self.next_offset;
-        self.queued.push_back(PendingBatch { first_offset, builder, undos: Vec::new(), operations: Vec::new() });
+    /// Afterwards the last batch of the queue is the one for records of this size and owner.
+    fn make_room(&mut self, bytes: usize, placement: Placement) {
+        let has_room = self.has_room(bytes, placement);
+        match self.queued.back_mut().filter(|_| has_room) {
+            Some(append)
+                if (append.last_owner, placement.owner) == (BatchOwner::Coordinator, BatchOwner::Coordinator) => {}
+            Some(append) => {
+                append.last.build_into(&mut append.closed);
+                (append.last, append.last_owner) = (new_batch(placement), placement.owner);
+            }
+            None => self.queued.push_back(PendingAppend {
+                first_offset: self.next_offset,
+                closed: Vec::new(),
+                last: new_batch(placement),
+                last_owner: placement.owner,
+                undos: Vec::new(),
+                operations: Vec::new(),
+                lingers_until: None,
+            }),
+        }
     }
 
     /// Keeps a reply until all earlier records are appended, because it may depend on them. Returns the reply if there
     /// are none.
     pub fn hold(&mut self, reply: Reply, reply_deadline: Monotonic) -> Option<Reply> {
-        let Some(last) = self.queued.back_mut().or(self.appending.as_mut().map(|(_, batch)| batch)) else {
+        let Some(last) = self.queued.back_mut().or(self.appending.as_mut().map(|(_, append)| append)) else {
             return Some(reply);
         };
+        last.lingers_until = None;
         last.operations.push(PendingOperation { reply: Some(reply), reply_deadline, effect: None });
         None
     }
 
-    /// The next batch to append, if no other is being appended.
-    pub fn next_append(&mut self, id: impl FnOnce() -> AppendId) -> Option<(AppendId, Bytes)> {
-        if self.appending.is_some() {
+    /// The next append, if no other is under way.
+    pub fn next_append(&mut self, now: Monotonic, id: impl FnOnce() -> AppendId) -> Option<(AppendId, Bytes)> {
+        if self.appending.is_some() || self.lingers_until().is_some_and(|until| now < until) {
             return None;
         }
-        let batch = self.queued.pop_front()?;
-        assert!(batch.builder.count() as usize == batch.undos.len() && !batch.undos.is_empty());
-        let (id, bytes) = (id(), batch.builder.build().into());
-        self.appending = Some((id, batch));
-        Some((id, bytes))
+        let mut append = self.queued.pop_front()?;
+        assert!(!append.last.is_empty(), "a batch is opened for a record");
+        let (id, mut bytes) = (id(), std::mem::take(&mut append.closed));
+        append.last.build_into(&mut bytes);
+        self.appending = Some((id, append));
+        Some((id, bytes.into()))
+    }
+
+    /// Until when the next append waits, though no other is under way.
+    fn lingers_until(&self) -> Option<Monotonic> {
+        self.queued.front().filter(|_| self.appending.is_none() && self.queued.len() == 1)?.lingers_until
     }
 
     pub fn is_appending(&self, id: AppendId) -> bool {
         self.appending.as_ref().is_some_and(|(appending, _)| *appending == id)
     }
 
-    /// The batch was appended at `base`. Returns its operations, or `None` if the batch was expected at another offset.
+    /// The append has begun at `base`. Returns its operations, or `None` if it was expected at another offset.
     pub fn on_appended(&mut self, base: Offset) -> Option<Vec<PendingOperation<E>>> {
         let (_, batch) = self.appending.take_if(|(_, batch)| batch.first_offset == base)?;
         Some(batch.operations)
     }
 
-    /// Removes the refused batch and all later ones, because their records may depend on it.
+    /// Removes the refused append and all later ones, because their records may depend on it.
     pub fn take_refused(&mut self) -> Refused<U, E> {
         let mut refused = Refused { undos: Vec::new(), operations: Vec::new() };
         let appending = self.appending.take().map(|(_, batch)| batch);
-        let batches: Vec<PendingBatch<U, E>> = appending.into_iter().chain(self.queued.drain(..)).collect();
+        let batches: Vec<PendingAppend<U, E>> = appending.into_iter().chain(self.queued.drain(..)).collect();
         self.next_offset = batches.first().map_or(self.next_offset, |batch| batch.first_offset);
         for batch in batches {
             refused.undos.extend(batch.undos);
@@ -189,17 +269,17 @@ impl<U, E> WriteQueue<U, E> {
         refused
     }
 
-    /// The earliest deadline of a reply.
+    /// The earliest deadline of a reply, or the end of lingering.
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let batches = self.appending.iter().map(|(_, batch)| batch).chain(&self.queued);
-        let first = |batch: &PendingBatch<U, E>| {
+        let first = |batch: &PendingAppend<U, E>| {
             batch
                 .operations
                 .iter()
                 .find(|operation| operation.reply.is_some())
                 .map(|operation| operation.reply_deadline)
         };
-        batches.filter_map(first).min()
+        batches.filter_map(first).chain(self.lingers_until()).min()
     }
 
     /// Takes the replies whose deadline has passed.
@@ -229,9 +309,13 @@ mod tests {
     /// Writes one record with a value of this size.
     fn write(queue: &mut WriteQueue<u64, ()>, number: u64, bytes: usize) -> Result<(), ErrorCode> {
         let record = EncodedRecord { key: Bytes::from_static(b"k"), value: Some(vec![0; bytes].into()) };
-        queue.begin(std::slice::from_ref(&record), false, LIMITS)?;
-        queue.add(WallMillis(0), &record, false, LIMITS, number);
-        queue.end(PendingOperation { reply: Some(reply(number)), reply_deadline: Monotonic(number), effect: None });
+        let placement = Placement { divisible: false, owner: BatchOwner::Coordinator, limits: LIMITS };
+        queue.begin(std::slice::from_ref(&record), placement)?;
+        queue.add(WallMillis(0), &record, placement, number);
+        queue.end(
+            PendingOperation { reply: Some(reply(number)), reply_deadline: Monotonic(number), effect: None },
+            None,
+        );
         Ok(())
     }
 
@@ -239,13 +323,13 @@ mod tests {
     fn records_are_collected_while_a_batch_is_appended() {
         let mut queue = WriteQueue::new(Offset(10));
         write(&mut queue, 1, 10).expect("the queue is empty");
-        let (id, _) = queue.next_append(|| AppendId(1)).expect("there is a batch");
+        let (id, _) = queue.next_append(Monotonic::ZERO, || AppendId(1)).expect("there is a batch");
         write(&mut queue, 2, 10).expect("the queue has room");
         write(&mut queue, 3, 10).expect("the queue has room");
-        assert!(queue.next_append(|| AppendId(2)).is_none() && queue.is_appending(id));
+        assert!(queue.next_append(Monotonic::ZERO, || AppendId(2)).is_none() && queue.is_appending(id));
         assert!(queue.on_appended(Offset(9)).is_none(), "another offset than the expected one");
         assert_eq!(queue.on_appended(Offset(10)).expect("the expected offset").len(), 1);
-        let (_, batch) = queue.next_append(|| AppendId(2)).expect("there is a batch");
+        let (_, batch) = queue.next_append(Monotonic::ZERO, || AppendId(2)).expect("there is a batch");
         assert_eq!(batch::BatchView::parse_whole(&batch).expect("a batch").records_count(), 2);
     }
 
@@ -255,7 +339,7 @@ mod tests {
         for number in 1..=3 {
             write(&mut queue, number, 600).expect("the queue has room");
         }
-        queue.next_append(|| AppendId(1)).expect("there is a batch");
+        queue.next_append(Monotonic::ZERO, || AppendId(1)).expect("there is a batch");
         let refused = queue.take_refused();
         assert_eq!(refused.undos, [3, 2, 1]);
         let replies: Vec<Option<Reply>> = refused.operations.into_iter().map(|operation| operation.reply).collect();

@@ -6,8 +6,8 @@ use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, PartitionIndex, Ran
 use batch::{BatchView, Batches, Records};
 use bytes::{Bytes, BytesMut};
 use pollux_coordinators::{
-    AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorOptions, CoordinatorRequest, Coordinators, LogSlice,
-    MEMBERS_BYTES_MAX, Output, ReadId, ReadResult, RequestToken, TopicLookup,
+    AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions, CoordinatorRequest,
+    Coordinators, LogSlice, MEMBERS_BYTES_MAX, Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup,
 };
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, VecDeque};
@@ -114,7 +114,12 @@ impl World {
 
     /// A node with a memory limit for the members of groups.
     pub fn limited(more: &[(&str, &str)], partitions: u32, members_bytes_max: usize) -> World {
-        let options = CoordinatorOptions { settings: settings(more), random: Random::from_seed(5), members_bytes_max };
+        let options = CoordinatorOptions {
+            settings: settings(more),
+            random: Random::from_seed(5),
+            members_bytes_max,
+            authorize: base::authorize,
+        };
         let mut world = World {
             coordinators: Coordinators::new(options),
             now: Now { monotonic: Monotonic(1_000_000_000), wall: WallMillis(1_700_000_000_000) },
@@ -129,12 +134,18 @@ impl World {
         };
         world.topics.0.insert("orders".into(), (ORDERS, 3));
         world.topics.0.insert("bills".into(), (TopicId(Uuid(1002)), 1));
-        world.event(CoordinatorEvent::OffsetsTopic { topic: OFFSETS_TOPIC, partitions });
+        world.event(CoordinatorEvent::Topic(
+            CoordinatorKind::Group,
+            TopicEvent::Exists { topic: OFFSETS_TOPIC, partitions },
+        ));
         world
     }
 
     pub fn lead(&mut self, partition: i32) {
-        self.event(CoordinatorEvent::Leading { partition: PartitionIndex(partition), epoch: EPOCH });
+        self.event(CoordinatorEvent::Topic(
+            CoordinatorKind::Group,
+            TopicEvent::Leading { partition: PartitionIndex(partition), epoch: EPOCH },
+        ));
     }
 
     /// Another node that has loaded a copy of the logs.
@@ -179,6 +190,7 @@ impl World {
                     assert!(!same, "one append a partition at a time");
                     self.appends.push_back(Waiting { id, partition, batches });
                 }
+                Output::Verified { .. } | Output::WriteMarkers(_) => {}
                 Output::Read { id, partition, expected_epoch, offset, .. } => {
                     assert_eq!((partition.topic, expected_epoch), (OFFSETS_TOPIC, EPOCH));
                     self.reads.push_back((id, partition, offset));
@@ -274,7 +286,7 @@ impl World {
         self.tokens += 1;
         let token = RequestToken(self.tokens);
         self.asked.insert(token, version);
-        let client = Client { client_id: client.into(), host: "10.0.0.9".into() };
+        let client = Client { client_id: client.into(), host: "10.0.0.9".into(), principal: "User:ANONYMOUS".into() };
         self.raw_event(CoordinatorEvent::Request(Box::new(CoordinatorRequest {
             token,
             version,

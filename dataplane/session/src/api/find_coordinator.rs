@@ -2,7 +2,7 @@
 
 use crate::client_view::ClientView;
 use crate::request::PRINCIPAL;
-use base::{AclOperation, AclResource, authorize, coordinator_partition};
+use base::{AclOperation, AclResource, GROUP_TOPIC, TRANSACTION_TOPIC, authorize, coordinator_partition};
 use view::Topic;
 use wire::messages::find_coordinator_response::Coordinator;
 use wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -12,8 +12,6 @@ use wire::{ErrorCode, KafkaString};
 const LISTS_SINCE: i16 = 4;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-const GROUP_TOPIC: &str = "__consumer_offsets";
-const TRANSACTION_TOPIC: &str = "__transaction_state";
 
 /// `None` if the control plane has to answer: the key is of another type, or the topic has to be created.
 pub fn answer(

@@ -8,8 +8,8 @@ use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionIndex, Random, TopicId,
 use batch::{BatchBuilder, BatchView};
 use bytes::{Bytes, BytesMut};
 use coordinators::{
-    AppendResult, Client, CoordinatorEvent, CoordinatorOptions, CoordinatorRequest, Coordinators, LogSlice, Output,
-    ReadId, ReadResult, RequestToken, TopicLookup,
+    AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions, CoordinatorRequest, Coordinators,
+    LogSlice, Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup,
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -56,6 +56,7 @@ impl CoordinatorFixture {
             settings: crate::options::broker().clone(),
             random: Random::from_seed(5),
             members_bytes_max: 1 << 20,
+            authorize: base::authorize,
         };
         CoordinatorFixture {
             coordinators: Coordinators::new(options),
@@ -70,8 +71,14 @@ impl CoordinatorFixture {
     }
 
     fn lead(&mut self) {
-        self.event(CoordinatorEvent::OffsetsTopic { topic: OFFSETS_TOPIC, partitions: 1 });
-        self.event(CoordinatorEvent::Leading { partition: PartitionIndex(0), epoch: EPOCH });
+        self.event(CoordinatorEvent::Topic(
+            CoordinatorKind::Group,
+            TopicEvent::Exists { topic: OFFSETS_TOPIC, partitions: 1 },
+        ));
+        self.event(CoordinatorEvent::Topic(
+            CoordinatorKind::Group,
+            TopicEvent::Leading { partition: PartitionIndex(0), epoch: EPOCH },
+        ));
     }
 
     /// Handles an event, and the events that follow from it.
@@ -113,6 +120,7 @@ impl CoordinatorFixture {
                 events.push_back(CoordinatorEvent::Appended { id, result });
             }
             Output::Read { id, offset, .. } => events.push_back(self.read(id, offset)),
+            Output::Verified { .. } | Output::WriteMarkers(_) => {}
         }
     }
 
@@ -127,7 +135,8 @@ impl CoordinatorFixture {
         self.tokens += 1;
         let token = RequestToken(self.tokens);
         self.asked.insert(token, version);
-        let client = Client { client_id: "client".into(), host: "127.0.0.1".into() };
+        let client =
+            Client { client_id: "client".into(), host: "127.0.0.1".into(), principal: "User:ANONYMOUS".into() };
         self.event(CoordinatorEvent::Request(Box::new(CoordinatorRequest { token, version, client, body })));
     }
 

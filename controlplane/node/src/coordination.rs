@@ -1,24 +1,24 @@
-//! Connects the group coordinators to the rest of the node. It tells them which partitions of `__consumer_offsets` this
-//! node leads, passes their appends and reads to the data plane, and passes clients' requests and responses.
+//! Connects the coordinators to the rest of the node. It tells them which partitions of their topics this node leads,
+//! passes their appends, reads and markers to the data plane, and passes requests and responses.
 
+use crate::coordinator_topic::CoordinatorTopic;
 use crate::dataplane_link::{Caller, DataplaneLink};
 use crate::request_barrier::{RequestBarrier, TimerStep};
-use crate::topic_creation::GROUP_TOPIC;
-use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, PartitionIndex, Random, RepeatedEvents, TopicId};
+use base::{Monotonic, NodeId, Now, Offset, PartitionId, Random, RepeatedEvents, TopicId, authorize};
 use coordinators::{
-    AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorRequest, Coordinators, LogSlice, Output, ReadId,
-    ReadResult, RequestToken,
+    AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, Coordinators, LogSlice,
+    Output, ReadId, ReadResult, RequestToken,
 };
-use image::{MetadataImage, Publication, Resource};
+use image::{FEATURE_TRANSACTION, MetadataImage, Publication};
 use link::{
-    InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal, InternalSliceMessage,
-    PART_BYTES, ToDataplane,
+    ForwardedRequest, InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal,
+    InternalSliceMessage, PART_BYTES, ToDataplane, VerificationMessage,
 };
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, VecDeque};
 use wire::{ErrorCode, KafkaString, RequestKind};
 
-/// Partitions of groups that are read at the same time. Each slice takes memory in both processes.
+/// Partitions that are read at the same time. Each slice takes memory in both processes.
 const READS_MAX: usize = 4;
 
 /// What the coordinators look up in the metadata.
@@ -41,10 +41,12 @@ impl coordinators::TopicLookup for Topics<'_> {
 /// Work under way for the connected data plane and its clients. It is dropped when the data plane disconnects.
 #[derive(Default)]
 struct InFlight {
-    /// Clients' requests wait here while `leading` is out of date. After a restart of the control plane, clients would
-    /// otherwise get the error that this node is not their coordinator.
+    /// Requests wait here while it is unknown which partitions this node leads. After a restart of the control plane,
+    /// clients would otherwise get the error that this node is not their coordinator.
     requests: VecDeque<CoordinatorEvent>,
     callers: BTreeMap<u64, Caller>,
+    /// The data plane's ids of its questions about transactions, by their tokens.
+    verifications: BTreeMap<u64, u64>,
     /// Timers that were due by this time fire after the waiting requests.
     fire_until: Option<Monotonic>,
     /// Reads that the data plane has not answered, and those that have to wait.
@@ -54,21 +56,13 @@ struct InFlight {
     slices: BTreeMap<u64, Vec<u8>>,
 }
 
-pub(crate) struct GroupCoordination {
-    node: NodeId,
-    /// Bytes of the largest batch that the namespace can store.
-    largest_batch: u32,
+pub(crate) struct Coordination {
     coordinators: Coordinators,
     /// For the coordinators, in order.
     events: VecDeque<CoordinatorEvent>,
-    /// Id and number of partitions of `__consumer_offsets`.
-    group_topic: Option<(TopicId, u32)>,
-    /// The limit for one batch of `__consumer_offsets` that the coordinators know.
-    batch_bytes_max: Option<u32>,
-    /// The partitions that this node coordinates, with the epoch under which they were loaded.
-    leading: BTreeMap<PartitionIndex, LeaderEpoch>,
-    /// `leading` may be out of date.
-    is_stale: bool,
+    topics: [CoordinatorTopic; 2],
+    /// A block of producer ids is being allocated for the coordinators.
+    awaits_producer_ids: bool,
     barrier: RequestBarrier,
     last_token: u64,
     in_flight: InFlight,
@@ -76,19 +70,16 @@ pub(crate) struct GroupCoordination {
     refusals: RepeatedEvents<i16>,
 }
 
-impl GroupCoordination {
-    pub fn new(node: NodeId, settings: BrokerSettings, largest_batch: u32, random: Random) -> GroupCoordination {
+impl Coordination {
+    pub fn new(node: NodeId, settings: BrokerSettings, largest_batch: u32, random: Random) -> Coordination {
         let members_bytes_max = coordinators::MEMBERS_BYTES_MAX;
-        let options = coordinators::CoordinatorOptions { settings, random, members_bytes_max };
-        GroupCoordination {
-            node,
-            largest_batch,
+        let options = coordinators::CoordinatorOptions { settings, random, members_bytes_max, authorize };
+        Coordination {
             coordinators: Coordinators::new(options),
             events: VecDeque::new(),
-            group_topic: None,
-            batch_bytes_max: None,
-            leading: BTreeMap::new(),
-            is_stale: false,
+            topics: [CoordinatorKind::Group, CoordinatorKind::Transaction]
+                .map(|kind| CoordinatorTopic::new(kind, node, largest_batch)),
+            awaits_producer_ids: false,
             barrier: RequestBarrier::default(),
             last_token: 0,
             in_flight: InFlight::default(),
@@ -97,17 +88,43 @@ impl GroupCoordination {
     }
 
     /// Takes a client's request.
-    pub fn request(&mut self, caller: Caller, client_id: &str, client_host: &str, body: RequestKind) {
+    pub fn request(&mut self, caller: Caller, forwarded: &ForwardedRequest, body: RequestKind) {
         self.last_token += 1;
         self.in_flight.callers.insert(self.last_token, caller);
         let client = Client {
-            client_id: client_id.into(),
+            client_id: forwarded.client_id.as_deref().unwrap_or_default().into(),
             // The data plane writes hosts as Kafka does, with a slash.
-            host: client_host.strip_prefix('/').unwrap_or(client_host).into(),
+            host: forwarded.client_host.strip_prefix('/').unwrap_or(&forwarded.client_host).into(),
+            principal: forwarded.principal.as_str().into(),
         };
         let token = RequestToken(self.last_token);
         let request = CoordinatorRequest { token, version: caller.version, client, body };
         self.in_flight.requests.push_back(CoordinatorEvent::Request(Box::new(request)));
+    }
+
+    /// Takes the question of partitions whether they belong to a transaction.
+    pub fn verify(&mut self, verification: Box<VerificationMessage>) {
+        self.last_token += 1;
+        self.in_flight.verifications.insert(self.last_token, verification.id);
+        let token = RequestToken(self.last_token);
+        self.in_flight.requests.push_back(CoordinatorEvent::Verify { token, verification });
+    }
+
+    pub fn on_markers_written(&mut self, id: u64, error_codes: Vec<(PartitionId, i16)>) {
+        self.events.push_back(CoordinatorEvent::MarkersWritten { id, error_codes });
+    }
+
+    /// Whether to allocate a block of producer ids now. True once until `on_producer_ids` is called.
+    pub fn asks_for_producer_ids(&mut self) -> bool {
+        let asks = !self.awaits_producer_ids && self.coordinators.needs_producer_ids();
+        self.awaits_producer_ids |= asks;
+        asks
+    }
+
+    /// Takes the first id and the length of a block. `None` if the allocation has failed.
+    pub fn on_producer_ids(&mut self, block: Option<(i64, u32)>) {
+        self.awaits_producer_ids = false;
+        self.events.extend(block.map(|(first, count)| CoordinatorEvent::ProducerIds { first, count }));
     }
 
     /// Clients' requests wait until it is known which partitions this node leads.
@@ -128,10 +145,11 @@ impl GroupCoordination {
 
     /// Lets the coordinators handle everything that has come. Returns true if there was anything.
     pub fn advance(&mut self, now: Now, image: &MetadataImage, link: &mut DataplaneLink) -> bool {
-        if self.is_stale {
-            self.follow_leadership(image, link.assignments_in_force());
+        let mut is_up_to_date = true;
+        for topic in &mut self.topics {
+            is_up_to_date &= topic.follow_leadership(image, link.assignments_in_force(), &mut self.events);
         }
-        if !self.is_stale {
+        if is_up_to_date {
             let requests = std::mem::take(&mut self.in_flight.requests);
             requests.iter().for_each(|request| self.release_credit(request, link));
             self.events.extend(requests);
@@ -159,26 +177,17 @@ impl GroupCoordination {
     }
 
     pub fn on_publication(&mut self, publication: &Publication, settings: &BrokerSettings) {
-        let image = &publication.image;
-        self.follow_batch_limit(image, settings);
-        let topic = image.topics.named(GROUP_TOPIC).map(|topic| (topic.id, topic.partitions.len() as u32));
-        if topic != self.group_topic {
-            // With another number of partitions, groups belong to other partitions. As in Kafka, all are loaded again.
-            self.resign_all();
-            let removed = self.group_topic.map(|(id, _)| (id, 0));
-            let (id, partitions) = topic.or(removed).expect("at least one of two different options is set");
-            self.events.push_back(CoordinatorEvent::OffsetsTopic { topic: id, partitions });
-            self.group_topic = topic;
-        }
+        self.topics.iter_mut().for_each(|topic| topic.on_publication(publication, settings, &mut self.events));
+        let level = publication.image.features.level(FEATURE_TRANSACTION);
+        self.events.push_back(CoordinatorEvent::TransactionVersion(level));
         for removed in &publication.delta.removed_topics {
             let (topic, name) = (removed.topic.id, removed.topic.name.clone());
             self.events.push_back(CoordinatorEvent::TopicDeleted { topic, name });
         }
-        self.is_stale |= topic.is_some_and(|(id, _)| publication.delta.partitions.contains_key(&id));
     }
 
     pub fn on_assignments_applied(&mut self) {
-        self.is_stale = true;
+        self.topics.iter_mut().for_each(CoordinatorTopic::on_assignments_applied);
     }
 
     /// The data plane has forwarded the requests that had arrived.
@@ -190,7 +199,8 @@ impl GroupCoordination {
     /// when this node leads them again. The clients that waited have been disconnected.
     pub fn on_link_lost(&mut self) {
         self.barrier.cancel();
-        self.resign_all();
+        self.topics.iter_mut().for_each(|topic| topic.resign_all(&mut self.events));
+        self.events.push_back(CoordinatorEvent::LinkLost);
         self.in_flight = InFlight::default();
     }
 
@@ -199,7 +209,7 @@ impl GroupCoordination {
             Ok(base) => AppendResult::Done { base },
             Err(InternalAppendRefusal::Refused { error_code, message }) => {
                 if self.refusals.begins(now, error_code) {
-                    tracing::warn!(error_code, message, "the data plane refused to append records of groups");
+                    tracing::warn!(error_code, message, "the data plane refused to append records of a coordinator");
                 }
                 AppendResult::Refused(ErrorCode::from_code(error_code).unwrap_or(ErrorCode::UnknownServerError))
             }
@@ -239,50 +249,6 @@ impl GroupCoordination {
         if self.in_flight.fire_until.is_some() { None } else { self.coordinators.next_deadline() }
     }
 
-    /// Tells the coordinators the `max.message.bytes` of `__consumer_offsets`. If the topic has no valid value, the
-    /// broker's is in force.
-    fn follow_batch_limit(&mut self, image: &MetadataImage, settings: &BrokerSettings) {
-        let topic = image.overrides(&Resource::topic(GROUP_TOPIC));
-        let own = topic.and_then(|topic| settings::topic_override(topic, "max.message.bytes")?.as_integer());
-        let bytes = own.unwrap_or(settings.typed().message_max_bytes.into());
-        let bytes = u32::try_from(bytes).unwrap_or(0).min(self.largest_batch);
-        if self.batch_bytes_max.replace(bytes) != Some(bytes) {
-            self.events.push_back(CoordinatorEvent::BatchBytesMax(bytes));
-        }
-    }
-
-    /// Gives up partitions that this node no longer leads, or leads under another epoch. Takes new ones when the data
-    /// plane leads them too (`in_force`).
-    fn follow_leadership(&mut self, image: &MetadataImage, in_force: bool) {
-        let topic = self.group_topic.and_then(|(id, _)| image.topics.get(id));
-        let partitions = topic.into_iter().flat_map(|topic| topic.partitions.iter());
-        let led = partitions.filter(|(_, partition)| partition.leader == Some(self.node));
-        let led: BTreeMap<PartitionIndex, LeaderEpoch> =
-            led.map(|(index, partition)| (*index, partition.leader_epoch)).collect();
-        let lost = self.leading.iter().filter(|(at, epoch)| led.get(at) != Some(epoch)).map(|(at, _)| *at);
-        for partition in lost.collect::<Vec<_>>() {
-            self.leading.remove(&partition);
-            self.events.push_back(CoordinatorEvent::Resigned { partition, epoch: led.get(&partition).copied() });
-        }
-        let has_new = led.keys().any(|partition| !self.leading.contains_key(partition));
-        if has_new && !in_force {
-            return;
-        }
-        for (partition, epoch) in led {
-            if self.leading.insert(partition, epoch).is_none() {
-                self.events.push_back(CoordinatorEvent::Leading { partition, epoch });
-            }
-        }
-        self.is_stale = false;
-    }
-
-    fn resign_all(&mut self) {
-        for partition in std::mem::take(&mut self.leading).into_keys() {
-            self.events.push_back(CoordinatorEvent::Resigned { partition, epoch: None });
-        }
-        self.is_stale = true;
-    }
-
     /// JoinGroup and SyncGroup are answered when all members have sent theirs. A waiting request must not take the
     /// credit that the others need.
     fn release_credit(&self, event: &CoordinatorEvent, link: &mut DataplaneLink) {
@@ -301,8 +267,14 @@ impl GroupCoordination {
                     link.respond(caller, &response);
                 }
             }
+            Output::Verified { token, error_codes } => {
+                if let Some(id) = self.in_flight.verifications.remove(&token.0) {
+                    link.send(ToDataplane::TransactionVerified { id, error_codes });
+                }
+            }
             // After `on_link_lost` the coordinators expect no results.
-            Output::Append { .. } | Output::Read { .. } if !link.is_connected() => {}
+            Output::Append { .. } | Output::Read { .. } | Output::WriteMarkers(_) if !link.is_connected() => {}
+            Output::WriteMarkers(markers) => link.send(ToDataplane::WriteMarkers(markers)),
             Output::Append { id, partition, expected_epoch, mut batches } => {
                 while batches.len() > PART_BYTES {
                     let bytes = batches.split_to(PART_BYTES);

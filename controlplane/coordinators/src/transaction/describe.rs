@@ -1,0 +1,106 @@
+//! DescribeTransactions and ListTransactions for one shard (KIP-664, KIP-994, KIP-1152).
+
+use super::metadata::TransactionMetadata;
+use super::operation::TransactionOutcome;
+use super::table::TransactionState;
+use super::transactional_ids::TransactionalIds;
+use crate::response::{CombinedId, Reply, ResponsePart};
+use crate::transaction_terms::by_topic;
+use base::WallMillis;
+use regex_lite::{Regex, RegexBuilder};
+use std::collections::BTreeSet;
+use wire::messages::describe_transactions_response::TopicData;
+use wire::messages::{ListTransactionsRequest, describe_transactions_response, list_transactions_response};
+use wire::{ErrorCode, KafkaString};
+
+/// States that Kafka has only for a moment. A filter may name them, and no id is ever in one.
+const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+/// The limit for a compiled pattern. The time to match an id grows with this size.
+const PATTERN_BYTES_MAX: usize = 64 << 10;
+
+/// Describes ids, each of which has its position in the request. `may_describe` says which topics the client may see.
+pub(crate) fn describe_transactions(
+    ids: &TransactionalIds,
+    response: CombinedId,
+    requested: &[(usize, KafkaString)],
+    may_describe: impl Fn(&str) -> bool,
+) -> TransactionOutcome {
+    let describe = |id: &KafkaString| {
+        let unknown = describe_transactions_response::TransactionState {
+            transactional_id: id.clone(),
+            error_code: ErrorCode::TransactionalIdNotFound.code(),
+            ..Default::default()
+        };
+        let Some(known) = ids.get(id) else { return unknown };
+        let topics = by_topic(&known.partitions).into_iter().filter(|(topic, _)| may_describe(topic));
+        describe_transactions_response::TransactionState {
+            error_code: ErrorCode::None.code(),
+            transaction_state: known.state.name().into(),
+            transaction_timeout_ms: known.timeout_ms,
+            transaction_start_time_ms: known.started.map_or(-1, |at| at.0),
+            producer_id: known.producer.id.0,
+            producer_epoch: known.producer.epoch.0,
+            topics: topics.map(|(topic, partitions)| TopicData { topic, partitions, ..Default::default() }).collect(),
+            ..unknown
+        }
+    };
+    let described = requested.iter().map(|(position, id)| (*position, describe(id))).collect();
+    TransactionOutcome::reply(Reply::Part(response, ResponsePart::DescribedTransactions(described)))
+}
+
+/// Lists the ids that pass the filter. `may_describe` says which ids the client may see.
+pub(crate) fn list_transactions(
+    ids: &TransactionalIds,
+    response: CombinedId,
+    filter: &TransactionFilter,
+    may_describe: impl Fn(&str) -> bool,
+) -> TransactionOutcome {
+    let passed = ids.iter().filter(|(id, known)| filter.passes(id, known) && may_describe(id));
+    let listed = passed.map(|(id, known)| list_transactions_response::TransactionState {
+        transactional_id: id.clone(),
+        producer_id: known.producer.id.0,
+        transaction_state: known.state.name().into(),
+        ..Default::default()
+    });
+    TransactionOutcome::reply(Reply::Part(response, ResponsePart::ListedTransactions(Ok(listed.collect()))))
+}
+
+/// The filters of a ListTransactions request. An empty set lets every id pass.
+pub(crate) struct TransactionFilter {
+    states: BTreeSet<KafkaString>,
+    producer_ids: BTreeSet<i64>,
+    started_before: Option<WallMillis>,
+    pattern: Option<Regex>,
+}
+
+impl TransactionFilter {
+    /// Fails if the pattern is no regular expression in the syntax of RE2.
+    pub fn new(request: ListTransactionsRequest, now: WallMillis) -> Result<TransactionFilter, ErrorCode> {
+        let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
+        // The pattern has to match the whole id. It is compiled alone first, so that it cannot close the parentheses.
+        let whole = |pattern: KafkaString| compile(&pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z")));
+        let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()).map(whole);
+        let duration = request.duration_filter;
+        Ok(TransactionFilter {
+            states: request.state_filters.into_iter().collect(),
+            producer_ids: request.producer_id_filters.into_iter().collect(),
+            started_before: (duration >= 0).then(|| WallMillis(now.0.saturating_sub(duration))),
+            pattern: pattern.transpose().map_err(|_| ErrorCode::InvalidRegularExpression)?,
+        })
+    }
+
+    /// The names in the filter that are no states.
+    pub fn unknown_states(&self) -> Vec<KafkaString> {
+        let known = || TransactionState::ALL.into_iter().map(TransactionState::name).chain(PASSING_STATES);
+        self.states.iter().filter(|name| !known().any(|known| **name == known)).cloned().collect()
+    }
+
+    fn passes(&self, id: &str, known: &TransactionMetadata) -> bool {
+        // As in Kafka, an id that has had no transaction counts as one whose transaction began at time -1.
+        let started = known.started.unwrap_or(WallMillis(-1));
+        (self.states.is_empty() || self.states.contains(known.state.name()))
+            && (self.producer_ids.is_empty() || self.producer_ids.contains(&known.producer.id.0))
+            && self.started_before.is_none_or(|before| started < before)
+            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+    }
+}

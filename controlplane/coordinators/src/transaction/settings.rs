@@ -1,0 +1,64 @@
+//! The settings of the transaction coordinator.
+
+use super::records::RAISES_EPOCH_SINCE;
+use crate::runtime::{ShardSettings, millis, read_bytes};
+use batch::Compression;
+use settings::BrokerSettings;
+use std::time::Duration;
+
+/// How long a request waits for its record. Then the client is told to repeat it.
+pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TransactionSettings {
+    /// The finalised level of the feature `transaction.version`.
+    pub level: i16,
+    pub timeout_max_ms: i32,
+    pub id_expiration: Duration,
+    pub id_expiration_check_interval: Duration,
+    /// Whether offsets of old clients need the coordinator's confirmation.
+    pub verifies: bool,
+    /// The pause before a partition's request is repeated after CONCURRENT_TRANSACTIONS, and for how long it is.
+    pub add_retry_backoff: Duration,
+    pub add_retry_time_max: Duration,
+    /// The number of partitions with which `__consumer_offsets` is created.
+    pub offsets_partitions: u32,
+    pub load_bytes_max: u32,
+}
+
+impl TransactionSettings {
+    pub fn from_broker(broker: &BrokerSettings, level: i16) -> TransactionSettings {
+        let number = |name| broker.value(name).and_then(settings::Value::as_integer).expect("the setting is a number");
+        let verifies = broker.value("transaction.partition.verification.enable").and_then(settings::Value::as_boolean);
+        TransactionSettings {
+            level,
+            timeout_max_ms: i32::try_from(number("transaction.max.timeout.ms")).unwrap_or(i32::MAX),
+            id_expiration: millis(number("transactional.id.expiration.ms")),
+            id_expiration_check_interval: millis(number("transaction.remove.expired.transaction.cleanup.interval.ms")),
+            verifies: verifies.expect("the setting is a boolean"),
+            add_retry_backoff: millis(number("add.partitions.to.txn.retry.backoff.ms")),
+            add_retry_time_max: millis(number("add.partitions.to.txn.retry.backoff.max.ms")),
+            offsets_partitions: u32::try_from(broker.typed().offsets_topic_num_partitions).unwrap_or(1),
+            load_bytes_max: read_bytes(broker, "transaction.state.log.load.buffer.size"),
+        }
+    }
+
+    /// Whether the coordinator aborts on its own as a producer under transaction version 2 would.
+    pub fn fence_raises_epoch(&self) -> bool {
+        self.level >= RAISES_EPOCH_SINCE
+    }
+}
+
+impl ShardSettings for TransactionSettings {
+    fn compression(&self) -> Compression {
+        Compression::NONE
+    }
+
+    fn reply_timeout(&self) -> Duration {
+        STORE_TIMEOUT
+    }
+
+    fn read_bytes_max(&self) -> u32 {
+        self.load_bytes_max
+    }
+}

@@ -1,0 +1,293 @@
+//! The transactional ids of one partition of `__transaction_state`, as a state machine of the runtime.
+//!
+//! An event is decided on the newest metadata, whose record may not be stored yet. That is safe, because the records of
+//! a shard reach the log in their order and each answer waits for those before it. Only markers leave the shard, and
+//! they wait for their own record.
+
+use super::call::TransactionCall;
+use super::endings::{Endings, RETRY_PAUSE_MAX};
+use super::metadata::{NoProducerId, TransactionMetadata};
+use super::operation::{
+    IdEntry, TransactionContext, TransactionEffect, TransactionOutcome, TransactionRecord, TransactionTimer,
+};
+use super::records;
+use super::settings::TransactionSettings;
+use super::table::{TransactionEvent, TransactionState, Transition, transition};
+use crate::response::Reply;
+use crate::runtime::{EncodedRecord, RecordPosition, StateMachine, millis};
+use crate::transaction_terms::{CallAnswer, CallId, MarkerResults, MarkersId};
+use base::{Monotonic, Now, Offset, ProducerId, WallMillis};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use wire::{DecodeError, EncodeError, ErrorCode, KafkaString};
+
+#[derive(Debug, Default)]
+pub(crate) struct TransactionalIds {
+    entries: BTreeMap<KafkaString, IdEntry>,
+    endings: Endings,
+}
+
+impl TransactionalIds {
+    pub(super) fn get(&self, id: &str) -> Option<&TransactionMetadata> {
+        self.entries.get(id).map(|entry| &entry.metadata)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&KafkaString, &TransactionMetadata)> {
+        self.entries.iter().map(|(id, entry)| (id, &entry.metadata))
+    }
+
+    /// Handles a call about `id`. Exactly one `Reply::Call` follows, at once or later.
+    pub fn call(
+        &mut self,
+        context: &mut TransactionContext<'_>,
+        id: &KafkaString,
+        (call_id, call): (CallId, &TransactionCall),
+    ) -> TransactionOutcome {
+        let reply = |answer| Reply::Call(call_id, answer);
+        let (after, error) = match self.decide(context, id, call) {
+            Ok(decided) => decided,
+            Err(answer) if answer.error() == ErrorCode::ConcurrentTransactions => {
+                // This answer promises nothing, so it need not wait for earlier records.
+                context.replies.push(reply(answer));
+                return TransactionOutcome::nothing();
+            }
+            Err(answer) => return TransactionOutcome::reply(reply(answer)),
+        };
+        let next_producer = after.next_producer();
+        let outcome = self.write(context, id, after);
+        match (call, error) {
+            (TransactionCall::End { .. }, _) => {
+                self.endings.hold_answer(context, id, call_id, next_producer);
+                outcome
+            }
+            (_, ErrorCode::None) => outcome.with_reply(reply(CallAnswer::Done(next_producer))),
+            (_, error) => outcome.with_reply(reply(CallAnswer::Refused(error))),
+        }
+    }
+
+    /// The metadata to write, and the error to answer with afterwards. `Err` is an answer that needs no record.
+    fn decide(
+        &self,
+        context: &mut TransactionContext<'_>,
+        id: &str,
+        call: &TransactionCall,
+    ) -> Result<(TransactionMetadata, ErrorCode), CallAnswer> {
+        let (now, ids) = (context.now.wall, &mut *context.producer_ids);
+        let (after, error) = match (self.get(id), call) {
+            (None, TransactionCall::Init { timeout_ms, .. }) => {
+                (TransactionMetadata::first(*timeout_ms, now, ids), ErrorCode::None)
+            }
+            (None, _) => return Err(CallAnswer::Refused(ErrorCode::InvalidProducerIdMapping)),
+            (Some(known), _) => match (transition(known.state, known.event_of(call)), call) {
+                (Transition::Stay(ErrorCode::None), TransactionCall::Verify { partitions, .. }) => {
+                    return Err(CallAnswer::Outside(partitions.difference(&known.partitions).cloned().collect()));
+                }
+                (Transition::Stay(ErrorCode::None), _) => return Err(CallAnswer::Done(known.producer)),
+                (Transition::Stay(error), _) => return Err(CallAnswer::Refused(error)),
+                (Transition::Write(next, error), _) => {
+                    (known.after_call(call, next, (now, ids), context.settings.fence_raises_epoch()), error)
+                }
+                (Transition::Delete, _) => unreachable!("the table deletes an id only when it expires"),
+            },
+        };
+        let after = after.map_err(|NoProducerId| CallAnswer::Refused(ErrorCode::CoordinatorLoadInProgress))?;
+        if !after.state.is_prepared() && !records::fits(id, &after, context.batch_bytes_max) {
+            return Err(CallAnswer::Refused(ErrorCode::InvalidRequest));
+        }
+        Ok((after, error))
+    }
+
+    /// The outcome that writes new metadata. A transaction that begins with it gets its timer.
+    fn write(
+        &self,
+        context: &mut TransactionContext<'_>,
+        id: &KafkaString,
+        metadata: TransactionMetadata,
+    ) -> TransactionOutcome {
+        let (now, state) = (context.now.monotonic, metadata.state);
+        let open = self.entries.get(id).filter(|entry| entry.metadata.state == TransactionState::Ongoing);
+        let timeout_at = open.map_or(now + millis(metadata.timeout_ms.into()), |entry| entry.timeout_at);
+        if open.is_none() && state == TransactionState::Ongoing {
+            context.timers.set(TransactionTimer::Timeout(id.clone()), timeout_at);
+        }
+        let entry = Some(IdEntry { metadata, timeout_at, idle_since: now, idle_before: Duration::ZERO });
+        let record = TransactionRecord { id: id.clone(), entry, level: context.settings.level };
+        let outcome = TransactionOutcome::records(vec![record]);
+        if state.is_prepared() { outcome.with_effect(TransactionEffect::Prepared(id.clone())) } else { outcome }
+    }
+
+    /// Takes the results of an attempt to write the markers of `id`, and completes the transaction if none is missing.
+    pub fn on_markers(
+        &mut self,
+        context: &mut TransactionContext<'_>,
+        id: &KafkaString,
+        results: (MarkersId, MarkerResults),
+    ) -> TransactionOutcome {
+        let is_complete = self.endings.on_results(context, id, results);
+        let Some((known, next)) = self.next_state(id, TransactionEvent::MarkersWritten).filter(|_| is_complete) else {
+            return TransactionOutcome::nothing();
+        };
+        let outcome = self.write(context, id, known.completed(next, context.now.wall));
+        // Nobody waits for this record. It usually shares its append with the beginning of the next transaction.
+        TransactionOutcome { may_linger: true, ..outcome }.with_effect(TransactionEffect::Completed(id.clone()))
+    }
+
+    /// The metadata of `id`, if the table names a next state for this event.
+    fn next_state(&self, id: &str, event: TransactionEvent) -> Option<(&TransactionMetadata, TransactionState)> {
+        let known = self.get(id)?;
+        match transition(known.state, event) {
+            Transition::Write(next, _) => Some((known, next)),
+            Transition::Stay(_) | Transition::Delete => None,
+        }
+    }
+
+    fn on_timeout(&self, context: &mut TransactionContext<'_>, id: &KafkaString) -> TransactionOutcome {
+        let Some((known, next)) = self.next_state(id, TransactionEvent::Timeout) else {
+            return TransactionOutcome::nothing();
+        };
+        let raises_epoch = context.settings.fence_raises_epoch();
+        match known.fenced(next, (context.now.wall, context.producer_ids), raises_epoch) {
+            Ok(fenced) => self.write(context, id, fenced),
+            Err(NoProducerId) => {
+                self.watch_timeout(context, id);
+                TransactionOutcome::nothing()
+            }
+        }
+    }
+
+    /// Sets the timer of a transaction that stays open, because its end could not be written.
+    fn watch_timeout(&self, context: &mut TransactionContext<'_>, id: &KafkaString) {
+        if let Some(entry) = self.entries.get(id) {
+            let at = entry.timeout_at.max(context.now.monotonic + RETRY_PAUSE_MAX);
+            context.timers.set(TransactionTimer::Timeout(id.clone()), at);
+        }
+    }
+
+    fn expire_ids(&self, context: &mut TransactionContext<'_>) -> TransactionOutcome {
+        let TransactionSettings { level, id_expiration, id_expiration_check_interval, .. } = *context.settings;
+        context.timers.set(TransactionTimer::Expiry, context.now.monotonic + id_expiration_check_interval);
+        let expires = |entry: &IdEntry| {
+            transition(entry.metadata.state, TransactionEvent::Expiry) == Transition::Delete
+                && idle_time(entry, context.now) >= id_expiration
+        };
+        let expired = self.entries.iter().filter(|(_, entry)| expires(entry));
+        let tombstones = expired.map(|(id, _)| TransactionRecord { id: id.clone(), entry: None, level });
+        TransactionOutcome { divisible: true, ..TransactionOutcome::records(tombstones.collect()) }
+    }
+
+    fn replace(&mut self, id: KafkaString, entry: Option<IdEntry>) -> Option<IdEntry> {
+        match entry {
+            Some(entry) => self.entries.insert(id, entry),
+            None => self.entries.remove(&id),
+        }
+    }
+}
+
+/// For how long an id has certainly not been used (controlplane/README.md rule 23). Only the wall clock knows the time
+/// before the load, and it counts only as far as it still says so.
+fn idle_time(entry: &IdEntry, now: Now) -> Duration {
+    let in_this_run = now.monotonic.since(entry.idle_since);
+    in_this_run.max((in_this_run + entry.idle_before).min(age(entry.metadata.updated, now.wall)))
+}
+
+/// Zero if `time` is in the future.
+fn age(time: WallMillis, now: WallMillis) -> Duration {
+    millis(now.0.saturating_sub(time.0))
+}
+
+impl StateMachine for TransactionalIds {
+    type Record = TransactionRecord;
+    type Undo = (KafkaString, Option<IdEntry>);
+    type Effect = TransactionEffect;
+    type Timer = TransactionTimer;
+    type Settings = TransactionSettings;
+
+    fn emptied(&self) -> TransactionalIds {
+        TransactionalIds::default()
+    }
+
+    fn load(&mut self, _: RecordPosition, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
+        if let Some((id, metadata)) = records::decode(key, value)? {
+            // `on_loaded` sets the times.
+            let (timeout_at, idle_since, idle_before) = (Monotonic::ZERO, Monotonic::ZERO, Duration::ZERO);
+            self.replace(id, metadata.map(|metadata| IdEntry { metadata, timeout_at, idle_since, idle_before }));
+        }
+        Ok(())
+    }
+
+    /// This topic takes part in no transaction, so a marker ends nothing here.
+    fn load_marker(&mut self, _: ProducerId, _: bool) {}
+
+    fn on_loaded(&mut self, context: &mut TransactionContext<'_>) -> TransactionOutcome {
+        let now = context.now;
+        context.timers.set(TransactionTimer::Expiry, now.monotonic + context.settings.id_expiration_check_interval);
+        for (id, entry) in &mut self.entries {
+            let metadata = &entry.metadata;
+            let open_for = age(metadata.started.unwrap_or(now.wall), now.wall);
+            entry.timeout_at = now.monotonic + millis(metadata.timeout_ms.into()).saturating_sub(open_for);
+            (entry.idle_since, entry.idle_before) = (now.monotonic, age(metadata.updated, now.wall));
+            if metadata.state == TransactionState::Ongoing {
+                context.timers.set(TransactionTimer::Timeout(id.clone()), entry.timeout_at);
+            } else if metadata.state.is_prepared() {
+                self.endings.begin(context, id, metadata);
+            }
+        }
+        TransactionOutcome::nothing()
+    }
+
+    fn on_unloading(&mut self, context: &mut TransactionContext<'_>, error: ErrorCode) {
+        self.endings.answer_all(context, error);
+        *self = self.emptied();
+    }
+
+    fn encode(record: &TransactionRecord) -> Result<EncodedRecord, EncodeError> {
+        records::encode(&record.id, record.entry.as_ref().map(|entry| &entry.metadata), record.level)
+    }
+
+    fn apply(&mut self, _: Offset, record: TransactionRecord) -> Self::Undo {
+        (record.id.clone(), self.replace(record.id, record.entry))
+    }
+
+    fn undo(&mut self, (id, entry): Self::Undo) {
+        self.replace(id, entry);
+    }
+
+    fn settle(
+        &mut self,
+        context: &mut TransactionContext<'_>,
+        effect: TransactionEffect,
+        result: Result<(), ErrorCode>,
+    ) -> TransactionOutcome {
+        match (effect, result) {
+            (TransactionEffect::Prepared(id), Ok(())) => {
+                let entry = self.entries.get(&id).filter(|entry| entry.metadata.state.is_prepared());
+                let entry = entry.expect("a transaction stays prepared until its markers are written");
+                if entry.timeout_at <= entry.idle_since {
+                    tracing::info!(transactional_id = %id, "a transaction has ended after its timeout");
+                }
+                context.timers.cancel(&TransactionTimer::Timeout(id.clone()));
+                self.endings.begin(context, &id, &entry.metadata);
+            }
+            (TransactionEffect::Prepared(id), Err(error)) => {
+                self.endings.answer(context, &id, error);
+                self.watch_timeout(context, &id);
+            }
+            (TransactionEffect::Completed(_), Ok(())) => {}
+            (TransactionEffect::Completed(id), Err(_)) => self.endings.complete_later(context, &id),
+        }
+        TransactionOutcome::nothing()
+    }
+
+    fn on_timer(&mut self, context: &mut TransactionContext<'_>, timer: TransactionTimer) -> TransactionOutcome {
+        match timer {
+            TransactionTimer::Timeout(id) => return self.on_timeout(context, &id),
+            TransactionTimer::Expiry => return self.expire_ids(context),
+            TransactionTimer::Answer(id) => self.endings.answer(context, &id, ErrorCode::RequestTimedOut),
+            TransactionTimer::Retry(id) => {
+                let entry = self.entries.get(&id).expect("a prepared transaction does not expire");
+                self.endings.order_markers(context, &id, &entry.metadata);
+            }
+        }
+        TransactionOutcome::nothing()
+    }
+}

@@ -1,0 +1,226 @@
+//! The calls that wait for a transaction coordinator, and what follows from each answer: a response to a client, the
+//! answer to a partition's question, or a commit of offsets.
+
+use crate::group::{TransactionalCommit, commit_transactional_offsets};
+use crate::messages::{Output, RequestToken};
+use crate::response::{CombinedId, Reply, ResponsePart, WaitingClient};
+use crate::runtime::{ShardContext, Timers};
+use crate::transaction::TransactionCall;
+use crate::transaction_terms::{CallAnswer, CallId, PartitionName, ProducerIdentity};
+use crate::turn::CoordinatorTurn;
+use base::{Monotonic, PartitionId};
+use link::VerificationMessage;
+use std::collections::BTreeMap;
+use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use wire::messages::add_partitions_to_txn_response::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
+};
+use wire::messages::{AddOffsetsToTxnResponse, EndTxnResponse, InitProducerIdResponse};
+use wire::{ErrorCode, KafkaString};
+
+/// The versions from which a fenced producer gets PRODUCER_FENCED instead of INVALID_PRODUCER_EPOCH (KIP-588): that of
+/// InitProducerId, and that of AddPartitionsToTxn, AddOffsetsToTxn and EndTxn.
+const INIT_KNOWS_FENCED_SINCE: i16 = 4;
+const KNOWS_FENCED_SINCE: i16 = 2;
+/// From this version on, TxnOffsetCommit may get TRANSACTION_ABORTABLE (KIP-890).
+const COMMIT_KNOWS_ABORTABLE_SINCE: i16 = 4;
+/// Kafka's values for a response without a producer.
+const NO_PRODUCER: (i64, i16) = (-1, -1);
+
+/// Who waits for the answer to a call.
+#[derive(Debug)]
+pub(crate) enum TransactionCaller {
+    Init(WaitingClient),
+    End(WaitingClient),
+    AddOffsets(WaitingClient),
+    /// One transaction of an AddPartitionsToTxn request of this version, with its position in the request.
+    AddPartitions {
+        response: CombinedId,
+        position: usize,
+        version: i16,
+        request: AddPartitionsToTxnTransaction,
+    },
+    Offsets(Box<TransactionalCommit>),
+    Partitions(Box<PartitionsQuestion>),
+}
+
+/// Partitions of the data plane wait with a transactional batch.
+#[derive(Debug)]
+pub(crate) struct PartitionsQuestion {
+    token: RequestToken,
+    transactional_id: KafkaString,
+    call: TransactionCall,
+    /// In the order of the question. `None` for a partition that does not exist.
+    partitions: Vec<Option<PartitionName>>,
+    /// Until then, CONCURRENT_TRANSACTIONS is not passed on. The call is repeated instead.
+    retry_until: Monotonic,
+}
+
+#[derive(Debug)]
+pub(crate) struct TransactionCalls {
+    callers: BTreeMap<CallId, TransactionCaller>,
+    /// The calls of partitions that are repeated later.
+    retries: Timers<CallId>,
+}
+
+impl TransactionCalls {
+    pub fn new() -> TransactionCalls {
+        TransactionCalls { callers: BTreeMap::new(), retries: Timers::new() }
+    }
+
+    /// Calls the coordinator of a transactional id.
+    pub fn call(
+        &mut self,
+        turn: &mut CoordinatorTurn<'_>,
+        caller: TransactionCaller,
+        id: &str,
+        call: &TransactionCall,
+    ) {
+        let call_id = CallId(turn.context.next_id());
+        self.callers.insert(call_id, caller);
+        send(turn, call_id, id, call);
+    }
+
+    /// Answers a caller with an error, without asking a coordinator.
+    pub fn refuse(&mut self, turn: &mut CoordinatorTurn<'_>, caller: TransactionCaller, error: ErrorCode) {
+        answer_caller(turn, caller, &CallAnswer::Refused(error));
+    }
+
+    /// Answers the question of partitions whether they belong to a transaction.
+    pub fn verify(&mut self, turn: &mut CoordinatorTurn<'_>, token: RequestToken, verification: VerificationMessage) {
+        let name = |partition: &PartitionId| {
+            let topic = turn.topics.name(partition.topic)?;
+            turn.topics
+                .has_partition(&topic, partition.index.0)
+                .then_some(PartitionName { topic, index: partition.index })
+        };
+        let named: Vec<Option<PartitionName>> = verification.partitions.iter().map(name).collect();
+        let producer = ProducerIdentity { id: verification.producer_id, epoch: verification.producer_epoch };
+        let (now, partitions) = (turn.context.now.monotonic, named.iter().flatten().cloned().collect());
+        let (call, retry_until) = if verification.adds && named.iter().any(Option::is_some) {
+            let retry_until = now + turn.transactions.settings().add_retry_time_max;
+            (TransactionCall::Add { producer, partitions, raises_epoch: true }, retry_until)
+        } else {
+            (TransactionCall::Verify { producer, partitions }, now)
+        };
+        let transactional_id = KafkaString::from(verification.transactional_id);
+        let call_id = CallId(turn.context.next_id());
+        send(turn, call_id, &transactional_id, &call);
+        let question = PartitionsQuestion { token, transactional_id, call, partitions: named, retry_until };
+        self.callers.insert(call_id, TransactionCaller::Partitions(Box::new(question)));
+    }
+
+    pub fn on_answer(&mut self, turn: &mut CoordinatorTurn<'_>, id: CallId, answer: &CallAnswer) {
+        let now = turn.context.now.monotonic;
+        if let Some(TransactionCaller::Partitions(question)) = self.callers.get(&id)
+            && answer.error() == ErrorCode::ConcurrentTransactions
+            && now < question.retry_until
+        {
+            let at = now + turn.transactions.settings().add_retry_backoff;
+            return self.retries.set(id, at.min(question.retry_until));
+        }
+        answer_caller(turn, self.callers.remove(&id).expect("a call has one answer"), answer);
+    }
+
+    /// Repeats the calls that are due at `until`.
+    pub fn on_time(&mut self, turn: &mut CoordinatorTurn<'_>, until: Monotonic) {
+        while let Some(id) = self.retries.pop_due(until) {
+            let Some(TransactionCaller::Partitions(question)) = self.callers.get(&id) else {
+                unreachable!("only the calls of partitions are repeated")
+            };
+            send(turn, id, &question.transactional_id, &question.call);
+        }
+    }
+
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.retries.next()
+    }
+}
+
+/// Exactly one `Reply::Call` follows.
+fn send(turn: &mut CoordinatorTurn<'_>, call_id: CallId, id: &str, call: &TransactionCall) {
+    match if id.is_empty() { Err(ErrorCode::InvalidRequest) } else { turn.transactions.of_key(id) } {
+        Ok(at) => turn.run_transactions(at, |ids, context| ids.call(context, &id.into(), (call_id, call))),
+        Err(error) => turn.context.replies.push(Reply::Call(call_id, CallAnswer::Refused(error))),
+    }
+}
+
+fn answer_caller(turn: &mut CoordinatorTurn<'_>, caller: TransactionCaller, answer: &CallAnswer) {
+    let (producer_id, producer_epoch) = match answer {
+        CallAnswer::Done(producer) => (producer.id.0, producer.epoch.0),
+        CallAnswer::Outside(_) | CallAnswer::Refused(_) => NO_PRODUCER,
+    };
+    match caller {
+        TransactionCaller::Init(client) => {
+            let error_code = fenced_as(answer.error(), client.version >= INIT_KNOWS_FENCED_SINCE).code();
+            turn.respond(
+                client,
+                InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() },
+            );
+        }
+        TransactionCaller::End(client) => {
+            let error_code = fenced_as(answer.error(), client.version >= KNOWS_FENCED_SINCE).code();
+            turn.respond(client, EndTxnResponse { error_code, producer_id, producer_epoch, ..Default::default() });
+        }
+        TransactionCaller::AddOffsets(client) => {
+            let error_code = fenced_as(answer.error(), client.version >= KNOWS_FENCED_SINCE).code();
+            turn.respond(client, AddOffsetsToTxnResponse { error_code, ..Default::default() });
+        }
+        TransactionCaller::AddPartitions { response, position, version, request } => {
+            let error =
+                |partition: &PartitionName| fenced_as(answer.error_of(partition), version >= KNOWS_FENCED_SINCE);
+            add_result(&mut turn.context, (response, position), &request, error);
+        }
+        TransactionCaller::Offsets(commit) => commit_offsets(turn, *commit, answer),
+        TransactionCaller::Partitions(question) => {
+            let error = |partition: &Option<PartitionName>| match partition {
+                Some(partition) => answer.error_of(partition).code(),
+                None => ErrorCode::UnknownTopicOrPartition.code(),
+            };
+            let error_codes = question.partitions.iter().map(error).collect();
+            turn.context.outputs.push(Output::Verified { token: question.token, error_codes });
+        }
+    }
+}
+
+/// Gives an AddPartitionsToTxn response the result of the transaction at `position`, with an error for each partition.
+pub(crate) fn add_result(
+    context: &mut ShardContext<'_>,
+    (response, position): (CombinedId, usize),
+    request: &AddPartitionsToTxnTransaction,
+    error: impl Fn(&PartitionName) -> ErrorCode,
+) {
+    let topic_results = request.topics.iter().map(|topic| {
+        let result = |index: &i32| AddPartitionsToTxnPartitionResult {
+            partition_index: *index,
+            partition_error_code: error(&PartitionName::new(&topic.name, *index)).code(),
+            ..Default::default()
+        };
+        let results_by_partition = topic.partitions.iter().map(result).collect();
+        AddPartitionsToTxnTopicResult { name: topic.name.clone(), results_by_partition, ..Default::default() }
+    });
+    let (transactional_id, topic_results) = (request.transactional_id.clone(), topic_results.collect());
+    let result = AddPartitionsToTxnResult { transactional_id, topic_results, ..Default::default() };
+    context.replies.push(Reply::Part(response, ResponsePart::Added(position, result)));
+}
+
+/// Commits offsets if their partition of `__consumer_offsets` belongs to the transaction.
+fn commit_offsets(turn: &mut CoordinatorTurn<'_>, commit: TransactionalCommit, answer: &CallAnswer) {
+    let shard = match answer {
+        CallAnswer::Refused(error) => Err(fenced_as(*error, false)),
+        CallAnswer::Outside(outside) if !outside.is_empty() => {
+            let is_known = commit.client.version >= COMMIT_KNOWS_ABORTABLE_SINCE;
+            Err(if is_known { ErrorCode::TransactionAbortable } else { ErrorCode::InvalidTxnState })
+        }
+        CallAnswer::Done(_) | CallAnswer::Outside(_) => turn.groups.of_key(&commit.request.group_id),
+    };
+    match shard {
+        Ok(at) => turn.run_groups(at, |groups, context| commit_transactional_offsets(context, groups, commit, true)),
+        Err(error) => turn.context.replies.push(commit.refused_with(error)),
+    }
+}
+
+/// Replaces PRODUCER_FENCED if the client does not know it.
+fn fenced_as(error: ErrorCode, is_known: bool) -> ErrorCode {
+    if error == ErrorCode::ProducerFenced && !is_known { ErrorCode::InvalidProducerEpoch } else { error }
+}
