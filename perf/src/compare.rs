@@ -120,6 +120,13 @@ pub fn spread(numbers: &[f64]) -> Option<Spread> {
     Some(Spread { median, min, max })
 }
 
+/// Prints whether a figure is within its limit, and returns that.
+pub fn judge(what: &str, figure: f64, limit: f64) -> bool {
+    let holds = figure <= limit;
+    println!("{}: {what} is {figure:.3}, at most {limit}", if holds { "held" } else { "MISSED" });
+    holds
+}
+
 /// Compares pairs of windows, the reference first. Returns the values and the ratio Pollux / reference for each figure.
 pub fn table(pairs: &[(MeasuredWindow, MeasuredWindow)]) -> Vec<Comparison> {
     let Some((first, _)) = pairs.first() else { return Vec::new() };

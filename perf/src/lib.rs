@@ -6,11 +6,13 @@
 #![forbid(unsafe_code)]
 
 pub mod awake_cores;
+pub mod committed;
 pub mod compare;
 pub mod floor;
 pub mod nodes;
 pub mod process;
 pub mod producer_test;
+pub mod restarts;
 pub mod topics;
 pub mod unreading;
 

@@ -2,20 +2,20 @@
 
 use crate::node::Scratch;
 use crate::process::prefixed;
-use crate::process::{self, FinishedProcess, Process};
+use crate::process::{FinishedProcess, Process};
 use crate::{Result, wait};
+use perf::nodes::java::compile;
 pub use perf::nodes::java::{jars, java, kafka_options, quick_options};
 use serde_json::{Value, json};
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{ChildStdout, Command};
+use std::process::ChildStdout;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-const COMPILING: Duration = Duration::from_secs(180);
 const CASE: Duration = Duration::from_secs(240);
 
 /// The folder of this crate.
@@ -30,7 +30,7 @@ pub struct Classes(Scratch);
 impl Classes {
     pub fn compile() -> Result<Classes> {
         let classes = Scratch::new("classes")?;
-        compile(classes.path())?;
+        compile(&folder().join("conformance/java"), classes.path())?;
         Ok(Classes(classes))
     }
 }
@@ -111,24 +111,4 @@ fn lines(out: ChildStdout) -> Receiver<String> {
         }
     });
     receiver
-}
-
-fn compile(classes: &Path) -> Result<()> {
-    let sources = folder().join("conformance/java");
-    let mut command = Command::new("javac");
-    command.args(["-Xlint:all,-processing", "-Werror", "-d"]).arg(classes);
-    command.arg("-cp").arg(format!("{}/*", jars()?.display()));
-    let mut found = false;
-    for entry in std::fs::read_dir(&sources)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|e| e == "java") {
-            command.arg(path);
-            found = true;
-        }
-    }
-    if !found {
-        return Err(format!("no Java sources in {}", sources.display()).into());
-    }
-    let finished = process::run(command, "javac", b"", COMPILING)?;
-    if finished.success { Ok(()) } else { Err(format!("javac:\n{}{}", finished.out, finished.err).into()) }
 }

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod abuse;
+pub mod applications;
 pub mod cases;
 mod compacted;
 pub mod crash;

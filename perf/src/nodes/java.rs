@@ -1,10 +1,13 @@
-//! Finds the jars of Apache Kafka and starts a JVM.
+//! Finds the jars of Apache Kafka, compiles against them, and starts a JVM.
 
 use super::error::Result;
-use super::process::prefixed;
+use super::process::{self, prefixed};
 use std::ffi::OsStr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
+
+const COMPILING: Duration = Duration::from_secs(180);
 
 /// The root folder of the repository.
 pub fn workspace() -> PathBuf {
@@ -51,9 +54,34 @@ pub fn kafka_options() -> Vec<String> {
 
 /// A JVM command with Kafka's jars. The caller adds the main class and its arguments.
 pub fn java(options: &[String], prefix: &[String]) -> Result<Command> {
+    java_with_classes(options, prefix, &[])
+}
+
+/// The same with more folders on the class path.
+pub fn java_with_classes(options: &[String], prefix: &[String], folders: &[&Path]) -> Result<Command> {
     let mut command = prefixed(prefix, OsStr::new("java"));
     let logging = workspace().join("tests/conformance/java/log4j2.properties");
     command.args(options).arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
-    command.arg("-cp").arg(format!("{}/*", jars()?.display()));
+    command.arg("-cp").arg(std::env::join_paths([folders, &[&jars()?.join("*")]].concat())?);
     Ok(command)
+}
+
+/// Compiles the Java files of the folder `sources` into the folder `classes`.
+pub fn compile(sources: &Path, classes: &Path) -> Result<()> {
+    let mut command = Command::new("javac");
+    command.args(quick_options().iter().map(|option| format!("-J{option}")));
+    command.args(["-Xlint:all,-processing", "-Werror", "-d"]).arg(classes).arg("-cp").arg(jars()?.join("*"));
+    let mut found = false;
+    for entry in std::fs::read_dir(sources)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|e| e == "java") {
+            command.arg(path);
+            found = true;
+        }
+    }
+    if !found {
+        return Err(format!("no Java sources in {}", sources.display()).into());
+    }
+    let finished = process::run(command, "javac", b"", COMPILING)?;
+    if finished.success { Ok(()) } else { Err(format!("javac:\n{}{}", finished.out, finished.err).into()) }
 }

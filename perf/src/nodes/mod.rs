@@ -15,4 +15,4 @@ pub mod wiring;
 pub use broker::{
     BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, Scratch, TargetFault, free_ports, wait_until_ready,
 };
-pub use error::{Fault, Result};
+pub use error::{Fault, Result, succeeded};

@@ -17,7 +17,7 @@ use wire::{
 const FRAME_MAX: usize = 512 << 20;
 /// Each frame begins with its size, an int32.
 const SIZE_BYTES: usize = 4;
-/// The client id of all requests.
+/// The default client id of requests.
 pub(crate) const CLIENT_ID: &str = "pollux-raw";
 
 /// The position of the first frame, without its size. `None` if the frame is incomplete.
@@ -86,6 +86,7 @@ impl From<io::Error> for CallError {
 pub struct Connection {
     stream: TcpStream,
     patience: Duration,
+    client_id: &'static str,
     next_correlation: i32,
     out: BytesMut,
 }
@@ -100,11 +101,15 @@ impl Connection {
     pub fn over(stream: TcpStream, patience: Duration) -> Result<Connection, CallError> {
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(patience))?;
-        Ok(Connection { stream, patience, next_correlation: 1, out: BytesMut::new() })
+        Ok(Connection { stream, patience, client_id: CLIENT_ID, next_correlation: 1, out: BytesMut::new() })
     }
 
     pub fn set_patience(&mut self, patience: Duration) {
         self.patience = patience;
+    }
+
+    pub fn set_client_id(&mut self, client_id: &'static str) {
+        self.client_id = client_id;
     }
 
     /// Sends a request and returns its response.
@@ -133,7 +138,7 @@ impl Connection {
         self.next_correlation = self.next_correlation.wrapping_add(1);
         self.out.clear();
         self.out.put_i32(0);
-        wire::put_request_header(&mut self.out, api, version, correlation, Some(CLIENT_ID))
+        wire::put_request_header(&mut self.out, api, version, correlation, Some(self.client_id))
             .map_err(|e| CallError::Malformed(e.to_string()))?;
         self.out.put_slice(body);
         let size = (self.out.len() - SIZE_BYTES) as i32;

@@ -12,7 +12,7 @@ use pollux_tests::node::wiring::WiringArguments;
 use pollux_tests::node::{BrokerProcess, Scratch};
 use pollux_tests::reference::Kafka;
 use pollux_tests::subject::Pollux;
-use pollux_tests::{Fault, Result};
+use pollux_tests::{Fault, Result, applications};
 use std::cell::RefCell;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -40,6 +40,9 @@ struct Arguments {
     /// Leave out cases whose name contains one of these words
     #[arg(long)]
     without: Vec<String>,
+    /// Run the applications that use transactions, instead of the other cases
+    #[arg(long)]
+    applications: bool,
     /// A setting of Pollux as KEY=VALUE, for example cores=[0,1]
     #[arg(long = "set")]
     own: Vec<String>,
@@ -60,7 +63,7 @@ struct Arguments {
     /// Print so many differences for each case
     #[arg(long, default_value_t = 12)]
     differences: usize,
-    /// Run cases about size at full size, which takes long: trap/idle-consumers, trap/large-topics
+    /// Run cases about size at full size, which takes long: trap/idle-consumers, trap/large-topics, and applications
     #[arg(long)]
     long: bool,
     /// Count a skipped case as failed
@@ -123,7 +126,8 @@ fn run(arguments: &Arguments) -> Result<bool> {
     }
     let served: Vec<ApiKey> = advertised.keys().copied().collect();
     let java = first.java.borrow_mut().cases()?;
-    let cases = chosen(arguments, cases::all(&java, &advertised));
+    let all = if arguments.applications { applications::cases() } else { cases::all(&java, &advertised) };
+    let cases = chosen(arguments, all);
     if arguments.list {
         cases.iter().for_each(|case| println!("{}", case.name));
         first.stop()?;

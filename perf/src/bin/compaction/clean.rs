@@ -1,15 +1,16 @@
 //! The scenarios `clean` and `clean-producing`: Apache Kafka and Pollux clean the same log in turns.
 
 use crate::cleaning_broker::CleaningBroker;
-use crate::keyed_log::{KeyedLog, LogContents, read_partition, succeeded};
+use crate::keyed_log::{KeyedLog, LogContents, read_partition};
 use crate::paced_producer::{RequestTimes, produce_during};
-use crate::setup::{CLEANING_TIME_MAX, MIB, Setup, judge};
+use crate::setup::{MIB, Setup};
 use perf::client::Connection;
-use perf::compare::{Comparison, spread};
+use perf::compare::{Comparison, judge, spread};
 use perf::nodes::reference::Kafka;
 use perf::nodes::subject::Pollux;
-use perf::nodes::{NODE_PATIENCE, Result, wait};
+use perf::nodes::{NODE_PATIENCE, Result, succeeded, wait};
 use perf::process::{self, PausedProcesses};
+use perf::restarts::CLEANING_TIME_MAX;
 use perf::topics::{delete_topic, prepare_topic};
 use std::net::SocketAddr;
 use std::ops::Range;

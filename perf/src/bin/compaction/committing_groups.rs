@@ -1,8 +1,8 @@
 //! Groups that commit offsets in rounds, and check later that a node still has them.
 
-use crate::keyed_log::succeeded;
 use perf::client::Connection;
-use perf::nodes::{NODE_PATIENCE, Result, wait};
+use perf::nodes::{NODE_PATIENCE, Result, succeeded, wait};
+use perf::restarts::CoordinatorState;
 use perf::topics::prepare_topic;
 use std::net::SocketAddr;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -79,7 +79,7 @@ impl CommittingGroups {
     }
 
     /// Waits until the node has returned the offsets of every group. Fails unless they are those of the last round.
-    pub fn wait_for_offsets(&self) -> Result<()> {
+    fn wait_for_offsets(&self) -> Result<()> {
         let mut connection = Connection::open(self.broker, NODE_PATIENCE)?;
         let mut missing: Vec<u32> = (0..self.groups).collect();
         while !missing.is_empty() {
@@ -114,6 +114,16 @@ impl CommittingGroups {
             }
         }
         Ok(missing)
+    }
+}
+
+impl CoordinatorState for CommittingGroups {
+    fn change(&mut self) -> Result<()> {
+        self.commit(1)
+    }
+
+    fn wait_until_served(&self) -> Result<()> {
+        self.wait_for_offsets()
     }
 }
 

@@ -3,11 +3,10 @@
 use base::{Random, WallMillis};
 use batch::{BatchBuilder, Batches};
 use perf::client::{Connection, fetch_request, produce_request};
-use perf::nodes::{NODE_PATIENCE, Result};
+use perf::nodes::{NODE_PATIENCE, Result, succeeded};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
-use wire::ErrorCode;
 use wire::messages::{ProduceRequest, ProduceResponse};
 
 /// The newest versions that name topics.
@@ -94,15 +93,6 @@ pub fn before_now(age: Duration) -> Result<WallMillis> {
 pub fn check_produced(response: &ProduceResponse) -> Result<()> {
     let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
     succeeded("Produce", partition.map(|partition| partition.error_code))
-}
-
-/// Turns the error code of a response into an error. `None` stands for a response that lacks the code.
-pub fn succeeded(api: &str, code: Option<i16>) -> Result<()> {
-    match code {
-        Some(0) => Ok(()),
-        Some(code) => Err(format!("{api} answered {}", ErrorCode::name_of(code)).into()),
-        None => Err(format!("{api} answered without a result").into()),
-    }
 }
 
 /// Reads a whole partition as a consumer does.

@@ -1,10 +1,8 @@
-//! What all scenarios share: the options of the nodes, and how a requirement is judged.
+//! What all scenarios share: the options of the nodes.
 
 use perf::nodes::{BrokerOptions, java};
 use std::time::Duration;
 
-/// The deadline for the cleaning of all logs of a node.
-pub const CLEANING_TIME_MAX: Duration = Duration::from_secs(900);
 pub const MIB: f64 = 1_048_576.0;
 
 #[derive(clap::Args)]
@@ -55,11 +53,4 @@ impl Setup {
             ..BrokerOptions::default()
         }
     }
-}
-
-/// Prints whether a figure is within its limit, and returns that.
-pub fn judge(what: &str, figure: f64, limit: f64) -> bool {
-    let holds = figure <= limit;
-    println!("{}: {what} is {figure:.3}, at most {limit}", if holds { "held" } else { "MISSED" });
-    holds
 }

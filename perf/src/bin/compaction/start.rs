@@ -2,18 +2,14 @@
 
 use crate::committing_groups::CommittingGroups;
 use crate::keyed_log::read_partition;
-use crate::setup::{CLEANING_TIME_MAX, MIB, Setup, judge};
-use perf::compare::spread;
+use crate::setup::{MIB, Setup};
 use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerProcess, ProcessesToKill, Result, process, wait};
-use std::time::{Duration, Instant};
+use perf::nodes::{BrokerProcess, Result};
+use perf::restarts::{compare_starts, wait_until_cleaned};
+use std::time::Instant;
 
-/// How many seconds longer than a fresh node the used one may take.
-const DELAY_MAX: f64 = 1.0;
 /// Kafka's default of `offsets.topic.num.partitions`.
 const OFFSETS_PARTITIONS: i32 = 50;
-/// The cleaner has nothing left to do if it begins no pass for this long after its backoff.
-const QUIET_TIME: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "Options of start")]
@@ -47,49 +43,9 @@ impl StartOptions {
             (records, bytes) = (records + remains.records, bytes + remains.bytes);
         }
         println!("  after {passes} passes, {records} records of {:.1} MiB remain", bytes as f64 / MIB);
-        let mut holds = true;
-        // The first kill finds the journal as the commits have left it.
-        for (ending, end) in [("kill -9", kill as fn(&mut Pollux) -> Result<()>), ("a clean stop", Pollux::stop)] {
-            let mut delays = Vec::new();
-            for _ in 0..setup.pairs() {
-                groups.commit(1)?;
-                end(&mut used)?;
-                end(&mut fresh)?;
-                let reference = seconds(|| fresh.start())?;
-                let subject = seconds(|| used.start().and_then(|()| groups.wait_for_offsets()))?;
-                println!("  after {ending}: fresh node {reference:.3} s, used node {subject:.3} s");
-                delays.push(subject - reference);
-            }
-            let delay = spread(&delays).ok_or("no start was measured")?;
-            holds &= judge(&format!("the delay in seconds after {ending}"), delay.median, DELAY_MAX);
-        }
+        let holds = compare_starts(&mut fresh, &mut used, &mut groups, setup.pairs())?;
         fresh.stop()?;
         used.stop()?;
         Ok(holds)
     }
-}
-
-fn seconds(work: impl FnOnce() -> Result<()>) -> Result<f64> {
-    let began = Instant::now();
-    work().map(|()| began.elapsed().as_secs_f64())
-}
-
-/// Kills all processes of the node, and waits until they have released their files.
-fn kill(node: &mut Pollux) -> Result<()> {
-    let pids = node.pids()?;
-    node.kill(ProcessesToKill::Everything)?;
-    let have_ended = || Ok((!pids.iter().any(|pid| process::is_alive(*pid))).then_some(()));
-    wait::until("the end of the node", perf::nodes::NODE_PATIENCE, have_ended)
-}
-
-/// Waits until the cleaner has nothing left to do. Returns the number of its passes.
-fn wait_until_cleaned(node: &Pollux, backoff: Duration) -> Result<f64> {
-    let (mut passes, mut since) = (0.0, Instant::now());
-    wait::until("the cleaner to become idle", CLEANING_TIME_MAX, || {
-        let now = node.metric("pollux_cleaner_passes_total")?;
-        if now != passes || node.metric("pollux_cleaner_running_passes")? > 0.0 {
-            (passes, since) = (now, Instant::now());
-        }
-        Ok((since.elapsed() > backoff + QUIET_TIME).then_some(passes))
-    })
 }

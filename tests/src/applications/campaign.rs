@@ -1,0 +1,146 @@
+//! Feeds an application, kills its instances inside their transactions, starts them again, and checks the output.
+
+use super::instance::Instance;
+use super::records::{Output, Values, count};
+use crate::cases::CaseContext;
+use crate::node::{NODE_PATIENCE, Scratch};
+use crate::{Fault, Result, wait};
+use perf::client::Connection;
+use serde_json::{Value, json};
+use std::ops::Range;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+/// The deadline for each stage: a start, a recovery, and the rest of the input.
+pub(super) const STAGE_PATIENCE: Duration = Duration::from_secs(150);
+/// The input grows with the time, so an instance never lacks work for long.
+const STEPS_PER_SECOND: u64 = 200;
+/// The input is written in portions of at least so many steps.
+const PORTION: u64 = 10;
+/// The kills of a run at full size.
+const KILLS_LONG: usize = 12;
+
+pub(super) trait Application {
+    const INSTANCES: usize;
+    /// The kills of a short run.
+    const KILLS: usize;
+    fn command(&self, instance: usize) -> Result<Command>;
+    /// The id with which an instance writes the output. `log` is what the process has printed.
+    fn transactional_id(&self, instance: usize, log: &str) -> Option<String>;
+    /// Writes more input.
+    fn feed(&mut self, steps: Range<u64>) -> Result<()>;
+    /// What each output must hold after all input so far.
+    fn expected(&self) -> Vec<Values>;
+}
+
+pub(super) struct Campaign<A> {
+    application: A,
+    outputs: Vec<Output>,
+    instances: Vec<Instance>,
+    connection: Connection,
+    logs: Scratch,
+    starts: usize,
+    kills: usize,
+    began: Instant,
+    steps: u64,
+}
+
+impl<A: Application> Campaign<A> {
+    /// Starts all instances.
+    pub(super) fn start(context: &CaseContext<'_>, application: A, outputs: Vec<Output>) -> Result<Campaign<A>> {
+        let mut campaign = Campaign {
+            application,
+            outputs,
+            instances: Vec::new(),
+            connection: Connection::open(context.address(), NODE_PATIENCE)?,
+            logs: Scratch::new("instances")?,
+            starts: 0,
+            kills: if context.long { KILLS_LONG } else { A::KILLS },
+            began: Instant::now(),
+            steps: 0,
+        };
+        campaign.instances = (0..A::INSTANCES).map(|number| campaign.launch(number)).collect::<Result<_>>()?;
+        Ok(campaign)
+    }
+
+    pub(super) fn application(&self) -> &A {
+        &self.application
+    }
+
+    /// Runs until the output is complete and right. The instances go on afterwards.
+    pub(super) fn run(&mut self) -> Result<Value> {
+        self.kill_in_turns().and_then(|()| self.wait_for_output()).map_err(|fault| self.explain(&fault))
+    }
+
+    /// Adds the last lines of the instances to an error.
+    pub(super) fn explain(&self, fault: &Fault) -> Fault {
+        for instance in &self.instances {
+            println!("     an instance said last:\n{}", instance.log_tail());
+        }
+        format!("{fault} (after {} starts, see above)", self.starts).into()
+    }
+
+    fn launch(&mut self, number: usize) -> Result<Instance> {
+        self.starts += 1;
+        Instance::start(self.application.command(number)?, &self.logs.path().join(self.starts.to_string()))
+    }
+
+    fn kill_in_turns(&mut self) -> Result<()> {
+        for victim in (0..A::INSTANCES).cycle().take(self.kills) {
+            wait::until("an instance with uncommitted output", STAGE_PATIENCE, || {
+                let Some(id) = self.id_at_work(victim)? else { return Ok(None) };
+                Ok(self.instances[victim].kill_in_transaction(&mut self.connection, &id, &self.outputs)?.then_some(()))
+            })?;
+            self.instances[victim] = self.launch(victim)?;
+        }
+        // Input follows the last recovery. So what a recovery repeats comes before the last expected records.
+        let last = (self.kills - 1) % A::INSTANCES;
+        wait::until("the last instance to recover", STAGE_PATIENCE, || self.id_at_work(last)).map(drop)
+    }
+
+    /// Keeps an instance busy. Returns its transactional id if it is at work.
+    fn id_at_work(&mut self, number: usize) -> Result<Option<String>> {
+        let due = self.began.elapsed().as_millis() as u64 * STEPS_PER_SECOND / 1000;
+        if due >= self.steps + PORTION {
+            self.application.feed(self.steps..due)?;
+            self.steps = due;
+        }
+        if self.finished()?.contains(&number) {
+            self.instances[number] = self.launch(number)?;
+        }
+        let instance = &mut self.instances[number];
+        let Some(id) = self.application.transactional_id(number, &instance.logged()?) else { return Ok(None) };
+        Ok(instance.is_at_work(&mut self.connection, &id)?.then_some(id))
+    }
+
+    /// The instances that have ended by themselves. A copier does so at the end of the input that it knew.
+    fn finished(&mut self) -> Result<Vec<usize>> {
+        let mut numbers = Vec::new();
+        for (number, instance) in self.instances.iter_mut().enumerate() {
+            numbers.extend(instance.has_finished()?.then_some(number));
+        }
+        Ok(numbers)
+    }
+
+    fn wait_for_output(&mut self) -> Result<Value> {
+        let expected = self.application.expected();
+        wait::until("the rest of the output", STAGE_PATIENCE, || {
+            let (finished, mut is_complete) = (self.finished()?, true);
+            for (output, expected) in self.outputs.iter_mut().zip(&expected) {
+                output.read()?;
+                is_complete &= output.is_complete(expected)?;
+            }
+            if !is_complete && finished.len() == A::INSTANCES {
+                self.instances = finished.into_iter().map(|number| self.launch(number)).collect::<Result<_>>()?;
+            }
+            Ok(is_complete.then_some(()))
+        })?;
+        let aborted: u64 = self.outputs.iter().map(Output::aborted_records).sum();
+        if aborted == 0 {
+            return Err("no kill has left aborted records in the output".into());
+        }
+        let records: Vec<usize> = expected.iter().map(count).collect();
+        let aside = json!({ "kills": self.kills, "starts": self.starts, "records": records, "aborted": aborted });
+        Ok(json!({ "aside": aside }))
+    }
+}

@@ -1,0 +1,84 @@
+//! Two instances of a Kafka Streams application count words, and join orders with payments.
+
+use super::campaign::{Application, Campaign};
+use super::instance::JavaProgram;
+use super::records::{Input, Order, Output, Values};
+use crate::Result;
+use crate::cases::CaseContext;
+use crate::node::Scratch;
+use base::Random;
+use serde_json::Value;
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::process::Command;
+
+const PARTITIONS: i32 = 2;
+const WORDS: u64 = 500;
+const WORDS_PER_LINE: usize = 2;
+
+struct CountAndJoin {
+    program: JavaProgram,
+    broker: SocketAddr,
+    prefix: String,
+    scratch: Scratch,
+    random: Random,
+    lines: Input,
+    orders: Input,
+    payments: Input,
+}
+
+pub(super) fn count_and_join(context: &mut CaseContext<'_>) -> Result<Value> {
+    let scratch = Scratch::new("streams")?;
+    let application = CountAndJoin {
+        program: JavaProgram::compile("streams", scratch.path())?,
+        broker: context.address(),
+        prefix: context.prefix.clone(),
+        scratch,
+        random: Random::from_seed(19),
+        lines: Input::create(context, "lines", PARTITIONS)?,
+        orders: Input::create(context, "orders", PARTITIONS)?,
+        payments: Input::create(context, "payments", PARTITIONS)?,
+    };
+    let counts = Output::create(context, "counts", PARTITIONS, Order::Fixed)?;
+    let pairs = Output::create(context, "pairs", PARTITIONS, Order::Any)?;
+    Campaign::start(context, application, vec![counts, pairs])?.run()
+}
+
+impl Application for CountAndJoin {
+    const INSTANCES: usize = 2;
+    const KILLS: usize = 2;
+
+    fn command(&self, instance: usize) -> Result<Command> {
+        let mut command = self.program.command("CountAndJoin")?;
+        command.args([&self.broker.to_string(), &self.prefix]).arg(self.scratch.path().join(instance.to_string()));
+        Ok(command)
+    }
+
+    fn transactional_id(&self, _: usize, log: &str) -> Option<String> {
+        log.lines().rev().find_map(|line| line.strip_prefix("transactional.id=")).map(str::to_owned)
+    }
+
+    fn feed(&mut self, steps: Range<u64>) -> Result<()> {
+        let random = &mut self.random;
+        let mut line = || [(); WORDS_PER_LINE].map(|()| format!("w{}", random.below(WORDS))).join(" ");
+        self.lines.write(steps.clone().map(|step| (step, line())))?;
+        // A key may be as old as the run. So many pairs need state from before a kill.
+        self.orders.write(steps.clone().map(|step| (random.below(step + 1), format!("o{step}"))))?;
+        self.payments.write(steps.map(|step| (random.below(step + 1), format!("p{step}"))))
+    }
+
+    fn expected(&self) -> Vec<Values> {
+        let mut counts = Values::new();
+        for word in self.lines.written().values().flatten().flat_map(|line| line.split(' ')) {
+            let updates = counts.entry(word.to_owned()).or_default();
+            updates.push((updates.len() + 1).to_string());
+        }
+        let mut pairs = Values::new();
+        for (key, orders) in self.orders.written() {
+            for payment in self.payments.written().get(key).into_iter().flatten() {
+                pairs.entry(key.clone()).or_default().extend(orders.iter().map(|order| format!("{order}+{payment}")));
+            }
+        }
+        vec![counts, pairs]
+    }
+}
