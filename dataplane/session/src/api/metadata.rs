@@ -158,7 +158,7 @@ fn missing_name(
     MetadataResponseTopic {
         error_code: error.code(),
         name: Some(name.clone()),
-        is_internal: base::is_internal_topic(&name),
+        is_internal: base::is_internal_topic(name),
         topic_authorized_operations: topic_operations(request, version),
         ..Default::default()
     }
