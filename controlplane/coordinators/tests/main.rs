@@ -10,3 +10,8 @@ mod replay;
 mod runtime;
 mod script;
 mod statics;
+mod transaction_clocks;
+mod transaction_offsets;
+mod transaction_requests;
+mod transaction_table;
+mod transactions;

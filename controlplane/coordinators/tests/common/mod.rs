@@ -1,10 +1,14 @@
-//! A simulated node: the coordinators with a log for each partition of the offsets topic, topics, and virtual time.
+//! A simulated node: the coordinators with a log for each partition of their topics, other topics, and virtual time.
 //! Requests and responses are encoded and decoded, so a field that a version lacks fails the test.
 #![allow(dead_code, reason = "every test binary uses its own part of this")]
 
-use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, PartitionIndex, Random, TopicId, Uuid, WallMillis};
+use base::{
+    AclOperation, AclResource, LeaderEpoch, Monotonic, Now, Offset, PartitionId, PartitionIndex, Random, TopicId, Uuid,
+    WallMillis,
+};
 use batch::{BatchView, Batches, Records};
 use bytes::{Bytes, BytesMut};
+use link::{MarkersMessage, TransactionMarker};
 use pollux_coordinators::{
     AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions, CoordinatorRequest,
     Coordinators, LogSlice, MEMBERS_BYTES_MAX, Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup,
@@ -15,6 +19,7 @@ use std::time::Duration;
 use wire::{Decoder, ErrorCode, KafkaString, Message, RequestKind, ResponseKind};
 
 pub const OFFSETS_TOPIC: TopicId = TopicId(Uuid(77));
+pub const TRANSACTIONS_TOPIC: TopicId = TopicId(Uuid(79));
 pub const ORDERS: TopicId = TopicId(Uuid(1001));
 pub const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
@@ -39,6 +44,11 @@ pub fn settings(more: &[(&str, &str)]) -> BrokerSettings {
     BrokerSettings::from_file(&texts).expect("good settings")
 }
 
+/// A principal such as `not Write Topic("orders")` may do everything but what its name says.
+fn authorize(principal: &str, operation: AclOperation, resource: AclResource<'_>) -> bool {
+    !principal.starts_with("not") || !principal.contains(&format!("{operation:?} {resource:?}"))
+}
+
 /// An append without a result.
 pub struct Waiting {
     pub id: AppendId,
@@ -50,8 +60,16 @@ pub struct World {
     pub coordinators: Coordinators,
     pub now: Now,
     pub topics: FakeTopics,
-    /// The log of each partition.
+    /// The log of each partition of the offsets topic.
     pub logs: BTreeMap<PartitionIndex, Log>,
+    /// The only partition of `__transaction_state`.
+    pub transaction_log: Log,
+    /// Markers without a result. They succeed at once unless `holding` or `holding_markers` is true.
+    pub markers: VecDeque<MarkersMessage>,
+    pub holding_markers: bool,
+    pub written_markers: Vec<(PartitionId, TransactionMarker)>,
+    pub verified: BTreeMap<RequestToken, Vec<ErrorCode>>,
+    pub principal: &'static str,
     /// Appends without a result, oldest first. They succeed at once unless `holding` is true.
     pub appends: VecDeque<Waiting>,
     pub reads: VecDeque<(ReadId, PartitionId, Offset)>,
@@ -72,13 +90,17 @@ pub struct Log {
 impl Log {
     pub fn append(&mut self, batches: &[u8]) -> Offset {
         let base = Offset(self.end);
-        let mut bytes = batches.to_vec();
-        batch::stamp_offset(&mut bytes, base, EPOCH);
-        let view = BatchView::parse_whole(&bytes).expect("a coordinator appends one whole batch");
-        view.check_crc().expect("the checksum is correct");
-        view.check_counts().expect("the counts are correct");
-        self.end = view.next_offset().0;
-        self.bytes.extend_from_slice(&bytes);
+        let mut rest = batches;
+        while !rest.is_empty() {
+            let (view, after) = BatchView::parse(rest).expect("a coordinator appends whole batches");
+            view.check_crc().expect("the checksum is correct");
+            view.check_counts().expect("the counts are correct");
+            let mut bytes = view.bytes().to_vec();
+            batch::stamp_offset(&mut bytes, Offset(self.end), EPOCH);
+            self.end += i64::from(view.last_offset_delta()) + 1;
+            self.bytes.extend_from_slice(&bytes);
+            rest = after;
+        }
         self.count += 1;
         base
     }
@@ -114,17 +136,19 @@ impl World {
 
     /// A node with a memory limit for the members of groups.
     pub fn limited(more: &[(&str, &str)], partitions: u32, members_bytes_max: usize) -> World {
-        let options = CoordinatorOptions {
-            settings: settings(more),
-            random: Random::from_seed(5),
-            members_bytes_max,
-            authorize: base::authorize,
-        };
+        let options =
+            CoordinatorOptions { settings: settings(more), random: Random::from_seed(5), members_bytes_max, authorize };
         let mut world = World {
             coordinators: Coordinators::new(options),
             now: Now { monotonic: Monotonic(1_000_000_000), wall: WallMillis(1_700_000_000_000) },
             topics: FakeTopics::default(),
             logs: BTreeMap::new(),
+            transaction_log: Log::default(),
+            markers: VecDeque::new(),
+            holding_markers: false,
+            written_markers: Vec::new(),
+            verified: BTreeMap::new(),
+            principal: "User:ANONYMOUS",
             appends: VecDeque::new(),
             reads: VecDeque::new(),
             holding: false,
@@ -185,14 +209,17 @@ impl World {
                     self.answers.insert(token, response);
                 }
                 Output::Append { id, partition, expected_epoch, batches } => {
-                    assert_eq!((partition.topic, expected_epoch), (OFFSETS_TOPIC, EPOCH));
+                    assert!([OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&partition.topic) && expected_epoch == EPOCH);
                     let same = self.appends.iter().any(|waiting| waiting.partition == partition);
                     assert!(!same, "one append a partition at a time");
                     self.appends.push_back(Waiting { id, partition, batches });
                 }
-                Output::Verified { .. } | Output::WriteMarkers(_) => {}
+                Output::Verified { token, error_codes } => {
+                    self.verified.insert(token, error_codes.into_iter().map(error).collect());
+                }
+                Output::WriteMarkers(markers) => self.markers.push_back(*markers),
                 Output::Read { id, partition, expected_epoch, offset, .. } => {
-                    assert_eq!((partition.topic, expected_epoch), (OFFSETS_TOPIC, EPOCH));
+                    assert!([OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&partition.topic) && expected_epoch == EPOCH);
                     self.reads.push_back((id, partition, offset));
                 }
             }
@@ -209,15 +236,34 @@ impl World {
                 self.read(id, partition, offset);
             } else if !self.appends.is_empty() {
                 self.finish_append();
+            } else if !self.markers.is_empty() && !self.holding_markers {
+                self.end_markers(|_| ErrorCode::None);
             } else {
                 return;
             }
         }
     }
 
+    fn log(&mut self, partition: PartitionId) -> &mut Log {
+        if partition.topic == OFFSETS_TOPIC {
+            self.logs.entry(partition.index).or_default()
+        } else {
+            &mut self.transaction_log
+        }
+    }
+
+    /// Ends the oldest markers with a result for each partition.
+    pub fn end_markers(&mut self, result: impl Fn(PartitionId) -> ErrorCode) {
+        let MarkersMessage { id, marker, partitions } = self.markers.pop_front().expect("markers wait");
+        let written = partitions.iter().filter(|partition| result(**partition) == ErrorCode::None);
+        self.written_markers.extend(written.map(|partition| (*partition, marker)));
+        let error_codes = partitions.into_iter().map(|partition| (partition, result(partition).code())).collect();
+        self.raw_event(CoordinatorEvent::MarkersWritten { id, error_codes });
+    }
+
     /// Returns one batch at most, so that loading takes several reads.
     pub fn read(&mut self, id: ReadId, partition: PartitionId, offset: Offset) {
-        let log = self.logs.entry(partition.index).or_default();
+        let log = self.log(partition);
         let whole = Batches::new(&log.bytes).map(|view| view.expect("a good batch"));
         let wanted = whole.into_iter().find(|view| view.last_offset() >= offset);
         let slice = match wanted {
@@ -234,7 +280,7 @@ impl World {
     /// Lets the oldest append succeed.
     pub fn finish_append(&mut self) {
         let waiting = self.appends.pop_front().expect("an append waits");
-        let base = self.logs.entry(waiting.partition.index).or_default().append(&waiting.batches);
+        let base = self.log(waiting.partition).append(&waiting.batches);
         self.raw_event(CoordinatorEvent::Appended { id: waiting.id, result: AppendResult::Done { base } });
     }
 
@@ -286,7 +332,7 @@ impl World {
         self.tokens += 1;
         let token = RequestToken(self.tokens);
         self.asked.insert(token, version);
-        let client = Client { client_id: client.into(), host: "10.0.0.9".into(), principal: "User:ANONYMOUS".into() };
+        let client = Client { client_id: client.into(), host: "10.0.0.9".into(), principal: self.principal.into() };
         self.raw_event(CoordinatorEvent::Request(Box::new(CoordinatorRequest {
             token,
             version,
@@ -341,7 +387,10 @@ taken_from! {
     OffsetCommit OffsetCommitResponse, OffsetFetch OffsetFetchResponse, OffsetDelete OffsetDeleteResponse,
     JoinGroup JoinGroupResponse, SyncGroup SyncGroupResponse, Heartbeat HeartbeatResponse,
     LeaveGroup LeaveGroupResponse, DescribeGroups DescribeGroupsResponse, ListGroups ListGroupsResponse,
-    DeleteGroups DeleteGroupsResponse
+    DeleteGroups DeleteGroupsResponse, InitProducerId InitProducerIdResponse, EndTxn EndTxnResponse,
+    AddPartitionsToTxn AddPartitionsToTxnResponse, AddOffsetsToTxn AddOffsetsToTxnResponse,
+    TxnOffsetCommit TxnOffsetCommitResponse, WriteTxnMarkers WriteTxnMarkersResponse,
+    DescribeTransactions DescribeTransactionsResponse, ListTransactions ListTransactionsResponse
 }
 
 pub fn error(code: i16) -> ErrorCode {
@@ -349,3 +398,4 @@ pub fn error(code: i16) -> ErrorCode {
 }
 
 pub mod groups;
+pub mod transactions;
