@@ -80,11 +80,10 @@ fn committed(world: &mut World, offset: i64) -> i16 {
 }
 
 #[test]
-fn other_kinds_of_coordinators_do_not_exist() {
+fn transactional_ids_have_coordinators_and_share_groups_do_not() {
     let mut world = ready();
-    for key_type in [1, 2] {
-        assert_eq!(find(&mut world, key_type).error_code, ErrorCode::UnsupportedVersion.code());
-    }
+    assert_eq!(find(&mut world, 1).error_code, ErrorCode::CoordinatorNotAvailable.code(), "the topic is being created");
+    assert_eq!(find(&mut world, 2).error_code, ErrorCode::UnsupportedVersion.code());
     assert_eq!(find(&mut world, 9).error_code, ErrorCode::InvalidRequest.code());
     let old = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
     assert_eq!((world.ask(0, &old).node_id, world.ask(3, &old).port), (1, 9092));

@@ -1,11 +1,11 @@
-//! The group coordinator: how it loads a partition of `__consumer_offsets`, and how it handles requests.
+//! The coordinators of groups and of transactions: how they load a partition, and how they handle requests.
 
 use crate::batches::mended;
 use crate::golden;
 use crate::memory::bounded;
 use crate::messages::{api_and_version, api_messages};
 use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionIndex, Random, TopicId, Uuid, WallMillis};
-use batch::{BatchBuilder, BatchView};
+use batch::{BatchBuilder, BatchView, Batches};
 use bytes::{Bytes, BytesMut};
 use coordinators::{
     AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions, CoordinatorRequest, Coordinators,
@@ -13,36 +13,44 @@ use coordinators::{
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use wire::messages::{DescribeGroupsRequest, ListGroupsRequest, OffsetFetchRequest};
+use wire::messages::{DescribeGroupsRequest, ListGroupsRequest, ListTransactionsRequest, OffsetFetchRequest};
 use wire::{ApiKey, Decoder, ErrorCode, KafkaString, RequestKind, ResponseKind};
 
 const FACTOR: u64 = 1024;
 const BASE: u64 = 16 << 20;
-const OFFSETS_TOPIC: TopicId = TopicId(Uuid(77));
+const TOPICS: [(CoordinatorKind, TopicId); 2] =
+    [(CoordinatorKind::Group, TopicId(Uuid(77))), (CoordinatorKind::Transaction, TopicId(Uuid(78)))];
+/// The first producer id that the coordinators give out.
+const PRODUCER_ID: i64 = 7;
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
 struct SomeTopics;
 
+/// Name, id and number of partitions.
+const KNOWN_TOPICS: [(&str, TopicId, u32); 2] =
+    [("orders", TopicId(Uuid(1001)), 3), (base::GROUP_TOPIC, TOPICS[0].1, 1)];
+
 impl TopicLookup for SomeTopics {
     fn id(&self, name: &str) -> Option<TopicId> {
-        (name == "orders").then_some(TopicId(Uuid(1001)))
+        KNOWN_TOPICS.iter().find(|known| known.0 == name).map(|known| known.1)
     }
 
     fn name(&self, id: TopicId) -> Option<KafkaString> {
-        (id == TopicId(Uuid(1001))).then(|| "orders".into())
+        KNOWN_TOPICS.iter().find(|known| known.1 == id).map(|known| known.0.into())
     }
 
     fn partitions(&self, name: &str) -> Option<u32> {
-        (name == "orders").then_some(3)
+        KNOWN_TOPICS.iter().find(|known| known.0 == name).map(|known| known.2)
     }
 }
 
-/// A coordinator of one partition, and a data plane below it that now and then fails.
+/// Both coordinators with one partition each, and a data plane below them that now and then fails.
 struct CoordinatorFixture {
     coordinators: Coordinators,
     now: Now,
     random: Random,
-    end: i64,
+    /// The end of the log of each topic.
+    ends: BTreeMap<TopicId, i64>,
     asked: BTreeMap<RequestToken, i16>,
     answered: usize,
     tokens: u64,
@@ -62,7 +70,7 @@ impl CoordinatorFixture {
             coordinators: Coordinators::new(options),
             now: Now { monotonic: Monotonic(1_000_000_000), wall: WallMillis(1_700_000_000_000) },
             random: Random::from_seed(content.len() as u64),
-            end,
+            ends: TOPICS.into_iter().map(|(_, topic)| (topic, end)).collect(),
             asked: BTreeMap::new(),
             answered: 0,
             tokens: 0,
@@ -71,14 +79,15 @@ impl CoordinatorFixture {
     }
 
     fn lead(&mut self) {
-        self.event(CoordinatorEvent::Topic(
-            CoordinatorKind::Group,
-            TopicEvent::Exists { topic: OFFSETS_TOPIC, partitions: 1 },
-        ));
-        self.event(CoordinatorEvent::Topic(
-            CoordinatorKind::Group,
-            TopicEvent::Leading { partition: PartitionIndex(0), epoch: EPOCH },
-        ));
+        self.event(CoordinatorEvent::TransactionVersion(2));
+        self.event(CoordinatorEvent::ProducerIds { first: PRODUCER_ID, count: 1_000 });
+        for (kind, topic) in TOPICS {
+            self.event(CoordinatorEvent::Topic(kind, TopicEvent::Exists { topic, partitions: 1 }));
+            self.event(CoordinatorEvent::Topic(
+                kind,
+                TopicEvent::Leading { partition: PartitionIndex(0), epoch: EPOCH },
+            ));
+        }
     }
 
     /// Handles an event, and the events that follow from it.
@@ -105,30 +114,40 @@ impl CoordinatorFixture {
                     crate::depth::reached();
                 }
             }
-            Output::Append { id, batches, .. } => {
-                let view = BatchView::parse_whole(&batches).expect("a coordinator appends one whole batch");
-                view.check_crc().expect("its checksum is right");
+            Output::Append { id, partition, batches, .. } => {
+                let count = |view: Result<BatchView<'_>, _>| {
+                    let view = view.expect("a coordinator appends whole batches");
+                    view.check_crc().expect("the checksum is right");
+                    i64::from(view.last_offset_delta()) + 1
+                };
+                let records: i64 = Batches::new(&batches).map(count).sum();
                 let result = match self.random.below(8) {
                     0 => AppendResult::Refused(ErrorCode::NotEnoughReplicas),
                     1 => AppendResult::Unknown,
                     _ => {
-                        let base = Offset(self.end);
-                        self.end += i64::from(view.last_offset_delta()) + 1;
-                        AppendResult::Done { base }
+                        let end = self.ends.get_mut(&partition.topic).expect("a topic of the coordinators");
+                        AppendResult::Done { base: Offset(std::mem::replace(end, *end + records)) }
                     }
                 };
                 events.push_back(CoordinatorEvent::Appended { id, result });
             }
-            Output::Read { id, offset, .. } => events.push_back(self.read(id, offset)),
-            Output::Verified { .. } | Output::WriteMarkers(_) => {}
+            Output::Read { id, partition, offset, .. } => events.push_back(self.read(id, partition.topic, offset)),
+            Output::WriteMarkers(markers) => {
+                let errors =
+                    [ErrorCode::None, ErrorCode::None, ErrorCode::InvalidProducerEpoch, ErrorCode::KafkaStorageError];
+                let result = |partition| (partition, errors[self.random.below(errors.len() as u64) as usize].code());
+                let error_codes = markers.partitions.into_iter().map(result).collect();
+                events.push_back(CoordinatorEvent::MarkersWritten { id: markers.id, error_codes });
+            }
+            Output::Verified { .. } => unreachable!("no partition has asked"),
         }
     }
 
-    fn read(&mut self, id: ReadId, offset: Offset) -> CoordinatorEvent {
-        let (batches, next) =
-            if offset <= Offset(0) { (self.content.clone(), self.end) } else { (Bytes::new(), self.end) };
-        let slice = LogSlice { batches, high_watermark: Offset(self.end), next: Offset(next) };
-        CoordinatorEvent::Read { id, result: ReadResult::Slice(slice) }
+    /// Both topics have the same content. Each coordinator skips or refuses the records of the other.
+    fn read(&mut self, id: ReadId, topic: TopicId, offset: Offset) -> CoordinatorEvent {
+        let batches = if offset <= Offset(0) { self.content.clone() } else { Bytes::new() };
+        let end = Offset(self.ends[&topic]);
+        CoordinatorEvent::Read { id, result: ReadResult::Slice(LogSlice { batches, high_watermark: end, next: end }) }
     }
 
     fn ask(&mut self, body: RequestKind, version: i16) {
@@ -146,9 +165,10 @@ impl CoordinatorFixture {
         self.event(CoordinatorEvent::Time { until: self.now.monotonic });
     }
 
-    /// Lists and describes the groups, and lets enough time pass for every timer.
+    /// Lists and describes the groups, lists the transactions, and lets enough time pass for every timer.
     fn look_around(&mut self) {
         self.ask(RequestKind::ListGroups(ListGroupsRequest::default()), 4);
+        self.ask(RequestKind::ListTransactions(ListTransactionsRequest::default()), 2);
         let fetch = OffsetFetchRequest { group_id: "g".into(), topics: None, ..Default::default() };
         self.ask(RequestKind::OffsetFetch(fetch), 7);
         for group in ["g", "group", "console"] {
@@ -170,8 +190,8 @@ fn response_is_good(response: &ResponseKind) -> bool {
     }
 }
 
-/// Loads the input as a partition of `__consumer_offsets`, with correct CRCs. Then asks the coordinator about its
-/// groups and lets time pass.
+/// Loads the input as a partition of `__consumer_offsets` and of `__transaction_state`, with correct CRCs. Then asks
+/// the coordinators about their content and lets time pass.
 pub fn offsets_partition(data: &[u8]) {
     let content = Bytes::from(mended(data));
     bounded(data, FACTOR, BASE, || {
@@ -183,7 +203,7 @@ pub fn offsets_partition(data: &[u8]) {
     });
 }
 
-/// Sends requests, each with its length in front, to a coordinator whose partition is empty.
+/// Sends requests, each with its length in front, to coordinators whose partitions are empty.
 pub fn group_request(data: &[u8]) {
     bounded(data, FACTOR, BASE, || {
         let mut fixture = CoordinatorFixture::new(Bytes::new(), 0);
@@ -242,7 +262,7 @@ pub fn group_request_seeds() -> Vec<Vec<u8>> {
     let requests: Vec<Vec<u8>> = api_messages("Request").into_iter().filter(served).map(one).collect();
     let mut seeds: Vec<Vec<u8>> = requests.chunks(4).map(<[Vec<u8>]>::concat).collect();
     seeds.extend(requests);
-    seeds.push(conversation());
+    seeds.extend([conversation(), transactions()]);
     seeds
 }
 
@@ -291,6 +311,54 @@ fn conversation() -> Vec<u8> {
         (commit.into(), 8),
         (leave.into(), 5),
     ];
+    seed_of(requests)
+}
+
+/// The requests of a producer that commits under the old protocol, aborts under the new one, and is fenced.
+fn transactions() -> Vec<u8> {
+    use wire::messages::*;
+    let (id, group) = (|| KafkaString::from("t"), || KafkaString::from("g"));
+    let init =
+        InitProducerIdRequest { transactional_id: Some(id()), transaction_timeout_ms: 900_000, ..Default::default() };
+    let topic = add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+        name: "orders".into(),
+        partitions: vec![0, 2],
+        ..Default::default()
+    };
+    let add = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: id(),
+        v3_and_below_producer_id: PRODUCER_ID,
+        v3_and_below_topics: vec![topic],
+        ..Default::default()
+    };
+    let topic = txn_offset_commit_request::TxnOffsetCommitRequestTopic {
+        name: "orders".into(),
+        partitions: vec![Default::default()],
+        ..Default::default()
+    };
+    let offsets = TxnOffsetCommitRequest {
+        transactional_id: id(),
+        group_id: group(),
+        producer_id: PRODUCER_ID,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let end =
+        |committed| EndTxnRequest { transactional_id: id(), producer_id: PRODUCER_ID, committed, ..Default::default() };
+    seed_of([
+        (init.clone().into(), 5),
+        (add.clone().into(), 3),
+        (offsets.clone().into(), 5),
+        (end(true).into(), 4),
+        (add.into(), 3),
+        (offsets.into(), 5),
+        (end(false).into(), 5),
+        (init.into(), 5),
+    ])
+}
+
+/// Each request with its version, in the form that `group_request` reads.
+fn seed_of(requests: impl IntoIterator<Item = (RequestKind, i16)>) -> Vec<u8> {
     let mut seed = Vec::new();
     for (request, version) in requests {
         let mut body = BytesMut::new();
