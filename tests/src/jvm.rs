@@ -11,7 +11,7 @@ use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::ChildStdout;
+use std::process::{ChildStdout, Command};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -21,6 +21,14 @@ const CASE: Duration = Duration::from_secs(240);
 /// The folder of this crate.
 pub fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// The command for `TransactionLoop.java`. Without a count, it runs transactions until its input ends.
+pub(crate) fn transaction_loop(bootstrap: SocketAddr, topic: &str, count: Option<u32>) -> Result<Command> {
+    let mut command = java(&quick_options(), &[])?;
+    command.arg(folder().join("conformance/java/TransactionLoop.java")).args([&bootstrap.to_string(), topic]);
+    command.args(count.map(|count| count.to_string()));
+    Ok(command)
 }
 
 /// The compiled Java cases.

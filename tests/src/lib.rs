@@ -19,6 +19,8 @@ pub mod raw;
 pub mod recovery;
 pub mod tools;
 pub mod tools_edges;
+mod tools_transactions;
 pub mod topics;
+mod transactional;
 
 pub use perf::nodes::{self as node, Fault, Result, process, reference, subject, wait};

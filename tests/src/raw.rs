@@ -90,6 +90,21 @@ pub fn describe_response(api: ApiKey, version: i16, body: &Bytes) -> Value {
     }
 }
 
+/// Decodes the key or the value of a coordinator's record, as `describe_records` shows it. It begins with a number: the
+/// version of a value, or the type of a key. So the caller names the version of a key.
+pub(crate) fn describe_stored(name: &str, version: Option<i16>, stored: &Value) -> Value {
+    let Some(text) = stored.as_str() else { return Value::Null };
+    let bytes: Vec<u8> = (0..text.len()).step_by(2).flat_map(|at| u8::from_str_radix(&text[at..at + 2], 16)).collect();
+    let (message, mut d) =
+        (schema().find(name).expect("the caller names a record of the schema"), Decoder::new(&bytes));
+    let decoded = d.i16().and_then(|number| {
+        let mut value = Reader { message, version: version.unwrap_or(number) }.message(&mut d)?;
+        value["first number"] = json!(number);
+        d.finish().map(|()| value)
+    });
+    decoded.unwrap_or_else(|error| json!({ "undecodable": error.to_string(), "bytes": text }))
+}
+
 struct Reader<'a> {
     message: &'a MessageSchema,
     version: i16,

@@ -374,6 +374,7 @@ fn features(context: &mut CaseContext<'_>) -> Result<Value> {
         "success": finished.success,
         "metadata.version": level("metadata.version"),
         "eligible.leader.replicas.version": level("eligible.leader.replicas.version"),
+        "transaction.version": level("transaction.version"),
         "kraft.version": level("kraft.version"),
     }))
 }

@@ -260,8 +260,11 @@ impl TransactionHandler<'_, '_> {
     fn write_markers(&mut self, markers: &mut MarkerWrites, body: &WriteTxnMarkersRequest) {
         let is_allowed = self.may(AclOperation::Alter, AclResource::Cluster)
             || self.may(AclOperation::ClusterAction, AclResource::Cluster);
-        let response = self.turn.combine(self.client, body.markers.len(), Parts::Markers(BTreeMap::new()));
-        for entry in &body.markers {
+        // As in Kafka, the response does not name a marker without partitions.
+        let entries =
+            || body.markers.iter().filter(|entry| entry.topics.iter().any(|one| !one.partition_indexes.is_empty()));
+        let response = self.turn.combine(self.client, entries().count(), Parts::Markers(BTreeMap::new()));
+        for entry in entries() {
             let topics = entry.topics.iter();
             let names =
                 topics.flat_map(|one| one.partition_indexes.iter().map(|at| PartitionName::new(&one.name, *at)));

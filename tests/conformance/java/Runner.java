@@ -23,7 +23,7 @@ import java.util.TreeMap;
 public final class Runner {
     private static final Class<?>[] HOLDERS = {
         ProduceCases.class, ConsumeCases.class, GroupCases.class, AdminCases.class, ScaleCases.class,
-        CrowdCases.class, CompactCases.class};
+        CrowdCases.class, CompactCases.class, TransactionCases.class};
 
     private static Map<String, Method> cases() {
         Map<String, Method> found = new TreeMap<>();

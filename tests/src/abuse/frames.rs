@@ -1,10 +1,12 @@
 //! Sends mutated frames of every API, random bytes, and other protocols to a node, beside a client that behaves well.
 
 use super::behaved::RegularClient;
+use super::transactions::frames_of_a_transaction;
 use super::{Held, MIB, PATIENCE, end_of, held};
 use crate::node::BrokerOptions;
 use crate::node::BrokerProcess;
 use crate::subject::Pollux;
+use crate::transactional::NamedTopic;
 use crate::{Result, differential, wait};
 use base::{Random, WallMillis};
 use batch::{BatchBuilder, Codec};
@@ -96,7 +98,8 @@ pub fn run(plan: &Plan) -> Result<()> {
         let share = if from == 0 { plan.frames / 10 } else { plan.frames - plan.frames / 10 };
         for api in served.iter().copied().filter(chosen) {
             let (began, before) = (Instant::now(), tally.counts());
-            let frames = [golden_frames(api), about(api, id)];
+            let of_a_transaction = frames_of_a_transaction(address, api, &NamedTopic::new("t", id))?;
+            let frames = [golden_frames(api), [about(api, id), of_a_transaction].concat()];
             campaign(address, &frames, share, plan.seed ^ from << 48 ^ (api.code() as u64) << 32, &tally)?;
             check(&node, &behaved, first.as_ref(), api.name())?;
             delete_what_was_made(address)?;

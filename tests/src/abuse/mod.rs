@@ -13,6 +13,7 @@ pub mod hosts_disk;
 pub mod idle;
 pub mod many;
 pub mod neighbours;
+mod transactions;
 pub mod tricklers;
 
 use crate::Result;

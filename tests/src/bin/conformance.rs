@@ -63,7 +63,8 @@ struct Arguments {
     /// Print so many differences for each case
     #[arg(long, default_value_t = 12)]
     differences: usize,
-    /// Run cases about size at full size, which takes long: trap/idle-consumers, trap/large-topics, and applications
+    /// Run cases about size at full size, which takes long: trap/idle-consumers, trap/large-topics,
+    /// tools/many-transactions, and applications
     #[arg(long)]
     long: bool,
     /// Count a skipped case as failed

@@ -2,6 +2,7 @@
 //! expected values: the run compares the results of two brokers.
 
 pub(crate) mod case;
+mod coordinator_logs;
 pub mod known;
 pub mod run;
 pub(crate) mod traps;
@@ -12,10 +13,12 @@ mod traps_large;
 mod traps_nodes;
 mod traps_retention;
 mod traps_scale;
+mod traps_stored_transactions;
+mod traps_transactions;
 
 pub use case::{Case, CaseContext, KafkaCannotRun, Skip, skipped};
 
-use crate::{differential, tools, tools_edges};
+use crate::{differential, tools, tools_edges, tools_transactions};
 use std::collections::BTreeMap;
 use wire::{ApiKey, VersionRange};
 
@@ -32,6 +35,7 @@ pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<
     }
     cases.extend(tools::CASES.iter().map(|(name, run)| Case::new(*name, run)));
     cases.extend(tools_edges::CASES.iter().map(|(name, run)| Case::new(*name, run)));
+    cases.extend(tools_transactions::CASES.iter().map(|(name, run)| Case::new(*name, run)));
     let traps = [
         traps::CASES,
         traps_compaction::CASES,
@@ -41,6 +45,8 @@ pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<
         traps_retention::CASES,
         traps_nodes::CASES,
         traps_scale::CASES,
+        traps_stored_transactions::CASES,
+        traps_transactions::CASES,
     ];
     cases.extend(traps.concat().into_iter().map(|(name, run)| Case::new(name, run)));
     for (api, versions) in advertised {

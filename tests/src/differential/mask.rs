@@ -19,6 +19,7 @@ pub const FIELDS: &[(&str, &str)] = &[
     ("PartitionSize", "formats differ"),
     ("LogAppendTimeMs", "time"),
     ("LastTimestamp", "time"),
+    ("TransactionStartTimeMs", "time"),
     ("LastFetchTimestamp", "time"),
     ("LastCaughtUpTimestamp", "time"),
     ("FinalizedFeaturesEpoch", "offset of the metadata log"),
@@ -43,7 +44,25 @@ pub const UNORDERED: &[&str] = &[
     "ConfigResources",
     "PartitionResult",
     "Members",
+    "ActiveProducers",
+    "Markers",
+    "ResultsByTransaction",
+    "TopicResults",
+    "ResultsByTopicV3AndBelow",
+    "ResultsByPartition",
+    "UnknownStateFilters",
+    "TransactionPartitions",
+    "PartitionIds",
 ];
+
+/// The timestamps of a batch and of its records. In a marker, they come from the broker's clock.
+pub(crate) const BATCH_TIMES: [&str; 3] = ["base_timestamp", "max_timestamp", "timestamp"];
+
+/// Returns whether the value describes a control batch.
+pub(crate) fn is_marker(value: &Value) -> bool {
+    const CONTROL: i64 = 1 << 5;
+    value["attributes"].as_i64().is_some_and(|attributes| attributes & CONTROL != 0)
+}
 
 /// The elements of such arrays are sorted by these fields before they are compared.
 const KEYS: &[&str] = &[
@@ -67,6 +86,9 @@ fn order(element: &Value) -> (Vec<String>, String) {
 }
 
 pub fn apply(value: &mut Value) {
+    if is_marker(value) {
+        hide_fields(value, &BATCH_TIMES);
+    }
     match value {
         Value::Object(map) => {
             for (name, inner) in map.iter_mut() {
@@ -118,6 +140,7 @@ pub fn print() {
     for (field, reason) in FIELDS {
         println!("  {field}: {reason}");
     }
+    println!("  the timestamps of transaction markers: time");
     println!(
         "A connection may be closed where the reference answers a request with bytes turned to ones, which may be one still."
     );

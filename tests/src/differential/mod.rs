@@ -13,7 +13,7 @@ pub mod scripts;
 use crate::Result;
 use crate::raw::RawConnection;
 use perf::client::{Connection, api_versions_request};
-use script::Script;
+pub(crate) use script::Script;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,8 +28,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub fn run(api: ApiKey, version: i16, address: SocketAddr, prefix: &str, served: &[ApiKey]) -> Result<Value> {
     let (script, edit) = scripts::find(api).ok_or_else(|| format!("{api} is advertised and has no script"))?;
     let mut raw = RawConnection::new(address);
+    crate::transactional::wait_for_coordinators(&mut raw)?;
     let mut run = Script::new(version, &mut raw, prefix, served);
     script(&mut run)?;
+    scripts::add_transactions(api, &mut run)?;
     let (sampled, body) = run.sample().ok_or_else(|| format!("the script of {api} sends nothing"))?;
     assert_eq!(sampled, api, "a script begins with a request of its API");
     for malformed in malformed::bodies(&body, prefix) {
@@ -44,6 +46,20 @@ pub fn run(api: ApiKey, version: i16, address: SocketAddr, prefix: &str, served:
     if let Some(edit) = edit {
         run.edit_answers(edit);
     }
+    let mut value = Value::Object(run.into_answers());
+    mask::apply(&mut value);
+    Ok(value)
+}
+
+/// Runs a script that names the version of each request itself, and masks the result.
+pub(crate) fn transcript(
+    address: SocketAddr,
+    prefix: &str,
+    script: impl FnOnce(&mut Script<'_>) -> Result<()>,
+) -> Result<Value> {
+    let mut raw = RawConnection::new(address);
+    let mut run = Script::new(0, &mut raw, prefix, &[]);
+    script(&mut run)?;
     let mut value = Value::Object(run.into_answers());
     mask::apply(&mut value);
     Ok(value)
@@ -70,6 +86,12 @@ pub fn advertised_apis(address: SocketAddr) -> Result<BTreeMap<ApiKey, VersionRa
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_served_api_has_a_script() {
+        let without: Vec<ApiKey> = session::route::served().filter(|api| scripts::find(*api).is_none()).collect();
+        assert_eq!(without, []);
+    }
 
     /// An API without a script must fail the run. No request is sent for it.
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::Result;
 use crate::raw::RawConnection;
+use crate::transactional::RawProducer;
 use bytes::{Bytes, BytesMut};
 use serde_json::{Map, Value};
 use wire::{ApiKey, RequestKind};
@@ -24,6 +25,11 @@ impl<'a> Script<'a> {
     /// Returns a name for a topic or group that no other script, broker or version uses.
     pub fn name(&self, plain: &str) -> String {
         format!("{}{plain}-v{}", self.prefix, self.version)
+    }
+
+    /// Returns whether `name` has returned this name.
+    pub fn has_named(&self, name: &str) -> bool {
+        name.starts_with(&self.prefix)
     }
 
     /// Sends a request and notes the response.
@@ -70,6 +76,19 @@ impl<'a> Script<'a> {
         self.raw.ask(version, &request.into())
     }
 
+    /// Sends a request of any API and version that shows the effect of earlier ones, and notes the response.
+    pub fn observe(&mut self, label: &str, version: i16, request: impl Into<RequestKind>) -> Result<()> {
+        let answer = self.prepare(version, request)?;
+        self.note(label, answer);
+        Ok(())
+    }
+
+    /// Waits for the markers of a transactional id, and notes its state.
+    pub(crate) fn observe_state(&mut self, label: &str, producer: &RawProducer) -> Result<()> {
+        producer.settle(self.raw)?;
+        self.observe(label, 0, producer.describe())
+    }
+
     pub fn note(&mut self, label: &str, answer: Value) {
         let known = self.noted.insert(label.to_owned(), answer);
         assert!(known.is_none(), "two steps of a script are called {label}");
@@ -81,7 +100,7 @@ impl<'a> Script<'a> {
     }
 
     /// Applies `edit` to each response.
-    pub fn edit_answers(&mut self, edit: fn(&Script<'_>, &mut Value)) {
+    pub fn edit_answers(&mut self, edit: impl Fn(&Script<'_>, &mut Value)) {
         let mut noted = std::mem::take(&mut self.noted);
         noted.values_mut().for_each(|answer| edit(self, answer));
         self.noted = noted;

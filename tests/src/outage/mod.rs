@@ -5,17 +5,20 @@
 //! The processes run without a supervisor, so that the control plane stays down as long as the test needs.
 
 pub mod requests;
+mod transactions;
 
 use crate::node::process::{Process, signal};
 use crate::node::{Scratch, free_ports, wait_until_ready};
 use crate::process::prefixed;
 use crate::raw::RawConnection;
+use crate::transactional::error_codes;
 use crate::{Result, crash, subject, wait};
 use requests::{TOPIC, TestedRequest};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
+use transactions::{JavaProducer, OpenTransaction};
 use wire::ApiKey;
 
 /// A response that needs no control plane arrives within this time.
@@ -70,29 +73,6 @@ impl NodeProcesses {
     }
 }
 
-/// Collects the error codes of a response, without successes.
-fn errors(value: &Value, into: &mut Vec<i64>) {
-    match value {
-        Value::Object(map) => {
-            for (name, value) in map {
-                match value.as_i64().filter(|_| name == "ErrorCode") {
-                    Some(0) => {}
-                    Some(code) => into.push(code),
-                    None => errors(value, into),
-                }
-            }
-        }
-        Value::Array(values) => values.iter().for_each(|value| errors(value, into)),
-        _ => {}
-    }
-}
-
-fn errors_of(value: &Value) -> Vec<i64> {
-    let mut found = Vec::new();
-    errors(value, &mut found);
-    found
-}
-
 fn is_answer(value: &Value) -> bool {
     value.get("answer").is_some()
 }
@@ -105,14 +85,19 @@ pub fn run(own: &[String]) -> Result<()> {
 
 fn scenes(pair: &mut NodeProcesses, own: &[String]) -> Result<()> {
     let member = prepare(pair)?;
+    let transaction = OpenTransaction::begin(&mut RawConnection::new(pair.address))?;
+    let java = JavaProducer::start(pair.address, &pair.scratch.path().join("java"))?;
+    let others: Vec<_> = requests::others(&member).into_iter().chain(transaction.others()).collect();
     pair.controlplane.kill()?;
-    answered(pair)?;
-    every_api_is_asked(&member);
-    parked_too_long(pair, &member)?;
-    parked_in_time(pair, &member, own)?;
-    sent_and_unanswered(pair, &member)?;
+    answered(pair, &transaction)?;
+    every_api_is_asked(&others);
+    parked_too_long(pair, &others, &transaction.first_batches())?;
+    parked_in_time(pair, &others, own)?;
+    sent_and_unanswered(pair, &others, &transaction.first_batches())?;
     pair.controlplane = launch(&pair.scratch, pair.address, "controlplane", own)?;
     back(pair)?;
+    transaction.commit(&mut RawConnection::new(pair.address))?;
+    java.finish()?;
     pair.controlplane.stop()?;
     pair.dataplane.stop()?;
     Ok(())
@@ -124,33 +109,33 @@ fn prepare(pair: &NodeProcesses) -> Result<String> {
     let mut raw = RawConnection::new(pair.address);
     wait::until("the coordinator", PATIENCE, || {
         let found = raw.ask(4, &requests::find_coordinator().into())?;
-        Ok((is_answer(&found) && errors_of(&found).is_empty()).then_some(()))
+        Ok((is_answer(&found) && error_codes(&found).is_empty()).then_some(()))
     })?;
     let id = raw.ask(4, &requests::init_producer().into())?["answer"]["ProducerId"].as_i64().ok_or("a producer id")?;
     let produced = raw.ask(11, &requests::produce(TOPIC, id, 0).into())?;
     let member = wait::until("a member", PATIENCE, || {
         let joined = raw.ask(3, &requests::join(requests::GROUP, "").into())?;
         let id = joined["answer"]["MemberId"].as_str().unwrap_or_default().to_owned();
-        Ok((is_answer(&joined) && errors_of(&joined).is_empty()).then_some(id))
+        Ok((is_answer(&joined) && error_codes(&joined).is_empty()).then_some(id))
     })?;
     let synced = raw.ask(3, &requests::sync(&member).into())?;
     let committed = raw.ask(8, &requests::commit(&member).into())?;
     for told in [&produced, &synced, &committed] {
-        if !is_answer(told) || !errors_of(told).is_empty() {
+        if !is_answer(told) || !error_codes(told).is_empty() {
             return Err(format!("the beginning fails: {told}").into());
         }
     }
     Ok(member)
 }
 
-fn answered(pair: &NodeProcesses) -> Result<()> {
+fn answered(pair: &NodeProcesses, transaction: &OpenTransaction) -> Result<()> {
     let (id, _) = pair.ask(&TestedRequest { request: requests::init_producer().into(), version: 4, error: 0 })?;
     let id = id["answer"]["ProducerId"].as_i64().ok_or_else(|| format!("no producer id: {id}"))?;
-    for asked in requests::answered(id) {
+    for asked in requests::answered(id).into_iter().chain(transaction.answered()) {
         let (told, took) = pair.ask(&asked)?;
         let wanted = if asked.error == 0 { Vec::new() } else { vec![asked.error] };
         let api = asked.request.api();
-        if !is_answer(&told) || errors_of(&told) != wanted || took > AT_ONCE {
+        if !is_answer(&told) || error_codes(&told) != wanted || took > AT_ONCE {
             return Err(format!("{api} v{} is answered with {told} after {took:?}", asked.version).into());
         }
         println!("{api}: answered in {took:?}");
@@ -159,9 +144,8 @@ fn answered(pair: &NodeProcesses) -> Result<()> {
 }
 
 /// Checks that the lists contain every API of the node.
-fn every_api_is_asked(member: &str) {
-    let asked: Vec<ApiKey> =
-        requests::answered(0).iter().chain(&requests::others(member)).map(|asked| asked.request.api()).collect();
+fn every_api_is_asked(others: &[TestedRequest]) {
+    let asked: Vec<ApiKey> = requests::answered(0).iter().chain(others).map(|asked| asked.request.api()).collect();
     for api in session::route::served() {
         assert!(asked.contains(&api), "no request of {api} is tried while the control plane is down");
     }
@@ -169,18 +153,19 @@ fn every_api_is_asked(member: &str) {
 
 fn refused(asked: &TestedRequest, told: &Value) -> Result<()> {
     let closed = told == "closed" && asked.error < 0;
-    let refused = is_answer(told) && errors_of(told) == [asked.error];
+    let refused = is_answer(told) && error_codes(told) == [asked.error];
     if closed || refused {
         return Ok(());
     }
     Err(format!("{} v{} is answered with {told}", asked.request.api(), asked.version).into())
 }
 
-fn parked_too_long(pair: &NodeProcesses, member: &str) -> Result<()> {
-    let others = requests::others(member);
-    for (asked, (told, took)) in others.iter().zip(pair.ask_all(&others, || Ok(()))?) {
+/// The first batches of a transaction do not have to wait that long.
+fn parked_too_long(pair: &NodeProcesses, others: &[TestedRequest], first_batches: &[TestedRequest]) -> Result<()> {
+    let all = [others, first_batches].concat();
+    for (asked, (told, took)) in all.iter().zip(pair.ask_all(&all, || Ok(()))?) {
         refused(asked, &told)?;
-        if took + SLACK < PARKED || took > PARKED + SLACK {
+        if (took + SLACK < PARKED && asked.request.api() != ApiKey::Produce) || took > PARKED + SLACK {
             return Err(format!("{} is refused after {took:?}", asked.request.api()).into());
         }
         println!("{}: parked for {took:?}, then {}", asked.request.api(), short(&told));
@@ -189,14 +174,13 @@ fn parked_too_long(pair: &NodeProcesses, member: &str) -> Result<()> {
 }
 
 fn short(told: &Value) -> String {
-    if is_answer(told) { format!("error {:?}", errors_of(told)) } else { told.to_string() }
+    if is_answer(told) { format!("error {:?}", error_codes(told)) } else { told.to_string() }
 }
 
-fn parked_in_time(pair: &mut NodeProcesses, member: &str, own: &[String]) -> Result<()> {
-    let others = requests::others(member);
+fn parked_in_time(pair: &mut NodeProcesses, others: &[TestedRequest], own: &[String]) -> Result<()> {
     let (scratch, address) = (&pair.scratch, pair.address);
     let mut started = None;
-    let told = pair.ask_all(&others, || {
+    let told = pair.ask_all(others, || {
         std::thread::sleep(AWAY);
         started = Some(launch(scratch, address, "controlplane", own)?);
         Ok(())
@@ -208,9 +192,12 @@ fn parked_in_time(pair: &mut NodeProcesses, member: &str, own: &[String]) -> Res
             return Err(format!("{api} is answered with {told} after {took:?}, the control plane being back").into());
         }
         println!("{api}: parked for {took:?}, then answered, {}", short(&told));
+        if error_codes(&told).contains(&wire::ErrorCode::UnknownServerError.code().into()) {
+            return Err(format!("{api} is answered with {told}, which is fatal to clients").into());
+        }
         // The member of the group is still known.
         let heartbeat = asked.request.api() == ApiKey::Heartbeat;
-        if heartbeat && !errors_of(&told).is_empty() {
+        if heartbeat && !error_codes(&told).is_empty() {
             return Err(format!("the member's heartbeat is answered with {told}").into());
         }
     }
@@ -218,9 +205,13 @@ fn parked_in_time(pair: &mut NodeProcesses, member: &str, own: &[String]) -> Res
 }
 
 /// The control plane receives the requests but is stopped, and then it is killed.
-fn sent_and_unanswered(pair: &mut NodeProcesses, member: &str) -> Result<()> {
+fn sent_and_unanswered(
+    pair: &mut NodeProcesses,
+    others: &[TestedRequest],
+    first_batches: &[TestedRequest],
+) -> Result<()> {
     signal(pair.controlplane.id(), Signal::STOP)?;
-    let others = requests::others(member);
+    let others = [others, first_batches].concat();
     let began = Instant::now();
     let pid = pair.controlplane.id();
     let told = pair.ask_all(&others, || {
@@ -249,7 +240,7 @@ fn back(pair: &NodeProcesses) -> Result<()> {
     wait::until("the group's offset", PATIENCE, || {
         told = raw.ask(8, &requests::offsets().into())?;
         let offset = &told["answer"]["Groups"][0]["Topics"][0]["Partitions"][0]["CommittedOffset"];
-        Ok((errors_of(&told).is_empty() && offset == 1).then_some(()))
+        Ok((error_codes(&told).is_empty() && offset == 1).then_some(()))
     })
     .map_err(|fault| format!("{fault}: {told}").into())
 }

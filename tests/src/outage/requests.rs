@@ -12,6 +12,7 @@ pub const TOPIC: &str = "outage";
 pub const GROUP: &str = "outage-group";
 
 /// A request, its version, and the expected error code, or 0.
+#[derive(Clone)]
 pub struct TestedRequest {
     pub request: RequestKind,
     pub version: i16,

@@ -78,8 +78,9 @@ impl TransactionFilter {
     pub fn new(request: ListTransactionsRequest, now: WallMillis) -> Result<TransactionFilter, ErrorCode> {
         let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
         // The pattern has to match the whole id. It is compiled alone first, so that it cannot close the parentheses.
-        let whole = |pattern: KafkaString| compile(&pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z")));
-        let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()).map(whole);
+        let whole = |pattern: String| compile(&pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z")));
+        let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
+        let pattern = pattern.map(|pattern| whole(without_quotations(&pattern)));
         let duration = request.duration_filter;
         Ok(TransactionFilter {
             states: request.state_filters.into_iter().collect(),
@@ -102,5 +103,37 @@ impl TransactionFilter {
             && (self.producer_ids.is_empty() || self.producer_ids.contains(&known.producer.id.0))
             && self.started_before.is_none_or(|before| started < before)
             && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+    }
+}
+
+/// Replaces each `\Q...\E` by its escaped text. Java's `Pattern.quote` makes such quotations. RE2 knows them, and the
+/// crate `regex_lite` does not.
+fn without_quotations(pattern: &str) -> String {
+    let (mut plain, mut rest) = (String::new(), pattern.chars());
+    while let Some(character) = rest.next() {
+        if character == '\\'
+            && let Some(quoted) = rest.as_str().strip_prefix('Q')
+        {
+            let (text, after) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
+            plain += &regex_lite::escape(text);
+            rest = after.chars();
+        } else {
+            plain.push(character);
+            plain.extend(rest.by_ref().take(usize::from(character == '\\')));
+        }
+    }
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quotation_becomes_escaped_text() {
+        assert_eq!(without_quotations(r"\Qa.b\E.*\Q(\"), r"a\.b.*\(\\");
+        for unchanged in [r"\\Qa.\d", r"a\"] {
+            assert_eq!(without_quotations(unchanged), unchanged);
+        }
     }
 }

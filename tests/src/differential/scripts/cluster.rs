@@ -18,7 +18,7 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 /// Features that Pollux does not have yet. It reports 0 as their highest level.
-const LATER_FEATURES: [&str; 4] = ["group.version", "transaction.version", "share.version", "streams.version"];
+const LATER_FEATURES: [&str; 3] = ["group.version", "share.version", "streams.version"];
 
 /// Keeps the APIs that both brokers have. Their versions must be equal.
 pub fn only_served(s: &Script<'_>, value: &mut Value) {
@@ -216,9 +216,17 @@ pub fn update_features(s: &mut Script<'_>) -> Result<()> {
     s.send("a downgrade called upgrade", of("metadata.version", 20))?;
     s.send("unknown", of("no.such.version", 1))?;
     s.send("negative", of("metadata.version", -1))?;
+    s.send("transactions, to where they are", of("transaction.version", 2))?;
+    s.send("transactions, too high", of("transaction.version", 3))?;
+    s.send("transactions, a downgrade called upgrade", of("transaction.version", 1))?;
     s.send("none", UpdateFeaturesRequest { feature_updates: vec![], ..of("", 0) })?;
     if s.version >= 1 {
         s.send("only checked", UpdateFeaturesRequest { validate_only: true, ..of("metadata.version", 33) })?;
+        for (level, upgrade_type) in [(1, 2), (0, 2), (0, 3), (3, 2)] {
+            let mut checked = UpdateFeaturesRequest { validate_only: true, ..of("transaction.version", level) };
+            checked.feature_updates[0].upgrade_type = upgrade_type;
+            s.send(&format!("transactions, a checked change of type {upgrade_type} to {level}"), checked)?;
+        }
         let mut odd = of("metadata.version", 33);
         odd.feature_updates[0].upgrade_type = 9;
         s.send("unknown kind of upgrade", odd)?;

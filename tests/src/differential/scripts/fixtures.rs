@@ -2,6 +2,7 @@
 
 use crate::Result;
 use crate::differential::script::Script;
+use crate::transactional::{LONGEST_TIMEOUT_MS, RawProducer};
 use base::{Uuid, WallMillis};
 use batch::BatchBuilder;
 use bytes::Bytes;
@@ -56,4 +57,25 @@ pub fn filled(s: &mut Script<'_>, name: &str, values: &[&str]) -> Result<Uuid> {
         }
     }
     Ok(id)
+}
+
+/// A new transactional producer. It has epoch 1, so that there is an older epoch.
+pub(super) fn producer(s: &mut Script<'_>, plain: &str) -> Result<RawProducer> {
+    let name = s.name(plain);
+    RawProducer::start(s.raw, &name, LONGEST_TIMEOUT_MS)?;
+    RawProducer::start(s.raw, &name, LONGEST_TIMEOUT_MS)
+}
+
+/// Producers that differ from this one in one value, each with a label.
+pub(super) fn impostors(producer: &RawProducer) -> [(&'static str, RawProducer); 7] {
+    let (name, id, epoch) = (producer.name(), producer.id(), producer.epoch());
+    [
+        ("older epoch", producer.with_epoch(epoch - 1)),
+        ("later epoch", producer.with_epoch(epoch + 1)),
+        ("negative epoch", producer.with_epoch(-1)),
+        ("another producer id", RawProducer::claiming(name, id + (1 << 40), epoch)),
+        ("negative producer id", RawProducer::claiming(name, -1, epoch)),
+        ("unknown transactional id", RawProducer::claiming(&format!("{name}-unknown"), id, epoch)),
+        ("empty transactional id", RawProducer::claiming("", id, epoch)),
+    ]
 }

@@ -2,6 +2,7 @@
 
 use super::fixtures::{GROUP_TOPIC, NOWHERE, PATIENCE, text, topic};
 use crate::differential::script::Script;
+use crate::transactional::TRANSACTION_KEY;
 use crate::{Result, wait};
 use base::Uuid;
 use bytes::Bytes;
@@ -26,10 +27,10 @@ const COORDINATOR_LOAD_IN_PROGRESS: i64 = 14;
 const COORDINATOR_NOT_AVAILABLE: i64 = 15;
 const NOT_COORDINATOR: i64 = 16;
 const MEMBER_ID_REQUIRED: i64 = 79;
-const NO_GENERATION: i32 = -1;
+pub(super) const NO_GENERATION: i32 = -1;
 
 /// Waits until the coordinator of the group is ready. A new node first creates `__consumer_offsets`.
-fn coordinated(s: &mut Script<'_>, group: &str) -> Result<()> {
+pub(super) fn coordinated(s: &mut Script<'_>, group: &str) -> Result<()> {
     wait::until("the group's coordinator", PATIENCE, || {
         let find = FindCoordinatorRequest { coordinator_keys: vec![text(group)], ..Default::default() };
         let found = s.prepare(4, find)?;
@@ -67,17 +68,20 @@ pub fn find_coordinator(s: &mut Script<'_>) -> Result<()> {
     s.send("success", of(version, &[&group], 0))?;
     s.send("empty key", of(version, &[""], 0))?;
     if version >= 1 {
+        s.send("transactional id", of(version, &[&group], TRANSACTION_KEY))?;
+        s.send("empty transactional id", of(version, &[""], TRANSACTION_KEY))?;
         s.send("unknown kind", of(version, &[&group], 9))?;
         s.reconnect();
     }
     if version >= 4 {
         s.send("two keys", of(version, &[&group, "another"], 0))?;
+        s.send("two transactional ids", of(version, &[&group, "another"], TRANSACTION_KEY))?;
         s.send("no keys", of(version, &[], 0))?;
     }
     Ok(())
 }
 
-fn join(group: &str, member: &str, protocols: &[&str]) -> JoinGroupRequest {
+pub(super) fn join(group: &str, member: &str, protocols: &[&str]) -> JoinGroupRequest {
     let protocol = |name: &&str| JoinGroupRequestProtocol {
         name: text(name),
         metadata: Bytes::from_static(b"subscribed"),
@@ -104,7 +108,7 @@ pub fn hide_leader(_: &Script<'_>, value: &mut Value) {
 }
 
 /// Creates a group with one member in generation 1. Returns the member id.
-fn stable(s: &mut Script<'_>, group: &str) -> Result<String> {
+pub(super) fn stable(s: &mut Script<'_>, group: &str) -> Result<String> {
     coordinated(s, group)?;
     // The first write of a coordinator that has just loaded its partition may fail.
     let member = wait::until("a member id", PATIENCE, || {
@@ -286,7 +290,12 @@ pub fn delete_groups(s: &mut Script<'_>) -> Result<()> {
     Ok(())
 }
 
-fn commit(group: &str, generation: i32, member: &str, topics: &[(&str, Uuid, i32, i64)]) -> OffsetCommitRequest {
+pub(super) fn commit(
+    group: &str,
+    generation: i32,
+    member: &str,
+    topics: &[(&str, Uuid, i32, i64)],
+) -> OffsetCommitRequest {
     let one = |(name, id, partition, offset): &(&str, Uuid, i32, i64)| OffsetCommitRequestTopic {
         name: text(name),
         topic_id: *id,

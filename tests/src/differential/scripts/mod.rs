@@ -5,6 +5,9 @@ mod fixtures;
 mod groups;
 mod records;
 mod topics;
+mod transactional_offsets;
+mod transactional_records;
+mod transactions;
 
 use super::script::Script;
 use crate::Result;
@@ -36,6 +39,11 @@ const SCRIPTS: &[(ApiKey, Run)] = &[
     (ApiKey::DeleteRecords, records::delete_records),
     (ApiKey::InitProducerId, records::init_producer_id),
     (ApiKey::OffsetForLeaderEpoch, records::offset_for_leader_epoch),
+    (ApiKey::AddPartitionsToTxn, transactions::add_partitions_to_txn),
+    (ApiKey::AddOffsetsToTxn, transactions::add_offsets_to_txn),
+    (ApiKey::EndTxn, transactions::end_txn),
+    (ApiKey::WriteTxnMarkers, transactional_records::write_txn_markers),
+    (ApiKey::TxnOffsetCommit, transactional_offsets::txn_offset_commit),
     (ApiKey::DescribeConfigs, cluster::describe_configs),
     (ApiKey::AlterConfigs, cluster::alter_configs),
     (ApiKey::DescribeLogDirs, topics::describe_log_dirs),
@@ -51,6 +59,8 @@ const SCRIPTS: &[(ApiKey, Run)] = &[
     (ApiKey::DescribeCluster, cluster::describe_cluster),
     (ApiKey::DescribeProducers, records::describe_producers),
     (ApiKey::UnregisterBroker, cluster::unregister_broker),
+    (ApiKey::DescribeTransactions, transactions::describe),
+    (ApiKey::ListTransactions, transactions::list),
     (ApiKey::ListConfigResources, cluster::list_config_resources),
     (ApiKey::DescribeTopicPartitions, topics::describe_topic_partitions),
 ];
@@ -60,7 +70,25 @@ const EDITS: &[(ApiKey, Edit)] = &[
     (ApiKey::DescribeQuorum, cluster::hide_progress),
     (ApiKey::JoinGroup, groups::hide_leader),
     (ApiKey::ListGroups, groups::only_own),
+    (ApiKey::ListTransactions, transactions::only_own),
 ];
+
+/// Scripts that follow the script of their API, and add transactions to it.
+const WITH_TRANSACTIONS: &[(ApiKey, Run)] = &[
+    (ApiKey::Produce, transactional_records::produce),
+    (ApiKey::Fetch, transactional_records::fetch),
+    (ApiKey::ListOffsets, transactional_records::list_offsets),
+    (ApiKey::OffsetFetch, transactional_offsets::offset_fetch),
+    (ApiKey::InitProducerId, transactions::init_producer_id),
+    (ApiKey::DeleteGroups, transactional_offsets::delete_groups),
+    (ApiKey::OffsetDelete, transactional_offsets::offset_delete),
+    (ApiKey::DescribeProducers, transactional_records::describe_producers),
+];
+
+/// Runs the second script of an API, if it has one.
+pub(super) fn add_transactions(api: ApiKey, s: &mut Script<'_>) -> Result<()> {
+    WITH_TRANSACTIONS.iter().filter(|(name, _)| *name == api).try_for_each(|(_, run)| run(s))
+}
 
 pub fn find(api: ApiKey) -> Option<(Run, Option<Edit>)> {
     let edit = EDITS.iter().find(|(name, _)| *name == api).map(|(_, edit)| *edit);
