@@ -60,10 +60,13 @@ pub fn dataplane_metrics(counters: &Path) -> String {
 fn put_dataplane(page: &mut Page, counters: &Path, controlplane_up: bool) {
     let cores = open_pages(counters).map(|words| counters::readings(&words)).unwrap_or_default();
     page.gauge("controlplane_up", "1 while the control plane runs.", flag(controlplane_up));
+    let times = |counter| cores.iter().map(move |core| core.get(counter)).filter(|time| *time > 0);
     let help = "Time since the data plane last got a message from the control plane. No sample before the first.";
-    put_age(page, "controlplane_contact_age_seconds", help, &cores, Counter::LinkContact);
+    put_age(page, "controlplane_contact_age_seconds", help, times(Counter::LinkContact).max());
     let help = "Time since the log cleaner last looked for work. No sample before the first time.";
-    put_age(page, "cleaner_last_run_age_seconds", help, &cores, Counter::CleanerLastRun);
+    put_age(page, "cleaner_last_run_age_seconds", help, times(Counter::CleanerLastRun).max());
+    let help = "Time since the oldest open transaction wrote its first batch. No sample while none is open.";
+    put_age(page, "transaction_oldest_open_age_seconds", help, times(Counter::OldestTransaction).min());
     for counter in Counter::ALL {
         let kind = if counter.is_total() { "counter" } else { "gauge" };
         page.begin(counter.name(), kind, counter.help());
@@ -84,13 +87,12 @@ fn put_dataplane(page: &mut Page, counters: &Path, controlplane_up: bool) {
     put_requests(page, &cores);
 }
 
-/// The time since an event. The gauge `time` says when it last happened, in milliseconds since 1970.
-fn put_age(page: &mut Page, name: &str, help: &str, cores: &[CoreReadings], time: Counter) {
-    let last = cores.iter().map(|core| core.get(time)).max().filter(|last| *last > 0);
+/// The time since an event. `time` says when it happened, in milliseconds since 1970.
+fn put_age(page: &mut Page, name: &str, help: &str, time: Option<u64>) {
     page.begin(name, "gauge", help);
-    if let Some(last) = last {
+    if let Some(time) = time {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        page.sample(name, "", now.saturating_sub(Duration::from_millis(last)).as_secs_f64());
+        page.sample(name, "", now.saturating_sub(Duration::from_millis(time)).as_secs_f64());
     }
 }
 

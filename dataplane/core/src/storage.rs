@@ -401,6 +401,12 @@ fn count_transactions(counters: &CoreCounters, counts: &TransactionCounts) {
     page.add(Counter::CommitMarkers, counts.commit_markers);
     page.add(Counter::AbortMarkers, counts.abort_markers);
     page.add(Counter::MarkersRefused, counts.markers_refused);
+    if let Some(gauges) = counts.gauges {
+        counters.set(Counter::OpenTransactions, gauges.open);
+        counters.set(Counter::OldestTransaction, gauges.oldest_began.map_or(0, |at| at.0.max(1).unsigned_abs()));
+        counters.set(Counter::StableOffsetLag, gauges.stable_lag_max);
+        counters.set(Counter::LateTransactions, gauges.late_partitions);
+    }
 }
 
 fn tell_cleaner(core: &mut CoreContext<impl Streams, impl Offload>, news: CleanerNews) {

@@ -14,7 +14,8 @@ use crate::refusals::of_append;
 use crate::replica::Replica;
 use crate::retries::Retry;
 use crate::tokens::{PartitionToken, RequestToken};
-use base::Offset;
+use crate::transaction_watch::TransactionWatch;
+use base::{Monotonic, Offset};
 use batch::{AppendOrigin, AppendRules, BatchHeader, BatchView, EndTransaction, TimestampType, ValidationResult};
 use handoff::{Acks, AppendedBatch, DirectAnswer, PartitionError, ProduceError, Produced};
 use nvme_log::AppendMode;
@@ -24,6 +25,7 @@ pub(crate) struct Appender {
     pub(crate) markers: MarkerRequests,
     pub(crate) parked: ParkedBatches,
     pub(crate) guards: Guards,
+    pub(crate) transaction_watch: TransactionWatch,
     /// `transaction.partition.verification.enable`.
     verifies: bool,
     /// A copy of a received batch in which the leader changes the timestamps. The memory is reused.
@@ -37,6 +39,7 @@ impl Appender {
             markers: MarkerRequests::default(),
             parked: ParkedBatches::default(),
             guards: Guards::default(),
+            transaction_watch: TransactionWatch::default(),
             verifies,
             scratch: Vec::new(),
         }
@@ -307,7 +310,7 @@ impl Appender {
         match result {
             Ok(appended) => {
                 if header.attributes.is_transactional() {
-                    self.on_transactional_batch(effects, replica, owner, header, marker);
+                    self.on_transactional_batch(now.monotonic, effects, replica, owner, header, marker);
                 }
                 let is_append_time = replica.rules().timestamp_type == TimestampType::LogAppendTime;
                 let append_time = is_append_time.then_some(now.wall.0);
@@ -322,13 +325,17 @@ impl Appender {
     #[inline(never)]
     fn on_transactional_batch(
         &mut self,
+        now: Monotonic,
         effects: &mut Effects,
         replica: &Replica,
         owner: AppendOwner,
         header: &BatchHeader,
         marker: Option<EndTransaction>,
     ) {
-        let Some(marker) = marker else { return self.guards.remove(replica.id(), header.producer_id) };
+        let Some(marker) = marker else {
+            self.guards.remove(replica.id(), header.producer_id);
+            return self.transaction_watch.watch(now, effects, replica.id());
+        };
         self.guards.on_marker(replica.id(), header.producer_id, header.producer_epoch, owner.raises_epoch());
         let counts = effects.transaction_counts();
         *if marker.committed { &mut counts.commit_markers } else { &mut counts.abort_markers } += 1;

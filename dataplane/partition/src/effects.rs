@@ -3,7 +3,7 @@
 
 use crate::retries::RetryQueue;
 use crate::tokens::{PartitionToken, RequestToken};
-use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, Work};
+use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
 use handoff::{DirectAnswer, Outcome, PartitionNotice, Verification};
 use nvme_log::{ReadTicket, Store};
 use std::time::Duration;
@@ -51,6 +51,21 @@ pub struct TransactionCounts {
     pub commit_markers: u64,
     pub abort_markers: u64,
     pub markers_refused: u64,
+    /// Set when the open transactions were measured anew.
+    pub gauges: Option<TransactionGauges>,
+}
+
+/// The open transactions in the partitions that a core leads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TransactionGauges {
+    /// A transaction counts once in each of its partitions.
+    pub open: u64,
+    /// When the first batch of the oldest one was appended.
+    pub oldest_began: Option<WallMillis>,
+    /// The largest distance between the last stable offset and the high watermark of a partition.
+    pub stable_lag_max: u64,
+    /// Kafka's PartitionsWithLateTransactionsCount.
+    pub late_partitions: u64,
 }
 
 /// Names a job that a helper thread runs. The finished job comes back with the same id.
@@ -92,6 +107,7 @@ pub(crate) enum Timer {
     /// The search of a ListOffsets request gave way to other work and continues now.
     ContinueSearch(ReadOwner),
     ExpireProducers,
+    WatchTransactions,
     UpdateSettings,
     RetryRefused,
 }

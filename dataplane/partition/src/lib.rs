@@ -1,4 +1,4 @@
-//! The partitions of one core: produce, fetch, offsets, leader epochs, producers and high watermarks.
+//! The partitions of one core: produce, fetch, offsets, leader epochs, producers, transactions and high watermarks.
 //!
 //! `dataplane/core` hands `Partitions` commands, assignments, events of the store, finished jobs and the time. It takes
 //! outcomes for other cores, jobs for helper threads, and messages for core 0. This crate does not know sockets,
@@ -50,10 +50,11 @@ mod stored_ranges;
 mod stray_search;
 mod tokens;
 mod topic_config;
+mod transaction_watch;
 mod waiting_fetches;
 
 pub use assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
 pub use describe::NamespaceSpace;
-pub use effects::{JobId, PartitionCounts, PartitionOutputs, TransactionCounts};
+pub use effects::{JobId, PartitionCounts, PartitionOutputs, TransactionCounts, TransactionGauges};
 pub use partitions::{PartitionOptions, Partitions};
 pub use stray_search::{DROPPED_PER_TURN, SEARCHED_PER_TURN, StraySearch};

@@ -223,6 +223,10 @@ impl Partitions {
                 Timer::ExpireProducers => {
                     self.producer_expiry.check_some(context, table, &mut appender.guards, settings.broker());
                 }
+                Timer::WatchTransactions => {
+                    let timeout_max_ms = settings.broker().typed().transaction_max_timeout_ms;
+                    appender.transaction_watch.look_at_some(context, table, timeout_max_ms);
+                }
                 Timer::UpdateSettings => settings.update_some(context, table),
                 Timer::RetryRefused => self.retry_some(now, store),
             }
@@ -318,6 +322,9 @@ impl Partitions {
         replica.assign(store, self.node, self.image, &assignment);
         let change = replica.take_role(store, self.node, &assignment);
         self.leaders = self.leaders + usize::from(replica.leadership().is_leader()) - usize::from(led);
+        if store.partition(replica.log()).producers().first_open().is_some() {
+            self.appender.transaction_watch.watch(now.monotonic, &mut self.effects, assignment.partition);
+        }
         let epoch = assignment.leader_epoch;
         match change? {
             RoleChange::None => {}

@@ -9,3 +9,4 @@ mod model;
 mod partitions;
 mod produce;
 mod settings;
+mod transactions;

@@ -53,7 +53,7 @@ pub fn produce_error_code(error: &ProduceError) -> ErrorCode {
         },
         ProduceError::CoordinatorFenced(_) => ErrorCode::TransactionCoordinatorFenced,
         ProduceError::UnknownProducer(_) => ErrorCode::UnknownProducerId,
-        ProduceError::Full => ErrorCode::KafkaStorageError,
+        ProduceError::Full | ProduceError::TooManyTransactions => ErrorCode::KafkaStorageError,
     }
 }
 
@@ -91,7 +91,7 @@ pub fn has_log_start(error: &ProduceError, version: i16) -> bool {
 
 /// The error message in the response to a failed Produce, and the errors of single records. Kafka sends a message with
 /// errors of single records, if it cannot read the batches, and with two errors of a verification. Pollux also sends
-/// one if the namespace is full, to say what helps.
+/// one with errors that only it has, to say what helps.
 pub fn produce_error_message(error: ProduceError, version: i16) -> Option<(String, Vec<InvalidRecord>)> {
     match error {
         ProduceError::InvalidRecord { message, records } | ProduceError::InvalidTimestamp { message, records } => {
@@ -111,6 +111,10 @@ pub fn produce_error_message(error: ProduceError, version: i16) -> Option<(Strin
                 _ => return None,
             };
             Some((message, Vec::new()))
+        }
+        ProduceError::TooManyTransactions => {
+            let message = "The partition holds too many aborted transactions: lower its retention or delete records.";
+            Some((message.into(), Vec::new()))
         }
         ProduceError::Full => {
             let message = "The namespace is full: delete topics, lower retention or enlarge data.size.";

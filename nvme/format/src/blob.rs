@@ -13,6 +13,8 @@ const VERSION: u16 = 1;
 const VERSION_GIVEN_UP: u16 = 2;
 /// Version of a blob whose log has a cleaned part. Each extent lists given-up bytes here, too.
 const VERSION_CLEANED: u16 = 3;
+/// Version of a blob whose log has open transactions. It may have a cleaned part, and each extent lists given-up bytes.
+const VERSION_BEGUN: u16 = 4;
 /// Number of batches per producer whose duplicates are recognised, as in Kafka.
 pub const PRODUCER_BATCHES: usize = 5;
 
@@ -72,6 +74,13 @@ pub struct AbortedRange {
     pub last: Offset,
     /// Last stable offset when the marker was appended.
     pub last_stable: Offset,
+}
+
+/// When the first batch of an open transaction was appended, by the clock of this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BegunTransaction {
+    pub first: Offset,
+    pub at: WallMillis,
 }
 
 /// A transaction that has ended, while its marker may be above the high watermark.
@@ -172,6 +181,7 @@ pub struct PartitionBlob {
     pub producers: Vec<ProducerState>,
     pub snapshots: Vec<ProducerSnapshot>,
     pub aborted: Vec<AbortedRange>,
+    pub begun: Vec<BegunTransaction>,
     pub ended: Vec<EndedTransaction>,
     /// The first offset whose keys no pass of the cleaner has read.
     pub dirty_offset: Option<Offset>,
@@ -191,6 +201,7 @@ stored! {
     EpochStart { epoch, offset };
     ProducerBatch { first_sequence, last_sequence, base_offset, last_offset, timestamp };
     AbortedRange { producer, first, last, last_stable };
+    BegunTransaction { first, at };
     EndedTransaction { first, marker };
     ProducerSnapshot { offset, position, largest_timestamp, offset_of_largest, producers };
     IndexPlace { block, entries };
@@ -336,7 +347,13 @@ impl PartitionBlob {
         self.suspect.encode(&mut bytes);
         self.tail.encode(&mut bytes);
         self.tail_bytes.as_slice().encode(&mut bytes);
+        if layout == VERSION_BEGUN {
+            self.cleaned.is_some().encode(&mut bytes);
+        }
         self.cleaned.iter().for_each(|cleaned| cleaned.encode(&mut bytes));
+        if layout == VERSION_BEGUN {
+            self.begun.encode(&mut bytes);
+        }
         bytes
     }
 
@@ -360,7 +377,7 @@ impl PartitionBlob {
     pub fn decode(bytes: &[u8]) -> Result<PartitionBlob, Malformed> {
         let mut reader = FieldReader::new(bytes);
         let (magic, layout): (u32, u16) = reader.read()?;
-        if magic != MAGIC || !(VERSION..=VERSION_CLEANED).contains(&layout) {
+        if magic != MAGIC || !(VERSION..=VERSION_BEGUN).contains(&layout) {
             return Err(Malformed);
         }
         let blob = PartitionBlob {
@@ -385,7 +402,12 @@ impl PartitionBlob {
             suspect: reader.read()?,
             tail: reader.read()?,
             tail_bytes: reader.read::<&[u8]>()?.to_vec(),
-            cleaned: if layout == VERSION_CLEANED { Some(reader.read()?) } else { None },
+            cleaned: match layout {
+                VERSION_CLEANED => Some(reader.read()?),
+                VERSION_BEGUN if reader.read()? => Some(reader.read()?),
+                _ => None,
+            },
+            begun: if layout == VERSION_BEGUN { reader.read()? } else { Vec::new() },
         };
         let sound = reader.rest().is_empty() && blob.layout() == layout && blob.is_sound();
         if sound { Ok(blob) } else { Err(Malformed) }
@@ -393,6 +415,9 @@ impl PartitionBlob {
 
     /// Returns the version of the layout: the oldest one that can hold the blob.
     fn layout(&self) -> u16 {
+        if !self.begun.is_empty() {
+            return VERSION_BEGUN;
+        }
         if self.cleaned.is_some() {
             return VERSION_CLEANED;
         }

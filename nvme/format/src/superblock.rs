@@ -8,8 +8,8 @@ use base::{BLOCK_SIZE, Block, NodeId, Uuid};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXSB");
 /// The version of the whole media format. Each opening writes it, so that an older executable refuses the namespace: it
-/// would take newer records and blobs for damage. Version 2 has compacted logs.
-const VERSION: u32 = 2;
+/// would take newer records and blobs for damage. Version 2 has compacted logs, and version 3 has transactions.
+const VERSION: u32 = 3;
 /// The oldest version that this code can read.
 const VERSION_MIN: u32 = 1;
 /// Longest cluster id in bytes. Kafka's tools make ids of 22 characters.

@@ -30,6 +30,7 @@ fn blob() -> PartitionBlob {
     };
     PartitionBlob {
         cleaned: None,
+        begun: Vec::new(),
         id: PartitionId { topic: TopicId(Uuid(3)), index: PartitionIndex(1) },
         version: Version(7),
         created_at: 1,
@@ -168,12 +169,26 @@ fn the_layout_of_stored_structures_never_changes() {
     let sealed = [superblock.encode(2), root.encode(), commit, index];
     assert_eq!(
         sealed.map(|block| crc::crc32c(&block[..block.len() - 4])),
-        [1122748151, 3980632087, 3522807803, 371420051]
+        [3441566292, 3980632087, 3522807803, 371420051]
     );
     let mut whole = blob();
     whole.extents[0].given_up.clear();
     let others = [directory().encode(), blob().encode(), whole.encode()];
     assert_eq!(others.map(|bytes| crc::crc32c(&bytes)), [3051308514, 826589269, 4197138895]);
+}
+
+fn blob_with_transaction() -> PartitionBlob {
+    PartitionBlob { begun: vec![BegunTransaction { first: Offset(4), at: WallMillis(6) }], ..blob() }
+}
+
+#[test]
+fn a_blob_keeps_when_its_transactions_began_with_and_without_a_cleaned_part() {
+    let (segments, extents) = (Vec::new(), Vec::new());
+    let log = CleanedLog { end: Offset(2), end_position: Position(0), records: 0, segments, extents };
+    for cleaned in [None, Some(log)] {
+        let blob = PartitionBlob { cleaned, ..blob_with_transaction() };
+        assert_eq!(PartitionBlob::decode(&blob.encode()), Ok(blob));
+    }
 }
 
 /// Decodes random bytes, and valid bytes with a few changes.

@@ -43,6 +43,8 @@ pub enum AppendError {
     Malformed,
     #[error("records of this partition may be lost: it refuses appends until `pollux repair --accept-loss`")]
     Suspect,
+    #[error("the partition has as many open and aborted transactions as a checkpoint can hold")]
+    TooManyTransactions,
 }
 
 /// Why a change other than an append was refused.

@@ -5,6 +5,7 @@ use crate::changes::change_reserved;
 use crate::device_requests::{ExtentWrite, Purpose};
 use crate::journal::{NoRoom, RingShare};
 use crate::lent_buffers::LentBuffers;
+use crate::partition::Partition;
 use crate::partition::extent::{Extent, STRETCH_MAX};
 use crate::partition::pending_records::PendingRecord;
 use crate::partition::producers::transaction_ended;
@@ -32,6 +33,8 @@ const DIRECT_WRITES_MAX: u32 = 32;
 const COPY_OUT_MIN: u64 = 256 * 1024;
 /// Room for the records that an append may bring along: a new extent, and the end of a transaction.
 const OTHER_RECORDS: usize = 512;
+/// The open and aborted transactions of a partition may take this part of the largest extent in a checkpoint.
+const TRANSACTIONS_PART: u64 = 4;
 
 pub struct Appender {
     map: RegionMap,
@@ -178,6 +181,17 @@ impl Appender {
     }
 }
 
+/// A blob must fit into one extent, and may leave out no open or aborted transaction (nvme/README.md rule 8). So no
+/// further transaction begins while these take their part of the largest extent.
+fn check_transactions(partition: &Partition, header: &BatchHeader, largest: ExtentOrder) -> Result<(), AppendError> {
+    let bytes = partition.transactions().checkpoint_bytes(partition.producers().open_count());
+    let is_full = bytes >= largest.bytes() / TRANSACTIONS_PART;
+    if is_full && partition.producers().is_outside_transaction(header.producer_id) {
+        return Err(AppendError::TooManyTransactions);
+    }
+    Ok(())
+}
+
 impl AppendCall<'_> {
     /// Returns the batch as it will be in the log.
     fn check<'a>(
@@ -207,6 +221,9 @@ impl AppendCall<'_> {
         let limit = self.appender.map.batch_max();
         if u64::from(header.size) > limit {
             return Err(AppendError::TooLarge { limit });
+        }
+        if header.attributes.is_transactional() && marker.is_none() && leader_epoch.is_some() {
+            check_transactions(partition, &header, self.appender.map.largest_extent())?;
         }
         Ok(Incoming { header, source, leader_epoch, marker })
     }

@@ -9,7 +9,7 @@ use nvme_device::sim::{SimDisk, SimNamespace, SimOptions};
 use nvme_log::{FormatOptions, Formatting, LogEvent, OpenOptions, Opening, SlabPool, Store, StoreOptions};
 use nvme_log::{LogSurvey, PassError, PassReport};
 use nvme_plan::{Completion, Namespace, Plan};
-use pollux_partition::{AssignmentError, JobId, PartitionOptions, Partitions, ReplicaAssignment};
+use pollux_partition::{AssignmentError, JobId, PartitionOptions, Partitions, ReplicaAssignment, TransactionGauges};
 use settings::BrokerSettings;
 use std::time::Duration;
 
@@ -36,6 +36,8 @@ pub struct Node {
     pub disorder: bool,
     pub outcomes: Vec<Outcome>,
     pub notices: Vec<PartitionNotice>,
+    /// The last measurement of the open transactions.
+    pub gauges: Option<TransactionGauges>,
     /// What the store has told of its cleaner.
     pub surveys: Vec<LogSurvey>,
     pub passes: Vec<Result<PassReport, PassError>>,
@@ -133,6 +135,7 @@ impl Node {
             disorder: false,
             outcomes: Vec::new(),
             notices: Vec::new(),
+            gauges: None,
             surveys: Vec::new(),
             passes: Vec::new(),
             next_request: 0,
@@ -202,6 +205,7 @@ impl Node {
         self.outcomes.extend(outputs.outcomes.into_iter().map(|(_, outcome)| outcome));
         self.work.extend(outputs.work);
         self.notices.extend(outputs.notices);
+        self.gauges = outputs.counts.transactions.and_then(|counts| counts.gauges).or(self.gauges);
     }
 
     pub fn pass(&mut self, step: Duration) {

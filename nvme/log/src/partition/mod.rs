@@ -132,7 +132,7 @@ impl Partition {
     }
 
     /// The first offset that consumers of committed records may not read: that of an open transaction, or of one whose
-    /// end is not below the high watermark. If such a transaction began before the log start, it is the log start.
+    /// end is not below the high watermark. It is never below the log start.
     pub fn first_unstable(&self, high_watermark: Offset) -> Option<Offset> {
         let unreplicated = self.transactions.first_unreplicated(high_watermark);
         self.producers.first_open().into_iter().chain(unreplicated).min().map(|first| first.max(self.log_start))
@@ -282,7 +282,9 @@ impl Partition {
         }
         self.parts.appended_segments_mut().note_batch(header, appended_at);
         self.epochs.start(header.partition_leader_epoch, header.base_offset);
-        self.producers.note(header);
+        if self.producers.note(header) {
+            self.transactions.begin(header.base_offset, appended_at);
+        }
         self.largest_batch = self.largest_batch.max(header.size);
         self.unflushed_records += header.records_count.max(0) as u64;
         self.end = header.next_offset();
@@ -499,6 +501,7 @@ impl Partition {
             producers: self.producers.states(),
             snapshots: self.snapshots.iter().cloned().collect(),
             aborted: self.transactions.all_aborted().to_vec(),
+            begun: self.transactions.begun(),
             ended: self.transactions.ended().to_vec(),
             dirty_offset: self.dirty_offset,
             cleaned: self.parts.cleaned().map(|cleaned| cleaned.to_log(self.parts.appended_from())),
@@ -526,7 +529,7 @@ impl Partition {
             parts: LogParts::from_checkpoint(cleaned, Segments::from_list(blob.segments).ok_or(Malformed)?, bytes),
             producers: ProducerTable::from_states(blob.producers),
             snapshots: ProducerSnapshots::from_list(blob.snapshots),
-            transactions: Transactions::new(blob.aborted, blob.ended),
+            transactions: Transactions::new(blob.aborted, blob.ended, &blob.begun),
             dirty_offset: blob.dirty_offset,
             largest_batch: blob.largest_batch,
             suspect: blob.suspect,

@@ -2,12 +2,18 @@
 
 use base::{Offset, ProducerEpoch, ProducerId, WallMillis};
 use batch::{BatchHeader, EndTransaction, NO_TIMESTAMP};
-use nvme_format::blob::{AbortedRange, EndedTransaction, PRODUCER_BATCHES, ProducerBatch, ProducerState};
+use nvme_format::blob::{
+    AbortedRange, BegunTransaction, EndedTransaction, PRODUCER_BATCHES, ProducerBatch, ProducerState,
+};
 use nvme_format::record::{Cleaned, TransactionEnded};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Coordinator epoch of a producer without any transaction marker, as in Kafka.
 pub const NO_COORDINATOR: i32 = -1;
+
+/// Bytes that an aborted transaction takes in a checkpoint, and the most that an open one takes with its producer.
+const ABORTED_BYTES: u64 = 32;
+const OPEN_BYTES: u64 = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTable {
@@ -42,6 +48,20 @@ impl ProducerTable {
         self.open.first().map(|(first, _)| *first)
     }
 
+    /// The producer of the oldest open transaction.
+    pub fn oldest_open(&self) -> Option<&ProducerState> {
+        self.get(self.open.first()?.1)
+    }
+
+    pub fn open_count(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Whether a batch of this producer would begin a transaction, if it is transactional.
+    pub(crate) fn is_outside_transaction(&self, id: ProducerId) -> bool {
+        self.get(id).is_none_or(|state| state.transaction.is_none())
+    }
+
     pub(crate) fn insert(&mut self, state: ProducerState) {
         self.remove(state.id);
         if let Some(first) = state.transaction {
@@ -58,11 +78,12 @@ impl ProducerTable {
         Some(state)
     }
 
-    /// Notes an appended batch. For transaction markers, the caller uses `end_transaction`.
-    pub(crate) fn note(&mut self, header: &BatchHeader) {
-        let Some(stamp) = header.producer() else { return };
+    /// Notes an appended batch, and returns whether it begins a transaction. For transaction markers, the caller uses
+    /// `end_transaction`.
+    pub(crate) fn note(&mut self, header: &BatchHeader) -> bool {
+        let Some(stamp) = header.producer() else { return false };
         if header.attributes.is_control() {
-            return;
+            return false;
         }
         let state = self.state_of(stamp.id, stamp.epoch);
         if state.batches.len() == PRODUCER_BATCHES {
@@ -76,9 +97,11 @@ impl ProducerTable {
             timestamp: header.max_timestamp,
         });
         (state.last_timestamp, state.last_offset) = (header.max_timestamp, header.last_offset());
-        if header.attributes.is_transactional() {
+        let begins = header.attributes.is_transactional() && state.transaction.is_none();
+        if begins {
             self.begin(stamp.id, header.base_offset);
         }
+        begins
     }
 
     /// Returns the state of a producer that writes with this epoch. A new epoch begins without batches.
@@ -149,18 +172,38 @@ pub fn transaction_ended(header: &BatchHeader, marker: &EndTransaction) -> Trans
     }
 }
 
-/// The transactions of a partition that have ended, as far as consumers need them.
+/// The transactions of a partition that have ended, as far as consumers need them, and the ages of the open ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transactions {
     /// In the order of their markers.
     aborted: Vec<AbortedRange>,
     /// Those whose marker is not below the high watermark.
     ended: Vec<EndedTransaction>,
+    /// When the open ones began, by their first offsets. One that a truncation has opened again is missing.
+    begun: BTreeMap<Offset, WallMillis>,
 }
 
 impl Transactions {
-    pub(crate) fn new(aborted: Vec<AbortedRange>, ended: Vec<EndedTransaction>) -> Transactions {
-        Transactions { aborted, ended }
+    pub(crate) fn new(aborted: Vec<AbortedRange>, ended: Vec<EndedTransaction>, begun: &[BegunTransaction]) -> Self {
+        Transactions { aborted, ended, begun: begun.iter().map(|begun| (begun.first, begun.at)).collect() }
+    }
+
+    /// When the first batch of the open transaction at this offset was appended.
+    pub fn began_at(&self, first: Offset) -> Option<WallMillis> {
+        self.begun.get(&first).copied()
+    }
+
+    pub(crate) fn begun(&self) -> Vec<BegunTransaction> {
+        self.begun.iter().map(|(first, at)| BegunTransaction { first: *first, at: *at }).collect()
+    }
+
+    pub(crate) fn begin(&mut self, first: Offset, at: WallMillis) {
+        self.begun.insert(first, at);
+    }
+
+    /// Bytes that no checkpoint may leave out, if so many transactions are open.
+    pub(crate) fn checkpoint_bytes(&self, open: usize) -> u64 {
+        self.aborted.len() as u64 * ABORTED_BYTES + open as u64 * OPEN_BYTES
     }
 
     /// The aborted transactions that overlap `from..upper`, in the order of their markers.
@@ -187,6 +230,7 @@ impl Transactions {
 
     /// A transaction that began at `first` has ended. `first_open`: where the oldest open one begins.
     pub(crate) fn end(&mut self, ended: &TransactionEnded, first: Offset, first_open: Option<Offset>) {
+        self.begun.remove(&first);
         self.ended.push(EndedTransaction { first, marker: ended.marker });
         if ended.aborted {
             let last_stable = first_open.unwrap_or(Offset(ended.marker.0 + 1));
@@ -216,5 +260,33 @@ impl Transactions {
     pub(crate) fn truncate(&mut self, to: Offset) {
         self.aborted.retain(|range| range.last < to);
         self.ended.retain(|ended| ended.marker < to);
+        self.begun.split_off(&to);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::Random;
+
+    /// Transactions of several producers overlap at random, and one of them is rare and so stays open for long.
+    #[test]
+    fn the_search_for_aborted_transactions_finds_all_that_overlap() {
+        let (mut random, mut transactions) = (Random::from_seed(1), Transactions::default());
+        let mut open = BTreeMap::new();
+        for offset in (0..300).map(Offset) {
+            let producer = ProducerId(if random.chance(1, 40) { 9 } else { random.below(4) as i64 });
+            let Some(first) = open.remove(&producer) else {
+                open.insert(producer, offset);
+                continue;
+            };
+            let (epoch, aborted, timestamp) = (ProducerEpoch(0), random.chance(2, 3), WallMillis(0));
+            let ended = TransactionEnded { producer, epoch, coordinator_epoch: 0, marker: offset, aborted, timestamp };
+            transactions.end(&ended, first, open.values().copied().min());
+        }
+        for (from, upper) in (0..300).flat_map(|from| [1, 2, 9, 300].map(|more| (Offset(from), Offset(from + more)))) {
+            let all = transactions.all_aborted().iter().filter(|range| range.last >= from && range.first < upper);
+            assert!(transactions.aborted(from, upper).eq(all), "{from}..{upper}");
+        }
     }
 }

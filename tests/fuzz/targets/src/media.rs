@@ -445,6 +445,7 @@ pub fn partition_blob_seeds() -> Vec<Vec<u8>> {
         producers: vec![producer()],
         snapshots: vec![snapshot],
         aborted: vec![range],
+        begun: vec![],
         ended: vec![EndedTransaction { first: Offset(2), marker: Offset(3) }],
         dirty_offset: Some(Offset(3)),
         cleaned: None,
@@ -470,7 +471,10 @@ pub fn partition_blob_seeds() -> Vec<Vec<u8>> {
     };
     let cleaned = PartitionBlob { cleaned: Some(cleaned_log()), ..full.clone() };
     let emptied = CleanedLog { segments: vec![], extents: vec![], ..cleaned_log() };
-    vec![full.encode(), bare.encode(), cleaned.encode(), PartitionBlob { cleaned: Some(emptied), ..bare }.encode()]
+    let begun =
+        PartitionBlob { begun: vec![BegunTransaction { first: Offset(2), at: WallMillis(3) }], ..cleaned.clone() };
+    let emptied = PartitionBlob { cleaned: Some(emptied), ..bare.clone() };
+    [full, bare, cleaned, emptied, begun].iter().map(PartitionBlob::encode).collect()
 }
 
 pub fn directory_seeds() -> Vec<Vec<u8>> {

@@ -4,7 +4,7 @@ use crate::memory::bounded;
 use ::view::{View, ViewBuilder, decode_view, encode_view};
 use base::{
     BrokerEpoch, ConnectionId, CoreId, LeaderEpoch, ListenerId, NodeId, Offset, PartitionEpoch, PartitionId,
-    PartitionIndex, TopicId, Uuid,
+    PartitionIndex, ProducerEpoch, ProducerId, TopicId, Uuid,
 };
 use bytes::Bytes;
 use link::*;
@@ -196,6 +196,8 @@ pub fn link_up_seeds() -> Vec<Vec<u8>> {
         ToControlPlane::InternalRead { id: 2, result: Ok(slice) },
         ToControlPlane::InternalRead { id: 2, result: Err(InternalReadRefusal::OutOfRange { log_start: Offset(3) }) },
         ToControlPlane::RequestProducerIds,
+        ToControlPlane::VerifyTransaction(Box::new(verification())),
+        ToControlPlane::MarkersWritten { id: 5, error_codes: vec![(partition_id(), 0)] },
         ToControlPlane::ProposeIsr {
             partition: partition_id(),
             epoch: LeaderEpoch(1),
@@ -311,6 +313,8 @@ pub fn link_down_seeds() -> Vec<Vec<u8>> {
         ToDataplane::InternalAppend(append),
         ToDataplane::InternalRead(read),
         ToDataplane::ProducerIds { first: 1000, count: 1000 },
+        ToDataplane::TransactionVerified { id: 6, error_codes: vec![0, 51] },
+        ToDataplane::WriteMarkers(Box::new(markers())),
         ToDataplane::Stop,
         ToDataplane::Ping(9),
         ToDataplane::DrainSockets(10),
@@ -318,6 +322,18 @@ pub fn link_down_seeds() -> Vec<Vec<u8>> {
     let mut seeds: Vec<Vec<u8>> = messages.iter().map(|message| stream(20, std::slice::from_ref(message))).collect();
     seeds.push(stream(7, &messages));
     seeds
+}
+
+fn verification() -> VerificationMessage {
+    let (producer_id, producer_epoch, partitions) = (ProducerId(1000), ProducerEpoch(2), vec![partition_id()]);
+    VerificationMessage { id: 6, transactional_id: "id".into(), producer_id, producer_epoch, adds: true, partitions }
+}
+
+fn markers() -> MarkersMessage {
+    let (producer_id, producer_epoch) = (ProducerId(1000), ProducerEpoch(3));
+    let marker =
+        TransactionMarker { producer_id, producer_epoch, commits: true, coordinator_epoch: 1, raises_epoch: true };
+    MarkersMessage { id: 5, marker, partitions: vec![partition_id()] }
 }
 
 pub fn saved_view_seeds() -> Vec<Vec<u8>> {

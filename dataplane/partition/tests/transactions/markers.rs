@@ -1,0 +1,113 @@
+//! Transaction markers, and the transactional appends of the group coordinator.
+
+use super::*;
+use ProduceError::{CoordinatorFenced, InvalidProducerEpoch};
+use arena::BufferRef;
+use batch::{Batches, EndTransaction};
+use pollux_partition::ReplicaAssignment;
+
+#[test]
+fn a_marker_is_checked_against_both_epochs_and_may_be_repeated() {
+    let mut node = node();
+    let raised = |node: &Node, epoch| WriteMarkers { raises_epoch: true, ..node.marker((7, epoch), true) };
+    assert_eq!(node.write(ADDS, (7, 3), 0), Ok(0));
+    assert!(matches!(node.write_marker(node.marker((7, 2), true)), Err(InvalidProducerEpoch(_))));
+    assert!(matches!(node.write_marker(raised(&node, 3)), Err(InvalidProducerEpoch(_))));
+    assert_eq!([4, 4].map(|epoch| node.write_marker(raised(&node, epoch))), [Ok(()), Ok(())]);
+    let zombie = WriteMarkers { coordinator_epoch: 4, ..raised(&node, 4) };
+    assert!(matches!(node.write_marker(zombie), Err(CoordinatorFenced(_))));
+    assert_eq!(node.write(ADDS, (7, 4), 0), Ok(3));
+    assert!(matches!(node.write_marker(raised(&node, 4)), Err(InvalidProducerEpoch(_))), "it is late (KIP-1228)");
+    assert_eq!(node.write_marker(node.marker((7, 4), false)), Ok(()));
+    assert_eq!(node.write(ADDS, (7, i16::MAX), 0), Ok(5));
+    assert_eq!(node.write_marker(raised(&node, i16::MAX)), Ok(()));
+}
+
+#[test]
+fn each_partition_gets_one_result_and_no_setting_of_a_topic_stops_a_marker() {
+    let mut node = node();
+    let strict = [("max.message.bytes", "10"), ("compression.type", "gzip"), ("cleanup.policy", "compact")];
+    node.lead(P(1), 0, &strict);
+    node.apply(ReplicaAssignment { leader: None, ..assignment(P(2), 1, &[]) }).expect("it resigns");
+    let two = vec![NODE, NodeId(2)];
+    let with_follower = ReplicaAssignment { isr: two.clone(), replicas: two.clone(), ..assignment(P(3), 0, &[]) };
+    let below_min_isr = ReplicaAssignment { replicas: two, ..assignment(P(4), 0, &[("min.insync.replicas", "2")]) };
+    [with_follower, below_min_isr].into_iter().for_each(|assignment| node.apply(assignment).expect("it leads"));
+    let markers = WriteMarkers { partitions: (1..=5).map(P).collect(), ..node.marker((7, 0), false) };
+    node.send(Command::Internal(Internal::WriteMarkers(markers)));
+    node.turns(200);
+    node.pass(Duration::from_secs(30));
+    let [not_leader, unknown] = [PartitionError::NotLeader, PartitionError::Unknown].map(ProduceError::Partition);
+    let errors = [not_leader, ProduceError::TimedOut, ProduceError::NotEnoughReplicas, unknown];
+    assert_eq!(node.markers_written(), [Ok(())].into_iter().chain(errors.map(Err)).collect::<Vec<_>>());
+    assert_eq!(node.partitions.pending(), 0);
+    let bytes = node.consume(P(1), 0, 1 << 20);
+    let markers: Vec<_> = Batches::new(&bytes).map(|view| EndTransaction::from_batch(&view.unwrap())).collect();
+    assert_eq!(markers, [Ok(Some(EndTransaction { committed: false, coordinator_epoch: 5 }))]);
+}
+
+#[test]
+fn an_open_transaction_does_not_keep_a_full_namespace_from_being_emptied() {
+    let mut node = Node::new(32, 1);
+    node.lead(P(1), 0, &[]);
+    assert_eq!(node.write(ADDS, (7, 0), 0), Ok(0));
+    for size in [200_000, 5000, 1] {
+        while node.produce(Acks::All, P(1), batch(1, size)).is_ok() {}
+    }
+    assert_eq!(node.write_marker(node.marker((7, 0), true)), Err(ProduceError::Full));
+    node.delete_before(None);
+    node.wait_for(|node| node.write_marker(node.marker((7, 0), true)).ok());
+}
+
+#[test]
+fn a_partition_begins_no_transaction_that_a_checkpoint_could_not_hold() {
+    let mut node = Node::new(32, 1);
+    node.lead(P(1), 0, &[]);
+    node.stop_verifying();
+    assert_eq!(node.write(VERIFIES, (7, 0), 0), Ok(0));
+    // The slabs of this namespace have 1 MiB.
+    for sequence in 0..8200 {
+        node.offer(VERIFIES, (8, 0), sequence);
+        node.send(Command::Internal(Internal::WriteMarkers(node.marker((8, 0), false))));
+        if sequence % 200 == 199 {
+            node.wait_for(|node| (node.partitions.pending() == 0).then_some(()));
+            node.outcomes.clear();
+        }
+    }
+    let log = node.store.partition(node.store.find(P(1)).expect("its log"));
+    assert_eq!(log.transactions().all_aborted().len(), 8192 - 8, "the open transaction counts as eight");
+    assert_eq!(node.write(VERIFIES, (10, 0), 0), Err(ProduceError::TooManyTransactions));
+    assert!(node.write(VERIFIES, (7, 0), 1).is_ok(), "an open transaction goes on");
+    node.end((7, 0), false);
+    node.store.checkpoint();
+    node.turn();
+    node.wait_for(|node| (!node.store.is_checkpointing()).then_some(()));
+    node.delete_before(Some(1000));
+    assert!(node.write(VERIFIES, (10, 0), 0).is_ok());
+}
+
+#[test]
+fn a_coordinator_appends_transactions_without_verification_and_without_sequences() {
+    let mut node = node();
+    let marker = |epoch, coordinator_epoch| {
+        let marker = EndTransaction { committed: true, coordinator_epoch };
+        marker.build(ProducerId(7), ProducerEpoch(epoch), START.wall).build()
+    };
+    let mut append = |batches: &[Vec<u8>]| {
+        let (batches, deadline) = (BufferRef::from_vec(batches.concat()), node.now.monotonic + Duration::from_secs(9));
+        let (expected_epoch, batches) = (LeaderEpoch(0), batches.into_parcel());
+        let append = InternalAppend { id: 1, partition: P(1), expected_epoch, batches, deadline };
+        node.send(Command::Internal(Internal::Append(append)));
+        let Outcome::InternalAppended { result, .. } = node.wait("the append", |_| true, |outcome| outcome) else {
+            panic!("another outcome")
+        };
+        result
+    };
+    let offsets = |epoch| transactional((7, epoch), 0);
+    assert_eq!(append(&[offsets(3), offsets(3), batch(1, 10), marker(3, 5), offsets(3)]), Ok(Offset(0)));
+    assert!(matches!(append(&[offsets(2), batch(1, 10)]), Err(InternalAppendError::Refused(InvalidProducerEpoch(_)))));
+    assert!(matches!(append(&[marker(3, 4)]), Err(InternalAppendError::Refused(CoordinatorFenced(_)))));
+    let unknown = Err(InternalAppendError::Unknown { from: Offset(5) });
+    assert_eq!(append(&[marker(4, 5), offsets(3), batch(1, 10)]), unknown);
+    assert_eq!(append(&[batch(1, 10)]), Ok(Offset(6)));
+}
