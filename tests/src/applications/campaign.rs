@@ -13,10 +13,11 @@ use std::time::{Duration, Instant};
 
 /// The deadline for each stage: a start, a recovery, and the rest of the input.
 pub(super) const STAGE_PATIENCE: Duration = Duration::from_secs(150);
-/// The input grows with the time, so an instance never lacks work for long.
-const STEPS_PER_SECOND: u64 = 200;
-/// The input is written in portions of at least so many steps.
+/// The input grows by a portion of steps at a time.
 const PORTION: u64 = 10;
+const PORTION_INTERVAL: Duration = Duration::from_millis(50);
+/// The input waits while it is so many steps ahead of the output. So a slow machine can finish it, too.
+const LEAD_MAX: u64 = 1000;
 /// The kills of a run at full size.
 const KILLS_LONG: usize = 12;
 
@@ -24,6 +25,8 @@ pub(super) trait Application {
     const INSTANCES: usize;
     /// The kills of a short run.
     const KILLS: usize;
+    /// The records that one step of the input causes in the first output.
+    const RECORDS_PER_STEP: u64 = 1;
     fn command(&self, instance: usize) -> Result<Command>;
     /// The id with which an instance writes the output. `log` is what the process has printed.
     fn transactional_id(&self, instance: usize, log: &str) -> Option<String>;
@@ -41,7 +44,7 @@ pub(super) struct Campaign<A> {
     logs: Scratch,
     starts: usize,
     kills: usize,
-    began: Instant,
+    next_portion: Instant,
     steps: u64,
 }
 
@@ -56,7 +59,7 @@ impl<A: Application> Campaign<A> {
             logs: Scratch::new("instances")?,
             starts: 0,
             kills: if context.long { KILLS_LONG } else { A::KILLS },
-            began: Instant::now(),
+            next_portion: Instant::now(),
             steps: 0,
         };
         campaign.instances = (0..A::INSTANCES).map(|number| campaign.launch(number)).collect::<Result<_>>()?;
@@ -100,13 +103,18 @@ impl<A: Application> Campaign<A> {
 
     /// Keeps an instance busy. Returns its transactional id if it is at work.
     fn id_at_work(&mut self, number: usize) -> Result<Option<String>> {
-        let due = self.began.elapsed().as_millis() as u64 * STEPS_PER_SECOND / 1000;
-        if due >= self.steps + PORTION {
-            self.application.feed(self.steps..due)?;
-            self.steps = due;
+        let is_far_ahead = self.steps >= self.outputs[0].committed_records() / A::RECORDS_PER_STEP + LEAD_MAX;
+        if Instant::now() >= self.next_portion {
+            self.next_portion = Instant::now() + PORTION_INTERVAL;
+            self.outputs[0].read()?;
+            if !is_far_ahead {
+                self.application.feed(self.steps..self.steps + PORTION)?;
+                self.steps += PORTION;
+            }
         }
-        if self.finished()?.contains(&number) {
-            self.instances[number] = self.launch(number)?;
+        // A start is expensive, so the other instances start again only if the input waits for them.
+        for finished in self.finished()?.into_iter().filter(|finished| *finished == number || is_far_ahead) {
+            self.instances[finished] = self.launch(finished)?;
         }
         let instance = &mut self.instances[number];
         let Some(id) = self.application.transactional_id(number, &instance.logged()?) else { return Ok(None) };

@@ -92,6 +92,10 @@ impl Output {
         self.partitions
     }
 
+    pub(super) fn committed_records(&self) -> u64 {
+        count(&self.found) as u64
+    }
+
     pub(super) fn aborted_records(&self) -> u64 {
         self.reader.aborted_records()
     }

@@ -47,6 +47,7 @@ pub(super) fn count_and_join(context: &mut CaseContext<'_>) -> Result<Value> {
 impl Application for CountAndJoin {
     const INSTANCES: usize = 2;
     const KILLS: usize = 2;
+    const RECORDS_PER_STEP: u64 = WORDS_PER_LINE as u64;
 
     fn command(&self, instance: usize) -> Result<Command> {
         let mut command = self.program.command("CountAndJoin")?;
