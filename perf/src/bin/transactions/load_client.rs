@@ -12,6 +12,7 @@ use perf::nodes::process::{self, Process, prefixed};
 use perf::nodes::{NODE_PATIENCE, Result, Scratch, java};
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::process::{ChildStdout, Command};
 use std::time::Duration;
 
@@ -69,15 +70,7 @@ impl LoadClient {
                 command.arg("Load");
                 command
             }
-            Library::Librdkafka => {
-                let (program, mut cc) = (scratch.path().join("load"), Command::new("cc"));
-                cc.args(["-O2", "-pthread", "-o"]).arg(&program).arg(sources.join("load.c")).arg("-lrdkafka");
-                let compiled = process::run(cc, "cc", b"", NODE_PATIENCE)?;
-                if !compiled.success {
-                    return Err(format!("load.c needs the package librdkafka-dev:\n{}", compiled.err).into());
-                }
-                prefixed(prefix, program.as_os_str())
-            }
+            Library::Librdkafka => prefixed(prefix, compile_c(&sources, scratch.path())?.as_os_str()),
         };
         let mut process = Process::start(command, "the client", &scratch.path().join("log"), true)?;
         let results = BufReader::new(process.child().stdout.take().ok_or("the client's output is piped")?);
@@ -109,4 +102,27 @@ impl LoadClient {
         nanos.sort_unstable();
         Ok(Commits { transactions, window, nanos })
     }
+}
+
+/// Compiles the C program into a folder. Returns the path of the executable.
+fn compile_c(sources: &Path, folder: &Path) -> Result<PathBuf> {
+    let (program, library, mut cc) = (folder.join("load"), librdkafka()?, Command::new("cc"));
+    cc.args(["-O2", "-pthread", "-o"]).arg(&program).arg(sources.join("load.c")).arg(&library);
+    cc.arg(format!("-Wl,-rpath,{}", library.parent().ok_or("a library is in a folder")?.display()));
+    let compiled = process::run(cc, "cc", b"", NODE_PATIENCE)?;
+    if compiled.success {
+        return Ok(program);
+    }
+    Err(format!("load.c needs the header of the package librdkafka-dev:\n{}", compiled.err).into())
+}
+
+/// The librdkafka that comes with the Python package confluent-kafka. Debian's version 2.0.2 needs three times the CPU
+/// time for a transaction, so the client would limit the rate.
+fn librdkafka() -> Result<PathBuf> {
+    let entries = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let pythons = entries(java::workspace().join("target/applications/python/lib"));
+    let mut libraries = pythons.flat_map(|python| entries(python.join("site-packages/confluent_kafka.libs")));
+    let found =
+        libraries.find(|path| path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"librdkafka")));
+    Ok(found.ok_or("librdkafka is missing: run .ci/run client-libraries")?)
 }
