@@ -18,6 +18,8 @@ const PORTION: u64 = 10;
 const PORTION_INTERVAL: Duration = Duration::from_millis(50);
 /// The input waits while it is so many steps ahead of the output. So a slow machine can finish it, too.
 const LEAD_MAX: u64 = 1000;
+/// So many steps are committed before each kill, and so many follow the last recovery.
+const STEPS_BETWEEN_KILLS: u64 = 100;
 /// The kills of a run at full size.
 const KILLS_LONG: usize = 12;
 
@@ -90,26 +92,38 @@ impl<A: Application> Campaign<A> {
 
     fn kill_in_turns(&mut self) -> Result<()> {
         for victim in (0..A::INSTANCES).cycle().take(self.kills) {
+            let due = self.committed_steps() + STEPS_BETWEEN_KILLS;
             wait::until("an instance with uncommitted output", STAGE_PATIENCE, || {
-                let Some(id) = self.id_at_work(victim)? else { return Ok(None) };
+                let Some(id) = self.id_at_work(victim)?.filter(|_| self.committed_steps() >= due) else {
+                    return Ok(None);
+                };
                 Ok(self.instances[victim].kill_in_transaction(&mut self.connection, &id, &self.outputs)?.then_some(()))
             })?;
             self.instances[victim] = self.launch(victim)?;
         }
-        // Input follows the last recovery. So what a recovery repeats comes before the last expected records.
         let last = (self.kills - 1) % A::INSTANCES;
-        wait::until("the last instance to recover", STAGE_PATIENCE, || self.id_at_work(last)).map(drop)
+        wait::until("the last instance to recover", STAGE_PATIENCE, || self.id_at_work(last))?;
+        // Input follows the last recovery. So what a recovery repeats comes before the last expected records.
+        self.feed(STEPS_BETWEEN_KILLS)
+    }
+
+    fn feed(&mut self, steps: u64) -> Result<()> {
+        self.steps += steps;
+        self.application.feed(self.steps - steps..self.steps)
+    }
+
+    fn committed_steps(&self) -> u64 {
+        self.outputs[0].committed_records() / A::RECORDS_PER_STEP
     }
 
     /// Keeps an instance busy. Returns its transactional id if it is at work.
     fn id_at_work(&mut self, number: usize) -> Result<Option<String>> {
-        let is_far_ahead = self.steps >= self.outputs[0].committed_records() / A::RECORDS_PER_STEP + LEAD_MAX;
+        let is_far_ahead = self.steps >= self.committed_steps() + LEAD_MAX;
         if Instant::now() >= self.next_portion {
             self.next_portion = Instant::now() + PORTION_INTERVAL;
             self.outputs[0].read()?;
             if !is_far_ahead {
-                self.application.feed(self.steps..self.steps + PORTION)?;
-                self.steps += PORTION;
+                self.feed(PORTION)?;
             }
         }
         // A start is expensive, so the other instances start again only if the input waits for them.
