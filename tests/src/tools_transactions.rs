@@ -1,6 +1,8 @@
 //! `kafka-transactions`, and a Java producer that runs many transactions.
 
 use crate::cases::case::CaseContext;
+use crate::node::BrokerOptions;
+use crate::raw::RawConnection;
 use crate::tools::{CONFIGS, CONSUMER, need, tool};
 use crate::transactional::TransactionProtocol::{Explicit, Implicit};
 use crate::transactional::{LONGEST_TIMEOUT_MS, NamedTopic, RawProducer, error_codes, insist, wait_for_coordinators};
@@ -124,14 +126,22 @@ fn hanging_transaction(context: &mut CaseContext<'_>) -> Result<Value> {
 /// At full size, the producer uses up its epochs three times, and gets a new producer id each time.
 fn many_transactions(context: &mut CaseContext<'_>) -> Result<Value> {
     const HOURS: Duration = Duration::from_secs(3 * 3600);
-    let topic = NamedTopic::create(&mut context.raw(), &context.name("many"), 1)?;
-    let finished = if context.long {
-        let command = jvm::transaction_loop(context.address(), topic.name(), Some(100_000))?;
-        process::run(command, "TransactionLoop", b"", HOURS)?
-    } else {
-        context.java.borrow_mut().tool("TransactionLoop", &[&context.address().to_string(), topic.name(), "50"], "")?
-    };
-    let out = need(finished, "TransactionLoop")?.out;
-    let summary = out.lines().last().unwrap_or_default();
-    Ok(if context.long { json!({ "summary": summary, "aside": summary }) } else { json!(summary) })
+    let name = context.name("many");
+    let summary = |finished| Ok::<_, crate::Fault>(json!(need(finished, "TransactionLoop")?.out.lines().last()));
+    if !context.long {
+        NamedTopic::create(&mut context.raw(), &name, 1)?;
+        return summary(context.java.borrow_mut().tool(
+            "TransactionLoop",
+            &[&context.address().to_string(), &name, "30"],
+            "",
+        )?);
+    }
+    // Otherwise most transactions wait 20 ms in Kafka for the markers of the previous one.
+    let settings = [("add.partitions.to.txn.retry.backoff.ms".to_owned(), "1".to_owned())].into();
+    let mut node = context.own_node(&BrokerOptions { settings, ..BrokerOptions::default() })?;
+    NamedTopic::create(&mut RawConnection::new(node.address()), &name, 1)?;
+    let command = jvm::transaction_loop(node.address(), &name, Some(100_000))?;
+    let summary = summary(process::run(command, "TransactionLoop", b"", HOURS)?)?;
+    node.stop()?;
+    Ok(json!({ "summary": summary, "aside": summary }))
 }

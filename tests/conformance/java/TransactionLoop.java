@@ -9,6 +9,7 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.LongPredicate;
 import org.apache.kafka.clients.admin.Admin;
@@ -45,7 +46,7 @@ public final class TransactionLoop {
 
     /** Returns the number of transactions. */
     private long write(ConsumerGroupMetadata group, LongPredicate goesOn) throws Exception {
-        var settings = settings(Map.of("transactional.id", partition.topic(), "linger.ms", 0,
+        var settings = settings(Map.of("transactional.id", partition.topic(), "linger.ms", 0, "retry.backoff.ms", 1,
             "transaction.timeout.ms", (int) PATIENCE.toMillis(), "max.block.ms", PATIENCE.toMillis()));
         try (var producer = new KafkaProducer<>(settings, new LongSerializer(), new LongSerializer())) {
             producer.initTransactions();
@@ -85,7 +86,7 @@ public final class TransactionLoop {
                 next += isCommitted(next + 1) ? 1 : 2;
             }
         }
-        long offset = consumer.committed(java.util.Set.of(partition)).get(partition).offset();
+        long offset = consumer.committed(Set.of(partition)).get(partition).offset();
         if (offset != last) {
             throw new IllegalStateException("the group has offset " + offset + " instead of " + last);
         }

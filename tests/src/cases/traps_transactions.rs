@@ -5,6 +5,7 @@ use super::case::CaseContext;
 use super::coordinator_logs::{offset_batches, transaction_records};
 use super::traps::{batch, delete_records, produce};
 use crate::differential::{Script, transcript};
+use crate::raw::RawConnection;
 use crate::tools::{need, tool};
 use crate::transactional::TransactionProtocol::{Explicit, Implicit};
 use crate::transactional::{
@@ -31,7 +32,24 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 fn play(context: &CaseContext<'_>, script: impl FnOnce(&mut Script<'_>) -> Result<()>) -> Result<Value> {
     wait_for_coordinators(&mut context.raw())?;
-    transcript(context.address(), &context.prefix, script)
+    let found = transcript(context.address(), &context.prefix, script)?;
+    delete_topics(&mut context.raw(), &context.prefix)?;
+    Ok(found)
+}
+
+/// Deletes the topics whose names begin with `prefix`, and waits until they are gone. A case here may create more
+/// topics in one broker than in the other, and later cases compare the lists of all topics.
+fn delete_topics(raw: &mut RawConnection, prefix: &str) -> Result<()> {
+    wait::until("the topics to vanish", PATIENCE, || {
+        let all = raw.connection()?.call(12, &MetadataRequest { topics: None, ..Default::default() })?;
+        let names = all.topics.into_iter().filter_map(|topic| topic.name);
+        let topic_names: Vec<_> = names.filter(|name| name.starts_with(prefix)).collect();
+        if topic_names.is_empty() {
+            return Ok(Some(()));
+        }
+        raw.connection()?.call(5, &DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..Default::default() })?;
+        Ok(None)
+    })
 }
 
 fn start(s: &mut Script<'_>, name: &str) -> Result<RawProducer> {
@@ -184,12 +202,7 @@ fn loses_records(s: &mut Script<'_>) -> Result<()> {
     let producer = start(s, "loses")?;
     producer.write(s.raw, Implicit, (&gone, 0), 0)?;
     (0..3).try_for_each(|sequence| producer.write(s.raw, Implicit, (&kept, 0), sequence))?;
-    let topic_names = vec![gone.name().into()];
-    insist(s.raw, 5, DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..Default::default() })?;
-    wait::until("the topic to vanish", PATIENCE, || {
-        let all = s.prepare(12, MetadataRequest { topics: None, ..Default::default() })?;
-        Ok((!all.to_string().contains(gone.name())).then_some(()))
-    })?;
+    delete_topics(s.raw, gone.name())?;
     delete_records(s.raw, kept.name(), 2)?;
     s.observe("open, from the log start", 12, kept.fetch(0, 2))?;
     s.observe("open, producers", 0, kept.producers(0))?;
@@ -280,6 +293,7 @@ fn versions(context: &mut CaseContext<'_>) -> Result<Value> {
     if levels.iter().any(Result::is_err) {
         set_level(context, "upgrade", 2)?;
     }
+    delete_topics(&mut raw, &context.prefix)?;
     let levels = levels.into_iter().collect::<Result<Vec<_>>>()?;
     let mut across = transaction_records(&mut raw, across.name())?;
     crate::differential::mask::apply(&mut across);
