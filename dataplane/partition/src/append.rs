@@ -273,7 +273,7 @@ impl Appender {
         let (header, mut marker) = (&checked.header, None);
         if let Some(producer) = header.producer() {
             let stored = store.partition(log);
-            let known = KnownProducer { partition: replica.id(), state: stored.producers().get(producer.id) };
+            let known = KnownProducer::find(replica.id(), stored.producers(), producer.id);
             if owner.origin() == AppendOrigin::Client {
                 match known.check_client_batch((header, &producer), stored.end(), &self.guards, self.verifies) {
                     Ok(None) => {}

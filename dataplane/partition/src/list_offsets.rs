@@ -43,6 +43,9 @@ struct Search {
     target: Target,
     /// The end of what the client may see.
     visible_end: Offset,
+    /// The largest timestamp is searched below this offset. As in Kafka, its record may be in an open transaction, and
+    /// a `read_committed` client is then told that there is none.
+    largest_end: Offset,
     /// The leader does not know yet which records are committed. If nothing is found, the client has to try again
     /// (KIP-207).
     is_end_uncertain: bool,
@@ -155,6 +158,7 @@ fn begin_entry(
         log,
         target,
         visible_end,
+        largest_end: visible_end.max(replica.high_watermark()),
         is_end_uncertain,
         limits: replica.rules().inflate,
         cursor: None,
@@ -237,7 +241,7 @@ impl Search {
         let cursor = match (self.cursor, self.target) {
             (Some(cursor), _) => Ok(Some(cursor)),
             (None, Target::AtOrAfter(time)) => store.locate_time(self.log, time),
-            (None, Target::Largest(_)) => store.largest_timestamp(self.log, self.visible_end).map(|found| {
+            (None, Target::Largest(_)) => store.largest_timestamp(self.log, self.largest_end).map(|found| {
                 // If the index names the same batch again, then the cleaner has left that batch without records.
                 let (largest, offset) = found.filter(|_| found != self.largest)?;
                 self.largest = found;
@@ -255,7 +259,7 @@ impl Search {
         };
         let located = match self.target {
             // As in Kafka, a record before the log start may have the largest timestamp, until its segment is deleted.
-            Target::Largest(_) => store.locate_all(*now, self.log, cursor, self.visible_end, STRETCH_BYTES),
+            Target::Largest(_) => store.locate_all(*now, self.log, cursor, self.largest_end, STRETCH_BYTES),
             Target::AtOrAfter(_) => {
                 cursor = cursor.max(store.partition(self.log).log_start());
                 store.locate(*now, self.log, cursor, self.visible_end, STRETCH_BYTES)

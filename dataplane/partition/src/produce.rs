@@ -100,8 +100,7 @@ fn park_or_append(
     let mut waits = appender.parked.has_producer(id, producer.id);
     let may_ask = transactional_id.is_some() && (appender.verifies() || batch.adds_partition());
     if !waits && may_ask && header.attributes.is_transactional() {
-        let state = context.store.partition(replica.log()).producers().get(producer.id);
-        let known = KnownProducer { partition: id, state };
+        let known = KnownProducer::find(id, context.store.partition(replica.log()).producers(), producer.id);
         if known.check_epoch(&producer).is_err() {
             let error = ProduceError::Unverified(VerificationError::StaleEpoch);
             return appender.finish(context, replica, owner, Err(error));

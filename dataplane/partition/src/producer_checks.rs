@@ -4,23 +4,27 @@
 use crate::guards::Guards;
 use crate::refusals::of_sequence;
 use crate::sequence::{Verdict, judge};
-use base::{Offset, PartitionId, ProducerEpoch, WallMillis};
+use base::{Offset, PartitionId, ProducerEpoch, ProducerId, WallMillis};
 use batch::header::ProducerStamp;
 use batch::{BatchHeader, EndTransaction};
 use handoff::ProduceError;
-use nvme_log::ProducerState;
+use nvme_log::{ProducerState, ProducerTable};
 
 /// What a partition knows of the producer of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KnownProducer<'a> {
-    pub partition: PartitionId,
-    pub state: Option<&'a ProducerState>,
+    partition: PartitionId,
+    state: Option<&'a ProducerState>,
 }
 
 /// The first offset, the last offset and the timestamp of a batch that is in the log already.
 pub(crate) type Original = (Offset, Offset, WallMillis);
 
-impl KnownProducer<'_> {
+impl<'a> KnownProducer<'a> {
+    pub(crate) fn find(partition: PartitionId, producers: &'a ProducerTable, id: ProducerId) -> KnownProducer<'a> {
+        KnownProducer { partition, state: producers.get(id) }
+    }
+
     pub(crate) fn has_open_transaction(self, epoch: ProducerEpoch) -> bool {
         self.state.is_some_and(|state| state.transaction.is_some() && state.epoch == epoch)
     }

@@ -9,9 +9,12 @@ fn aborted(records: &FetchedRecords) -> Vec<(i64, i64)> {
 }
 
 fn latest_committed(node: &mut Node) -> Option<Offset> {
+    list_committed(node, OffsetQuery::Latest)
+}
+
+fn list_committed(node: &mut Node, query: OffsetQuery) -> Option<Offset> {
     let (request_id, reader) = (node.request_id(), ReaderKind::Consumer(Isolation::ReadCommitted));
-    let entry =
-        ListOffsetsEntry { index: EntryIndex(0), partition: P(1), current_epoch: None, query: OffsetQuery::Latest };
+    let entry = ListOffsetsEntry { index: EntryIndex(0), partition: P(1), current_epoch: None, query };
     node.send(Command::ListOffsets(ListOffsets { request_id, reader, version: 7, entries: vec![entry] }));
     match node.wait("offsets", |outcome| matches!(outcome, Outcome::OffsetsListed { .. }), |outcome| outcome) {
         Outcome::OffsetsListed { entries, .. } => entries[0].1.expect("an offset").offset,
@@ -37,6 +40,17 @@ fn a_waiting_fetch_gets_news_when_a_durable_marker_moves_the_last_stable_offset(
     let records = node.fetch_committed(0, 1 << 20);
     assert_eq!((entries[0].readable, aborted(&records)), (records.bytes, vec![(7, 0)]));
     assert_eq!(latest_committed(&mut node), Some(Offset(4)));
+}
+
+#[test]
+fn a_search_by_time_finds_no_record_of_an_open_transaction() {
+    let mut node = node();
+    node.produce(Acks::All, P(1), builder(1, 10, START.wall.0 - 1).build()).expect("an older record");
+    assert_eq!(node.write(ADDS, (7, 0), 0), Ok(1));
+    let queries = [OffsetQuery::At(0), OffsetQuery::At(START.wall.0), OffsetQuery::MaxTimestamp];
+    assert_eq!(queries.map(|query| list_committed(&mut node, query)), [Some(Offset(0)), None, None]);
+    node.end((7, 0), true);
+    assert_eq!(list_committed(&mut node, queries[1]), Some(Offset(1)));
 }
 
 #[test]
