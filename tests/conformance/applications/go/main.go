@@ -102,11 +102,10 @@ func stableOffset(ctx context.Context, client *kgo.Client) int64 {
 	for {
 		request := kmsg.NewPtrOffsetFetchRequest()
 		request.Group, request.RequireStable = prefix+"copiers", true
+		// A request for all topics would not show that a first offset is pending.
+		request.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: prefix + "input", Partitions: []int32{0}}}
 		response := must(request.RequestWith(ctx, client))
 		check(kerr.ErrorForCode(response.ErrorCode))
-		if len(response.Topics) == 0 {
-			return -1
-		}
 		partition := response.Topics[0].Partitions[0]
 		if partition.ErrorCode != kerr.UnstableOffsetCommit.Code {
 			check(kerr.ErrorForCode(partition.ErrorCode))

@@ -39,8 +39,8 @@ public final class CountAndJoin {
             .to(prefix + "counts");
         KStream<String, String> orders = builder.stream(prefix + "orders");
         KStream<String, String> payments = builder.stream(prefix + "payments");
-        orders.join(payments, (order, payment) -> order + "+" + payment, JoinWindows.ofTimeDifferenceAndGrace(WINDOW, WINDOW))
-            .to(prefix + "pairs");
+        JoinWindows windows = JoinWindows.ofTimeDifferenceAndGrace(WINDOW, WINDOW);
+        orders.join(payments, (order, payment) -> order + "+" + payment, windows).to(prefix + "pairs");
         return builder.build();
     }
 
