@@ -29,16 +29,16 @@ pub(crate) struct TransactionSettings {
 impl TransactionSettings {
     pub fn from_broker(broker: &BrokerSettings, level: i16) -> TransactionSettings {
         let number = |name| broker.value(name).and_then(settings::Value::as_integer).expect("the setting is a number");
-        let verifies = broker.value("transaction.partition.verification.enable").and_then(settings::Value::as_boolean);
+        let values = broker.typed();
         TransactionSettings {
             level,
-            timeout_max_ms: i32::try_from(number("transaction.max.timeout.ms")).unwrap_or(i32::MAX),
+            timeout_max_ms: values.transaction_max_timeout_ms,
             id_expiration: millis(number("transactional.id.expiration.ms")),
             id_expiration_check_interval: millis(number("transaction.remove.expired.transaction.cleanup.interval.ms")),
-            verifies: verifies.expect("the setting is a boolean"),
+            verifies: values.transaction_partition_verification_enable,
             add_retry_backoff: millis(number("add.partitions.to.txn.retry.backoff.ms")),
             add_retry_time_max: millis(number("add.partitions.to.txn.retry.backoff.max.ms")),
-            offsets_partitions: u32::try_from(broker.typed().offsets_topic_num_partitions).unwrap_or(1),
+            offsets_partitions: u32::try_from(values.offsets_topic_num_partitions).unwrap_or(1),
             load_bytes_max: read_bytes(broker, "transaction.state.log.load.buffer.size"),
         }
     }
