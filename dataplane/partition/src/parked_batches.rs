@@ -43,8 +43,6 @@ pub(crate) struct ParkedBatch {
     pub transactional_id: Option<Box<str>>,
     /// The time that the request gives the replicas has passed while the batch was parked.
     pub is_overdue: bool,
-    /// Its part of `PARKED_BYTES_MAX`.
-    cost: usize,
 }
 
 /// The batches of one producer for one partition, in the order in which they came.
@@ -100,8 +98,7 @@ impl ParkedBatches {
         batch: ClientBatch,
         transactional_id: Option<&str>,
     ) -> bool {
-        let bytes = batch.bytes.as_ref().map_or(&[][..], BatchBytes::as_slice);
-        let cost = bytes.len() + transactional_id.map_or(0, str::len) + BATCH_OVERHEAD_BYTES;
+        let cost = cost(&batch, transactional_id);
         if self.bytes > 0 && self.bytes + cost > PARKED_BYTES_MAX {
             return false;
         }
@@ -112,10 +109,11 @@ impl ParkedBatches {
             self.queues.insert((partition, producer.id), ParkedQueue { question, batches: Vec::new() });
         }
         // The wait may take seconds, and all connections of the core share the receive memory.
-        let bytes = Some(BatchBytes::Received(BufferRef::from_vec(bytes.to_vec()).into_parcel()));
+        let copy = |bytes: &BatchBytes| BufferRef::from_vec(bytes.as_slice().to_vec()).into_parcel();
+        let bytes = batch.bytes.as_ref().map(copy).map(BatchBytes::Received);
         let (batch, transactional_id) = (ClientBatch { bytes, ..batch }, transactional_id.map(Box::from));
         let queue = self.queues.get_mut(&(partition, producer.id)).expect("it was just found or made");
-        queue.batches.push(ParkedBatch { batch, transactional_id, is_overdue: false, cost });
+        queue.batches.push(ParkedBatch { batch, transactional_id, is_overdue: false });
         true
     }
 
@@ -190,9 +188,16 @@ impl ParkedBatches {
 
     fn take_queue(&mut self, partition: PartitionId, producer: ProducerId) -> Vec<ParkedBatch> {
         let batches = self.queues.remove(&(partition, producer)).map_or_else(Vec::new, |queue| queue.batches);
-        self.bytes -= batches.iter().map(|parked| parked.cost).sum::<usize>();
+        self.bytes -=
+            batches.iter().map(|parked| cost(&parked.batch, parked.transactional_id.as_deref())).sum::<usize>();
         batches
     }
+}
+
+/// The part of `PARKED_BYTES_MAX` that a batch takes.
+fn cost(batch: &ClientBatch, transactional_id: Option<&str>) -> usize {
+    let bytes = batch.bytes.as_ref().map_or(0, |bytes| bytes.as_slice().len());
+    bytes + transactional_id.map_or(0, str::len) + BATCH_OVERHEAD_BYTES
 }
 
 fn keys_of(partition: PartitionId) -> RangeInclusive<(PartitionId, ProducerId)> {

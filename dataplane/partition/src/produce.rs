@@ -142,7 +142,7 @@ pub(crate) fn on_verified(
             None => appender.guards.on_verified(id, released.producer, released.epoch),
             Some(_) => context.effects.transaction_counts().verification_failures += 1,
         }
-        for (place, ParkedBatch { batch, transactional_id, is_overdue, .. }) in batches.into_iter().enumerate() {
+        for (place, ParkedBatch { batch, transactional_id, is_overdue }) in batches.into_iter().enumerate() {
             let owner = batch.owner;
             // The answer is about the first batch. The others begin again, as if they arrived now.
             match error.filter(|error| place == 0 || *error == VerificationError::NoAnswer) {
