@@ -109,7 +109,8 @@ fn at_the_start(context: &mut CaseContext<'_>) -> Result<Value> {
     let mut node = context.own_node(&BrokerOptions { settings, ..BrokerOptions::default() })?;
     let mut found = transcript(node.address(), &context.prefix, |s| {
         wait_for_coordinators(s.raw)?;
-        let all = before_the_kill(s)?;
+        let (all, java) = (before_the_kill(s)?, Stored::foreign(s, "java", 100, LAST_EPOCH - 5)?);
+        java.store(s, Status::Empty, 0, 0)?;
         // After a kill, Kafka 4.4 loads its transactions before it counts itself as alive. It then takes their
         // partitions for deleted, and completes them without markers.
         if node.name() == "kafka" {
@@ -126,6 +127,10 @@ fn at_the_start(context: &mut CaseContext<'_>) -> Result<Value> {
             after_the_kill(s, stored)?;
             stored.conclude(s)?;
         }
+        // A Java producer gets its next producer id in the middle of these transactions.
+        let words = [&node.address().to_string(), java.producer.name(), "12"];
+        let finished = context.java.borrow_mut().tool("TransactionLoop", &words, "")?;
+        s.note("java", json!(crate::tools::need(finished, "TransactionLoop")?.out));
         Ok(())
     })?;
     node.stop()?;
