@@ -6,6 +6,7 @@
 
 use super::harness::*;
 use super::kafka_log::KafkaLog;
+use super::marker_kinds::MarkerKinds;
 use super::model::{ModelLog, PassInputs, decode, difference};
 use super::workload::Workload;
 use crate::common::*;
@@ -20,7 +21,7 @@ const CASES: u64 = 120;
 const ROUNDS: usize = 8;
 
 /// What must happen in a run. The names of the codecs stand for batches that were rebuilt.
-const SITUATIONS: [&str; 36] = [
+const SITUATIONS: [&str; 35] = [
     "aborted batches removed",
     "batches above 64 KiB rebuilt",
     "batches with LogAppendTime rebuilt",
@@ -44,7 +45,6 @@ const SITUATIONS: [&str; 36] = [
     "passes that joined segments",
     "passes with hash prefixes",
     "producers expired",
-    "ranges ended by an open transaction",
     "ranges ended by the minimum lag",
     "records superseded",
     "records with an empty key superseded",
@@ -57,6 +57,19 @@ const SITUATIONS: [&str; 36] = [
     "tombstones removed after their horizon",
     "tombstones removed at their horizon",
     "zstd",
+];
+
+/// The kinds of transactions that the compared passes must meet.
+const TRANSACTIONS: [&str; 9] = [
+    "aborted transactions cleaned",
+    "aborted transactions with a raised epoch cleaned",
+    "committed transactions cleaned",
+    "committed transactions with a raised epoch cleaned",
+    "empty transactions cleaned",
+    "empty transactions with a raised epoch cleaned",
+    "passes ended by an open transaction",
+    "ranges ended by an open transaction",
+    "repeated markers cleaned",
 ];
 
 #[test]
@@ -80,6 +93,7 @@ fn a_pass_keeps_what_kafkas_cleaner_keeps() {
     println!("{cases} cases equal to Kafka's: {tally:?}");
     if cases >= CASES {
         tally.assert_has(&SITUATIONS);
+        tally.assert_has(&TRANSACTIONS);
     }
 }
 
@@ -92,6 +106,7 @@ struct Case<'a> {
     slot: LogSlot,
     kafka: &'a mut KafkaLog,
     model: ModelLog,
+    markers: MarkerKinds,
     /// Both compressors have produced batches of the same sizes so far. So the segments must be the same, too.
     has_equal_sizes: bool,
     tally: &'a mut Tally,
@@ -116,8 +131,8 @@ impl<'a> Case<'a> {
         let mut node = new_node(64, &options(1), &mut random);
         let now = node.now;
         let slot = node.store().create(now, partition(1), 0, config.clone()).expect("created");
-        let model = ModelLog::default();
-        Case { seed, random, workload, config, node, slot, kafka, model, has_equal_sizes: true, tally }
+        let (model, markers) = (ModelLog::default(), MarkerKinds::default());
+        Case { seed, random, workload, config, node, slot, kafka, model, markers, has_equal_sizes: true, tally }
     }
 
     fn log(&self) -> &Partition {
@@ -191,6 +206,7 @@ impl<'a> Case<'a> {
         }
         self.kafka.append(&bytes);
         self.model.append(&bytes);
+        self.markers.on_append(&bytes);
         self.node.now = advance(self.node.now, Duration::from_millis(self.random.below(50)));
     }
 
@@ -296,6 +312,11 @@ impl<'a> Case<'a> {
         assert_eq!(self.log().dirty_offset(), kafkas_end, "case {seed}");
         self.model = self.model.cleaned(&inputs, kafkas_end, self.tally);
         self.tally.count("passes");
+        self.markers.within(report.dirty.clone()).for_each(|kind| self.tally.count(kind));
+        let first_open = self.log().producers().first_open();
+        let next_segment = self.segment_bases().into_iter().find(|base| *base > kafkas_end);
+        let is_held = first_open.zip(next_segment).is_some_and(|(first, next)| first < next);
+        self.tally.count_if(is_held, "passes ended by an open transaction");
         self.tally.count_if(report.prefixes > 1, "passes with hash prefixes");
         self.tally.count_if(self.segment_bases().len() < segments, "passes that joined segments");
         self.compare_segments();

@@ -5,6 +5,7 @@ mod harness;
 mod history;
 mod kafka;
 mod kafka_log;
+mod marker_kinds;
 mod model;
 mod modelled_node;
 mod readers;
