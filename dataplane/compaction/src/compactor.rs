@@ -1,7 +1,6 @@
 //! One pass over a log: the order of its scans, and what becomes of each batch.
 
 use crate::deduplication::Deduplication;
-use crate::mistakes::Mistake;
 use crate::plan::{CompactionPlan, LastOfProducer};
 use crate::transactions::TransactionTracker;
 use base::{Offset, TimestampType, WallMillis};
@@ -9,6 +8,7 @@ use batch::{
     BatchBuilder, BatchHeader, BatchProducer, BatchView, Codec, EndTransaction, InflateError, RecordError, Records,
     empty_batch, inflate,
 };
+use mistakes::Mistake;
 use std::borrow::Cow;
 
 /// The batches that a `Compactor` needs next, in the order of their offsets. It skips batches that it does not need.

@@ -9,10 +9,10 @@
 
 use crate::key_map::{KeyHash, KeyMap, MapFull, PREFIXES, SLOT_BYTES};
 use crate::marks::Marks;
-use crate::mistakes::Mistake;
 use crate::plan::KeyBudget;
 use base::{Offset, give_way};
 use batch::{BatchHeader, RecordError, Records};
+use mistakes::Mistake;
 use siphasher::sip128::SipHasher13;
 use std::ops::Range;
 

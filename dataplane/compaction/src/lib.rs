@@ -15,10 +15,8 @@ mod compactor;
 mod deduplication;
 mod key_map;
 mod marks;
-mod mistakes;
 mod plan;
 mod transactions;
 
 pub use compactor::{CompactionCounts, CompactionError, Compactor, Scan};
-pub use mistakes::Mistake;
 pub use plan::{AbortedTransaction, CompactionPlan, KeyBudget, LastOfProducer};

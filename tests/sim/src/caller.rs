@@ -1,24 +1,15 @@
-//! A simulated client's connection. It checks that responses come in the order of the requests.
+//! A simulated client's connection.
 
 use crate::client_network::ClientSocket;
 use crate::context::Context;
+use crate::conversation::Conversation;
 use base::Monotonic;
-use bytes::{Bytes, BytesMut};
 use net::sim::PeerState;
-use std::collections::VecDeque;
 use std::time::Duration;
-use wire::{ApiKey, Decoder, Request, ResponseKind, encode_request};
+use wire::{Request, ResponseKind};
 
 /// A client closes a connection if its oldest request has waited for longer.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(40);
-
-#[derive(Debug)]
-struct OpenRequest {
-    id: i32,
-    api: ApiKey,
-    version: i16,
-    at: Monotonic,
-}
 
 /// What a poll returns.
 #[derive(Debug)]
@@ -39,9 +30,7 @@ pub enum ReadSpeed {
 pub struct Caller {
     name: String,
     peer: Option<ClientSocket>,
-    inbound: Vec<u8>,
-    asked: VecDeque<OpenRequest>,
-    next_id: i32,
+    conversation: Conversation,
     pub pace: ReadSpeed,
     retry_at: Monotonic,
 }
@@ -49,7 +38,7 @@ pub struct Caller {
 impl std::fmt::Debug for Caller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let state = self.peer.as_ref().map(ClientSocket::state);
-        write!(f, "{} ({state:?}, {} bytes in, {:?})", self.name, self.inbound.len(), self.asked.front())
+        write!(f, "{} ({state:?}, {:?})", self.name, self.conversation)
     }
 }
 
@@ -58,9 +47,7 @@ impl Caller {
         Caller {
             name,
             peer: None,
-            inbound: Vec::new(),
-            asked: VecDeque::new(),
-            next_id: 0,
+            conversation: Conversation::new("sim"),
             pace: ReadSpeed::Prompt,
             retry_at: Monotonic::ZERO,
         }
@@ -88,35 +75,20 @@ impl Caller {
     }
 
     pub fn waiting(&self) -> usize {
-        self.asked.len()
+        self.conversation.waiting()
     }
 
     /// Sends a request and returns its correlation id.
     pub fn ask<R: Request>(&mut self, now: Monotonic, version: i16, body: &R) -> i32 {
-        self.write(now, R::API, version, true, |out, id| encode_request(out, version, id, Some("sim"), body))
+        let (id, frame) = self.conversation.request(R::API, version, Some(now), |out| body.encode(out, version));
+        self.raw(&frame);
+        id
     }
 
     /// Sends a request that has no response.
-    pub fn tell<R: Request>(&mut self, now: Monotonic, version: i16, body: &R) {
-        self.write(now, R::API, version, false, |out, id| encode_request(out, version, id, Some("sim"), body));
-    }
-
-    fn write(
-        &mut self,
-        at: Monotonic,
-        api: ApiKey,
-        version: i16,
-        answered: bool,
-        encode: impl FnOnce(&mut BytesMut, i32) -> Result<(), wire::EncodeError>,
-    ) -> i32 {
-        self.next_id += 1;
-        let mut out = BytesMut::new();
-        encode(&mut out, self.next_id).expect("a request that the version can carry");
-        if answered {
-            self.asked.push_back(OpenRequest { id: self.next_id, api, version, at });
-        }
-        self.raw(&out);
-        self.next_id
+    pub fn tell<R: Request>(&mut self, version: i16, body: &R) {
+        let (_, frame) = self.conversation.request(R::API, version, None, |out| body.encode(out, version));
+        self.raw(&frame);
     }
 
     /// Sends any bytes.
@@ -135,15 +107,15 @@ impl Caller {
             ReadSpeed::Slow(most) => peer.read(context.random.below(most as u64 + 1) as usize),
         };
         context.trace.bytes(&bytes);
-        self.inbound.extend_from_slice(&bytes);
+        self.conversation.receive(&bytes);
         let mut arrivals = Vec::new();
-        while let Some(answer) = self.next_answer() {
-            arrivals.push(answer);
+        while let Some((id, answer)) = self.conversation.next_response(&self.name) {
+            arrivals.push(Arrival::Answer(id, Box::new(answer)));
         }
-        let oldest = self.asked.front().map(|asked| asked.at);
+        let oldest = self.conversation.waiting_since();
         let late = oldest.is_some_and(|at| context.now.monotonic.since(at) > REQUEST_TIME_MAX);
         if late && matches!(self.pace, ReadSpeed::Prompt) && context.calm_for(REQUEST_TIME_MAX) {
-            let late = format!("{}: no answer to {:?} for {REQUEST_TIME_MAX:?}", self.name, self.asked.front());
+            let late = format!("{}: no answer to {:?} for {REQUEST_TIME_MAX:?}", self.name, self.conversation);
             context.model.late.get_or_insert(late);
         }
         let over = match state {
@@ -159,28 +131,10 @@ impl Caller {
         arrivals
     }
 
-    fn next_answer(&mut self) -> Option<Arrival> {
-        let size = i32::from_be_bytes(*self.inbound.first_chunk::<4>()?);
-        let size = usize::try_from(size).unwrap_or_else(|_| panic!("{}: an answer of {size} bytes", self.name));
-        let frame = Bytes::copy_from_slice(self.inbound.get(4..4 + size)?);
-        self.inbound.drain(..4 + size);
-        let asked = self.asked.pop_front().unwrap_or_else(|| panic!("{}: an answer nobody asked for", self.name));
-        let mut d = Decoder::shared(&frame);
-        let answer = wire::read_response_header(&mut d, asked.api, asked.version).and_then(|id| {
-            assert_eq!(id, asked.id, "{}: answers leave in the order of the requests", self.name);
-            let answer = ResponseKind::decode(asked.api, asked.version, &mut d)?;
-            d.finish()?;
-            Ok(answer)
-        });
-        let answer = answer.unwrap_or_else(|error| panic!("{}: {asked:?} has a bad answer: {error}", self.name));
-        Some(Arrival::Answer(asked.id, Box::new(answer)))
-    }
-
     /// Closes the connection, as when the client's process ends.
     pub fn close(&mut self) {
         self.peer = None;
-        self.inbound.clear();
-        self.asked.clear();
+        self.conversation.forget();
     }
 
     /// Resets the connection.

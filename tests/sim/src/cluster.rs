@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 pub const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 pub const NODE: NodeId = NodeId(1);
-pub const DIRECTORY: Uuid = Uuid(99);
+/// Kafka reserves the directory ids below 100.
+pub const DIRECTORY: Uuid = Uuid(100);
 
 #[derive(Clone, Debug)]
 pub struct Topic {

@@ -1,13 +1,13 @@
 //! Runs the whole data plane in one deterministic process. Cores, network, device and time are simulated, and
 //! everything else is production code. Clients behave well and badly, a simulated control plane comes and goes, and a
-//! model checks every response.
+//! model checks every response. The seeds of `transactions` run the real control plane, too.
 //!
 //! The executable `sim` and the tests use this crate. It knows a node only by its listener, its link and its device.
 //! The seed decides everything, so a failure can be repeated. Whatever a client has seen must fit all later responses,
 //! and after every crash the node must work again in limited simulated time.
 //!
 //! Tests: `tests/seeds.rs` runs new seeds and those in `seeds/failed.txt`, which failed before. `tests/recording.rs`
-//! records a node on a real file.
+//! records a node on a real file. `tests/transactions.rs` runs the seeds with transactions.
 #![forbid(unsafe_code)]
 
 mod abusive_client;
@@ -19,6 +19,7 @@ mod compacted;
 mod consumer;
 mod context;
 mod control_plane;
+mod conversation;
 mod fault_kinds;
 mod faults;
 mod model;
@@ -32,6 +33,7 @@ mod simulator;
 mod stats;
 mod times;
 mod trace;
+mod transactions;
 mod wall_clock;
 
 pub use fault_kinds::{FaultCounts, SimFault};
@@ -41,6 +43,7 @@ pub use scenario::{COMPACTION_SEEDS, PORT_SEEDS, Scenario};
 pub use simulator::SimOutcome;
 pub use stats::Stats;
 pub use trace::Trace;
+pub use transactions::{TransactionOutcome, run_transaction_seed};
 
 use simulator::Simulator;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! Runs one seed of the simulation, or many.
 
 use clap::Parser;
+use pollux_sim::{SimOutcome, Trace};
 use std::panic::AssertUnwindSafe;
 
 /// Runs the data plane in the simulator.
@@ -24,29 +25,40 @@ struct Arguments {
     /// Run each seed twice and compare the traces
     #[arg(long)]
     twice: bool,
+    /// Run transactions, with the real control plane. Their seeds have a fixed length
+    #[arg(long, conflicts_with_all = ["plain", "steps"])]
+    transactions: bool,
+    /// With --transactions and --verbose: also print every request, response and message on the link
+    #[arg(long)]
+    messages: bool,
+}
+
+/// Runs a seed and prints its result. Panics if it fails.
+fn run(arguments: &Arguments, seed: u64) -> Trace {
+    if arguments.transactions {
+        let outcome = pollux_sim::run_transaction_seed(seed).unwrap_or_else(|violation| panic!("{violation}"));
+        println!("seed {seed}: {outcome:?}");
+        return outcome.trace;
+    }
+    let SimOutcome { simulated, trace, fault_counts, stats, .. } = match arguments.plain {
+        true => pollux_sim::run_plain(seed, arguments.steps),
+        false => pollux_sim::run_seed(seed, arguments.steps),
+    };
+    println!("seed {seed}: {simulated:?} {trace:?} {fault_counts:?} {stats:?}");
+    trace
 }
 
 fn main() -> std::process::ExitCode {
     let arguments = Arguments::parse();
     if arguments.verbose {
-        tracing_subscriber::fmt().without_time().with_max_level(tracing::Level::DEBUG).init();
+        let level = if arguments.messages { tracing::Level::TRACE } else { tracing::Level::DEBUG };
+        tracing_subscriber::fmt().without_time().with_max_level(level).init();
     }
-    let run = |seed| match arguments.plain {
-        true => pollux_sim::run_plain(seed, arguments.steps),
-        false => pollux_sim::run_seed(seed, arguments.steps),
-    };
     let mut failed = Vec::new();
     for seed in arguments.seed..arguments.seed + arguments.count {
-        match std::panic::catch_unwind(AssertUnwindSafe(|| run(seed))) {
-            Ok(outcome) => {
-                println!(
-                    "seed {seed}: {:?} {:?} {:?} {:?}",
-                    outcome.simulated, outcome.trace, outcome.fault_counts, outcome.stats
-                );
-                if arguments.twice {
-                    assert_eq!(run(seed).trace, outcome.trace, "seed {seed} repeats");
-                }
-            }
+        match std::panic::catch_unwind(AssertUnwindSafe(|| run(&arguments, seed))) {
+            Ok(trace) if arguments.twice => assert_eq!(run(&arguments, seed), trace, "seed {seed} repeats"),
+            Ok(_) => {}
             Err(_) => {
                 println!("seed {seed} failed");
                 failed.push(seed);

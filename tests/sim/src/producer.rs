@@ -280,7 +280,7 @@ impl Producer {
             let request =
                 ProduceRequest { acks: self.options.acks, timeout_ms, topic_data: topics, ..Default::default() };
             if self.options.acks == 0 {
-                self.caller.tell(context.now.monotonic, self.options.version, &request);
+                self.caller.tell(self.options.version, &request);
                 self.lines.iter_mut().for_each(|line| line.units.retain(|unit| !unit.in_flight));
                 return;
             }

@@ -176,7 +176,7 @@ impl Scenario {
     }
 }
 
-fn small_store() -> StoreOptions {
+pub fn small_store() -> StoreOptions {
     StoreOptions {
         copy_out_window: 4 << 20,
         tail_cache: 8 << 20,
@@ -210,7 +210,7 @@ pub fn some_network(random: &mut Random) -> SimFaults {
     faults
 }
 
-fn some_faults(random: &mut Random, durability: Durability) -> FaultPlan {
+pub fn some_faults(random: &mut Random, durability: Durability) -> FaultPlan {
     let mut faults = FaultPlan::none();
     match random.below(8) {
         0 => faults.read_error = PerMillion(3000),

@@ -2,3 +2,4 @@
 
 mod recording;
 mod seeds;
+mod transactions;

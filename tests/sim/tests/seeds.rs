@@ -26,7 +26,7 @@ fn is_certain(name: &str, seeds: u64) -> bool {
     seeds >= MANY_SEEDS || (seeds >= FEW_SEEDS && !RARE.contains(&name))
 }
 
-fn number(name: &str, default: u64) -> u64 {
+pub fn number(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
         Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name} is no number: {text}")),
         Err(_) => default,

@@ -1,11 +1,12 @@
 //! `crash` kills a node again and again while clients write with acks=all, and checks that no acknowledged
-//! record is lost.
+//! record is lost. With `--transactions`, it checks that no transaction is undone or half visible.
 #![forbid(unsafe_code)]
 
 use clap::{Parser, ValueEnum};
 use pollux_tests::Result;
 use pollux_tests::crash::check::Retention;
 use pollux_tests::crash::places::{PartitionKinds, WriteSpeed};
+use pollux_tests::crash::transactions::{self, TransactionPlan};
 use pollux_tests::crash::{self, Plan};
 use pollux_tests::guest::Guest;
 use pollux_tests::node::BrokerOptions;
@@ -83,6 +84,12 @@ struct Arguments {
     /// Also write and read a compacted topic, whose log is cleaned all the time
     #[arg(long)]
     compacted: bool,
+    /// Run transactional producers instead of the other clients. Rounds are added until each kind of kill has fallen
+    /// between PREPARE and COMPLETE
+    #[arg(long, conflicts_with_all = [
+        "seconds", "topics", "partitions", "between", "batch", "codecs", "plain", "retention", "bulk", "compacted",
+    ])]
+    transactions: bool,
     /// Run `pollux check` on the stopped node at the end
     #[arg(long)]
     check: bool,
@@ -137,29 +144,38 @@ fn plan(arguments: &Arguments) -> Plan {
     }
 }
 
+fn kill_and_check(broker: &mut dyn BrokerProcess, arguments: &Arguments) -> Result<()> {
+    let plan = plan(arguments);
+    if !arguments.transactions {
+        return crash::run(broker, &plan);
+    }
+    let Plan { rounds, load, victims, seed, .. } = plan;
+    transactions::run(broker, &TransactionPlan { rounds, load, victims, seed })
+}
+
 fn run(arguments: &Arguments) -> Result<()> {
     arguments.wiring.apply()?;
     let backoff = arguments.compacted.then(|| ("log.cleaner.backoff.ms".to_owned(), "10".to_owned()));
-    let settings = backoff.into_iter().collect();
+    let of_transactions = arguments.transactions.then(transactions::broker_settings).into_iter().flatten();
+    let settings = backoff.into_iter().chain(of_transactions).collect();
     let options = BrokerOptions {
         settings,
         own: arguments.own.clone(),
         nvme_tcp: arguments.nvme_tcp,
         ..BrokerOptions::default()
     };
-    let plan = plan(arguments);
     if arguments.against == TestedBroker::Kafka {
         let mut kafka = Kafka::start_new(&options)?;
-        crash::run(&mut kafka, &plan)?;
+        kill_and_check(&mut kafka, arguments)?;
         return kafka.stop();
     }
     if arguments.against == TestedBroker::Guest {
         let mut guest = Guest::start_new(&options)?;
-        crash::run(&mut guest, &plan)?;
+        kill_and_check(&mut guest, arguments)?;
         return guest.check_card();
     }
     let mut pollux = Pollux::start_new(&options)?;
-    crash::run(&mut pollux, &plan)?;
+    kill_and_check(&mut pollux, arguments)?;
     pollux.stop()?;
     if arguments.check {
         let status = Command::new(program()?).arg("check").arg(pollux.data()).status()?;

@@ -6,8 +6,10 @@
 pub mod bulk;
 pub mod check;
 mod compaction;
+mod interruptions;
 pub mod places;
 pub mod reader;
+pub mod transactions;
 pub mod value;
 pub mod writer;
 

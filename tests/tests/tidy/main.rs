@@ -24,7 +24,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("base", &[]),
     ("arena", &["base"]),
     ("batch", &["base", "arena"]),
-    ("compaction", &["base", "batch"]),
+    ("mistakes", &[]),
+    ("compaction", &["base", "batch", "mistakes"]),
     ("settings", &["base"]),
     ("codec", &["base"]),
     ("wire", &["base", "codec", "wire-codegen"]),
@@ -70,7 +71,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("spdk-sys", &["dpdk-sys"]),
     ("nvme-format", &["base"]),
     ("nvme-plan", &["base", "arena"]),
-    ("nvme-log", &["base", "arena", "batch", "compaction", "nvme-format", "nvme-plan"]),
+    ("nvme-log", &["base", "arena", "batch", "compaction", "mistakes", "nvme-format", "nvme-plan"]),
     ("nvme-device", &["base", "arena", "nvme-plan", "spdk-sys"]),
     ("nvme-tools", &["base", "arena", "batch", "nvme-format", "nvme-plan", "nvme-log", "nvme-device"]),
     ("link", &["base"]),
@@ -78,9 +79,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The assignments and the view that an image is told as are the link's messages.
     ("image", &["base", "wire", "settings", "link"]),
     ("controller", &["base", "batch", "wire", "image", "settings"]),
-    ("coordinators", &["base", "batch", "wire", "image", "settings", "link"]),
+    ("coordinators", &["base", "batch", "mistakes", "wire", "image", "settings", "link"]),
     ("node", &["base", "batch", "wire", "image", "settings", "link", "quorum", "controller", "coordinators", "view"]),
     ("perf-tool", &["base", "batch", "wire"]),
+    ("transaction-model", &["base", "batch", "wire"]),
     // The dataplane's counter pages are mapped by the arena's code.
     (
         "daemon",
@@ -269,6 +271,19 @@ fn packages_depend_on_what_they_may() {
         wrong.extend(beyond.map(|need| format!("{} may not depend on {need}", package.name)));
     }
     none("the dependency rule", &wrong);
+}
+
+#[test]
+fn only_tests_can_make_deliberate_mistakes() {
+    let asks = |manifest: &Path| {
+        let text = fs::read_to_string(manifest).expect("a manifest");
+        let mut tables = text.split("\n[").filter(|table| !table.starts_with("dev-dependencies]"));
+        tables.any(|table| table.lines().any(|line| line.contains("mistakes") && line.contains("possible")))
+    };
+    let manifests =
+        packages().into_iter().map(|package| package.folder).chain([root()]).map(|at| at.join("Cargo.toml"));
+    let wrong: Vec<String> = manifests.filter(|manifest| asks(manifest)).map(|manifest| shown(&manifest)).collect();
+    none("only dev-dependencies may ask for the feature `possible` of `mistakes`", &wrong);
 }
 
 fn holds_rust(folder: &Path) -> bool {

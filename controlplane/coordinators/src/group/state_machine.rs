@@ -17,6 +17,7 @@ use super::static_members::settle_replacement;
 use super::sync::settle_assignment;
 use crate::runtime::{EncodedRecord, RecordPosition, StateMachine};
 use base::{Offset, ProducerId};
+use mistakes::Mistake;
 use wire::{DecodeError, EncodeError, ErrorCode, KafkaString};
 
 /// What takes a record back.
@@ -97,6 +98,9 @@ impl StateMachine for Groups {
             }
             GroupRecord::PendingCommit(producer, key, commit) => {
                 let created_group = self.create_for_offsets(&key.group, commit.committed_at);
+                if Mistake::OffsetsBeforeMarker.is_made() {
+                    self.offsets_mut().apply(key.clone(), Some(Commit { record: offset, ..commit.clone() }));
+                }
                 let replaced = self.offsets_mut().put_pending(producer, key, Commit { record: offset, ..commit });
                 GroupUndo::PendingCommit { replaced, created_group }
             }

@@ -17,6 +17,7 @@ use crate::response::Reply;
 use crate::runtime::{EncodedRecord, RecordPosition, StateMachine, millis};
 use crate::transaction_terms::{CallAnswer, CallId, MarkerResults, MarkersId};
 use base::{Monotonic, Now, Offset, ProducerId, WallMillis};
+use mistakes::Mistake;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::{DecodeError, EncodeError, ErrorCode, KafkaString};
@@ -53,6 +54,9 @@ impl TransactionalIds {
             }
             Err(answer) => return TransactionOutcome::reply(reply(answer)),
         };
+        if Mistake::MarkerBeforePrepare.is_made() && after.state.is_prepared() {
+            self.endings.begin(context, id, &after);
+        }
         let next_producer = after.next_producer();
         let outcome = self.write(context, id, after);
         match (call, error) {

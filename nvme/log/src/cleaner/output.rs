@@ -11,7 +11,7 @@ use crate::read_scheduler::LEFT_TO_APPENDS;
 use crate::resources::Resources;
 use arena::Buffer;
 use base::{BLOCK_SIZE, Block, Now, PartitionId, Position, ShardId};
-use compaction::Mistake;
+use mistakes::Mistake;
 use nvme_format::blob::{ExtentState, IndexPlace};
 use nvme_format::index::{IndexEntry, encode_blocks, index_blocks};
 use nvme_format::record::ExtentTaken;

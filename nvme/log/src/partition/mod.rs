@@ -27,6 +27,7 @@ use durable_end::DurableEnd;
 use epochs::EpochTable;
 use extent::{DirectWrite, Extent};
 use log_bytes::LogBytes;
+use mistakes::Mistake;
 use nvme_format::Malformed;
 use nvme_format::blob::{PartitionBlob, ProducerSnapshot, Segment};
 use nvme_format::decisions::Continuity;
@@ -135,7 +136,9 @@ impl Partition {
     /// end is not below the high watermark. It is never below the log start.
     pub fn first_unstable(&self, high_watermark: Offset) -> Option<Offset> {
         let unreplicated = self.transactions.first_unreplicated(high_watermark);
-        self.producers.first_open().into_iter().chain(unreplicated).min().map(|first| first.max(self.log_start))
+        let is_ignored = Mistake::StableOffsetPassesOpenTransaction.is_made() && unreplicated.is_some();
+        let open = self.producers.first_open().filter(|_| !is_ignored);
+        open.into_iter().chain(unreplicated).min().map(|first| first.max(self.log_start))
     }
 
     /// The size of the log as Kafka counts it.

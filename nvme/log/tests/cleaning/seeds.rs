@@ -4,7 +4,7 @@
 
 use super::harness::{FAILURES_MAX, Tally, Violation, number_from_environment};
 use super::simulation::{PHASES, run};
-use compaction::Mistake;
+use mistakes::Mistake;
 use std::panic::catch_unwind;
 
 const SEEDS: u64 = 1000;

@@ -1,0 +1,46 @@
+//! Deliberate mistakes in the real code. They prove that the simulations in `nvme/log/tests` and `tests/sim` find them.
+//!
+//! Only a build with the feature `possible` can make one, and only on a thread that has asked for it. Without the
+//! feature, `Mistake::is_made` is the constant `false`. `tests/tests/tidy` checks that only dev-dependencies ask for the
+//! feature. So `cargo build` never has it.
+#![forbid(unsafe_code)]
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mistake {
+    /// A pass does not flush its new extents before the journal names them.
+    SwapWithoutFlush,
+    /// A delete horizon counts as passed 1 ms too early.
+    EarlyTombstoneRemoval,
+    /// The record that finds the map full counts as superseded.
+    NewestRecordLost,
+    /// The transaction coordinator sends markers without waiting until PREPARE is stored.
+    MarkerBeforePrepare,
+    /// While a marker is above the high watermark, the last stable offset ignores the open transactions.
+    StableOffsetPassesOpenTransaction,
+    /// The group coordinator shows the offsets of a transaction without waiting for its marker.
+    OffsetsBeforeMarker,
+}
+
+#[cfg(feature = "possible")]
+thread_local! {
+    static MADE: std::cell::Cell<Option<Mistake>> = const { std::cell::Cell::new(None) };
+}
+
+#[cfg(feature = "possible")]
+impl Mistake {
+    pub fn make_on_this_thread(self) {
+        MADE.set(Some(self));
+    }
+
+    pub fn is_made(self) -> bool {
+        MADE.get() == Some(self)
+    }
+}
+
+#[cfg(not(feature = "possible"))]
+impl Mistake {
+    #[inline(always)]
+    pub const fn is_made(self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,143 @@
+//! The real control plane on a simulated link and a simulated directory, like the process `pollux controlplane`.
+
+use super::link_observer::LinkObserver;
+use super::metadata_disk::MetadataDisk;
+use crate::node::LINK;
+use base::{Monotonic, Now, Random};
+use link::{Framer, ToControlPlane, frame};
+use net::sim::{PeerState, SimNetwork, SimPeer};
+use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason};
+use std::time::Duration;
+use transaction_model::{Checked, Violation};
+
+const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
+
+struct Link {
+    peer: SimPeer,
+    framer: Framer,
+}
+
+pub struct ControlProcess {
+    options: ControlPlaneOptions,
+    network: SimNetwork,
+    random: Random,
+    disk: MetadataDisk,
+    plane: Option<ControlPlane>,
+    link: Option<Link>,
+    /// The process is dead or stands still until this time.
+    runs_from: Monotonic,
+    connects_from: Monotonic,
+}
+
+impl ControlProcess {
+    pub fn new(options: ControlPlaneOptions, network: SimNetwork, random: Random, now: Now) -> ControlProcess {
+        let (disk, at) = (MetadataDisk::formatted(now), now.monotonic);
+        ControlProcess { options, network, random, disk, plane: None, link: None, runs_from: at, connects_from: at }
+    }
+
+    /// Kills the process. The next one starts at `until`.
+    pub fn kill(&mut self, until: Monotonic) {
+        (self.plane, self.link, self.runs_from) = (None, None, until);
+        self.disk.interrupt(&mut self.random);
+    }
+
+    /// The process gets no CPU for a while.
+    pub fn suspend(&mut self, until: Monotonic) {
+        self.runs_from = self.runs_from.max(until);
+    }
+
+    /// Breaks the connection. Messages that are on their way are lost.
+    pub fn break_link(&mut self, until: Monotonic) {
+        self.link.iter_mut().for_each(|link| link.peer.reset());
+        self.connects_from = until;
+    }
+
+    /// Begins a clean stop of the node.
+    pub fn stop(&mut self, now: Now, observer: &mut LinkObserver) -> Checked<()> {
+        self.handle(ControlPlaneEvent::Stop, now, observer)
+    }
+
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        let Some(plane) = &self.plane else { return Some(self.runs_from) };
+        let connects = self.link.is_none().then_some(self.connects_from);
+        Monotonic::earliest([plane.next_deadline(), self.disk.next_deadline(), connects])
+            .map(|at| at.max(self.runs_from))
+    }
+
+    /// Handles what has arrived and what is due. Returns whether there was something.
+    pub fn turn(&mut self, now: Now, observer: &mut LinkObserver) -> Checked<bool> {
+        if now.monotonic < self.runs_from {
+            return Ok(false);
+        }
+        let mut has_worked = self.plane.is_none();
+        if has_worked {
+            self.start(now)?;
+            self.handle(ControlPlaneEvent::Time, now, observer)?;
+        }
+        if self.link.is_none() && now.monotonic >= self.connects_from {
+            let peer = self.network.connect_local(std::path::Path::new(LINK));
+            self.link = peer.map(|peer| Link { peer, framer: Framer::default() });
+            self.connects_from = now.monotonic + RECONNECT_PAUSE;
+        }
+        has_worked |= self.receive(now, observer)?;
+        while let Some(event) = self.disk.poll(now.monotonic) {
+            has_worked = true;
+            self.handle(event, now, observer)?;
+        }
+        if self.plane.as_ref().and_then(ControlPlane::next_deadline).is_some_and(|at| at <= now.monotonic) {
+            has_worked = true;
+            self.handle(ControlPlaneEvent::Time, now, observer)?;
+        }
+        Ok(has_worked)
+    }
+
+    fn start(&mut self, now: Now) -> Checked<()> {
+        tracing::info!(at = now.monotonic.millis(), "the control plane starts");
+        let random = Random::from_seed(self.random.next_u64());
+        let loaded = ControlPlane::load(self.options.clone(), &self.disk, self.disk.run_file(), now, random);
+        self.plane = Some(loaded.map_err(|error| Violation(format!("the control plane does not start: {error}")))?.0);
+        Ok(())
+    }
+
+    fn receive(&mut self, now: Now, observer: &mut LinkObserver) -> Checked<bool> {
+        let Some(link) = &mut self.link else { return Ok(false) };
+        let (bytes, is_closed) = (link.peer.read(), link.peer.state() != PeerState::Open);
+        link.framer.push(&bytes);
+        while let Some(message) = self
+            .link
+            .as_mut()
+            .and_then(|link| link.framer.poll_message::<ToControlPlane>().expect("the data plane sends whole messages"))
+        {
+            tracing::trace!(at = now.monotonic.millis(), ?message, "to the control plane");
+            observer.on_received(&message)?;
+            self.handle(ControlPlaneEvent::Message(message), now, observer)?;
+        }
+        if is_closed && self.link.take().is_some() {
+            observer.on_link_ended();
+            self.handle(ControlPlaneEvent::LinkLost, now, observer)?;
+        }
+        Ok(is_closed || !bytes.is_empty())
+    }
+
+    fn handle(&mut self, event: ControlPlaneEvent, now: Now, observer: &mut LinkObserver) -> Checked<()> {
+        let Some(plane) = &mut self.plane else { return Ok(()) };
+        let outputs = plane.handle(event, now);
+        outputs.disk.into_iter().for_each(|work| self.disk.submit(work, now.monotonic, &mut self.random));
+        let mut bytes = Vec::new();
+        for message in &outputs.messages {
+            tracing::trace!(at = now.monotonic.millis(), ?message, "to the data plane");
+            observer.on_sent(message)?;
+            frame::encode(message, &mut bytes);
+        }
+        self.link.iter_mut().for_each(|link| link.peer.write(&bytes));
+        if let Some(reason) = outputs.disconnect {
+            return Err(Violation(format!("the control plane refuses the data plane: {reason}")));
+        }
+        match outputs.exit {
+            Some(ExitReason::Fault(error)) => return Err(Violation(format!("the control plane fails: {error}"))),
+            Some(ExitReason::Stopped) => self.kill(now.monotonic + RECONNECT_PAUSE),
+            None => {}
+        }
+        Ok(())
+    }
+}

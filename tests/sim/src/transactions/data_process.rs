@@ -1,0 +1,79 @@
+//! The data plane with a supervisor, which starts it again whenever it has ended.
+
+use super::scenario::TransactionScenario;
+use crate::node::{Node, NodeOptions, TurnResult, format};
+use base::{Monotonic, Now, Random, Uuid};
+use net::sim::SimNetwork;
+use nvme_device::sim::{FaultPlan, SimDisk};
+use nvme_log::OpenOptions;
+use std::time::Duration;
+use transaction_model::{Checked, Situations, Violation};
+
+const CORES_MAX: u16 = 4;
+const RESTART_PAUSE: Duration = Duration::from_millis(50);
+
+pub struct DataProcess {
+    node: Node,
+    random: Random,
+    starts_at: Monotonic,
+    /// The device was told to fail at some time. Without that, the namespace must open and must not stop.
+    may_fail: bool,
+}
+
+impl DataProcess {
+    pub fn new(scenario: &TransactionScenario, network: SimNetwork, mut random: Random, now: &mut Now) -> DataProcess {
+        let disk = SimDisk::new(scenario.disk.clone(), Random::from_seed(random.next_u64()));
+        format(&disk, CORES_MAX, 0, &mut random, now);
+        let open = OpenOptions { cores: 1, store: scenario.store.clone(), boot: Uuid(1), accept_loss: false };
+        let options = NodeOptions { broker: scenario.settings.clone(), ..NodeOptions::new(open) };
+        DataProcess { node: Node::new(disk, network, None, options), random, starts_at: now.monotonic, may_fail: false }
+    }
+
+    pub fn set_device_faults(&mut self, faults: FaultPlan) {
+        self.may_fail |= faults != FaultPlan::none();
+        self.node.disk.set_faults(faults);
+    }
+
+    /// Kills the process. The next one starts at `until`.
+    pub fn kill(&mut self, until: Monotonic) {
+        self.node.kill();
+        self.starts_at = until;
+    }
+
+    pub fn lose_power(&mut self, until: Monotonic) {
+        self.kill(until);
+        self.node.disk.power_loss(&mut self.random);
+    }
+
+    pub fn next_deadline(&self, now: Now) -> Option<Monotonic> {
+        if self.node.is_down() { Some(self.starts_at) } else { self.node.next_deadline(now) }
+    }
+
+    /// Returns whether the process had work.
+    pub fn turn(&mut self, now: Now, situations: &mut Situations) -> Checked<bool> {
+        if self.node.is_down() {
+            if now.monotonic < self.starts_at {
+                return Ok(false);
+            }
+            let cores = 1 + self.random.below(CORES_MAX.into()) as u16;
+            tracing::info!(at = now.monotonic.millis(), cores, "the data plane starts");
+            situations.count(if cores == 1 { "starts with one core" } else { "starts with several cores" });
+            self.node.start(now, &mut self.random, cores);
+        }
+        let (ending, is_failure) = match self.node.turn(now, &mut self.random) {
+            TurnResult::Went(_) if self.node.has_failed(now) => ("namespaces stopped by the device", true),
+            TurnResult::Went(work) => return Ok(work > 0),
+            TurnResult::Opened(report) if report.damages.is_empty() && report.suspects.is_empty() => return Ok(true),
+            TurnResult::Opened(report) => return Err(Violation(format!("recovery finds damage: {report:?}"))),
+            TurnResult::Refused(_) => ("openings that failed", true),
+            TurnResult::Ended => ("clean stops", false),
+        };
+        if is_failure && !self.may_fail {
+            return Err(Violation(format!("there are {ending}, though the device has no faults")));
+        }
+        tracing::info!(at = now.monotonic.millis(), ending, "the data plane ends");
+        situations.count(ending);
+        self.kill(now.monotonic + RESTART_PAUSE);
+        Ok(true)
+    }
+}

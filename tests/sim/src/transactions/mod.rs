@@ -1,0 +1,22 @@
+//! Transactions under faults. Unlike the other seeds, these run the real control plane on the link. The clients and
+//! their checks are those of `tests/transaction-model`. An observer on the link checks the order of the writes, and
+//! tells the simulation when a fault would hit a transaction hardest.
+
+mod ballast;
+mod carrier;
+mod control_process;
+mod data_process;
+mod link_observer;
+mod metadata_disk;
+mod scenario;
+mod simulation;
+mod worn_ids;
+
+pub use simulation::TransactionOutcome;
+
+use transaction_model::Checked;
+
+/// Runs a seed. Two runs of the same seed have the same trace.
+pub fn run_transaction_seed(seed: u64) -> Checked<TransactionOutcome> {
+    simulation::Simulation::new(seed).run()
+}

@@ -1,0 +1,31 @@
+//! What a client asks of the program that carries its requests.
+
+use crate::history::History;
+use crate::vocabulary::{Checked, VersionedRequest};
+use std::time::Duration;
+use wire::ResponseKind;
+
+#[derive(Debug)]
+pub enum ClientAction {
+    /// Send these requests on one connection, without waiting between them. Then call `ModelClient::on_responses`.
+    Send(Vec<VersionedRequest>),
+    Wait(Duration),
+    /// The client has nothing to do until another one has acted.
+    Idle,
+    /// The client has ended.
+    Done,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientProgress {
+    Made,
+    /// The client will repeat a request. It should wait before.
+    Retry,
+}
+
+pub trait ModelClient: Send + std::fmt::Debug {
+    fn next_action(&mut self, history: &mut History) -> ClientAction;
+
+    /// Takes the responses in the order of the requests. If the connection was lost, the last ones are missing.
+    fn on_responses(&mut self, responses: &[ResponseKind], history: &mut History) -> Checked<ClientProgress>;
+}
