@@ -47,6 +47,9 @@ pub struct CommitOptions {
     /// The CPUs of the clients, as for taskset
     #[arg(long, default_value = "0,1")]
     client_cores: String,
+    /// Let Kafka flush every record before it answers, as Pollux does by default
+    #[arg(long)]
+    kafka_flushes: bool,
     /// Leave out Apache Kafka, and judge nothing
     #[arg(long)]
     pollux_only: bool,
@@ -151,7 +154,9 @@ impl CommitOptions {
             brokers.push(pollux);
         }
         if !self.pollux_only {
-            let mut kafka = MeasuredBroker::new(KAFKA, Box::new(Kafka::start_new(&setup.broker_options(&[]))?))?;
+            let flushes = self.kafka_flushes.then_some(("log.flush.interval.messages", 1));
+            let mut kafka =
+                MeasuredBroker::new(KAFKA, Box::new(Kafka::start_new(&setup.broker_options(flushes.as_slice()))?))?;
             let mut rounds = vec![most; WARM_UP_ROUNDS];
             rounds.extend(self.producers.iter().filter(|producers| **producers != most));
             let window = Duration::from_secs(self.warm_up) / u32::try_from(rounds.len() * clients.len())?;
