@@ -76,14 +76,14 @@ impl MarkerWrites {
         if write.waiting.is_empty() {
             return write.finish(turn, id);
         }
-        let is_confirmed = matches!(write.writer, MarkerWriter::Coordinator { is_repeated: false, .. });
+        let has_current_epoch = matches!(write.writer, MarkerWriter::Coordinator { is_repeated: false, .. });
         let mut of_data_plane = Vec::new();
         for (partition, name) in &write.waiting {
             if name.topic != CoordinatorKind::Group.topic() {
                 of_data_plane.push(*partition);
             } else if let Some(shard) = turn.groups.active(name.index) {
                 let reply = Reply::Marker(id, name.index, ErrorCode::None);
-                shard.run(&mut turn.context, |groups, _| end_transaction(groups, marker, is_confirmed, reply));
+                shard.run(&mut turn.context, |groups, _| end_transaction(groups, marker, has_current_epoch, reply));
             } else {
                 turn.context.replies.push(Reply::Marker(id, name.index, ErrorCode::NotCoordinator));
             }
@@ -148,6 +148,10 @@ impl MarkerWrite {
         let mut write = MarkerWrite { writer, waiting: BTreeMap::new(), results: Vec::new() };
         for name in names {
             match turn.topics.id(&name.topic).filter(|_| turn.topics.has_partition(&name.topic, name.index.0)) {
+                // No transaction is ever open there, and a record that its shard has not written would make it load.
+                Some(_) if name.topic == CoordinatorKind::Transaction.topic() => {
+                    write.results.push((name, ErrorCode::None))
+                }
                 Some(topic) => drop(write.waiting.insert(PartitionId { topic, index: name.index }, name)),
                 None => write.results.push((name, if_unknown)),
             }

@@ -81,11 +81,6 @@ impl TransactionCalls {
         send(turn, call_id, id, call);
     }
 
-    /// Answers a caller with an error, without asking a coordinator.
-    pub fn refuse(&mut self, turn: &mut CoordinatorTurn<'_>, caller: TransactionCaller, error: ErrorCode) {
-        answer_caller(turn, caller, &CallAnswer::Refused(error));
-    }
-
     /// Answers the question of partitions whether they belong to a transaction.
     pub fn verify(&mut self, turn: &mut CoordinatorTurn<'_>, token: RequestToken, verification: VerificationMessage) {
         let name = |partition: &PartitionId| {
@@ -99,7 +94,7 @@ impl TransactionCalls {
         let (now, partitions) = (turn.context.now.monotonic, named.iter().flatten().cloned().collect());
         let (call, retry_until) = if verification.adds && named.iter().any(Option::is_some) {
             let retry_until = now + turn.transactions.settings().add_retry_time_max;
-            (TransactionCall::Add { producer, partitions, raises_epoch: true }, retry_until)
+            (TransactionCall::Add { producer, partitions, is_version_2: true }, retry_until)
         } else {
             (TransactionCall::Verify { producer, partitions }, now)
         };
@@ -145,7 +140,7 @@ fn send(turn: &mut CoordinatorTurn<'_>, call_id: CallId, id: &str, call: &Transa
     }
 }
 
-fn answer_caller(turn: &mut CoordinatorTurn<'_>, caller: TransactionCaller, answer: &CallAnswer) {
+pub(crate) fn answer_caller(turn: &mut CoordinatorTurn<'_>, caller: TransactionCaller, answer: &CallAnswer) {
     let (producer_id, producer_epoch) = match answer {
         CallAnswer::Done(producer) => (producer.id.0, producer.epoch.0),
         CallAnswer::Outside(_) | CallAnswer::Refused(_) => NO_PRODUCER,

@@ -6,8 +6,8 @@ use crate::marker_writes::MarkerWrites;
 use crate::messages::{CoordinatorKind, CoordinatorRequest};
 use crate::response::{CombinedId, Reply, ResponsePart, WaitingClient};
 use crate::transaction::{TransactionCall, TransactionFilter, describe_transactions, list_transactions};
-use crate::transaction_calls::{TransactionCaller, TransactionCalls, add_result};
-use crate::transaction_terms::{PartitionName, PartitionNames, ProducerIdentity};
+use crate::transaction_calls::{TransactionCaller, TransactionCalls, add_result, answer_caller};
+use crate::transaction_terms::{CallAnswer, PartitionName, PartitionNames, ProducerIdentity, TRANSACTION_VERSION_2};
 use crate::turn::CoordinatorTurn;
 use base::{
     AclOperation, AclResource, PartitionIndex, ProducerEpoch, ProducerId, TopicId, coordinator_partition,
@@ -42,8 +42,6 @@ const END_RAISES_EPOCH_SINCE: i16 = 5;
 const COMMIT_ADDS_SINCE: i16 = 5;
 /// From this version on, TxnOffsetCommit names topics by their ids.
 const COMMIT_TOPIC_IDS_SINCE: i16 = 6;
-/// The transaction version from which the epoch of a marker is above that of its transaction (KIP-1228).
-const MARKER_RAISES_EPOCH_SINCE: i8 = 2;
 
 pub(crate) fn handle_transaction_request(
     turn: &mut CoordinatorTurn<'_>,
@@ -96,7 +94,7 @@ impl TransactionHandler<'_, '_> {
     fn call(&mut self, caller: TransactionCaller, id: &str, call: Result<TransactionCall, ErrorCode>) {
         match call {
             Ok(call) => self.calls.call(self.turn, caller, id, &call),
-            Err(error) => self.calls.refuse(self.turn, caller, error),
+            Err(error) => answer_caller(self.turn, caller, &CallAnswer::Refused(error)),
         }
     }
 
@@ -119,8 +117,8 @@ impl TransactionHandler<'_, '_> {
 
     fn end(&mut self, body: &EndTxnRequest) {
         let producer = ProducerIdentity::new(body.producer_id, body.producer_epoch);
-        let raises_epoch = self.client.version >= END_RAISES_EPOCH_SINCE;
-        let call = TransactionCall::End { producer, commits: body.committed, raises_epoch };
+        let is_version_2 = self.client.version >= END_RAISES_EPOCH_SINCE;
+        let call = TransactionCall::End { producer, commits: body.committed, is_version_2 };
         let call = self.check_id(&body.transactional_id).map(|()| call);
         self.call(TransactionCaller::End(self.client), &body.transactional_id, call);
     }
@@ -135,7 +133,7 @@ impl TransactionHandler<'_, '_> {
     fn add_offsets(&mut self, body: &AddOffsetsToTxnRequest) {
         let producer = ProducerIdentity::new(body.producer_id, body.producer_epoch);
         let partitions = self.offsets_partition(&body.group_id);
-        let call = TransactionCall::Add { producer, partitions, raises_epoch: false };
+        let call = TransactionCall::Add { producer, partitions, is_version_2: false };
         let call = self.check_id_and_group(&body.transactional_id, &body.group_id).map(|()| call);
         self.call(TransactionCaller::AddOffsets(self.client), &body.transactional_id, call);
     }
@@ -193,7 +191,7 @@ impl TransactionHandler<'_, '_> {
         let call = if request.verify_only {
             TransactionCall::Verify { producer, partitions }
         } else {
-            TransactionCall::Add { producer, partitions, raises_epoch: !is_of_client }
+            TransactionCall::Add { producer, partitions, is_version_2: !is_of_client }
         };
         let id = request.transactional_id.clone();
         self.call(TransactionCaller::AddPartitions { response, position, version, request }, &id, Ok(call));
@@ -217,7 +215,7 @@ impl TransactionHandler<'_, '_> {
         };
         let partitions = self.offsets_partition(&group);
         let call = if self.client.version >= COMMIT_ADDS_SINCE {
-            TransactionCall::Add { producer, partitions, raises_epoch: true }
+            TransactionCall::Add { producer, partitions, is_version_2: true }
         } else if self.turn.transactions.settings().verifies {
             TransactionCall::Verify { producer, partitions }
         } else if producer.id.0 < 0 || producer.epoch.0 < 0 {
@@ -279,7 +277,7 @@ impl TransactionHandler<'_, '_> {
                 producer_epoch: ProducerEpoch(entry.producer_epoch),
                 commits: entry.transaction_result,
                 coordinator_epoch: entry.coordinator_epoch,
-                raises_epoch: entry.transaction_version >= MARKER_RAISES_EPOCH_SINCE,
+                raises_epoch: i16::from(entry.transaction_version) >= TRANSACTION_VERSION_2,
             };
             markers.write_for_request(self.turn, response, marker, names);
         }

@@ -4,6 +4,9 @@ use base::{PartitionIndex, ProducerEpoch, ProducerId};
 use std::collections::BTreeSet;
 use wire::{ErrorCode, KafkaString};
 
+/// The transaction version from which the end of a transaction raises the epoch (KIP-890).
+pub(crate) const TRANSACTION_VERSION_2: i16 = 2;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProducerIdentity {
     pub id: ProducerId,

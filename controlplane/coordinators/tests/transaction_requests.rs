@@ -100,6 +100,11 @@ fn markers_on_the_wire_get_the_results_of_their_partitions() {
     assert_eq!(errors(world.answer(token).unwrap()), expected);
     assert_eq!(errors(world.call(1, markers(-1, &[0]))), [ErrorCode::InvalidRequest]);
 
+    world.topics.0.insert("__transaction_state".into(), (crate::common::TRANSACTIONS_TOPIC, 1));
+    let mut own_topic = markers(7, &[0]);
+    own_topic.markers[0].topics[0].name = "__transaction_state".into();
+    assert!(errors(world.call(1, own_topic)) == [ErrorCode::None] && world.markers.is_empty());
+
     world.topics.0.get_mut("orders").unwrap().1 = 20_000;
     let token = world.ask(1, markers(7, &(0..20_000).collect::<Vec<_>>()));
     assert_eq!(world.markers.iter().map(|message| message.partitions.len()).sum::<usize>(), 16_384);

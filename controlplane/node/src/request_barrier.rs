@@ -1,5 +1,5 @@
-//! Makes timers of groups wait for requests that clients have already sent. While this process or the data plane is
-//! paused, heartbeats wait in sockets. A member whose heartbeat arrived in time must stay in its group.
+//! Makes the timers of the coordinators wait for requests that clients have already sent. While this process or the
+//! data plane is paused, heartbeats wait in sockets. A member whose heartbeat arrived in time must stay in its group.
 
 use base::{Monotonic, RepeatedEvents};
 use std::time::Duration;
@@ -53,7 +53,7 @@ impl RequestBarrier {
         }
         if self.timeout_at().is_some_and(|at| at <= now) {
             if self.timeouts.begins(now, ()) {
-                tracing::warn!("the data plane is slow to forward requests; group timers no longer wait for them");
+                tracing::warn!("the data plane is slow to forward requests; timers no longer wait for them");
             }
             self.drain = None;
             self.reached = now;

@@ -101,7 +101,7 @@ metrics! {
     AbortMarkers "transaction_abort_markers_total" "Abort markers appended to partitions.",
     MarkersRefused "transaction_markers_refused_total" "Transaction markers that got an error.",
     OpenTransactions "transaction_open_in_partitions" "Open transactions in the partitions that this core leads. A transaction counts once in each of its partitions.",
-    OldestTransaction "transaction_oldest_open_unix_milliseconds" "When the oldest of these transactions wrote its first batch. 0 if none is open.",
+    OldestTransaction "transaction_oldest_open_unix_milliseconds" "When the oldest open transaction wrote its first batch. 0 if none is open.",
     StableOffsetLag "last_stable_offset_lag_max" "The largest distance between the last stable offset and the high watermark of a partition of this core, in offsets.",
     LateTransactions "partitions_with_late_transactions" "Partitions whose oldest open transaction has its last timestamp more than transaction.max.timeout.ms and 5 minutes ago.",
     FetchBytes "fetch_bytes_total" "Record bytes sent to clients and replicas.",

@@ -104,7 +104,8 @@ impl CoordinatorRequests {
     }
 }
 
-/// A coordinator gives up on a partition that is deleted. A stored view may lack a partition that exists.
+/// A sender of WriteTxnMarkers may give up after UNKNOWN_TOPIC_OR_PARTITION. A stored view may lack a partition that
+/// exists.
 fn error_without_core(view: &View, partition: PartitionId) -> ErrorCode {
     let exists = view.topic_by_id(partition.topic).is_some_and(|topic| topic.partition(partition.index).is_some());
     if exists || !view.is_confirmed() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::UnknownTopicOrPartition }

@@ -1,5 +1,5 @@
-//! Before the control plane lets the timers of consumer groups fire, it asks for all requests that clients have sent so
-//! far. So a group does not remove a member whose heartbeat has arrived.
+//! Before the control plane lets the timers of its coordinators fire, it asks for all requests that clients have sent
+//! so far. So a group does not remove a member whose heartbeat has arrived.
 
 /// On every core: an unanswered request of core 0 to read all sockets.
 #[derive(Clone, Copy, Debug)]

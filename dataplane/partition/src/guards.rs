@@ -34,10 +34,11 @@ impl Guard {
         self.verified == Some(epoch)
     }
 
-    /// The highest sequence with which the transaction may begin. `has_batches`: the partition knows batches of the
-    /// producer.
-    pub(crate) fn highest_first_sequence(&self, has_batches: bool) -> Sequence {
-        if self.raises_epoch && !has_batches { Sequence(0) } else { self.lowest_sequence }
+    /// The highest sequence with which a transaction of this epoch may begin, if the guard is for that epoch.
+    /// `has_batches`: the partition knows batches of the producer.
+    pub(crate) fn highest_first_sequence(&self, epoch: ProducerEpoch, has_batches: bool) -> Option<Sequence> {
+        let highest = if self.raises_epoch && !has_batches { Sequence(0) } else { self.lowest_sequence };
+        (epoch == self.epoch).then_some(highest)
     }
 }
 
@@ -62,7 +63,7 @@ impl Guards {
             Guard { epoch: batch.epoch, lowest_sequence: batch.base_sequence, raises_epoch, verified: None, last_use };
         let guard = self.guards.entry(key).or_insert(new);
         if batch.epoch > guard.epoch || (batch.epoch == guard.epoch && batch.base_sequence < guard.lowest_sequence) {
-            (guard.epoch, guard.lowest_sequence) = (batch.epoch, batch.base_sequence);
+            (guard.epoch, guard.lowest_sequence, guard.raises_epoch) = (batch.epoch, batch.base_sequence, raises_epoch);
         }
         self.by_last_use.remove(&std::mem::replace(&mut guard.last_use, last_use));
         self.by_last_use.insert(last_use, key);
@@ -145,7 +146,7 @@ mod tests {
         for (epoch, sequence, lowest) in [(3, 10, 10), (3, 15, 10), (3, 5, 5), (2, 0, 5), (4, 8, 8)] {
             note(&mut guards, 0, (7, epoch, sequence), false);
             let guard = guards.get(PartitionId::default(), PRODUCER).expect("a guard");
-            assert_eq!(guard.highest_first_sequence(false), Sequence(lowest));
+            assert_eq!(guard.highest_first_sequence(ProducerEpoch(epoch.max(3)), false), Some(Sequence(lowest)));
         }
     }
 

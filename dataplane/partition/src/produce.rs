@@ -105,8 +105,8 @@ fn park_or_append(
             let error = ProduceError::Unverified(VerificationError::StaleEpoch);
             return appender.finish(context, replica, owner, Err(error));
         }
-        let is_confirmed = appender.guards.get(id, producer.id).is_some_and(|guard| guard.is_verified(producer.epoch));
-        waits = !known.has_open_transaction(producer.epoch) && !is_confirmed;
+        let is_verified = appender.guards.get(id, producer.id).is_some_and(|guard| guard.is_verified(producer.epoch));
+        waits = !known.has_open_transaction(producer.epoch) && !is_verified;
         if waits {
             appender.guards.note(context.now.monotonic, id, &producer, batch.adds_partition());
         }

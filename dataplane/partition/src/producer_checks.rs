@@ -58,14 +58,14 @@ impl<'a> KnownProducer<'a> {
             let message = format!("the transaction of producer {id} ended before its batch reached {partition}");
             return Err(ProduceError::InvalidTransactionState(message));
         }
-        if let Some(guard) = guard {
-            let highest = guard.highest_first_sequence(self.state.is_some_and(|state| !state.batches.is_empty()));
-            if batch.base_sequence > highest {
-                return Err(ProduceError::OutOfOrderSequence(format!(
-                    "producer {id} begins a transaction in {partition} with sequence {} instead of {highest}",
-                    batch.base_sequence
-                )));
-            }
+        let has_batches = || self.state.is_some_and(|state| !state.batches.is_empty());
+        if let Some(highest) = guard.and_then(|guard| guard.highest_first_sequence(batch.epoch, has_batches()))
+            && batch.base_sequence > highest
+        {
+            return Err(ProduceError::OutOfOrderSequence(format!(
+                "producer {id} begins a transaction in {partition} with sequence {} instead of {highest}",
+                batch.base_sequence
+            )));
         }
         if verdict != Verdict::Append {
             return Err(of_sequence(verdict, partition, batch).expect("the verdict is a refusal"));

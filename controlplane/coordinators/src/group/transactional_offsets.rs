@@ -76,12 +76,12 @@ fn results(
     }
 }
 
-/// `is_confirmed` says that the transaction coordinator knows the producer's epoch as the current one.
+/// `has_current_epoch` says that the transaction coordinator knows the producer's epoch as the current one.
 pub(crate) fn commit_transactional_offsets(
     context: &mut GroupContext<'_>,
     groups: &Groups,
     commit: TransactionalCommit,
-    is_confirmed: bool,
+    has_current_epoch: bool,
 ) -> GroupOutcome {
     if let Err(error) = check_member(groups, &commit.request, commit.client.version) {
         return GroupOutcome::reply(commit.refused_with(error));
@@ -105,7 +105,7 @@ pub(crate) fn commit_transactional_offsets(
         records.push(GroupRecord::PendingCommit(producer, key, commit));
         ErrorCode::None
     });
-    let owner = BatchOwner::Transaction { producer, is_confirmed };
+    let owner = BatchOwner::Transaction { producer, has_current_epoch };
     GroupOutcome { owner, ..GroupOutcome::records(records) }.with_reply(reply)
 }
 
@@ -131,12 +131,12 @@ fn check_member(groups: &Groups, request: &TxnOffsetCommitRequest, version: i16)
     group.validate(&request.member_id, request.group_instance_id.as_ref(), generation)
 }
 
-/// Writes a marker, which commits or drops the offsets of its producer. `is_confirmed` says that it comes from a
-/// transaction coordinator of this node.
+/// Writes a marker, which commits or drops the offsets of its producer. `has_current_epoch` says that it is the first
+/// attempt of a transaction coordinator of this node.
 pub(crate) fn end_transaction(
     groups: &Groups,
     marker: TransactionMarker,
-    is_confirmed: bool,
+    has_current_epoch: bool,
     reply: Reply,
 ) -> GroupOutcome {
     let producer = ProducerIdentity { id: marker.producer_id, epoch: marker.producer_epoch };
@@ -146,5 +146,5 @@ pub(crate) fn end_transaction(
     }
     let end = EndTransaction { committed: marker.commits, coordinator_epoch: marker.coordinator_epoch };
     let outcome = GroupOutcome::records(vec![GroupRecord::Marker(producer.id, end)]).with_reply(reply);
-    GroupOutcome { owner: BatchOwner::Marker { producer, is_confirmed }, ..outcome }
+    GroupOutcome { owner: BatchOwner::Marker { producer, has_current_epoch }, ..outcome }
 }

@@ -90,20 +90,20 @@ impl<T, S> OperationContext<'_, T, S> {
     }
 }
 
-/// Whose batch the records of an operation go into. `is_confirmed` says that a transaction coordinator of this node
-/// knows the producer's epoch as the current one. Otherwise the partition may well refuse the batch.
+/// Whose batch the records of an operation go into. `has_current_epoch` says that a transaction coordinator of this
+/// node knows the epoch of the producer as the current one. Otherwise the partition may well refuse the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BatchOwner {
     /// Operations share their batches.
     Coordinator,
     Transaction {
         producer: ProducerIdentity,
-        is_confirmed: bool,
+        has_current_epoch: bool,
     },
     /// The only record is a transaction marker.
     Marker {
         producer: ProducerIdentity,
-        is_confirmed: bool,
+        has_current_epoch: bool,
     },
 }
 

@@ -146,7 +146,8 @@ impl<U, E> WriteQueue<U, E> {
             return Err(ErrorCode::UnknownServerError);
         }
         let bytes: usize = records.iter().map(record_bytes).sum();
-        // Two appends in a row hold more than one batch can, unless an unconfirmed batch begins the second.
+        // Two neighbouring appends normally hold more than `bytes_max` together. Batches that must begin an append make
+        // small ones, so the limit also counts bytes.
         let is_long = || {
             self.queued.len() >= QUEUED_BATCHES_MAX
                 && self.queued.iter().map(PendingAppend::size).sum::<usize>()
@@ -186,7 +187,8 @@ impl<U, E> WriteQueue<U, E> {
         let Some(last) = self.queued.back() else { return false };
         let header = match owner {
             BatchOwner::Coordinator if last.last_owner == owner => 0,
-            BatchOwner::Transaction { is_confirmed: false, .. } | BatchOwner::Marker { is_confirmed: false, .. } => {
+            BatchOwner::Transaction { has_current_epoch: false, .. }
+            | BatchOwner::Marker { has_current_epoch: false, .. } => {
                 return false;
             }
             _ => BATCH_HEADER_SIZE,

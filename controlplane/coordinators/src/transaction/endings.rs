@@ -99,7 +99,7 @@ impl Endings {
             producer: prepared.producer,
             commits: prepared.state == TransactionState::PrepareCommit,
             // The highest epoch cannot rise.
-            raises_epoch: prepared.raises_epoch && prepared.producer.epoch.0 < i16::MAX,
+            raises_epoch: prepared.is_version_2 && prepared.producer.epoch.0 < i16::MAX,
             is_repeated: missing.failures > 0,
             partitions: missing.partitions.clone(),
         });
@@ -149,7 +149,7 @@ impl Endings {
                 partition = %partition.index,
                 ?error,
                 "a transaction marker cannot be written, so the producer and read_committed consumers wait. The node \
-                 keeps trying. Check that the partition has a leader and that its namespace has free space"
+                 keeps trying. controlplane/pollux/OPERATIONS.md says what helps, under Transactions"
             );
         }
         false

@@ -26,7 +26,7 @@ pub(super) struct TransactionMetadata {
     pub started: Option<WallMillis>,
     pub updated: WallMillis,
     /// The last request used transaction version 2. In a prepared transaction, the epoch is raised already.
-    pub raises_epoch: bool,
+    pub is_version_2: bool,
 }
 
 /// The stock of producer ids is empty. More are on their way.
@@ -47,7 +47,7 @@ impl TransactionMetadata {
             partitions: PartitionNames::new(),
             started: None,
             updated: now,
-            raises_epoch: false,
+            is_version_2: false,
         })
     }
 
@@ -56,10 +56,10 @@ impl TransactionMetadata {
         use TransactionEvent::*;
         let (producer, event) = match *call {
             TransactionCall::Init { expected, .. } => return expected.map_or(Init, |own| self.event_of_init(own)),
-            TransactionCall::End { producer, commits, raises_epoch: true } if self.has_ended(producer) => {
+            TransactionCall::End { producer, commits, is_version_2: true } if self.has_ended(producer) => {
                 return if commits { CommitAgain } else { AbortAgain };
             }
-            TransactionCall::End { producer, commits, raises_epoch: true } => {
+            TransactionCall::End { producer, commits, is_version_2: true } => {
                 (producer, if commits { CommitV2 } else { AbortV2 })
             }
             TransactionCall::End { producer, commits, .. } => (producer, if commits { Commit } else { Abort }),
@@ -104,16 +104,16 @@ impl TransactionMetadata {
         self.next_id.map_or(self.producer, |id| ProducerIdentity { id, epoch: FIRST_EPOCH })
     }
 
-    /// The metadata after a call for which the table names a `next` state. `fence_raises_epoch` is as in `fenced`.
+    /// The metadata after a call for which the table names a `next` state. `aborts_as_version_2` is passed to `fenced`.
     pub fn after_call(
         &self,
         call: &TransactionCall,
         next: TransactionState,
         (now, ids): (WallMillis, &mut ProducerIdStock),
-        fence_raises_epoch: bool,
+        aborts_as_version_2: bool,
     ) -> Result<Self, NoProducerId> {
         match *call {
-            TransactionCall::Init { .. } if next.is_prepared() => self.fenced(next, (now, ids), fence_raises_epoch),
+            TransactionCall::Init { .. } if next.is_prepared() => self.fenced(next, (now, ids), aborts_as_version_2),
             TransactionCall::Init { expected, timeout_ms } => {
                 let mut after = TransactionMetadata { timeout_ms, started: None, ..self.changed(next, now) };
                 if expected.is_none_or(|expected| expected == self.producer) {
@@ -125,30 +125,30 @@ impl TransactionMetadata {
                 }
                 Ok(after)
             }
-            TransactionCall::Add { ref partitions, raises_epoch, .. } => {
-                let mut after = TransactionMetadata { raises_epoch, ..self.begun(next, now) };
+            TransactionCall::Add { ref partitions, is_version_2, .. } => {
+                let mut after = TransactionMetadata { is_version_2, ..self.begun(next, now) };
                 after.partitions.extend(partitions.iter().cloned());
                 Ok(after)
             }
-            TransactionCall::End { raises_epoch: true, .. } => self.ended_with_new_epoch(next, now, ids),
-            TransactionCall::End { .. } => Ok(TransactionMetadata { raises_epoch: false, ..self.changed(next, now) }),
+            TransactionCall::End { is_version_2: true, .. } => self.ended_with_new_epoch(next, now, ids),
+            TransactionCall::End { .. } => Ok(TransactionMetadata { is_version_2: false, ..self.changed(next, now) }),
             TransactionCall::Verify { .. } => unreachable!("the table writes no record for a verification"),
         }
     }
 
     /// The metadata after the coordinator has aborted the transaction on its own. The epoch rises, so that the producer
-    /// cannot continue the transaction. With `raises_epoch`, this looks like an abort by the producer under transaction
-    /// version 2, so the producer may ask for the new epoch.
+    /// cannot continue the transaction. With `is_version_2`, this looks like an abort by the producer, which may
+    /// therefore ask for the new epoch.
     pub fn fenced(
         &self,
         next: TransactionState,
         (now, ids): (WallMillis, &mut ProducerIdStock),
-        raises_epoch: bool,
+        is_version_2: bool,
     ) -> Result<Self, NoProducerId> {
-        if raises_epoch {
+        if is_version_2 {
             return self.ended_with_new_epoch(next, now, ids);
         }
-        Ok(TransactionMetadata { producer: self.raised(), last_epoch: None, raises_epoch, ..self.changed(next, now) })
+        Ok(TransactionMetadata { producer: self.raised(), last_epoch: None, is_version_2, ..self.changed(next, now) })
     }
 
     /// The metadata after all markers are written.
@@ -167,7 +167,7 @@ impl TransactionMetadata {
             producer: self.raised(),
             next_id: self.take_next_id(ids)?,
             last_epoch: Some(self.producer.epoch),
-            raises_epoch: true,
+            is_version_2: true,
             ..self.begun(next, now)
         })
     }

@@ -3,7 +3,7 @@
 use super::metadata::TransactionMetadata;
 use super::table::TransactionState;
 use crate::runtime::EncodedRecord;
-use crate::transaction_terms::{PartitionName, ProducerIdentity, by_topic};
+use crate::transaction_terms::{PartitionName, ProducerIdentity, TRANSACTION_VERSION_2, by_topic};
 use base::{ProducerEpoch, ProducerId, WallMillis};
 use bytes::{Bytes, BytesMut};
 use wire::messages::transaction_log_value::PartitionsSchema;
@@ -12,8 +12,6 @@ use wire::{DecodeError, Decoder, EncodeError, KafkaString, TransactionRecordKey,
 
 /// The version of values that has tagged fields. Clusters write it from `transaction.version` 1 on.
 const TAGGED_VERSION: i16 = 1;
-/// The transaction version from which the end of a transaction raises the epoch.
-pub(super) const RAISES_EPOCH_SINCE: i16 = 2;
 /// A tagged field of our own, which Kafka skips (KIP-482): the epoch that a producer had before InitProducerId raised
 /// it. Kafka keeps that in memory only. So after a restart, it fences a producer that repeats the request.
 const LAST_EPOCH_TAG: u32 = 10_000;
@@ -66,7 +64,7 @@ fn to_value(metadata: &TransactionMetadata, version: i16) -> TransactionLogValue
     if version >= TAGGED_VERSION {
         value.previous_producer_id = metadata.previous_id.map_or(-1, |id| id.0);
         value.next_producer_id = metadata.next_id.map_or(-1, |id| id.0);
-        value.client_transaction_version = if metadata.raises_epoch { RAISES_EPOCH_SINCE } else { 0 };
+        value.client_transaction_version = if metadata.is_version_2 { TRANSACTION_VERSION_2 } else { 0 };
         if let Some(epoch) = metadata.last_epoch.filter(|_| is_empty) {
             value.unknown_tags.push(LAST_EPOCH_TAG, Bytes::copy_from_slice(&epoch.0.to_be_bytes()));
         }
@@ -115,6 +113,6 @@ fn from_value(value: &TransactionLogValue) -> Result<TransactionMetadata, Decode
         partitions: partitions.collect(),
         started: (started != -1).then_some(WallMillis(started)),
         updated: WallMillis(value.transaction_last_update_timestamp_ms),
-        raises_epoch: value.client_transaction_version >= RAISES_EPOCH_SINCE,
+        is_version_2: value.client_transaction_version >= TRANSACTION_VERSION_2,
     })
 }

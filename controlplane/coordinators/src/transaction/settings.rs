@@ -1,7 +1,7 @@
 //! The settings of the transaction coordinator.
 
-use super::records::RAISES_EPOCH_SINCE;
 use crate::runtime::{ShardSettings, millis, read_bytes};
+use crate::transaction_terms::TRANSACTION_VERSION_2;
 use batch::Compression;
 use settings::BrokerSettings;
 use std::time::Duration;
@@ -44,8 +44,8 @@ impl TransactionSettings {
     }
 
     /// Whether the coordinator aborts on its own as a producer under transaction version 2 would.
-    pub fn fence_raises_epoch(&self) -> bool {
-        self.level >= RAISES_EPOCH_SINCE
+    pub fn aborts_as_version_2(&self) -> bool {
+        self.level >= TRANSACTION_VERSION_2
     }
 }
 

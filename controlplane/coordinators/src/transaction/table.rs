@@ -105,6 +105,7 @@ pub(super) fn transition(state: TransactionState, event: TransactionEvent) -> Tr
         //                 Empty     Ongoing   Commit     Abort    Commit    Abort
         Init           => [EMPTY,    FENCE,    BUSY,      BUSY,    EMPTY,    EMPTY],
         InitAgain      => [EMPTY,    FENCE,    BUSY,      BUSY,    EMPTY,    EMPTY],
+        // As in Kafka, even a request that will be refused aborts the open transaction.
         InitOtherEpoch => [FENCED,   FENCE,    BUSY,      BUSY,    FENCED,   FENCED],
         InitOtherId    => [FENCED,   FENCED,   BUSY,      BUSY,    FENCED,   FENCED],
         Add            => [ONGOING,  ONGOING,  BUSY,      BUSY,    ONGOING,  ONGOING],
@@ -116,7 +117,7 @@ pub(super) fn transition(state: TransactionState, event: TransactionEvent) -> Tr
         AbortV2        => [ABORT,    ABORT,    BUSY,      BUSY,    ABORT,    ABORT],
         CommitAgain    => [FENCED,   FENCED,   BUSY,      INVALID, NONE,     INVALID],
         AbortAgain     => [FENCED,   FENCED,   INVALID,   BUSY,    INVALID,  NONE],
-        // A producer whose epochs are used up has its next id before the coordinator has stored that as the current.
+        // While markers are written, a producer may already use its next producer id, so it must not be refused.
         OtherEpoch     => [FENCED,   FENCED,   BUSY,      BUSY,    FENCED,   FENCED],
         OtherId        => [UNMAPPED, UNMAPPED, BUSY,      BUSY,    UNMAPPED, UNMAPPED],
         Timeout        => [NONE,     ABORT,    NONE,      NONE,    NONE,     NONE],

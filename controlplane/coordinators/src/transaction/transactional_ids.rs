@@ -1,8 +1,8 @@
 //! The transactional ids of one partition of `__transaction_state`, as a state machine of the runtime.
 //!
 //! An event is decided on the newest metadata, whose record may not be stored yet. That is safe, because the records of
-//! a shard reach the log in their order and each answer waits for those before it. Only markers leave the shard, and
-//! they wait for their own record.
+//! a shard reach the log in their order, and each answer but CONCURRENT_TRANSACTIONS waits for those before it. Markers
+//! wait for the record with their result.
 
 use super::call::TransactionCall;
 use super::endings::{Endings, RETRY_PAUSE_MAX};
@@ -16,7 +16,7 @@ use super::table::{TransactionEvent, TransactionState, Transition, transition};
 use crate::response::Reply;
 use crate::runtime::{EncodedRecord, RecordPosition, StateMachine, millis};
 use crate::transaction_terms::{CallAnswer, CallId, MarkerResults, MarkersId};
-use base::{Monotonic, Now, Offset, ProducerId, WallMillis};
+use base::{Monotonic, Now, Offset, ProducerId, RepeatedEvents, WallMillis};
 use mistakes::Mistake;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,6 +26,15 @@ use wire::{DecodeError, EncodeError, ErrorCode, KafkaString};
 pub(crate) struct TransactionalIds {
     entries: BTreeMap<KafkaString, IdEntry>,
     endings: Endings,
+    /// Results of transactions that were too large to be stored.
+    oversized: RepeatedEvents,
+}
+
+/// What follows from a call.
+enum Decision {
+    /// The metadata is written. Then the call is answered with the error.
+    Write(TransactionMetadata, ErrorCode),
+    Answer(CallAnswer),
 }
 
 impl TransactionalIds {
@@ -46,13 +55,13 @@ impl TransactionalIds {
     ) -> TransactionOutcome {
         let reply = |answer| Reply::Call(call_id, answer);
         let (after, error) = match self.decide(context, id, call) {
-            Ok(decided) => decided,
-            Err(answer) if answer.error() == ErrorCode::ConcurrentTransactions => {
+            Decision::Write(after, error) => (after, error),
+            Decision::Answer(answer) if answer.error() == ErrorCode::ConcurrentTransactions => {
                 // This answer promises nothing, so it need not wait for earlier records.
                 context.replies.push(reply(answer));
                 return TransactionOutcome::nothing();
             }
-            Err(answer) => return TransactionOutcome::reply(reply(answer)),
+            Decision::Answer(answer) => return TransactionOutcome::reply(reply(answer)),
         };
         if Mistake::MarkerBeforePrepare.is_made() && after.state.is_prepared() {
             self.endings.begin(context, id, &after);
@@ -69,36 +78,34 @@ impl TransactionalIds {
         }
     }
 
-    /// The metadata to write, and the error to answer with afterwards. `Err` is an answer that needs no record.
-    fn decide(
-        &self,
-        context: &mut TransactionContext<'_>,
-        id: &str,
-        call: &TransactionCall,
-    ) -> Result<(TransactionMetadata, ErrorCode), CallAnswer> {
+    fn decide(&self, context: &mut TransactionContext<'_>, id: &str, call: &TransactionCall) -> Decision {
         let (now, ids) = (context.now.wall, &mut *context.producer_ids);
         let (after, error) = match (self.get(id), call) {
             (None, TransactionCall::Init { timeout_ms, .. }) => {
                 (TransactionMetadata::first(*timeout_ms, now, ids), ErrorCode::None)
             }
-            (None, _) => return Err(CallAnswer::Refused(ErrorCode::InvalidProducerIdMapping)),
+            (None, _) => return Decision::Answer(CallAnswer::Refused(ErrorCode::InvalidProducerIdMapping)),
             (Some(known), _) => match (transition(known.state, known.event_of(call)), call) {
                 (Transition::Stay(ErrorCode::None), TransactionCall::Verify { partitions, .. }) => {
-                    return Err(CallAnswer::Outside(partitions.difference(&known.partitions).cloned().collect()));
+                    return Decision::Answer(CallAnswer::Outside(
+                        partitions.difference(&known.partitions).cloned().collect(),
+                    ));
                 }
-                (Transition::Stay(ErrorCode::None), _) => return Err(CallAnswer::Done(known.producer)),
-                (Transition::Stay(error), _) => return Err(CallAnswer::Refused(error)),
+                (Transition::Stay(ErrorCode::None), _) => return Decision::Answer(CallAnswer::Done(known.producer)),
+                (Transition::Stay(error), _) => return Decision::Answer(CallAnswer::Refused(error)),
                 (Transition::Write(next, error), _) => {
-                    (known.after_call(call, next, (now, ids), context.settings.fence_raises_epoch()), error)
+                    (known.after_call(call, next, (now, ids), context.settings.aborts_as_version_2()), error)
                 }
                 (Transition::Delete, _) => unreachable!("the table deletes an id only when it expires"),
             },
         };
-        let after = after.map_err(|NoProducerId| CallAnswer::Refused(ErrorCode::CoordinatorLoadInProgress))?;
+        let Ok(after) = after else {
+            return Decision::Answer(CallAnswer::Refused(ErrorCode::CoordinatorLoadInProgress));
+        };
         if !after.state.is_prepared() && !records::fits(id, &after, context.batch_bytes_max) {
-            return Err(CallAnswer::Refused(ErrorCode::InvalidRequest));
+            return Decision::Answer(CallAnswer::Refused(ErrorCode::InvalidRequest));
         }
-        Ok((after, error))
+        Decision::Write(after, error)
     }
 
     /// The outcome that writes new metadata. A transaction that begins with it gets its timer.
@@ -149,8 +156,8 @@ impl TransactionalIds {
         let Some((known, next)) = self.next_state(id, TransactionEvent::Timeout) else {
             return TransactionOutcome::nothing();
         };
-        let raises_epoch = context.settings.fence_raises_epoch();
-        match known.fenced(next, (context.now.wall, context.producer_ids), raises_epoch) {
+        let is_version_2 = context.settings.aborts_as_version_2();
+        match known.fenced(next, (context.now.wall, context.producer_ids), is_version_2) {
             Ok(fenced) => self.write(context, id, fenced),
             Err(NoProducerId) => {
                 self.watch_timeout(context, id);
@@ -273,6 +280,13 @@ impl StateMachine for TransactionalIds {
                 self.endings.begin(context, &id, &entry.metadata);
             }
             (TransactionEffect::Prepared(id), Err(error)) => {
+                if error == ErrorCode::UnknownServerError && self.oversized.begins(context.now.monotonic, ()) {
+                    tracing::warn!(
+                        transactional_id = %id,
+                        "a transaction cannot end, because its record is too large. Raise max.message.bytes of the \
+                         topic __transaction_state to the value that it had when the transaction began"
+                    );
+                }
                 self.endings.answer(context, &id, error);
                 self.watch_timeout(context, &id);
             }

@@ -147,3 +147,15 @@ fn without_verification_only_new_clients_ask_the_coordinator() {
     node.offer(VERIFIES, (9, 0), 0);
     assert!(!node.question().adds);
 }
+
+#[test]
+fn a_refused_batch_of_a_later_epoch_does_not_disturb_the_open_transaction() {
+    let mut node = node();
+    assert_eq!(node.write(VERIFIES, (7, 0), 0), Ok(0));
+    let stranger = node.offer(ADDS, (7, 5), 0);
+    let question = node.question();
+    node.answer(&question, CONCURRENT_TRANSACTIONS);
+    assert!(node.offset(stranger).is_err());
+    let next = node.offer(VERIFIES, (7, 0), 1);
+    assert_eq!(node.offset(next), Ok(1));
+}
