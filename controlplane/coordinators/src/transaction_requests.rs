@@ -4,8 +4,10 @@ use crate::combined_responses::{BATCHED_ADD_SINCE, Parts};
 use crate::group::{TransactionalCommit, commit_transactional_offsets};
 use crate::marker_writes::MarkerWrites;
 use crate::messages::{CoordinatorKind, CoordinatorRequest};
-use crate::response::{CombinedId, Reply, ResponsePart, WaitingClient};
-use crate::transaction::{TransactionCall, TransactionFilter, describe_transactions, list_transactions};
+use crate::response::{CombinedId, WaitingClient};
+use crate::transaction::{
+    TransactionCall, TransactionFilter, TransactionalIds, describe_transactions, list_transactions,
+};
 use crate::transaction_calls::{TransactionCaller, TransactionCalls, add_result, answer_caller};
 use crate::transaction_terms::{CallAnswer, PartitionName, PartitionNames, ProducerIdentity, TRANSACTION_VERSION_2};
 use crate::turn::CoordinatorTurn;
@@ -21,7 +23,7 @@ use wire::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use wire::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, DescribeTransactionsRequest,
     EndTxnRequest, InitProducerIdRequest, ListTransactionsRequest, ListTransactionsResponse, TxnOffsetCommitRequest,
-    WriteTxnMarkersRequest,
+    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use wire::{ApiKey, ErrorCode, KafkaString, RequestKind};
 
@@ -42,6 +44,15 @@ const END_RAISES_EPOCH_SINCE: i16 = 5;
 const COMMIT_ADDS_SINCE: i16 = 5;
 /// From this version on, TxnOffsetCommit names topics by their ids.
 const COMMIT_TOPIC_IDS_SINCE: i16 = 6;
+/// The limit for the partitions that one request names. Each counts as the name of its topic and `PARTITION_BYTES`,
+/// because the time to sort them grows with both. That allows 200,000 partitions of topics with usual names.
+const NAMED_BYTES_MAX: usize = 16 << 20;
+const PARTITION_BYTES: usize = 64;
+
+/// Whether a request may name these topics, each with its partitions.
+fn is_within_limit<'a>(topics: impl Iterator<Item = (&'a KafkaString, &'a Vec<i32>)>) -> bool {
+    topics.map(|(name, partitions)| (name.len() + PARTITION_BYTES) * partitions.len()).sum::<usize>() <= NAMED_BYTES_MAX
+}
 
 pub(crate) fn handle_transaction_request(
     turn: &mut CoordinatorTurn<'_>,
@@ -155,8 +166,16 @@ impl TransactionHandler<'_, '_> {
         };
         let count = transactions.len();
         let response = self.turn.combine(self.client, count, Parts::Add(vec![None; count]));
+        let topics = transactions.iter().flat_map(|request| &request.topics);
+        let is_valid = is_within_limit(topics.map(|topic| (&topic.name, &topic.partitions)));
+        let mut added = BTreeSet::new();
         for (position, request) in transactions.into_iter().enumerate() {
-            self.add_to_transaction(response, position, request);
+            // Each addition writes all partitions of its transaction, so a request may have one for each id.
+            if is_valid && (request.verify_only || added.insert(request.transactional_id.clone())) {
+                self.add_to_transaction(response, position, request);
+            } else {
+                add_result(&mut self.turn.context, (response, position), &request, |_| ErrorCode::InvalidRequest);
+            }
         }
     }
 
@@ -258,6 +277,12 @@ impl TransactionHandler<'_, '_> {
     fn write_markers(&mut self, markers: &mut MarkerWrites, body: &WriteTxnMarkersRequest) {
         let is_allowed = self.may(AclOperation::Alter, AclResource::Cluster)
             || self.may(AclOperation::ClusterAction, AclResource::Cluster);
+        let topics = body.markers.iter().flat_map(|entry| &entry.topics);
+        if !is_allowed {
+            return self.turn.respond(self.client, refused_markers(body, ErrorCode::ClusterAuthorizationFailed));
+        } else if !is_within_limit(topics.map(|topic| (&topic.name, &topic.partition_indexes))) {
+            return self.turn.respond(self.client, refused_markers(body, ErrorCode::InvalidRequest));
+        }
         // As in Kafka, the response does not name a marker without partitions.
         let entries =
             || body.markers.iter().filter(|entry| entry.topics.iter().any(|one| !one.partition_indexes.is_empty()));
@@ -267,11 +292,6 @@ impl TransactionHandler<'_, '_> {
             let names =
                 topics.flat_map(|one| one.partition_indexes.iter().map(|at| PartitionName::new(&one.name, *at)));
             let names: PartitionNames = names.collect();
-            if !is_allowed {
-                let results = names.into_iter().map(|name| (name, ErrorCode::ClusterAuthorizationFailed)).collect();
-                self.turn.context.replies.push(Reply::Part(response, ResponsePart::Marked(entry.producer_id, results)));
-                continue;
-            }
             let marker = TransactionMarker {
                 producer_id: ProducerId(entry.producer_id),
                 producer_epoch: ProducerEpoch(entry.producer_epoch),
@@ -315,13 +335,15 @@ impl TransactionHandler<'_, '_> {
     fn list(&mut self, body: ListTransactionsRequest) {
         let shards = self.turn.transactions.to_list();
         let refusal = shards.iter().find_map(|(_, refusal)| *refusal);
-        let filter = match refusal.map_or_else(|| TransactionFilter::new(body, self.turn.context.now.wall), Err) {
-            Ok(filter) => filter,
-            Err(error) => {
-                let response = ListTransactionsResponse { error_code: error.code(), ..Default::default() };
-                return self.turn.respond(self.client, response);
-            }
-        };
+        let id_bytes = self.turn.transactions.machines().map(TransactionalIds::id_bytes).sum();
+        let filter =
+            match refusal.map_or_else(|| TransactionFilter::new(body, self.turn.context.now.wall, id_bytes), Err) {
+                Ok(filter) => filter,
+                Err(error) => {
+                    let response = ListTransactionsResponse { error_code: error.code(), ..Default::default() };
+                    return self.turn.respond(self.client, response);
+                }
+            };
         let empty = ListTransactionsResponse { unknown_state_filters: filter.unknown_states(), ..Default::default() };
         let response = self.turn.combine(self.client, shards.len(), Parts::ListTransactions(empty));
         let (authorize, principal) = (self.turn.authorize, self.principal);
@@ -330,4 +352,26 @@ impl TransactionHandler<'_, '_> {
             self.turn.run_transactions(at, |ids, _| list_transactions(ids, response, &filter, may_describe));
         }
     }
+}
+
+/// The response in which each partition of the request has this error.
+fn refused_markers(request: &WriteTxnMarkersRequest, error: ErrorCode) -> WriteTxnMarkersResponse {
+    use wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+    use wire::messages::write_txn_markers_response::*;
+    let partition = |index: &i32| WritableTxnMarkerPartitionResult {
+        partition_index: *index,
+        error_code: error.code(),
+        ..Default::default()
+    };
+    let topic = |topic: &WritableTxnMarkerTopic| WritableTxnMarkerTopicResult {
+        name: topic.name.clone(),
+        partitions: topic.partition_indexes.iter().map(partition).collect(),
+        ..Default::default()
+    };
+    let marker = |marker: &WritableTxnMarker| WritableTxnMarkerResult {
+        producer_id: marker.producer_id,
+        topics: marker.topics.iter().map(topic).collect(),
+        ..Default::default()
+    };
+    WriteTxnMarkersResponse { markers: request.markers.iter().map(marker).collect(), ..Default::default() }
 }

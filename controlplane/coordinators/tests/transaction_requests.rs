@@ -186,3 +186,27 @@ fn the_load_buffer_limits_a_read() {
     assert_eq!(world.transaction_state(), "CoordinatorLoadInProgress");
     assert_eq!(list(&mut world, ListTransactionsRequest::default()), Err(ErrorCode::CoordinatorLoadInProgress));
 }
+
+#[test]
+fn a_short_request_cannot_ask_for_seconds_of_work() {
+    let mut world = World::with_transactions(&[]);
+    let producer = world.init(None).unwrap();
+    let (long, many) = ("x".repeat(32_000), Vec::from_iter(0..1_000));
+    assert_eq!(errors(world.call(3, add(producer, &long, &many))), [ErrorCode::InvalidRequest; 1_000]);
+    let mut request = markers(7, &many);
+    request.markers[0].topics[0].name = long.as_str().into();
+    assert_eq!(errors(world.call(1, request)), [ErrorCode::InvalidRequest; 1_000]);
+    let transactions = vec![batched("t", producer, false, &[0]), batched("t", producer, false, &[1])];
+    let twice = world.call(5, AddPartitionsToTxnRequest { transactions, ..Default::default() });
+    assert_eq!(errors(twice), [ErrorCode::None, ErrorCode::InvalidRequest]);
+
+    let slow = ListTransactionsRequest { transactional_id_pattern: Some("(?:.*){200}b".into()), ..Default::default() };
+    assert_eq!(list(&mut world, slow.clone()), Ok(Vec::new()));
+    world.call(5, InitProducerIdRequest { transactional_id: Some(long.as_str().into()), ..init(None) });
+    assert_eq!(list(&mut world, slow), Err(ErrorCode::InvalidRegularExpression));
+
+    // The records of this request would take 3 GB.
+    let mut offsets = TxnOffsetCommitRequest { group_id: long.as_str().into(), ..commit_offset(producer, 1) };
+    offsets.topics[0].partitions.resize(100_000, Default::default());
+    assert_eq!(errors(world.call(5, offsets))[0], ErrorCode::InvalidCommitOffsetSize);
+}

@@ -2,7 +2,7 @@
 
 use super::replay::replay_slice;
 use super::settings::ShardSettings;
-use super::state_machine::{EncodedRecord, OperationContext, OperationOutcome, StateMachine};
+use super::state_machine::{OperationContext, OperationOutcome, StateMachine};
 use super::timers::Timers;
 use super::write_queue::{BatchLimits, PendingOperation, Placement, WriteQueue};
 use crate::messages::{AppendId, AppendResult, Output, ReadId, ReadResult};
@@ -92,6 +92,10 @@ impl<M: StateMachine> Shard<M> {
         self.epoch
     }
 
+    pub fn machine(&self) -> &M {
+        &self.machine
+    }
+
     pub fn has_failed(&self) -> bool {
         matches!(self.state, ShardState::Failed { .. })
     }
@@ -147,11 +151,19 @@ impl<M: StateMachine> Shard<M> {
     }
 
     fn write(&mut self, now: Now, records: Vec<M::Record>, placement: Placement) -> Result<(), ErrorCode> {
-        let encoded: Result<Vec<EncodedRecord>, _> = records.iter().map(M::encode).collect();
-        let encoded = encoded.map_err(|error| {
-            tracing::warn!(partition = %self.partition, %error, "refused a request: its record cannot be encoded");
-            ErrorCode::UnknownServerError
-        })?;
+        let (mut encoded, mut bytes) = (Vec::new(), 0);
+        for record in &records {
+            let record = M::encode(record).map_err(|error| {
+                tracing::warn!(partition = %self.partition, %error, "refused a request: its record cannot be encoded");
+                ErrorCode::UnknownServerError
+            })?;
+            // Each record repeats the name of its group, so a short request could fill the memory with them.
+            bytes += record.key.len() + record.value.as_ref().map_or(0, |value| value.len());
+            if !placement.divisible && bytes > placement.limits.uncompressed_bytes_max() {
+                return Err(ErrorCode::UnknownServerError);
+            }
+            encoded.push(record);
+        }
         self.writes.begin(&encoded, placement)?;
         for (record, encoded) in records.into_iter().zip(&encoded) {
             let undo = self.machine.apply(self.writes.next_offset(), record);

@@ -9,14 +9,17 @@ use crate::transaction_terms::by_topic;
 use base::WallMillis;
 use regex_lite::{Regex, RegexBuilder};
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use wire::messages::describe_transactions_response::TopicData;
 use wire::messages::{ListTransactionsRequest, describe_transactions_response, list_transactions_response};
 use wire::{ErrorCode, KafkaString};
 
 /// States that Kafka has only for a moment. A filter may name them, and no id is ever in one.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
-/// The limit for a compiled pattern. The time to match an id grows with this size.
-const PATTERN_BYTES_MAX: usize = 64 << 10;
+/// The time to match grows with the size of the compiled pattern times the bytes of all ids, and other requests wait
+/// meanwhile. So this product has a limit, which gives the limit for the size within `PATTERN_BYTES`.
+const MATCHING_WORK_MAX: usize = 256 << 20;
+const PATTERN_BYTES: RangeInclusive<usize> = 8 << 10..=64 << 10;
 
 /// Describes ids, each of which has its position in the request. `may_describe` says which topics the client may see.
 pub(crate) fn describe_transactions(
@@ -74,9 +77,15 @@ pub(crate) struct TransactionFilter {
 }
 
 impl TransactionFilter {
-    /// Fails if the pattern is no regular expression in the syntax of RE2.
-    pub fn new(request: ListTransactionsRequest, now: WallMillis) -> Result<TransactionFilter, ErrorCode> {
-        let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
+    /// Fails if the pattern is no regular expression in the syntax of RE2, or if it is too large to be matched against
+    /// ids of `id_bytes` bytes in all.
+    pub fn new(
+        request: ListTransactionsRequest,
+        now: WallMillis,
+        id_bytes: usize,
+    ) -> Result<TransactionFilter, ErrorCode> {
+        let bytes_max = (MATCHING_WORK_MAX / id_bytes.max(1)).clamp(*PATTERN_BYTES.start(), *PATTERN_BYTES.end());
+        let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(bytes_max).build();
         // The pattern has to match the whole id. It is compiled alone first, so that it cannot close the parentheses.
         let whole = |pattern: String| compile(&pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z")));
         let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());

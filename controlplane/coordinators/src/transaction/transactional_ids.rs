@@ -46,6 +46,11 @@ impl TransactionalIds {
         self.entries.iter().map(|(id, entry)| (id, &entry.metadata))
     }
 
+    /// The bytes of all ids together.
+    pub fn id_bytes(&self) -> usize {
+        self.entries.keys().map(|id| id.len()).sum()
+    }
+
     /// Handles a call about `id`. Exactly one `Reply::Call` follows, at once or later.
     pub fn call(
         &mut self,

@@ -111,3 +111,32 @@ fn a_coordinator_appends_transactions_without_verification_and_without_sequences
     assert_eq!(append(&[marker(4, 5), offsets(3), batch(1, 10)]), unknown);
     assert_eq!(append(&[batch(1, 10)]), Ok(Offset(6)));
 }
+
+#[test]
+fn the_cleaner_removes_the_aborted_transactions_of_a_compacted_log_before_they_reach_the_limit() {
+    let mut node = Node::new(32, 1);
+    // Neither the size of the segment nor the dirty ratio would ever ask for a pass.
+    node.lead(P(1), 0, &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "1")]);
+    node.stop_verifying();
+    for sequence in 0..5000 {
+        let producer =
+            BatchProducer { id: ProducerId(8), epoch: ProducerEpoch(0), base_sequence: Some(Sequence(sequence)) };
+        let mut batch = batch::BatchBuilder::new();
+        batch.transactional(true).producer(producer).append(START.wall, Some(b"key"), Some(b"value"), &[]);
+        node.send_in_transaction(VERIFIES, vec![(P(1), batch.build())]);
+        node.send(Command::Internal(Internal::WriteMarkers(node.marker((8, 0), false))));
+        if sequence % 200 == 199 {
+            node.wait_for(|node| (node.partitions.pending() == 0).then_some(()));
+            node.outcomes.clear();
+        }
+    }
+    node.store.survey_logs();
+    assert!(node.wait_for(|node| node.surveys.pop()).dirtiest.is_some());
+    let log = node.store.find(P(1)).expect("its log");
+    let options =
+        nvme_log::PassOptions { map_bytes: 1 << 20, load_factor: 0.9, bytes_per_second: None, inflate_max: 1 << 20 };
+    assert!(node.store.clean(node.now, log, options));
+    node.wait_for(|node| node.passes.pop()).expect("the pass succeeds");
+    let left = node.store.partition(log).transactions().all_aborted().len();
+    assert!(left <= 5000 - 4096 + 1, "{left} remain");
+}

@@ -1,5 +1,6 @@
 //! Which segments of a compacted log a pass may clean, and whether a pass is due. The rules are Kafka's.
 
+use super::producers::Transactions;
 use super::segments::{millis, newest_time};
 use crate::config::CompactionConfig;
 use base::{Offset, WallMillis};
@@ -17,7 +18,8 @@ pub struct CleanableRange {
     pub clean_bytes: u64,
     /// Bytes of the segments from the one with `first_dirty` up to `first_uncleanable`.
     pub dirty_bytes: u64,
-    /// A dirty segment that is not active began more than `max.compaction.lag.ms` ago.
+    /// A dirty segment that is not active began more than `max.compaction.lag.ms` ago, or the dirty segments hold many
+    /// aborted transactions.
     pub is_overdue: bool,
 }
 
@@ -27,7 +29,7 @@ impl CleanableRange {
     pub(super) fn new<'a>(
         segments: impl Iterator<Item = (&'a Segment, u64)>,
         offsets: Range<Offset>,
-        config: &CompactionConfig,
+        (config, transactions): (&CompactionConfig, &Transactions),
         now: WallMillis,
     ) -> CleanableRange {
         let (first_dirty, mut first_uncleanable) = (offsets.start, None);
@@ -51,6 +53,7 @@ impl CleanableRange {
             dirty_bytes += if first_uncleanable.is_none() { bytes } else { 0 };
         }
         let first_uncleanable = first_uncleanable.expect("a log has an active segment");
+        is_overdue |= transactions.has_many_aborted(first_dirty..first_uncleanable);
         CleanableRange { first_dirty, first_uncleanable, clean_bytes, dirty_bytes, is_overdue }
     }
 

@@ -27,7 +27,6 @@ use durable_end::DurableEnd;
 use epochs::EpochTable;
 use extent::{DirectWrite, Extent};
 use log_bytes::LogBytes;
-use mistakes::Mistake;
 use nvme_format::Malformed;
 use nvme_format::blob::{PartitionBlob, ProducerSnapshot, Segment};
 use nvme_format::decisions::Continuity;
@@ -135,10 +134,7 @@ impl Partition {
     /// The first offset that consumers of committed records may not read: that of an open transaction, or of one whose
     /// end is not below the high watermark. It is never below the log start.
     pub fn first_unstable(&self, high_watermark: Offset) -> Option<Offset> {
-        let unreplicated = self.transactions.first_unreplicated(high_watermark);
-        let is_ignored = Mistake::StableOffsetPassesOpenTransaction.is_made() && unreplicated.is_some();
-        let open = self.producers.first_open().filter(|_| !is_ignored);
-        open.into_iter().chain(unreplicated).min().map(|first| first.max(self.log_start))
+        self.transactions.first_unstable(&self.producers, high_watermark).map(|first| first.max(self.log_start))
     }
 
     /// The size of the log as Kafka counts it.
@@ -170,7 +166,7 @@ impl Partition {
     pub fn cleanable(&self, now: WallMillis) -> Option<CleanableRange> {
         let config = self.config.compaction.filter(|_| self.suspect.is_none())?;
         let stable = self.first_unstable(self.high_watermark).unwrap_or(self.high_watermark).min(self.high_watermark);
-        Some(CleanableRange::new(self.segments(), self.dirty_offset()..stable, &config, now))
+        Some(CleanableRange::new(self.segments(), self.dirty_offset()..stable, (&config, &self.transactions), now))
     }
 
     /// Offset from which on records may be lost. The partition refuses appends until the loss is repaired or accepted.
@@ -235,7 +231,7 @@ impl Partition {
         random: &mut Random,
     ) -> (Link, AppendFacts) {
         let position = self.bytes().end();
-        let rolls = self.parts.appended_segments().rolls(header, position, &self.config);
+        let rolls = self.parts.appended_segments().rolls(header, position, &self.config, &self.transactions);
         if rolls {
             let most = self.config.segment_jitter.as_millis().min(i64::MAX as u128 / 2) as u64;
             self.parts.appended_segments_mut().set_jitter(random.below(most + 1) as i64);

@@ -2,6 +2,7 @@
 
 use base::{Offset, ProducerEpoch, ProducerId, WallMillis};
 use batch::{BatchHeader, EndTransaction, NO_TIMESTAMP};
+use mistakes::Mistake;
 use nvme_format::blob::{
     AbortedRange, BegunTransaction, EndedTransaction, PRODUCER_BATCHES, ProducerBatch, ProducerState,
 };
@@ -14,6 +15,9 @@ pub const NO_COORDINATOR: i32 = -1;
 /// Bytes that an aborted transaction takes in a checkpoint, and the most that an open one takes with its producer.
 const ABORTED_BYTES: u64 = 32;
 const OPEN_BYTES: u64 = 256;
+/// A compacted log rolls its segment after this many aborted transactions, and is then due for a pass of the cleaner.
+/// Nothing else removes them there, and a partition can hold only so many (`append.rs`).
+const MANY_ABORTED: usize = 4096;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTable {
@@ -213,6 +217,19 @@ impl Transactions {
         // never fall.
         let count = later.partition_point(|range| range.last_stable < upper) + 1;
         later.iter().take(count).filter(move |range| range.first < upper)
+    }
+
+    /// The first offset of an open transaction, or of one whose marker is not below the high watermark.
+    pub(crate) fn first_unstable(&self, producers: &ProducerTable, high_watermark: Offset) -> Option<Offset> {
+        let unreplicated = self.first_unreplicated(high_watermark);
+        let is_ignored = Mistake::StableOffsetPassesOpenTransaction.is_made() && unreplicated.is_some();
+        producers.first_open().filter(|_| !is_ignored).into_iter().chain(unreplicated).min()
+    }
+
+    /// Whether so many transactions were aborted at these offsets that the cleaner should remove them.
+    pub(crate) fn has_many_aborted(&self, offsets: std::ops::Range<Offset>) -> bool {
+        let before = |offset| self.aborted.partition_point(|range| range.last < offset);
+        self.aborted.len() >= MANY_ABORTED && before(offsets.end) >= before(offsets.start) + MANY_ABORTED
     }
 
     pub fn all_aborted(&self) -> &[AbortedRange] {

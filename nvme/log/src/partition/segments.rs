@@ -1,6 +1,7 @@
 //! The segments of a partition: ranges of offsets, as in Kafka. A batch goes into the active segment, which is the last
 //! one, or rolls a new one. Retention deletes whole segments.
 
+use super::producers::Transactions;
 use crate::config::LogConfig;
 use base::{Offset, Position, WallMillis};
 use batch::{BatchHeader, NO_TIMESTAMP};
@@ -71,7 +72,7 @@ impl Segments {
     }
 
     /// Returns whether a batch at position `end` needs a new segment, by Kafka's rules.
-    pub fn rolls(&self, header: &BatchHeader, end: u64, config: &LogConfig) -> bool {
+    pub fn rolls(&self, header: &BatchHeader, end: u64, config: &LogConfig, transactions: &Transactions) -> bool {
         let segment = self.active();
         let size = end - segment.position.0;
         if size == 0 {
@@ -85,7 +86,8 @@ impl Segments {
             _ => false,
         };
         let relative = header.last_offset().0.saturating_sub(segment.base.0);
-        by_size || by_age || i32::try_from(relative).is_err()
+        let by_aborts = config.compaction.is_some() && transactions.has_many_aborted(segment.base..header.base_offset);
+        by_size || by_age || by_aborts || i32::try_from(relative).is_err()
     }
 
     /// Starts a segment with the next batch.
@@ -213,14 +215,20 @@ mod tests {
         let next = header(1, 500);
         let size = u64::from(next.size);
         (config.segment_bytes, config.segment_age) = (1000 + size, Some(Duration::from_millis(500)));
-        assert!(!segments.rolls(&next, 1000, &config));
-        assert!(segments.rolls(&next, 1001, &config), "one byte more than segment.bytes");
-        assert!(segments.rolls(&header(1, 501), 1000, &config), "older than segment.ms");
+        assert!(!segments.rolls(&next, 1000, &config, &Transactions::default()));
+        assert!(segments.rolls(&next, 1001, &config, &Transactions::default()), "one byte more than segment.bytes");
+        assert!(segments.rolls(&header(1, 501), 1000, &config, &Transactions::default()), "older than segment.ms");
         segments.set_jitter(1);
-        assert!(segments.rolls(&next, 1000, &config), "segment.jitter.ms makes it earlier");
+        assert!(segments.rolls(&next, 1000, &config, &Transactions::default()), "segment.jitter.ms makes it earlier");
         segments.set_jitter(0);
-        assert!(segments.rolls(&header(1 << 31, 0), 1000, &config), "the relative offset has 31 bits");
-        assert!(!segments.rolls(&header(1 << 31, 0), 0, &config), "an empty segment takes any batch");
+        assert!(
+            segments.rolls(&header(1 << 31, 0), 1000, &config, &Transactions::default()),
+            "the relative offset has 31 bits"
+        );
+        assert!(
+            !segments.rolls(&header(1 << 31, 0), 0, &config, &Transactions::default()),
+            "an empty segment takes any batch"
+        );
     }
 
     #[test]
