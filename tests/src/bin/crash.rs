@@ -156,15 +156,16 @@ fn kill_and_check(broker: &mut dyn BrokerProcess, arguments: &Arguments) -> Resu
 fn run(arguments: &Arguments) -> Result<()> {
     arguments.wiring.apply()?;
     let backoff = arguments.compacted.then(|| ("log.cleaner.backoff.ms".to_owned(), "10".to_owned()));
-    let of_transactions = arguments.transactions.then(transactions::broker_settings).into_iter().flatten();
-    let settings = backoff.into_iter().chain(of_transactions).collect();
+    let is_kafka = arguments.against == TestedBroker::Kafka;
+    let of_transactions = arguments.transactions.then(|| transactions::broker_settings(is_kafka));
+    let settings = backoff.into_iter().chain(of_transactions.into_iter().flatten()).collect();
     let options = BrokerOptions {
         settings,
         own: arguments.own.clone(),
         nvme_tcp: arguments.nvme_tcp,
         ..BrokerOptions::default()
     };
-    if arguments.against == TestedBroker::Kafka {
+    if is_kafka {
         let mut kafka = Kafka::start_new(&options)?;
         kill_and_check(&mut kafka, arguments)?;
         return kafka.stop();

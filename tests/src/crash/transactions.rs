@@ -46,9 +46,17 @@ pub struct TransactionPlan {
 }
 
 /// The settings that the broker needs.
-pub fn broker_settings() -> [(String, String); 2] {
-    ["offsets.topic.num.partitions", "transaction.state.log.num.partitions"]
-        .map(|name| (name.to_owned(), INTERNAL_PARTITIONS.to_string()))
+pub fn broker_settings(is_kafka: bool) -> Vec<(String, String)> {
+    let mut settings = vec![
+        ("offsets.topic.num.partitions", INTERNAL_PARTITIONS),
+        ("transaction.state.log.num.partitions", INTERNAL_PARTITIONS),
+    ];
+    if is_kafka {
+        // The session of the killed broker should end before the new one loads its coordinators. Otherwise the
+        // partitions lose their leader while markers wait for them, and Kafka may drop these markers.
+        settings.extend([("broker.session.timeout.ms", 1500), ("broker.heartbeat.interval.ms", 200)]);
+    }
+    settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_string())).collect()
 }
 
 fn workload() -> WorkloadOptions {

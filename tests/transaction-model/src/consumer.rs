@@ -86,10 +86,7 @@ impl Consumer {
             if !self.reads_committed {
                 continue;
             }
-            if batch.base_offset().0 >= stable {
-                let output = output_name(output);
-                return Err(Violation(format!("read_committed gets records of {output} from {stable} on")));
-            }
+            // The records may go beyond `stable`, because Kafka takes that offset before it reads them.
             match transaction {
                 Some(number) if aborted.contains(&batch.producer_id()) => {
                     history.count("aborted batches skipped by a consumer");
