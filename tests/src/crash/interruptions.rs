@@ -2,13 +2,13 @@
 //! `__transaction_state` have a timestamp on either side of the kill.
 
 use crate::{Result, wait};
-use base::WallMillis;
+use base::{TRANSACTION_TOPIC, WallMillis};
 use batch::Batches;
 use perf::client::{Connection, fetch_request};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
-use transaction_model::{StateRecord, StoredState, TRANSACTION_TOPIC};
+use transaction_model::{StateRecord, StoredState};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const FETCH_VERSION: i16 = 12;

@@ -4,10 +4,9 @@
 use crate::client::{ClientAction, ClientProgress, ModelClient};
 use crate::consumer::Consumer;
 use crate::history::History;
-use crate::layout::GROUP_TOPIC;
 use crate::offset_reader::OffsetReader;
 use crate::vocabulary::{Checked, VersionedRequest, all_succeed};
-use base::Random;
+use base::{GROUP_TOPIC, Random};
 use std::time::Duration;
 use wire::ResponseKind;
 use wire::messages::describe_producers_request::TopicRequest;

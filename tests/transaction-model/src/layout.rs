@@ -4,9 +4,6 @@ use std::ops::Range;
 use std::time::Duration;
 use wire::KafkaString;
 
-pub const GROUP_TOPIC: &str = "__consumer_offsets";
-pub const TRANSACTION_TOPIC: &str = "__transaction_state";
-
 pub(crate) const PLAIN_TOPIC: &str = "plain";
 /// All its keys differ, so the cleaner may remove only aborted records.
 pub(crate) const COMPACTED_TOPIC: &str = "compacted";

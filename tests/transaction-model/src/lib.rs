@@ -27,9 +27,7 @@ mod vocabulary;
 pub use audit::Audit;
 pub use client::{ClientAction, ClientProgress, ModelClient};
 pub use history::History;
-pub use layout::{
-    GROUP_TOPIC, TRANSACTION_TOPIC, TransactionProtocol, TransactionalIdOptions, WorkloadOptions, transactional_id,
-};
+pub use layout::{TransactionProtocol, TransactionalIdOptions, WorkloadOptions, transactional_id};
 pub use setup::Setup;
 pub use state_records::{StateRecord, StoredState};
 pub use vocabulary::{Checked, Situations, VersionedRequest, Violation};

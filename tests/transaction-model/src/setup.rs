@@ -3,10 +3,11 @@
 use crate::client::{ClientAction, ClientProgress, ModelClient};
 use crate::history::History;
 use crate::layout::{
-    COMPACTED_TOPIC, GROUP_TOPIC, GROUPS, INPUT_TOPIC, INPUTS_PER_ID, PLAIN_TOPIC, TRANSACTION_TOPIC, WorkloadOptions,
-    outputs_by_topic, transactional_id,
+    COMPACTED_TOPIC, GROUPS, INPUT_TOPIC, INPUTS_PER_ID, PLAIN_TOPIC, WorkloadOptions, outputs_by_topic,
+    transactional_id,
 };
 use crate::vocabulary::{Checked, VersionedRequest, all_succeed};
+use base::{GROUP_TOPIC, TRANSACTION_TOPIC};
 use std::collections::VecDeque;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};

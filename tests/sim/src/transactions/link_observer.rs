@@ -6,11 +6,11 @@
 //!
 //! A record counts as durable once the data plane has confirmed its append, or has returned it to a load.
 
-use base::{Offset, PartitionId, ProducerId, TopicId};
+use base::{GROUP_TOPIC, Offset, PartitionId, ProducerId, TRANSACTION_TOPIC, TopicId};
 use batch::{BatchView, Batches, EndTransaction};
 use link::{InternalAppendRefusal, ToControlPlane, ToDataplane};
 use std::collections::{BTreeMap, BTreeSet};
-use transaction_model::{Checked, GROUP_TOPIC, Situations, StateRecord, StoredState, TRANSACTION_TOPIC, Violation};
+use transaction_model::{Checked, Situations, StateRecord, StoredState, Violation};
 use wire::messages::{OffsetCommitValue, OffsetFetchResponse};
 use wire::{ApiKey, Decoder, ErrorCode, Message};
 

@@ -1,11 +1,11 @@
 //! Writes records to `__transaction_state` in which the transactional ids have nearly used up their epochs. Otherwise a
 //! producer would need 32,000 transactions before it gets a new producer id.
 
-use base::{Random, WallMillis, coordinator_partition};
+use base::{Random, TRANSACTION_TOPIC, WallMillis, coordinator_partition};
 use batch::BatchBuilder;
 use bytes::{BufMut, BytesMut};
 use transaction_model::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, TRANSACTION_TOPIC, VersionedRequest, transactional_id,
+    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, transactional_id,
 };
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{ProduceRequest, TransactionLogKey, TransactionLogValue};
