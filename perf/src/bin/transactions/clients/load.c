@@ -42,6 +42,12 @@ static int64_t now(void) {
     return time.tv_sec * 1000 * NANOS_PER_MS + time.tv_nsec;
 }
 
+// Without this callback, nothing wakes a commit that waits for its records, and it looks for them every 10 ms.
+static void on_delivery(rd_kafka_t *client, const rd_kafka_message_t *message, void *opaque) {
+    (void)client, (void)opaque;
+    require(!message->err, rd_kafka_err2str(message->err));
+}
+
 static rd_kafka_t *new_client(const struct producer *producer) {
     char id[32], error[512];
     snprintf(id, sizeof id, "librdkafka-%d", producer->number);
@@ -56,6 +62,7 @@ static rd_kafka_t *new_client(const struct producer *producer) {
     for (size_t at = 0; at < sizeof settings / sizeof *settings; at++) {
         require(rd_kafka_conf_set(conf, settings[at][0], settings[at][1], error, sizeof error) == RD_KAFKA_CONF_OK, error);
     }
+    rd_kafka_conf_set_dr_msg_cb(conf, on_delivery);
     rd_kafka_t *client = rd_kafka_new(RD_KAFKA_PRODUCER, conf, error, sizeof error);
     require(client != NULL, error);
     return client;
