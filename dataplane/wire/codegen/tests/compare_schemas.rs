@@ -86,7 +86,9 @@ fn read_jars(libs: &Path) -> BTreeMap<String, Theirs> {
     for entry in std::fs::read_dir(libs).unwrap_or_else(|e| panic!("{}: {e}", libs.display())) {
         let path = entry.unwrap().path();
         let file = path.file_name().unwrap().to_string_lossy().into_owned();
-        let Some(jar) = file.strip_suffix("-4.4.0.jar").filter(|jar| jar.starts_with("kafka")) else { continue };
+        // Kafka Streams has schemas for what its instances tell each other. No broker reads that.
+        let is_of_brokers = |jar: &&str| jar.starts_with("kafka") && *jar != "kafka-streams";
+        let Some(jar) = file.strip_suffix("-4.4.0.jar").filter(is_of_brokers) else { continue };
         let mut archive = zip::ZipArchive::new(std::fs::File::open(&path).unwrap()).unwrap();
         for index in 0..archive.len() {
             let mut entry = archive.by_index(index).unwrap();
