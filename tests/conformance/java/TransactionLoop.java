@@ -74,13 +74,14 @@ public final class TransactionLoop {
         consumer.assign(List.of(partition));
         consumer.seekToBeginning(List.of(partition));
         long until = System.nanoTime() + PATIENCE.toNanos();
-        // Each transaction takes two offsets, one of them for its marker.
+        // Each transaction takes an offset for its record and one for its marker. A coordinator that was killed may write
+        // the marker again.
         for (long next = 0; next <= last || consumer.position(partition) < 2 * count;) {
             if (System.nanoTime() > until) {
                 throw new IllegalStateException("the consumer waits in vain for record " + next);
             }
             for (var record : consumer.poll(Duration.ofMillis(20))) {
-                if (record.value() != next || record.offset() != 2 * next) {
+                if (record.value() != next || record.offset() < 2 * next) {
                     throw new IllegalStateException("record " + next + " is due, but the consumer got " + record);
                 }
                 next += isCommitted(next + 1) ? 1 : 2;
