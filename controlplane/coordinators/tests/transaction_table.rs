@@ -25,6 +25,7 @@ const EXPECTED: &str = "
     commit           | invalid  | PC3 ok   | busy    | invalid | ok       | invalid
     abort            | invalid  | PA3 ok   | invalid | busy    | invalid  | ok
     commit-v2        | invalid  | PC4 ok   | busy    | busy    | invalid  | invalid
+    commit-hasty     | invalid  | PC4 ok   | busy    | busy    | busy     | busy
     abort-v2         | PA4 ok   | PA4 ok   | busy    | busy    | PA4 ok   | PA4 ok
     commit-again     | fenced   | fenced   | busy    | invalid | ok       | invalid
     abort-again      | fenced   | fenced   | invalid | busy    | invalid  | ok
@@ -69,7 +70,11 @@ fn happen(world: &mut World, (id, epoch): Producer, event: &str) -> Option<Reque
         "add-the-same" => world.ask(3, add((id, epoch), "orders", &[0])),
         "verify" => world.verify((id, epoch), false, &[orders(0)]),
         "commit" | "abort" => world.ask(4, end((id, epoch), commits)),
-        "commit-v2" | "abort-v2" => world.ask(5, end((id, epoch), commits)),
+        "commit-hasty" => world.ask(5, end((id, epoch), true)),
+        "commit-v2" | "abort-v2" => {
+            world.pass(Duration::from_secs(1));
+            world.ask(5, end((id, epoch), commits))
+        }
         "commit-again" | "abort-again" => world.ask(5, end((id, epoch - 1), commits)),
         "other-epoch" => world.ask(3, add((id, epoch + 1), "orders", &[0])),
         "other-id" => world.ask(3, add((id + 1, epoch), "orders", &[0])),

@@ -317,3 +317,15 @@ fn the_level_decides_the_format_and_how_a_timeout_aborts() {
         assert_eq!(world.end(producer, true), Ok((producer.0, producer.1 + 1)));
     }
 }
+
+#[test]
+fn a_commit_that_overtakes_its_first_batch_may_be_repeated_once() {
+    let mut world = World::with_transactions(&[]);
+    let producer = world.begin();
+    let producer = world.end(producer, true).unwrap();
+    assert_eq!(world.end(producer, true), Err(ErrorCode::ConcurrentTransactions));
+    world.verify(producer, true, &[orders(0)]);
+    let producer = world.end(producer, true).unwrap();
+    assert_eq!(world.end(producer, true), Err(ErrorCode::ConcurrentTransactions));
+    assert_eq!(world.end(producer, true), Err(ErrorCode::InvalidTxnState), "no batch has followed");
+}

@@ -39,7 +39,7 @@ impl<'a> Script<'a> {
         let version = self.version;
         request.encode(&mut body, version).map_err(|error| format!("{label}, v{version}: {error}"))?;
         self.sample.get_or_insert((request.api(), body.clone().freeze()));
-        let answer = self.raw.exchange(request.api(), version, &body)?;
+        let answer = past_the_markers(request.api(), || self.raw.exchange(request.api(), version, &body))?;
         self.note(label, answer.clone());
         Ok(answer)
     }
@@ -78,7 +78,8 @@ impl<'a> Script<'a> {
 
     /// Sends a request of any API and version that shows the effect of earlier ones, and notes the response.
     pub fn observe(&mut self, label: &str, version: i16, request: impl Into<RequestKind>) -> Result<()> {
-        let answer = self.prepare(version, request)?;
+        let request = request.into();
+        let answer = past_the_markers(request.api(), || self.raw.ask(version, &request))?;
         self.note(label, answer);
         Ok(())
     }
@@ -110,4 +111,12 @@ impl<'a> Script<'a> {
     pub fn into_answers(self) -> Map<String, Value> {
         self.noted
     }
+}
+
+/// Repeats an EndTxn once after CONCURRENT_TRANSACTIONS. Pollux gives that answer to a commit that follows the end of a
+/// transaction at once, as if it were still writing the markers (controlplane/TRANSACTIONS.md).
+fn past_the_markers(api: ApiKey, mut ask: impl FnMut() -> Result<Value>) -> Result<Value> {
+    let answer = ask()?;
+    let is_concurrent = answer["answer"]["ErrorCode"] == wire::ErrorCode::ConcurrentTransactions.code();
+    if api == ApiKey::EndTxn && is_concurrent { ask() } else { Ok(answer) }
 }

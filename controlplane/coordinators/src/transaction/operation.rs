@@ -40,6 +40,8 @@ pub(crate) struct IdEntry {
     pub(super) idle_since: Monotonic,
     /// How old the metadata was by the wall clock when it was loaded.
     pub(super) idle_before: Duration,
+    /// The event `HastyCommit` has happened since the last record.
+    pub(super) had_hasty_commit: bool,
 }
 
 #[derive(Debug)]

@@ -56,6 +56,10 @@ pub(super) enum TransactionEvent {
     /// EndTxn from version 5 on, which raises the epoch.
     CommitV2,
     AbortV2,
+    /// The first `CommitV2` that follows the last record within a moment. Kafka's Java producer has a race in which it
+    /// sends EndTxn before the first batch of the transaction. After CONCURRENT_TRANSACTIONS it sends them in order,
+    /// and after INVALID_TXN_STATE it gives up. Kafka hides the race while it is still writing the last markers.
+    HastyCommit,
     /// EndTxn from version 5 on, with the epoch before the current one.
     CommitAgain,
     AbortAgain,
@@ -114,6 +118,7 @@ pub(super) fn transition(state: TransactionState, event: TransactionEvent) -> Tr
         Commit         => [INVALID,  COMMIT,   BUSY,      INVALID, NONE,     INVALID],
         Abort          => [INVALID,  ABORT,    INVALID,   BUSY,    INVALID,  NONE],
         CommitV2       => [INVALID,  COMMIT,   BUSY,      BUSY,    INVALID,  INVALID],
+        HastyCommit    => [INVALID,  COMMIT,   BUSY,      BUSY,    BUSY,     BUSY],
         AbortV2        => [ABORT,    ABORT,    BUSY,      BUSY,    ABORT,    ABORT],
         CommitAgain    => [FENCED,   FENCED,   BUSY,      INVALID, NONE,     INVALID],
         AbortAgain     => [FENCED,   FENCED,   INVALID,   BUSY,    INVALID,  NONE],

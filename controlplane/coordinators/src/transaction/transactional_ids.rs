@@ -22,6 +22,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::{DecodeError, EncodeError, ErrorCode, KafkaString};
 
+/// For how long after the last record a commit counts as `TransactionEvent::HastyCommit`.
+const HASTY_WITHIN: Duration = Duration::from_secs(1);
+
 #[derive(Debug, Default)]
 pub(crate) struct TransactionalIds {
     entries: BTreeMap<KafkaString, IdEntry>,
@@ -83,14 +86,15 @@ impl TransactionalIds {
         }
     }
 
-    fn decide(&self, context: &mut TransactionContext<'_>, id: &str, call: &TransactionCall) -> Decision {
+    fn decide(&mut self, context: &mut TransactionContext<'_>, id: &str, call: &TransactionCall) -> Decision {
         let (now, ids) = (context.now.wall, &mut *context.producer_ids);
-        let (after, error) = match (self.get(id), call) {
+        let event = self.entries.get_mut(id).map(|entry| event_of(entry, call, context.now.monotonic));
+        let (after, error) = match (self.get(id).zip(event), call) {
             (None, TransactionCall::Init { timeout_ms, .. }) => {
                 (TransactionMetadata::first(*timeout_ms, now, ids), ErrorCode::None)
             }
             (None, _) => return Decision::Answer(CallAnswer::Refused(ErrorCode::InvalidProducerIdMapping)),
-            (Some(known), _) => match (transition(known.state, known.event_of(call)), call) {
+            (Some((known, event)), _) => match (transition(known.state, event), call) {
                 (Transition::Stay(ErrorCode::None), TransactionCall::Verify { partitions, .. }) => {
                     return Decision::Answer(CallAnswer::Outside(
                         partitions.difference(&known.partitions).cloned().collect(),
@@ -126,7 +130,13 @@ impl TransactionalIds {
         if open.is_none() && state == TransactionState::Ongoing {
             context.timers.set(TransactionTimer::Timeout(id.clone()), timeout_at);
         }
-        let entry = Some(IdEntry { metadata, timeout_at, idle_since: now, idle_before: Duration::ZERO });
+        let entry = Some(IdEntry {
+            metadata,
+            timeout_at,
+            idle_since: now,
+            idle_before: Duration::ZERO,
+            had_hasty_commit: false,
+        });
         let record = TransactionRecord { id: id.clone(), entry, level: context.settings.level };
         let outcome = TransactionOutcome::records(vec![record]);
         if state.is_prepared() { outcome.with_effect(TransactionEffect::Prepared(id.clone())) } else { outcome }
@@ -199,6 +209,16 @@ impl TransactionalIds {
     }
 }
 
+/// The row of the table for a call.
+fn event_of(entry: &mut IdEntry, call: &TransactionCall, now: Monotonic) -> TransactionEvent {
+    let event = entry.metadata.event_of(call);
+    if event != TransactionEvent::CommitV2 || entry.had_hasty_commit || now.since(entry.idle_since) >= HASTY_WITHIN {
+        return event;
+    }
+    entry.had_hasty_commit = true;
+    TransactionEvent::HastyCommit
+}
+
 /// For how long an id has certainly not been used (controlplane/README.md rule 23). Only the wall clock knows the time
 /// before the load, and it counts only as far as it still says so.
 fn idle_time(entry: &IdEntry, now: Now) -> Duration {
@@ -226,7 +246,16 @@ impl StateMachine for TransactionalIds {
         if let Some((id, metadata)) = records::decode(key, value)? {
             // `on_loaded` sets the times.
             let (timeout_at, idle_since, idle_before) = (Monotonic::ZERO, Monotonic::ZERO, Duration::ZERO);
-            self.replace(id, metadata.map(|metadata| IdEntry { metadata, timeout_at, idle_since, idle_before }));
+            self.replace(
+                id,
+                metadata.map(|metadata| IdEntry {
+                    metadata,
+                    timeout_at,
+                    idle_since,
+                    idle_before,
+                    had_hasty_commit: false,
+                }),
+            );
         }
         Ok(())
     }
