@@ -38,7 +38,8 @@ pub(crate) enum Reply {
     Marker(MarkersId, PartitionIndex, ErrorCode),
 }
 
-/// What one shard adds to a combined response. Each `usize` is a position in the request.
+/// What one shard adds to a combined response. Each `usize` is the position of a group or a transactional id in the
+/// request.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ResponsePart {
     Fetched(usize, OffsetFetchResponseGroup),

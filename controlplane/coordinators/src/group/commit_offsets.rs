@@ -82,16 +82,7 @@ fn check_commit(
 ) -> Result<(), ErrorCode> {
     let generation = request.generation_id_or_member_epoch;
     let Some(group) = groups.get(&request.group_id) else {
-        return if groups.is_of_other_type(&request.group_id) {
-            Err(ErrorCode::UnknownMemberId)
-        } else if generation < 0 {
-            // The commit is from an administrator, or from a consumer that assigns partitions to itself.
-            Ok(())
-        } else if version >= GROUP_ID_NOT_FOUND_SINCE {
-            Err(ErrorCode::GroupIdNotFound)
-        } else {
-            Err(ErrorCode::IllegalGeneration)
-        };
+        return check_without_group(groups, &request.group_id, generation, version >= GROUP_ID_NOT_FOUND_SINCE);
     };
     let is_empty = group.state() == GroupState::Empty;
     if generation < 0 && is_empty {
@@ -110,6 +101,26 @@ fn check_commit(
             Ok(())
         }
         GroupState::Empty => Ok(()),
+    }
+}
+
+/// Whether offsets may be committed for an id that no classic group has. `knows_not_found` says that the version of the
+/// request has the error GROUP_ID_NOT_FOUND.
+pub(super) fn check_without_group(
+    groups: &Groups,
+    id: &str,
+    generation: i32,
+    knows_not_found: bool,
+) -> Result<(), ErrorCode> {
+    if groups.is_of_other_type(id) {
+        Err(ErrorCode::UnknownMemberId)
+    } else if generation < 0 {
+        // The commit is from an administrator, or from a consumer that assigns partitions to itself.
+        Ok(())
+    } else if knows_not_found {
+        Err(ErrorCode::GroupIdNotFound)
+    } else {
+        Err(ErrorCode::IllegalGeneration)
     }
 }
 

@@ -1,6 +1,6 @@
 //! TxnOffsetCommit: offsets that count only when the marker of their transaction commits them (KIP-98, KIP-447).
 
-use super::commit_offsets::{is_metadata_too_large, merge_topics, new_commit};
+use super::commit_offsets::{check_without_group, is_metadata_too_large, merge_topics, new_commit};
 use super::group_state::GroupState;
 use super::groups::Groups;
 use super::operation::{GroupContext, GroupOutcome};
@@ -114,15 +114,7 @@ pub(crate) fn commit_transactional_offsets(
 fn check_member(groups: &Groups, request: &TxnOffsetCommitRequest, version: i16) -> Result<(), ErrorCode> {
     let generation = request.generation_id_or_member_epoch;
     let Some(group) = groups.get(&request.group_id) else {
-        return if groups.is_of_other_type(&request.group_id) {
-            Err(ErrorCode::UnknownMemberId)
-        } else if generation < 0 {
-            Ok(())
-        } else if version >= GROUP_ID_NOT_FOUND_SINCE {
-            Err(ErrorCode::GroupIdNotFound)
-        } else {
-            Err(ErrorCode::IllegalGeneration)
-        };
+        return check_without_group(groups, &request.group_id, generation, version >= GROUP_ID_NOT_FOUND_SINCE);
     };
     let names_member = !request.member_id.is_empty() || request.group_instance_id.is_some();
     if generation < 0 && (group.state() == GroupState::Empty || !names_member) {
