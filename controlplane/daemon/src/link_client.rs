@@ -1,13 +1,15 @@
 //! The connection to the data plane's Unix socket. The client connects again when the connection is lost.
 
 use link::{Framer, ToControlPlane, ToDataplane, frame};
+use std::io::{self, ErrorKind, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::UnixStream;
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::unix::pipe;
 use tokio::sync::mpsc::{Receiver, Sender, UnboundedReceiver, UnboundedSender, channel, unbounded_channel};
 use tokio::sync::watch;
 
@@ -72,10 +74,10 @@ async fn keep_connected(path: &Path, events: Sender<LinkEvent>) {
     let mut pause = PAUSE_FIRST;
     let mut reported = false;
     loop {
-        match UnixStream::connect(path).await {
-            Ok(stream) => {
+        match connect(path).await {
+            Ok((reader, writer)) => {
                 (pause, reported) = (PAUSE_FIRST, false);
-                let Ok(refused) = serve_connection(stream, &events).await else { return };
+                let Ok(refused) = serve_connection(reader, writer, &events).await else { return };
                 if refused {
                     tokio::time::sleep(PAUSE_REFUSED).await;
                 }
@@ -92,12 +94,24 @@ async fn keep_connected(path: &Path, events: Sender<LinkEvent>) {
     }
 }
 
+/// Returns the socket twice: for reading, and for writing.
+///
+/// Linux reports room in a Unix socket whenever the peer has read a message. Tokio's sockets always wait for that too,
+/// so each message to the data plane would wake this process again. Tokio's reader of pipes waits only for bytes.
+async fn connect(path: &Path) -> io::Result<(pipe::Receiver, UnixStream)> {
+    let socket = tokio::net::UnixStream::connect(path).await?.into_std()?;
+    Ok((pipe::Receiver::from_owned_fd_unchecked(socket.try_clone()?.into())?, socket))
+}
+
 /// The main loop has ended and takes no more events.
 struct Ended;
 
 /// Serves a connection until it ends. Returns true if the control plane has closed it.
-async fn serve_connection(stream: UnixStream, events: &Sender<LinkEvent>) -> Result<bool, Ended> {
-    let (reader, writer) = stream.into_split();
+async fn serve_connection(
+    reader: pipe::Receiver,
+    writer: UnixStream,
+    events: &Sender<LinkEvent>,
+) -> Result<bool, Ended> {
     let (bytes, outbox) = unbounded_channel();
     let (close, mut closed) = watch::channel(false);
     let queued = Arc::new(AtomicUsize::new(0));
@@ -120,18 +134,32 @@ async fn send(events: &Sender<LinkEvent>, event: LinkEvent) -> Result<(), Ended>
     events.send(event).await.map_err(|_| Ended)
 }
 
-async fn write(mut socket: OwnedWriteHalf, mut outbox: UnboundedReceiver<Vec<u8>>, queued: Arc<AtomicUsize>) {
+async fn write(socket: UnixStream, mut outbox: UnboundedReceiver<Vec<u8>>, queued: Arc<AtomicUsize>) {
     while let Some(bytes) = outbox.recv().await {
-        // The reader notices and reports the same error.
-        if socket.write_all(&bytes).await.is_err() {
+        if let Err(error) = write_all(&socket, &bytes).await {
+            tracing::debug!(%error, "cannot write to the data plane's socket");
+            // The reader passes on what has arrived, and then reports the end of the connection.
+            let _result = socket.shutdown(Shutdown::Both);
             return;
         }
         queued.fetch_sub(bytes.len(), Ordering::Relaxed);
     }
 }
 
+/// The runtime watches the socket for room only while the socket is full (see `connect`).
+async fn write_all(mut socket: &UnixStream, bytes: &[u8]) -> io::Result<()> {
+    let written = match socket.write(bytes) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
+        result => result?,
+    };
+    if written < bytes.len() {
+        tokio::net::UnixStream::from_std(socket.try_clone()?)?.write_all(&bytes[written..]).await?;
+    }
+    Ok(())
+}
+
 /// Passes messages to the main loop until the connection ends.
-async fn read(mut socket: OwnedReadHalf, events: &Sender<LinkEvent>) -> Result<(), Ended> {
+async fn read(mut socket: pipe::Receiver, events: &Sender<LinkEvent>) -> Result<(), Ended> {
     let mut framer = Framer::default();
     let mut buffer = vec![0; READ_BYTES];
     loop {
@@ -160,11 +188,15 @@ async fn read(mut socket: OwnedReadHalf, events: &Sender<LinkEvent>) -> Result<(
 mod tests {
     use super::*;
     use std::io::Read;
-    use std::os::unix::net::{UnixListener, UnixStream};
+    use std::os::unix::net::UnixListener;
 
     const PATIENCE: Duration = Duration::from_secs(20);
     /// These take far more bytes than a socket's buffer has.
     const PARTS: u64 = 100;
+
+    fn part(id: u64) -> ToDataplane {
+        ToDataplane::AnswerPart { id, bytes: vec![id as u8; link::PART_BYTES].into() }
+    }
 
     /// A connection with many queued messages that the data plane has not read.
     async fn connection_with_backlog(name: &str) -> (std::path::PathBuf, Receiver<LinkEvent>, Writer, UnixStream) {
@@ -173,7 +205,6 @@ mod tests {
         let mut events = start(path.clone());
         let Some(LinkEvent::Connected(writer)) = events.recv().await else { panic!("it connects") };
         let (dataplane, _) = listener.accept().unwrap();
-        let part = |id| ToDataplane::AnswerPart { id, bytes: vec![0; link::PART_BYTES].into() };
         assert!(writer.send(&(0..PARTS).map(part).collect::<Vec<_>>()));
         (path, events, writer, dataplane)
     }
@@ -185,6 +216,22 @@ mod tests {
 
     fn runtime() -> tokio::runtime::Runtime {
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+    }
+
+    #[test]
+    fn messages_that_do_not_fit_into_the_socket_arrive_whole_and_in_order() {
+        runtime().block_on(async {
+            let (path, _events, writer, dataplane) = connection_with_backlog("slow").await;
+            (PARTS..2 * PARTS).for_each(|id| assert!(writer.send(&[part(id)])));
+            let mut expected = Vec::new();
+            (0..2 * PARTS).for_each(|id| frame::encode(&part(id), &mut expected));
+            dataplane.set_nonblocking(true).unwrap();
+            let (mut dataplane, mut read) = (tokio::net::UnixStream::from_std(dataplane).unwrap(), expected.clone());
+            read.fill(0);
+            tokio::time::timeout(PATIENCE, dataplane.read_exact(&mut read)).await.expect("all bytes").unwrap();
+            assert!(read == expected);
+            std::fs::remove_file(path).unwrap();
+        });
     }
 
     #[test]
