@@ -13,7 +13,7 @@ use wire::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use wire::messages::{
     LeaveGroupResponse, OffsetDeleteResponse, describe_transactions_response, list_transactions_response,
 };
-use wire::{ErrorCode, ResponseKind};
+use wire::{ErrorCode, KafkaString, ResponseKind};
 
 /// A client that waits for a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +34,8 @@ pub(crate) enum Reply {
     Part(CombinedId, ResponsePart),
     /// From the transaction coordinator.
     Call(CallId, CallAnswer),
+    /// The transaction of this transactional id has all its markers, so the next one may begin.
+    Completed(KafkaString),
     /// The result of a marker in this partition of `__consumer_offsets`.
     Marker(MarkersId, PartitionIndex, ErrorCode),
 }
@@ -117,6 +119,7 @@ impl Reply {
             Reply::Part(_, part @ (ResponsePart::Added(..) | ResponsePart::Marked(..))) => {
                 unreachable!("{part:?} does not wait for records")
             }
+            Reply::Completed(_) => unreachable!("the next transaction does not wait for the record of the last one"),
             Reply::Call(_, answer) => *answer = CallAnswer::not_stored(error),
             Reply::Marker(_, _, result) => *result = error,
         }

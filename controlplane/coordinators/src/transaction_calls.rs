@@ -10,7 +10,7 @@ use crate::transaction_terms::{CallAnswer, CallId, PartitionName, ProducerIdenti
 use crate::turn::CoordinatorTurn;
 use base::{Monotonic, PartitionId};
 use link::VerificationMessage;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 use wire::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
@@ -59,13 +59,15 @@ pub(crate) struct PartitionsQuestion {
 #[derive(Debug)]
 pub(crate) struct TransactionCalls {
     callers: BTreeMap<CallId, TransactionCaller>,
-    /// The calls of partitions that are repeated later.
+    /// The calls of partitions that wait for the markers of the last transaction, by the time of their next attempt.
     retries: Timers<CallId>,
+    /// The same calls by their transactional ids.
+    waiting: BTreeSet<(KafkaString, CallId)>,
 }
 
 impl TransactionCalls {
     pub fn new() -> TransactionCalls {
-        TransactionCalls { callers: BTreeMap::new(), retries: Timers::new() }
+        TransactionCalls { callers: BTreeMap::new(), retries: Timers::new(), waiting: BTreeSet::new() }
     }
 
     /// Calls the coordinator of a transactional id.
@@ -112,19 +114,34 @@ impl TransactionCalls {
             && now < question.retry_until
         {
             let at = now + turn.transactions.settings().add_retry_backoff;
+            self.waiting.insert((question.transactional_id.clone(), id));
             return self.retries.set(id, at.min(question.retry_until));
         }
         answer_caller(turn, self.callers.remove(&id).expect("a call has one answer"), answer);
     }
 
+    /// The last transaction of this id has its markers. The calls that wait for that are repeated at once.
+    pub fn on_completed(&mut self, turn: &mut CoordinatorTurn<'_>, id: &KafkaString) {
+        let its = (id.clone(), CallId(0))..=(id.clone(), CallId(u64::MAX));
+        for call_id in self.waiting.range(its).map(|(_, call_id)| *call_id).collect::<Vec<_>>() {
+            self.retries.cancel(&call_id);
+            self.repeat(turn, call_id);
+        }
+    }
+
     /// Repeats the calls that are due at `until`.
     pub fn on_time(&mut self, turn: &mut CoordinatorTurn<'_>, until: Monotonic) {
         while let Some(id) = self.retries.pop_due(until) {
-            let Some(TransactionCaller::Partitions(question)) = self.callers.get(&id) else {
-                unreachable!("only the calls of partitions are repeated")
-            };
-            send(turn, id, &question.transactional_id, &question.call);
+            self.repeat(turn, id);
         }
+    }
+
+    fn repeat(&mut self, turn: &mut CoordinatorTurn<'_>, id: CallId) {
+        let Some(TransactionCaller::Partitions(question)) = self.callers.get(&id) else {
+            unreachable!("only the calls of partitions are repeated")
+        };
+        self.waiting.remove(&(question.transactional_id.clone(), id));
+        send(turn, id, &question.transactional_id, &question.call);
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {

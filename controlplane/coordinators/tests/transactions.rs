@@ -1,6 +1,6 @@
 //! The life of transactions: the order of records and markers, failures of both, restarts, and epochs that run out.
 
-use crate::common::transactions::{MOMENT, TIMEOUT, add, end, errors, init, orders};
+use crate::common::transactions::{MOMENT, TIMEOUT, add, commit_offset, end, errors, init, orders};
 use crate::common::{EPOCH, World};
 use base::{PartitionId, PartitionIndex, TopicId, Uuid};
 use pollux_coordinators::{AppendResult, CoordinatorEvent, TopicEvent};
@@ -26,17 +26,39 @@ fn answers_and_markers_wait_for_their_records() {
     assert!(world.is_answered(added) && world.verified[&again] == [ErrorCode::None]);
 
     let ended = world.ask(5, end(producer, true));
-    assert!(world.markers.is_empty(), "the result is not stored yet");
+    assert!(world.markers.is_empty() && !world.is_answered(ended), "the result is not stored yet");
     world.finish_append();
-    assert!(!world.is_answered(ended), "the answer waits for the markers");
-    world.end_markers(|_| ErrorCode::None);
     let response: EndTxnResponse = world.taken(ended);
+    world.end_markers(|_| ErrorCode::None);
     assert_eq!((response.error_code, response.producer_id, response.producer_epoch), (0, producer.0, 1));
     for (partition, marker) in &world.written_markers {
         assert!([orders(0), orders(1)].contains(partition) && marker.commits && marker.raises_epoch);
         assert_eq!((marker.producer_epoch.0, marker.coordinator_epoch), (1, EPOCH.0));
     }
     assert_eq!(world.written_markers.len(), 2);
+}
+
+#[test]
+fn end_txn_waits_up_to_20_ms_for_the_markers_if_the_next_request_could_not() {
+    for (version, has_offsets, waits) in [(5, false, false), (5, true, true), (4, false, true), (4, true, true)] {
+        for markers_are_slow in [false, true] {
+            let mut world = World::with_transactions(&[]);
+            let producer = world.begin();
+            if has_offsets {
+                assert_eq!(errors(world.call(5, commit_offset(producer, 9))), [ErrorCode::None]);
+            }
+            world.holding_markers = true;
+            let ended = world.ask(version, end(producer, true));
+            world.pass(Duration::from_millis(19));
+            assert_eq!(world.is_answered(ended), !waits, "version {version}, offsets: {has_offsets}");
+            if markers_are_slow {
+                world.pass(Duration::from_millis(1));
+            } else {
+                world.end_markers(|_| ErrorCode::None);
+            }
+            assert_eq!(world.taken::<EndTxnResponse>(ended).error_code, 0);
+        }
+    }
 }
 
 #[test]
@@ -53,7 +75,7 @@ fn the_next_transaction_shares_its_first_append_with_the_end_of_the_last() {
 }
 
 #[test]
-fn slow_markers_do_not_hold_the_answer_and_a_partition_asks_again_for_100_ms() {
+fn a_partition_waits_up_to_100_ms_for_the_markers_of_the_last_transaction() {
     let settings =
         [("add.partitions.to.txn.retry.backoff.ms", "30"), ("add.partitions.to.txn.retry.backoff.max.ms", "200")];
     for (settings, pause, time_max) in [(&[][..], 20, 100), (&settings[..], 30, 200)] {
@@ -68,12 +90,18 @@ fn slow_markers_do_not_hold_the_answer_and_a_partition_asks_again_for_100_ms() {
         world.pass(Duration::from_millis(1));
         assert_eq!(world.verified[&refused], [ErrorCode::ConcurrentTransactions]);
 
-        let added = world.verify(producer, true, &[orders(0)]);
+        let added = [0, 1].map(|index| world.verify(producer, true, &[orders(index)]));
         world.end_markers(|_| ErrorCode::None);
+        world.settle();
+        assert!(added.iter().all(|token| world.verified[token] == [ErrorCode::None]), "no pause follows the markers");
+
+        let producer = world.end(producer, true).unwrap();
+        let moved = world.verify(producer, true, &[orders(0)]);
+        world.transaction_topic(TopicEvent::Resigned { partition: PartitionIndex(0), epoch: None });
         world.pass(Duration::from_millis(pause - 1));
-        assert!(!world.verified.contains_key(&added));
+        assert!(!world.verified.contains_key(&moved));
         world.pass(Duration::from_millis(1));
-        assert_eq!(world.verified[&added], [ErrorCode::None]);
+        assert_eq!(world.verified[&moved], [ErrorCode::NotCoordinator], "the next attempt follows the pause");
     }
 }
 

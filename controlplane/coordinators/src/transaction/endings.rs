@@ -4,6 +4,7 @@ use super::metadata::TransactionMetadata;
 use super::operation::{TransactionContext, TransactionTimer};
 use super::settings::STORE_TIMEOUT;
 use super::table::TransactionState;
+use crate::messages::CoordinatorKind;
 use crate::response::Reply;
 use crate::transaction_terms::{
     CallAnswer, CallId, MarkerResults, MarkersId, MarkersOrder, PartitionNames, ProducerIdentity,
@@ -12,8 +13,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::{ErrorCode, KafkaString};
 
-/// How long the answer to EndTxn waits for the markers, after the result is stored. A client that begins its next
-/// transaction before they are written gets CONCURRENT_TRANSACTIONS, and then pauses for at least this long.
+/// How long the answer to EndTxn may wait for the markers, after the result is stored. A client that asks the
+/// coordinator before they are written gets CONCURRENT_TRANSACTIONS, and then pauses for at least this long.
 const MARKERS_WAIT_MAX: Duration = Duration::from_millis(20);
 /// The pause after the first failure to write markers. It doubles with each further one, up to the maximum.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -42,6 +43,13 @@ struct EndingClient {
     call: CallId,
     next_producer: ProducerIdentity,
     is_stored: bool,
+}
+
+/// Whether the producer will probably begin its next transaction with Produce v12 or later. That request waits in the
+/// node until the markers are written, so the answer to EndTxn need not. A producer that commits offsets may begin with
+/// TxnOffsetCommit, which does not wait.
+fn next_request_can_wait(prepared: &TransactionMetadata) -> bool {
+    prepared.is_version_2 && prepared.partitions.iter().all(|one| one.topic != CoordinatorKind::Group.topic())
 }
 
 impl Endings {
@@ -77,7 +85,11 @@ impl Endings {
     pub fn begin(&mut self, context: &mut TransactionContext<'_>, id: &KafkaString, prepared: &TransactionMetadata) {
         if let Some(client) = self.clients.get_mut(id) {
             client.is_stored = true;
-            context.timers.set(TransactionTimer::Answer(id.clone()), context.now.monotonic + MARKERS_WAIT_MAX);
+            if next_request_can_wait(prepared) {
+                self.answer(context, id, ErrorCode::None);
+            } else {
+                context.timers.set(TransactionTimer::Answer(id.clone()), context.now.monotonic + MARKERS_WAIT_MAX);
+            }
         }
         let partitions = prepared.partitions.clone();
         self.markers.insert(id.clone(), MissingMarkers { partitions, attempt: None, failures: 0 });
@@ -137,6 +149,7 @@ impl Endings {
         let Some((partition, error)) = failure else {
             self.markers.remove(id);
             self.answer(context, id, ErrorCode::None);
+            context.replies.push(Reply::Completed(id.clone()));
             return true;
         };
         let pause = RETRY_PAUSE_MIN.saturating_mul(2u32.saturating_pow(missing.failures)).min(RETRY_PAUSE_MAX);
