@@ -23,9 +23,9 @@ use wire::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use wire::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, DescribeTransactionsRequest,
     EndTxnRequest, InitProducerIdRequest, ListTransactionsRequest, ListTransactionsResponse, TxnOffsetCommitRequest,
-    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    WriteTxnMarkersRequest,
 };
-use wire::{ApiKey, ErrorCode, KafkaString, RequestKind};
+use wire::{ApiKey, ErrorCode, KafkaString, RequestKind, refused_markers};
 
 pub(crate) const TRANSACTION_APIS: [ApiKey; 8] = [
     ApiKey::InitProducerId,
@@ -352,26 +352,4 @@ impl TransactionHandler<'_, '_> {
             self.turn.run_transactions(at, |ids, _| list_transactions(ids, response, &filter, may_describe));
         }
     }
-}
-
-/// The response in which each partition of the request has this error.
-fn refused_markers(request: &WriteTxnMarkersRequest, error: ErrorCode) -> WriteTxnMarkersResponse {
-    use wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-    use wire::messages::write_txn_markers_response::*;
-    let partition = |index: &i32| WritableTxnMarkerPartitionResult {
-        partition_index: *index,
-        error_code: error.code(),
-        ..Default::default()
-    };
-    let topic = |topic: &WritableTxnMarkerTopic| WritableTxnMarkerTopicResult {
-        name: topic.name.clone(),
-        partitions: topic.partition_indexes.iter().map(partition).collect(),
-        ..Default::default()
-    };
-    let marker = |marker: &WritableTxnMarker| WritableTxnMarkerResult {
-        producer_id: marker.producer_id,
-        topics: marker.topics.iter().map(topic).collect(),
-        ..Default::default()
-    };
-    WriteTxnMarkersResponse { markers: request.markers.iter().map(marker).collect(), ..Default::default() }
 }

@@ -59,7 +59,11 @@ pub fn unavailable_response(info: RequestInfo, body: &[u8]) -> Option<Vec<u8>> {
         ApiKey::TxnOffsetCommit => {
             response_bytes(info, &txn_offset_commit(Message::decode(&mut d, version).ok()?, code))
         }
-        ApiKey::WriteTxnMarkers => response_bytes(info, &write_txn_markers(Message::decode(&mut d, version).ok()?)),
+        // This request goes to leaders, so its senders do not retry after an error about a coordinator.
+        ApiKey::WriteTxnMarkers => {
+            let request = Message::decode(&mut d, version).ok()?;
+            response_bytes(info, &wire::refused_markers(&request, ErrorCode::NotLeaderOrFollower))
+        }
         ApiKey::DescribeTransactions => {
             response_bytes(info, &describe_transactions(Message::decode(&mut d, version).ok()?, code))
         }
@@ -96,27 +100,6 @@ fn txn_offset_commit(request: TxnOffsetCommitRequest, code: i16) -> TxnOffsetCom
         ..Default::default()
     });
     TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
-}
-
-/// This request goes to leaders, so its senders retry after NOT_LEADER_OR_FOLLOWER, and not after an error about a
-/// coordinator.
-fn write_txn_markers(request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-    use write_txn_markers_request::WritableTxnMarkerTopic;
-    use write_txn_markers_response::*;
-    let error_code = ErrorCode::NotLeaderOrFollower.code();
-    let partition =
-        |partition_index| WritableTxnMarkerPartitionResult { partition_index, error_code, ..Default::default() };
-    let topic = |topic: WritableTxnMarkerTopic| WritableTxnMarkerTopicResult {
-        name: topic.name,
-        partitions: topic.partition_indexes.into_iter().map(partition).collect(),
-        ..Default::default()
-    };
-    let markers = request.markers.into_iter().map(|marker| WritableTxnMarkerResult {
-        producer_id: marker.producer_id,
-        topics: marker.topics.into_iter().map(topic).collect(),
-        ..Default::default()
-    });
-    WriteTxnMarkersResponse { markers: markers.collect(), ..Default::default() }
 }
 
 fn describe_transactions(request: DescribeTransactionsRequest, code: i16) -> DescribeTransactionsResponse {

@@ -14,6 +14,7 @@ mod fetch_response_writer;
 mod header;
 mod log_records;
 mod produce_response_draft;
+mod refusals;
 
 pub use api::{ApiKey, Request, Response};
 pub use codec::{
@@ -31,6 +32,7 @@ pub use log_records::{
     ShareStateRecordKey, ShareStateRecordValue, TransactionRecordKey, TransactionRecordValue,
 };
 pub use produce_response_draft::ProduceResponseDraft;
+pub use refusals::refused_markers;
 
 /// What generated modules import.
 mod prelude {
