@@ -326,7 +326,7 @@ fn a_directory_of_several_voters_is_refused() {
         bootstrap: Vec::new(),
     };
     let mut disk = common::disk::MemoryDisk::default();
-    quorum::format_directory(&options, base::Now::default()).iter().for_each(|step| disk.step(step));
+    disk.files.apply(&quorum::format_directory(&options, base::Now::default()));
     let refused = World::start(common::options(&[]), disk, base::Now::default()).err().expect("an error");
     assert!(refused.to_string().contains("this version runs a quorum of one voter"), "{refused}");
 }

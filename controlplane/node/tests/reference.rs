@@ -158,7 +158,7 @@ fn pollux_starts_with_the_metadata_of_kafka() {
     let disk = MemoryDisk::read_from(&dir.0.join("data"));
     let snapshots = disk.names().filter(|name| name.ends_with(".checkpoint")).count();
     assert!(snapshots > 1, "Apache wrote a snapshot of its own");
-    let meta = quorum::read_meta(&disk).unwrap().expect("it is formatted");
+    let meta = quorum::read_meta(&disk.files).unwrap().expect("it is formatted");
     let mut world = World::start(options(&[]), disk, now()).expect("a directory of one voter");
     // Partitions are assigned to a directory id. The data directory has the same id as the metadata directory.
     let mut plane = Plane::new(1);

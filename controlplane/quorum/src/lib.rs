@@ -26,6 +26,7 @@ mod ids;
 mod leader;
 mod load;
 mod log;
+mod memory_directory;
 mod message;
 mod metadata_directory;
 mod outbox;
@@ -51,6 +52,7 @@ pub use event::{Delivery, DiskFailed, Leadership, QuorumEvent, QuorumFault, Quor
 pub use format::{QuorumFormatOptions, format_directory};
 pub use ids::{KRaftVersionRange, OffsetAndEpoch, ReplicaKey, SnapshotId, Voter, VoterEndpoint, VoterSet};
 pub use load::{LoadReport, QuorumLoadError, read_meta};
+pub use memory_directory::MemoryDirectory;
 pub use message::{
     BeginEpochRequest, Destination, EndEpochRequest, FetchReply, FetchRequest, FetchSnapshotReply,
     FetchSnapshotRequest, FetchedLog, IncomingRequestId, QuorumDescription, QuorumError, QuorumRequest,

@@ -30,9 +30,7 @@ pub fn options(overrides: &[&str]) -> ControlPlaneOptions {
 
 pub fn formatted() -> MemoryDisk {
     let mut disk = MemoryDisk::default();
-    for step in format_steps(CLUSTER, NODE, Uuid(0x5000), Now::default()) {
-        disk.step(&step);
-    }
+    disk.files.apply(&format_steps(CLUSTER, NODE, Uuid(0x5000), Now::default()));
     disk
 }
 
@@ -66,7 +64,7 @@ impl World {
 
     fn load(options: ControlPlaneOptions, disk: MemoryDisk, now: Now) -> Result<World, ControlPlaneStartError> {
         let random = Random::from_seed(now.monotonic.0);
-        let (node, _) = ControlPlane::load(options.clone(), &disk, disk.run_file.as_deref(), now, random)?;
+        let (node, _) = ControlPlane::load(options.clone(), &disk.files, disk.run_file.as_deref(), now, random)?;
         Ok(World {
             node,
             disk,

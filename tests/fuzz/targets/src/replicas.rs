@@ -4,17 +4,14 @@ use crate::batches::mended;
 use crate::golden;
 use crate::memory::bounded;
 use crate::messages::{api_and_version, api_messages, keyed};
-use base::{FileError, LeaderEpoch, Monotonic, NodeId, Now, Offset, Random, Uuid, WallMillis};
+use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, Random, Uuid, WallMillis};
 use bytes::{Bytes, BytesMut};
 use quorum::protocol::{decode_reply, decode_request, encode_quorum_request, encode_reply, refuse};
 use quorum::{
-    Config, DirectoryReader, DiskFailed, DiskRead, FileName, IncomingRequestId, KRaftVersionRange, OffsetAndEpoch,
-    Quorum, QuorumEvent, QuorumFormatOptions, QuorumOutputs, ReplicaKey, RequestId, StateFile, Step, Voter,
-    VoterEndpoint, VoterSet, format_directory, read_meta,
+    Config, FileName, IncomingRequestId, KRaftVersionRange, MemoryDirectory, OffsetAndEpoch, Quorum, QuorumEvent,
+    QuorumFormatOptions, QuorumOutputs, ReplicaKey, RequestId, StateFile, Voter, VoterEndpoint, VoterSet,
+    format_directory, read_meta,
 };
-use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::path::Path;
 use std::time::Duration;
 use wire::{ApiKey, Decoder, RequestKind, ResponseKind};
 
@@ -39,63 +36,17 @@ fn voters(ids: &[i32]) -> VoterSet {
     VoterSet::new(ids.iter().map(voter))
 }
 
-/// Files in memory. Every write is durable at once.
-#[derive(Clone, Default)]
-struct Disk(BTreeMap<FileName, Vec<u8>>);
-
-impl Disk {
-    fn formatted(ids: &[i32]) -> Disk {
-        let options = QuorumFormatOptions {
-            cluster_id: CLUSTER.into(),
-            node_id: NodeId(1),
-            directory_id: key(1).directory.expect("a replica knows its directory"),
-            voters: voters(ids),
-            bootstrap: vec![Bytes::from_static(b"bootstrap")],
-        };
-        let mut disk = Disk::default();
-        format_directory(&options, at(0)).iter().for_each(|step| disk.step(step));
-        disk
-    }
-
-    fn step(&mut self, step: &Step) {
-        match step {
-            Step::CreateFolder | Step::Sync(_) | Step::SyncFolder(_) => {}
-            Step::Create(file) => drop(self.0.insert(*file, Vec::new())),
-            Step::Write { file, position, bytes } => {
-                let content = self.0.get_mut(file).expect("files are created before they are written");
-                let from = *position as usize;
-                assert!(from <= content.len(), "a write of {file} leaves a hole");
-                content.resize(content.len().max(from + bytes.len()), 0);
-                content[from..from + bytes.len()].copy_from_slice(bytes);
-            }
-            Step::Truncate { file, length } => {
-                self.0.get_mut(file).expect("only files that are there are cut").truncate(*length as usize);
-            }
-            Step::Rename { from, to } => {
-                let content = self.0.remove(from).expect("only files that are there are renamed");
-                self.0.insert(*to, content);
-            }
-            Step::Remove(file) => drop(self.0.remove(file)),
-        }
-    }
-
-    fn read_now(&self, read: &DiskRead) -> Result<Bytes, DiskFailed> {
-        let read = self.read(read.file, read.position, read.length as usize);
-        read.map(Bytes::from).map_err(|error| DiskFailed(error.to_string()))
-    }
-}
-
-impl DirectoryReader for Disk {
-    fn list(&self) -> Result<Vec<(FileName, u64)>, FileError> {
-        Ok(self.0.iter().map(|(file, content)| (*file, content.len() as u64)).collect())
-    }
-
-    fn read(&self, file: FileName, position: u64, length: usize) -> Result<Vec<u8>, FileError> {
-        let missing = || FileError::new("reading", Path::new(&file.to_string()), ErrorKind::NotFound.into());
-        let content = self.0.get(&file).ok_or_else(missing)?;
-        let from = usize::try_from(position).unwrap_or(usize::MAX).min(content.len());
-        Ok(content[from..from.saturating_add(length).min(content.len())].to_vec())
-    }
+fn formatted(ids: &[i32]) -> MemoryDirectory {
+    let options = QuorumFormatOptions {
+        cluster_id: CLUSTER.into(),
+        node_id: NodeId(1),
+        directory_id: key(1).directory.expect("a replica knows its directory"),
+        voters: voters(ids),
+        bootstrap: vec![Bytes::from_static(b"bootstrap")],
+    };
+    let mut disk = MemoryDirectory::default();
+    disk.apply(&format_directory(&options, at(0)));
+    disk
 }
 
 fn at(millis: u64) -> Now {
@@ -106,7 +57,7 @@ fn at(millis: u64) -> Now {
 /// A replica whose disk completes every job at once.
 struct Replica {
     quorum: Quorum,
-    disk: Disk,
+    disk: MemoryDirectory,
     millis: u64,
     waiting: Vec<RequestId>,
     events: usize,
@@ -114,10 +65,10 @@ struct Replica {
 }
 
 impl Replica {
-    fn load(disk: Disk) -> Option<Replica> {
+    fn load(disk: MemoryDirectory) -> Option<Replica> {
         let config = Config::voter(CLUSTER, key(1), vec![endpoint(1)]);
         let (quorum, report) = Quorum::load(config, &disk, at(0), Random::from_seed(1)).ok()?;
-        let bytes: usize = disk.0.values().map(Vec::len).sum();
+        let bytes: usize = disk.files().values().map(Vec::len).sum();
         assert!(report.torn_bytes <= bytes as u64);
         Some(Replica { quorum, disk, millis: 0, waiting: Vec::new(), events: 0, faulted: false })
     }
@@ -150,7 +101,7 @@ impl Replica {
                 if self.events > EVENTS_MAX {
                     return;
                 }
-                job.steps.iter().for_each(|step| self.disk.step(step));
+                self.disk.apply(&job.steps);
                 let done = QuorumEvent::DiskDone { ticket: job.ticket, result: Ok(()) };
                 queue.push(self.quorum.handle(done, at(self.millis)));
             }
@@ -159,7 +110,7 @@ impl Replica {
                 if self.events > EVENTS_MAX {
                     return;
                 }
-                let done = QuorumEvent::ReadDone { ticket: read.ticket, result: self.disk.read_now(&read) };
+                let done = self.disk.answer(&read);
                 queue.push(self.quorum.handle(done, at(self.millis)));
             }
         }
@@ -200,8 +151,8 @@ const MEND: u8 = 0x80;
 pub fn quorum_directory(data: &[u8]) {
     let Some((choice, content)) = data.split_first() else { return };
     let content = if choice & MEND != 0 { mended(content) } else { content.to_vec() };
-    let mut disk = Disk::formatted(&[1]);
-    disk.0.insert(file_of(choice & !MEND), content);
+    let mut disk = formatted(&[1]);
+    disk.put(file_of(choice & !MEND), content);
     bounded(data, FACTOR, BASE, || {
         let _ = read_meta(&disk);
         let Some(mut replica) = Replica::load(disk) else { return };
@@ -262,7 +213,7 @@ const QUORUM_APIS: [ApiKey; 5] =
 /// Messages with their lengths, as in `quorum_message`, to one replica of three. A response answers the oldest
 /// request. The last byte of each message says how much time passes.
 pub fn quorum_conversation(data: &[u8]) {
-    let disk = Disk::formatted(&[1, 2, 3]);
+    let disk = formatted(&[1, 2, 3]);
     bounded(data, FACTOR, BASE, || {
         let mut replica = Replica::load(disk).expect("a formatted directory loads");
         replica.pass(0);
@@ -301,7 +252,7 @@ pub fn quorum_conversation(data: &[u8]) {
 }
 
 pub fn quorum_directory_seeds() -> Vec<Vec<u8>> {
-    let disk = Disk::formatted(&[1]);
+    let disk = formatted(&[1]);
     let mut ran = Replica::load(disk.clone()).expect("a formatted directory loads");
     (0..4).for_each(|_| ran.pass(700));
     let apache_log = golden::file("metadata/apache/00000000000000000000.log");
@@ -310,7 +261,7 @@ pub fn quorum_directory_seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for choice in 0..12u8 {
         let file = file_of(choice);
-        let ours = [&disk, &ran.disk].into_iter().filter_map(|disk| disk.0.get(&file).cloned());
+        let ours = [&disk, &ran.disk].into_iter().filter_map(|disk| disk.files().get(&file).cloned());
         let apaches = match file {
             FileName::Log(_) => Some(apache_log.clone()),
             FileName::Snapshot(id) if id == OffsetAndEpoch::BOOTSTRAP => Some(apache_bootstrap.clone()),

@@ -94,7 +94,7 @@ impl ControlProcess {
     fn start(&mut self, now: Now) -> Checked<()> {
         tracing::info!(at = now.monotonic.millis(), "the control plane starts");
         let random = Random::from_seed(self.random.next_u64());
-        let loaded = ControlPlane::load(self.options.clone(), &self.disk, self.disk.run_file(), now, random);
+        let loaded = ControlPlane::load(self.options.clone(), self.disk.files(), self.disk.run_file(), now, random);
         self.plane = Some(loaded.map_err(|error| Violation(format!("the control plane does not start: {error}")))?.0);
         Ok(())
     }
