@@ -1,11 +1,17 @@
-//! Creates and deletes the topics of a measurement.
+//! Creates, changes and deletes the topics of a measurement.
 
 use crate::client::{CallError, Connection};
+use crate::nodes::{self, succeeded, wait};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use wire::messages::describe_configs_request::DescribeConfigsResource;
+use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, ListOffsetsRequest};
+use wire::messages::{
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    ListOffsetsRequest,
+};
 use wire::{ErrorCode, KafkaString};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
@@ -14,6 +20,8 @@ const DELETE_TOPICS_VERSION: i16 = 5;
 const LIST_OFFSETS_VERSION: i16 = 7;
 /// The timestamp that asks for the end of a log.
 const LATEST: i64 = -1;
+/// Kafka's number for a topic in requests about settings.
+const TOPIC_RESOURCE: i8 = 2;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A request that creates a topic without replicas. `configs` are its settings.
@@ -72,6 +80,26 @@ fn wait_for_leaders(connection: &mut Connection, topic: &str, partitions: i32) -
         }
         std::thread::yield_now();
     }
+}
+
+/// Changes a setting of a topic, and waits until the broker knows the new value.
+pub fn change_setting(bootstrap: SocketAddr, topic: &str, name: &str, value: &str) -> nodes::Result<()> {
+    let mut connection = Connection::open(bootstrap, PATIENCE)?;
+    let (resource_type, resource_name) = (TOPIC_RESOURCE, KafkaString::from(topic));
+    let configs = vec![AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() }];
+    let changed =
+        AlterConfigsResource { resource_type, resource_name: resource_name.clone(), configs, ..Default::default() };
+    let response =
+        connection.call(1, &IncrementalAlterConfigsRequest { resources: vec![changed], ..Default::default() })?;
+    succeeded("IncrementalAlterConfigs", response.responses.first().map(|result| result.error_code))?;
+    let configuration_keys = Some(vec![name.into()]);
+    let wanted = DescribeConfigsResource { resource_type, resource_name, configuration_keys, ..Default::default() };
+    let request = DescribeConfigsRequest { resources: vec![wanted], ..Default::default() };
+    wait::until(&format!("the new {name}"), PATIENCE, || {
+        let response = connection.call(4, &request)?;
+        let mut configs = response.results.iter().flat_map(|result| &result.configs);
+        Ok(configs.any(|config| config.value.as_deref() == Some(value)).then_some(()))
+    })
 }
 
 pub fn delete_topic(bootstrap: SocketAddr, name: &str) -> Result<(), CallError> {

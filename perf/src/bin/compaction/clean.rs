@@ -4,20 +4,15 @@ use crate::cleaning_broker::CleaningBroker;
 use crate::keyed_log::{KeyedLog, LogContents, read_partition};
 use crate::paced_producer::{RequestTimes, produce_during};
 use crate::setup::{MIB, Setup};
-use perf::client::Connection;
 use perf::compare::{Comparison, judge, spread};
 use perf::nodes::reference::Kafka;
 use perf::nodes::subject::Pollux;
-use perf::nodes::{NODE_PATIENCE, Result, succeeded, wait};
+use perf::nodes::{Result, wait};
 use perf::process::{self, PausedProcesses};
 use perf::restarts::CLEANING_TIME_MAX;
-use perf::topics::{delete_topic, prepare_topic};
-use std::net::SocketAddr;
+use perf::topics::{change_setting, delete_topic, prepare_topic};
 use std::ops::Range;
 use std::time::{Duration, Instant};
-use wire::messages::describe_configs_request::DescribeConfigsResource;
-use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
 /// Pollux's time and CPU time as a share of Kafka's.
 const COST_RATIO_MAX: f64 = 0.7;
@@ -26,8 +21,6 @@ const LATENCY_RATIO_MAX: f64 = 1.5;
 /// The last one is judged. The others depend less on the noise of the machine.
 const PERCENTILES: [usize; 3] = [50, 90, 99];
 const PRODUCER_TOPIC: &str = "beside";
-/// Kafka's number for a topic in requests about settings.
-const TOPIC_RESOURCE: i8 = 2;
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "Options of clean and clean-producing")]
@@ -195,7 +188,7 @@ impl CleanOptions {
         let (_warm_up, before) = (window()?, window()?);
         let mut in_force = Instant::now();
         let mut during = Span::of(broker, || {
-            make_compacted(broker.address(), topic)?;
+            change_setting(broker.address(), topic, "cleanup.policy", "compact")?;
             in_force = Instant::now();
             let is_clean = || Ok(broker.dirty_offset(topic)?.filter(|offset| *offset >= u64::from(self.records)));
             wait::until("the end of the last pass", CLEANING_TIME_MAX, is_clean).map(drop)
@@ -232,24 +225,4 @@ impl CleanOptions {
         }
         holds
     }
-}
-
-/// Sets `cleanup.policy=compact`, and waits until the broker has the new setting.
-fn make_compacted(broker: SocketAddr, topic: &str) -> Result<()> {
-    const POLICY: &str = "cleanup.policy";
-    let mut connection = Connection::open(broker, NODE_PATIENCE)?;
-    let (resource_type, name) = (TOPIC_RESOURCE, || topic.into());
-    let configs = vec![AlterableConfig { name: POLICY.into(), value: Some("compact".into()), ..Default::default() }];
-    let resources = vec![AlterConfigsResource { resource_type, resource_name: name(), configs, ..Default::default() }];
-    let response = connection.call(1, &IncrementalAlterConfigsRequest { resources, ..Default::default() })?;
-    succeeded("IncrementalAlterConfigs", response.responses.first().map(|result| result.error_code))?;
-    let configuration_keys = Some(vec![POLICY.into()]);
-    let wanted =
-        DescribeConfigsResource { resource_type, resource_name: name(), configuration_keys, ..Default::default() };
-    let request = DescribeConfigsRequest { resources: vec![wanted], ..Default::default() };
-    wait::until("the new cleanup.policy", NODE_PATIENCE, || {
-        let response = connection.call(4, &request)?;
-        let mut configs = response.results.iter().flat_map(|result| &result.configs);
-        Ok(configs.any(|config| config.value.as_deref() == Some("compact")).then_some(()))
-    })
 }

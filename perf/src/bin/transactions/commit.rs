@@ -2,17 +2,25 @@
 
 use crate::load_client::{Commits, Library, LoadClient, PARTITIONS, TOPIC};
 use crate::setup::{Setup, on_cores};
+use crate::state_topic::STATE_TOPIC;
 use perf::committed::CommittedReader;
 use perf::compare::{Comparison, spread};
 use perf::nodes::reference::Kafka;
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerProcess, NODE_PATIENCE, Result, wait};
 use perf::process::{self, PausedProcesses};
-use perf::topics::prepare_topic;
+use perf::topics::{change_setting, prepare_topic};
 use std::time::Duration;
 
-const KAFKA: &str = "kafka";
+/// The brokers, in the order in which they start: a node of Pollux for each durability, and Apache Kafka.
 const DURABILITIES: [&str; 2] = ["flush", "cache"];
+const KAFKA: usize = DURABILITIES.len();
+/// The name of each side, its broker, and Kafka's `flush.messages`. One Kafka serves as two sides, so both are equally
+/// warm.
+const SIDES: [(&str, usize, Option<i64>); 4] =
+    [("flush", 0, None), ("cache", 1, None), ("kafka", KAFKA, Some(i64::MAX)), ("kafka flush", KAFKA, Some(1))];
+/// A side of Pollux, a side of Kafka, and whether both make the same promise. Only then must Pollux be better.
+const COMPARISONS: [(usize, usize, bool); 3] = [(1, 2, true), (0, 3, true), (0, 2, false)];
 /// Kafka's warm-up has so many rounds with the most producers, and then one round with each other number.
 const WARM_UP_ROUNDS: usize = 3;
 /// Pollux compiles nothing at run time. Its warm-up creates the coordinator's topic, and fills the caches.
@@ -47,9 +55,6 @@ pub struct CommitOptions {
     /// The CPUs of the clients, as for taskset
     #[arg(long, default_value = "0,1")]
     client_cores: String,
-    /// Let Kafka flush every record before it answers, as Pollux does by default
-    #[arg(long)]
-    kafka_flushes: bool,
     /// Leave out Apache Kafka, and judge nothing
     #[arg(long)]
     pollux_only: bool,
@@ -57,21 +62,33 @@ pub struct CommitOptions {
 
 /// A broker that is stopped with SIGSTOP unless it is measured.
 struct MeasuredBroker {
-    name: &'static str,
     paused: Option<PausedProcesses>,
     broker: Box<dyn BrokerProcess>,
     reader: CommittedReader,
 }
 
 impl MeasuredBroker {
-    fn new(name: &'static str, broker: Box<dyn BrokerProcess>) -> Result<MeasuredBroker> {
+    fn new(broker: Box<dyn BrokerProcess>) -> Result<MeasuredBroker> {
         prepare_topic(broker.address(), TOPIC, PARTITIONS, &[])?;
         let reader = CommittedReader::new(broker.address(), TOPIC, PARTITIONS)?;
-        Ok(MeasuredBroker { name, paused: Some(PausedProcesses::begin(broker.pids()?)?), broker, reader })
+        Ok(MeasuredBroker { paused: Some(PausedProcesses::begin(broker.pids()?)?), broker, reader })
     }
 
-    /// Runs one load, checks that its records have arrived, and prints its figures.
-    fn measure(&mut self, client: &mut LoadClient, producers: u32, records: u32, window: Duration) -> Result<Commits> {
+    /// Makes Kafka flush the records and the states of transactions after so many.
+    fn set_flush_messages(&mut self, count: i64) -> Result<()> {
+        self.paused = None;
+        let change = |topic| change_setting(self.broker.address(), topic, "flush.messages", &count.to_string());
+        [TOPIC, STATE_TOPIC].into_iter().try_for_each(change)
+    }
+
+    /// Runs one load, checks that its records have arrived, and prints its figures under `name`.
+    fn measure(
+        &mut self,
+        name: &str,
+        client: &mut LoadClient,
+        (producers, records): (u32, u32),
+        window: Duration,
+    ) -> Result<Commits> {
         // The writes of earlier windows must not disturb this one.
         rustix::fs::sync();
         self.paused = None;
@@ -79,17 +96,16 @@ impl MeasuredBroker {
         let usage = || Result::Ok([process::usage(&pids)?.cpu, process::usage(&[client_pid])?.cpu]);
         let before = usage()?;
         let commits = client.run(self.broker.address(), producers, records, window);
-        let commits = commits.map_err(|fault| format!("{}: {fault}\n{}", self.name, self.broker.log_tail()))?;
+        let commits = commits.map_err(|fault| format!("{name}: {fault}\n{}", self.broker.log_tail()))?;
         let after = usage()?;
-        self.check_arrival(commits.transactions() * u64::from(records))?;
+        self.check_arrival(commits.transactions() * u64::from(records)).map_err(|fault| format!("{name}: {fault}"))?;
         self.paused = Some(PausedProcesses::begin(pids)?);
         let [rate, p50, p99] = FIGURES.map(|(_, figure, _)| figure(&commits));
         let [broker_us, client_us] =
             [0, 1].map(|at| (after[at] - before[at]).as_micros() / u128::from(commits.transactions()));
         println!(
-            "  {:5} {rate:6.0} transactions/s, p50 {p50:7.3} ms, p99 {p99:7.3} ms; \
-             CPU for each: broker {broker_us} us, client {client_us} us",
-            self.name
+            "  {name:11} {rate:6.0} transactions/s, p50 {p50:7.3} ms, p99 {p99:7.3} ms; \
+             CPU for each: broker {broker_us} us, client {client_us} us"
         );
         Ok(commits)
     }
@@ -104,7 +120,7 @@ impl MeasuredBroker {
         if found == sent {
             return waited;
         }
-        Err(format!("{}: {sent} records were committed, and a consumer finds {found}: {waited:?}", self.name).into())
+        Err(format!("{sent} records were committed, and a consumer finds {found}: {waited:?}").into())
     }
 
     fn stop(mut self) -> Result<()> {
@@ -114,7 +130,7 @@ impl MeasuredBroker {
 }
 
 impl CommitOptions {
-    /// Returns whether each figure of Pollux is better than Kafka's.
+    /// Returns whether each figure of Pollux is better than that of Kafka with the same promise.
     pub fn run(&self, setup: &Setup) -> Result<bool> {
         let start = |library: &Library| LoadClient::start(*library, &on_cores(&self.client_cores));
         let mut clients = self.libraries.iter().map(start).collect::<Result<Vec<_>>>()?;
@@ -124,11 +140,14 @@ impl CommitOptions {
             for producers in &self.producers {
                 let load = format!("{:?}, {producers} producers", client.library());
                 println!("commit: {load}");
-                let mut results: Vec<Vec<Commits>> = brokers.iter().map(|_| Vec::new()).collect();
+                let mut results: [Vec<Commits>; SIDES.len()] = Default::default();
                 for pair in 0..usize::from(setup.pairs()) {
-                    for index in (pair..pair + brokers.len()).map(|turn| turn % results.len()).collect::<Vec<_>>() {
+                    for side in (pair..pair + SIDES.len()).map(|turn| turn % SIDES.len()) {
+                        let (name, broker, flush_messages) = SIDES[side];
+                        let Some(broker) = brokers.get_mut(broker) else { continue };
+                        flush_messages.into_iter().try_for_each(|count| broker.set_flush_messages(count))?;
                         let window = Duration::from_secs(self.seconds);
-                        results[index].push(brokers[index].measure(client, *producers, self.records, window)?);
+                        results[side].push(broker.measure(name, client, (*producers, self.records), window)?);
                     }
                 }
                 missed.extend(report(&results).into_iter().map(|figure| format!("{load}, {figure}")));
@@ -147,22 +166,20 @@ impl CommitOptions {
         for durability in DURABILITIES {
             let mut options = setup.broker_options(&[]);
             options.own.push(format!("durability=\"{durability}\""));
-            let mut pollux = MeasuredBroker::new(durability, Box::new(Pollux::start_new(&options)?))?;
+            let mut pollux = MeasuredBroker::new(Box::new(Pollux::start_new(&options)?))?;
             for client in clients.iter_mut() {
-                pollux.measure(client, most, self.records, POLLUX_WARM_UP)?;
+                pollux.measure(durability, client, (most, self.records), POLLUX_WARM_UP)?;
             }
             brokers.push(pollux);
         }
         if !self.pollux_only {
-            let flushes = self.kafka_flushes.then_some(("log.flush.interval.messages", 1));
-            let mut kafka =
-                MeasuredBroker::new(KAFKA, Box::new(Kafka::start_new(&setup.broker_options(flushes.as_slice()))?))?;
+            let mut kafka = MeasuredBroker::new(Box::new(Kafka::start_new(&setup.broker_options(&[]))?))?;
             let mut rounds = vec![most; WARM_UP_ROUNDS];
             rounds.extend(self.producers.iter().filter(|producers| **producers != most));
             let window = Duration::from_secs(self.warm_up) / u32::try_from(rounds.len() * clients.len())?;
             for producers in rounds {
                 for client in clients.iter_mut() {
-                    kafka.measure(client, producers, self.records, window)?;
+                    kafka.measure("kafka", client, (producers, self.records), window)?;
                 }
             }
             brokers.push(kafka);
@@ -171,22 +188,21 @@ impl CommitOptions {
     }
 }
 
-/// Prints the medians of one load. `results` has the order of the brokers. Returns the figures that miss.
+/// Prints the medians of one load. `results` has the order of `SIDES`. Returns the figures that miss.
 fn report(results: &[Vec<Commits>]) -> Vec<String> {
-    let (pollux, kafka) = results.split_at(DURABILITIES.len());
     let mut missed = Vec::new();
-    for (durability, windows) in DURABILITIES.iter().zip(pollux) {
+    for (pollux, kafka, is_judged) in COMPARISONS {
+        let sides = format!("{} against {}", SIDES[pollux].0, SIDES[kafka].0);
         for (name, figure, more_is_better) in FIGURES {
-            let subject: Vec<f64> = windows.iter().map(figure).collect();
-            let reference: Vec<f64> = kafka.iter().flatten().map(figure).collect();
+            let [subject, reference] = [pollux, kafka].map(|side| results[side].iter().map(figure).collect::<Vec<_>>());
             if let Some(row) = Comparison::of_pairs(name, &reference, &subject) {
-                println!("  {durability}: {row}");
+                println!("  {sides}{}: {row}", if is_judged { "" } else { " (not judged)" });
                 let is_better = if more_is_better { row.ratio.median > 1.0 } else { row.ratio.median < 1.0 };
-                if !is_better {
-                    missed.push(format!("{durability}: the ratio of {name} to Kafka's is {:.3}", row.ratio));
+                if is_judged && !is_better {
+                    missed.push(format!("{sides}: the ratio of {name} is {:.3}", row.ratio));
                 }
-            } else if let Some(alone) = spread(&subject) {
-                println!("  {durability}: {name:14} {alone:9.3}");
+            } else if let Some(alone) = spread(&subject).filter(|_| is_judged) {
+                println!("  {}: {name:14} {alone:9.3}", SIDES[pollux].0);
             }
         }
     }
