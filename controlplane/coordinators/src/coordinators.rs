@@ -171,7 +171,7 @@ fn deliver(turn: &mut CoordinatorTurn<'_>, calls: &mut TransactionCalls, markers
                     turn.context.outputs.extend(turn.combined.finish(id, turn.topics));
                 }
                 Reply::Call(id, answer) => calls.on_answer(turn, id, &answer),
-                Reply::Completed(id) => calls.on_completed(turn, &id),
+                Reply::MarkersWritten(id) => calls.on_markers_written(turn, &id),
                 Reply::Marker(id, partition, error) => markers.on_group_marker(turn, id, partition, error),
             }
         }

@@ -27,7 +27,7 @@ pub(crate) struct WaitingClient {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct CombinedId(pub u64);
 
-/// A response or a part of one, with its recipient.
+/// What a shard hands back: a response or a part of one, with its recipient, or a notice.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Reply {
     Whole(WaitingClient, ResponseKind),
@@ -35,7 +35,7 @@ pub(crate) enum Reply {
     /// From the transaction coordinator.
     Call(CallId, CallAnswer),
     /// The transaction of this transactional id has all its markers, so the next one may begin.
-    Completed(KafkaString),
+    MarkersWritten(KafkaString),
     /// The result of a marker in this partition of `__consumer_offsets`.
     Marker(MarkersId, PartitionIndex, ErrorCode),
 }
@@ -119,7 +119,7 @@ impl Reply {
             Reply::Part(_, part @ (ResponsePart::Added(..) | ResponsePart::Marked(..))) => {
                 unreachable!("{part:?} does not wait for records")
             }
-            Reply::Completed(_) => unreachable!("the next transaction does not wait for the record of the last one"),
+            Reply::MarkersWritten(_) => unreachable!("this notice does not wait for records"),
             Reply::Call(_, answer) => *answer = CallAnswer::not_stored(error),
             Reply::Marker(_, _, result) => *result = error,
         }

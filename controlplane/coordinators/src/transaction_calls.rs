@@ -121,9 +121,9 @@ impl TransactionCalls {
     }
 
     /// The last transaction of this id has its markers. The calls that wait for that are repeated at once.
-    pub fn on_completed(&mut self, turn: &mut CoordinatorTurn<'_>, id: &KafkaString) {
-        let its = (id.clone(), CallId(0))..=(id.clone(), CallId(u64::MAX));
-        for call_id in self.waiting.range(its).map(|(_, call_id)| *call_id).collect::<Vec<_>>() {
+    pub fn on_markers_written(&mut self, turn: &mut CoordinatorTurn<'_>, id: &KafkaString) {
+        let calls_of_id = (id.clone(), CallId(0))..=(id.clone(), CallId(u64::MAX));
+        for call_id in self.waiting.range(calls_of_id).map(|(_, call_id)| *call_id).collect::<Vec<_>>() {
             self.retries.cancel(&call_id);
             self.repeat(turn, call_id);
         }

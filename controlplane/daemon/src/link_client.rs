@@ -96,8 +96,9 @@ async fn keep_connected(path: &Path, events: Sender<LinkEvent>) {
 
 /// Returns the socket twice: for reading, and for writing.
 ///
-/// Linux reports room in a Unix socket whenever the peer has read a message. Tokio's sockets always wait for that too,
-/// so each message to the data plane would wake this process again. Tokio's reader of pipes waits only for bytes.
+/// Tokio registers each socket for writing too, and Linux reports a Unix socket as writable whenever the peer has read
+/// a message. So each message to the data plane would wake this process again. `pipe::Receiver` registers for reading
+/// only. It works with any stream that does not block, but its check would refuse a socket.
 async fn connect(path: &Path) -> io::Result<(pipe::Receiver, UnixStream)> {
     let socket = tokio::net::UnixStream::connect(path).await?.into_std()?;
     Ok((pipe::Receiver::from_owned_fd_unchecked(socket.try_clone()?.into())?, socket))
@@ -146,7 +147,7 @@ async fn write(socket: UnixStream, mut outbox: UnboundedReceiver<Vec<u8>>, queue
     }
 }
 
-/// The runtime watches the socket for room only while the socket is full (see `connect`).
+/// The socket is registered for writing only while it is full (see `connect`).
 async fn write_all(mut socket: &UnixStream, bytes: &[u8]) -> io::Result<()> {
     let written = match socket.write(bytes) {
         Err(error) if error.kind() == ErrorKind::WouldBlock => 0,

@@ -15,7 +15,7 @@ pub struct MemoryDirectory {
 }
 
 impl MemoryDirectory {
-    /// Panics if a step names a file that does not exist, or leaves a hole. The quorum asks for neither.
+    /// Panics if a step writes, truncates or renames a missing file, or leaves a hole. The quorum asks for neither.
     pub fn apply(&mut self, steps: &[Step]) {
         for step in steps {
             match step {

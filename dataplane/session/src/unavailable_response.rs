@@ -59,7 +59,7 @@ pub fn unavailable_response(info: RequestInfo, body: &[u8]) -> Option<Vec<u8>> {
         ApiKey::TxnOffsetCommit => {
             response_bytes(info, &txn_offset_commit(Message::decode(&mut d, version).ok()?, code))
         }
-        // This request goes to leaders, so its senders do not retry after an error about a coordinator.
+        // Its senders retry after NOT_LEADER_OR_FOLLOWER, but not after an error about a coordinator.
         ApiKey::WriteTxnMarkers => {
             let request = Message::decode(&mut d, version).ok()?;
             response_bytes(info, &wire::refused_markers(&request, ErrorCode::NotLeaderOrFollower))

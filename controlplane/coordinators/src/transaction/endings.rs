@@ -48,7 +48,7 @@ struct EndingClient {
 /// Whether the producer will probably begin its next transaction with Produce v12 or later. That request waits in the
 /// node until the markers are written, so the answer to EndTxn need not. A producer that commits offsets may begin with
 /// TxnOffsetCommit, which does not wait.
-fn next_request_can_wait(prepared: &TransactionMetadata) -> bool {
+fn expects_produce_next(prepared: &TransactionMetadata) -> bool {
     prepared.is_version_2 && prepared.partitions.iter().all(|one| one.topic != CoordinatorKind::Group.topic())
 }
 
@@ -82,10 +82,11 @@ impl Endings {
     }
 
     /// The result of a transaction is stored, so its markers may be written (controlplane/README.md rule 21).
+    /// EndTxn is answered now, or begins to wait for them.
     pub fn begin(&mut self, context: &mut TransactionContext<'_>, id: &KafkaString, prepared: &TransactionMetadata) {
         if let Some(client) = self.clients.get_mut(id) {
             client.is_stored = true;
-            if next_request_can_wait(prepared) {
+            if expects_produce_next(prepared) {
                 self.answer(context, id, ErrorCode::None);
             } else {
                 context.timers.set(TransactionTimer::Answer(id.clone()), context.now.monotonic + MARKERS_WAIT_MAX);
@@ -117,8 +118,9 @@ impl Endings {
         });
     }
 
-    /// Takes the results of an attempt. Returns true if no marker is missing any more. Otherwise the timer `Retry`
-    /// follows, unless the attempt is from before the shard was loaded.
+    /// Takes the results of an attempt. Returns true if no marker is missing any more. Then EndTxn and the calls of
+    /// partitions wait no longer. Otherwise the timer `Retry` follows, unless the attempt is from before the shard was
+    /// loaded.
     pub fn on_results(
         &mut self,
         context: &mut TransactionContext<'_>,
@@ -149,7 +151,7 @@ impl Endings {
         let Some((partition, error)) = failure else {
             self.markers.remove(id);
             self.answer(context, id, ErrorCode::None);
-            context.replies.push(Reply::Completed(id.clone()));
+            context.replies.push(Reply::MarkersWritten(id.clone()));
             return true;
         };
         let pause = RETRY_PAUSE_MIN.saturating_mul(2u32.saturating_pow(missing.failures)).min(RETRY_PAUSE_MAX);

@@ -18,7 +18,8 @@ pub(crate) struct TransactionSettings {
     pub id_expiration_check_interval: Duration,
     /// Whether offsets of old clients need the coordinator's confirmation.
     pub verifies: bool,
-    /// The pause before a partition's request is repeated after CONCURRENT_TRANSACTIONS, and for how long it is.
+    /// The longest pause before a partition's call is repeated after CONCURRENT_TRANSACTIONS, and the time after which
+    /// that error is passed on.
     pub add_retry_backoff: Duration,
     pub add_retry_time_max: Duration,
     /// The number of partitions with which `__consumer_offsets` is created.

@@ -10,17 +10,32 @@ use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerProcess, NODE_PATIENCE, Result, wait};
 use perf::process::{self, PausedProcesses};
 use perf::topics::{change_setting, prepare_topic};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The brokers, in the order in which they start: a node of Pollux for each durability, and Apache Kafka.
+/// The brokers are a node of Pollux for each of these, and then Apache Kafka.
 const DURABILITIES: [&str; 2] = ["flush", "cache"];
-const KAFKA: usize = DURABILITIES.len();
-/// The name of each side, its broker, and Kafka's `flush.messages`. One Kafka serves as two sides, so both are equally
-/// warm.
-const SIDES: [(&str, usize, Option<i64>); 4] =
-    [("flush", 0, None), ("cache", 1, None), ("kafka", KAFKA, Some(i64::MAX)), ("kafka flush", KAFKA, Some(1))];
-/// A side of Pollux, a side of Kafka, and whether both make the same promise. Only then must Pollux be better.
-const COMPARISONS: [(usize, usize, bool); 3] = [(1, 2, true), (0, 3, true), (0, 2, false)];
+const KAFKA_INDEX: usize = DURABILITIES.len();
+
+/// A broker with one of its settings. Each side has a window in each round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Side {
+    name: &'static str,
+    broker_index: usize,
+    /// One Kafka serves as two sides, so both are equally warm.
+    flush_messages: Option<i64>,
+}
+
+const FLUSH: Side = Side { name: DURABILITIES[0], broker_index: 0, flush_messages: None };
+const CACHE: Side = Side { name: DURABILITIES[1], broker_index: 1, flush_messages: None };
+const KAFKA: Side = Side { name: "kafka", broker_index: KAFKA_INDEX, flush_messages: Some(i64::MAX) };
+const FLUSHING_KAFKA: Side = Side { name: "kafka flush", broker_index: KAFKA_INDEX, flush_messages: Some(1) };
+const SIDES: [Side; 4] = [FLUSH, CACHE, KAFKA, FLUSHING_KAFKA];
+/// Pollux, Kafka, and whether Pollux must be better. It must if both make the same promise: both flush before they
+/// answer, or neither does.
+const COMPARISONS: [(Side, Side, bool); 3] =
+    [(CACHE, KAFKA, true), (FLUSH, FLUSHING_KAFKA, true), (FLUSH, KAFKA, false)];
+
 /// Kafka's warm-up has so many rounds with the most producers, and then one round with each other number.
 const WARM_UP_ROUNDS: usize = 3;
 /// Pollux compiles nothing at run time. Its warm-up creates the coordinator's topic, and fills the caches.
@@ -74,7 +89,7 @@ impl MeasuredBroker {
         Ok(MeasuredBroker { paused: Some(PausedProcesses::begin(broker.pids()?)?), broker, reader })
     }
 
-    /// Makes Kafka flush the records and the states of transactions after so many.
+    /// Resumes Kafka, and makes it flush the topic and `__transaction_state` after every `count` records.
     fn set_flush_messages(&mut self, count: i64) -> Result<()> {
         self.paused = None;
         let change = |topic| change_setting(self.broker.address(), topic, "flush.messages", &count.to_string());
@@ -130,7 +145,7 @@ impl MeasuredBroker {
 }
 
 impl CommitOptions {
-    /// Returns whether each figure of Pollux is better than that of Kafka with the same promise.
+    /// Returns false if a figure of Pollux is not better than that of Kafka with the same promise.
     pub fn run(&self, setup: &Setup) -> Result<bool> {
         let start = |library: &Library| LoadClient::start(*library, &on_cores(&self.client_cores));
         let mut clients = self.libraries.iter().map(start).collect::<Result<Vec<_>>>()?;
@@ -140,14 +155,16 @@ impl CommitOptions {
             for producers in &self.producers {
                 let load = format!("{:?}, {producers} producers", client.library());
                 println!("commit: {load}");
-                let mut results: [Vec<Commits>; SIDES.len()] = Default::default();
-                for pair in 0..usize::from(setup.pairs()) {
-                    for side in (pair..pair + SIDES.len()).map(|turn| turn % SIDES.len()) {
-                        let (name, broker, flush_messages) = SIDES[side];
-                        let Some(broker) = brokers.get_mut(broker) else { continue };
-                        flush_messages.into_iter().try_for_each(|count| broker.set_flush_messages(count))?;
+                let mut results: BTreeMap<Side, Vec<Commits>> = BTreeMap::new();
+                for round in 0..usize::from(setup.pairs()) {
+                    for side in SIDES.into_iter().cycle().skip(round).take(SIDES.len()) {
+                        let Some(broker) = brokers.get_mut(side.broker_index) else { continue };
+                        if let Some(count) = side.flush_messages {
+                            broker.set_flush_messages(count)?;
+                        }
                         let window = Duration::from_secs(self.seconds);
-                        results[side].push(broker.measure(name, client, (*producers, self.records), window)?);
+                        let commits = broker.measure(side.name, client, (*producers, self.records), window)?;
+                        results.entry(side).or_default().push(commits);
                     }
                 }
                 missed.extend(report(&results).into_iter().map(|figure| format!("{load}, {figure}")));
@@ -179,7 +196,7 @@ impl CommitOptions {
             let window = Duration::from_secs(self.warm_up) / u32::try_from(rounds.len() * clients.len())?;
             for producers in rounds {
                 for client in clients.iter_mut() {
-                    kafka.measure("kafka", client, (producers, self.records), window)?;
+                    kafka.measure(KAFKA.name, client, (producers, self.records), window)?;
                 }
             }
             brokers.push(kafka);
@@ -188,13 +205,14 @@ impl CommitOptions {
     }
 }
 
-/// Prints the medians of one load. `results` has the order of `SIDES`. Returns the figures that miss.
-fn report(results: &[Vec<Commits>]) -> Vec<String> {
+/// Prints the medians of one load. Returns the figures that miss.
+fn report(results: &BTreeMap<Side, Vec<Commits>>) -> Vec<String> {
     let mut missed = Vec::new();
     for (pollux, kafka, is_judged) in COMPARISONS {
-        let sides = format!("{} against {}", SIDES[pollux].0, SIDES[kafka].0);
+        let sides = format!("{} against {}", pollux.name, kafka.name);
         for (name, figure, more_is_better) in FIGURES {
-            let [subject, reference] = [pollux, kafka].map(|side| results[side].iter().map(figure).collect::<Vec<_>>());
+            let [subject, reference] =
+                [pollux, kafka].map(|side| results.get(&side).into_iter().flatten().map(figure).collect::<Vec<_>>());
             if let Some(row) = Comparison::of_pairs(name, &reference, &subject) {
                 println!("  {sides}{}: {row}", if is_judged { "" } else { " (not judged)" });
                 let is_better = if more_is_better { row.ratio.median > 1.0 } else { row.ratio.median < 1.0 };
@@ -202,7 +220,7 @@ fn report(results: &[Vec<Commits>]) -> Vec<String> {
                     missed.push(format!("{sides}: the ratio of {name} is {:.3}", row.ratio));
                 }
             } else if let Some(alone) = spread(&subject).filter(|_| is_judged) {
-                println!("  {}: {name:14} {alone:9.3}", SIDES[pollux].0);
+                println!("  {}: {name:14} {alone:9.3}", pollux.name);
             }
         }
     }

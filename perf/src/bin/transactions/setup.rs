@@ -8,7 +8,7 @@ pub const STATE_PARTITIONS: i32 = 50;
 #[derive(clap::Args)]
 pub struct Setup {
     /// How often each side is measured
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..))]
     pairs: u16,
     /// The CPUs of the brokers, as for taskset
     #[arg(long, default_value = "0,1")]
