@@ -278,10 +278,16 @@ impl AppendCall<'_> {
         };
         self.tail_cache.add(self.slot, position, size as usize, !is_direct);
         if let Some(marker) = incoming.marker {
-            let change = JournalChange::TransactionEnded(transaction_ended(header, &marker));
-            change_reserved(self.resources, self.slot, change);
+            self.end_transaction(transaction_ended(header, &marker));
         }
         Ok(())
+    }
+
+    /// Follows the append of a marker. Both records go into one commit: a recovery that found only the marker would
+    /// leave the transaction open, although the coordinator was told that it has ended.
+    fn end_transaction(&mut self, ended: TransactionEnded) {
+        change_reserved(self.resources, self.slot, JournalChange::TransactionEnded(ended));
+        self.resources.partitions.get_mut(self.slot).expect("checked before").pending_mut().tie_last_two();
     }
 
     /// Returns a buffer with room for `before` bytes, followed by the batch. It is for the new extent, or else for the

@@ -269,17 +269,19 @@ impl Journal {
         memory: &mut Memory,
         partitions: &mut PartitionTable,
     ) -> Result<(), NoRoom> {
-        while let Some(len) = partitions.get(slot).and_then(|partition| partition.pending().ready_len()) {
+        while let Some((count, len)) = partitions.get(slot).and_then(|partition| partition.pending().ready()) {
             self.reserve(len, RingShare::Internal, memory, partitions)?;
             let partition = partitions.get_mut(slot).expect("it has a record");
-            let pending = partition.pending_mut().pop().expect("the record is ready");
-            if pending.appended.is_some_and(|up_to| partition.on_append_staged(pending.version, up_to)) {
-                self.appenders.push(slot);
+            for _ in 0..count {
+                let pending = partition.pending_mut().pop().expect("the record is ready");
+                if pending.appended.is_some_and(|up_to| partition.on_append_staged(pending.version, up_to)) {
+                    self.appenders.push(slot);
+                }
+                self.stage_bytes(pending.record.len()).1.copy_from_slice(&pending.record);
+                let open = self.open_commit();
+                open.effects.extend(pending.effects);
+                open.needs_flush |= pending.needs_flush;
             }
-            self.stage_bytes(len).1.copy_from_slice(&pending.record);
-            let open = self.open_commit();
-            open.effects.extend(pending.effects);
-            open.needs_flush |= pending.needs_flush;
         }
         Ok(())
     }

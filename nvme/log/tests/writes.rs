@@ -102,6 +102,44 @@ fn batches_in_lent_buffers_survive_a_power_cut_in_whatever_order_they_come() {
     assert!(node.read_all(0, slot, end, 1 << 20) == expected);
 }
 
+/// A marker and the end of its transaction are two records. Behind a direct write, they were staged one by one.
+#[test]
+fn no_commit_ends_between_a_marker_and_the_end_of_its_transaction() {
+    const TRANSACTIONS: i32 = 300;
+    for padding in (0..512).step_by(32) {
+        let (mut node, slot, mut random) = start(Durability::Flush, Duration::from_micros(100));
+        // The log grows until its extent holds all that follows.
+        for _ in 0..8 {
+            node.append(slot, &batch(&mut random, 1, 1_000_000, START.wall), 3).expect("appended");
+        }
+        node.settle();
+        let before = node.store().partition(slot).end();
+        // The first batch is a direct write. Those behind it nearly fill a commit.
+        for size in [100_000, padding].into_iter().chain([8000; 120]) {
+            node.append(slot, &batch(&mut random, 1, size, START.wall), 3).expect("appended");
+        }
+        let first = node.store().partition(slot).end();
+        for sequence in 0..TRANSACTIONS {
+            let records = producer_batch(&mut random, 1, 10, START.wall, (7, 0, sequence), true);
+            node.append(slot, &records, 3).expect("appended");
+            node.append(slot, &marker(7, 0, true, START.wall), 3).expect("appended");
+        }
+        let is_durable = (0..10_000).any(|_| {
+            node.turn();
+            node.store().partition(slot).durable_end() > before
+        });
+        let (disk, mut now) = node.kill();
+        disk.power_loss(&mut random);
+        let mut node = open(&disk, &options(1), &mut random, &mut now);
+        let slot = node.store().find(partition(1)).expect("recovered");
+        let log = node.store().partition(slot);
+        let recovered = log.end().0 - first.0;
+        assert!(is_durable && (1..2 * i64::from(TRANSACTIONS)).contains(&recovered), "{recovered} batches are left");
+        let ends_with_marker = recovered % 2 == 0;
+        assert_eq!(log.producers().first_open().is_none(), ends_with_marker, "with {padding} bytes of padding");
+    }
+}
+
 /// The cleaner's simulation has found a ring that stayed full, because no further checkpoint began.
 #[test]
 fn a_ring_that_has_filled_during_a_checkpoint_is_freed() {

@@ -22,7 +22,8 @@ pub struct PendingRecord {
 
 #[derive(Default)]
 pub struct PendingRecords {
-    queue: VecDeque<PendingRecord>,
+    /// Each record, and whether the next one has to be in the same commit.
+    queue: VecDeque<(PendingRecord, bool)>,
 }
 
 impl PendingRecords {
@@ -31,28 +32,37 @@ impl PendingRecords {
     }
 
     pub fn push(&mut self, record: PendingRecord) {
-        self.queue.push_back(record);
+        self.queue.push_back((record, false));
+    }
+
+    /// The last record has to be in the same commit as the one before it. Does nothing if no records wait.
+    pub fn tie_last_two(&mut self) {
+        if let Some((_, is_tied)) = self.queue.iter_mut().nth_back(1) {
+            *is_tied = true;
+        }
     }
 
     /// A part of the direct write of this record is complete.
     pub fn on_written(&mut self, version: Version) {
-        if let Some(record) = self.queue.iter_mut().find(|record| record.version == version) {
+        if let Some((record, _)) = self.queue.iter_mut().find(|(record, _)| record.version == version) {
             record.writes -= 1;
         }
     }
 
-    /// Length of the first record, if nothing holds it back any more.
-    pub fn ready_len(&self) -> Option<usize> {
-        self.queue.front().filter(|record| record.writes == 0).map(|record| record.record.len())
+    /// The number and the bytes of the first records that have to be in one commit, if nothing holds them back any more.
+    pub fn ready(&self) -> Option<(usize, usize)> {
+        let count = self.queue.iter().position(|(_, is_tied)| !is_tied)? + 1;
+        let records = || self.queue.iter().take(count).map(|(record, _)| record);
+        records().all(|record| record.writes == 0).then(|| (count, records().map(|record| record.record.len()).sum()))
     }
 
     pub fn pop(&mut self) -> Option<PendingRecord> {
-        self.queue.pop_front()
+        self.queue.pop_front().map(|(record, _)| record)
     }
 
     /// Drops all records. Returns the extents that they would have freed.
     pub fn cancel(&mut self) -> Vec<FreedExtent> {
-        let effects = self.queue.drain(..).flat_map(|record| record.effects);
+        let effects = self.queue.drain(..).flat_map(|(record, _)| record.effects);
         let freed = effects.filter_map(|effect| match effect {
             CommitEffect::ExtentsFreed { extents, .. } => Some(extents),
             _ => None,
@@ -79,13 +89,13 @@ mod tests {
         }
         pending.on_written(Version(3));
         pending.on_written(Version(1));
-        assert_eq!(pending.ready_len(), None, "one part of the first is still on its way");
+        assert_eq!(pending.ready(), None, "one part of the first is still on its way");
         pending.on_written(Version(1));
         for version in 1..=3 {
-            assert_eq!(pending.ready_len(), Some(version));
+            assert_eq!(pending.ready(), Some((1, version)));
             assert!(pending.pop().is_some());
         }
-        assert!(pending.is_empty() && pending.ready_len().is_none());
+        assert!(pending.is_empty() && pending.ready().is_none());
     }
 
     #[test]
