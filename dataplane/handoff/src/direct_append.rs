@@ -8,7 +8,7 @@ use base::PartitionId;
 use std::ops::Range;
 
 /// Names a request of a connection of this core. The session chooses both numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DirectRequestId {
     pub connection: u64,
     pub number: u64,

@@ -21,7 +21,7 @@ pub(crate) enum AppendOwner {
 }
 
 /// A Produce request: one that came with a command, or one of a session of this core.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProduceId {
     Command(RequestToken),
     Direct(DirectRequestId),

@@ -8,7 +8,7 @@ use arena::BufferRef;
 use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, TimerToken};
 use batch::header::ProducerStamp;
 use handoff::{PartitionNotice, VERIFIED_PARTITIONS_MAX, Verification};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -16,6 +16,9 @@ use std::time::Duration;
 const VERIFICATION_TIME_MAX: Duration = Duration::from_secs(5);
 /// Memory for the parked batches of one core. A single batch may exceed it.
 const PARKED_BYTES_MAX: usize = 32 << 20;
+/// Parked batches of one producer in one partition. Clients have at most 5 in flight. Each refusal of the coordinator
+/// parks all but the first again, within one turn.
+const PARKED_A_PRODUCER_MAX: usize = 32;
 /// What a batch counts in addition to its own bytes, for its request and its question.
 const BATCH_OVERHEAD_BYTES: usize = 1 << 10;
 
@@ -73,6 +76,8 @@ pub(crate) struct Released {
 #[derive(Debug, Default)]
 pub(crate) struct ParkedBatches {
     queues: BTreeMap<(PartitionId, ProducerId), ParkedQueue>,
+    /// The queues in which a request has batches.
+    by_request: BTreeSet<(PartitionId, ProduceId, ProducerId)>,
     /// The questions without an answer, by their numbers.
     questions: BTreeMap<u64, Question>,
     last_question: u64,
@@ -90,7 +95,7 @@ impl ParkedBatches {
     }
 
     /// Parks a batch behind those of its producer. If there are none, the coordinator is asked about it, so it needs a
-    /// transactional id. Returns false if there is no memory for the batch.
+    /// transactional id. Returns false if there is no memory for the batch, or if its producer has too many.
     pub(crate) fn park(
         &mut self,
         (now, effects): (Monotonic, &mut Effects),
@@ -99,7 +104,8 @@ impl ParkedBatches {
         transactional_id: Option<&str>,
     ) -> bool {
         let cost = cost(&batch, transactional_id);
-        if self.bytes > 0 && self.bytes + cost > PARKED_BYTES_MAX {
+        let before = self.queues.get(&(partition, producer.id)).map_or(0, |queue| queue.batches.len());
+        if before >= PARKED_A_PRODUCER_MAX || (self.bytes > 0 && self.bytes + cost > PARKED_BYTES_MAX) {
             return false;
         }
         self.bytes += cost;
@@ -107,6 +113,9 @@ impl ParkedBatches {
             let id = transactional_id.expect("only a batch of a transaction is the first to wait");
             let question = self.ask((now, effects), (partition, producer), id, batch.adds_partition());
             self.queues.insert((partition, producer.id), ParkedQueue { question, batches: Vec::new() });
+        }
+        if let Some(request) = batch.owner.produce_id() {
+            self.by_request.insert((partition, request, producer.id));
         }
         // The wait may take seconds, and all connections of the core share the receive memory.
         let copy = |bytes: &BatchBytes| BufferRef::from_vec(bytes.as_slice().to_vec()).into_parcel();
@@ -181,15 +190,24 @@ impl ParkedBatches {
 
     /// The deadline of a Produce request has passed. As in Kafka, it does not end the wait for the coordinator.
     pub(crate) fn note_overdue(&mut self, partition: PartitionId, request: ProduceId) {
-        for parked in self.queues.range_mut(keys_of(partition)).flat_map(|(_, queue)| &mut queue.batches) {
-            parked.is_overdue |= parked.batch.owner.produce_id() == Some(request);
+        let keys = (partition, request, ProducerId(0))..=(partition, request, ProducerId(i64::MAX));
+        for (_, _, producer) in self.by_request.range(keys) {
+            let queue =
+                self.queues.get_mut(&(partition, *producer)).expect("`by_request` names only queues that exist");
+            for parked in &mut queue.batches {
+                parked.is_overdue |= parked.batch.owner.produce_id() == Some(request);
+            }
         }
     }
 
     fn take_queue(&mut self, partition: PartitionId, producer: ProducerId) -> Vec<ParkedBatch> {
         let batches = self.queues.remove(&(partition, producer)).map_or_else(Vec::new, |queue| queue.batches);
-        self.bytes -=
-            batches.iter().map(|parked| cost(&parked.batch, parked.transactional_id.as_deref())).sum::<usize>();
+        for parked in &batches {
+            self.bytes -= cost(&parked.batch, parked.transactional_id.as_deref());
+            if let Some(request) = parked.batch.owner.produce_id() {
+                self.by_request.remove(&(partition, request, producer));
+            }
+        }
         batches
     }
 }

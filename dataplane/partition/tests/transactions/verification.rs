@@ -105,6 +105,18 @@ fn the_wait_for_the_coordinator_is_bounded_in_time_and_in_memory() {
     assert_eq!(node.offset(again), NO_ANSWER);
 }
 
+/// Each refusal parks the other batches of the producer again, so a long queue would hold the loop.
+#[test]
+fn a_producer_parks_at_most_32_batches_in_a_partition() {
+    let mut node = node();
+    let parked: Vec<_> = (0..32).map(|sequence| node.offer(ADDS, (7, 0), sequence)).collect();
+    let (question, too_many) = (node.question(), node.offer(ADDS, (7, 0), 32));
+    assert_eq!((node.outcomes.len(), node.offset(too_many)), (1, NO_ANSWER));
+    assert_eq!(node.write(ADDS, (8, 0), 0), Ok(0), "other producers are not refused");
+    node.answer(&question, 0);
+    (1..).zip(parked).for_each(|(offset, request)| assert_eq!(node.offset(request), Ok(offset)));
+}
+
 #[test]
 fn an_answer_from_before_a_change_of_leadership_is_ignored() {
     let mut node = node();
