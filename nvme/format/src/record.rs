@@ -4,7 +4,7 @@
 //! notices a missing change, and skips changes that a newer checkpoint contains.
 
 pub use crate::blob::Version;
-use crate::blob::{AbortedRange, CleanedLog, GivenUp, ProducerState};
+use crate::blob::{CleanedLog, GivenUp, ProducerState};
 use crate::codec::{FieldReader, Length, Malformed, Sink, Stored, encode_count, stored};
 use crate::extent::{ExtentAddress, SlabId};
 use crate::index::IndexEntry;
@@ -142,13 +142,7 @@ pub enum JournalChange<'a> {
     HighWatermark {
         offset: Offset,
     },
-    TransactionBegun {
-        producer: ProducerId,
-        epoch: ProducerEpoch,
-        first: Offset,
-    },
     TransactionEnded(TransactionEnded),
-    Aborted(AbortedRange),
     DirtyOffset {
         offset: Offset,
     },
@@ -280,9 +274,7 @@ stored_changes! {
     9 "restarted" Restarted { at };
     10 "epoch-started" EpochStarted { epoch, offset };
     11 "high-watermark" HighWatermark { offset };
-    12 "transaction-begun" TransactionBegun { producer, epoch, first };
     13 "transaction-ended" TransactionEnded(ended);
-    14 "aborted" Aborted(range);
     15 "dirty-offset" DirtyOffset { offset };
     16 "moved" Moved { namespace, state };
     17 "loss-accepted" LossAccepted { end };

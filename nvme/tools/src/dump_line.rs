@@ -129,18 +129,12 @@ fn change_line(line: DumpLine, change: &JournalChange<'_>) -> DumpLine {
         JournalChange::HighWatermark { offset } | JournalChange::DirtyOffset { offset } => {
             line.with("offset", offset.0)
         }
-        JournalChange::TransactionBegun { producer, epoch, first } => {
-            line.with("producer", producer.0).with("epoch", epoch.0).with("first", first.0)
-        }
         JournalChange::TransactionEnded(ended) => line
             .with("producer", ended.producer.0)
             .with("epoch", ended.epoch.0)
             .with("coordinator_epoch", ended.coordinator_epoch)
             .with("marker", ended.marker.0)
             .with("aborted", ended.aborted),
-        JournalChange::Aborted(range) => {
-            line.with("producer", range.producer.0).with("first", range.first.0).with("last", range.last.0)
-        }
         JournalChange::Moved { namespace, state } => {
             line.with("namespace", namespace.to_string()).with("state", json!(format!("{state:?}").to_lowercase()))
         }

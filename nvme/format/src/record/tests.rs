@@ -58,7 +58,6 @@ fn every_change() -> Vec<JournalChange<'static>> {
         aborted: true,
         timestamp: WallMillis(5),
     };
-    let range = AbortedRange { producer: ProducerId(1), first: Offset(2), last: Offset(3), last_stable: Offset(4) };
     vec![
         JournalChange::AppendInline { facts: facts(), batches: &[5; 70] },
         JournalChange::AppendDirect { facts: facts(), done },
@@ -71,9 +70,7 @@ fn every_change() -> Vec<JournalChange<'static>> {
         JournalChange::Restarted { at: Offset(7) },
         JournalChange::EpochStarted { epoch: LeaderEpoch(1), offset: Offset(2) },
         JournalChange::HighWatermark { offset: Offset(2) },
-        JournalChange::TransactionBegun { producer: ProducerId(1), epoch: ProducerEpoch(2), first: Offset(3) },
         JournalChange::TransactionEnded(ended),
-        JournalChange::Aborted(range),
         JournalChange::DirtyOffset { offset: Offset(2) },
         JournalChange::Moved { namespace: Uuid(2), state: MoveState::Current },
         JournalChange::LossAccepted { end: Offset(2) },
@@ -127,8 +124,8 @@ fn the_layout_of_records_never_changes() {
         checksums,
         [
             861290855, 3273442458, 544839927, 3193750105, 3435393030, 3254745311, 3391540069, 2808802506, 958411058,
-            398346, 4109334723, 3524747384, 722387101, 247610224, 2250040001, 3472213435, 3864239935, 1384104034,
-            1456693696, 1585867066, 3126824575, 3671250269
+            398346, 4109334723, 722387101, 2250040001, 3472213435, 3864239935, 1384104034, 1456693696, 1585867066,
+            3126824575, 3671250269
         ]
     );
 }

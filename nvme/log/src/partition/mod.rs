@@ -323,13 +323,11 @@ impl Partition {
                 self.advance_high_watermark(*offset);
                 self.journaled_high_watermark = *offset;
             }
-            JournalChange::TransactionBegun { producer, first, .. } => self.producers.begin(*producer, *first),
             JournalChange::TransactionEnded(ended) => {
                 if let Some(first) = self.producers.end_transaction(ended) {
                     self.transactions.end(ended, first, self.producers.first_open());
                 }
             }
-            JournalChange::Aborted(range) => self.transactions.add_aborted(*range),
             JournalChange::DirtyOffset { offset } => self.dirty_offset = Some(*offset),
             JournalChange::Moved { .. } => {}
             JournalChange::LossAccepted { end } => {

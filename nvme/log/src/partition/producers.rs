@@ -126,7 +126,7 @@ impl ProducerTable {
         state
     }
 
-    pub(crate) fn begin(&mut self, id: ProducerId, first: Offset) {
+    fn begin(&mut self, id: ProducerId, first: Offset) {
         if let Some(state) = self.producers.get_mut(&id)
             && state.transaction.is_none()
         {
@@ -255,7 +255,7 @@ impl Transactions {
         }
     }
 
-    pub(crate) fn add_aborted(&mut self, range: AbortedRange) {
+    fn add_aborted(&mut self, range: AbortedRange) {
         self.aborted.push(range);
     }
 

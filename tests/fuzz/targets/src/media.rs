@@ -319,7 +319,6 @@ fn changes() -> Vec<JournalChange<'static>> {
         base_offset: Offset(5),
         job: Some(6),
     };
-    let range = AbortedRange { producer: ProducerId(1), first: Offset(2), last: Offset(3), last_stable: Offset(4) };
     vec![
         JournalChange::AppendInline { facts, batches: &[5; 70] },
         JournalChange::AppendDirect { facts, done },
@@ -332,9 +331,7 @@ fn changes() -> Vec<JournalChange<'static>> {
         JournalChange::Restarted { at: Offset(7) },
         JournalChange::EpochStarted { epoch: LeaderEpoch(1), offset: Offset(2) },
         JournalChange::HighWatermark { offset: Offset(2) },
-        JournalChange::TransactionBegun { producer: ProducerId(1), epoch: ProducerEpoch(2), first: Offset(3) },
         JournalChange::TransactionEnded(ended),
-        JournalChange::Aborted(range),
         JournalChange::DirtyOffset { offset: Offset(2) },
         JournalChange::Moved { namespace: Uuid(2), state: MoveState::Current },
         JournalChange::LossAccepted { end: Offset(2) },
