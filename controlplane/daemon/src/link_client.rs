@@ -138,7 +138,9 @@ async fn send(events: &Sender<LinkEvent>, event: LinkEvent) -> Result<(), Ended>
 async fn write(socket: UnixStream, mut outbox: UnboundedReceiver<Vec<u8>>, queued: Arc<AtomicUsize>) {
     while let Some(bytes) = outbox.recv().await {
         if let Err(error) = write_all(&socket, &bytes).await {
-            tracing::debug!(%error, "cannot write to the data plane's socket");
+            if !matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) {
+                tracing::warn!(%error, "cannot write to the data plane's socket; connecting again");
+            }
             // The reader passes on what has arrived, and then reports the end of the connection.
             let _result = socket.shutdown(Shutdown::Both);
             return;
