@@ -40,7 +40,8 @@ fn answers_and_markers_wait_for_their_records() {
 
 #[test]
 fn end_txn_waits_up_to_20_ms_for_the_markers_if_the_next_request_could_not() {
-    for (version, has_offsets, waits) in [(5, false, false), (5, true, true), (4, false, true), (4, true, true)] {
+    let rows = [(5, true, false, false), (5, false, false, true), (5, true, true, true), (4, true, false, true)];
+    for row @ (version, commits, has_offsets, waits) in rows {
         for markers_are_slow in [false, true] {
             let mut world = World::with_transactions(&[]);
             let producer = world.begin();
@@ -48,9 +49,9 @@ fn end_txn_waits_up_to_20_ms_for_the_markers_if_the_next_request_could_not() {
                 assert_eq!(errors(world.call(5, commit_offset(producer, 9))), [ErrorCode::None]);
             }
             world.holding_markers = true;
-            let ended = world.ask(version, end(producer, true));
+            let ended = world.ask(version, end(producer, commits));
             world.pass(Duration::from_millis(19));
-            assert_eq!(world.is_answered(ended), !waits, "version {version}, offsets: {has_offsets}");
+            assert_eq!(world.is_answered(ended), !waits, "{row:?}");
             if markers_are_slow {
                 world.pass(Duration::from_millis(1));
             } else {

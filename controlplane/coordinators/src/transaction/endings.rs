@@ -46,10 +46,11 @@ struct EndingClient {
 }
 
 /// Whether the producer will probably begin its next transaction with Produce v12 or later. That request waits in the
-/// node until the markers are written, so the answer to EndTxn need not. A producer that commits offsets may begin with
-/// TxnOffsetCommit, which does not wait.
+/// node until the markers are written, so the answer to EndTxn need not. TxnOffsetCommit and InitProducerId do not
+/// wait. They are likely after a transaction with offsets, and after an abort.
 fn expects_produce_next(prepared: &TransactionMetadata) -> bool {
-    prepared.is_version_2 && prepared.partitions.iter().all(|one| one.topic != CoordinatorKind::Group.topic())
+    let has_offsets = prepared.partitions.iter().any(|one| one.topic == CoordinatorKind::Group.topic());
+    prepared.is_version_2 && prepared.state == TransactionState::PrepareCommit && !has_offsets
 }
 
 impl Endings {
