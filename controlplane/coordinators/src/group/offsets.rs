@@ -3,33 +3,39 @@
 use super::records::{Commit, CommitKey};
 use crate::transaction_terms::ProducerIdentity;
 use base::{PartitionIndex, ProducerEpoch, ProducerId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use wire::KafkaString;
 
-pub(crate) type TopicOffsets = BTreeMap<PartitionIndex, Commit>;
-pub(crate) type GroupOffsets = BTreeMap<KafkaString, TopicOffsets>;
+pub(crate) type TopicOffsets<V = Commit> = BTreeMap<PartitionIndex, V>;
+pub(crate) type GroupOffsets<V = Commit> = BTreeMap<KafkaString, TopicOffsets<V>>;
 
-/// Offsets by group, topic and partition. No inner map is empty.
-#[derive(Clone, Debug, Default, PartialEq)]
-struct OffsetTable {
-    groups: BTreeMap<KafkaString, GroupOffsets>,
+/// Offsets, or other values, by group, topic and partition. No inner map is empty.
+#[derive(Clone, Debug, PartialEq)]
+struct OffsetTable<V = Commit> {
+    groups: BTreeMap<KafkaString, GroupOffsets<V>>,
 }
 
-impl OffsetTable {
-    pub fn get(&self, group: &str, topic: &str, partition: PartitionIndex) -> Option<&Commit> {
+impl<V> Default for OffsetTable<V> {
+    fn default() -> Self {
+        OffsetTable { groups: BTreeMap::new() }
+    }
+}
+
+impl<V> OffsetTable<V> {
+    pub fn get(&self, group: &str, topic: &str, partition: PartitionIndex) -> Option<&V> {
         self.groups.get(group)?.get(topic)?.get(&partition)
     }
 
-    pub fn group(&self, group: &str) -> Option<&GroupOffsets> {
+    pub fn group(&self, group: &str) -> Option<&GroupOffsets<V>> {
         self.groups.get(group)
     }
 
-    pub fn put(&mut self, key: &CommitKey, commit: Commit) -> Option<Commit> {
+    pub fn put(&mut self, key: &CommitKey, value: V) -> Option<V> {
         let topics = self.groups.entry(key.group.clone()).or_default();
-        topics.entry(key.topic.clone()).or_default().insert(key.partition, commit)
+        topics.entry(key.topic.clone()).or_default().insert(key.partition, value)
     }
 
-    pub fn remove(&mut self, key: &CommitKey) -> Option<Commit> {
+    pub fn remove(&mut self, key: &CommitKey) -> Option<V> {
         let topics = self.groups.get_mut(&key.group)?;
         let partitions = topics.get_mut(&key.topic)?;
         let removed = partitions.remove(&key.partition);
@@ -42,14 +48,37 @@ impl OffsetTable {
         removed
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (CommitKey, &Commit)> {
-        self.groups.iter().flat_map(|(group, topics)| {
-            topics.iter().flat_map(move |(topic, partitions)| {
-                partitions.iter().map(move |(partition, commit)| {
-                    (CommitKey { group: group.clone(), topic: topic.clone(), partition: *partition }, commit)
-                })
-            })
+    pub fn iter(&self) -> impl Iterator<Item = (CommitKey, &V)> {
+        self.groups.iter().flat_map(|(group, topics)| entries_of(group, topics))
+    }
+
+    pub fn keys_of(&self, group: &str) -> impl Iterator<Item = CommitKey> {
+        let found = self.groups.get_key_value(group).into_iter();
+        found.flat_map(|(group, topics)| entries_of(group, topics)).map(|(key, _)| key)
+    }
+}
+
+fn entries_of<'a, V>(group: &'a KafkaString, topics: &'a GroupOffsets<V>) -> impl Iterator<Item = (CommitKey, &'a V)> {
+    topics.iter().flat_map(move |(topic, partitions)| {
+        partitions.iter().map(move |(partition, value)| {
+            (CommitKey { group: group.clone(), topic: topic.clone(), partition: *partition }, value)
         })
+    })
+}
+
+/// The producers whose open transactions will commit an offset for a partition. No set is empty.
+impl OffsetTable<BTreeSet<ProducerId>> {
+    fn add_producer(&mut self, key: &CommitKey, producer: ProducerId) {
+        let topics = self.groups.entry(key.group.clone()).or_default();
+        topics.entry(key.topic.clone()).or_default().entry(key.partition).or_default().insert(producer);
+    }
+
+    fn remove_producer(&mut self, key: &CommitKey, producer: ProducerId) {
+        let mut producers = self.remove(key).unwrap_or_default();
+        producers.remove(&producer);
+        if !producers.is_empty() {
+            self.put(key, producers);
+        }
     }
 }
 
@@ -58,6 +87,8 @@ pub(crate) struct CommittedOffsets {
     committed: OffsetTable,
     /// The offsets that open transactions will commit, by the producer of the transaction.
     pending: BTreeMap<ProducerId, OffsetTable>,
+    /// The same by partition, so that no request has to look into every open transaction.
+    producers: OffsetTable<BTreeSet<ProducerId>>,
     /// The epoch of each open transaction.
     epochs: BTreeMap<ProducerId, ProducerEpoch>,
 }
@@ -126,8 +157,9 @@ impl CommittedOffsets {
             None => {
                 let committed = self.committed.remove(&key);
                 let mut pending = Vec::new();
-                for (producer, table) in &mut self.pending {
-                    pending.extend(table.remove(&key).map(|commit| (*producer, commit)));
+                for producer in self.producers.remove(&key).unwrap_or_default() {
+                    let commit = self.pending.get_mut(&producer).and_then(|table| table.remove(&key));
+                    pending.push((producer, commit.expect("`producers` names only offsets that are pending")));
                 }
                 ReplacedOffsets { key, committed, pending }
             }
@@ -138,6 +170,7 @@ impl CommittedOffsets {
         let ReplacedOffsets { key, committed, pending } = before;
         for (producer, commit) in pending {
             self.pending.entry(producer).or_default().put(&key, commit);
+            self.producers.add_producer(&key, producer);
         }
         match committed {
             Some(commit) => self.committed.put(&key, commit),
@@ -148,10 +181,14 @@ impl CommittedOffsets {
     pub fn put_pending(&mut self, producer: ProducerIdentity, key: CommitKey, commit: Commit) -> ReplacedPending {
         let epoch = self.epochs.insert(producer.id, producer.epoch);
         let commit = self.pending.entry(producer.id).or_default().put(&key, commit);
+        self.producers.add_producer(&key, producer.id);
         ReplacedPending { producer: producer.id, epoch, key, commit }
     }
 
     pub fn undo_pending(&mut self, ReplacedPending { producer, epoch, key, commit }: ReplacedPending) {
+        if commit.is_none() {
+            self.producers.remove_producer(&key, producer);
+        }
         let Some(epoch) = epoch else {
             self.epochs.remove(&producer);
             self.pending.remove(&producer);
@@ -175,9 +212,10 @@ impl CommittedOffsets {
     pub fn end_transaction(&mut self, id: ProducerId, committed: bool) -> Option<EndedTransaction> {
         let (epoch, pending) = self.epochs.remove(&id).zip(self.pending.remove(&id))?;
         let mut replaced = Vec::new();
-        for (key, commit) in pending.iter().filter(|_| committed) {
+        for (key, commit) in pending.iter() {
+            self.producers.remove_producer(&key, id);
             let newer = self.committed.get(&key.group, &key.topic, key.partition);
-            if newer.is_none_or(|newer| newer.record < commit.record) {
+            if committed && newer.is_none_or(|newer| newer.record < commit.record) {
                 replaced.push(self.apply(key, Some(commit.clone())));
             }
         }
@@ -187,37 +225,30 @@ impl CommittedOffsets {
     pub fn reopen(&mut self, EndedTransaction { producer, pending, replaced }: EndedTransaction) {
         replaced.into_iter().for_each(|replaced| self.undo(replaced));
         self.epochs.insert(producer.id, producer.epoch);
+        pending.iter().for_each(|(key, _)| self.producers.add_producer(&key, producer.id));
         self.pending.insert(producer.id, pending);
     }
 
     /// Whether an open transaction will commit an offset for this partition.
     pub fn is_pending(&self, group: &str, topic: &str, partition: PartitionIndex) -> bool {
-        self.pending.values().any(|table| table.get(group, topic, partition).is_some())
+        self.producers.get(group, topic, partition).is_some()
     }
 
     pub fn has_open_transaction(&self, group: &str) -> bool {
-        self.pending.values().any(|table| table.group(group).is_some())
+        self.producers.group(group).is_some()
     }
 
     /// The partitions for which a group has offsets, those with committed offsets first.
     pub fn keys_of(&self, group: &str) -> Vec<CommitKey> {
-        let tables = std::iter::once(&self.committed).chain(self.pending.values());
-        let mut keys = Vec::new();
-        for (topic, partitions) in tables.filter_map(|table| table.group(group)).flatten() {
-            for partition in partitions.keys() {
-                keys.push(CommitKey { group: group.into(), topic: topic.clone(), partition: *partition });
-            }
-        }
-        let mut seen = std::collections::BTreeSet::new();
-        keys.retain(|key| seen.insert(key.clone()));
-        keys
+        let is_new = |key: &CommitKey| self.get(group, &key.topic, key.partition).is_none();
+        self.committed.keys_of(group).chain(self.producers.keys_of(group).filter(is_new)).collect()
     }
 
     /// The partitions of a topic for which any group has an offset that `filter` selects.
     pub fn keys_of_topic(&self, topic: &str, filter: impl Fn(&Commit) -> bool) -> Vec<CommitKey> {
         let tables = std::iter::once(&self.committed).chain(self.pending.values());
         let found = tables.flat_map(OffsetTable::iter).filter(|(key, commit)| key.topic == *topic && filter(commit));
-        let keys: std::collections::BTreeSet<CommitKey> = found.map(|(key, _)| key).collect();
+        let keys: BTreeSet<CommitKey> = found.map(|(key, _)| key).collect();
         keys.into_iter().collect()
     }
 }
@@ -258,6 +289,28 @@ mod tests {
         assert_eq!((committed(&offsets), offsets.is_pending("g", "t", PartitionIndex(0))), (None, false));
         offsets.undo(replaced);
         assert_eq!(offsets, before);
+    }
+
+    #[test]
+    fn an_offset_is_pending_while_any_transaction_has_it() {
+        let mut offsets = CommittedOffsets::default();
+        let is_pending = |offsets: &CommittedOffsets| [0, 1].map(|at| offsets.is_pending("g", "t", PartitionIndex(at)));
+        let mut undos = Vec::new();
+        for (producer, partition) in [(7, 0), (7, 0), (7, 1), (8, 0)] {
+            let before = offsets.clone();
+            undos.push((before, offsets.put_pending(ProducerIdentity::new(producer, 0), key(partition), commit(1))));
+        }
+        assert_eq!(offsets.keys_of("g"), [key(0), key(1)]);
+        let first = offsets.end_transaction(ProducerId(7), true).expect("it is open");
+        assert_eq!((is_pending(&offsets), offsets.keys_of("g")), ([true, false], vec![key(0), key(1)]));
+        let second = offsets.end_transaction(ProducerId(8), false).expect("it is open");
+        assert!(!offsets.has_open_transaction("g"));
+        [second, first].into_iter().for_each(|ended| offsets.reopen(ended));
+        assert_eq!(is_pending(&offsets), [true, true]);
+        for (before, replaced) in undos.into_iter().rev() {
+            offsets.undo_pending(replaced);
+            assert_eq!(offsets, before);
+        }
     }
 
     #[test]
