@@ -147,6 +147,19 @@ fn a_repeated_init_producer_id_gets_the_same_epoch_after_a_restart() {
 }
 
 #[test]
+fn an_init_producer_id_that_has_aborted_a_transaction_succeeds_after_a_restart() {
+    for is_complete in [false, true] {
+        let mut world = World::with_transactions(&[]);
+        let producer = world.begin();
+        world.holding_markers = !is_complete;
+        assert_eq!(world.init(Some(producer)), Err(ErrorCode::ConcurrentTransactions));
+        world.pass(MOMENT);
+        world.holding_markers = false;
+        assert_eq!(world.restarted(&[]).init(Some(producer)), Ok((producer.0, producer.1 + 1)));
+    }
+}
+
+#[test]
 fn only_the_markers_that_failed_are_written_again() {
     let mut world = World::with_transactions(&[]);
     let producer = world.begin();

@@ -1,7 +1,7 @@
 //! The records of `__transaction_state`, in Kafka's format. The key is the transactional id.
 
 use super::metadata::TransactionMetadata;
-use super::table::TransactionState;
+use super::table::TransactionState::{self, CompleteAbort, Empty, PrepareAbort};
 use crate::runtime::EncodedRecord;
 use crate::transaction_terms::{PartitionName, ProducerIdentity, TRANSACTION_VERSION_2, by_topic};
 use base::{ProducerEpoch, ProducerId, WallMillis};
@@ -12,8 +12,8 @@ use wire::{DecodeError, Decoder, EncodeError, KafkaString, TransactionRecordKey,
 
 /// The version of values that has tagged fields. Clusters write it from `transaction.version` 1 on.
 const TAGGED_VERSION: i16 = 1;
-/// A tagged field of our own, which Kafka skips (KIP-482): the epoch that a producer had before InitProducerId raised
-/// it. Kafka keeps that in memory only. So after a restart, it fences a producer that repeats the request.
+/// A tagged field of our own, which Kafka skips (KIP-482): the epoch that a producer had before InitProducerId or an
+/// abort raised it. Kafka keeps that in memory only. So after a restart, it fences a producer that repeats the request.
 const LAST_EPOCH_TAG: u32 = 10_000;
 /// More than a record and its batch take besides the id, the names of topics and the indexes of partitions.
 const FIXED_BYTES_MAX: usize = 256;
@@ -50,7 +50,7 @@ pub(super) fn encode(
 
 fn to_value(metadata: &TransactionMetadata, version: i16) -> TransactionLogValue {
     let schema = |(topic, partition_ids)| PartitionsSchema { topic, partition_ids, ..Default::default() };
-    let is_empty = metadata.state == TransactionState::Empty;
+    let is_empty = metadata.state == Empty;
     let mut value = TransactionLogValue {
         producer_id: metadata.producer.id.0,
         producer_epoch: metadata.producer.epoch.0,
@@ -65,7 +65,9 @@ fn to_value(metadata: &TransactionMetadata, version: i16) -> TransactionLogValue
         value.previous_producer_id = metadata.previous_id.map_or(-1, |id| id.0);
         value.next_producer_id = metadata.next_id.map_or(-1, |id| id.0);
         value.client_transaction_version = if metadata.is_version_2 { TRANSACTION_VERSION_2 } else { 0 };
-        if let Some(epoch) = metadata.last_epoch.filter(|_| is_empty) {
+        // InitProducerId leads to these states. The producer also sends it after an abort that it has not asked for.
+        let may_be_asked = matches!(metadata.state, Empty | PrepareAbort | CompleteAbort);
+        if let Some(epoch) = metadata.last_epoch.filter(|_| may_be_asked) {
             value.unknown_tags.push(LAST_EPOCH_TAG, Bytes::copy_from_slice(&epoch.0.to_be_bytes()));
         }
     }
