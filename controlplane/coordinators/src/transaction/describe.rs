@@ -17,7 +17,9 @@ use wire::{ErrorCode, KafkaString};
 /// States that Kafka has only for a moment. A filter may name them, and no id is ever in one.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 /// The time to match grows with the size of the compiled pattern times the bytes of all ids, and other requests wait
-/// meanwhile. So this product has a limit, which gives the limit for the size within `PATTERN_BYTES`.
+/// meanwhile. So the limit for the size is this product divided by the bytes of the ids. It stays within
+/// `PATTERN_BYTES`, because usual patterns must work with any number of ids. With many ids, one request can thus take
+/// seconds.
 const MATCHING_WORK_MAX: usize = 256 << 20;
 const PATTERN_BYTES: RangeInclusive<usize> = 8 << 10..=64 << 10;
 
