@@ -217,7 +217,8 @@ pub(crate) fn add_result(
 }
 
 /// Commits offsets if their partition of `__consumer_offsets` belongs to the transaction.
-fn commit_offsets(turn: &mut CoordinatorTurn<'_>, commit: TransactionalCommit, answer: &CallAnswer) {
+fn commit_offsets(turn: &mut CoordinatorTurn<'_>, mut commit: TransactionalCommit, answer: &CallAnswer) {
+    commit.refuse_deleted(turn.topics);
     let shard = match answer {
         CallAnswer::Refused(error) => Err(fenced_as(*error, false)),
         CallAnswer::Outside(outside) if !outside.is_empty() => {

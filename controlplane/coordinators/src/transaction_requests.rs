@@ -42,15 +42,13 @@ pub(crate) const TRANSACTION_APIS: [ApiKey; 8] = [
 const END_RAISES_EPOCH_SINCE: i16 = 5;
 /// From this version on, TxnOffsetCommit adds its partition of `__consumer_offsets` to the transaction (KIP-890).
 const COMMIT_ADDS_SINCE: i16 = 5;
-/// From this version on, TxnOffsetCommit names topics by their ids.
-const COMMIT_TOPIC_IDS_SINCE: i16 = 6;
 /// The limit for the partitions that one request names. Each counts as the name of its topic and `PARTITION_BYTES`,
 /// because the time to sort them grows with both. That allows 200,000 partitions of topics with usual names.
 const NAMED_BYTES_MAX: usize = 16 << 20;
 const PARTITION_BYTES: usize = 64;
 
 /// Whether a request may name these topics, each with its partitions.
-fn is_within_limit<'a>(topics: impl Iterator<Item = (&'a KafkaString, &'a Vec<i32>)>) -> bool {
+fn is_within_limit<'a, P: 'a>(topics: impl Iterator<Item = (&'a KafkaString, &'a Vec<P>)>) -> bool {
     topics.map(|(name, partitions)| (name.len() + PARTITION_BYTES) * partitions.len()).sum::<usize>() <= NAMED_BYTES_MAX
 }
 
@@ -221,6 +219,9 @@ impl TransactionHandler<'_, '_> {
         let producer = ProducerIdentity::new(request.producer_id, request.producer_epoch);
         let mut commit = TransactionalCommit { client: self.client, request, refused: Vec::new() };
         let shard = self.check_id_and_group(&id, &group).and_then(|()| {
+            if !is_within_limit(commit.request.topics.iter().map(|topic| (&topic.name, &topic.partitions))) {
+                return Err(ErrorCode::InvalidRequest);
+            }
             for topic in std::mem::take(&mut commit.request.topics) {
                 self.check_committed_topic(&mut commit, topic);
             }
@@ -251,7 +252,7 @@ impl TransactionHandler<'_, '_> {
     /// of the topic, and returns to the request.
     fn check_committed_topic(&self, commit: &mut TransactionalCommit, mut topic: TxnOffsetCommitRequestTopic) {
         let topics = self.turn.topics;
-        if self.client.version >= COMMIT_TOPIC_IDS_SINCE {
+        if commit.names_topics_by_id() {
             match topics.name(TopicId(topic.topic_id)).filter(|_| !topic.topic_id.is_zero()) {
                 Some(name) => topic.name = name,
                 None => return commit.refuse(&topic, &topic.partitions, ErrorCode::UnknownTopicId),
@@ -263,7 +264,8 @@ impl TransactionHandler<'_, '_> {
         let Some(id) = topics.id(&topic.name) else {
             return commit.refuse(&topic, &topic.partitions, ErrorCode::UnknownTopicOrPartition);
         };
-        topic.topic_id = id.0;
+        // The records of all its partitions share this copy of the name.
+        (topic.topic_id, topic.name) = (id.0, topic.name.detached());
         let name = topic.name.clone();
         let unknown = topic.partitions.extract_if(.., |one| !topics.has_partition(&name, one.partition_index));
         let unknown: Vec<_> = unknown.collect();

@@ -115,6 +115,48 @@ fn an_unverified_commit_that_the_partition_refuses_harms_no_other_client() {
 }
 
 #[test]
+fn after_an_append_with_an_unknown_result_transactions_share_no_append_for_a_minute() {
+    let mut world = World::with_transactions(&[]);
+    world.send("client", 8, commit("g", "orders", &[(0, 5)]));
+    world.end_turn();
+    world.end_append(AppendResult::Unknown);
+    world.settle();
+    for (pause, appends) in [(0, 2), (59, 2), (1, 1)] {
+        world.pass(Duration::from_secs(pause));
+        let producer = world.begin();
+        world.call(3, add_offsets(producer));
+        let before = world.logs.get(&PartitionIndex(0)).map_or(0, |log| log.count);
+        let tokens = [11, 12].map(|offset| world.send("client", 4, commit_offset(producer, offset)));
+        world.settle();
+        assert!(tokens.into_iter().all(|token| errors(world.answer(token).unwrap()) == [ErrorCode::None]));
+        assert_eq!(world.logs[&PartitionIndex(0)].count - before, appends);
+        world.end(producer, true).unwrap();
+    }
+}
+
+#[test]
+fn markers_on_the_wire_cannot_queue_more_than_256_appends() {
+    let mut world = World::with_transactions(&[]);
+    let markers = (0..1_000).flat_map(|id| marker((id, 0), 0).markers).collect();
+    let results = errors(world.call(1, WriteTxnMarkersRequest { markers, ..Default::default() }));
+    let count = |error| results.iter().filter(|result| **result == error).count();
+    assert_eq!([ErrorCode::None, ErrorCode::NotLeaderOrFollower].map(count), [256, 744]);
+}
+
+#[test]
+fn no_offset_is_stored_for_a_topic_that_is_deleted_while_the_commit_waits() {
+    let mut world = World::with_transactions(&[]);
+    let producer = world.init(None).unwrap();
+    let token = world.send("client", 5, commit_offset(producer, 9));
+    let orders = world.topics.0.remove("orders").unwrap();
+    world.settle();
+    assert_eq!(errors(world.answer(token).unwrap()), [ErrorCode::UnknownTopicOrPartition]);
+    world.topics.0.insert("orders".into(), orders);
+    world.end(producer, true).unwrap();
+    assert_eq!(offset(&mut world, true), Ok(-1));
+}
+
+#[test]
 fn many_producers_of_one_group_share_an_append() {
     let mut world = World::with_transactions(&[]);
     let requests: Vec<TxnOffsetCommitRequest> = (0..50)

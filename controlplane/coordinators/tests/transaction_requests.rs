@@ -208,5 +208,7 @@ fn a_short_request_cannot_ask_for_seconds_of_work() {
     // The records of this request would take 3 GB.
     let mut offsets = TxnOffsetCommitRequest { group_id: long.as_str().into(), ..commit_offset(producer, 1) };
     offsets.topics[0].partitions.resize(100_000, Default::default());
-    assert_eq!(errors(world.call(5, offsets))[0], ErrorCode::InvalidCommitOffsetSize);
+    assert_eq!(errors(world.call(5, offsets.clone()))[0], ErrorCode::InvalidCommitOffsetSize);
+    offsets.topics[0].partitions.resize(300_000, Default::default());
+    assert_eq!(errors(world.call(5, offsets))[0], ErrorCode::InvalidRequest);
 }

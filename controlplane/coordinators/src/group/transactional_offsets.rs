@@ -5,6 +5,7 @@ use super::group_state::GroupState;
 use super::groups::Groups;
 use super::operation::{GroupContext, GroupOutcome};
 use super::records::{CommitKey, GroupRecord};
+use crate::messages::TopicLookup;
 use crate::response::{Reply, WaitingClient};
 use crate::runtime::BatchOwner;
 use crate::transaction_terms::ProducerIdentity;
@@ -19,6 +20,8 @@ use wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 /// From this version on, a commit of a group that does not exist gets GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 6;
+/// From this version on, TxnOffsetCommit names topics by their ids.
+const TOPIC_IDS_SINCE: i16 = 6;
 
 /// A TxnOffsetCommit. After its checks, the topics of the request exist, and have both their names and their ids.
 #[derive(Clone, Debug)]
@@ -38,6 +41,18 @@ impl TransactionalCommit {
         error: ErrorCode,
     ) {
         self.refused.push(results(topic, partitions, |_| error));
+    }
+
+    pub fn names_topics_by_id(&self) -> bool {
+        self.client.version >= TOPIC_IDS_SINCE
+    }
+
+    /// Refuses the topics that were deleted after the checks. Nothing would delete their offsets any more.
+    pub fn refuse_deleted(&mut self, topics: &dyn TopicLookup) {
+        let error =
+            if self.names_topics_by_id() { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
+        let deleted = self.request.topics.extract_if(.., |topic| topics.name(TopicId(topic.topic_id)).is_none());
+        self.refused.extend(deleted.map(|topic| results(&topic, &topic.partitions, |_| error)));
     }
 
     /// The response in which all partitions of the request have this error.
@@ -100,7 +115,7 @@ pub(crate) fn commit_transactional_offsets(
             return ErrorCode::OffsetMetadataTooLarge;
         }
         let partition = PartitionIndex(offset.partition_index);
-        let key = CommitKey { group: group.clone(), topic: topic.name.detached(), partition };
+        let key = CommitKey { group: group.clone(), topic: topic.name.clone(), partition };
         let commit = new_commit(&offset, TopicId(topic.topic_id), context.now.wall, None);
         records.push(GroupRecord::PendingCommit(producer, key, commit));
         ErrorCode::None

@@ -16,6 +16,10 @@ use wire::ErrorCode;
 const LOAD_RETRY_TIME: Duration = Duration::from_secs(1);
 /// How long records that nobody waits for may wait for later ones, with which they then share a commit of the device.
 const LINGER_TIME: Duration = Duration::from_millis(10);
+/// For so long after an append with an unknown result, each batch of a transaction begins an append. The partition may
+/// have refused such a batch in the middle of that append, for example because it holds too many transactions. The
+/// producer repeats its request, and each refusal would make the shard load again.
+const DOUBT_TIME: Duration = Duration::from_secs(60);
 
 /// What a shard gets with every call.
 pub(crate) struct ShardContext<'a> {
@@ -70,6 +74,8 @@ pub(crate) struct Shard<M: StateMachine> {
     limits: BatchLimits,
     timers: Timers<M::Timer>,
     writes: WriteQueue<M::Undo, M::Effect>,
+    /// See `DOUBT_TIME`.
+    doubts_until: Monotonic,
 }
 
 impl<M: StateMachine> Shard<M> {
@@ -83,7 +89,8 @@ impl<M: StateMachine> Shard<M> {
     ) -> Shard<M> {
         let limits = BatchLimits { bytes_max: batch_bytes_max, compression: settings.compression() };
         let (state, writes) = (ShardState::Failed { retry: None }, WriteQueue::new(Offset::ZERO));
-        let mut shard = Shard { partition, epoch, state, machine, settings, limits, timers: Timers::new(), writes };
+        let (timers, doubts_until) = (Timers::new(), Monotonic::ZERO);
+        let mut shard = Shard { partition, epoch, state, machine, settings, limits, timers, writes, doubts_until };
         shard.read(context, Offset::ZERO);
         shard
     }
@@ -144,6 +151,7 @@ impl<M: StateMachine> Shard<M> {
             return;
         }
         let operation = PendingOperation { reply, reply_deadline, effect };
+        let owner = if context.now.monotonic < self.doubts_until { owner.doubted() } else { owner };
         if let Err(error) = self.write(context.now, records, Placement { divisible, owner, limits: self.limits }) {
             return self.refuse(context, operation, error);
         }
@@ -200,7 +208,7 @@ impl<M: StateMachine> Shard<M> {
                     return self.commit(context, operations);
                 }
             }
-            AppendResult::Unknown => {}
+            AppendResult::Unknown => self.doubts_until = context.now.monotonic + DOUBT_TIME,
         }
         // Either nobody knows whether the batch is in the log, or the log has records that this shard has not seen.
         tracing::warn!(

@@ -107,6 +107,22 @@ pub(crate) enum BatchOwner {
     },
 }
 
+impl BatchOwner {
+    pub fn may_be_refused(self) -> bool {
+        use BatchOwner::{Marker, Transaction};
+        matches!(self, Transaction { has_current_epoch: false, .. } | Marker { has_current_epoch: false, .. })
+    }
+
+    /// The same owner, for a partition that has refused a batch unexpectedly.
+    pub fn doubted(self) -> BatchOwner {
+        match self {
+            BatchOwner::Transaction { producer, .. } => BatchOwner::Transaction { producer, has_current_epoch: false },
+            BatchOwner::Marker { producer, .. } => BatchOwner::Marker { producer, has_current_epoch: false },
+            BatchOwner::Coordinator => self,
+        }
+    }
+}
+
 /// What an operation wants to append, and what follows.
 #[must_use]
 pub(crate) struct OperationOutcome<R, E> {

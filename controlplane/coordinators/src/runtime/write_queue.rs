@@ -15,6 +15,9 @@ use wire::ErrorCode;
 
 /// If the waiting records would fill more batches of the largest size, operations that write are refused.
 const QUEUED_BATCHES_MAX: usize = 8;
+/// While so many appends wait, a batch that needs an append of its own is refused. Each append waits for the device,
+/// and all other requests of the shard wait behind it.
+const QUEUED_APPENDS_MAX: usize = 256;
 
 /// The limit for the records of a compressed batch before compression. The next start of the node has to inflate them.
 const UNCOMPRESSED_BYTES_MAX: usize = 64 << 20;
@@ -153,7 +156,8 @@ impl<U, E> WriteQueue<U, E> {
                 && self.queued.iter().map(PendingAppend::size).sum::<usize>()
                     >= QUEUED_BATCHES_MAX * limits.bytes_max / 2
         };
-        if !self.has_room(bytes, placement) && is_long() {
+        let has_too_many = placement.owner.may_be_refused() && self.queued.len() >= QUEUED_APPENDS_MAX;
+        if has_too_many || (!self.has_room(bytes, placement) && is_long()) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         if !divisible {
@@ -185,15 +189,9 @@ impl<U, E> WriteQueue<U, E> {
     /// of its append, because the refusal of a later one would leave a part of the append in the log.
     fn has_room(&self, bytes: usize, Placement { owner, limits, .. }: Placement) -> bool {
         let Some(last) = self.queued.back() else { return false };
-        let header = match owner {
-            BatchOwner::Coordinator if last.last_owner == owner => 0,
-            BatchOwner::Transaction { has_current_epoch: false, .. }
-            | BatchOwner::Marker { has_current_epoch: false, .. } => {
-                return false;
-            }
-            _ => BATCH_HEADER_SIZE,
-        };
-        last.size() + header + bytes <= limits.bytes_max
+        let shares_batch = (last.last_owner, owner) == (BatchOwner::Coordinator, BatchOwner::Coordinator);
+        let header = if shares_batch { 0 } else { BATCH_HEADER_SIZE };
+        !owner.may_be_refused() && last.size() + header + bytes <= limits.bytes_max
     }
 
     /// Afterwards the last batch of the queue is the one for records of this size and owner.
