@@ -58,6 +58,8 @@ pub struct Partitions {
     space: Option<NamespaceSpace>,
     /// The number of the last image of assignments.
     image: u64,
+    /// Removals that are not durable. If the namespace stops, they never will be.
+    unrecorded_removals: usize,
     /// The number of partitions that this node leads.
     leaders: usize,
     /// The namespace has stopped, and with it all partitions.
@@ -82,6 +84,7 @@ impl Partitions {
             effects,
             space: None,
             image: 0,
+            unrecorded_removals: 0,
             leaders: 0,
             stopped: false,
             expired: Vec::new(),
@@ -168,6 +171,7 @@ impl Partitions {
             }
             LogEvent::LogStartMoved { slot, to } => self.on_log_start_moved(store, slot, to),
             LogEvent::NamespaceStopped { reason } => self.on_namespace_stopped(now, store, reason.to_string()),
+            LogEvent::Deleted { .. } => self.unrecorded_removals -= 1,
             LogEvent::Room => {
                 if self.effects.retries.on_room() {
                     self.retry_some(now, store);
@@ -176,7 +180,6 @@ impl Partitions {
             LogEvent::Truncated { .. }
             | LogEvent::Surveyed(_)
             | LogEvent::Cleaned { .. }
-            | LogEvent::Deleted { .. }
             | LogEvent::Unreadable { .. }
             | LogEvent::ProducersLeftOut { .. }
             | LogEvent::Committed { .. }
@@ -263,9 +266,9 @@ impl Partitions {
         searched
     }
 
-    /// Assignments and removals for which the store has no room yet. They are applied when it has.
+    /// Assignments and removals for which the store has no room yet, and removals that are not durable yet.
     pub fn waiting_assignments(&self) -> usize {
-        self.effects.retries.waiting_assignments()
+        self.effects.retries.waiting_assignments() + self.unrecorded_removals
     }
 
     /// Applies an assignment: creates the partition if it is new, and takes its settings and its role.
@@ -358,14 +361,13 @@ impl Partitions {
         if removed_at < store.partition(log).created_at() {
             return Err(AssignmentError::CreatedLater);
         }
-        match store.delete(log) {
-            Ok(()) => {}
-            Err(ChangeError::Pressure) => {
-                self.effects.retries.push(Retry::Remove(removal));
-                return Ok(());
-            }
-            Err(_) => return Err(AssignmentError::Stopped),
+        let deleted = store.delete(log);
+        if deleted == Err(ChangeError::Pressure) {
+            self.effects.retries.push(Retry::Remove(removal));
+            return Ok(());
         }
+        self.unrecorded_removals += 1;
+        deleted.map_err(|_| AssignmentError::Stopped)?;
         if let Some(token) = self.table.token(partition) {
             self.drop_partition(now, store, token);
         }

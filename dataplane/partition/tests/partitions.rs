@@ -453,3 +453,16 @@ fn append_times_follow_the_clock_over_restarts() {
     let stored = batch::Batches::new(&bytes).map(|view| view.expect("a good batch").max_timestamp().0);
     assert_eq!(stored.collect::<Vec<_>>(), times, "the log has the timestamps that were answered");
 }
+
+/// The control plane forgets a removal that is confirmed. After a crash, the partition would keep its space for good.
+#[test]
+fn a_removal_waits_for_its_confirmation_until_it_is_durable() {
+    let mut node = Node::new(64, 1);
+    node.lead(P(1), 0, &[]);
+    node.turns(100);
+    let removal = ReplicaRemoval { partition: P(1), removed_at: 11 };
+    node.partitions.remove(node.now, &mut node.store, removal).expect("it is removed");
+    assert_eq!(node.partitions.waiting_assignments(), 1);
+    node.turns(100);
+    assert_eq!(node.partitions.waiting_assignments(), 0);
+}

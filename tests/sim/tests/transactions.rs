@@ -12,7 +12,7 @@ const SEEDS: u64 = 48;
 /// From so many seeds on, the rare situations must occur, too.
 const MANY_SEEDS: u64 = 1000;
 /// Seeds that have failed before. They run every time.
-const FAILED_BEFORE: [u64; 0] = [];
+const FAILED_BEFORE: [u64; 1] = [64];
 const FAILURES_MAX: usize = 20;
 
 /// Each of these faults must interrupt each kind of work.
