@@ -59,9 +59,9 @@ pub(crate) struct PartitionsQuestion {
 #[derive(Debug)]
 pub(crate) struct TransactionCalls {
     callers: BTreeMap<CallId, TransactionCaller>,
-    /// The calls of partitions that wait for the markers of the last transaction, by the time of their next attempt.
+    /// A partition's call waits while the markers of the last transaction are written. This says when it is repeated.
     retries: Timers<CallId>,
-    /// The same calls by their transactional ids.
+    /// The calls in `retries`, each with its transactional id.
     waiting: BTreeSet<(KafkaString, CallId)>,
 }
 

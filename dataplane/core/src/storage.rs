@@ -296,7 +296,7 @@ impl Storage {
 
     /// Tells core 0 when all assignments are applied and the store had room for their records. The journal has these
     /// records before those of any later append, so nobody can act on an assignment that a power cut then undoes.
-    /// Removals must be durable, because the control plane then forgets them.
+    /// It also waits until removals are durable, because the control plane forgets a removal that is confirmed.
     pub(crate) fn confirm_assignments(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         let partitions = &self.partitions;
         let is_done =

@@ -283,8 +283,8 @@ impl AppendCall<'_> {
         Ok(())
     }
 
-    /// Follows the append of a marker. Both records go into one commit: a recovery that found only the marker would
-    /// leave the transaction open, although the coordinator was told that it has ended.
+    /// Ends the transaction whose marker was just appended. The marker and this record must be in the same commit.
+    /// Otherwise a crash between them would leave the transaction open, and nobody would send the marker again.
     fn end_transaction(&mut self, ended: TransactionEnded) {
         change_reserved(self.resources, self.slot, JournalChange::TransactionEnded(ended));
         self.resources.partitions.get_mut(self.slot).expect("checked before").pending_mut().tie_last_two();

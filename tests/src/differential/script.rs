@@ -113,8 +113,8 @@ impl<'a> Script<'a> {
     }
 }
 
-/// Repeats an EndTxn once after CONCURRENT_TRANSACTIONS. Pollux gives that answer to a commit that follows the end of a
-/// transaction at once, as if it were still writing the markers (controlplane/TRANSACTIONS.md).
+/// Sends a request. If it is an EndTxn that gets CONCURRENT_TRANSACTIONS, sends it once more. Pollux gives that answer
+/// once to a commit that comes right after the end of the last transaction (controlplane/TRANSACTIONS.md).
 fn past_the_markers(api: ApiKey, mut ask: impl FnMut() -> Result<Value>) -> Result<Value> {
     let answer = ask()?;
     let is_concurrent = answer["answer"]["ErrorCode"] == wire::ErrorCode::ConcurrentTransactions.code();

@@ -104,8 +104,8 @@ fn check_commit(
     }
 }
 
-/// Whether offsets may be committed for an id that no classic group has. `knows_not_found` says that the version of the
-/// request has the error GROUP_ID_NOT_FOUND.
+/// Checks a commit of offsets for a group id that no classic group has. `knows_not_found` is true if the client's
+/// version of the request allows the error GROUP_ID_NOT_FOUND.
 pub(super) fn check_without_group(
     groups: &Groups,
     id: &str,

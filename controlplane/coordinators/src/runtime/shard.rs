@@ -16,9 +16,9 @@ use wire::ErrorCode;
 const LOAD_RETRY_TIME: Duration = Duration::from_secs(1);
 /// How long records that nobody waits for may wait for later ones, with which they then share a commit of the device.
 const LINGER_TIME: Duration = Duration::from_millis(10);
-/// For so long after an append with an unknown result, each batch of a transaction begins an append. The partition may
-/// have refused such a batch in the middle of that append, for example because it holds too many transactions. The
-/// producer repeats its request, and each refusal would make the shard load again.
+/// How long a shard is careful after an append whose result is unknown. A likely cause is that the partition refused a
+/// transactional batch in the middle of the append. The producer will send that batch again. So during this time, each
+/// transactional batch is the first of its append, where a refusal does not make the shard load again.
 const DOUBT_TIME: Duration = Duration::from_secs(60);
 
 /// What a shard gets with every call.

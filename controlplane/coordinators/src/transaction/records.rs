@@ -12,8 +12,9 @@ use wire::{DecodeError, Decoder, EncodeError, KafkaString, TransactionRecordKey,
 
 /// The version of values that has tagged fields. Clusters write it from `transaction.version` 1 on.
 const TAGGED_VERSION: i16 = 1;
-/// A tagged field of our own, which Kafka skips (KIP-482): the epoch that a producer had before InitProducerId or an
-/// abort raised it. Kafka keeps that in memory only. So after a restart, it fences a producer that repeats the request.
+/// A tagged field of our own, which Kafka skips (KIP-482). It holds the epoch that the producer had before
+/// InitProducerId or an abort raised it. With it, the producer may repeat InitProducerId after a restart of the node.
+/// Kafka keeps that epoch only in memory, and fences such a producer.
 const LAST_EPOCH_TAG: u32 = 10_000;
 /// More than a record and its batch take besides the id, the names of topics and the indexes of partitions.
 const FIXED_BYTES_MAX: usize = 256;

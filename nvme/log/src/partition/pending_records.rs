@@ -49,7 +49,8 @@ impl PendingRecords {
         }
     }
 
-    /// The number and the bytes of the first records that have to be in one commit, if nothing holds them back any more.
+    /// Looks at the first record and those tied to it. Returns how many they are, and their length in bytes. `None` if
+    /// there are none, or if one still waits for its direct write.
     pub fn ready(&self) -> Option<(usize, usize)> {
         let count = self.queue.iter().position(|(_, is_tied)| !is_tied)? + 1;
         let records = || self.queue.iter().take(count).map(|(record, _)| record);
