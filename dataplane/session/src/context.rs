@@ -1,6 +1,6 @@
 //! What the components of a core's sessions work with.
 
-use crate::client_view::ClientView;
+use crate::cluster::client_view::ClientView;
 use crate::outputs::Effects;
 use arena::Arena;
 use base::{ListenerId, Monotonic, NodeId, Now, Random};

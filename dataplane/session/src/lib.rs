@@ -7,55 +7,29 @@
 //! `sessions.rs`, which names the components. Tests: beside the code, and `tests/` on a simulated network.
 #![forbid(unsafe_code)]
 
-mod admission;
-mod affinity;
 mod api;
-mod arriving_batch;
-mod client_view;
+mod cluster;
 mod connection;
-mod connections;
 mod context;
-mod direct_path;
-mod direct_produce;
-mod end_reason;
-mod entry_queue;
-mod errors;
-mod fetch_request;
-mod fetch_response;
-mod fetch_session;
-mod fetch_session_cache;
-mod forwarded_requests;
-mod frame_assembler;
-mod helper_tasks;
+mod fetch;
+mod forward;
 pub mod limits;
-mod link_credit;
-mod moving_connection;
 mod outputs;
-mod partition_request;
-mod paused_connections;
-mod pending_fetch;
-mod pending_requests;
 mod produce;
-mod recent_topics;
 mod request;
-mod response;
-mod response_queue;
 pub mod route;
 mod sessions;
 #[cfg(test)]
 mod test_streams;
-mod transactional_batches;
-mod unavailable_response;
-mod view_requests;
 
-pub use admission::Gate;
-pub use arriving_batch::ArrivingBatch;
+pub use connection::admission::Gate;
+pub use connection::end_reason::EndReason;
+pub use connection::moving_connection::MovingConnection;
 pub use context::{NodeFacts, Turn};
-pub use end_reason::EndReason;
-pub use errors::produce_error_code;
-pub use fetch_session_cache::FetchSessionCounts;
-pub use forwarded_requests::{core_of_forward, first_id_of};
-pub use moving_connection::MovingConnection;
+pub use fetch::fetch_session_cache::FetchSessionCounts;
+pub use forward::forwarded_requests::{core_of_forward, first_id_of};
 pub use outputs::{AnsweredRequest, HelperJob, SessionOutputs};
+pub use produce::arriving_batch::ArrivingBatch;
+pub use request::errors::produce_error_code;
 pub use sessions::Sessions;
 pub use wire::ErrorCode;

@@ -1,9 +1,9 @@
 //! What the sessions leave to be done: messages that their core carries away, and timers.
 
-use crate::arriving_batch::ArrivingBatch;
-use crate::direct_produce::DirectProduce;
-use crate::end_reason::EndReason;
+use crate::connection::end_reason::EndReason;
 use crate::limits::SPARE_PRODUCES_MAX;
+use crate::produce::arriving_batch::ArrivingBatch;
+use crate::produce::direct_produce::DirectProduce;
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, TimerWheel, Work};
 use handoff::{Command, DirectAppend, DirectRequestId, PendingRequestId};

@@ -8,25 +8,25 @@
 //! - `PendingRequests` asks the cores of partitions, or helper threads, and collects their answers.
 //! - `ForwardedRequests` sends requests to the control plane.
 
-use crate::admission::{Admission, Gate};
 use crate::api::{api_versions, init_producer_id};
+use crate::cluster::recent_topics::RecentTopics;
+use crate::cluster::view_requests::{self, Thread, ViewResponse, is_about_cluster};
 use crate::connection::Connection;
-use crate::connections::{Connections, NextRequest};
+use crate::connection::admission::{Admission, Gate};
+use crate::connection::connections::{Connections, NextRequest};
+use crate::connection::end_reason::EndReason;
+use crate::connection::moving_connection::MovingConnection;
+use crate::connection::response_queue::ResponseSlot;
 use crate::context::{Context, NodeContext, NodeFacts, Turn};
-use crate::direct_path;
-use crate::end_reason::EndReason;
-use crate::fetch_session_cache::FetchSessionCounts;
-use crate::forwarded_requests::ForwardedRequests;
+use crate::fetch::fetch_session_cache::FetchSessionCounts;
+use crate::forward::forwarded_requests::ForwardedRequests;
 use crate::limits::{ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
-use crate::moving_connection::MovingConnection;
 use crate::outputs::{AnsweredRequest, Effects, SessionOutputs, Timer, drop_on_helper};
-use crate::pending_requests::{HelperOutcome, PendingRequests};
-use crate::recent_topics::RecentTopics;
+use crate::produce::direct_path;
+use crate::request::pending_requests::{HelperOutcome, PendingRequests};
+use crate::request::response::{Answer, reply, response_bytes};
 use crate::request::{PRINCIPAL, Request, RequestInfo};
-use crate::response::{Answer, reply, response_bytes};
-use crate::response_queue::ResponseSlot;
 use crate::route::{Route, route};
-use crate::view_requests::{self, Thread, ViewResponse, is_about_cluster};
 use base::{CoreId, ListenerId, Monotonic, Now, ProducerIdStock, Work};
 use bytes::Bytes;
 use handoff::{DirectAnswer, Outcome, PendingRequestId};

@@ -1,6 +1,6 @@
 //! ApiVersions (KIP-35, KIP-511, KIP-584): the APIs that this node serves, and the features of the cluster.
 
-use crate::client_view::ClientView;
+use crate::cluster::client_view::ClientView;
 use crate::route;
 use wire::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use wire::messages::{ApiVersionsRequest, ApiVersionsResponse};

@@ -1,7 +1,7 @@
 //! DescribeCluster (KIP-700, KIP-919, KIP-1073).
 
 use super::operations;
-use crate::client_view::ClientView;
+use crate::cluster::client_view::ClientView;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use wire::{ErrorCode, KafkaString};

@@ -2,7 +2,7 @@
 //! partitions, and a cursor from which the next request goes on.
 
 use super::operations;
-use crate::client_view::ClientView;
+use crate::cluster::client_view::ClientView;
 use view::Topic;
 use wire::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,

@@ -1,6 +1,6 @@
 //! FindCoordinator for groups and transactional ids (KIP-699), once the topic of their coordinators exists.
 
-use crate::client_view::ClientView;
+use crate::cluster::client_view::ClientView;
 use crate::request::PRINCIPAL;
 use base::{AclOperation, AclResource, GROUP_TOPIC, TRANSACTION_TOPIC, authorize, coordinator_partition};
 use view::Topic;

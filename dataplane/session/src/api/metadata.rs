@@ -1,7 +1,7 @@
 //! Metadata: brokers, topics and leaders (KIP-4, KIP-516).
 
 use super::{is_valid_topic_name, operations};
-use crate::client_view::ClientView;
+use crate::cluster::client_view::ClientView;
 use view::{Topic, View};
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};

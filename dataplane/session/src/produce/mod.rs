@@ -1,12 +1,17 @@
 //! A Produce request: its batches go to the cores of their partitions, and the response is filled as they answer.
 
-use crate::client_view::ClientView;
-use crate::entry_queue::{EntryQueue, send_batch};
-use crate::errors;
+pub(crate) mod arriving_batch;
+pub(crate) mod direct_path;
+pub(crate) mod direct_produce;
+pub(crate) mod transactional_batches;
+
+use crate::cluster::client_view::ClientView;
 use crate::limits::PRODUCE_COMMANDS_MAX;
+use crate::produce::transactional_batches::TransactionalBatches;
+use crate::request::entry_queue::{EntryQueue, send_batch};
+use crate::request::errors;
+use crate::request::response::response_bytes;
 use crate::request::{PRODUCE_TOPIC_IDS_SINCE, RequestInfo, open_frame};
-use crate::response::response_bytes;
-use crate::transactional_batches::TransactionalBatches;
 use arena::BufferRef;
 use base::{CoreId, Monotonic, PartitionId, PartitionIndex, TopicId};
 use handoff::{Acks, Command, EntryIndex, PendingRequestId, Produce, ProduceEntry, Produced};

@@ -2,15 +2,15 @@
 //! many. Metadata of 20,000 topics would hold a loop for 50 to 100 ms, and a Fetch of as many partitions for 300 ms.
 //! The view is immutable, so a helper can read it.
 
+use crate::cluster::view_requests::{self, Thread, ViewResponse};
 use crate::context::NodeContext;
-use crate::fetch_request::DecodedFetch;
-use crate::fetch_response::FetchResponse;
-use crate::fetch_session::FetchSession;
-use crate::partition_request::PartitionRequest;
-use crate::pending_fetch::PendingFetch;
+use crate::fetch::fetch_request::DecodedFetch;
+use crate::fetch::fetch_response::FetchResponse;
+use crate::fetch::fetch_session::FetchSession;
+use crate::fetch::pending_fetch::PendingFetch;
+use crate::request::partition_request::PartitionRequest;
 use crate::request::{RequestInfo, open_frame};
 use crate::route::{Route, route};
-use crate::view_requests::{self, Thread, ViewResponse};
 use arena::Parcel;
 use base::Monotonic;
 use wire::{ApiKey, DecodeError};

@@ -1,19 +1,19 @@
 //! Requests that wait for other cores or for helper threads. This component collects their answers and makes the reply.
 
+use crate::cluster::view_requests::is_large;
+use crate::connection::end_reason::EndReason;
+use crate::connection::response_queue::{Reply, ResponseSlot};
 use crate::context::{Context, NodeContext};
-use crate::end_reason::EndReason;
-use crate::fetch_request::DecodedFetch;
-use crate::fetch_response::{FetchResponse, ResponseSession};
-use crate::fetch_session_cache::{FetchContext, FetchSessionCache, FetchSessionCounts};
-use crate::helper_tasks::{TaskResult, read_request};
+use crate::fetch::fetch_request::DecodedFetch;
+use crate::fetch::fetch_response::{FetchResponse, ResponseSession};
+use crate::fetch::fetch_session_cache::{FetchContext, FetchSessionCache, FetchSessionCounts};
+use crate::fetch::pending_fetch::PendingFetch;
 use crate::limits::ITEMS_ON_THE_LOOP_MAX;
 use crate::outputs::{AnsweredRequest, Effects, HelperJob, NO_REQUEST, Timer, drop_on_helper, to_id, to_token};
-use crate::partition_request::PartitionRequest;
-use crate::pending_fetch::PendingFetch;
+use crate::request::helper_tasks::{TaskResult, read_request};
+use crate::request::partition_request::PartitionRequest;
+use crate::request::response::{Answer, reply};
 use crate::request::{Request, RequestInfo};
-use crate::response::{Answer, reply};
-use crate::response_queue::{Reply, ResponseSlot};
-use crate::view_requests::is_large;
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, Slots, Work};
 use handoff::{Outcome, PendingRequestId};

@@ -6,7 +6,7 @@ use crate::api::{describe_cluster, describe_topic_partitions, find_coordinator, 
 use crate::context::NodeContext;
 use crate::limits::{DESCRIBED_ON_THE_LOOP_MAX, ITEMS_ON_THE_LOOP_MAX, TOPICS_ON_THE_LOOP_MAX};
 use crate::request::RequestInfo;
-use crate::response::response_bytes;
+use crate::request::response::response_bytes;
 use view::View;
 use wire::{ApiKey, DecodeError, Decoder, Message};
 

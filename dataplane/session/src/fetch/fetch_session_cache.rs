@@ -1,7 +1,7 @@
 //! The fetch sessions of one core (KIP-227). A session lives on the core of its connection, which the low bits of its
 //! id name. Each core has its share of `max.incremental.fetch.session.cache.slots`.
 
-use crate::fetch_session::FetchSession;
+use crate::fetch::fetch_session::FetchSession;
 use crate::limits::{FETCH_SESSION_ID_CORE_BITS, FETCH_SESSION_IDLE_BEFORE_EVICTION};
 use base::{CoreId, IdMap, Monotonic, Random};
 use wire::ErrorCode;
@@ -177,8 +177,8 @@ impl FetchSessionCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fetch_session::tests::{fetch_from, key, session, visit};
-    use crate::fetch_session::{PartitionFetches, PartitionKey};
+    use crate::fetch::fetch_session::tests::{fetch_from, key, session, visit};
+    use crate::fetch::fetch_session::{PartitionFetches, PartitionKey};
     use std::time::Duration;
 
     /// A request as a loop handles it. Returns the partitions to read.

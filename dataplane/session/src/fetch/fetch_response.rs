@@ -4,15 +4,17 @@
 //!
 //! Nothing here belongs to a core, so that a helper thread can make a long response.
 
-use crate::client_view::{BrokerEndpoint, ClientView};
-use crate::errors;
-use crate::fetch_request::TOPIC_IDS_SINCE;
-use crate::fetch_session::{FetchSession, PartitionKey, RequestedPartition, ResponseSummary, SentOffsets, TopicKey};
-use crate::fetch_session_cache::NO_SESSION;
+use crate::cluster::client_view::{BrokerEndpoint, ClientView};
+use crate::connection::response_queue::{Reply, ResponsePart};
+use crate::fetch::fetch_request::TOPIC_IDS_SINCE;
+use crate::fetch::fetch_session::{
+    FetchSession, PartitionKey, RequestedPartition, ResponseSummary, SentOffsets, TopicKey,
+};
+use crate::fetch::fetch_session_cache::NO_SESSION;
+use crate::fetch::pending_fetch::PendingFetch;
 use crate::limits::{COPIED_RECORDS_MAX, ITEMS_ON_THE_LOOP_MAX};
-use crate::pending_fetch::PendingFetch;
 use crate::request::RequestInfo;
-use crate::response_queue::{Reply, ResponsePart};
+use crate::request::errors;
 use arena::{Arena, BufferRef, Parcel};
 use base::limits::RESPONSE_WINDOW;
 use base::{Monotonic, NodeId, Uuid};

@@ -3,7 +3,7 @@
 
 use crate::api::init_producer_id;
 use crate::request::RequestInfo;
-use crate::response::response_bytes;
+use crate::request::response::response_bytes;
 use wire::messages::*;
 use wire::{ApiKey, Decoder, ErrorCode, KafkaString, Message};
 

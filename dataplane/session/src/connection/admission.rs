@@ -1,16 +1,16 @@
-//! Decides whether a connection's next request may begin as far as this node is concerned. (`connection.rs` decides
+//! Decides whether a connection's next request may begin as far as this node is concerned. (`connection/mod.rs` decides
 //! whether it may begin beside the requests before it.)
 //!
 //! Requests about the cluster wait after a start until the control plane says that this node is in service. Until then
 //! the saved view may have no broker, since a clean stop fences the node, and it may lack the newest topics. Clients
 //! that got such responses waited for minutes.
 
+use crate::cluster::view_requests::is_about_cluster;
+use crate::forward::link_credit::LinkCredit;
 use crate::limits::UNFENCED_TIME_MAX;
-use crate::link_credit::LinkCredit;
 use crate::outputs::Timer;
 use crate::request::Request;
 use crate::route::may_go_up;
-use crate::view_requests::is_about_cluster;
 use base::{Monotonic, NodeId, TimerToken, TimerWheel};
 use link::WHOLE_REQUEST_BYTES_MAX;
 use net::StreamId;

@@ -1,16 +1,16 @@
 //! Produce requests whose partitions are all led by the core that received them. That is the usual case, so it costs
 //! little: the batches go to the partitions without a command, and a new request uses the memory of a finished one.
 //!
-//! All other Produce requests take the general path (`produce.rs`). So does a request that has to be refused before
+//! All other Produce requests take the general path (`produce/mod.rs`). So does a request that has to be refused before
 //! anything is appended: only the general path can do that.
 
+use crate::cluster::recent_topics::RecentTopics;
+use crate::connection::response_queue::{Reply, ResponseSlot};
 use crate::context::{Context, NodeContext};
-use crate::direct_produce::DirectProduce;
+use crate::produce::direct_produce::DirectProduce;
 use crate::produce::respond_with_errors;
-use crate::recent_topics::RecentTopics;
 use crate::request::Request;
-use crate::response::reply;
-use crate::response_queue::{Reply, ResponseSlot};
+use crate::request::response::reply;
 use arena::BufferRef;
 use base::CoreId;
 use handoff::{DirectAppend, DirectRequestId, EntryIndex, Produced};

@@ -1,13 +1,13 @@
 //! Requests that the cores of their partitions answer, other than Fetch. The response is filled as the cores answer.
 
 use crate::api::is_valid_topic_name;
-use crate::client_view::ClientView;
+use crate::cluster::client_view::ClientView;
 use crate::context::NodeContext;
-use crate::entry_queue::{EntryQueue, send_batch};
-use crate::errors;
 use crate::produce::PendingProduce;
 use crate::request::RequestInfo;
-use crate::response::response_bytes;
+use crate::request::entry_queue::{EntryQueue, send_batch};
+use crate::request::errors;
+use crate::request::response::response_bytes;
 use arena::BufferRef;
 use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex};
 use handoff::*;

@@ -1,8 +1,8 @@
 //! Responses as bytes, apart from those of fetches (`fetch_response.rs`).
 
-use crate::end_reason::EndReason;
+use crate::connection::end_reason::EndReason;
+use crate::connection::response_queue::{Reply, ResponsePart, ResponseSlot};
 use crate::request::RequestInfo;
-use crate::response_queue::{Reply, ResponsePart, ResponseSlot};
 use arena::BufferRef;
 use bytes::BytesMut;
 use wire::{Response, encode_response};

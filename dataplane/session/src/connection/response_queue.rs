@@ -4,8 +4,8 @@
 //! records in memory are dropped, and read again when the socket has room. So a slow client does not keep memory of the
 //! log.
 
-use crate::direct_produce::DirectProduce;
 use crate::limits::{SEND_AHEAD_BYTES, WINDOW_BYTES, WINDOW_BYTES_SLOW};
+use crate::produce::direct_produce::DirectProduce;
 use arena::BufferRef;
 use base::{Monotonic, PartitionId};
 use handoff::{Produced, StoredRange};

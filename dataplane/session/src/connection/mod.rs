@@ -2,20 +2,29 @@
 //! sends the responses in the order of the requests. What concerns several connections, such as who waits for memory,
 //! is in `connections.rs`.
 
-use crate::admission::Admission;
-use crate::affinity::Affinity;
-use crate::arriving_batch::ArrivingBatch;
+pub(crate) mod admission;
+pub(crate) mod affinity;
+pub(crate) mod connections;
+pub(crate) mod end_reason;
+pub(crate) mod frame_assembler;
+pub(crate) mod moving_connection;
+pub(crate) mod paused_connections;
+pub(crate) mod response_queue;
+
+use crate::connection::admission::Admission;
+use crate::connection::affinity::Affinity;
+use crate::connection::end_reason::EndReason;
+use crate::connection::frame_assembler::{FrameAssembler, ReceiveStep};
+use crate::connection::moving_connection::MovingConnection;
+use crate::connection::response_queue::{RecordsToRead, ResponseNumber, ResponseQueue, SendStep};
 use crate::context::Context;
-use crate::direct_produce::DirectProduce;
-use crate::end_reason::EndReason;
-use crate::frame_assembler::{FrameAssembler, ReceiveStep};
 use crate::limits::{
     FINISHED_PEER_TIME_MAX, FRAME_TIME_MAX, FULL_SOCKET_BYTES, PIPELINED_PRODUCES_MAX, UNREAD_BYTES_MAX,
 };
-use crate::moving_connection::MovingConnection;
 use crate::outputs::{Effects, Timer};
+use crate::produce::arriving_batch::ArrivingBatch;
+use crate::produce::direct_produce::DirectProduce;
 use crate::request::Request;
-use crate::response_queue::{RecordsToRead, ResponseNumber, ResponseQueue, SendStep};
 use arena::{Arena, BufferRef};
 use base::{ConnectionId, CoreId, ListenerId, Monotonic, TimerToken, TimerWheel};
 use handoff::DirectRequestId;

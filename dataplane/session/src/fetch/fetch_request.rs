@@ -1,7 +1,7 @@
 //! Reads the body of a Fetch request.
 
-use crate::fetch_session::{PartitionFetch, PartitionFetches, PartitionKey, TopicKey};
-use crate::fetch_session_cache::{FINAL_EPOCH, FetchMetadata, NO_SESSION};
+use crate::fetch::fetch_session::{PartitionFetch, PartitionFetches, PartitionKey, TopicKey};
+use crate::fetch::fetch_session_cache::{FINAL_EPOCH, FetchMetadata, NO_SESSION};
 use base::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, Uuid};
 use handoff::{Isolation, ReaderKind};
 use wire::messages::fetch_request::FetchRequestView;

@@ -6,15 +6,15 @@
 //! taken effect before, and is announced again after the link was down.
 
 use crate::connection::Client;
+use crate::connection::end_reason::EndReason;
+use crate::connection::response_queue::ResponseSlot;
 use crate::context::Context;
-use crate::end_reason::EndReason;
+use crate::forward::link_credit::LinkCredit;
+use crate::forward::unavailable_response::unavailable_response;
 use crate::limits::{FORWARD_WAIT_BYTES_MAX, FORWARD_WAIT_MAX};
-use crate::link_credit::LinkCredit;
 use crate::outputs::{AnsweredRequest, Effects, Timer};
+use crate::request::response::{Answer, reply, reply_of_control_plane};
 use crate::request::{PRINCIPAL, Request, RequestInfo, open_frame};
-use crate::response::{Answer, reply, reply_of_control_plane};
-use crate::response_queue::ResponseSlot;
-use crate::unavailable_response::unavailable_response;
 use arena::BufferRef;
 use base::{CoreId, Monotonic, TimerToken};
 use bytes::Bytes;

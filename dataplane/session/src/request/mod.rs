@@ -1,6 +1,13 @@
 //! A request as a client sent it: its header is read, its body is not.
 
-use crate::end_reason::EndReason;
+pub(crate) mod entry_queue;
+pub(crate) mod errors;
+pub(crate) mod helper_tasks;
+pub(crate) mod partition_request;
+pub(crate) mod pending_requests;
+pub(crate) mod response;
+
+use crate::connection::end_reason::EndReason;
 use crate::route;
 use arena::BufferRef;
 use base::ListenerId;

@@ -1,20 +1,20 @@
-//! All connections of a core. What one connection does is in `connection.rs`. Here is what they share: a limited number
+//! All connections of a core. What one connection does is in `connection/mod.rs`. Here is what they share: a limited number
 //! of requests in each turn, and memory, for which connections wait in lists.
 
-use crate::admission::Admission;
+use crate::connection::admission::Admission;
+use crate::connection::end_reason::EndReason;
+use crate::connection::frame_assembler::FrameAssembler;
+use crate::connection::paused_connections::PausedConnections;
+use crate::connection::response_queue::{RecordsToRead, ResponseNumber, ResponseSlot};
 use crate::connection::{Client, Connection, ConnectionStep};
 use crate::context::Context;
-use crate::direct_path::reply_to;
-use crate::end_reason::EndReason;
-use crate::frame_assembler::FrameAssembler;
 use crate::limits::{
     FRAME_TIME_MAX, FRAME_TIME_SHORT_MEMORY, PACED_REQUEST_BYTES_MIN, REQUESTS_A_TURN, SLOW_CLIENT_INTERVAL,
 };
 use crate::outputs::{AnsweredRequest, to_id, to_token};
-use crate::paused_connections::PausedConnections;
+use crate::produce::direct_path::reply_to;
 use crate::request::Request;
-use crate::response::Answer;
-use crate::response_queue::{RecordsToRead, ResponseNumber, ResponseSlot};
+use crate::request::response::Answer;
 use base::{ConnectionId, CoreId, IdMap, ListenerId, Monotonic, Slots};
 use handoff::{Command, DirectAnswer, FetchError, PendingRequestId, ReadWindow, WindowRead};
 use net::{StreamEvent, StreamId, Streams};

@@ -1,11 +1,11 @@
 //! A Produce request whose partitions are all led by the core that received it (`direct_path.rs`). Its response is
 //! written when the request begins, with gaps for the offsets.
 
-use crate::client_view::ClientView;
+use crate::cluster::client_view::ClientView;
+use crate::cluster::recent_topics::RecentTopics;
 use crate::limits::ENTRIES_A_COMMAND;
-use crate::recent_topics::RecentTopics;
+use crate::produce::transactional_batches::TransactionalBatches;
 use crate::request::{PRODUCE_TOPIC_IDS_SINCE, Request, RequestInfo};
-use crate::transactional_batches::TransactionalBatches;
 use base::{CoreId, ListenerId, Monotonic, PartitionId, TopicId};
 use handoff::{Acks, Produced};
 use std::ops::Range;

@@ -8,7 +8,7 @@
 //! A large request to the control plane may wait for a long time. It gets memory outside the receive memory, which all
 //! connections share, and is received only when there is memory for all of it.
 
-use crate::end_reason::EndReason;
+use crate::connection::end_reason::EndReason;
 use crate::limits::PARTIAL_FRAME_BYTES_FIRST;
 use crate::route;
 use arena::{Arena, Buffer, BufferRef};

@@ -2,13 +2,15 @@
 //! than the client wants, the fetch waits until the cores report more, or until its time is up, and then asks once
 //! more.
 
-use crate::client_view::ClientView;
-use crate::entry_queue::{group_by_core, send_batch};
-use crate::fetch_request::DecodedFetch;
-use crate::fetch_session::{FetchSession, PartitionFetch, PartitionKey, RequestedPartition, TopicKey, TopicName};
-use crate::fetch_session_cache::FetchContext;
+use crate::cluster::client_view::ClientView;
+use crate::fetch::fetch_request::DecodedFetch;
+use crate::fetch::fetch_session::{
+    FetchSession, PartitionFetch, PartitionKey, RequestedPartition, TopicKey, TopicName,
+};
+use crate::fetch::fetch_session_cache::FetchContext;
 use crate::limits::{ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX};
 use crate::outputs::{Effects, drop_on_helper};
+use crate::request::entry_queue::{group_by_core, send_batch};
 use base::limits::RESPONSE_WINDOW;
 use base::{CoreId, PartitionId, PartitionIndex, TimerToken};
 use handoff::{
@@ -370,8 +372,8 @@ fn unknown_id(cluster: ClientView<'_>, name: Option<&str>, index: PartitionIndex
 mod tests {
     use super::*;
     use crate::api::test_view::{broker, partition_id, topic, view_on_core};
-    use crate::fetch_session::tests::{fetch_from, key};
-    use crate::fetch_session_cache::FetchMetadata;
+    use crate::fetch::fetch_session::tests::{fetch_from, key};
+    use crate::fetch::fetch_session_cache::FetchMetadata;
     use base::{Monotonic, NodeId};
     use handoff::Isolation;
 

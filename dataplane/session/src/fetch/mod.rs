@@ -1,0 +1,7 @@
+//! Fetch: reads the request, waits for records, keeps fetch sessions, and writes the response.
+
+pub(crate) mod fetch_request;
+pub(crate) mod fetch_response;
+pub(crate) mod fetch_session;
+pub(crate) mod fetch_session_cache;
+pub(crate) mod pending_fetch;
