@@ -1,9 +1,9 @@
 //! What every component of a core works with. The loop passes the context to each component that it calls.
 
-use crate::jobs::Jobs;
+use crate::driver::watchdog::Watchdog;
 use crate::mesh::Mesh;
-use crate::message::{CoreMessage, NodeMessage};
-use crate::watchdog::Watchdog;
+use crate::mesh::jobs::Jobs;
+use crate::mesh::message::{CoreMessage, NodeMessage};
 use arena::Arena;
 use base::counters::CoreCounters;
 use base::{CoreId, Now, Random};

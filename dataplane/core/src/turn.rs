@@ -4,13 +4,13 @@
 use crate::clients::Clients;
 use crate::context::CoreContext;
 use crate::core_memory::CoreMemory;
-use crate::device_requests::DeviceRequests;
-use crate::jobs::{JobOwner, Jobs};
+use crate::driver::watchdog::{Step, Watchdog, WatchdogClocks};
 use crate::mesh::Mesh;
-use crate::message::CoreMessage;
-use crate::node_services::NodeServices;
+use crate::mesh::jobs::{JobOwner, Jobs};
+use crate::mesh::message::CoreMessage;
+use crate::node::node_services::NodeServices;
 use crate::storage::Storage;
-use crate::watchdog::{Step, Watchdog, WatchdogClocks};
+use crate::storage::device_requests::DeviceRequests;
 use arena::Arena;
 use base::counters::{CoreCounters, Counter};
 use base::{CoreId, Monotonic, Now, Offset, PartitionId, Random, Uuid, WallMillis};

@@ -20,7 +20,7 @@ use tcp::{Stack, StackOptions};
 const ACCEPTS_PER_POLL: usize = 16;
 /// A loop that polls ports asks the host for ready sockets at most this often, because that takes a system call.
 const HOST_INTERVAL: Duration = Duration::from_micros(50);
-/// A poll is complete when no frame waits in any port, and `core/src/socket_drain.rs` waits for such a poll. A flood
+/// A poll is complete when no frame waits in any port, and `core/src/clients/socket_drain.rs` waits for such a poll. A flood
 /// never lets the ports run empty, so a poll also counts after this many frames. No receive ring holds more.
 const FRAMES_PER_COMPLETE_POLL: usize = 16_384;
 /// Polls that may read from one burst. Each large request in it needs one. What is unread after them is copied twice.

@@ -51,7 +51,7 @@ pub const STAGES: &[Stage] = &[
     Stage {
         name: "device",
         places: &[
-            "dataplane/core/src/device_requests.rs",
+            "dataplane/core/src/storage/device_requests.rs",
             "nvme/device/",
             "nvme/log/src/device_requests.rs",
             "nvme/log/src/io_batch.rs",
@@ -100,7 +100,10 @@ pub const STAGES: &[Stage] = &[
         ],
     },
     Stage { name: "loop, messages of cores", places: &["dataplane/core/", "dataplane/handoff/", "dataplane/offload/"] },
-    Stage { name: "watchdog, clocks", places: &["dataplane/core/src/clock.rs", "dataplane/core/src/watchdog.rs"] },
+    Stage {
+        name: "watchdog, clocks",
+        places: &["dataplane/core/src/driver/clock.rs", "dataplane/core/src/driver/watchdog.rs"],
+    },
     Stage {
         name: "timers",
         places: &[

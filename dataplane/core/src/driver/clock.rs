@@ -1,6 +1,6 @@
 //! The clocks of the process. The driver reads them once in each turn.
 
-use crate::watchdog::WatchdogClocks;
+use crate::driver::watchdog::WatchdogClocks;
 use base::{Monotonic, Now, WallMillis};
 use rustix::time::{ClockId, clock_gettime};
 

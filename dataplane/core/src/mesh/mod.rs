@@ -1,6 +1,9 @@
 //! The rings between one core and all others. A core's messages to itself take a queue without atomics.
 
-use crate::message::CoreMessage;
+pub(crate) mod jobs;
+pub(crate) mod message;
+
+use crate::mesh::message::CoreMessage;
 use base::{CoreId, Sleeper};
 use handoff::ring::{Receiver, Sender, ring};
 use std::collections::VecDeque;
@@ -149,7 +152,7 @@ impl<D: Send> Mesh<D> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::ClientsMessage;
+    use crate::mesh::message::ClientsMessage;
     use handoff::{Command, EntryIndex, EpochEnds, EpochEndsEntry, PendingRequestId};
 
     /// A command with this many partitions.

@@ -1,21 +1,21 @@
 //! The services that only core 0 has: it admits clients, schedules the log cleaner, and speaks to the control
 //! plane for all cores.
 
-use crate::acceptor::Acceptor;
-use crate::assignment_distributor::AssignmentDistributor;
-use crate::calibration::FlushCalibration;
-use crate::cleaner_report::log_pass;
-use crate::cleaner_schedule::CleanerSchedule;
-use crate::connection_quotas::ConnectionLimits;
+use crate::clients::socket_drain::SocketDrainCollector;
 use crate::context::CoreContext;
-use crate::control_plane_link::ControlPlaneLink;
-use crate::coordinator_requests::{CoordinatorRequests, append_answer, markers_answer, read_refusal};
-use crate::effective_settings::EffectiveSettings;
-use crate::jobs::JobOwner;
-use crate::message::{CleanerNews, ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
-use crate::partition_report::PartitionReportCollector;
-use crate::producer_id_supply::ProducerIdSupply;
-use crate::socket_drain::SocketDrainCollector;
+use crate::mesh::jobs::JobOwner;
+use crate::mesh::message::{CleanerNews, ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
+use crate::node::acceptor::Acceptor;
+use crate::node::assignment_distributor::AssignmentDistributor;
+use crate::node::cleaner_schedule::CleanerSchedule;
+use crate::node::connection_quotas::ConnectionLimits;
+use crate::node::control_plane_link::ControlPlaneLink;
+use crate::node::coordinator_requests::{CoordinatorRequests, append_answer, markers_answer, read_refusal};
+use crate::node::effective_settings::EffectiveSettings;
+use crate::node::producer_id_supply::ProducerIdSupply;
+use crate::startup::calibration::FlushCalibration;
+use crate::storage::cleaner_report::log_pass;
+use crate::storage::partition_report::PartitionReportCollector;
 use arena::Arena;
 use base::counters::Counter;
 use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, RepeatedEvents, Work};

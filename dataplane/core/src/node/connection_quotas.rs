@@ -2,7 +2,7 @@
 //! a core serves a client. A client above a limit on the number or the rate waits, in the system's queue or here. A
 //! client whose address has reached its limit is refused: if it waited, that address could keep all other clients out.
 
-use crate::message::NewClient;
+use crate::mesh::message::NewClient;
 use base::{ListenerId, Monotonic};
 use settings::BrokerSettings;
 use std::collections::{HashMap, VecDeque};

@@ -1,13 +1,13 @@
 //! Starts the data plane of a node: opens the ports and the device, recovers the namespace, binds the listeners, and
 //! runs one pinned thread per core.
 
-use crate::build::{CoreSeed, build, build_services};
-use crate::cpus::{CpuPlan, lanes_to_format, pin};
-use crate::listeners::ListeningSockets;
 use crate::mesh::meshes;
-use crate::open::{Shared, open_namespace};
-use crate::options::{DataplaneError, DataplaneOptions, system};
-use crate::ports::{open_ports, share_out};
+use crate::startup::build::{CoreSeed, build, build_services};
+use crate::startup::cpus::{CpuPlan, lanes_to_format, pin};
+use crate::startup::listeners::ListeningSockets;
+use crate::startup::open::{Shared, open_namespace};
+use crate::startup::options::{DataplaneError, DataplaneOptions, system};
+use crate::startup::ports::{open_ports, share_out};
 use base::{CoreId, Sleeper};
 use net::kernel_socket::{Poller, Waker};
 use nvme_device::DeviceQueue;

@@ -1,6 +1,6 @@
 //! The assignments that a core is applying. The core applies some of them in each turn.
 
-use crate::message::CoreAssignments;
+use crate::mesh::message::CoreAssignments;
 use base::{Now, PartitionId};
 use link::{PartitionAssignment, PartitionRemoval};
 use nvme_log::Store;
@@ -164,7 +164,7 @@ fn translate(assignment: link::PartitionAssignment) -> ReplicaAssignment {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::assignment_distributor::tests::{assignment, id};
+    use crate::node::assignment_distributor::tests::{assignment, id};
 
     #[derive(Default)]
     struct Recorder {

@@ -1,11 +1,15 @@
 //! The clients of one core: their sessions, and what the sessions exchange with other cores and the control plane.
 
+pub(crate) mod port_monitor;
+pub(crate) mod socket_drain;
+pub(crate) mod waiting_room;
+
+use crate::clients::socket_drain::SocketDrain;
+use crate::clients::waiting_room::WaitingRoom;
 use crate::context::CoreContext;
-use crate::jobs::JobOwner;
-use crate::message::{ClientsMessage, CoreMessage, MovedClient, NewClient, NodeMessage};
-use crate::socket_drain::SocketDrain;
-use crate::waiting_room::WaitingRoom;
-use crate::watchdog::Step;
+use crate::driver::watchdog::Step;
+use crate::mesh::jobs::JobOwner;
+use crate::mesh::message::{ClientsMessage, CoreMessage, MovedClient, NewClient, NodeMessage};
 use arena::Buffer;
 use base::counters::{CoreCounters, Counter};
 use base::{CoreId, Monotonic, Now, RepeatedEvents, Work};

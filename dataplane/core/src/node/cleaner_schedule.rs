@@ -2,7 +2,7 @@
 //! asks every core for its dirtiest log, and lets the dirtiest of these be cleaned first. It shares out the memory and
 //! the bytes per second that the settings allow.
 
-use crate::message::CleanerOrder;
+use crate::mesh::message::CleanerOrder;
 use base::limits::INFLATE_BYTES_MAX;
 use base::{CoreId, Monotonic, PartitionId};
 use nvme_log::PassOptions;

@@ -1,8 +1,8 @@
 //! Core 0 shares out the partitions that the control plane assigns to this node. It chooses the core of each partition,
 //! and sends the cores one set of assignments after the other.
 
-use crate::core_loads::CoreLoads;
-use crate::message::CoreAssignments;
+use crate::mesh::message::CoreAssignments;
+use crate::node::core_loads::CoreLoads;
 use base::{CoreId, PartitionId};
 use link::AssignmentsPart;
 use std::collections::{BTreeSet, HashMap, VecDeque};

@@ -1,7 +1,7 @@
 //! After the control plane has connected, every core reports which partitions it stores. A core reports some of them in
 //! each turn, and core 0 passes the parts on to the control plane.
 
-use crate::message::NodeMessage;
+use crate::mesh::message::NodeMessage;
 use base::{CoreId, Uuid};
 use link::{IMAGE_ITEMS_MAX, StoredPartition};
 use nvme_log::{LogSlot, Store};

@@ -1,12 +1,18 @@
 //! The partitions of one core, and the log that stores them.
 
-use crate::assignments_in_progress::{AssignmentsInProgress, LocalPartitions};
-use crate::cleaner_report::{count_pass, count_survey};
+pub(crate) mod assignments_in_progress;
+pub(crate) mod cleaner_report;
+pub(crate) mod device_requests;
+pub(crate) mod log_event_queue;
+pub(crate) mod partition_report;
+
 use crate::context::CoreContext;
-use crate::jobs::JobOwner;
-use crate::log_event_queue::LogEventQueue;
-use crate::message::{CleanerNews, CleanerOrder, CoreMessage, NodeMessage, StorageMessage};
-use crate::partition_report::PartitionReport;
+use crate::mesh::jobs::JobOwner;
+use crate::mesh::message::{CleanerNews, CleanerOrder, CoreMessage, NodeMessage, StorageMessage};
+use crate::storage::assignments_in_progress::{AssignmentsInProgress, LocalPartitions};
+use crate::storage::cleaner_report::{count_pass, count_survey};
+use crate::storage::log_event_queue::LogEventQueue;
+use crate::storage::partition_report::PartitionReport;
 use arena::Buffer;
 use base::counters::{CoreCounters, Counter, Histogram};
 use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, Uuid, Work};

@@ -1,9 +1,9 @@
 //! The ports at the start of the data plane: they are opened once, and each core adds its queues to its network.
 
-use crate::clock;
-use crate::open::Shared;
-use crate::options::{DataplaneError, DataplaneOptions, system};
-use crate::port_monitor::PortMonitor;
+use crate::clients::port_monitor::PortMonitor;
+use crate::driver::clock;
+use crate::startup::open::Shared;
+use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use base::{CoreId, DeviceName, FileError};
 use inspect::{CaptureHook, ConnectionLister, InspectionServer, InspectionSocket};
 use net::Streams;

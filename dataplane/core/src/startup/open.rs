@@ -1,8 +1,8 @@
 //! Opens the device, and formats or recovers the namespace, before any client is served.
 
-use crate::clock;
-use crate::cpus::{CpuPlan, lanes_to_format};
-use crate::options::{DataplaneError, DataplaneOptions, system};
+use crate::driver::clock;
+use crate::startup::cpus::{CpuPlan, lanes_to_format};
+use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use arena::{Arena, ArenaSize, Dma, SharedPages};
 use base::counters::{self, Words};
 use base::{CoreId, DeviceName, Durability, FileError, NodeId, Now, Random, RepeatedEvents, Uuid};

@@ -2,7 +2,7 @@
 //! stay in their sockets. `acceptor.rs` is the other half, on core 0.
 
 use crate::context::CoreContext;
-use crate::message::{Arrival, CoreMessage, NewClient, NodeMessage, Verdict};
+use crate::mesh::message::{Arrival, CoreMessage, NewClient, NodeMessage, Verdict};
 use base::ListenerId;
 use net::{Close, StreamId, Streams};
 use offload::Offload;
@@ -95,12 +95,12 @@ impl WaitingRoom {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::acceptor::Acceptor;
-    use crate::connection_quotas::ConnectionLimits;
-    use crate::jobs::Jobs;
+    use crate::driver::watchdog::Watchdog;
+    use crate::mesh::jobs::Jobs;
     use crate::mesh::meshes;
-    use crate::message::ClientsMessage;
-    use crate::watchdog::Watchdog;
+    use crate::mesh::message::ClientsMessage;
+    use crate::node::acceptor::Acceptor;
+    use crate::node::connection_quotas::ConnectionLimits;
     use arena::Arena;
     use base::counters::{CoreCounters, heap_words};
     use base::{CoreId, Now, Random, Sleeper};

@@ -1,14 +1,14 @@
 //! Builds each core on its own thread, from what `start` has prepared.
 
-use crate::clock::{self, WATCHDOG_CLOCKS};
+use crate::clients::port_monitor::PortMonitor;
+use crate::driver::clock::{self, WATCHDOG_CLOCKS};
 use crate::driver::{DrivenCore, run_core};
-use crate::listeners::bind_listeners;
 use crate::mesh::Mesh;
-use crate::node_services::{LINK_LISTENER, NodeServices, NodeServicesOptions};
-use crate::open::{MIB, Shared, boot_id, map_memory, may_have_lost};
-use crate::options::{DataplaneError, system};
-use crate::port_monitor::PortMonitor;
-use crate::ports::CorePorts;
+use crate::node::node_services::{LINK_LISTENER, NodeServices, NodeServicesOptions};
+use crate::startup::listeners::bind_listeners;
+use crate::startup::open::{MIB, Shared, boot_id, map_memory, may_have_lost};
+use crate::startup::options::{DataplaneError, system};
+use crate::startup::ports::CorePorts;
 use crate::turn::{Core, CoreParts};
 use arena::{Arena, ArenaSize};
 use base::counters::CoreCounters;

@@ -7,7 +7,7 @@
 //! With 64 connections, this gave 1.12 times the requests per second (15 alternating pairs, 0.97 to 1.30). It gave 0.92
 //! times while another process kept the same CPU busy (11 pairs, 0.84 to 1.17).
 
-use crate::cpus::CpuPlan;
+use crate::startup::cpus::CpuPlan;
 use base::{Durability, Monotonic};
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 //! the result (nvme/README.md#commit-policy).
 
 use crate::context::CoreContext;
-use crate::jobs::JobOwner;
-use crate::message::{CoreMessage, StorageMessage};
+use crate::mesh::jobs::JobOwner;
+use crate::mesh::message::{CoreMessage, StorageMessage};
 use arena::Arena;
 use base::Work;
 use net::Streams;

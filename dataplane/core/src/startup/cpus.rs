@@ -1,7 +1,7 @@
 //! Chooses the CPUs of the data cores, and keeps other threads off them.
 
-use crate::cpu_claims::{ClaimPrefix, CpuClaim, CpuUse, HOST};
-use crate::options::{DataplaneError, system};
+use crate::startup::cpu_claims::{ClaimPrefix, CpuClaim, CpuUse, HOST};
+use crate::startup::options::{DataplaneError, system};
 use settings::Cores;
 use std::cmp::Reverse;
 use std::fmt;

@@ -1,10 +1,10 @@
 //! Core 0 admits the clients that any core has accepted: it applies the connection quotas, and gives each client that
 //! can move to the core with the fewest. Meanwhile a client is in the `WaitingRoom` of the core that has accepted it.
 
-use crate::connection_quotas::{ConnectionLimits, ConnectionQuotas};
 use crate::context::CoreContext;
-use crate::core_loads::CoreLoads;
-use crate::message::{Arrival, ClientsMessage, CoreMessage, NewClient, Verdict};
+use crate::mesh::message::{Arrival, ClientsMessage, CoreMessage, NewClient, Verdict};
+use crate::node::connection_quotas::{ConnectionLimits, ConnectionQuotas};
+use crate::node::core_loads::CoreLoads;
 use base::counters::Counter;
 use base::limits::ACCEPT_CALM;
 use base::{CoreId, ListenerId, Monotonic, RepeatedEvents};

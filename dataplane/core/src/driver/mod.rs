@@ -1,12 +1,16 @@
 //! The driver of a core runs turns while there is work. Then it spins for a short time if work comes often, and sleeps
 //! in the kernel if its idle policy allows that (dataplane/README.md#the-loop).
 
-use crate::clock;
-use crate::flush_yield::FlushYield;
-use crate::idle_policy::{Idle, IdlePolicy, PAUSE};
-use crate::open::Shared;
-use crate::options::DataplaneError;
-use crate::port_monitor::PortMonitor;
+pub(crate) mod clock;
+pub(crate) mod flush_yield;
+pub(crate) mod idle_policy;
+pub(crate) mod watchdog;
+
+use crate::clients::port_monitor::PortMonitor;
+use crate::driver::flush_yield::FlushYield;
+use crate::driver::idle_policy::{Idle, IdlePolicy, PAUSE};
+use crate::startup::open::Shared;
+use crate::startup::options::DataplaneError;
 use crate::turn::Core;
 use base::counters::Counter;
 use base::{CoreId, Monotonic, Now};

@@ -1,0 +1,12 @@
+//! What core 0 does for the whole node. `node_services.rs` composes the parts.
+
+pub(crate) mod acceptor;
+pub(crate) mod assignment_distributor;
+pub(crate) mod cleaner_schedule;
+pub(crate) mod connection_quotas;
+pub(crate) mod control_plane_link;
+pub(crate) mod coordinator_requests;
+pub(crate) mod core_loads;
+pub(crate) mod effective_settings;
+pub(crate) mod node_services;
+pub(crate) mod producer_id_supply;

@@ -1,0 +1,11 @@
+//! The start of the data plane: its options, CPUs, ports, device and listeners. `start.rs` puts them in order.
+
+pub(crate) mod build;
+pub(crate) mod calibration;
+pub(crate) mod cpu_claims;
+pub(crate) mod cpus;
+pub(crate) mod listeners;
+pub(crate) mod open;
+pub(crate) mod options;
+pub(crate) mod ports;
+pub(crate) mod start;
