@@ -1,7 +1,7 @@
 //! What requests cause outside of their partitions: outcomes, jobs for helper threads, reads of the device, timers.
 //! `Effects` remembers which request a job, a read or a timer belongs to.
 
-use crate::retries::RetryQueue;
+use crate::changes::retries::RetryQueue;
 use crate::tokens::{PartitionToken, RequestToken};
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
 use handoff::{DirectAnswer, Outcome, PartitionNotice, Verification};

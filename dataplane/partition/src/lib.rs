@@ -8,53 +8,25 @@
 //! consumer before it is durable on this node. The appends of a partition keep the order of their commands. A refused
 //! append uses no offset and changes nothing.
 //!
-//! Start with `partitions.rs`, then `produce.rs`. Tests are beside the code, and in `tests/` with a real store on a
+//! Start with `partitions.rs`, then `produce/mod.rs`. Tests are beside the code, and in `tests/` with a real store on a
 //! simulated device.
 #![forbid(unsafe_code)]
 
-mod acknowledgements;
-mod append;
-mod append_queue;
-mod append_requests;
-mod assignments;
-mod byte_count;
-mod coordinator_append;
-mod coordinator_read;
-mod delete_records;
-mod describe;
+mod changes;
 mod effects;
-mod epochs;
 mod fetch;
-mod fetch_answer;
-mod guards;
-mod leadership;
-mod list_offsets;
-mod log_read;
-mod marker_requests;
-mod markers;
-mod parked_batches;
 mod partition_table;
 mod partitions;
-mod pieces;
 mod produce;
-mod producer_checks;
-mod producer_expiry;
-mod read_requests;
-mod read_window;
+mod producers;
+mod read;
 mod refusals;
 mod replica;
-mod retries;
-mod sequence;
-mod settings_updates;
-mod stored_ranges;
-mod stray_search;
 mod tokens;
-mod topic_config;
-mod transaction_watch;
-mod waiting_fetches;
+mod transactions;
 
-pub use assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
-pub use describe::NamespaceSpace;
+pub use changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
+pub use changes::stray_search::{DROPPED_PER_TURN, SEARCHED_PER_TURN, StraySearch};
 pub use effects::{JobId, PartitionCounts, PartitionOutputs, TransactionCounts, TransactionGauges};
 pub use partitions::{PartitionOptions, Partitions};
-pub use stray_search::{DROPPED_PER_TURN, SEARCHED_PER_TURN, StraySearch};
+pub use read::describe::NamespaceSpace;

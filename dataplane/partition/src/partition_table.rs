@@ -1,8 +1,8 @@
 //! The partitions of one core, found by id, by log, or by token.
 
-use crate::acknowledgements::Acknowledgements;
-use crate::append_queue::AppendQueue;
-use crate::byte_count::ByteCount;
+use crate::fetch::byte_count::ByteCount;
+use crate::produce::acknowledgements::Acknowledgements;
+use crate::produce::append_queue::AppendQueue;
 use crate::replica::Replica;
 use crate::tokens::{PartitionToken, RequestToken};
 use base::{IdMap, LeaderEpoch, Offset, PartitionId, SlotToken, Slots};

@@ -1,28 +1,28 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
-use crate::append::Appender;
-use crate::append_queue::ProduceId;
-use crate::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
-use crate::coordinator_append::on_coordinator_append;
-use crate::delete_records::Deletions;
-use crate::describe::{NamespaceSpace, on_describe_logs, on_describe_producers, on_epoch_ends};
+use crate::changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
+use crate::changes::delete_records::Deletions;
+use crate::changes::retries::Retry;
+use crate::changes::settings_updates::SettingsUpdates;
+use crate::changes::stray_search::StraySearch;
 use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, ReadOwner, Timer};
 use crate::fetch::FetchRequest;
-use crate::list_offsets::OffsetLookup;
-use crate::markers::{on_markers_deadline, on_write_markers};
+use crate::fetch::read_window::WindowRequest;
+use crate::fetch::waiting_fetches::{Change, WaitingFetches};
 use crate::partition_table::PartitionTable;
+use crate::produce::append::Appender;
+use crate::produce::append_queue::ProduceId;
+use crate::produce::coordinator_append::on_coordinator_append;
 use crate::produce::{on_direct_append, on_produce, on_verified};
-use crate::producer_expiry::ProducerExpiry;
-use crate::read_requests::{ReadRequest, ReadRequests};
-use crate::read_window::WindowRequest;
+use crate::producers::producer_expiry::ProducerExpiry;
+use crate::read::describe::{NamespaceSpace, on_describe_logs, on_describe_producers, on_epoch_ends};
+use crate::read::list_offsets::OffsetLookup;
+use crate::read::read_requests::{ReadRequest, ReadRequests};
 use crate::refusals::of_validation;
 use crate::replica::{Replica, RoleChange};
-use crate::retries::Retry;
-use crate::settings_updates::SettingsUpdates;
-use crate::stray_search::StraySearch;
 use crate::tokens::{PartitionToken, RequestToken};
-use crate::waiting_fetches::{Change, WaitingFetches};
+use crate::transactions::markers::{on_markers_deadline, on_write_markers};
 use base::{CoreId, Monotonic, NodeId, Now, Offset, PartitionId, Work};
 use handoff::{
     Command, DirectAnswer, DirectAppend, DirectRequestId, Fetch, Internal, PartitionError, PartitionNotice, ReaderKind,

@@ -1,6 +1,6 @@
 //! Translates errors of batch validation and of the store into those that clients get.
 
-use crate::sequence::Verdict;
+use crate::producers::sequence::Verdict;
 use base::PartitionId;
 use batch::header::ProducerStamp;
 use batch::{BatchError, BatchRefusal, InvalidBatch};

@@ -25,7 +25,7 @@ pub const STAGES: &[Stage] = &[
         ],
     },
     Stage { name: "decode, find partitions", places: &["dataplane/session/", "dataplane/view/"] },
-    Stage { name: "validate", places: &["dataplane/batch/", "dataplane/partition/src/sequence.rs"] },
+    Stage { name: "validate", places: &["dataplane/batch/", "dataplane/partition/src/producers/sequence.rs"] },
     Stage {
         name: "append",
         places: &[
@@ -39,10 +39,10 @@ pub const STAGES: &[Stage] = &[
     Stage {
         name: "read records",
         places: &[
-            "dataplane/partition/src/fetch.rs",
-            "dataplane/partition/src/fetch_answer.rs",
-            "dataplane/partition/src/log_read.rs",
-            "dataplane/partition/src/read_window.rs",
+            "dataplane/partition/src/fetch/mod.rs",
+            "dataplane/partition/src/fetch/fetch_answer.rs",
+            "dataplane/partition/src/read/log_read.rs",
+            "dataplane/partition/src/fetch/read_window.rs",
             "nvme/log/src/locate.rs",
             "nvme/log/src/read_cache.rs",
         ],
@@ -61,7 +61,7 @@ pub const STAGES: &[Stage] = &[
     Stage {
         name: "acknowledge",
         places: &[
-            "dataplane/partition/src/acknowledgements.rs",
+            "dataplane/partition/src/produce/acknowledgements.rs",
             "dataplane/partition/src/effects.rs",
             "dataplane/session/src/request/partition_request.rs",
             "dataplane/session/src/request/pending_requests.rs",

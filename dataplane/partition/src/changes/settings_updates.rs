@@ -3,8 +3,8 @@
 
 use crate::effects::{Context, Effects, Timer};
 use crate::partition_table::PartitionTable;
+use crate::replica::topic_config::TopicConfig;
 use crate::tokens::PartitionToken;
-use crate::topic_config::TopicConfig;
 use base::Monotonic;
 use settings::{BrokerSettings, SettingTexts, TopicSettings};
 

@@ -1,9 +1,9 @@
 //! Reads by the coordinators of this node's control plane, which load their state from the partitions that they own.
 
 use crate::effects::Context;
-use crate::log_read::{LogRead, Progress};
 use crate::partition_table::PartitionTable;
-use crate::pieces::whole_batches;
+use crate::read::log_read::{LogRead, Progress};
+use crate::read::pieces::whole_batches;
 use crate::refusals::of_read;
 use arena::{BufferRef, Parcel};
 use handoff::{FetchError, InternalRead, InternalSlice, Outcome};

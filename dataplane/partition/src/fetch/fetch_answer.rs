@@ -1,7 +1,7 @@
 //! Splits the located records for the answer of a fetch: some are read at once, some are only named, so that the
 //! session reads them while the client takes the response, and some are left to the next fetch.
 
-use crate::pieces::header_at;
+use crate::read::pieces::header_at;
 use nvme_log::{Part, Store, Stretch};
 
 #[derive(Debug, Default)]

@@ -1,20 +1,20 @@
 //! Appends the queued batches of a partition to its log, and acknowledges them: the last steps of a Produce request,
 //! of an append by a coordinator, and of a transaction marker.
 
-use crate::acknowledgements::PendingAck;
-use crate::append_queue::{AppendOwner, BatchBytes, BatchState, ProduceId};
-use crate::append_requests::AppendRequests;
+use crate::changes::retries::Retry;
 use crate::effects::{Context, Effects, JobOwner};
-use crate::guards::Guards;
-use crate::marker_requests::MarkerRequests;
-use crate::parked_batches::ParkedBatches;
 use crate::partition_table::{Partition, PartitionTable};
-use crate::producer_checks::KnownProducer;
+use crate::produce::acknowledgements::PendingAck;
+use crate::produce::append_queue::{AppendOwner, BatchBytes, BatchState, ProduceId};
+use crate::produce::append_requests::AppendRequests;
+use crate::producers::producer_checks::KnownProducer;
 use crate::refusals::of_append;
 use crate::replica::Replica;
-use crate::retries::Retry;
 use crate::tokens::{PartitionToken, RequestToken};
-use crate::transaction_watch::TransactionWatch;
+use crate::transactions::guards::Guards;
+use crate::transactions::marker_requests::MarkerRequests;
+use crate::transactions::parked_batches::ParkedBatches;
+use crate::transactions::transaction_watch::TransactionWatch;
 use base::{Monotonic, Offset};
 use batch::{AppendOrigin, AppendRules, BatchHeader, BatchView, EndTransaction, TimestampType, ValidationResult};
 use handoff::{Acks, AppendedBatch, DirectAnswer, PartitionError, ProduceError, Produced};

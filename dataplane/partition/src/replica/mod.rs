@@ -1,8 +1,12 @@
 //! The replica of one partition on this node: its log, its role, its settings, and which records a reader may see.
 
-use crate::assignments::{AssignmentError, ReplicaAssignment};
-use crate::leadership::{Leadership, Role};
-use crate::topic_config::TopicConfig;
+pub(crate) mod epochs;
+pub(crate) mod leadership;
+pub(crate) mod topic_config;
+
+use crate::changes::assignments::{AssignmentError, ReplicaAssignment};
+use crate::replica::leadership::{Leadership, Role};
+use crate::replica::topic_config::TopicConfig;
 use base::{LeaderEpoch, NodeId, Now, Offset, PartitionId};
 use batch::AppendRules;
 use handoff::{Isolation, PartitionError, ReaderKind};

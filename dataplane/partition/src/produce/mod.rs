@@ -2,15 +2,21 @@
 //! transaction coordinator (dataplane/TRANSACTIONS.md). Then every batch is checked. `append.rs` has the steps that
 //! follow.
 
-use crate::append::Appender;
-use crate::append_queue::{AppendOwner, BatchBytes, ProduceId};
+pub(crate) mod acknowledgements;
+pub(crate) mod append;
+pub(crate) mod append_queue;
+pub(crate) mod append_requests;
+pub(crate) mod coordinator_append;
+
 use crate::effects::Context;
-use crate::parked_batches::{ClientBatch, ParkedBatch};
 use crate::partition_table::{Partition, PartitionTable};
-use crate::producer_checks::KnownProducer;
+use crate::produce::append::Appender;
+use crate::produce::append_queue::{AppendOwner, BatchBytes, ProduceId};
+use crate::producers::producer_checks::KnownProducer;
 use crate::refusals::of_validation;
 use crate::replica::Replica;
 use crate::tokens::PartitionToken;
+use crate::transactions::parked_batches::{ClientBatch, ParkedBatch};
 use base::{Offset, WallMillis};
 use batch::check::check_inline;
 use batch::{AppendRules, BatchView, ValidationResult};

@@ -1,6 +1,6 @@
 //! Changes that the store refused because it had no room. They are tried again, oldest first, when the store has room.
 
-use crate::assignments::{ReplicaAssignment, ReplicaRemoval};
+use crate::changes::assignments::{ReplicaAssignment, ReplicaRemoval};
 use crate::tokens::{PartitionToken, RequestToken};
 use base::PartitionId;
 use std::collections::VecDeque;

@@ -1,7 +1,7 @@
 //! Batches in the log of one partition that are not acknowledged yet. With `acks=1` a batch waits until it is durable
 //! on this node, with `acks=all` until the high watermark has passed it.
 
-use crate::append_queue::{AppendOwner, ProduceId};
+use crate::produce::append_queue::{AppendOwner, ProduceId};
 use crate::tokens::RequestToken;
 use base::{Monotonic, Offset};
 use handoff::AppendedBatch;

@@ -1,10 +1,10 @@
 //! Transaction markers that a transaction coordinator asks for. The markers of a command are appended in one turn, so
 //! they share a commit. A marker queues behind the batches that its partition has accepted before.
 
-use crate::append::Appender;
-use crate::append_queue::{AppendOwner, BatchBytes};
 use crate::effects::Context;
 use crate::partition_table::{Partition, PartitionTable};
+use crate::produce::append::Appender;
+use crate::produce::append_queue::{AppendOwner, BatchBytes};
 use crate::refusals::of_validation;
 use crate::tokens::{PartitionToken, RequestToken};
 use batch::check::check_batch;

@@ -1,10 +1,10 @@
 //! ReadWindow: reads more bytes of an answer, while the client takes what it was sent.
 
 use crate::effects::Context;
-use crate::log_read::{LogRead, Progress};
+use crate::fetch::stored_ranges::{RangeSource, source_of};
 use crate::partition_table::PartitionTable;
+use crate::read::log_read::{LogRead, Progress};
 use crate::refusals::of_read;
-use crate::stored_ranges::{RangeSource, source_of};
 use handoff::{FetchError, Outcome, PartitionError, ReadWindow, StoredRange, WindowRead};
 use nvme_log::{LogSlot, Part, Relocated, Store};
 use std::ops::Range;

@@ -1,8 +1,8 @@
 //! Questions that are answered at once: the ends of leader epochs, the states of producers, and the sizes of logs.
 
 use crate::effects::Context;
-use crate::epochs::end_of;
 use crate::partition_table::PartitionTable;
+use crate::replica::epochs::end_of;
 use base::{LeaderEpoch, PartitionId};
 use handoff::{
     DescribeLogs, DescribeProducers, EpochEnd, EpochEnds, EpochEndsEntry, LogFacts, Outcome, PartitionError,

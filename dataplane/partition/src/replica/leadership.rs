@@ -1,6 +1,6 @@
 //! The role of this node for one partition, and the high watermark that follows from it.
 
-use crate::assignments::ReplicaAssignment;
+use crate::changes::assignments::ReplicaAssignment;
 use base::{LeaderEpoch, NodeId, Offset, PartitionEpoch};
 use std::collections::BTreeMap;
 

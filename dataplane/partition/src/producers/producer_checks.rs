@@ -1,9 +1,9 @@
 //! Checks a batch against what its partition knows of the producer, in the turn that appends the batch. The order of
 //! the checks is Kafka's.
 
-use crate::guards::Guards;
+use crate::producers::sequence::{Verdict, judge};
 use crate::refusals::of_sequence;
-use crate::sequence::{Verdict, judge};
+use crate::transactions::guards::Guards;
 use base::{Offset, PartitionId, ProducerEpoch, ProducerId, WallMillis};
 use batch::header::ProducerStamp;
 use batch::{BatchHeader, EndTransaction};

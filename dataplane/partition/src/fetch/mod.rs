@@ -1,15 +1,21 @@
 //! Fetch: locates and reads the records of all entries side by side, and answers when all are done.
 
+pub(crate) mod byte_count;
+pub(crate) mod fetch_answer;
+pub(crate) mod read_window;
+pub(crate) mod stored_ranges;
+pub(crate) mod waiting_fetches;
+
 use crate::effects::{Context, Effects};
-use crate::epochs::{Continuity, continuity};
-use crate::fetch_answer::{NamedPart, split_answer};
-use crate::log_read::{LogRead, Progress};
+use crate::fetch::fetch_answer::{NamedPart, split_answer};
+use crate::fetch::stored_ranges::{range_of_log, range_of_stretch};
+use crate::fetch::waiting_fetches::{EntryToWait, FetchToWait};
 use crate::partition_table::PartitionTable;
-use crate::pieces::{header_at, total};
+use crate::read::log_read::{LogRead, Progress};
+use crate::read::pieces::{header_at, total};
 use crate::refusals::of_read;
 use crate::replica::Replica;
-use crate::stored_ranges::{range_of_log, range_of_stretch};
-use crate::waiting_fetches::{EntryToWait, FetchToWait};
+use crate::replica::epochs::{Continuity, continuity};
 use arena::BufferRef;
 use base::limits::RESPONSE_WINDOW;
 use base::{CoreId, LeaderEpoch, Offset};

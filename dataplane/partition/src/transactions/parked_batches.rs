@@ -2,8 +2,8 @@
 //! (KIP-890). They wait outside the partition's append queue, so they hold up no other producer. Later batches of the
 //! same producer wait behind them.
 
-use crate::append_queue::{AppendOwner, BatchBytes, ProduceId};
 use crate::effects::{Effects, Timer};
+use crate::produce::append_queue::{AppendOwner, BatchBytes, ProduceId};
 use arena::BufferRef;
 use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, TimerToken};
 use batch::header::ProducerStamp;

@@ -1,9 +1,9 @@
 //! DeleteRecords: moves the start of logs, at most up to their high watermarks. An entry is answered when the new start
 //! is durable.
 
+use crate::changes::retries::Retry;
 use crate::effects::{Context, Effects, Timer};
 use crate::partition_table::{Partition, PartitionTable, WaitingDeletion};
-use crate::retries::Retry;
 use crate::tokens::RequestToken;
 use base::{Offset, Slots, TimerToken};
 use handoff::{

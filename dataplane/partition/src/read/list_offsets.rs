@@ -2,9 +2,9 @@
 //! leads to a stretch of batches, their headers lead to a batch, and the batch is searched for the record.
 
 use crate::effects::{Context, Effects, JobOwner, Timer};
-use crate::log_read::{LogRead, Progress};
 use crate::partition_table::PartitionTable;
-use crate::pieces::total;
+use crate::read::log_read::{LogRead, Progress};
+use crate::read::pieces::total;
 use crate::refusals;
 use arena::BufferRef;
 use base::{Call, LeaderEpoch, Offset, PartitionId, WallMillis, Work};

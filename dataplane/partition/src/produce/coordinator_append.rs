@@ -1,9 +1,9 @@
 //! Appends by the coordinators of this node's control plane.
 
-use crate::append::Appender;
-use crate::append_queue::{AppendOwner, BatchBytes};
 use crate::effects::{Context, JobOwner};
 use crate::partition_table::PartitionTable;
+use crate::produce::append::Appender;
+use crate::produce::append_queue::{AppendOwner, BatchBytes};
 use crate::refusals::of_validation;
 use crate::tokens::PartitionToken;
 use base::{LeaderEpoch, PartitionId, WallMillis};

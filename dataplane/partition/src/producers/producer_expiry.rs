@@ -2,9 +2,9 @@
 //! `producer.id.expiration.check.interval.ms`, all partitions are checked, some in each turn.
 
 use crate::effects::{Context, Effects, Timer};
-use crate::guards::Guards;
 use crate::partition_table::PartitionTable;
 use crate::tokens::PartitionToken;
+use crate::transactions::guards::Guards;
 use base::{DeletionClock, Now, WallMillis};
 use settings::BrokerSettings;
 use std::time::Duration;

@@ -1,15 +1,15 @@
 //! Requests that read records. All have the same life: each entry locates its records, waits until the device has read
 //! them, and does so again if the store has moved them meanwhile. With the last entry, the request is answered.
 
-use crate::coordinator_read::advance_coordinator_read;
 use crate::effects::{Context, ReadOwner};
 use crate::fetch::FetchRequest;
-use crate::list_offsets::OffsetLookup;
-use crate::log_read::LogRead;
+use crate::fetch::read_window::WindowRequest;
+use crate::fetch::waiting_fetches::FetchToWait;
 use crate::partition_table::PartitionTable;
-use crate::read_window::WindowRequest;
+use crate::read::coordinator_read::advance_coordinator_read;
+use crate::read::list_offsets::OffsetLookup;
+use crate::read::log_read::LogRead;
 use crate::tokens::RequestToken;
-use crate::waiting_fetches::FetchToWait;
 use arena::BufferRef;
 use base::{IdMap, Slots, Work};
 use handoff::{InternalRead, PendingRequestId};
