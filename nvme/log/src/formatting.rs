@@ -1,8 +1,8 @@
 //! Formats an empty namespace: fills the root blocks with zeroes, then writes the superblock. A namespace that holds
 //! anything is left alone, unless the caller says to erase it.
 
-use crate::io_batch::IoBatch;
-use crate::superblocks::{SuperblockSearch, write_superblock};
+use crate::device::io_batch::IoBatch;
+use crate::device::superblocks::{SuperblockSearch, write_superblock};
 use arena::Arena;
 use base::{Block, BlockRange, NodeId, Random, Uuid};
 use nvme_format::contents::END_BLOCKS;

@@ -9,58 +9,37 @@
 //! Invariants: after a recovery, the state is the result of all durable commits (nvme/README.md rule 2). Nothing is
 //! acknowledged before it and everything before it is durable (nvme/README.md rule 1).
 //!
-//! Read first: `store.rs`, then `append.rs`, `journal.rs` and `partition/mod.rs`. Tests: `tests/simulation.rs` compares
+//! Read first: `store.rs`, then `write/append.rs`, `journal/mod.rs` and `partition/mod.rs`. Tests: `tests/simulation.rs` compares
 //! the log with a model and crashes it at any step.
 #![forbid(unsafe_code)]
 
-mod acknowledge;
 mod api;
-mod append;
-mod backpressure;
-mod changes;
-mod checkpoint_storage;
-mod checkpointer;
+mod checkpoint;
 mod cleaner;
 mod cleaning;
-mod commit_effects;
-mod commits;
 mod config;
-mod copy_out;
-mod device_requests;
-mod extent_allocator;
+mod deletion;
+mod device;
 mod formatting;
-mod io_batch;
 mod journal;
-mod lent_buffers;
-mod locate;
 mod memory;
 mod opening;
-mod page_cache;
 mod partition;
 mod partition_table;
-mod read_cache;
-mod read_scheduler;
-mod replaced_extents;
+mod read;
 mod resources;
-mod retention;
-mod ring_zeroes;
 mod seed;
-mod shards;
-mod slab_pool;
+mod space;
 mod store;
-mod sum;
-mod superblocks;
-mod tail_cache;
-mod trims;
-mod truncation_search;
-mod truncations;
-mod view_snapshot;
+mod write;
 
 pub use api::*;
 pub use base::Durability;
 pub use cleaning::{LogSurvey, PassError, PassOptions, PassPhase, PassReport};
 pub use config::{CompactionConfig, LogConfig, StoreOptions};
+pub use device::superblocks::{SuperblockProbe, SuperblockWriter};
 pub use formatting::{FormatError, FormatOptions, Formatting};
+pub use journal::view_snapshot::SavedView;
 pub use memory::OVERSIZED_MAX;
 pub use nvme_format::blob::{AbortedRange, EpochStart, ProducerBatch, ProducerState, Segment};
 pub use nvme_format::superblock::FlushMethod;
@@ -70,7 +49,5 @@ pub use partition::cleanable::CleanableRange;
 pub use partition::epochs::EpochTable;
 pub use partition::producers::{ProducerTable, Transactions};
 pub use seed::{ShardSeed, StoreSeed};
-pub use slab_pool::SlabPool;
+pub use space::slab_pool::SlabPool;
 pub use store::Store;
-pub use superblocks::{SuperblockProbe, SuperblockWriter};
-pub use view_snapshot::SavedView;

@@ -2,15 +2,15 @@
 //! them together, or some of them apart.
 
 use crate::api::{LogEvent, LogSlot};
-use crate::backpressure::Backpressure;
-use crate::device_requests::DeviceRequests;
+use crate::device::device_requests::DeviceRequests;
 use crate::journal::Journal;
 use crate::memory::Memory;
-use crate::page_cache::PageCache;
 use crate::partition_table::{PartitionQueue, PartitionTable};
-use crate::read_cache::ReadCache;
-use crate::replaced_extents::ReplacedExtents;
-use crate::shards::Shards;
+use crate::read::page_cache::PageCache;
+use crate::read::read_cache::ReadCache;
+use crate::space::replaced_extents::ReplacedExtents;
+use crate::space::shards::Shards;
+use crate::write::backpressure::Backpressure;
 
 pub struct Resources {
     pub partitions: PartitionTable,

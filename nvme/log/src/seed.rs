@@ -1,21 +1,21 @@
 //! The parts of an opened namespace, as plain data. An opening makes them on one thread, and each core fills the
 //! components of its store from its own part.
 
-use crate::checkpoint_storage::CheckpointStorage;
-use crate::checkpointer::Checkpointer;
-use crate::commits::CommitPolicy;
+use crate::checkpoint::checkpoint_storage::CheckpointStorage;
+use crate::checkpoint::checkpointer::Checkpointer;
 use crate::config::StoreOptions;
-use crate::device_requests::DeviceRequests;
+use crate::device::device_requests::DeviceRequests;
+use crate::journal::commits::CommitPolicy;
+use crate::journal::ring_zeroes::NewRing;
+use crate::journal::view_snapshot::ViewSnapshot;
 use crate::journal::{Journal, JournalMark};
 use crate::memory::Memory;
 use crate::partition::Partition;
 use crate::partition_table::{PartitionQueue, PartitionTable};
-use crate::read_cache::ReadCache;
+use crate::read::read_cache::ReadCache;
+use crate::read::tail_cache::TailCache;
 use crate::resources::Resources;
-use crate::ring_zeroes::NewRing;
-use crate::shards::Shards;
-use crate::tail_cache::TailCache;
-use crate::view_snapshot::ViewSnapshot;
+use crate::space::shards::Shards;
 use arena::Arena;
 use base::{CoreId, PartitionId, ShardId, Uuid};
 use nvme_format::blob::PartitionBlob;

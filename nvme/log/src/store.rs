@@ -1,27 +1,27 @@
 //! The log of one core. `Store` composes the components that do the work: it gives each its turn, and hands every
 //! completion to the right one.
 
-use crate::acknowledge::Acknowledgements;
 use crate::api::*;
-use crate::append::{Appender, BatchSource};
-use crate::changes::{self, HighWatermarks};
-use crate::checkpointer::Checkpointer;
+use crate::checkpoint::checkpointer::Checkpointer;
 use crate::cleaner::Cleaner;
 use crate::cleaning::{PassOptions, PassPhase};
 use crate::config::{LogConfig, StoreOptions};
-use crate::copy_out::CopyOut;
-use crate::device_requests::Purpose;
-use crate::locate::{SearchedLog, give_back_lease, locate, relocate};
-use crate::page_cache::PageCache;
+use crate::deletion::retention::Retention;
+use crate::deletion::truncations::Truncations;
+use crate::device::device_requests::Purpose;
+use crate::journal::ring_zeroes::RingZeroes;
+use crate::journal::view_snapshot::SavedView;
 use crate::partition::Partition;
-use crate::read_scheduler::ReadScheduler;
+use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
+use crate::read::page_cache::PageCache;
+use crate::read::read_scheduler::ReadScheduler;
+use crate::read::tail_cache::TailCache;
 use crate::resources::Resources;
-use crate::retention::Retention;
-use crate::ring_zeroes::RingZeroes;
 use crate::seed::{LoadedStore, StoreSeed, load};
-use crate::tail_cache::TailCache;
-use crate::truncations::Truncations;
-use crate::view_snapshot::SavedView;
+use crate::write::acknowledge::Acknowledgements;
+use crate::write::append::{Appender, BatchSource};
+use crate::write::changes::{self, HighWatermarks};
+use crate::write::copy_out::CopyOut;
 use arena::{Arena, Buffer, BufferRef};
 use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, Tenancy, WallMillis, Work};
 use batch::{BatchHeader, CheckedBatch};

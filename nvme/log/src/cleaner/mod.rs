@@ -14,9 +14,9 @@ mod worker;
 
 use crate::api::{LogEvent, LogSlot};
 use crate::cleaning::{PassError, PassOptions, PassPhase};
-use crate::read_scheduler::ReadScheduler;
+use crate::deletion::truncations::Truncations;
+use crate::read::read_scheduler::ReadScheduler;
 use crate::resources::Resources;
-use crate::truncations::Truncations;
 use base::{BLOCK_SIZE, DeletionClock, Monotonic, Now, Random, Work};
 use nvme_format::region::RegionMap;
 use nvme_plan::Completion;

@@ -4,10 +4,10 @@
 use super::worker::{BatchRun, CleanedBatches};
 use crate::api::AppendError;
 use crate::cleaning::PassError;
-use crate::commit_effects::FreedExtent;
-use crate::device_requests::Purpose;
+use crate::device::device_requests::Purpose;
+use crate::journal::commit_effects::FreedExtent;
 use crate::partition::extent::{Extent, STRETCH_TARGET};
-use crate::read_scheduler::LEFT_TO_APPENDS;
+use crate::read::read_scheduler::LEFT_TO_APPENDS;
 use crate::resources::Resources;
 use arena::Buffer;
 use base::{BLOCK_SIZE, Block, Now, PartitionId, Position, ShardId};

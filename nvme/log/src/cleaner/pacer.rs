@@ -1,7 +1,7 @@
 //! Decides when a pass may give the device its next request, and how large. It keeps to the pass's limit of bytes per
 //! second, and gives way to commits (nvme/README.md rule 14).
 
-use crate::device_requests::READ_BLOCKS;
+use crate::device::device_requests::READ_BLOCKS;
 use base::{BLOCK_SIZE, Monotonic};
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use super::worker::{Afterwards, Rewritten, Worker};
 use crate::api::LogSlot;
 use crate::cleaning::{PassError, PassOptions, PassPhase, PassReport};
 use crate::partition::Partition;
-use crate::read_scheduler::ReadScheduler;
+use crate::read::read_scheduler::ReadScheduler;
 use crate::resources::Resources;
 use base::{Monotonic, Now, Offset, PartitionId, WallMillis, Work};
 use compaction::{AbortedTransaction, CompactionPlan, KeyBudget, LastOfProducer, Scan};

@@ -4,12 +4,12 @@
 use super::worker::{ReadChunk, StretchCheck};
 use crate::api::{LogPart, LogSlot, ReadError, ReadPlan};
 use crate::cleaning::PassError;
-use crate::device_requests::Purpose;
+use crate::device::device_requests::Purpose;
 use crate::partition::Partition;
 use crate::partition::extent::Extent;
 use crate::partition::log_bytes::LogBytes;
-use crate::read_cache::ReadCache;
-use crate::read_scheduler::{LEFT_TO_APPENDS, ReadScheduler, Reader};
+use crate::read::read_cache::ReadCache;
+use crate::read::read_scheduler::{LEFT_TO_APPENDS, ReadScheduler, Reader};
 use crate::resources::Resources;
 use arena::{BufferRef, Parcel};
 use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset, Tenancy};

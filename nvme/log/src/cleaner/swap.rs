@@ -3,12 +3,12 @@
 use super::output::Output;
 use super::worker::Rewritten;
 use crate::api::{ChangeError, LogPart, LogSlot};
-use crate::changes::change;
 use crate::cleaning::PassError;
 use crate::partition::Partition;
 use crate::partition::extent::Extent;
 use crate::partition::segments::empty_segment;
 use crate::resources::Resources;
+use crate::write::changes::change;
 use base::{Monotonic, Offset, Position};
 use nvme_format::blob::{CleanedLog, Segment};
 use nvme_format::record::{Cleaned, JournalChange};

@@ -4,7 +4,7 @@
 use crate::cleaning::PassError;
 use crate::partition::extent::{STRETCH_MAX, STRETCH_TARGET};
 use crate::partition::segments::note_in_segment;
-use crate::sum::Sum;
+use crate::write::sum::Sum;
 use arena::Parcel;
 use base::{Offset, WallMillis, Work, give_way};
 use batch::{BATCH_HEADER_SIZE, BatchError, BatchHeader, BatchView, NO_TIMESTAMP};

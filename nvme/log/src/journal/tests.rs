@@ -1,5 +1,5 @@
 use super::*;
-use crate::device_requests::Purpose;
+use crate::device::device_requests::Purpose;
 use arena::Arena;
 use base::{CoreId, Durability, ShardId};
 use nvme_format::record::JournalRecord;

@@ -4,7 +4,7 @@
 
 use super::recovered_shard::{RecoveredShard, RecoveredShards};
 use super::report::{OpenError, RecoveryReport};
-use crate::io_batch::IoBatch;
+use crate::device::io_batch::IoBatch;
 use base::{BLOCK_SIZE, Block, BlockRange, PartitionId, ShardId};
 use nvme_format::Superblock;
 use nvme_format::decisions::{CheckpointDecision, CheckpointState, WhichCheckpoint, choose_checkpoint};

@@ -17,9 +17,9 @@ pub use journal_scan::JournalDamage;
 pub use report::{OpenError, Opened, RecoveryReport};
 
 use crate::config::StoreOptions;
-use crate::io_batch::IoBatch;
-use crate::ring_zeroes::{FirstZeroes, was_written};
-use crate::superblocks::{SuperblockSearch, write_superblock};
+use crate::device::io_batch::IoBatch;
+use crate::device::superblocks::{SuperblockSearch, write_superblock};
+use crate::journal::ring_zeroes::{FirstZeroes, was_written};
 use arena::Arena;
 use base::{Block, BlockRange, LaneId, Monotonic, Now, Random, ShardId, Uuid};
 use checkpoints::CheckpointLoader;

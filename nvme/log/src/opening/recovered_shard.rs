@@ -1,13 +1,13 @@
 //! One shard during recovery: first as its checkpoint has it, then with the changes from the journal.
 
 use super::journal_scan::Commit;
-use crate::checkpoint_storage::CheckpointStorage;
-use crate::commit_effects::FreedExtent;
+use crate::checkpoint::checkpoint_storage::CheckpointStorage;
+use crate::journal::commit_effects::FreedExtent;
+use crate::journal::view_snapshot::{SavedView, ViewSnapshot};
 use crate::partition::Partition;
 use crate::partition::tail::TailBytes;
 use crate::seed::ShardSeed;
-use crate::sum::Sum;
-use crate::view_snapshot::{SavedView, ViewSnapshot};
+use crate::write::sum::Sum;
 use arena::BufferRef;
 use base::{Offset, PartitionId, ShardId, Tenancy};
 use batch::{BatchHeader, Batches};

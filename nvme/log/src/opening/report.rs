@@ -2,9 +2,9 @@
 
 use super::journal_scan::JournalDamage;
 use crate::api::StopReason;
+use crate::journal::view_snapshot::SavedView;
 use crate::seed::StoreSeed;
-use crate::slab_pool::SlabPool;
-use crate::view_snapshot::SavedView;
+use crate::space::slab_pool::SlabPool;
 use base::{LaneId, Offset, PartitionId, ShardId, Uuid};
 use nvme_format::{SlabId, Superblock};
 use nvme_plan::DeviceError;

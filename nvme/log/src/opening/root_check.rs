@@ -5,7 +5,7 @@
 
 use super::checkpoints::{decode_directory, directory_range};
 use super::recovered_shard::RecoveredShards;
-use crate::io_batch::IoBatch;
+use crate::device::io_batch::IoBatch;
 use base::ShardId;
 use nvme_format::decisions::{CheckpointState, RootDecision, judge_root};
 use nvme_format::region::RegionMap;

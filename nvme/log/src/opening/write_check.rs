@@ -5,7 +5,7 @@
 
 use super::journal_scan::JournalScan;
 use super::recovered_shard::RecoveredShards;
-use crate::io_batch::IoBatch;
+use crate::device::io_batch::IoBatch;
 use base::{BLOCK_SIZE, BlockRange};
 use nvme_format::crc;
 use nvme_format::record::{JournalChange, JournalRecord, JournalRecordView};

@@ -3,7 +3,7 @@
 use super::extent::Extent;
 use super::log_bytes::LogBytes;
 use super::segments::{Segments, drop_before, empty_segment, with_sizes};
-use crate::commit_effects::FreedExtent;
+use crate::journal::commit_effects::FreedExtent;
 use base::{Offset, PartitionId, Position};
 use nvme_format::blob::{CleanedLog, Segment};
 use std::collections::VecDeque;

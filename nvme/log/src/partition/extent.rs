@@ -6,9 +6,9 @@
 
 use super::tail::Tail;
 use crate::api::{IndexRead, LogSlot, ReadPlan, Stretch};
-use crate::commit_effects::{FreedExtent, ReaderLeases};
-use crate::read_cache::ReadCache;
-use crate::sum::Sum;
+use crate::journal::commit_effects::{FreedExtent, ReaderLeases};
+use crate::read::read_cache::ReadCache;
+use crate::write::sum::Sum;
 use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset, PartitionId, WallMillis};
 use batch::{BatchHeader, NO_TIMESTAMP};
 use nvme_format::blob::{ExtentState, GivenUp, IndexPlace};

@@ -3,8 +3,8 @@
 
 use super::extent::{DirectWrite, Extent};
 use super::tail::{Tail, TailBytes, TailPiece};
-use crate::commit_effects::FreedExtent;
-use crate::sum::Sum;
+use crate::journal::commit_effects::FreedExtent;
+use crate::write::sum::Sum;
 use arena::{Arena, BufferRef};
 use base::{BLOCK_SIZE, Offset, PartitionId, Position, Tenancy};
 use batch::BatchHeader;

@@ -15,9 +15,9 @@ pub mod tail;
 mod durable_end;
 mod producer_snapshots;
 
-use crate::commit_effects::FreedExtent;
 use crate::config::LogConfig;
-use crate::sum::Sum;
+use crate::journal::commit_effects::FreedExtent;
+use crate::write::sum::Sum;
 use arena::BufferRef;
 use base::{Offset, PartitionId, Position, Random, ShardId, WallMillis};
 use batch::BatchHeader;

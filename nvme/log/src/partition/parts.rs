@@ -6,7 +6,7 @@ use super::extent::Extent;
 use super::log_bytes::LogBytes;
 use super::segments::Segments;
 use crate::api::LogPart;
-use crate::commit_effects::FreedExtent;
+use crate::journal::commit_effects::FreedExtent;
 use base::{Offset, PartitionId, Tenancy};
 use nvme_format::blob::{CleanedLog, GivenUp, Segment};
 use nvme_format::record::Truncated;

@@ -1,7 +1,7 @@
 //! Journal records of a partition that wait until its direct writes are complete (nvme/README.md#write-once-blocks).
 //! They keep their order.
 
-use crate::commit_effects::{CommitEffect, FreedExtent};
+use crate::journal::commit_effects::{CommitEffect, FreedExtent};
 use arena::BufferRef;
 use base::Offset;
 use nvme_format::record::Version;
@@ -75,7 +75,7 @@ impl PendingRecords {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commit_effects::ReaderLeases;
+    use crate::journal::commit_effects::ReaderLeases;
     use base::{Block, ShardId, Tenancy};
     use nvme_format::{ExtentAddress, ExtentOrder};
 

@@ -3,9 +3,9 @@
 //! the nearest producer snapshot or at the stretch that is cut, whichever comes first.
 
 use crate::api::ReadPlan;
-use crate::locate::SearchedLog;
 use crate::partition::Partition;
 use crate::partition::producers::{ProducerTable, transaction_ended};
+use crate::read::locate::SearchedLog;
 use base::{Offset, Position, WallMillis};
 use batch::{BatchHeader, BatchView, EndTransaction, NO_TIMESTAMP};
 use nvme_format::crc;

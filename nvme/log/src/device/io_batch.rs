@@ -1,7 +1,7 @@
 //! Reads and writes for formatting and opening. Each step of those adds what it needs to a batch, and the next step
 //! begins when the whole batch is complete.
 
-use crate::device_requests::READ_BLOCKS;
+use crate::device::device_requests::READ_BLOCKS;
 use arena::Arena;
 use base::{BLOCK_SIZE, Block, BlockRange, SlotToken, Slots};
 use nvme_plan::{Class, Completion, DeviceError, DeviceRequest, Geometry, Operation, Plan, Promise, Token};

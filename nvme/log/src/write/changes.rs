@@ -1,7 +1,7 @@
 //! Changes of partitions that are not appends: each is made at once, and its journal record is staged.
 
 use crate::api::{ChangeError, LogEvent, LogSlot};
-use crate::commit_effects::CommitEffect;
+use crate::journal::commit_effects::CommitEffect;
 use crate::journal::{NoRoom, RingShare};
 use crate::partition::Partition;
 use crate::partition::pending_records::PendingRecord;

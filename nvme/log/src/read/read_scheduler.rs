@@ -2,7 +2,7 @@
 //! while a commit is. Nobody gets bytes whose checksum is wrong.
 
 use crate::api::{IndexRead, LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
-use crate::device_requests::{Purpose, READ_BLOCKS};
+use crate::device::device_requests::{Purpose, READ_BLOCKS};
 use crate::journal::COMMIT_MAX;
 use crate::resources::Resources;
 use arena::{Buffer, BufferRef};

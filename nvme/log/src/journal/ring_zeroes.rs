@@ -14,8 +14,8 @@
 //! | into allocated blocks that were never written    | 2,955  | 1.1 ms  | 3.2 ms  | 10 ms  |
 
 use crate::api::SlabPoolRequest;
-use crate::device_requests::Purpose;
-use crate::io_batch::IoBatch;
+use crate::device::device_requests::Purpose;
+use crate::device::io_batch::IoBatch;
 use crate::journal::Journal;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, Block, Monotonic, Now};

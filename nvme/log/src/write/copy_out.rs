@@ -2,7 +2,7 @@
 //! (nvme/README.md#write-once-blocks).
 
 use crate::api::LogSlot;
-use crate::device_requests::{ExtentWrite, Purpose};
+use crate::device::device_requests::{ExtentWrite, Purpose};
 use crate::partition::log_bytes::CopyOutStep;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, Block, Now};

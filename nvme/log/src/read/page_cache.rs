@@ -4,7 +4,7 @@
 //! page cache wait for all O_DIRECT transfers of the file (`inode_dio_wait` in ext4). So a copy-out with O_DIRECT
 //! would stop the loop at its next commit, until the device has answered.
 
-use crate::device_requests::DeviceRequests;
+use crate::device::device_requests::DeviceRequests;
 use base::{Block, Durability};
 use nvme_plan::Promise;
 

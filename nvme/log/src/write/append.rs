@@ -1,18 +1,18 @@
 //! Appends batches: small ones to the journal, large ones directly to their extent (nvme/README.md#write-once-blocks).
 
 use crate::api::{AppendError, AppendMode, Appended, LogSlot};
-use crate::changes::change_reserved;
-use crate::device_requests::{ExtentWrite, Purpose};
+use crate::device::device_requests::{ExtentWrite, Purpose};
 use crate::journal::{NoRoom, RingShare};
-use crate::lent_buffers::LentBuffers;
 use crate::partition::Partition;
 use crate::partition::extent::{Extent, STRETCH_MAX};
 use crate::partition::pending_records::PendingRecord;
 use crate::partition::producers::transaction_ended;
 use crate::partition::tail::TailBytes;
+use crate::read::tail_cache::TailCache;
 use crate::resources::Resources;
-use crate::sum::Sum;
-use crate::tail_cache::TailCache;
+use crate::write::changes::change_reserved;
+use crate::write::lent_buffers::LentBuffers;
+use crate::write::sum::Sum;
 use arena::{Buffer, BufferRef};
 use base::{BLOCK_SIZE, Block, LeaderEpoch, Now, Offset, Position, Random};
 use batch::{BatchHeader, BatchView, EndTransaction};

@@ -2,8 +2,8 @@
 //! and its next checkpoint contains it.
 
 use crate::api::{ChangeError, LogEvent};
-use crate::commit_effects::CommitEffect;
 use crate::journal::RingShare;
+use crate::journal::commit_effects::CommitEffect;
 use crate::resources::Resources;
 use base::ShardId;
 use nvme_format::directory::{BlobPlace, ViewPlace};

@@ -1,11 +1,11 @@
 //! Deletes old records: moves the log start of each partition as its retention settings demand.
 
 use crate::api::LogSlot;
-use crate::changes::change;
+use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
 use crate::partition::segments::retained_from;
 use crate::resources::Resources;
-use crate::truncations::Truncations;
+use crate::write::changes::change;
 use base::{DeletionClock, Monotonic, Now, WallMillis};
 use nvme_format::record::JournalChange;
 use std::time::Duration;

@@ -5,13 +5,13 @@
 //! shard follows, and when everything is flushed, the roots.
 
 use crate::api::{LogEvent, LogSlot, PressureLevel};
-use crate::backpressure::level_of;
-use crate::checkpoint_storage::CheckpointStorage;
-use crate::device_requests::Purpose;
+use crate::checkpoint::checkpoint_storage::CheckpointStorage;
+use crate::device::device_requests::Purpose;
+use crate::journal::view_snapshot::ViewSnapshot;
 use crate::journal::{JournalMark, RingShare};
 use crate::partition::Partition;
 use crate::resources::Resources;
-use crate::view_snapshot::ViewSnapshot;
+use crate::write::backpressure::level_of;
 use arena::Buffer;
 use base::{BLOCK_SIZE, Block, Now, ShardId, Tenancy, Uuid};
 use nvme_format::directory::{BlobPlace, Directory};

@@ -2,11 +2,11 @@
 //! changes, so that what was read stays true.
 
 use crate::api::{ChangeError, LogEvent, LogSlot, Part, ReadError, ReadPlan, TruncateOutcome};
-use crate::changes::change;
-use crate::locate::SearchedLog;
-use crate::read_scheduler::{ReadScheduler, Reader};
+use crate::deletion::truncation_search::TruncationSearch;
+use crate::read::locate::SearchedLog;
+use crate::read::read_scheduler::{ReadScheduler, Reader};
 use crate::resources::Resources;
-use crate::truncation_search::TruncationSearch;
+use crate::write::changes::change;
 use arena::BufferRef;
 use base::Offset;
 use nvme_format::record::JournalChange;

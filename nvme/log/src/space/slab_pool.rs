@@ -2,7 +2,7 @@
 //! pool. The stores of all cores send it requests.
 
 use crate::api::{SlabNeed, SlabPoolReply, SlabPoolRequest};
-use crate::ring_zeroes::{ZERO_BLOCKS, pace};
+use crate::journal::ring_zeroes::{ZERO_BLOCKS, pace};
 use base::{Block, BlockRange, CoreId, Monotonic, Now, ShardId};
 use nvme_format::SlabId;
 use nvme_format::region::{GROWTH_STEP, RegionMap};

@@ -3,8 +3,8 @@
 //! (nvme/README.md#commit-policy).
 
 use crate::api::{LogEvent, SlabPoolRequest};
-use crate::commit_effects::CommitEffect;
-use crate::device_requests::Purpose;
+use crate::device::device_requests::Purpose;
+use crate::journal::commit_effects::CommitEffect;
 use crate::partition_table::PartitionTable;
 use crate::resources::Resources;
 use base::{Durability, Monotonic, Now};

@@ -2,13 +2,13 @@
 //! still in use.
 
 use crate::api::{AppendError, SlabNeed, SlabPoolReply, SlabPoolRequest};
-use crate::commit_effects::{CommitEffect, FreedExtent};
-use crate::device_requests::DeviceRequests;
-use crate::extent_allocator::{ExtentAllocator, Overlap};
+use crate::device::device_requests::DeviceRequests;
+use crate::journal::commit_effects::{CommitEffect, FreedExtent};
 use crate::journal::{Journal, RingShare};
 use crate::memory::Memory;
 use crate::partition_table::PartitionTable;
-use crate::trims::Trims;
+use crate::space::extent_allocator::{ExtentAllocator, Overlap};
+use crate::space::trims::Trims;
 use base::{Monotonic, Now, ShardId, Tenancy};
 use nvme_format::record::{JournalRecord, JournalRecordView, Version};
 use nvme_format::region::RegionMap;
@@ -481,7 +481,7 @@ impl Shard {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commit_effects::ReaderLeases;
+    use crate::journal::commit_effects::ReaderLeases;
     use nvme_format::region::{FormatPlan, RING_DEFAULT};
 
     /// Four shards without slabs.

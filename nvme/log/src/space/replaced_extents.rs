@@ -6,7 +6,7 @@
 
 use crate::api::{LogPart, LogSlot};
 use crate::partition::extent::Extent;
-use crate::read_cache::ReadCache;
+use crate::read::read_cache::ReadCache;
 use base::{Monotonic, Tenancy};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,7 +11,7 @@
 //!   slabs.
 
 use crate::api::{LogEvent, PressureLevel};
-use crate::shards::SPACE_RETRY;
+use crate::space::shards::SPACE_RETRY;
 use base::{Monotonic, Now};
 use std::time::Duration;
 

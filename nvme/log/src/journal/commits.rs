@@ -1,7 +1,7 @@
 //! The commits of a lane on their way to the device, and up to where they are durable (nvme/README.md#commit-policy).
 
-use crate::commit_effects::CommitEffect;
-use crate::device_requests::{DeviceRequests, Purpose};
+use crate::device::device_requests::{DeviceRequests, Purpose};
+use crate::journal::commit_effects::CommitEffect;
 use arena::BufferRef;
 use base::{Block, BlockRange, Durability, Monotonic, Now};
 use nvme_plan::{Class, Geometry, Promise};

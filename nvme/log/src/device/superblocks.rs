@@ -3,7 +3,7 @@
 //! Every update writes two copies, flushes, writes the other two, and flushes again. So at any moment two equal copies
 //! of either the old or the new superblock are on the medium.
 
-use crate::io_batch::IoBatch;
+use crate::device::io_batch::IoBatch;
 use arena::Arena;
 use base::{BlockRange, Now};
 use nvme_format::Superblock;

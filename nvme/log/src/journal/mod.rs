@@ -4,13 +4,18 @@
 //! Before a record is staged, `reserve` finds memory and a place in the ring for it. So staging cannot fail, and a
 //! change is made either completely or not at all.
 
+pub(crate) mod commit_effects;
+pub(crate) mod commits;
+pub(crate) mod ring_zeroes;
+pub(crate) mod view_snapshot;
+
 use crate::api::{LogEvent, LogSlot};
-use crate::commit_effects::CommitEffect;
-use crate::commits::{ClosedCommit, CommitPolicy, Commits};
-use crate::device_requests::DeviceRequests;
+use crate::device::device_requests::DeviceRequests;
+use crate::journal::commit_effects::CommitEffect;
+use crate::journal::commits::{ClosedCommit, CommitPolicy, Commits};
 use crate::memory::Memory;
 use crate::partition_table::PartitionTable;
-use crate::sum::Sum;
+use crate::write::sum::Sum;
 use arena::Buffer;
 use base::{BLOCK_SIZE, Block, BlockRange, LaneId, Monotonic, Now, Uuid};
 use nvme_format::Generation;

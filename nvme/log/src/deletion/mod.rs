@@ -1,0 +1,5 @@
+//! Removes records from the start of a log (retention) and from its end (truncation).
+
+pub(crate) mod retention;
+pub(crate) mod truncation_search;
+pub(crate) mod truncations;

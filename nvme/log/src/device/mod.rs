@@ -1,0 +1,5 @@
+//! The requests that the log gives to its device.
+
+pub(crate) mod device_requests;
+pub(crate) mod io_batch;
+pub(crate) mod superblocks;
