@@ -193,16 +193,16 @@ fn create_topic(plane: &mut Plane, name: &str) {
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
-/// Compares the tables in METRICS.md with a page of metrics. The table of Kafka's metrics names only existing ones, and
+/// Compares the tables in metrics.md with a page of metrics. The table of Kafka's metrics names only existing ones, and
 /// the other table is generated from the page.
 fn check_documented_metrics(page: &str) {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("METRICS.md");
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../pollux/docs/metrics.md");
     let mut text = std::fs::read_to_string(&path).unwrap();
     let kafka: Vec<&str> = text.lines().filter(|line| line.starts_with("| `kafka")).collect();
     assert_eq!(kafka.len(), 45);
     for row in kafka {
         let ours = row.split('`').nth(3).unwrap();
-        assert!(page.contains(&format!("# TYPE {ours} ")), "METRICS.md names {ours}, which does not exist");
+        assert!(page.contains(&format!("# TYPE {ours} ")), "metrics.md names {ours}, which does not exist");
     }
     let helps = page.lines().filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' '));
     let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
@@ -222,7 +222,7 @@ fn check_documented_metrics(page: &str) {
         std::fs::write(&path, text).unwrap();
     } else {
         let command = "UPDATE_TABLES=1 cargo test -p pollux-daemon";
-        assert!(text[start..end] == generated, "METRICS.md is out of date: run {command}");
+        assert!(text[start..end] == generated, "metrics.md is out of date: run {command}");
     }
 }
 

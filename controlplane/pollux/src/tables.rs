@@ -73,10 +73,10 @@ mod tests {
 
     /// The tables and the documents that have them.
     const DOCUMENTS: [(&str, &str); 4] = [
-        ("apis", "dataplane/wire/APIS.md"),
-        ("own-settings", "dataplane/settings/SETTINGS.md"),
-        ("topic-settings", "dataplane/settings/SETTINGS.md"),
-        ("broker-settings", "dataplane/settings/SETTINGS.md"),
+        ("apis", "controlplane/pollux/docs/apis.md"),
+        ("own-settings", "controlplane/pollux/docs/settings.md"),
+        ("topic-settings", "controlplane/pollux/docs/settings.md"),
+        ("broker-settings", "controlplane/pollux/docs/settings.md"),
     ];
 
     #[test]

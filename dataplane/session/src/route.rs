@@ -1,5 +1,5 @@
 //! The APIs and versions that this node serves, and which part of the node answers each. As in Kafka, a request of any
-//! other API ends its connection. `dataplane/wire/APIS.md` has the same table.
+//! other API ends its connection. `controlplane/pollux/docs/apis.md` has the same table.
 
 use wire::ApiKey;
 

@@ -1,4 +1,4 @@
-//! Prints the tables in SETTINGS.md.
+//! Prints the tables in controlplane/pollux/docs/settings.md.
 
 use crate::catalog::{Catalog, DefaultValue};
 use crate::kind::Scope;

@@ -120,7 +120,7 @@ fn named_paths(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn documents_name_files_that_are_there() {
     let mut wrong = Vec::new();
-    for (document, _) in LINES_MAX.iter().chain(&[("controlplane/pollux/OPERATIONS.md", 0)]) {
+    for (document, _) in LINES_MAX.iter().chain(&[("controlplane/pollux/docs/operations.md", 0)]) {
         let text = fs::read_to_string(root().join(document)).expect("the document is there");
         let prose: String = text.split("```").step_by(2).collect();
         let folder = root().join(document).parent().expect("a document is in a folder").to_owned();
