@@ -20,6 +20,7 @@ mod processes;
 mod start_error;
 mod supervisor;
 mod tables;
+mod version;
 
 use clap::Parser;
 use cli::{Cli, Command, NodeArgs};
@@ -58,7 +59,7 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
             false => ExitCode::from(start_error::EXIT_FAILURE),
         }),
         Command::Version => {
-            println!("pollux {} (Apache Kafka 4.4 protocol, metadata.version 4.4-IV2)", env!("CARGO_PKG_VERSION"));
+            println!("{}", version::line());
             Ok(ExitCode::SUCCESS)
         }
         Command::Table { name } => match tables::table(&name) {

@@ -15,6 +15,7 @@ mod net;
 mod ports;
 mod receive_memory;
 mod send_queue;
+#[cfg(feature = "sim")]
 pub mod sim;
 mod stream;
 mod stream_table;

@@ -11,10 +11,12 @@ mod dpdk_queue;
 mod interface;
 mod open;
 mod owners;
+#[cfg(feature = "sim")]
 mod sim;
 mod steering;
 mod tap;
 
 pub use interface::{Port, PortCounts, PortFacts};
 pub use open::{OpenPorts, PortError, PortOptions, PortSeed};
+#[cfg(feature = "sim")]
 pub use sim::{SegmentCounts, SegmentFaults, SimCard, SimSegment};

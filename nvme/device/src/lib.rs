@@ -10,6 +10,7 @@
 #![deny(unsafe_op_in_unsafe_fn)]
 
 mod blocking_read;
+#[cfg(feature = "sim")]
 mod cache;
 mod calibrate;
 mod check;
@@ -24,9 +25,11 @@ mod inventory;
 pub mod medium;
 pub mod memory;
 mod open_error;
+#[cfg(feature = "sim")]
 pub mod recording;
 mod registered;
 mod separate_trims;
+#[cfg(feature = "sim")]
 pub mod sim;
 pub mod spdk;
 mod spdk_options;
@@ -47,8 +50,10 @@ pub use inventory::PciController;
 pub use medium::Medium;
 pub use memory::{MemoryDisk, MemoryNamespace};
 pub use open_error::DeviceOpenError;
+#[cfg(feature = "sim")]
 pub use recording::{CrashImage, CrashImages, ImageOptions, RecordedRun, Recorder, Recording};
 pub use registered::{ArenaError, arena_for, arena_registered_with};
+#[cfg(feature = "sim")]
 pub use sim::{FaultPlan, InjectedFault, Latency, Overlap, PerMillion, SimDisk, SimNamespace, SimOptions, Tear};
 pub use threaded::ThreadedNamespace;
 #[cfg(target_os = "linux")]
