@@ -86,7 +86,7 @@ enum Source {
 impl Allocations {
     pub(crate) fn new(region: Region, reserve: Option<Region>) -> Allocations {
         let state = State {
-            pages: PageMap::new(region.len() / BLOCK_SIZE),
+            pages: PageMap::new(region.len() / BLOCK_SIZE, region.page_size()),
             slots: Vec::new(),
             vacant: Vec::new(),
             oversized: 0,

@@ -70,13 +70,14 @@ pub(crate) struct PageMap {
 }
 
 impl PageMap {
-    pub(crate) fn new(pages: usize) -> PageMap {
+    /// `page_size` is the size of a page of the system in bytes.
+    pub(crate) fn new(pages: usize, page_size: usize) -> PageMap {
         let count = u32::try_from(pages).ok().filter(|n| *n > 0 && *n < NONE / 2);
         let count = count.expect("a region has between one page and 2^31");
         let blank = Page { kind: Kind::Used, free_pieces: 0, run: 0, next: NONE, previous: NONE };
         let mut map = PageMap {
             pages: vec![blank; pages],
-            touched: TouchedPages::new(pages),
+            touched: TouchedPages::new(pages, page_size / BLOCK_SIZE),
             bins: [NONE; BINS],
             filled: 0,
             partial: [NONE; SMALL.len()],
@@ -378,7 +379,7 @@ mod tests {
     #[test]
     fn the_whole_region_can_be_taken_at_any_length() {
         for pages in [1, 7, 8, 9, 13, 100, 1000] {
-            let mut map = PageMap::new(pages);
+            let mut map = PageMap::new(pages, BLOCK_SIZE);
             assert_eq!(map.take((pages + 1) * BLOCK_SIZE), None);
             let all = map.take(pages * BLOCK_SIZE).unwrap_or_else(|| panic!("{pages} pages"));
             if pages > 0 {
@@ -393,7 +394,7 @@ mod tests {
     #[test]
     fn small_pieces_share_a_page_and_free_it_with_the_last() {
         for (class, size) in SMALL.into_iter().enumerate() {
-            let mut map = PageMap::new(2);
+            let mut map = PageMap::new(2, BLOCK_SIZE);
             let each = BLOCK_SIZE / size;
             let places: Vec<_> = (0..2 * each).map(|_| map.take(size).unwrap()).collect();
             assert_eq!(map.take(1), None, "class {class}");
@@ -409,7 +410,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "freed once")]
     fn freeing_a_run_twice_is_a_bug() {
-        let mut map = PageMap::new(4);
+        let mut map = PageMap::new(4, BLOCK_SIZE);
         let place = map.take(BLOCK_SIZE).unwrap();
         map.give_back(place);
         map.give_back(place);
@@ -417,7 +418,7 @@ mod tests {
 
     #[test]
     fn what_will_be_taken_next_is_prepared_before() {
-        let mut map = PageMap::new(200);
+        let mut map = PageMap::new(200, BLOCK_SIZE);
         assert!(!map.is_look_ahead_due());
         let first = map.take(BLOCK_SIZE).unwrap();
         assert!(map.is_look_ahead_due(), "the page had no memory");
@@ -446,7 +447,7 @@ mod tests {
             pages in 1usize..200,
             steps in prop::collection::vec((any::<bool>(), 1usize..40_000, any::<usize>()), 1..200),
         ) {
-            let mut map = PageMap::new(pages);
+            let mut map = PageMap::new(pages, BLOCK_SIZE);
             let mut owner = vec![false; pages * BLOCK_SIZE / 512];
             let mut held: Vec<(Place, usize, usize)> = Vec::new();
             for (take, bytes, pick) in steps {

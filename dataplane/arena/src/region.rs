@@ -16,6 +16,8 @@ use std::sync::Arc;
 pub struct Region {
     base: NonNull<u8>,
     len: usize,
+    /// Bytes of a page of the system. The region begins at the start of one.
+    page_size: usize,
     backing: Backing,
     /// The device with which the region is registered.
     dma: Option<Arc<dyn Dma>>,
@@ -42,6 +44,15 @@ impl Region {
         let len = whole_blocks(bytes)
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "a region needs at least one byte"))?;
         Region::map(0, len, MapFlags::empty())
+    }
+
+    /// As `anonymous`, but as if the system had pages of `page_size` bytes. That is a multiple of their real size.
+    #[cfg(test)]
+    pub(crate) fn with_page_size(bytes: usize, page_size: usize) -> io::Result<Region> {
+        let mut region = Region::aligned(bytes)?;
+        assert!(page_size.is_multiple_of(region.page_size) && HUGEPAGE.is_multiple_of(page_size));
+        region.page_size = page_size;
+        Ok(region)
     }
 
     /// Memory that a device may read and write. It is aligned to `HUGEPAGE`, and a multiple of that long. It keeps its
@@ -87,8 +98,9 @@ impl Region {
         // SAFETY: no caller passes MAP_FIXED. So the system takes an unused range, and replaces no existing memory.
         let start = unsafe { mmap_anonymous(hint, len, access, MapFlags::PRIVATE | flags)? };
         let base = NonNull::new(start.cast::<u8>()).expect("the system maps nothing at address zero");
-        assert!(base.as_ptr().addr().is_multiple_of(BLOCK_SIZE), "pages of the system are whole blocks");
-        Ok(Region { base, len, backing: Backing::Mapped(base, len), dma: None })
+        let page_size = rustix::param::page_size();
+        assert!(page_size.is_multiple_of(BLOCK_SIZE), "pages of the system are whole blocks");
+        Ok(Region { base, len, page_size, backing: Backing::Mapped(base, len), dma: None })
     }
 
     /// Memory from the heap. It needs no system call, so tests can run under miri. Panics if the heap is exhausted.
@@ -104,7 +116,7 @@ impl Region {
         let skip = start.addr().get().next_multiple_of(BLOCK_SIZE) - start.addr().get();
         // SAFETY: less than a block is skipped, and the allocation is a block longer than the region.
         let base = unsafe { start.add(skip) };
-        Region { base, len, backing: Backing::Heap(start, layout), dma: None }
+        Region { base, len, page_size: BLOCK_SIZE, backing: Backing::Heap(start, layout), dma: None }
     }
 
     /// Another region, from the heap or from the system like this one. It is not registered.
@@ -117,6 +129,18 @@ impl Region {
 
     pub(crate) fn len(&self) -> usize {
         self.len
+    }
+
+    pub(crate) fn page_size(&self) -> usize {
+        self.page_size
+    }
+
+    /// The system rounds a range up to whole pages, so it would also act on the bytes after any other range. The last
+    /// page may reach beyond the region, where the mapping holds nothing.
+    fn assert_whole_pages(&self, offset: usize, bytes: usize) {
+        let end = offset + bytes;
+        assert!(offset.is_multiple_of(self.page_size), "byte {offset} begins no page");
+        assert!(end == self.len || (end < self.len && end.is_multiple_of(self.page_size)), "byte {end} ends no page");
     }
 
     pub(crate) fn is_registered(&self) -> bool {
@@ -135,10 +159,10 @@ impl Region {
         unsafe { self.base.add(offset) }
     }
 
-    /// Gives physical memory to `bytes` (whole blocks) at `offset`, without changing their contents. Their first use is
+    /// Gives physical memory to `bytes` (whole pages) at `offset`, without changing their contents. Their first use is
     /// then faster. False if this kind of region or the system cannot do so.
     pub(crate) fn populate(&self, offset: usize, bytes: usize) -> bool {
-        assert!(offset.is_multiple_of(BLOCK_SIZE) && bytes.is_multiple_of(BLOCK_SIZE) && offset + bytes <= self.len);
+        self.assert_whole_pages(offset, bytes);
         match self.backing {
             #[cfg(target_os = "linux")]
             Backing::Mapped(..) => {
@@ -150,13 +174,13 @@ impl Region {
         }
     }
 
-    /// Gives the physical memory of `bytes` (whole blocks) at `offset` back to the system. They have unspecified values
+    /// Gives the physical memory of `bytes` (whole pages) at `offset` back to the system. They have unspecified values
     /// afterwards. False if the system did not take them.
     ///
     /// The caller promises that no buffer uses any of these bytes. The arena, the only caller, knows that from its page
     /// map.
     pub(crate) fn give_back(&self, offset: usize, bytes: usize) -> bool {
-        assert!(offset.is_multiple_of(BLOCK_SIZE) && bytes.is_multiple_of(BLOCK_SIZE) && offset + bytes <= self.len);
+        self.assert_whole_pages(offset, bytes);
         // A device would go on using the old pages of a registered region.
         if !matches!(self.backing, Backing::Mapped(..)) || self.is_registered() {
             return false;
@@ -227,12 +251,48 @@ mod tests {
             let populates = region.populate(0, region.len());
             assert!(populates || !cfg!(target_os = "linux"));
             assert_eq!(last.read(), 7, "populating changes nothing");
-            assert!(region.give_back(region.len() - BLOCK_SIZE, BLOCK_SIZE));
+            assert!(region.give_back(region.len() - region.page_size(), region.page_size()));
             if cfg!(target_os = "linux") {
                 assert_eq!(last.read(), 0);
             }
         }
         assert!(Region::anonymous(0).is_err());
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "maps memory")]
+    #[should_panic(expected = "ends no page")]
+    fn a_part_of_a_page_is_never_given_back() {
+        Region::with_page_size(1 << 20, 64 << 10).unwrap().give_back(0, BLOCK_SIZE);
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "maps memory")]
+    fn large_pages_go_back_only_when_no_buffer_uses_them() {
+        const PAGE: usize = 64 << 10;
+        // The last page is not whole.
+        let bytes = 64 * PAGE + 3 * BLOCK_SIZE;
+        let arena = crate::Arena::new(base::CoreId(0), Region::with_page_size(bytes, PAGE).unwrap());
+        let mut random = base::Random::from_seed(1);
+        let mut buffers = Vec::new();
+        let mut released = 0;
+        for _ in 0..200 {
+            for _ in 0..random.below(40) {
+                buffers.extend(arena.copy(&vec![7; 1 + random.below(40 * BLOCK_SIZE as u64) as usize]));
+                arena.touch_ahead();
+            }
+            buffers.retain(|_| random.below(2) == 0);
+            for _ in 0..20 {
+                released += arena.release_idle(BLOCK_SIZE * (1 + random.below(300) as usize));
+            }
+            assert!(buffers.iter().all(|buffer| buffer[0] == 7 && buffer[buffer.len() - 1] == 7));
+        }
+        assert!(released > bytes, "only {released} bytes went back");
+        drop(buffers);
+        for _ in 0..3 {
+            arena.release_idle(bytes);
+        }
+        assert_eq!(arena.touched_bytes(), 0);
     }
 
     #[test]

@@ -183,7 +183,8 @@ mod tests {
 
     #[test]
     fn two_mappings_of_one_file_share_their_words() {
-        let path = std::env::temp_dir().join(format!("pollux-two-mappings-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("two-mappings");
         let pages = SharedPages::create(&path, 5000).unwrap();
         assert_eq!(pages.words().len(), 8192 / 8);
         let other = SharedPages::open(&path).unwrap();
@@ -196,7 +197,8 @@ mod tests {
 
     #[test]
     fn a_named_file_is_created_opened_and_checked() {
-        let path = std::env::temp_dir().join(format!("pollux-shared-pages-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("shared-pages");
         let pages = SharedPages::create(&path, 1).unwrap();
         pages.words()[0].store(9, Relaxed);
         assert_eq!(SharedPages::open(&path).unwrap().words()[0].load(Relaxed), 9);
@@ -212,7 +214,8 @@ mod tests {
 
     #[test]
     fn a_file_in_memory_is_found_by_its_path_and_deleted_with_its_process() {
-        let memory = std::env::temp_dir().join(format!("pollux-pages-in-memory-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let memory = folder.path().join("pages-in-memory");
         std::fs::create_dir_all(&memory).unwrap();
         let path = memory.join("counters");
         replace(&path).unwrap();

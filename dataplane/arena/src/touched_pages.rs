@@ -1,5 +1,9 @@
 //! Which free pages have physical memory behind them, as bitmaps. From time to time a sweep gives the memory of idle
 //! pages back to the system.
+//!
+//! A page of the arena is one block. A page of the system may be larger, for example 16 or 64 KiB on ARM. The system
+//! gives and takes memory only in its own pages. So either all free pages within a system page are touched, or the
+//! whole system page is free and has no memory.
 
 use std::ops::Range;
 
@@ -12,14 +16,16 @@ pub(crate) struct TouchedPages {
     /// Those of them that nobody has used since the last sweep.
     idle: Box<[u64]>,
     pages: usize,
+    /// Pages of the arena in one page of the system.
+    per_system_page: usize,
     count: usize,
     sweep_at: usize,
 }
 
 impl TouchedPages {
-    pub(crate) fn new(pages: usize) -> TouchedPages {
+    pub(crate) fn new(pages: usize, per_system_page: usize) -> TouchedPages {
         let words = vec![0; pages.div_ceil(BITS)].into_boxed_slice();
-        TouchedPages { touched: words.clone(), idle: words, pages, count: 0, sweep_at: 0 }
+        TouchedPages { touched: words.clone(), idle: words, pages, per_system_page, count: 0, sweep_at: 0 }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -37,6 +43,38 @@ impl TouchedPages {
 
     /// These free pages are allocated. Returns whether all of them had physical memory.
     pub(crate) fn remove(&mut self, pages: Range<usize>) -> bool {
+        if self.per_system_page > 1 {
+            self.add_neighbours(pages.clone());
+        }
+        self.clear(pages)
+    }
+
+    /// The first use of these free pages gives memory to the other pages within their system pages, too.
+    #[cold]
+    fn add_neighbours(&mut self, pages: Range<usize>) {
+        let around = self.system_pages_around(pages.clone());
+        if !is_set(&self.touched, pages.start) {
+            self.add(around.start..pages.start);
+        }
+        if !is_set(&self.touched, pages.end - 1) {
+            self.add(pages.end..around.end);
+        }
+    }
+
+    /// The smallest range of whole system pages that contains these pages. The end of the region ends a system page.
+    fn system_pages_around(&self, pages: Range<usize>) -> Range<usize> {
+        let start = pages.start - pages.start % self.per_system_page;
+        start..pages.end.next_multiple_of(self.per_system_page).min(self.pages)
+    }
+
+    /// The whole system pages within these pages. The range may be empty.
+    fn system_pages_within(&self, pages: Range<usize>) -> Range<usize> {
+        let rest = if pages.end == self.pages { 0 } else { pages.end % self.per_system_page };
+        pages.start.next_multiple_of(self.per_system_page)..pages.end - rest
+    }
+
+    /// Returns whether all of these pages were touched.
+    fn clear(&mut self, pages: Range<usize>) -> bool {
         let (wanted, before) = (pages.len(), self.count);
         for (word, mask) in words(pages) {
             self.count -= (self.touched[word] & mask).count_ones() as usize;
@@ -46,10 +84,10 @@ impl TouchedPages {
         before - self.count == wanted
     }
 
-    /// The first of these pages that have no physical memory.
+    /// The first of these free pages that have no physical memory, widened to whole system pages.
     pub(crate) fn first_without(&self, pages: Range<usize>) -> Option<Range<usize>> {
         let start = next(&self.touched, false, pages.clone());
-        (start < pages.end).then(|| start..next(&self.touched, true, start..pages.end))
+        (start < pages.end).then(|| self.system_pages_around(start..next(&self.touched, true, start..pages.end)))
     }
 
     /// Whether the next sweep begins with the first page.
@@ -59,16 +97,17 @@ impl TouchedPages {
 
     /// Gives pages back to the system that nobody has used since the last sweep. Each call looks at up to `budget`
     /// pages. It skips pages without memory, and goes on where the last call stopped. `release` gives back a run of
-    /// pages, and returns false if the system refuses. Returns how many pages were given back.
+    /// whole system pages, and returns false if the system refuses. Returns how many pages were given back.
     pub(crate) fn sweep(&mut self, budget: usize, mut release: impl FnMut(Range<usize>) -> bool) -> usize {
         let first = next(&self.touched, true, self.sweep_at..self.pages);
-        let part = first..self.pages.min(first.saturating_add(budget));
+        let part = self.system_pages_around(first..self.pages.min(first.saturating_add(budget)));
         let (before, mut at) = (self.count, part.start);
         while at < part.end {
             let start = next(&self.idle, true, at..part.end);
             at = next(&self.idle, false, start..part.end);
-            if start < at && release(start..at) {
-                self.remove(start..at);
+            let run = self.system_pages_within(start..at);
+            if !run.is_empty() && release(run.clone()) {
+                self.clear(run);
             }
         }
         let rest = next(&self.touched, true, part.end..self.pages);
@@ -78,6 +117,10 @@ impl TouchedPages {
         }
         before - self.count
     }
+}
+
+fn is_set(words: &[u64], bit: usize) -> bool {
+    words[bit / BITS] >> (bit % BITS) & 1 == 1
 }
 
 /// The words that have these bits, each with a mask of them.
@@ -120,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_sweep_gives_back_what_was_idle_for_a_whole_pass() {
-        let mut pages = TouchedPages::new(200);
+        let mut pages = TouchedPages::new(200, 1);
         pages.add(10..150);
         let sweep = |pages: &mut TouchedPages, budget| {
             let mut released = Vec::new();
