@@ -67,8 +67,11 @@ enum Kind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Chosen {
+    /// With `is_required`, the settings allow nothing else.
     #[cfg(target_os = "linux")]
-    Uring,
+    Uring {
+        is_required: bool,
+    },
     Threaded,
 }
 
@@ -91,19 +94,43 @@ pub fn open(options: &DeviceOpenOptions) -> Result<Device, DeviceOpenError> {
     }
 }
 
+/// Fails if `open` would refuse this engine.
+pub fn check_engine(engine: Engine) -> Result<(), DeviceOpenError> {
+    choose(engine).map(drop)
+}
+
 #[cfg(target_os = "linux")]
 fn choose(engine: Engine) -> Result<Chosen, DeviceOpenError> {
     if engine == Engine::Threaded {
         return Ok(Chosen::Threaded);
     }
     match uring::probe() {
-        Ok(()) => Ok(Chosen::Uring),
+        Ok(()) => Ok(Chosen::Uring { is_required: engine == Engine::Uring }),
         Err(refusal) if engine == Engine::Uring => Err(DeviceOpenError::UringRefused { reason: refusal.to_string() }),
         Err(refusal) => {
             tracing::warn!("{refusal}: each core uses a thread for disk I/O instead of io_uring");
             Ok(Chosen::Threaded)
         }
     }
+}
+
+/// A ring can fail although the probe has passed. Before Linux 5.12, all rings of a user count against the limit of locked
+/// memory, and the probe's ring is small.
+#[cfg(target_os = "linux")]
+fn ring_or_thread(
+    ring: io::Result<UringNamespace>,
+    is_required: bool,
+    thread: impl FnOnce() -> io::Result<ThreadedNamespace>,
+) -> io::Result<DeviceQueue> {
+    let refusal = match ring {
+        Ok(queue) => return Ok(DeviceQueue::Uring(queue)),
+        Err(error) => uring::Refusal::Setup(error),
+    };
+    if is_required {
+        return Err(io::Error::other(DeviceOpenError::UringRefused { reason: refusal.to_string() }));
+    }
+    tracing::warn!("{refusal}: a core uses a thread for disk I/O instead of io_uring");
+    Ok(DeviceQueue::Threaded(thread()?))
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -134,7 +161,11 @@ impl Device {
                 let thread = || ThreadedNamespace::start(file.clone(), options.wake.clone(), &options.worker_cpus);
                 let main = match engine {
                     #[cfg(target_os = "linux")]
-                    Chosen::Uring => DeviceQueue::Uring(UringNamespace::attach(file.clone(), &options.worker_cpus)?),
+                    Chosen::Uring { is_required } => ring_or_thread(
+                        UringNamespace::attach(file.clone(), &options.worker_cpus),
+                        *is_required,
+                        thread,
+                    )?,
                     Chosen::Threaded => DeviceQueue::Threaded(thread()?),
                 };
                 Ok(match file.geometry().trims {
@@ -202,7 +233,7 @@ impl fmt::Display for Device {
         };
         let engine = match engine {
             #[cfg(target_os = "linux")]
-            Chosen::Uring => "io_uring",
+            Chosen::Uring { .. } => "io_uring",
             Chosen::Threaded => "an I/O thread",
         };
         let path = if file.is_direct() { "bypassing the page cache" } else { "through the page cache" };
@@ -247,9 +278,9 @@ impl DeviceQueue {
     }
 
     /// Returns the descriptor that a sleeping loop has to watch in addition to its own waker, if any.
-    #[cfg(target_os = "linux")]
     pub fn wake_descriptor(&self) -> Option<std::os::fd::BorrowedFd<'_>> {
         match self {
+            #[cfg(target_os = "linux")]
             DeviceQueue::Uring(queue) => Some(queue.wake_descriptor()),
             DeviceQueue::Trimming(queue) => queue.main().wake_descriptor(),
             DeviceQueue::Memory(_) | DeviceQueue::Spdk(_) | DeviceQueue::Threaded(_) => None,
@@ -296,5 +327,23 @@ impl Namespace for DeviceQueue {
 
     fn dma(&self) -> Option<Arc<dyn Dma>> {
         each!(self, queue => queue.dma())
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ring_that_fails_after_the_probe_gives_way_to_a_thread() {
+        let folder = tempfile::tempdir().unwrap();
+        let options = FileOptions { create: Some(1 << 20), ..FileOptions::new(folder.path().join("namespace")) };
+        let file = Arc::new(NamespaceFile::open(&options).unwrap());
+        let attach = |is_required| {
+            let ring = Err(io::Error::from_raw_os_error(libc::ENOMEM));
+            ring_or_thread(ring, is_required, || ThreadedNamespace::start(file.clone(), None, &[]))
+        };
+        assert!(matches!(attach(false), Ok(DeviceQueue::Threaded(_))));
+        assert!(attach(true).is_err_and(|error| error.to_string().contains("RLIMIT_MEMLOCK")));
     }
 }

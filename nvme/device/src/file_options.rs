@@ -1,5 +1,6 @@
 //! How a namespace in a file or on a block device is opened.
 
+use base::BLOCK_SIZE;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -51,5 +52,24 @@ impl FileOptions {
             lock_wait: LOCK_WAIT,
             in_flight_max: 64,
         }
+    }
+
+    /// The options for a store that writes with `Promise::Cached`, on a system with pages of `page_size` bytes.
+    ///
+    /// A page that is larger than a block can hold a cached block and a block that a write with O_DIRECT changes. Linux
+    /// cannot drop such a page while it is dirty, and then fails the next flush. So all transfers use the page cache.
+    pub fn with_cached_writes(self, page_size: usize) -> FileOptions {
+        FileOptions { direct: self.direct && page_size <= BLOCK_SIZE, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cached_and_direct_writes_never_share_a_page() {
+        let is_direct = |page_size| FileOptions::new("namespace").with_cached_writes(page_size).direct;
+        assert_eq!([4 << 10, 16 << 10, 64 << 10].map(is_direct), [true, false, false]);
     }
 }

@@ -43,7 +43,7 @@ mod zeroes;
 pub use blocking_read::read_blocking;
 pub use calibrate::{Calibrated, Calibration};
 pub use counts::Counts;
-pub use device::{Device, DeviceOpenOptions, DeviceQueue, Engine, QueueOptions, open};
+pub use device::{Device, DeviceOpenOptions, DeviceQueue, Engine, QueueOptions, check_engine, open};
 pub use file::free_bytes;
 pub use file_options::{Access, FileOptions};
 pub use inventory::PciController;

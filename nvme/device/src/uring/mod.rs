@@ -11,7 +11,7 @@ mod setup;
 mod tests;
 mod transfer;
 
-pub(crate) use setup::probe;
+pub(crate) use setup::{Refusal, probe};
 
 use crate::check::EIO;
 use crate::counts::Counts;
@@ -72,7 +72,7 @@ impl UringNamespace {
         let placed = setup::place_workers(&ring, worker_cpus);
         let eventfd = rustix::event::eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         ring.submitter().register_eventfd(eventfd.as_raw_fd())?;
-        tracing::info!(
+        tracing::debug!(
             path = %file.path().display(),
             direct = file.is_direct(),
             kernel_workers_pinned = placed,

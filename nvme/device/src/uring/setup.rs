@@ -42,8 +42,8 @@ pub(crate) fn probe() -> Result<(), Refusal> {
 /// the kernel handles it in the loop's next system call. They need Linux 5.19.
 ///
 /// IORING_SETUP_DEFER_TASKRUN would let the kernel handle completions only when the loop asks for them. Then it would
-/// begin the flush behind a write only when the loop has woken up and asked. A write with its flush took 8 system calls
-/// that way, and takes 3 without it. The median time was 174 us with it and 166 us without it.
+/// begin the flush behind a write only when the loop has woken up and asked. A write with its flush would then take 8
+/// system calls instead of 3.
 pub(super) fn build(entries: u32) -> io::Result<IoUring> {
     let refused = |error: &io::Error| error.raw_os_error() == Some(libc::EINVAL);
     match IoUring::builder().setup_coop_taskrun().setup_taskrun_flag().setup_clamp().build(entries) {
