@@ -1,6 +1,6 @@
 //! Checks whether the host is ready for a configuration that bypasses the kernel. Each finding says what to do.
 
-use crate::host_files::HostFiles;
+use crate::host_files::{HostFiles, PciKind};
 use base::DeviceName;
 use settings::{Cores, NodeConfig, PortDeviceName, PortSettings};
 use std::fmt;
@@ -56,18 +56,18 @@ impl fmt::Display for HostFinding {
 /// Runs all checks.
 pub fn check_host(host: &HostFiles, config: &NodeConfig) -> Vec<HostFinding> {
     let cards = config.ports.iter().filter_map(|port| match &port.device {
-        PortDeviceName::Pci(address) => Some(address.as_str()),
+        PortDeviceName::Pci(address) => Some((address.as_str(), PciKind::NetworkCard)),
         _ => None,
     });
     let drive = match &config.data.device {
-        Some(DeviceName::Nvme(id)) => id.pci_address(),
+        Some(DeviceName::Nvme(id)) => id.pci_address().map(|address| (address, PciKind::Drive)),
         _ => None,
     };
     let checks = HostChecks { host, config, devices: cards.chain(drive).collect() };
     let finding = |subject: &str, (severity, text)| HostFinding { severity, subject: subject.to_owned(), text };
     let mut findings = vec![finding("hugepages", checks.hugepages()), finding("IOMMU", checks.iommu())];
-    for address in &checks.devices {
-        findings.push(finding(&format!("vfio binding of {address}"), checks.binding(address)));
+    for &(address, kind) in &checks.devices {
+        findings.push(finding(&format!("vfio binding of {address}"), checks.binding(address, kind)));
         findings.push(finding(&format!("NUMA placement of {address}"), checks.placement(address)));
     }
     findings.extend([finding("isolated cores", checks.isolation()), finding("CPU governor", checks.governor())]);
@@ -83,8 +83,8 @@ type Verdict = (Severity, String);
 struct HostChecks<'a> {
     host: &'a HostFiles,
     config: &'a NodeConfig,
-    /// The addresses of the PCI devices that the configuration names.
-    devices: Vec<&'a str>,
+    /// The addresses of the PCI devices that the configuration names, and what it takes them for.
+    devices: Vec<(&'a str, PciKind)>,
 }
 
 impl HostChecks<'_> {
@@ -150,11 +150,18 @@ impl HostChecks<'_> {
         }
     }
 
-    fn binding(&self, address: &str) -> Verdict {
+    fn binding(&self, address: &str, kind: PciKind) -> Verdict {
         let obstacle = |text| (Severity::Obstacle, text);
         let bind = |address: &str| format!("run `driverctl set-override {address} {VFIO}`");
         if self.host.pci_text(address, "class").is_none() {
             return obstacle("the host has no such device; correct the address (see `lspci -D`)".to_owned());
+        }
+        // To take a bridge, a graphics card or a USB controller from its driver could stop the host.
+        if self.host.pci_kind(address) != Some(kind) {
+            let kind = kind.name();
+            return obstacle(format!(
+                "this device is no {kind}; leave it alone, and correct the address (see `lspci -D`)"
+            ));
         }
         let driver = self.host.pci_link(address, "driver").unwrap_or_else(|| "none".to_owned());
         if driver != VFIO {
@@ -165,7 +172,12 @@ impl HostChecks<'_> {
         };
         for other in self.host.pci_names(address, "iommu_group/devices") {
             if let Some(driver) = self.host.pci_link(&other, "driver").filter(|it| !HARMLESS_DRIVERS.contains(&&**it)) {
-                let advice = format!("{}, or move the card to another slot", bind(&other));
+                let advice = match self.host.pci_kind(&other) {
+                    Some(kind) => {
+                        format!("if the host does not need that {}, {}; or use another slot", kind.name(), bind(&other))
+                    }
+                    None => "use another slot".to_owned(),
+                };
                 return obstacle(format!(
                     "{other} is in its IOMMU group {group} and has the driver {driver}; {advice}"
                 ));
@@ -277,6 +289,7 @@ mod tests {
         ("proc/cpuinfo", "vendor_id : GenuineIntel"),
         ("sys/class/iommu/dmar0", ""),
         ("CARD/class", "0x020000"),
+        ("sys/bus/pci/devices/0000:3b:00.1/class", "0x020000"),
         ("CARD/numa_node", "1"),
         ("CARD/driver", ">../../drivers/vfio-pci"),
         ("CARD/iommu_group", ">../../../../kernel/iommu_groups/7"),
@@ -347,6 +360,20 @@ mod tests {
                 matches!(&found[..], [one] if one.starts_with(start) && one.contains(remedy)),
                 "{file:?}: {found:?}"
             );
+        }
+    }
+
+    #[test]
+    fn only_a_network_card_or_a_drive_is_ever_to_be_rebound() {
+        let neighbour = "sys/bus/pci/devices/0000:3b:00.1";
+        let (class, driver) = (format!("{neighbour}/class"), format!("{neighbour}/driver"));
+        for (files, remedy) in [
+            ([("CARD/class", "0x060000"), ("CARD/driver", "-")], "is no network card"),
+            ([("CARD/class", "0x010802"), ("CARD/driver", ">../nvme")], "is no network card"),
+            ([(&class[..], "0x0c0330"), (&driver[..], ">../xhci_hcd")], "use another slot"),
+        ] {
+            let found = complaints(&files, &[]);
+            assert!(matches!(&found[..], [one] if one.contains(remedy) && !one.contains("driverctl")), "{found:?}");
         }
     }
 

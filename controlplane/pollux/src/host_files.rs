@@ -8,6 +8,24 @@ use std::path::{Path, PathBuf};
 const PCI_DEVICES: &str = "sys/bus/pci/devices";
 /// The beginning of the PCI class of Ethernet controllers.
 const ETHERNET_CLASS: &str = "0x0200";
+/// The beginning of the PCI class of NVMe controllers.
+const NVME_CLASS: &str = "0x0108";
+
+/// The kinds of PCI devices that Pollux can drive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PciKind {
+    NetworkCard,
+    Drive,
+}
+
+impl PciKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            PciKind::NetworkCard => "network card",
+            PciKind::Drive => "NVMe drive",
+        }
+    }
+}
 
 pub struct HostFiles {
     /// The folder that has `sys` and `proc`.
@@ -42,8 +60,15 @@ impl HostFiles {
 
     /// The addresses of the network cards.
     pub fn network_cards(&self) -> Vec<String> {
-        let class = |address: &str| self.pci_text(address, "class").unwrap_or_default();
-        self.names(PCI_DEVICES).into_iter().filter(|address| class(address).starts_with(ETHERNET_CLASS)).collect()
+        let is_card = |address: &String| self.pci_kind(address) == Some(PciKind::NetworkCard);
+        self.names(PCI_DEVICES).into_iter().filter(is_card).collect()
+    }
+
+    /// `None` if the device is missing, or is of another kind.
+    pub fn pci_kind(&self, address: &str) -> Option<PciKind> {
+        let class = self.pci_text(address, "class")?;
+        let kinds = [(ETHERNET_CLASS, PciKind::NetworkCard), (NVME_CLASS, PciKind::Drive)];
+        kinds.into_iter().find(|(start, _)| class.starts_with(start)).map(|(_, kind)| kind)
     }
 
     pub fn pci_text(&self, address: &str, name: &str) -> Option<String> {
