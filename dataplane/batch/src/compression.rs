@@ -122,9 +122,9 @@ enum Source<'a> {
 }
 
 /// A helper thread that decompresses more than `GIVES_WAY_FROM` bytes yields its CPU after each `GIVES_WAY_EVERY`
-/// bytes. Otherwise it may keep the CPU for a time slice of the scheduler, which was up to 4.6 ms. Then it delays
-/// flushes to the device on the same CPU, and all acknowledgements that wait for them. A lower priority or a longer
-/// slice did not help. No loop ever decompresses so much.
+/// bytes. Otherwise it may keep the CPU for a time slice of the scheduler, which is several milliseconds. Then it delays
+/// flushes to the device on the same CPU, and all acknowledgements that wait for them. Neither a lower priority nor a
+/// longer slice prevents that. No loop ever decompresses so much.
 const GIVES_WAY_FROM: usize = 1 << 20;
 const GIVES_WAY_EVERY: usize = 128 << 10;
 

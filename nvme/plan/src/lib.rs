@@ -167,7 +167,7 @@ pub struct Geometry {
     /// Most requests in flight. `submit` refuses more.
     pub in_flight_max: usize,
     /// A write with `Promise::Durable` is one command (FUA), as far as the system tells. If it is not, the kernel sends
-    /// a flush from a worker thread, which a busy process can delay: commits then took 6 ms instead of 0.25 ms.
+    /// a flush from a worker thread, which a busy process can delay by milliseconds.
     pub durable_write_is_one_command: bool,
     /// Reads hardly delay a commit, so they need not give way to it (nvme/README.md rule 14).
     pub reads_beside_commits: bool,

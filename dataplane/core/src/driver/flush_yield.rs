@@ -4,8 +4,8 @@
 //! usually runs only when the loop sleeps, so the device and the loop take turns instead of working at the same time.
 //! Therefore the loop yields its CPU (sched_yield(2)) after a long turn.
 //!
-//! With 64 connections, this gave 1.12 times the requests per second (15 alternating pairs, 0.97 to 1.30). It gave 0.92
-//! times while another process kept the same CPU busy (11 pairs, 0.84 to 1.17).
+//! One yield for a turn is enough: more of them only add system calls. A real-time priority for the worker would need
+//! privileges. A yield costs throughput while another process keeps the same CPU busy, so the loop then pauses its yields.
 
 use crate::startup::cpus::CpuPlan;
 use base::{Durability, Monotonic};

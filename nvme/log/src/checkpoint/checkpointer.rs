@@ -212,7 +212,7 @@ impl Checkpointer {
 
     fn begin_round(&mut self, resources: &mut Resources) -> Round {
         self.is_wanted = false;
-        // With a walk for each shard, 20,000 partitions took 3 ms.
+        // Visits each partition once, so that the turn stays short with many shards.
         let mut used: BTreeMap<ShardId, u64> = BTreeMap::new();
         for (_, partition) in resources.partitions.iter() {
             *used.entry(partition.shard()).or_default() += partition.blob().map_or(0, |place| u64::from(place.len));

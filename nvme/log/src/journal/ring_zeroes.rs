@@ -4,14 +4,8 @@
 //! The opening fills the front of each new ring, for at most `FIRST_TIME`. `RingZeroes` fills the rest while no client
 //! appends anything, or where commits come close to it.
 //!
-//! Measured on a virtual disk with ext4, in turn: commits of 4 KiB with a flush, one at a time.
-//!
-//! | commits                                          | in 4 s | p50     | p90     | p99    |
-//! |--------------------------------------------------|--------|---------|---------|--------|
-//! | alone                                            | 11,268 | 174 us  | 252 us  | 5 ms   |
-//! | beside 1 MiB of zeroes every 21 ms               | 5,292  | 179 us  | 1.3 ms  | 12 ms  |
-//! | beside 64 KiB of zeroes every 1.3 ms             | 5,572  | 183 us  | 1.6 ms  | 9 ms   |
-//! | into allocated blocks that were never written    | 2,955  | 1.1 ms  | 3.2 ms  | 10 ms  |
+//! On ext4, a commit into allocated blocks that were never written takes about six times as long as one into written
+//! blocks. Zeroes beside the commits halve their rate, in small writes as in large ones. So they wait for idle time.
 
 use crate::api::SlabPoolRequest;
 use crate::device::device_requests::Purpose;

@@ -14,9 +14,8 @@ use std::time::Duration;
 
 const FLUSH_INTERVAL_MIN: Duration = Duration::from_millis(1);
 
-// At 1,000 requests/s, neither flushing right behind the responses of a turn nor flushing only every 10 s improved the
-// 99th percentile of the latency. With batches of 64 KiB, intervals of 0.1 to 2 s were no faster than 20 ms, and the
-// device took nothing else for up to 300 ms during each flush.
+// The interval of the flushes hardly affects the latency of small requests. With large batches, a longer one gains no
+// throughput, and each flush then keeps the device from other work for hundreds of milliseconds.
 #[derive(Default)]
 pub struct Acknowledgements {
     /// The store flushes from time to time, because commits are not flushed by themselves.
