@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn a_second_holder_is_refused_and_told_of_the_first() {
-        let directory = std::env::temp_dir().join(format!("pollux-lock-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path().join("lock");
         let missing = DirectoryLock::take(&directory).unwrap_err().to_string();
         assert!(missing.starts_with(&format!("opening {}", directory.join(LOCK_FILE).display())), "{missing}");
         std::fs::create_dir(&directory).unwrap();

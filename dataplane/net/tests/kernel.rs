@@ -438,7 +438,8 @@ fn listeners_can_pause_and_end() {
 fn a_unix_socket_replaces_one_of_a_dead_process() {
     use std::os::unix::fs::PermissionsExt;
     let (mut node, _) = kernel_node(MIB);
-    let path = std::env::temp_dir().join(format!("pollux-net-test-{}", std::process::id()));
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("net-test");
     // A killed process leaves a socket on which no process listens.
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
     assert!(path.exists());

@@ -234,7 +234,8 @@ fn a_link_that_goes_down_and_comes_up_is_reported() {
 
 #[test]
 fn a_silent_client_learns_at_once_that_the_node_was_killed_and_restarted() {
-    let path = std::env::temp_dir().join(format!("pollux-ledger-{}", std::process::id()));
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("ledger");
     let mut link = Link::new();
     link.node.streams.ports().keep_ledger(PortId(0), &path).unwrap();
     link.until("a client", |link| !link.node.opened.is_empty());

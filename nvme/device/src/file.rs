@@ -259,7 +259,8 @@ mod tests {
 
     #[test]
     fn a_refused_growth_is_taken_back_and_none_begins_that_would_leave_nothing() {
-        let path = std::env::temp_dir().join(format!("pollux-growth-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("growth");
         let options = FileOptions { create: Some(64 * BLOCK_SIZE as u64), ..FileOptions::new(&path) };
         let file = NamespaceFile::open(&options).unwrap();
         let range = BlockRange::new(base::Block(64), 64);

@@ -336,7 +336,8 @@ mod tests {
     }
 
     fn file_with(name: &str, change: impl FnOnce(&mut FileOptions)) -> Arc<NamespaceFile> {
-        let path = std::env::temp_dir().join(format!("pollux-threaded-{name}-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join(name);
         let mut options = FileOptions { create: Some(64 * BLOCK_SIZE as u64), ..FileOptions::new(&path) };
         change(&mut options);
         let file = NamespaceFile::open(&options).unwrap();

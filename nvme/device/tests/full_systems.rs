@@ -55,7 +55,8 @@ fn has_no_holes(path: &Path) -> bool {
 #[test]
 fn without_fallocate_new_space_is_written_before_it_is_used() {
     for engine in engines() {
-        let path = std::env::temp_dir().join(format!("pollux-unallocated-{engine:?}-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("unallocated");
         let create = FileOptions {
             create: Some(64 * MIB),
             create_written: Some(2 * MIB),
@@ -84,7 +85,8 @@ fn without_fallocate_new_space_is_written_before_it_is_used() {
 
 #[test]
 fn an_interrupted_creation_continues_at_the_next_start() {
-    let path = std::env::temp_dir().join(format!("pollux-unfinished-{}", std::process::id()));
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("unfinished");
     let create = FileOptions { create: Some(2 * MIB), fallocate: false, ..FileOptions::new(&path) };
     let mut begun = b"this namespace is still being written with zeroes".to_vec();
     begun.resize(MIB as usize + 100, 0);
@@ -99,7 +101,8 @@ fn an_interrupted_creation_continues_at_the_next_start() {
 #[test]
 fn closing_a_queue_ends_its_growth() {
     for engine in engines() {
-        let path = std::env::temp_dir().join(format!("pollux-given-up-{engine:?}-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("given-up");
         let create = FileOptions { create: Some(MIB), fallocate: false, ..FileOptions::new(&path) };
         let mut closed = rig(create, engine);
         closed.submit(Operation::Grow { range: range(MIB_BLOCKS, (4096 * MIB_BLOCKS) as u32) });

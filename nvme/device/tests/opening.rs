@@ -9,34 +9,15 @@ use pollux_nvme_device::{
     open,
 };
 use std::fs::File;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use tempfile::TempDir;
 
-/// A directory that is removed at the end of the test.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn new(name: &str) -> Scratch {
-        let path = std::env::temp_dir().join(format!("pollux-opening-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        Scratch(path)
-    }
-
-    fn options(&self) -> FileOptions {
-        let mut options = FileOptions::new(self.0.join("namespace"));
-        options.lock_wait = Duration::from_millis(50);
-        options
-    }
-
-    fn creating(&self, blocks: u64) -> FileOptions {
-        FileOptions { create: Some(blocks * BLOCK_SIZE as u64), ..self.options() }
-    }
+fn options(folder: &TempDir) -> FileOptions {
+    FileOptions { lock_wait: Duration::from_millis(50), ..FileOptions::new(folder.path().join("namespace")) }
 }
 
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
+fn creating(folder: &TempDir, blocks: u64) -> FileOptions {
+    FileOptions { create: Some(blocks * BLOCK_SIZE as u64), ..options(folder) }
 }
 
 fn open_file(file: FileOptions) -> Result<Device, DeviceOpenError> {
@@ -45,70 +26,70 @@ fn open_file(file: FileOptions) -> Result<Device, DeviceOpenError> {
 
 #[test]
 fn a_file_is_created_once_with_its_size_and_its_space() {
-    let scratch = Scratch::new("create");
-    let missing = open_file(scratch.options()).unwrap_err();
+    let scratch = tempfile::tempdir().unwrap();
+    let missing = open_file(options(&scratch)).unwrap_err();
     assert!(matches!(missing, DeviceOpenError::Missing { .. }), "{missing}");
-    let device = open_file(scratch.creating(100)).unwrap();
+    let device = open_file(creating(&scratch, 100)).unwrap();
     assert_eq!(device.geometry().blocks, 100);
     assert!(device.geometry().volatile_write_cache && device.geometry().grows && !device.geometry().trims);
-    let metadata = std::fs::metadata(scratch.options().path).unwrap();
+    let metadata = std::fs::metadata(options(&scratch).path).unwrap();
     assert_eq!(metadata.len(), 100 * BLOCK_SIZE as u64);
     assert!(std::os::unix::fs::MetadataExt::blocks(&metadata) * 512 >= metadata.len(), "a commit never meets ENOSPC");
     drop(device);
-    let device = open_file(scratch.creating(200)).unwrap();
+    let device = open_file(creating(&scratch, 200)).unwrap();
     assert_eq!(device.geometry().blocks, 100, "what is there keeps its size");
 }
 
 #[test]
 fn a_second_process_is_told_who_holds_the_namespace() {
-    let scratch = Scratch::new("lock");
-    let device = open_file(scratch.creating(10)).unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    let device = open_file(creating(&scratch, 10)).unwrap();
     let start = Instant::now();
-    let refused = open_file(scratch.options()).unwrap_err();
+    let refused = open_file(options(&scratch)).unwrap_err();
     assert!(start.elapsed() >= Duration::from_millis(50), "it waited");
     let DeviceOpenError::Locked { holder, .. } = &refused else { panic!("{refused}") };
     // Some file systems have different device numbers in /proc/locks and in stat. Then the process is not found.
     assert!(holder.is_none_or(|pid| pid == std::process::id()), "{refused}");
     assert!(refused.to_string().contains("in use by"));
-    let reader = open_file(FileOptions { access: Access::ReadOnly, ..scratch.options() });
+    let reader = open_file(FileOptions { access: Access::ReadOnly, ..options(&scratch) });
     assert!(matches!(reader, Err(DeviceOpenError::Locked { .. })), "a tool does not look at what a node is writing");
     drop(device);
-    let reader = FileOptions { access: Access::ReadOnly, ..scratch.options() };
+    let reader = FileOptions { access: Access::ReadOnly, ..options(&scratch) };
     let readers = (open_file(reader.clone()).unwrap(), open_file(reader).unwrap());
     assert!(!readers.0.geometry().grows);
-    assert!(matches!(open_file(scratch.options()), Err(DeviceOpenError::Locked { .. })));
+    assert!(matches!(open_file(options(&scratch)), Err(DeviceOpenError::Locked { .. })));
 }
 
 #[test]
 fn an_open_waits_for_a_predecessor_that_is_about_to_go() {
-    let scratch = Scratch::new("wait");
-    let device = open_file(scratch.creating(10)).unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    let device = open_file(creating(&scratch, 10)).unwrap();
     let leaving = std::thread::spawn(move || {
         std::thread::sleep(Duration::from_millis(60));
         drop(device);
     });
-    let options = FileOptions { lock_wait: Duration::from_secs(20), ..scratch.options() };
+    let options = FileOptions { lock_wait: Duration::from_secs(20), ..options(&scratch) };
     open_file(options).unwrap();
     leaving.join().unwrap();
 }
 
 #[test]
 fn queues_keep_the_namespace_locked() {
-    let scratch = Scratch::new("queue");
-    let device = open_file(scratch.creating(10)).unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    let device = open_file(creating(&scratch, 10)).unwrap();
     let queue = device.attach(&QueueOptions::default()).unwrap();
     drop(device);
-    assert!(matches!(open_file(scratch.options()), Err(DeviceOpenError::Locked { .. })));
+    assert!(matches!(open_file(options(&scratch)), Err(DeviceOpenError::Locked { .. })));
     drop(queue);
-    open_file(scratch.options()).unwrap();
+    open_file(options(&scratch)).unwrap();
 }
 
 #[test]
 fn other_files_are_refused_with_advice() {
-    let scratch = Scratch::new("refused");
-    let at = |name: &str| FileOptions::new(scratch.0.join(name));
-    std::fs::create_dir(scratch.0.join("directory")).unwrap();
-    std::fs::write(scratch.0.join("short"), b"no namespace").unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    let at = |name: &str| FileOptions::new(scratch.path().join(name));
+    std::fs::create_dir(scratch.path().join("directory")).unwrap();
+    std::fs::write(scratch.path().join("short"), b"no namespace").unwrap();
     for (options, advice) in [
         (at("directory"), "neither a file nor a block device"),
         (at("short"), "less than one block"),
@@ -119,23 +100,23 @@ fn other_files_are_refused_with_advice() {
         let refused = open_file(options).unwrap_err().to_string();
         assert!(refused.contains(advice), "{refused}");
     }
-    assert!(!scratch.0.join("huge").exists(), "a file that got no space is not left behind");
-    assert_eq!(std::fs::read(scratch.0.join("short")).unwrap(), b"no namespace");
+    assert!(!scratch.path().join("huge").exists(), "a file that got no space is not left behind");
+    assert_eq!(std::fs::read(scratch.path().join("short")).unwrap(), b"no namespace");
 }
 
 #[test]
 fn without_o_direct_transfers_use_the_page_cache() {
-    let scratch = Scratch::new("direct");
-    assert!(!open_file(FileOptions { direct: false, ..scratch.creating(10) }).unwrap().is_direct());
-    let device = open_file(scratch.options()).unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    assert!(!open_file(FileOptions { direct: false, ..creating(&scratch, 10) }).unwrap().is_direct());
+    let device = open_file(options(&scratch)).unwrap();
     // Not every file system has O_DIRECT, but the description must say whether this one has.
     assert_eq!(device.to_string().contains("bypassing the page cache"), device.is_direct(), "{device}");
 }
 
 #[test]
 fn calibration_measures_both_ways() {
-    let scratch = Scratch::new("calibrate");
-    let device = open_file(scratch.creating(10)).unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    let device = open_file(creating(&scratch, 10)).unwrap();
     let mut calibration = Calibration::new(&device, BlockRange::new(Block(4), 2)).unwrap();
     let outcome = (0..100_000).find_map(|_| {
         calibration.run();
@@ -145,14 +126,14 @@ fn calibration_measures_both_ways() {
     assert!(calibrated.samples > 0 && calibrated.durable_write > Duration::ZERO);
     let memory = open(&DeviceOpenOptions::Memory { blocks: 10 }).unwrap();
     assert!(Calibration::new(&memory, BlockRange::new(Block(4), 2)).is_none());
-    assert!(free_bytes(&scratch.0).unwrap() > 0);
+    assert!(free_bytes(scratch.path()).unwrap() > 0);
 }
 
 /// Needs permission to create a block device. Otherwise the test does nothing.
 #[test]
 fn a_block_device_is_opened_alone() {
-    let scratch = Scratch::new("loop");
-    let backing = scratch.0.join("backing");
+    let scratch = tempfile::tempdir().unwrap();
+    let backing = scratch.path().join("backing");
     File::create(&backing).unwrap().set_len(8 << 20).unwrap();
     let Some(device) = Loop::attach(&backing) else {
         println!("skipped: no loop device can be attached here");

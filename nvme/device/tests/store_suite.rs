@@ -92,7 +92,8 @@ fn discarded_sectors(device: &Loop) -> u64 {
 /// Linux would turn a punched hole into Write Zeroes, which it counts as a write.
 #[test]
 fn a_trim_of_a_block_device_is_a_discard() {
-    let backing = std::env::temp_dir().join(format!("pollux-suite-discard-{}", std::process::id()));
+    let folder = tempfile::tempdir().unwrap();
+    let backing = folder.path().join("suite-discard");
     std::fs::File::create(&backing).unwrap().set_len(8 << 20).unwrap();
     let attached = Loop::attach(&backing);
     std::fs::remove_file(&backing).unwrap();

@@ -511,7 +511,8 @@ fn every_subset_of_recorded_writes_recovers_to_what_was_acknowledged() {
     let seconds = number("POLLUX_RECORDING_SECONDS", 6);
     let images = number("POLLUX_RECORDING_IMAGES", 60) as usize;
     let seed = number("POLLUX_RECORDING_SEED", 1);
-    let path = std::env::temp_dir().join(format!("pollux-recording-{}", std::process::id()));
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("recording");
     let mut load = Load::start(&path, seed);
     load.run(Duration::from_secs(seconds));
     let run = load.recorder.recorded();

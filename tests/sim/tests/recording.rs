@@ -19,7 +19,8 @@ fn whatever_clients_were_told_is_there_after_a_power_cut_at_any_moment() {
     let seconds = number("POLLUX_NODE_RECORDING_SECONDS", 4);
     let images = number("POLLUX_NODE_RECORDING_IMAGES", 24) as usize;
     let seed = number("POLLUX_NODE_RECORDING_SEED", 1);
-    let path = std::env::temp_dir().join(format!("pollux-node-recording-{}", std::process::id()));
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("node-recording");
     let recorded = pollux_sim::record(&path, seed, Duration::from_secs(seconds));
     println!(
         "{seconds} s, {} events, topics made and deleted {:?}, {} elections, {:?} {:?}",

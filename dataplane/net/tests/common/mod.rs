@@ -1,5 +1,4 @@
 //! A loop around `Streams` for tests. It collects events, and waits for conditions with a time limit.
-#![allow(dead_code, reason = "each test binary uses its part of this")]
 
 use arena::Arena;
 use base::{CoreId, ListenerId, Monotonic, Now, WallMillis};

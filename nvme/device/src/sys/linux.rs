@@ -217,7 +217,8 @@ mod tests {
 
     #[test]
     fn one_command_makes_a_write_durable_where_the_queue_says_so() {
-        let root = std::env::temp_dir().join(format!("pollux-queue-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path().join("queue");
         let (disk, partition) = (root.join("disk"), root.join("disk/part"));
         std::fs::create_dir_all(disk.join("queue")).unwrap();
         std::fs::create_dir_all(&partition).unwrap();

@@ -1,5 +1,4 @@
 //! A node on the simulated device: one store and one device queue for each core, the slab pool, and simulated time.
-#![allow(dead_code, reason = "each test binary uses a part of it")]
 
 use arena::{Arena, ArenaSize};
 use base::*;

@@ -1,5 +1,4 @@
 //! A model of the log: it applies the same operations to plain lists.
-#![allow(dead_code, reason = "each test binary uses a part of it")]
 
 use base::*;
 use batch::{BatchView, EndTransaction};
