@@ -1,6 +1,6 @@
 //! Builds the shim and links SPDK if the feature `spdk` is on.
 
-#[path = "../dpdk-sys/linking.rs"]
+// The file is a link to that of `dpdk-sys`. A packaged crate gets a copy.
 mod linking;
 
 const PACKAGES: [&str; 4] = ["spdk_nvme", "spdk_env_dpdk", "spdk_sock_posix", "spdk_syslibs"];

@@ -195,7 +195,7 @@ fn data_cores(own: &[String]) -> Result<usize> {
 }
 
 /// The built-in configuration, to which the settings of the test are added.
-const BUILT_IN: &str = include_str!("../../../hw-configs/laptop.toml");
+const BUILT_IN: &str = include_str!("laptop.toml");
 
 fn write_settings(folder: &Path, settings: &BTreeMap<String, String>, listens: bool) -> Result<()> {
     const KAFKA: &str = "[kafka]\n";

@@ -1,0 +1,1 @@
+../dpdk-sys/linking.rs
