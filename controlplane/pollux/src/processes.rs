@@ -63,9 +63,26 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
 }
 
 /// Lets the system send this process SIGTERM when its parent ends.
+#[cfg(target_os = "linux")]
 pub fn end_with_parent() -> Result<(), StartError> {
     let requested = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM));
     requested.map_err(|error| system("a signal for the end of the parent process")(error.into()))
+}
+
+/// Sends this process SIGTERM when its parent has ended. The system has no such signal, so a thread looks for that.
+#[cfg(not(target_os = "linux"))]
+pub fn end_with_parent() -> Result<(), StartError> {
+    use rustix::process::{Signal, getpid, getppid, kill_process};
+    const LOOK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(200);
+    let parent = getppid();
+    let watch = move || {
+        while getppid() == parent {
+            std::thread::sleep(LOOK_INTERVAL);
+        }
+        kill_process(getpid(), Signal::TERM).expect("a process may signal itself");
+    };
+    let thread = std::thread::Builder::new().name("parent".into()).spawn(watch);
+    thread.map(drop).map_err(system("a thread that watches the parent process"))
 }
 
 /// Lets this process end with its supervisor, if it has one.

@@ -4,7 +4,7 @@
 use crate::cli::NodeArgs;
 use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_DEVICE_LOST, EXIT_FAILURE, StartError, system};
 use base::FileError;
-use rustix::thread::CpuSet;
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
@@ -93,33 +93,29 @@ struct Report {
 /// start with the original affinity, since a process inherits the affinity of its parent.
 struct Placement {
     claimed: data_core::ClaimedCpus,
-    original: CpuSet,
-    own: CpuSet,
+    original: Vec<usize>,
+    own: Vec<usize>,
 }
 
 impl Placement {
     /// Claims the CPUs, and moves this process to the others if there are any.
     fn claim(cores: &settings::Cores) -> Result<Placement, StartError> {
         let error = || system("the CPU affinity of the supervisor");
-        let original = current_affinity().map_err(error())?;
+        let original = data_core::allowed_cpus().map_err(error())?;
         let claimed = data_core::claim_cpus(cores)?;
-        tracing::info!(cpus = ?claimed.plan.data, "claimed CPUs for the data cores");
+        tracing::debug!(cpus = ?claimed.plan.data, "claimed CPUs for the data cores");
         if !claimed.plan.others.is_empty() {
             claimed.plan.keep_off()?;
         }
-        Ok(Placement { claimed, original, own: current_affinity().map_err(error())? })
+        Ok(Placement { claimed, original, own: data_core::allowed_cpus().map_err(error())? })
     }
 
     fn spawn(&self, command: &mut Command) -> std::io::Result<Child> {
-        rustix::thread::sched_setaffinity(None, &self.original)?;
+        data_core::restrict_this_thread(&self.original)?;
         let child = command.spawn();
-        rustix::thread::sched_setaffinity(None, &self.own)?;
+        data_core::restrict_this_thread(&self.own)?;
         child
     }
-}
-
-fn current_affinity() -> std::io::Result<CpuSet> {
-    Ok(rustix::thread::sched_getaffinity(None)?)
 }
 
 pub struct Supervisor {
@@ -137,6 +133,7 @@ pub struct Supervisor {
 
 impl Supervisor {
     pub fn new(args: NodeArgs, run_dir: PathBuf, cores: &settings::Cores) -> Result<Supervisor, StartError> {
+        tracing::info!("starting {}", crate::version::line());
         let (reports, inbox) = mpsc::unbounded_channel();
         let cpus = Placement::claim(cores)?;
         Ok(Supervisor {
@@ -181,7 +178,7 @@ impl Supervisor {
                 }
             }
         });
-        tracing::info!(process = role.subcommand(), pid = child.id(), "started a process of the node");
+        tracing::debug!(process = role.subcommand(), pid = child.id(), "started a process of the node");
         Ok(child)
     }
 
@@ -306,11 +303,15 @@ impl Supervisor {
 
 /// SIGHUP, the end of the terminal, stops the node. `None` if the node was started with `nohup`, which ignores SIGHUP.
 fn hangup() -> std::io::Result<Option<Signal>> {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    if ignores_hangup() { Ok(None) } else { signal(SignalKind::hangup()).map(Some) }
+}
+
+fn ignores_hangup() -> bool {
+    // Without /proc, the standard error tells: `nohup` takes it away from the terminal.
+    let Ok(status) = std::fs::read_to_string("/proc/self/status") else { return !std::io::stderr().is_terminal() };
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-    let own = 1 << (SignalKind::hangup().as_raw_value() - 1);
-    if ignored & own == 0 { signal(SignalKind::hangup()).map(Some) } else { Ok(None) }
+    ignored & (1 << (SignalKind::hangup().as_raw_value() - 1)) != 0
 }
 
 async fn hung_up(hangup: &mut Option<Signal>) {

@@ -233,6 +233,12 @@ impl Host for KernelHost {
     }
 }
 
+/// macOS has no MSG_NOSIGNAL. A Rust program ignores SIGPIPE, so a send to a closed socket is an error there too.
+#[cfg(target_vendor = "apple")]
+const SEND_FLAGS: SendFlags = SendFlags::empty();
+#[cfg(not(target_vendor = "apple"))]
+const SEND_FLAGS: SendFlags = SendFlags::NOSIGNAL;
+
 impl Socket for OwnedFd {
     fn receive(&self, into: &mut [u8]) -> io::Result<usize> {
         let (count, _) = rustix::net::recv(self, into, RecvFlags::empty())?;
@@ -242,7 +248,7 @@ impl Socket for OwnedFd {
     fn send(&self, queue: &SendQueue) -> io::Result<usize> {
         let sent = queue.send_with(|pieces| match pieces {
             // Over loopback, the kernel needs 0.3 us less for this than for `write`.
-            [piece] => rustix::net::send(self, piece, SendFlags::NOSIGNAL),
+            [piece] => rustix::net::send(self, piece, SEND_FLAGS),
             pieces => rustix::io::writev(self, pieces),
         });
         Ok(sent?)

@@ -180,7 +180,7 @@ impl Opened {
         };
         let (queues, Offloads { checksum, segmentation }) = (seeds.len(), facts.offloads);
         let mac = display(facts.mac);
-        tracing::info!(device, mac, queues, rss = rss.is_some(), checksum, segmentation, "the network device is open");
+        tracing::debug!(device, mac, queues, rss = rss.is_some(), checksum, segmentation, "the network device is open");
         (seeds, Steering::new(rss.unwrap_or(Owners::Hashed { queues }), queues, frame_max))
     }
 }

@@ -2,15 +2,18 @@
 //!
 //! The EAL runs none of Pollux's loops, and changes the affinity of no thread.
 
+#[cfg(target_os = "linux")]
 use std::ffi::{CString, c_char, c_int};
 use std::sync::OnceLock;
 
+#[cfg(target_os = "linux")]
 unsafe extern "C" {
     fn rte_eal_init(count: c_int, arguments: *mut *mut c_char) -> c_int;
 }
 
 /// DPDK's own memory in MiB, if it has no hugepages. It holds queues, requests and frames. A page takes
 /// physical memory when it is first used.
+#[cfg(target_os = "linux")]
 const MEMORY_WITHOUT_HUGEPAGES: u32 = 512;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -72,6 +75,7 @@ fn initialise(_: &[&str]) -> Result<Eal, EalError> {
 /// The EAL's command line. It shares no files, so a process needs no `--file-prefix` of its own, and no cleanup after a
 /// kill. Devices get virtual addresses, which needs an IOMMU: only that keeps the DMA of a dead process from other
 /// programs' memory.
+#[cfg(target_os = "linux")]
 fn arguments(devices: &[&str], cpu: usize) -> Vec<String> {
     let memory = match devices {
         [] => format!("--no-pci --no-shconf --no-huge -m {MEMORY_WITHOUT_HUGEPAGES}"),
@@ -81,7 +85,7 @@ fn arguments(devices: &[&str], cpu: usize) -> Vec<String> {
     line.split(' ').map(str::to_owned).chain(devices.iter().map(|device| format!("--allow={device}"))).collect()
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

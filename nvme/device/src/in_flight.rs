@@ -131,6 +131,7 @@ impl InFlight {
     }
 
     /// Lets a request time out with the next call of `expire`.
+    #[cfg(target_os = "linux")]
     pub(crate) fn give_up(&mut self, slot: Slot) {
         let held = self.slots[slot.0 as usize].as_mut().expect("the slot is in use");
         held.deadline = Some(Monotonic::ZERO);

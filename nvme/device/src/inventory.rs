@@ -75,7 +75,7 @@ impl PciController {
 
 /// Returns the serial number of a block device, or of the disk that a partition is on.
 pub(crate) fn serial_of(path: &Path) -> Option<String> {
-    let number = fs::metadata(path).ok().filter(|found| found.file_type().is_block_device())?.rdev();
+    let number = fs::metadata(path).ok().filter(|found| found.file_type().is_block_device())?.rdev() as rustix::fs::Dev;
     let own = PathBuf::from(format!("/sys/dev/block/{}:{}", rustix::fs::major(number), rustix::fs::minor(number)));
     let disk = if own.join("partition").exists() { own.join("..") } else { own };
     ["device/serial", "serial", "device/wwid", "dm/uuid"].iter().find_map(|name| attribute(&disk, name))
@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn controllers_are_listed_with_their_drivers_and_block_devices() {
-        let sys = std::env::temp_dir().join(format!("pollux-sys-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let sys = folder.path().join("sys");
         for (address, class, driver, inside) in [
             ("0000:01:00.0", NVME_CLASS, "nvme", &["iommu_group", "nvme/nvme1/nvme0c1n2", "nvme/nvme1/ng1n2"][..]),
             ("0000:02:00.0", NVME_CLASS, VFIO, &["iommu_group"]),

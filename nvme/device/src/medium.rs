@@ -20,6 +20,7 @@ pub(crate) fn contents_of(bytes: &[u8]) -> Contents {
 }
 
 /// Returns the blocks that an operation writes. A trim writes zeroes.
+#[cfg(feature = "sim")]
 pub(crate) fn written(operation: &Operation) -> Vec<Contents> {
     match operation {
         Operation::Write { bytes, .. } => bytes.chunks_exact(BLOCK_SIZE).map(contents_of).collect(),
@@ -88,6 +89,7 @@ impl Medium {
     }
 
     /// Returns the numbers of the blocks in the range that are not all zeroes.
+    #[cfg(feature = "sim")]
     pub(crate) fn used_in(&self, range: BlockRange) -> impl Iterator<Item = u64> + '_ {
         self.written.range(range.start.0..range.end().0).map(|(block, _)| *block)
     }

@@ -10,7 +10,10 @@ const CLAIMS_MAX: usize = 8;
 
 /// The beginning of the sockets' names. Tests use their own.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClaimPrefix<'a>(pub(crate) &'a str);
+pub(crate) struct ClaimPrefix<'a>(
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only Linux has abstract sockets"))]
+    pub(crate)  &'a str,
+);
 
 pub(crate) const HOST: ClaimPrefix<'static> = ClaimPrefix("pollux-cpu");
 

@@ -1,5 +1,6 @@
 //! Chooses the CPUs of the data cores, and keeps other threads off them.
 
+use crate::startup::affinity::{self, ThreadId};
 use crate::startup::cpu_claims::{ClaimPrefix, CpuClaim, CpuUse, HOST};
 use crate::startup::options::{DataplaneError, system};
 use settings::Cores;
@@ -120,9 +121,7 @@ fn process_cpus() -> Result<&'static ProcessCpus, DataplaneError> {
     if let Some(cpus) = AT_START.get() {
         return Ok(cpus);
     }
-    let set = rustix::thread::sched_getaffinity(None)
-        .map_err(|error| system("read the affinity mask of this process")(error.into()))?;
-    let cpus = (0..rustix::thread::CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu)).collect();
+    let cpus = affinity::allowed_cpus().map_err(system("read the affinity mask of this process"))?;
     let quota = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     Ok(AT_START.get_or_init(|| ProcessCpus { cpus, quota }))
 }
@@ -165,48 +164,27 @@ impl CpuPlan {
     /// Moves all current threads of this process off the CPUs of the data cores. If there are no other CPUs, lowers
     /// their priority. Threads that they start later inherit this.
     pub fn keep_off(&self) -> Result<(), DataplaneError> {
-        let place = || threads_of_this_process()?.into_iter().try_for_each(|thread| self.place(Some(thread)));
-        place().map_err(system("move threads off the data cores' CPUs"))
+        self.place(None).and_then(|()| self.keep_others_off()).map_err(system("move threads off the data cores' CPUs"))
     }
 
     /// As `keep_off`, for every thread except the calling one, which becomes a data core.
     pub(crate) fn keep_others_off(&self) -> std::io::Result<()> {
-        let own = rustix::thread::gettid();
-        threads_of_this_process()?.into_iter().filter(|thread| *thread != own).try_for_each(|one| self.place(Some(one)))
+        affinity::other_threads()?.into_iter().try_for_each(|thread| self.place(Some(thread)))
     }
 
     /// As `keep_off`, for one thread of this process. `None` is the calling thread.
-    pub(crate) fn place(&self, thread: Option<rustix::process::Pid>) -> std::io::Result<()> {
-        let placed = if self.others.is_empty() {
-            rustix::process::setpriority_process(thread, NICE_ON_A_SHARED_CPU)
+    pub(crate) fn place(&self, thread: Option<ThreadId>) -> std::io::Result<()> {
+        if self.others.is_empty() {
+            affinity::lower_priority(thread, NICE_ON_A_SHARED_CPU)
         } else {
-            let mut set = rustix::thread::CpuSet::new();
-            self.others.iter().for_each(|cpu| set.set(*cpu));
-            rustix::thread::sched_setaffinity(thread, &set)
-        };
-        match placed {
-            // The thread has ended.
-            Err(rustix::io::Errno::SRCH) => Ok(()),
-            other => Ok(other?),
+            affinity::restrict(thread, &self.others)
         }
     }
 }
 
-fn threads_of_this_process() -> std::io::Result<Vec<rustix::process::Pid>> {
-    let mut threads = Vec::new();
-    for entry in std::fs::read_dir("/proc/self/task")? {
-        let name = entry?.file_name();
-        let number = name.to_str().and_then(|name| name.parse().ok()).and_then(rustix::process::Pid::from_raw);
-        threads.extend(number);
-    }
-    Ok(threads)
-}
-
 /// Restricts the calling thread to one CPU.
 pub(crate) fn pin(cpu: usize) {
-    let mut set = rustix::thread::CpuSet::new();
-    set.set(cpu);
-    if let Err(error) = rustix::thread::sched_setaffinity(None, &set) {
+    if let Err(error) = affinity::restrict_this_thread(&[cpu]) {
         tracing::warn!(cpu, %error, "cannot restrict a data core to its CPU; the kernel may move it, which makes it slower");
     }
 }

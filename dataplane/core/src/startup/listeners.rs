@@ -7,6 +7,7 @@ use base::ListenerId;
 use link::BoundListener;
 use net::Streams;
 use net::kernel_socket::{KernelStreams, SharedListener};
+use settings::Listener;
 use std::net::{SocketAddr, ToSocketAddrs};
 
 /// The sockets that core 0 has bound, for another core.
@@ -28,31 +29,30 @@ impl ListeningSockets {
 
 /// Binds the listeners on core 0. Returns them as clients reach them.
 pub(crate) fn bind_listeners(shared: &Shared, net: &mut KernelStreams) -> Result<Vec<BoundListener>, DataplaneError> {
-    shared.options.client_listeners().map(|(id, listener)| bind(shared, net, id, listener)).collect()
+    let mut bound = Vec::new();
+    let mut shown = Vec::new();
+    for (id, listener) in shared.options.client_listeners() {
+        let addresses = bind(net, id, listener)?;
+        shown.extend(addresses.iter().map(|address| format!("{}://{address}", listener.name)));
+        bound.push(as_advertised(shared, id, listener, addresses[0]));
+    }
+    tracing::info!(addresses = shown.join(","), "listening");
+    Ok(bound)
 }
 
-fn bind(
-    shared: &Shared,
-    net: &mut KernelStreams,
-    id: ListenerId,
-    listener: &settings::Listener,
-) -> Result<BoundListener, DataplaneError> {
+/// Returns the addresses of the listener, at least one.
+fn bind(net: &mut KernelStreams, id: ListenerId, listener: &Listener) -> Result<Vec<SocketAddr>, DataplaneError> {
+    // Each core listens on its own queue of a port.
+    if let Some(on_port) = &listener.on_port {
+        return Ok(on_port.addresses.clone());
+    }
+    let address = resolve(listener)?;
+    let failed = |error| DataplaneError::Listen { name: listener.name.clone(), address, error };
+    Ok(vec![net.listen(id, address).map_err(failed)?])
+}
+
+fn as_advertised(shared: &Shared, id: ListenerId, listener: &Listener, address: SocketAddr) -> BoundListener {
     let name = listener.name.clone();
-    let address = match &listener.on_port {
-        // Each core listens on its own queue of the port.
-        Some(on_port) => {
-            let port = &shared.options.config.ports[on_port.port_index].name;
-            on_port.addresses.iter().for_each(|address| tracing::info!(listener = name, port, %address, "listening"));
-            on_port.addresses[0]
-        }
-        None => {
-            let address = resolve(listener)?;
-            let failed = |error| DataplaneError::Listen { name: name.clone(), address, error };
-            let address = net.listen(id, address).map_err(failed)?;
-            tracing::info!(listener = name, %address, "listening");
-            address
-        }
-    };
     let advertised = shared.options.config.advertised.iter().find(|advertised| advertised.name == name);
     let (host, port) = advertised.map_or((listener.host.as_str(), 0), |to| (to.host.as_str(), to.port));
     // The name of the host leads to the kernel's addresses, and not to those of a port.
@@ -60,16 +60,16 @@ fn bind(
         Some(_) => address.ip().to_string(),
         None => rustix::system::uname().nodename().to_string_lossy().into_owned(),
     };
-    Ok(BoundListener {
+    BoundListener {
         id,
         name,
         advertised_host: if host.is_empty() { host_name() } else { host.to_owned() },
         advertised_port: if port == 0 { address.port() } else { port },
         security_protocol: 0,
-    })
+    }
 }
 
-fn resolve(listener: &settings::Listener) -> Result<SocketAddr, DataplaneError> {
+pub(crate) fn resolve(listener: &Listener) -> Result<SocketAddr, DataplaneError> {
     let host = if listener.host.is_empty() { "0.0.0.0" } else { listener.host.as_str() };
     let failed = |error| DataplaneError::Resolve {
         name: listener.name.clone(),

@@ -1,5 +1,6 @@
 //! The start of the data plane: its options, CPUs, ports, device and listeners. `start.rs` puts them in order.
 
+pub(crate) mod affinity;
 pub(crate) mod build;
 pub(crate) mod calibration;
 pub(crate) mod cpu_claims;
@@ -9,3 +10,4 @@ pub(crate) mod open;
 pub(crate) mod options;
 pub(crate) mod ports;
 pub(crate) mod start;
+pub(crate) mod summary;

@@ -9,7 +9,6 @@ use inspect::{CaptureHook, ConnectionLister, InspectionServer, InspectionSocket}
 use net::Streams;
 use net::kernel_socket::KernelStreams;
 use port::{OpenPorts, PortFacts, PortOptions, PortSeed};
-use rustix::rand::{GetRandomFlags, getrandom};
 use settings::PortSettings;
 use tcp::StackOptions;
 
@@ -63,7 +62,10 @@ pub(crate) fn share_out(
         }
     };
     let socket = server.start(path, place).map_err(FileError::on("listening on", path))?;
-    tracing::info!(socket = %path.display(), "`pollux connections` and `pollux capture` show the traffic of the ports");
+    // The tools find a socket in the data directory by themselves.
+    if !path.starts_with(&config.data.directory) {
+        tracing::info!(socket = %path.display(), "`pollux connections` and `pollux capture` need this --socket");
+    }
     Ok((cores, Some(socket)))
 }
 
@@ -109,7 +111,7 @@ fn stack_options(
 ) -> Result<StackOptions, DataplaneError> {
     let (config, sockets) = (&shared.options.config, shared.socket_options());
     let mut secret = [0; 16];
-    getrandom(&mut secret, GetRandomFlags::empty()).map_err(|error| system("get random numbers")(error.into()))?;
+    getrandom::fill(&mut secret).map_err(|error| system("get random numbers")(error.into()))?;
     Ok(StackOptions {
         mac,
         mtu,

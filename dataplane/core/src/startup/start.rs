@@ -8,6 +8,7 @@ use crate::startup::listeners::ListeningSockets;
 use crate::startup::open::{Shared, open_namespace};
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use crate::startup::ports::{open_ports, share_out};
+use crate::startup::summary::log_summary;
 use base::{CoreId, Sleeper};
 use net::kernel_socket::{Poller, Waker};
 use nvme_device::DeviceQueue;
@@ -50,6 +51,7 @@ fn recover_and_run(mut shared: Shared, ports: OpenPorts, listening: impl FnOnce(
     let opened = open_namespace(&shared, &mut queue)?;
     report(&opened);
     check_metadata(&shared, &opened)?;
+    log_summary(&shared, &opened.superblock);
     shared.prefers_durable_writes |= follow_measurement(&shared, opened.superblock.flush);
     if !shared.options.config.ports.is_empty() {
         shared.log_dma = ports.dma(queue.dma());
@@ -164,20 +166,22 @@ fn follow_measurement(shared: &Shared, measured: FlushMethod) -> bool {
     }
     let durable = measured == FlushMethod::DurableWrite && shared.device.geometry().durable_write_is_one_command;
     let method = if durable { "durable write" } else { "write and flush" };
-    tracing::info!(method, ?measured, "chose how commits become durable, after a measurement of an earlier run");
+    tracing::debug!(method, ?measured, "chose how commits become durable, after a measurement of an earlier run");
     durable
 }
 
 fn report(opened: &Opened) {
     let report = &opened.report;
-    tracing::info!(
-        clean = report.clean,
-        first = report.first,
-        commits = report.commits,
-        partitions = report.partitions,
-        steps = ?report.steps,
-        "recovered the partitions of the namespace"
-    );
+    if !report.first {
+        tracing::info!(
+            clean = report.clean,
+            first = report.first,
+            commits = report.commits,
+            partitions = report.partitions,
+            steps = ?report.steps,
+            "recovered the partitions of the namespace"
+        );
+    }
     for copy in &report.rewritten_superblocks {
         tracing::warn!(copy, "a copy of the superblock was unreadable, damaged or old, and was written again");
     }
