@@ -1,4 +1,4 @@
-//! The documents: their lengths, and that whatever code and documents refer to is there.
+//! The documents: their lengths, and that the rules and sections that the code cites are there.
 
 use crate::{none, root, shown};
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ const LINES_MAX: &[(&str, usize)] = &[
 ];
 
 /// Every text file that git knows.
-fn texts() -> Vec<(PathBuf, String)> {
+pub fn texts() -> Vec<(PathBuf, String)> {
     let listed = Command::new("git").args(["ls-files", "-z"]).current_dir(root()).output().expect("git runs");
     let names = String::from_utf8(listed.stdout).expect("names are UTF-8");
     let wanted = ["rs", "md", "toml", "java", "schema", "txt"];
@@ -43,8 +43,22 @@ fn joined(text: &str) -> String {
     all
 }
 
+/// The text with each link to a document written as a comment cites it: by its path from the root.
+fn as_citations(document: &Path, text: &str) -> String {
+    let mut parts = text.split("](");
+    let mut cited = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (link, rest) = part.split_once(')').unwrap_or(("", part));
+        cited.truncate(cited.rfind('[').unwrap_or(cited.len()));
+        let name = link.split('#').next().unwrap_or(link);
+        cited.extend(document.with_file_name(name).canonicalize().map(|target| shown(&target)));
+        cited.push_str(rest);
+    }
+    cited
+}
+
 /// A heading as the address of its section.
-fn anchor(heading: &str) -> String {
+pub fn anchor(heading: &str) -> String {
     let kept = heading.trim_start_matches('#').trim().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
     kept.collect::<String>().to_lowercase().replace(' ', "-")
 }
@@ -96,7 +110,8 @@ fn citations_lead_somewhere() {
         if name.starts_with("tests/tests/tidy") {
             continue;
         }
-        wrong.extend(wrong_citations(&joined(&text)).into_iter().map(|fault| format!("{name}: {fault}")));
+        let cited = if name.ends_with(".md") { as_citations(&path, &joined(&text)) } else { joined(&text) };
+        wrong.extend(wrong_citations(&cited).into_iter().map(|fault| format!("{name}: {fault}")));
         if text.contains("shared/design") || text.contains("design 0") {
             wrong.push(format!("{name}: refers to a document outside the repository"));
         }
@@ -109,31 +124,6 @@ fn a_wrong_citation_is_found() {
     assert_eq!(wrong_citations("see nvme/README.md rule 6 and nvme/README.md#commit-policy."), Vec::<String>::new());
     let wrong = wrong_citations("nvme/README.md rule 99, nvme/README.md#nothing, no/README.md rule 1, (rule 6)");
     assert_eq!(wrong.len(), 4, "{wrong:?}");
-}
-
-/// Files and folders that a document names between backquotes.
-fn named_paths(text: &str) -> impl Iterator<Item = &str> {
-    let quoted = text.split('`').skip(1).step_by(2);
-    quoted.filter(|name| name.contains('/') && !name.contains([' ', '*', '=', ':', '{', '<']) && !name.starts_with('/'))
-}
-
-#[test]
-fn documents_name_files_that_are_there() {
-    let mut wrong = Vec::new();
-    for (document, _) in LINES_MAX.iter().chain(&[("controlplane/pollux/docs/operations.md", 0)]) {
-        let text = fs::read_to_string(root().join(document)).expect("the document is there");
-        let prose: String = text.split("```").step_by(2).collect();
-        let folder = root().join(document).parent().expect("a document is in a folder").to_owned();
-        for name in named_paths(&prose) {
-            // What a running node or a build makes is not in the repository.
-            let name = name.split('#').next().unwrap_or(name);
-            let made = ["target/", "controlplane/reserve", "DIR/"].iter().any(|start| name.starts_with(start));
-            if !made && !root().join(name).exists() && !folder.join(name).exists() {
-                wrong.push(format!("{document}: {name}"));
-            }
-        }
-    }
-    none("documents name files that do not exist", &wrong);
 }
 
 #[test]

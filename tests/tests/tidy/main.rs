@@ -2,6 +2,7 @@
 
 mod documents;
 mod exports;
+mod links;
 mod modules;
 mod plain_data;
 mod structure;
@@ -284,6 +285,21 @@ fn only_tests_can_make_deliberate_mistakes() {
         packages().into_iter().map(|package| package.folder).chain([root()]).map(|at| at.join("Cargo.toml"));
     let wrong: Vec<String> = manifests.filter(|manifest| asks(manifest)).map(|manifest| shown(&manifest)).collect();
     none("only dev-dependencies may ask for the feature `possible` of `mistakes`", &wrong);
+}
+
+#[test]
+fn the_product_has_no_simulator() {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let words =
+        ["tree", "--offline", "--package", "pollux", "--edges", "normal", "--prefix", "none", "--format", "{f} {p}"];
+    let output = Command::new(cargo).args(words).current_dir(root()).output().expect("cargo runs");
+    let crates = String::from_utf8_lossy(&output.stdout);
+    assert!(crates.contains("pollux-nvme-device"), "{}", String::from_utf8_lossy(&output.stderr));
+    let simulates = |line: &&str| line.split([' ', ',']).any(|feature| feature == "sim");
+    none(
+        "crates of the executable with the feature `sim`",
+        &crates.lines().filter(simulates).map(str::to_owned).collect::<Vec<_>>(),
+    );
 }
 
 fn holds_rust(folder: &Path) -> bool {
