@@ -1,12 +1,17 @@
 //! The arguments of the command line, and the configuration that they give a node.
 
+use crate::directories::contents;
 use crate::namespace_tools::{CheckArgs, DumpArgs, ExportArgs, PartitionArgs, RepairArgs};
+use crate::node_ids::ensure_same_cluster;
 use crate::port_tools::{CaptureArgs, ConnectionsArgs};
 use crate::start_error::StartError;
-use base::{DeviceName, FileError};
+use base::DeviceName;
 use clap::{Args, Parser, Subcommand};
 use perf_tool::PerfCommand;
-use settings::NodeConfig;
+use settings::{
+    ConfigFile, ConfigSources, DEFAULT_DATA_DIRECTORY, HostPaths, NodeConfig, PathContents, read_settings_file,
+};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 /// A log broker that is compatible with Apache Kafka 4.4.
@@ -22,6 +27,7 @@ First steps:
   pollux start                start a node on 127.0.0.1:9092 that stores its data in ./pollux-data
   pollux start --ephemeral    start a node for tests: it keeps its data in memory, and prints its address as JSON
   pollux start --set durability=cache --set cores=[0]
+  pollux start --config server.properties
 
 Then connect any Kafka client to that address. README.md explains durability and limits.";
 
@@ -65,25 +71,33 @@ pub enum Command {
     Table { name: String },
 }
 
-#[derive(Args, Debug, Clone)]
+#[derive(Args, Debug, Clone, Default)]
 pub struct NodeArgs {
-    /// The data directory [default: from the configuration, or ./pollux-data].
+    /// The data directory [default: `directory` or `log.dirs` of the configuration, or ./pollux-data].
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// The address for clients [default: 127.0.0.1:9092]. Port 0 chooses a free port.
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Option<String>,
-    /// The configuration file in TOML [default: DIR/pollux.toml if it exists, or the built-in laptop.toml].
+    /// The configuration file: TOML, or Kafka's server.properties [default: DIR/pollux.toml if it exists, or the
+    /// built-in laptop.toml].
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// Read settings from variables such as KAFKA_NUM_PARTITIONS, as the image apache/kafka does. They override the
+    /// configuration file.
+    #[arg(long)]
+    pub env: bool,
     /// Change a setting of Pollux or Kafka, for example durability=cache or cores=[0]. Overrides the configuration
-    /// file.
+    /// file and the variables.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
     /// For tests: keep all data in memory, choose a free port, print the address as JSON when ready, and end when the
     /// parent process ends.
     #[arg(long)]
     pub ephemeral: bool,
+    /// The data directory that the supervisor has chosen. It holds even if the configuration or the files change.
+    #[arg(long, hide = true, value_name = "DIR")]
+    pub chosen_data: Option<PathBuf>,
 }
 
 #[derive(Args, Debug, Clone)]
@@ -119,26 +133,67 @@ pub struct ProcessArgs {
 #[derive(Args, Debug, Clone)]
 pub struct DoctorArgs {
     /// Look only at this file, block device or NVMe transport id, or at the device of this data directory.
-    #[arg(value_name = "DEVICE", conflicts_with_all = ["config", "set"])]
+    #[arg(value_name = "DEVICE", conflicts_with_all = ["config", "env", "set"])]
     pub device: Option<DeviceName>,
     /// Check the host for the devices and CPUs of this configuration file [default: as for `start`].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Read settings from KAFKA_* variables too, as `start --env` does.
+    #[arg(long)]
+    env: bool,
     /// Change a setting of that configuration.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
 }
 
 impl DoctorArgs {
+    /// The configuration that `start` would use with these arguments.
     pub fn node_config(&self) -> Result<NodeConfig, StartError> {
-        NodeArgs { data: None, listen: None, config: self.config.clone(), set: self.set.clone(), ephemeral: false }
-            .config()
+        NodeArgs { config: self.config.clone(), env: self.env, set: self.set.clone(), ..NodeArgs::default() }
+            .config_with_warnings()
     }
 }
 
 impl NodeArgs {
-    /// Reads the node's configuration. The options override the configuration file, and `--set` overrides both.
+    /// Reads the node's configuration and chooses its data directory. Every refusal of a configuration happens here.
     pub fn config(&self) -> Result<NodeConfig, StartError> {
+        let home = std::env::home_dir();
+        let mut host = HostPaths { home: home.as_deref(), contents, chosen: self.chosen_data.as_deref() };
+        let expanded = |path: &Path| host.expanded(path).unwrap_or_else(|| path.to_owned());
+        let in_data = expanded(self.data.as_deref().unwrap_or(Path::new(DEFAULT_DATA_DIRECTORY))).join("pollux.toml");
+        let path = self.config.as_deref().map(expanded).or_else(|| in_data.is_file().then_some(in_data));
+        let text = path.as_ref().map(|path| read_settings_file("reading the configuration", path));
+        let text = text.transpose().map_err(StartError::ConfigFile)?;
+        let name = path.map(|path| path.display().to_string());
+        if self.ephemeral {
+            // The node will use none of the configured directories.
+            host.contents = |_| PathContents::Missing;
+        }
+        let lossy = |text: OsString| text.to_string_lossy().into_owned();
+        let config = NodeConfig::from_sources(&ConfigSources {
+            file: name.as_deref().zip(text.as_deref()).map(|(name, text)| ConfigFile { name, text }),
+            variables: std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect(),
+            uses_variables: self.env,
+            overrides: &self.overrides(),
+            host,
+        })?;
+        if !self.ephemeral {
+            ensure_same_cluster(&config)?;
+        }
+        Ok(config)
+    }
+
+    /// As `config`, and logs the warnings. Only the process that the user has started calls this, and only once.
+    pub fn config_with_warnings(&self) -> Result<NodeConfig, StartError> {
+        let config = self.config()?;
+        for warning in &config.warnings {
+            tracing::warn!("{warning}");
+        }
+        Ok(config)
+    }
+
+    /// The options as settings, followed by those of `--set`.
+    fn overrides(&self) -> Vec<String> {
         let mut overrides = Vec::new();
         if let Some(data) = &self.data {
             overrides.push(format!("directory={}", quoted(&data.display().to_string())));
@@ -151,16 +206,7 @@ impl NodeArgs {
             overrides.push("metrics=\"off\"".to_owned());
         }
         overrides.extend(self.set.iter().cloned());
-        let in_data = self.data.as_deref().unwrap_or(Path::new("./pollux-data")).join("pollux.toml");
-        let file = self.config.clone().or_else(|| in_data.is_file().then_some(in_data));
-        match file {
-            None => Ok(NodeConfig::laptop(&overrides)?),
-            Some(path) => {
-                let read = std::fs::read_to_string(&path).map_err(FileError::on("reading the configuration", &path));
-                let text = read.map_err(StartError::ConfigFile)?;
-                Ok(NodeConfig::read(&path.display().to_string(), &text, &overrides)?)
-            }
-        }
+        overrides
     }
 
     /// The same arguments for a child process.
@@ -177,9 +223,10 @@ impl NodeArgs {
         for set in &self.set {
             option("--set", Some(set.clone()));
         }
-        if self.ephemeral {
-            args.push("--ephemeral".to_owned());
-        }
+        // With the equals sign, the path may begin with a dash.
+        args.extend(self.chosen_data.as_ref().map(|path| format!("--chosen-data={}", path.display())));
+        args.extend(self.env.then(|| "--env".to_owned()));
+        args.extend(self.ephemeral.then(|| "--ephemeral".to_owned()));
         args
     }
 }

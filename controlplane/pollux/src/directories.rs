@@ -2,10 +2,14 @@
 
 use crate::start_error::{StartError, system};
 use base::{DirectoryLock, FileError, LockError, Random};
+use settings::PathContents;
 use std::path::{Path, PathBuf};
 
 /// Longest path of a Unix socket: the length of `sun_path` without the final zero.
 const SOCKET_PATH_MAX: usize = 107;
+
+/// What Apache Kafka writes at the top of a log directory.
+const KAFKAS_FILES: [&str; 3] = ["meta.properties", "__cluster_metadata-0", "recovery-point-offset-checkpoint"];
 
 /// The control plane's directory in the data directory.
 pub fn controlplane_path(data: &Path) -> PathBuf {
@@ -39,6 +43,32 @@ pub fn metrics_path(run_dir: &Path) -> PathBuf {
 /// The socket on which a data plane with ports answers `pollux connections` and `pollux capture`.
 pub fn inspection_path(run_dir: &Path) -> PathBuf {
     run_dir.join("ports.sock")
+}
+
+/// What is at a path that a configuration names.
+pub fn contents(path: &Path) -> PathContents {
+    let has = |name: &str| path.join(name).exists();
+    if !path.exists() {
+        PathContents::Missing
+    } else if controlplane_path(path).is_dir() || namespace_path(path).exists() || has("device") {
+        PathContents::PolluxData
+    } else if KAFKAS_FILES.into_iter().any(has) || has_partition_folder(path) {
+        PathContents::KafkaLogs
+    } else {
+        PathContents::Other
+    }
+}
+
+/// Kafka keeps a partition in a folder such as `orders-0`, with segments such as `00000000000000000000.log`.
+fn has_partition_folder(directory: &Path) -> bool {
+    let names = |folder: &Path| {
+        let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+        entries.map(|entry| entry.file_name().to_string_lossy().into_owned())
+    };
+    let is_number = |text: &str| text.parse::<u64>().is_ok();
+    let is_segment = |name: String| name.strip_suffix(".log").is_some_and(|base| base.len() == 20 && is_number(base));
+    let mut partitions = names(directory).filter(|name| name.rsplit_once('-').is_some_and(|(_, end)| is_number(end)));
+    partitions.any(|name| names(&directory.join(name)).any(is_segment))
 }
 
 /// A directory that may be temporary. A temporary one is removed on drop.

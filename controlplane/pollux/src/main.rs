@@ -23,7 +23,7 @@ mod tables;
 mod version;
 
 use clap::Parser;
-use cli::{Cli, Command, NodeArgs};
+use cli::{Cli, Command, FormatArgs, NodeArgs, ProcessArgs};
 use directories::RunDirectory;
 use start_error::{StartError, system};
 use std::process::ExitCode;
@@ -43,9 +43,9 @@ fn main() -> ExitCode {
 fn run(command: Command) -> Result<ExitCode, StartError> {
     match command {
         Command::Start(args) => start(args),
-        Command::Format(args) => processes::format(&args),
-        Command::Dataplane(args) => processes::dataplane(&args),
-        Command::Controlplane(args) => processes::controlplane(&args),
+        Command::Format(args) => format(args),
+        Command::Dataplane(args) => processes::dataplane(&prepared(args)?),
+        Command::Controlplane(args) => processes::controlplane(&prepared(args)?),
         Command::Check(args) => Ok(namespace_tools::exit_code(namespace_tools::check(&args))),
         Command::Repair(args) => Ok(namespace_tools::exit_code(namespace_tools::repair(&args))),
         Command::Dump(args) => Ok(namespace_tools::exit_code(namespace_tools::dump(&args))),
@@ -72,8 +72,31 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
     }
 }
 
+fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
+    let config = args.node.config_with_warnings()?;
+    args.cluster_id = args.cluster_id.or(config.node.cluster_id.map(|id| id.to_string()));
+    args.node.chosen_data = Some(config.data.directory);
+    processes::format(&args)
+}
+
+/// Does for a process without a supervisor what `start` does for its children.
+fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
+    if args.supervisor.is_some() {
+        return Ok(args);
+    }
+    let config = args.node.config_with_warnings()?;
+    let data = config.data.directory;
+    if let Some(cluster_id) = config.node.cluster_id {
+        let run_dir =
+            args.run_dir.clone().map_or_else(|| RunDirectory::of(&data), |path| Ok(RunDirectory::existing(path)))?;
+        node_ids::reserve_cluster_id(cluster_id, &data, run_dir.path())?;
+    }
+    args.node.chosen_data = Some(data);
+    Ok(args)
+}
+
 fn start(mut args: NodeArgs) -> Result<ExitCode, StartError> {
-    let config = args.config()?;
+    let config = args.config_with_warnings()?;
     let temporary = args.ephemeral.then(RunDirectory::temporary).transpose()?;
     let _lock = match &temporary {
         Some(directory) => {
@@ -87,8 +110,12 @@ fn start(mut args: NodeArgs) -> Result<ExitCode, StartError> {
             lock
         }
     };
-    let data = args.data.clone().unwrap_or_else(|| config.data.directory.clone());
-    let run_dir = RunDirectory::of(&data)?;
+    let data = temporary.as_ref().map_or(config.data.directory.as_path(), RunDirectory::path);
+    args.chosen_data = Some(data.to_owned());
+    let run_dir = RunDirectory::of(data)?;
+    if let Some(cluster_id) = config.node.cluster_id {
+        node_ids::reserve_cluster_id(cluster_id, data, run_dir.path())?;
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(system("a runtime"))?;
     runtime.block_on(async {
         if let Some(address) = config.node.metrics

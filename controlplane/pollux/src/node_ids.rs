@@ -3,6 +3,7 @@
 use crate::directories::{controlplane_path, random};
 use crate::start_error::StartError;
 use base::{FileError, Uuid};
+use settings::NodeConfig;
 use std::path::Path;
 use std::str::FromStr;
 
@@ -41,6 +42,24 @@ impl NodeIds {
         write_first(&path, cluster_id, Uuid::random(&mut random()?))?;
         read(&path)
     }
+}
+
+/// Refuses a data directory of another cluster than the configured one.
+pub fn ensure_same_cluster(config: &NodeConfig) -> Result<(), StartError> {
+    let Some(wanted) = config.node.cluster_id else { return Ok(()) };
+    match daemon::formatted_ids(&controlplane_path(&config.data.directory))? {
+        Some((found, _)) if found != wanted.to_string() => Err(StartError::Invalid(format!(
+            "CLUSTER_ID is {wanted}, but {} belongs to the cluster {found}: correct or remove the variable, or name \
+             another directory",
+            config.data.directory.display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Gives a new node the configured cluster id, before one of its processes chooses a random one.
+pub fn reserve_cluster_id(cluster_id: Uuid, data: &Path, run_dir: &Path) -> Result<(), StartError> {
+    NodeIds::load(data, run_dir, Some(&cluster_id.to_string())).map(drop)
 }
 
 /// Writes the ids unless the other process has already done so.

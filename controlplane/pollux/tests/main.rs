@@ -1,6 +1,7 @@
 //! The integration tests of `controlplane/pollux`: one executable, which links faster than several.
 
 mod common;
+mod configuration;
 mod descriptors;
 mod devices;
 mod life;

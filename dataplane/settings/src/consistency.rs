@@ -109,8 +109,9 @@ fn ensure_logs(find: Find<'_, '_>) -> Result<(), InvalidSetting> {
     )?;
     let threads = number(find, "log.cleaner.threads");
     if threads == 0 {
-        // Kafka divides by this number.
-        return Err(InvalidSetting("/ by zero".to_owned()));
+        // Kafka divides by this number, and reports only that division.
+        let why = "log.cleaner.threads must be at least 1; log.cleaner.enable=false turns the cleaner off";
+        return Err(InvalidSetting(why.to_owned()));
     }
     let share = number(find, "log.cleaner.dedupe.buffer.size") / threads;
     require(share > 1 << 20, "log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.")?;

@@ -35,7 +35,7 @@ pub fn settings_markdown(scope: Scope) -> String {
         let word = setting.status.word();
         let _ = writeln!(text, "| `{}` | {kind} | {default} | {check} | {changes} | {word} | {reason} |", setting.name);
     }
-    text
+    with_links(&text)
 }
 
 /// The table of Pollux's own settings.
@@ -48,7 +48,25 @@ pub fn pollux_settings_markdown() -> String {
     for own in PORT_SETTINGS.iter() {
         let _ = writeln!(text, "| `[[port]] {}` | {} | {} | {} |", own.key, own.form, own.default, own.meaning);
     }
-    text
+    with_links(&text)
+}
+
+/// Turns the path of a document in the repository into a link from the page of settings.
+fn with_links(text: &str) -> String {
+    let linked = |word: &str| {
+        let path = word.trim_start_matches('(').trim_end_matches([')', '.', ',', ';', ' ']);
+        if !path.ends_with(".md") {
+            return word.to_owned();
+        }
+        word.replace(
+            path,
+            &match path.strip_prefix("controlplane/pollux/docs/") {
+                Some(page) => format!("[{page}]({page})"),
+                None => format!("[{path}](../../../{path})"),
+            },
+        )
+    };
+    text.split_inclusive(' ').map(linked).collect()
 }
 
 #[cfg(test)]

@@ -188,6 +188,12 @@ fn changes_are_refused_in_kafkas_words() {
         let ours = node.alter(kind, resource, change);
         match (error, &ours) {
             ("NONE", Ok(())) => {}
+            // Kafka's text names neither the setting nor the mistake.
+            ("INVALID_REQUEST", Err(ConfigRefusal { kind: RefusalKind::InvalidRequest, message: ours }))
+                if message == "/ by zero" =>
+            {
+                assert!(ours.starts_with("log.cleaner.threads must be at least 1"), "{ours}")
+            }
             ("INVALID_CONFIG", Err(ConfigRefusal { kind: RefusalKind::InvalidConfig, message: ours })) => {
                 assert_eq!(ours, message)
             }

@@ -1,5 +1,7 @@
 //! The integration tests of `dataplane/settings`. They are one executable, because linking several takes longer.
 
 mod compare;
+mod data_directory;
 mod golden;
 mod honoured;
+mod sources;

@@ -2,11 +2,11 @@
 
 use crate::broker::BrokerSettings;
 use crate::catalog::Catalog;
-use crate::config::LARGEST_BATCH;
 use crate::kind::Scope;
+use crate::node::kafka_settings::LARGEST_BATCH;
+use crate::requests::validate::{ensure_copy_lag, ensure_local_retention};
 use crate::status::SettingStatus;
 use crate::topic_defaults::topic_default_number;
-use crate::validate::{ensure_copy_lag, ensure_local_retention};
 use crate::value::{ConfigRefusal, InvalidSetting, Value};
 
 /// Numbers of threads. Kafka lets one change halve or double them at most.

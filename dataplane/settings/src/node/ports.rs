@@ -1,7 +1,10 @@
 //! The `[[port]]` tables: network devices on which the node runs its own TCP.
 
-use crate::config_file::{ConfigError, Item, Key, Written};
-use crate::port_device::PortDeviceName;
+use crate::input::findings::{Finding, Findings};
+use crate::input::item::Item;
+use crate::input::keys::Key;
+use crate::input::written::Written;
+use crate::node::port_device::PortDeviceName;
 use base::{CongestionControl, IpNetwork};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -29,19 +32,24 @@ pub struct PortSettings {
     pub congestion_control: CongestionControl,
 }
 
-/// The ports in the order in which the configuration first names them.
-pub(crate) fn read_ports(items: &[Item]) -> Result<Vec<PortSettings>, ConfigError> {
+/// The ports in the order in which the configuration first names them. None if one of them has an error.
+pub(crate) fn read_ports(items: &[Item], findings: &mut Findings) -> Option<Vec<PortSettings>> {
+    let mut names: Vec<&str> = Vec::new();
     let mut ports: Vec<PortSettings> = Vec::new();
     for first in items {
         let Key::Port(name, _) = &first.key else { continue };
-        if ports.iter().all(|port| port.name != *name) {
-            let table = PortTable { name, first, items };
-            let port = table.read()?;
-            table.ensure_distinct(&port, &ports)?;
+        if names.contains(&name.as_str()) {
+            continue;
+        }
+        names.push(name);
+        let table = PortTable { name, first, items };
+        if let Some(port) = table.read(findings)
+            && findings.keep(table.ensure_distinct(&port, &ports)).is_some()
+        {
             ports.push(port);
         }
     }
-    Ok(ports)
+    (ports.len() == names.len()).then_some(ports)
 }
 
 /// The items of one port.
@@ -57,11 +65,11 @@ impl PortTable<'_> {
         self.items.iter().find(|item| matches!(&item.key, Key::Port(name, own) if name == self.name && own.key == key))
     }
 
-    fn refuse<T>(&self, key: &str, reason: impl AsRef<str>) -> Result<T, ConfigError> {
+    fn refuse<T>(&self, key: &str, reason: impl AsRef<str>) -> Result<T, Finding> {
         self.item(key).unwrap_or(self.first).refuse(format!("port {}: {}", self.name, reason.as_ref()))
     }
 
-    fn text(&self, key: &str) -> Result<Option<&str>, ConfigError> {
+    fn text(&self, key: &str) -> Result<Option<&str>, Finding> {
         match self.item(key).map(|item| &item.value) {
             None => Ok(None),
             Some(Written::Text(text)) => Ok(Some(text)),
@@ -69,9 +77,9 @@ impl PortTable<'_> {
         }
     }
 
-    fn number(&self, key: &str, range: RangeInclusive<u16>) -> Result<Option<u16>, ConfigError> {
+    fn number(&self, key: &str, range: RangeInclusive<u16>) -> Result<Option<u16>, Finding> {
         let Some(item) = self.item(key) else { return Ok(None) };
-        let number = if let Written::Integer(number) = item.value { u16::try_from(number).ok() } else { None };
+        let number = item.value.integer().and_then(|number| u16::try_from(number).ok());
         match number.filter(|number| range.contains(number)) {
             Some(number) => Ok(Some(number)),
             None => self.refuse(key, format!("{key} has to be a number from {} to {}", range.start(), range.end())),
@@ -79,7 +87,7 @@ impl PortTable<'_> {
     }
 
     /// A list of texts. A single text is a list of one, which is easier to write after `--set`.
-    fn list<T: FromStr>(&self, key: &str, example: &str) -> Result<Option<Vec<T>>, ConfigError> {
+    fn list<T: FromStr>(&self, key: &str, example: &str) -> Result<Option<Vec<T>>, Finding> {
         let values = match self.item(key).map(|item| &item.value) {
             None => return Ok(None),
             Some(Written::List(values)) => values.as_slice(),
@@ -92,37 +100,60 @@ impl PortTable<'_> {
         }
     }
 
-    fn read(&self) -> Result<PortSettings, ConfigError> {
-        if self.name.is_empty() || !self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-        {
+    fn read(&self, findings: &mut Findings) -> Option<PortSettings> {
+        let name = findings.keep(self.checked_name());
+        let device = findings.keep(self.device());
+        let addresses = findings.keep(self.addresses());
+        let gateways = addresses.as_ref().and_then(|addresses| findings.keep(self.gateways(addresses)));
+        let vlan = findings.keep(self.number("vlan", VLAN_IDS));
+        let mtu = findings.keep(self.number("mtu", MTUS));
+        let allow = findings.keep(self.allow());
+        let congestion_control = findings.keep(self.congestion_control());
+        Some(PortSettings {
+            name: name?,
+            device: device?,
+            addresses: addresses?,
+            gateways: gateways?,
+            vlan: vlan?,
+            mtu: mtu?.unwrap_or(ETHERNET_MTU),
+            allow: allow?,
+            congestion_control: congestion_control?,
+        })
+    }
+
+    fn checked_name(&self) -> Result<String, Finding> {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        if self.name.is_empty() || !self.name.bytes().all(is_allowed) {
             return self.refuse("name", "a name consists of letters, digits, dashes and underscores");
         }
-        let Some(device) = self.text("device")? else {
-            return self.refuse("device", "add a device, such as \"0000:3b:00.0\" or \"af_packet:veth0\"");
-        };
-        let addresses = self.addresses()?;
+        Ok(self.name.to_owned())
+    }
+
+    fn device(&self) -> Result<PortDeviceName, Finding> {
+        match self.text("device")? {
+            Some(device) => device.parse().or_else(|reason: String| self.refuse("device", reason)),
+            None => self.refuse("device", "add a device, such as \"0000:3b:00.0\" or \"af_packet:veth0\""),
+        }
+    }
+
+    fn allow(&self) -> Result<Option<Vec<IpNetwork>>, Finding> {
         let allow = self.list("allow", r#"["10.0.0.0/8"], with prefix lengths"#)?;
         if allow.as_ref().is_some_and(Vec::is_empty) {
             return self.refuse("allow", "an empty list lets nobody connect; name networks, or remove allow");
         }
-        let congestion_control = match self.text("congestion_control")? {
-            None | Some("cubic") => CongestionControl::Cubic,
-            Some("newreno") => CongestionControl::NewReno,
-            Some(_) => return self.refuse("congestion_control", "congestion_control has to be one of cubic, newreno"),
-        };
-        Ok(PortSettings {
-            name: self.name.to_owned(),
-            device: device.parse().or_else(|reason: String| self.refuse("device", reason))?,
-            gateways: self.gateways(&addresses)?,
-            addresses,
-            vlan: self.number("vlan", VLAN_IDS)?,
-            mtu: self.number("mtu", MTUS)?.unwrap_or(ETHERNET_MTU),
-            allow,
-            congestion_control,
-        })
+        Ok(allow)
     }
 
-    fn addresses(&self) -> Result<Vec<IpNetwork>, ConfigError> {
+    fn congestion_control(&self) -> Result<CongestionControl, Finding> {
+        match self.item("congestion_control").map(|item| &item.value) {
+            None => Ok(CongestionControl::Cubic),
+            Some(value) if value.is_word("cubic") => Ok(CongestionControl::Cubic),
+            Some(value) if value.is_word("newreno") => Ok(CongestionControl::NewReno),
+            Some(_) => self.refuse("congestion_control", "congestion_control has to be one of cubic, newreno"),
+        }
+    }
+
+    fn addresses(&self) -> Result<Vec<IpNetwork>, Finding> {
         let example = r#"["10.0.0.2/24", "fd00::2/64"], with prefix lengths"#;
         let networks: Vec<IpNetwork> = self.list("addresses", example)?.unwrap_or_default();
         if networks.is_empty() {
@@ -140,7 +171,7 @@ impl PortTable<'_> {
         Ok(networks)
     }
 
-    fn gateways(&self, networks: &[IpNetwork]) -> Result<Vec<IpAddr>, ConfigError> {
+    fn gateways(&self, networks: &[IpNetwork]) -> Result<Vec<IpAddr>, Finding> {
         let gateways: Vec<IpAddr> =
             self.list("gateways", r#"["10.0.0.1"], without prefix lengths"#)?.unwrap_or_default();
         for (at, &gateway) in gateways.iter().enumerate() {
@@ -162,7 +193,7 @@ impl PortTable<'_> {
         Ok(gateways)
     }
 
-    fn ensure_distinct(&self, port: &PortSettings, earlier: &[PortSettings]) -> Result<(), ConfigError> {
+    fn ensure_distinct(&self, port: &PortSettings, earlier: &[PortSettings]) -> Result<(), Finding> {
         for other in earlier {
             let name = &other.name;
             if other.device.is_same_device(&port.device) {
@@ -258,7 +289,7 @@ mod tests {
             (&second("tap:tap0", "10.0.1.2/24"), "f.toml:2: no listener uses port b"),
         ] {
             let reason = read(more, &[]).unwrap_err();
-            assert!(reason.starts_with(start), "{reason}");
+            assert!(reason.lines().any(|line| line.starts_with(start)), "{reason}");
         }
         assert!(NodeConfig::read("f.toml", "[port]\n", &[]).unwrap_err().reason.contains("[[port]]"));
     }

@@ -5,7 +5,7 @@ use crate::broker::{BrokerSettings, Layer, LayerRefusal, check_dynamic_value, la
 use crate::catalog::Catalog;
 use crate::java::split_dropping_trailing;
 use crate::kind::{ConfigType, Scope};
-use crate::reconfigure::{ensure_reconfigurable, ensure_within_pollux};
+use crate::requests::reconfigure::{ensure_reconfigurable, ensure_within_pollux};
 use crate::value::{ConfigRefusal, SettingTexts};
 use std::collections::BTreeSet;
 

@@ -3,9 +3,9 @@
 use crate::broker::BrokerSettings;
 use crate::catalog::Catalog;
 use crate::consistency::ensure_distinct_tags;
-use crate::describe::group_default;
 use crate::java;
 use crate::kind::Scope;
+use crate::requests::describe::group_default;
 use crate::value::{ConfigRefusal, SettingTexts, Value};
 
 /// Group settings whose limits are two broker settings. The limits of `consumer.X` are `group.consumer.min.X` and

@@ -2,7 +2,7 @@
 
 use crate::broker::BrokerSettings;
 use crate::check::host_and_port;
-use crate::ports::PortSettings;
+use crate::node::ports::PortSettings;
 use std::net::{IpAddr, SocketAddr};
 
 /// One address and the name of its listener. Kafka writes the name in capitals.
@@ -187,7 +187,7 @@ fn ensure_distinct(open: &[Listener]) -> Result<(), String> {
 
 fn ensure_plaintext(listener: &Listener, protocols: &str, map_is_set: bool) -> Result<(), String> {
     let pair = |entry: &str| {
-        entry.rsplit_once(':').map(|(name, protocol)| (name.trim().to_uppercase(), protocol.trim().to_owned()))
+        entry.rsplit_once(':').map(|(name, protocol)| (name.trim().to_uppercase(), protocol.trim().to_uppercase()))
     };
     let found = protocols.split(',').filter_map(pair).find(|(name, _)| *name == listener.name);
     match found {

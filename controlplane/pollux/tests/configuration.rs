@@ -1,0 +1,303 @@
+//! Nodes that are configured as operators of Kafka do it: by a `server.properties`, by variables, or by a short file.
+
+use crate::common::records::{is_final_response, one_record, read};
+use crate::common::{PATIENCE, ports, signal, until};
+use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
+use batch::{BatchBuilder, BatchProducer};
+use perf::client::{Connection, produce_request};
+use perf::committed::CommittedReader;
+use perf::topics::prepare_topic;
+use rustix::process::Signal;
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::UNIX_EPOCH;
+use tempfile::TempDir;
+use wire::messages::describe_configs_request::DescribeConfigsResource;
+use wire::messages::join_group_request::JoinGroupRequestProtocol;
+use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use wire::messages::{
+    DescribeConfigsRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, JoinGroupRequest,
+    MetadataRequest, OffsetCommitRequest, ProduceRequest, SyncGroupRequest,
+};
+
+const TOPIC: &str = "orders";
+/// The name of the group, and the transactional id.
+const NAME: &str = "billing";
+/// The resource type of DescribeConfigs for a broker.
+const BROKER: i8 = 4;
+/// Keeps a node small, and away from the default port for metrics. It changes nothing that these tests look at.
+const SMALL: [&str; 6] = ["--set", "size=256MiB", "--set", "lane_ring=8MiB", "--set", "metrics=off"];
+
+/// The executable, with `folder` as its working directory and `home` in it as its home. It has no other variables.
+fn pollux(folder: &Path, words: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    command.current_dir(folder).args(words).args(SMALL).stdin(Stdio::null());
+    command.env_clear().env("HOME", folder.join("home"));
+    command.envs(std::env::var_os("LD_LIBRARY_PATH").map(|path| ("LD_LIBRARY_PATH", path)));
+    command
+}
+
+fn folder_with(name: &str, text: &str) -> TempDir {
+    let folder = TempDir::new().expect("a folder");
+    fs::write(folder.path().join(name), text).expect("written");
+    folder
+}
+
+struct Node {
+    child: Child,
+    address: SocketAddr,
+    log: tempfile::NamedTempFile,
+}
+
+impl Node {
+    /// Starts a node whose configuration names `port`, and waits until it is ready.
+    fn start(command: &mut Command, port: u16) -> Node {
+        let log = tempfile::NamedTempFile::new().expect("a log");
+        let child = command.stderr(log.reopen().expect("a log")).spawn().expect("it starts");
+        let mut node = Node { child, address: (Ipv4Addr::LOCALHOST, port).into(), log };
+        until("the node to be ready", || {
+            assert_eq!(node.child.try_wait().expect("a child"), None, "the node has ended");
+            node.log().contains("ready bootstrap").then_some(())
+        });
+        node
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(&self.log).expect("a log")
+    }
+
+    fn client(&self) -> Connection {
+        Connection::open(self.address, PATIENCE).expect("it accepts")
+    }
+
+    fn setting(&self, node_id: i32, name: &str) -> String {
+        let resource = DescribeConfigsResource {
+            resource_type: BROKER,
+            resource_name: node_id.to_string().as_str().into(),
+            configuration_keys: Some(vec![name.into()]),
+            ..Default::default()
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        let answer = self.client().call(4, &request).expect("answered");
+        answer.results[0].configs[0].value.as_deref().expect("a value").to_owned()
+    }
+
+    fn children(&self) -> Vec<u32> {
+        let listed = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.child.id())).expect("it runs");
+        listed.split_whitespace().map(|pid| pid.parse().expect("a process id")).collect()
+    }
+
+    /// Stops the node, and returns its whole log.
+    fn stop(mut self) -> String {
+        signal(self.child.id(), Signal::TERM);
+        assert!(until("the end of the node", || self.child.try_wait().expect("a child")).success());
+        self.log()
+    }
+
+    fn assert_serves_a_producer_a_group_and_a_transaction(&self) {
+        prepare_topic(self.address, TOPIC, 1, &[]).expect("the topic is there");
+        let client = &mut self.client();
+        produce(client, &produce_request(TOPIC, 0, one_record(b"plain").into(), -1, PATIENCE));
+        join_and_commit(client);
+        commit_a_transaction(client);
+        let mut reader = CommittedReader::new(self.address, TOPIC, 1).expect("it accepts");
+        let mut values = Vec::new();
+        until("the committed records", || {
+            reader.read(|record| values.push(record.value.expect("a value").to_vec())).expect("a fetch");
+            (values.len() >= 2).then_some(())
+        });
+        assert_eq!(values, [&b"plain"[..], b"in a transaction"]);
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        // Its children end with it.
+        let _ended_before = self.child.kill();
+        let _status = self.child.wait();
+        if std::thread::panicking() {
+            eprintln!("{}", self.log());
+        }
+    }
+}
+
+fn produce(client: &mut Connection, request: &ProduceRequest) {
+    let code = until("a final response to a produce request", || {
+        let answer = client.call(12, request).expect("answered");
+        Some(answer.responses[0].partition_responses[0].error_code).filter(|code| is_final_response(*code))
+    });
+    assert_eq!(code, 0);
+}
+
+fn find_coordinator(client: &mut Connection, key_type: i8) {
+    let request = FindCoordinatorRequest { key_type, coordinator_keys: vec![NAME.into()], ..Default::default() };
+    until("a coordinator", || {
+        (client.call(4, &request).expect("answered").coordinators[0].error_code == 0).then_some(())
+    });
+}
+
+fn join_and_commit(client: &mut Connection) {
+    find_coordinator(client, 0);
+    let mut join = JoinGroupRequest {
+        group_id: NAME.into(),
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![JoinGroupRequestProtocol { name: "range".into(), ..Default::default() }],
+        ..Default::default()
+    };
+    let generation_id = until("a place in the group", || {
+        let answer = client.call(5, &join).expect("answered");
+        join.member_id = answer.member_id;
+        (answer.error_code == 0).then_some(answer.generation_id)
+    });
+    let member_id = join.member_id;
+    let sync = SyncGroupRequest { group_id: NAME.into(), generation_id, member_id, ..Default::default() };
+    assert_eq!(client.call(3, &sync).expect("answered").error_code, 0);
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: 1, ..Default::default() }];
+    let commit = OffsetCommitRequest {
+        group_id: NAME.into(),
+        generation_id_or_member_epoch: generation_id,
+        member_id: sync.member_id,
+        topics: vec![OffsetCommitRequestTopic { name: TOPIC.into(), partitions, ..Default::default() }],
+        ..Default::default()
+    };
+    assert_eq!(client.call(8, &commit).expect("answered").topics[0].partitions[0].error_code, 0);
+}
+
+fn commit_a_transaction(client: &mut Connection) {
+    find_coordinator(client, 1);
+    let transactional_id = Some(NAME.into());
+    let init = InitProducerIdRequest { transactional_id, transaction_timeout_ms: 60_000, ..Default::default() };
+    let producer =
+        until("a producer id", || Some(client.call(4, &init).expect("answered")).filter(|it| it.error_code == 0));
+    let mut batch = BatchBuilder::new();
+    batch.transactional(true).producer(BatchProducer {
+        id: ProducerId(producer.producer_id),
+        epoch: ProducerEpoch(producer.producer_epoch),
+        base_sequence: Some(Sequence(0)),
+    });
+    let now = WallMillis(UNIX_EPOCH.elapsed().expect("a clock past 1970").as_millis() as i64);
+    batch.append(now, None, Some(b"in a transaction"), &[]);
+    let request = produce_request(TOPIC, 0, batch.build().into(), -1, PATIENCE);
+    produce(client, &ProduceRequest { transactional_id: init.transactional_id, ..request });
+    let end = EndTxnRequest {
+        transactional_id: NAME.into(),
+        producer_id: producer.producer_id,
+        producer_epoch: producer.producer_epoch,
+        committed: true,
+        ..Default::default()
+    };
+    assert_eq!(client.call(5, &end).expect("answered").error_code, 0);
+}
+
+#[test]
+fn a_server_properties_of_kafka_gives_a_working_node() {
+    let (port, controller) = ports();
+    let text = format!(
+        "process.roles=broker,controller\r\n\
+         node.id=5\r\n\
+         controller.quorum.voters=5@localhost:{controller}\r\n\
+         controller.listener.names=CONTROLLER\r\n\
+         listeners=PLAINTEXT://127.0.0.1:{port},\\\r\n    CONTROLLER://127.0.0.1:{controller}\r\n\
+         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL\r\n\
+         log.dirs=first,second\r\n\
+         offsets.topic.replication.factor=1\r\n\
+         group.initial.rebalance.delay.ms=0\r\n\
+         zookeeper.connect=localhost:2181\r\n"
+    );
+    let folder = folder_with("server.properties", &text);
+    let mut command = pollux(folder.path(), &["start", "--config", "server.properties"]);
+    let node = Node::start(command.env("KAFKA_NUM_PARTITIONS", "6"), port);
+    node.assert_serves_a_producer_a_group_and_a_transaction();
+    assert_eq!(node.setting(5, "log.dirs"), "first");
+    assert_eq!(node.setting(5, "num.partitions"), "1");
+    let log = node.stop();
+    for warning in ["server.properties:11: unknown setting zookeeper", "only the first", "KAFKA_NUM_PARTITIONS"] {
+        assert_eq!(log.matches(warning).count(), 1, "{warning} in {log}");
+    }
+    assert!(folder.path().join("first/namespace").is_file());
+    assert!(!folder.path().join("second").exists() && !folder.path().join("pollux-data").exists());
+}
+
+#[test]
+fn variables_alone_give_a_working_node() {
+    const CLUSTER: &str = "-AECAwQFBgcICQoLDA0ODw";
+    let (port, controller) = ports();
+    let folder = TempDir::new().expect("a folder");
+    let mut command = pollux(folder.path(), &["start", "--env"]);
+    command
+        .env("CLUSTER_ID", CLUSTER)
+        .env("KAFKA_NODE_ID", "7")
+        .env("KAFKA_LISTENERS", format!("HOST://127.0.0.1:{port},CONTROLLER://:{controller}"))
+        .env("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "CONTROLLER:PLAINTEXT,HOST:PLAINTEXT")
+        .env("KAFKA_CONTROLLER_QUORUM_VOTERS", format!("7@broker:{controller}"))
+        .env("KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS", "0")
+        .env("KAFKA_LOG_DIRS", "~/logs")
+        .env("KAFKA_HEAP_OPTS", "-Xmx1G")
+        .env("KAFKA_PORT", "tcp://10.0.0.1:9092");
+    let node = Node::start(&mut command, port);
+    node.assert_serves_a_producer_a_group_and_a_transaction();
+    let metadata = node.client().call(12, &MetadataRequest::default()).expect("answered");
+    assert_eq!(metadata.cluster_id.as_deref(), Some(CLUSTER));
+    assert_eq!(metadata.brokers[0].node_id, 7);
+    assert!(!node.stop().contains("KAFKA_"));
+    assert!(folder.path().join("home/logs/namespace").is_file() && !folder.path().join("~").exists());
+
+    let refused = command.env("CLUSTER_ID", "AAECAwQFBgcICQoLDA0ODw").stderr(Stdio::piped()).output().expect("it runs");
+    assert_eq!(refused.status.code(), Some(78));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains(&format!("belongs to the cluster {CLUSTER}")));
+}
+
+#[test]
+fn a_file_that_sets_only_listen_gives_a_working_node() {
+    let port = ports().0;
+    let folder = folder_with("node.toml", &format!("[network]\nlisten = {port}\n"));
+    let node = Node::start(&mut pollux(folder.path(), &["start", "--config", "node.toml"]), port);
+    node.assert_serves_a_producer_a_group_and_a_transaction();
+    node.stop();
+}
+
+#[test]
+fn a_node_stays_in_its_directory_when_log_dirs_changes() {
+    let port = ports().0;
+    let text = |log_dirs: &str| format!("listeners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={log_dirs}\n");
+    let folder = folder_with("server.properties", &text("new"));
+    assert!(pollux(folder.path(), &["format"]).output().expect("it runs").status.success());
+    let node = Node::start(&mut pollux(folder.path(), &["start", "--config", "server.properties"]), port);
+    assert_eq!(node.setting(1, "log.dirs"), "./pollux-data");
+    prepare_topic(node.address, TOPIC, 1, &[]).expect("the topic is there");
+    produce(&mut node.client(), &produce_request(TOPIC, 0, one_record(b"kept").into(), -1, PATIENCE));
+
+    // A new start would choose this directory. The processes that the supervisor restarts must not.
+    assert!(pollux(folder.path(), &["format", "--data", "other"]).output().expect("it runs").status.success());
+    fs::write(folder.path().join("server.properties"), text("other")).expect("written");
+    let before = node.children();
+    before.iter().for_each(|pid| signal(*pid, Signal::KILL));
+    until("two new processes", || {
+        (node.children().iter().filter(|pid| !before.contains(pid)).count() == 2).then_some(())
+    });
+    let mut client = until("the new data plane", || Connection::open(node.address, PATIENCE).ok());
+    assert_eq!(read(&mut client, TOPIC, 0, 0), Ok(vec![(0, b"kept".to_vec())]));
+    assert_eq!(node.setting(1, "log.dirs"), "./pollux-data");
+    assert_eq!(node.stop().matches("keeps using ./pollux-data").count(), 1);
+    assert!(!folder.path().join("new").exists());
+}
+
+#[test]
+fn every_command_refuses_the_logs_of_kafka_and_leaves_them_alone() {
+    for file in ["meta.properties", "orders-0/00000000000000000000.log"] {
+        let folder = folder_with("server.properties", "log.dirs=logs\n");
+        let path = folder.path().join("logs").join(file);
+        fs::create_dir_all(path.parent().expect("a folder")).expect("created");
+        fs::write(path, "").expect("written");
+        for command in ["start", "format", "dataplane", "controlplane", "doctor"] {
+            let output = pollux(folder.path(), &[command, "--config", "server.properties"]).output().expect("it runs");
+            let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            assert!(!output.status.success() && said.contains("migration.md"), "{command}: {said}");
+        }
+        assert_eq!(fs::read_dir(folder.path().join("logs")).expect("a folder").count(), 1);
+    }
+}

@@ -1,0 +1,40 @@
+//! Reads the settings of the command line.
+
+use crate::input::findings::{Finding, Place};
+use crate::input::item::Item;
+use crate::input::keys::{Key, all_names, unknown};
+use crate::input::written::Written;
+use crate::pollux_settings::PORT_SETTINGS;
+
+/// Reads `KEY=VALUE`. The value is TOML, or a text without quotes.
+pub(crate) fn read_override(text: &str) -> Result<Item, Finding> {
+    let place = Place::Override { text: text.to_owned() };
+    let (name, value) = text.split_once('=').ok_or_else(|| place.says("write KEY=VALUE"))?;
+    let name = name.trim();
+    let key = Key::named(name).ok_or_else(|| {
+        place.says(match name.strip_prefix("port.").and_then(|rest| rest.split_once('.')) {
+            Some((_, key)) => unknown(key, PORT_SETTINGS.iter().map(|own| own.key).filter(|key| *key != "name")),
+            None => unknown(name, all_names()),
+        })
+    })?;
+    let value = Written::parse(value.trim()).map_err(|reason| place.says(reason))?;
+    Ok(Item { key, value, place })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overrides_take_toml_and_bare_words() {
+        let value = |text: &str| read_override(text).unwrap().value;
+        assert_eq!(value("durability=cache"), Written::Text("cache".to_owned()));
+        assert_eq!(value("node.cores=[0, 2]"), Written::List(vec![Written::Integer(0), Written::Integer(2)]));
+        assert_eq!(value("listeners=PLAINTEXT://127.0.0.1:1"), Written::Text("PLAINTEXT://127.0.0.1:1".to_owned()));
+        assert_eq!(value("listen=[::1]:1"), Written::Text("[::1]:1".to_owned()));
+        assert_eq!(value("size = \"1GiB\""), Written::Text("1GiB".to_owned()));
+        for bad in ["cores=[0", "durabilty=cache", "cores"] {
+            assert!(read_override(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Reads a configuration file in either format: TOML, or Kafka's `server.properties`.
+
+use crate::input::findings::{Findings, Place};
+use crate::input::item::{Item, kafka_item};
+use crate::input::java_properties::{JavaProperty, java_properties};
+use crate::input::keys::{Key, advice, all_names};
+use crate::input::toml_file::read_toml;
+use crate::input::written::Written;
+use std::collections::BTreeMap;
+
+pub(crate) fn read_file(file: &str, text: &str, findings: &mut Findings) -> Vec<Item> {
+    if is_toml(file, text) { read_toml(file, text, findings) } else { read_properties(file, text, findings) }
+}
+
+fn has_extension(file: &str, extension: &str) -> bool {
+    file.rsplit_once('.').is_some_and(|(_, found)| found.eq_ignore_ascii_case(extension))
+}
+
+/// A file in TOML may have any name. It has a table's header then, or it is correct with dotted keys alone.
+fn is_toml(file: &str, text: &str) -> bool {
+    let has_header = || java_properties(text).iter().flatten().any(|property| property.name.starts_with('['));
+    let is_correct = || {
+        let mut findings = Findings::default();
+        read_toml(file, text, &mut findings);
+        !findings.has_errors()
+    };
+    has_extension(file, "toml") || has_header() || is_correct()
+}
+
+fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item> {
+    let mut last: BTreeMap<String, JavaProperty> = BTreeMap::new();
+    for property in java_properties(text) {
+        match property {
+            Ok(property) => drop(last.insert(property.name.clone(), property)),
+            Err(error) => findings.refuse(Place::line(file, error.line).says(error.to_string())),
+        }
+    }
+    let mut properties: Vec<JavaProperty> = last.into_values().collect();
+    properties.sort_by_key(|property| property.line);
+    if !has_extension(file, "properties") && properties.iter().all(|property| Key::named(&property.name).is_none()) {
+        let reason = "this file has no known setting; --config reads TOML, or Kafka's server.properties";
+        findings.refuse(Place::line(file, 1).says(reason));
+    }
+    let mut items = Vec::new();
+    for JavaProperty { line, name, value } in properties {
+        let place = Place::line(file, line);
+        let Some(key) = Key::named(&name) else {
+            findings.warn(place.says(format!("unknown setting {name} is ignored{}", advice(&name, all_names()))));
+            continue;
+        };
+        let value = match key {
+            Key::Kafka(..) => Ok(Written::plain(&value)),
+            Key::Own(_) | Key::Port(..) => Written::parse(value.trim()).map_err(|reason| place.says(reason)),
+        };
+        items.extend(findings.keep(value).map(|value| Item { key, value, place }));
+    }
+    items.extend(default_listeners(&items));
+    items
+}
+
+/// A file of Kafka that advertises an address without `listeners` relies on Kafka's default: all addresses.
+fn default_listeners(items: &[Item]) -> Option<Item> {
+    let place = kafka_item(items, "advertised.listeners")?.place.clone();
+    let key = Key::of_kafka("listeners")?;
+    let Key::Kafka(setting, _) = &key else { return None };
+    let value = Written::plain(setting.default_text?);
+    items.iter().all(|item| item.key.identity() != "listeners").then_some(Item { key, value, place })
+}

@@ -1,0 +1,8 @@
+//! Turns the items of a configuration into the options of a node, and checks them.
+
+pub(crate) mod data_directory;
+pub(crate) mod kafka_settings;
+pub(crate) mod listeners;
+pub(crate) mod options;
+pub(crate) mod port_device;
+pub(crate) mod ports;

@@ -1,0 +1,277 @@
+//! The options that Pollux's own settings give a node: the tables [node], [data] and [network].
+
+use crate::input::findings::{Finding, Findings, Place};
+use crate::input::item::Item;
+use crate::input::keys::Key;
+use crate::input::written::Written;
+use crate::node::data_directory::HostPaths;
+use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
+use crate::value::SettingTexts;
+use base::{DeviceName, Durability, Uuid};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// The smallest memory budget. A smaller one could not hold one request.
+const BUDGET_MIN: u64 = 1 << 20;
+
+/// The CPUs of the data cores.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Cores {
+    /// All free CPUs but one, and at least one. A CPU is free if the affinity mask of the process contains it and no
+    /// other node has claimed it. The CPU quota of the cgroup limits the number.
+    Auto,
+    Count(u16),
+    Cpus(Vec<u16>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum IoEngine {
+    Auto,
+    Uring,
+    Threads,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SyncMethod {
+    Auto,
+    Dsync,
+    Fdatasync,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NodeOptions {
+    pub id: i32,
+    /// The id that the cluster has to have. None if any will do.
+    pub cluster_id: Option<Uuid>,
+    pub cores: Cores,
+    /// None if the node offers no metrics.
+    pub metrics: Option<SocketAddr>,
+    /// True if the configuration sets the address. Otherwise the node also starts if another program uses the default
+    /// address.
+    pub metrics_required: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DataOptions {
+    pub directory: PathBuf,
+    /// None if the directory says which device the node has.
+    pub device: Option<DeviceName>,
+    /// None means 90 % of the free space when the namespace is formatted.
+    pub size: Option<u64>,
+    pub durability: Durability,
+    pub lane_ring: u64,
+    /// None if the size follows from that of the namespace.
+    pub slab: Option<u64>,
+    pub io: IoEngine,
+    pub sync: SyncMethod,
+}
+
+/// Largest `coalesce_us`. Timers have a resolution of 1 ms, and must not be much later than that.
+const COALESCE_MICROS_MAX: i64 = 1000;
+
+/// The sizes are memory budgets in bytes for the whole node. The cores share them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NetworkOptions {
+    pub receive_budget: u64,
+    /// Bytes that were sent through ports, and that clients have not acknowledged yet.
+    pub unacknowledged_budget: u64,
+    pub copy_out_window: u64,
+    pub tail_cache: u64,
+    pub read_cache: u64,
+    pub index_budget: u64,
+    /// How long a core collects requests before it serves them.
+    pub coalesce: std::time::Duration,
+}
+
+/// All settings of Pollux itself. Those that the configuration does not set have their defaults. A method that takes
+/// `Findings` reads all its settings before it gives up, so that each error is reported.
+pub(crate) struct OwnSettings {
+    items: Vec<Item>,
+}
+
+impl OwnSettings {
+    pub(crate) fn new(configured: &[Item]) -> OwnSettings {
+        let setting = |own: &'static PolluxSetting| {
+            let key = Key::Own(own);
+            let item = configured.iter().find(|item| item.key == key).cloned();
+            item.unwrap_or_else(|| {
+                let value = Written::parse(own.default).expect("the table has valid defaults");
+                Item { key, value, place: Place::Whole }
+            })
+        };
+        OwnSettings { items: POLLUX_SETTINGS.iter().map(setting).collect() }
+    }
+
+    pub(crate) fn item(&self, key: &str) -> &Item {
+        self.items.iter().find(|item| item.key.is_own(key)).expect("the table has this setting")
+    }
+
+    pub(crate) fn text(&self, key: &str) -> Result<&str, Finding> {
+        match self.item(key) {
+            Item { value: Written::Text(text), .. } => Ok(text),
+            item => item.refuse(format!("{key} has to be a text")),
+        }
+    }
+
+    fn choice<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Result<T, Finding> {
+        let item = self.item(key);
+        let found = choices.iter().find(|(name, _)| item.value.is_word(name));
+        let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
+        found.map_or_else(
+            || item.refuse(format!("{key} has to be one of {}", names.join(", "))),
+            |(_, value)| Ok(*value),
+        )
+    }
+
+    /// A size within its limits.
+    fn size(&self, key: &str, least: u64) -> Result<u64, Finding> {
+        let item = self.item(key);
+        match item.value.bytes() {
+            Ok(bytes) if bytes >= least => Ok(bytes),
+            Ok(_) => item.refuse(format!("{key} has to be at least {}MiB", least >> 20)),
+            Err(reason) => item.refuse(format!("{key}: {reason}")),
+        }
+    }
+
+    fn size_or_auto(&self, key: &str, least: u64) -> Result<Option<u64>, Finding> {
+        if self.item(key).value.is_word("auto") { Ok(None) } else { self.size(key, least).map(Some) }
+    }
+
+    pub(crate) fn listen(&self) -> Result<String, Finding> {
+        let item = self.item("listen");
+        item.value.address().map_or_else(|| item.refuse("listen has to be HOST:PORT, or a port"), Ok)
+    }
+
+    pub(crate) fn node(
+        &self,
+        kafka: &SettingTexts,
+        cluster_id: Option<Uuid>,
+        findings: &mut Findings,
+    ) -> Option<NodeOptions> {
+        let id = findings.keep(self.id(kafka));
+        let cores = findings.keep(self.cores());
+        let metrics = findings.keep(self.metrics());
+        let metrics_required = self.item("metrics").place != Place::Whole;
+        Some(NodeOptions { id: id?, cluster_id, cores: cores?, metrics: metrics?, metrics_required })
+    }
+
+    fn id(&self, kafka: &SettingTexts) -> Result<i32, Finding> {
+        let item = self.item("id");
+        let in_kafka = kafka.get("node.id").or_else(|| kafka.get("broker.id"));
+        let in_kafka = in_kafka.and_then(|text| text.trim().parse().ok());
+        match in_kafka.or_else(|| item.value.integer()).map(i32::try_from) {
+            Some(Ok(id @ 0..)) => Ok(id),
+            Some(_) => item.refuse("id is between 0 and 2147483647"),
+            None => item.refuse("id is an integer"),
+        }
+    }
+
+    fn metrics(&self) -> Result<Option<SocketAddr>, Finding> {
+        let item = self.item("metrics");
+        if item.value.is_word("off") || item.value == Written::Boolean(false) {
+            return Ok(None);
+        }
+        let address = item.value.address().map(|address| address.replace("localhost:", "127.0.0.1:"));
+        match address.and_then(|address| address.parse().ok()) {
+            Some(address) => Ok(Some(address)),
+            None => item.refuse("metrics has to be an IP address and a port, a port, or off"),
+        }
+    }
+
+    fn cores(&self) -> Result<Cores, Finding> {
+        let item = self.item("cores");
+        let small = |value: &Written| u16::try_from(value.integer()?).ok();
+        let cores = match &item.value {
+            value if value.is_word("auto") => Some(Cores::Auto),
+            Written::List(values) => {
+                let cpus: Option<Vec<u16>> = values.iter().map(small).collect();
+                let is_valid = |cpus: &Vec<u16>| !cpus.is_empty() && BTreeSet::from_iter(cpus).len() == cpus.len();
+                cpus.filter(is_valid).map(Cores::Cpus)
+            }
+            value => small(value).filter(|count| *count > 0).map(Cores::Count),
+        };
+        cores.map_or_else(
+            || item.refuse("cores is \"auto\", a count from 1, or a list of different CPUs such as [0, 1]"),
+            Ok,
+        )
+    }
+
+    fn slab(&self) -> Result<Option<u64>, Finding> {
+        let slab = self.size_or_auto("slab", 4 << 20)?;
+        if slab.is_some_and(|bytes| !bytes.is_power_of_two() || bytes > 1 << 30) {
+            return self.item("slab").refuse("slab is a power of two from 4MiB to 1GiB");
+        }
+        Ok(slab)
+    }
+
+    /// The inner None means `auto`.
+    fn device(&self, host: &HostPaths<'_>, findings: &mut Findings) -> Option<Option<DeviceName>> {
+        let item = self.item("device");
+        let text = findings.keep(self.text("device"))?;
+        // `AUTO` may be the name of a file.
+        if text == "auto" || (item.value.is_word("auto") && host.is_missing(text.as_ref())) {
+            return Some(None);
+        }
+        match findings.keep(text.parse().or_else(|reason: String| item.refuse(reason)))? {
+            DeviceName::Path(path) => Some(Some(DeviceName::Path(host.resolve(&path, &item.place, findings)?))),
+            other => Some(Some(other)),
+        }
+    }
+
+    pub(crate) fn data(
+        &self,
+        directory: Option<PathBuf>,
+        host: &HostPaths<'_>,
+        findings: &mut Findings,
+    ) -> Option<DataOptions> {
+        let durability = [("flush", Durability::Flush), ("cache", Durability::Cache)];
+        let io = [("auto", IoEngine::Auto), ("uring", IoEngine::Uring), ("threads", IoEngine::Threads)];
+        let sync = [("auto", SyncMethod::Auto), ("dsync", SyncMethod::Dsync), ("fdatasync", SyncMethod::Fdatasync)];
+        let device = self.device(host, findings);
+        let size = findings.keep(self.size_or_auto("size", 64 << 20));
+        let durability = findings.keep(self.choice("durability", &durability));
+        let lane_ring = findings.keep(self.size("lane_ring", 4 << 20));
+        let slab = findings.keep(self.slab());
+        let io = findings.keep(self.choice("io", &io));
+        let sync = findings.keep(self.choice("sync", &sync));
+        Some(DataOptions {
+            directory: directory?,
+            device: device?,
+            size: size?,
+            durability: durability?,
+            lane_ring: lane_ring?,
+            slab: slab?,
+            io: io?,
+            sync: sync?,
+        })
+    }
+
+    fn coalesce(&self) -> Result<std::time::Duration, Finding> {
+        let item = self.item("coalesce_us");
+        match item.value.integer() {
+            Some(micros @ 0..=COALESCE_MICROS_MAX) => Ok(std::time::Duration::from_micros(micros.unsigned_abs())),
+            _ => item.refuse(format!("coalesce_us has to be a number from 0 to {COALESCE_MICROS_MAX}")),
+        }
+    }
+
+    pub(crate) fn network(&self, findings: &mut Findings) -> Option<NetworkOptions> {
+        let coalesce = findings.keep(self.coalesce());
+        let mut budget = |key| findings.keep(self.size(key, BUDGET_MIN));
+        let receive_budget = budget("receive_budget");
+        let unacknowledged_budget = budget("unacknowledged_budget");
+        let copy_out_window = budget("copy_out_window");
+        let tail_cache = budget("tail_cache");
+        let read_cache = budget("read_cache");
+        let index_budget = budget("index_budget");
+        Some(NetworkOptions {
+            coalesce: coalesce?,
+            receive_budget: receive_budget?,
+            unacknowledged_budget: unacknowledged_budget?,
+            copy_out_window: copy_out_window?,
+            tail_cache: tail_cache?,
+            read_cache: read_cache?,
+            index_budget: index_budget?,
+        })
+    }
+}

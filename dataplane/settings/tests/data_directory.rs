@@ -1,0 +1,89 @@
+//! Which data directory a configuration means.
+
+use settings::{ConfigError, ConfigSources, HostPaths, NodeConfig, PathContents};
+use std::path::{Path, PathBuf};
+
+/// The name of a path says what it holds.
+fn by_name(path: &Path) -> PathContents {
+    match path.to_str().unwrap() {
+        "/pollux" | "~/old" => PathContents::PolluxData,
+        "/kafka" => PathContents::KafkaLogs,
+        _ => PathContents::Missing,
+    }
+}
+
+fn with_data_in_the_default(path: &Path) -> PathContents {
+    if path == Path::new("./pollux-data") { PathContents::PolluxData } else { by_name(path) }
+}
+
+fn read(host: HostPaths<'_>, set: &[&str]) -> Result<NodeConfig, ConfigError> {
+    let overrides: Vec<String> = set.iter().map(|text| (*text).to_owned()).collect();
+    NodeConfig::from_sources(&ConfigSources { overrides: &overrides, host, ..ConfigSources::default() })
+}
+
+fn new_host() -> HostPaths<'static> {
+    HostPaths { home: Some(Path::new("/home/u")), contents: by_name, chosen: None }
+}
+
+/// Checks the directory, that Kafka's settings report it, and the only warning.
+#[track_caller]
+fn assert_uses(host: HostPaths<'_>, set: &[&str], directory: &str, warning: Option<&str>) {
+    let config = read(host, set).unwrap();
+    assert_eq!(config.data.directory, PathBuf::from(directory));
+    assert_eq!(config.broker.list("log.dirs"), [directory]);
+    for name in ["log.dir", "metadata.log.dir"] {
+        assert!(config.broker.file().get(name).is_none_or(|reported| reported == directory), "{name}");
+    }
+    assert_eq!(config.warnings.len(), usize::from(warning.is_some()), "{:?}", config.warnings);
+    assert!(warning.is_none_or(|warning| config.warnings[0].contains(warning)), "{:?}", config.warnings);
+}
+
+#[test]
+fn log_dirs_names_the_directory_unless_another_setting_does() {
+    let host = new_host();
+    assert_uses(host, &[], "./pollux-data", None);
+    assert_uses(host, &["log.dirs=/a"], "/a", None);
+    assert_uses(host, &["log.dir=/a"], "/a", None);
+    assert_uses(host, &["log.dirs=/a", "log.dir=/b"], "/a", None);
+    assert_uses(host, &["log.dirs=/a, /b", "cordoned.log.dirs=/b"], "/a", Some("uses only the first, /a"));
+    assert_uses(host, &["log.dirs=/a", "metadata.log.dir=/m"], "/a", Some("metadata.log.dir is not used"));
+    assert_uses(host, &["log.dirs=/kafka", "directory=/b"], "/b", Some("log.dirs is not used"));
+    assert_uses(host, &["log.dirs=./b/", "directory=b"], "b", None);
+}
+
+#[test]
+fn a_node_keeps_its_data_in_the_default_directory() {
+    let host = HostPaths { contents: with_data_in_the_default, ..new_host() };
+    assert_uses(host, &["log.dirs=/a"], "./pollux-data", Some("keeps using ./pollux-data"));
+    assert_uses(host, &["log.dirs=/kafka"], "./pollux-data", Some("keeps using ./pollux-data"));
+    assert_uses(host, &["log.dirs=/pollux"], "/pollux", None);
+    assert_uses(host, &["directory=/a"], "/a", None);
+}
+
+#[test]
+fn the_choice_of_the_supervisor_holds() {
+    let host = HostPaths { chosen: Some(Path::new("/chosen")), ..new_host() };
+    assert_uses(host, &["log.dirs=/pollux"], "/chosen", None);
+}
+
+#[test]
+fn the_logs_of_kafka_are_refused() {
+    for set in ["log.dirs=/kafka", "log.dirs=/a,/kafka", "log.dir=/kafka", "directory=/kafka"] {
+        let reason = read(new_host(), &[set]).unwrap_err().reason;
+        assert!(
+            reason.contains("/kafka holds the logs of Apache Kafka") && reason.contains("migration.md"),
+            "{reason}"
+        );
+    }
+}
+
+#[test]
+fn a_tilde_is_the_home_directory_unless_a_node_has_its_data_there() {
+    let host = new_host();
+    assert_uses(host, &["directory=~/data"], "/home/u/data", None);
+    assert_uses(host, &["log.dirs=~/data"], "/home/u/data", None);
+    assert_uses(host, &["directory=~/old"], "~/old", Some("because that exists"));
+    assert_eq!(read(host, &["device=~/file"]).unwrap().data.device.unwrap().to_string(), "/home/u/file");
+    let homeless = HostPaths { home: None, ..host };
+    assert!(read(homeless, &["directory=~/data"]).unwrap_err().reason.contains("needs the variable HOME"));
+}
