@@ -27,7 +27,7 @@ pub(crate) struct FetchSettings {
 
 impl FetchSettings {
     pub fn from_properties(properties: &mut Properties) -> Result<FetchSettings, PerfError> {
-        let isolation = properties.take("isolation.level").unwrap_or_else(|| "read_uncommitted".to_owned());
+        let isolation = properties.take_word("isolation.level").unwrap_or_else(|| "read_uncommitted".to_owned());
         let options = FetchOptions {
             client_id: properties.take("client.id").unwrap_or_else(|| "perf-consumer-client".to_owned()),
             wait_max_ms: properties.take_parsed("fetch.max.wait.ms")?.unwrap_or(500),
@@ -38,7 +38,7 @@ impl FetchSettings {
         };
         Ok(FetchSettings {
             options,
-            checks_crcs: properties.take_parsed("check.crcs")?.unwrap_or(false),
+            checks_crcs: properties.take_boolean("check.crcs")?.unwrap_or(false),
             request_timeout: properties.take_millis("request.timeout.ms", Duration::from_secs(30))?,
         })
     }

@@ -1,7 +1,7 @@
 //! The properties of Kafka's clients, such as `linger.ms`, from files and from the command line.
 
 use crate::error::PerfError;
-use base::FileError;
+use settings::{java_properties, read_settings_file};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::Path;
@@ -17,8 +17,11 @@ impl Properties {
     pub fn read(file: Option<&Path>, pairs: &[String]) -> Result<Properties, PerfError> {
         let mut properties = Properties::default();
         if let Some(path) = file {
-            let text = std::fs::read_to_string(path).map_err(FileError::on("reading the properties in", path))?;
-            properties = Properties::parse(&text);
+            for property in java_properties(&read_settings_file("reading the properties in", path)?) {
+                let property = property
+                    .map_err(|error| PerfError::Usage(format!("{}:{}: {error}", path.display(), error.line)))?;
+                properties.set(&property.name, &property.value);
+            }
         }
         for pair in pairs {
             let (name, value) =
@@ -26,25 +29,6 @@ impl Properties {
             properties.set(name, value);
         }
         Ok(properties)
-    }
-
-    /// Reads the format of `java.util.Properties`.
-    fn parse(text: &str) -> Properties {
-        let mut properties = Properties::default();
-        let mut lines = text.lines();
-        while let Some(first) = lines.next() {
-            let mut line = first.trim_start().to_owned();
-            if line.is_empty() || line.starts_with(['#', '!']) {
-                continue;
-            }
-            while is_continued(&line) {
-                line.pop();
-                line.push_str(lines.next().unwrap_or_default().trim_start());
-            }
-            let (name, value) = split(&line);
-            properties.set(&unescaped(name), &unescaped(value));
-        }
-        properties
     }
 
     pub fn set(&mut self, name: &str, value: &str) {
@@ -61,6 +45,17 @@ impl Properties {
         self.0.remove(name)
     }
 
+    /// As `take`, for one of several words. It is returned in small letters.
+    pub fn take_word(&mut self, name: &str) -> Option<String> {
+        self.take(name).map(|word| word.to_ascii_lowercase())
+    }
+
+    pub fn take_boolean(&mut self, name: &str) -> Result<Option<bool>, PerfError> {
+        let Some(text) = self.take_word(name) else { return Ok(None) };
+        let wrong = |_| PerfError::Usage(format!("Invalid value {text} for configuration {name}: use true or false"));
+        text.parse().map(Some).map_err(wrong)
+    }
+
     pub fn take_parsed<T: FromStr<Err: Display>>(&mut self, name: &str) -> Result<Option<T>, PerfError> {
         let Some(text) = self.take(name) else { return Ok(None) };
         let wrong = |error: T::Err| PerfError::Usage(format!("Invalid value {text} for configuration {name}: {error}"));
@@ -74,65 +69,44 @@ impl Properties {
     /// Fails if a property is left that changes how clients connect, and names the others in the log.
     pub fn finish(mut self) -> Result<(), PerfError> {
         let protocol = self.take("security.protocol").unwrap_or_else(|| "PLAINTEXT".to_owned());
-        if protocol != "PLAINTEXT" {
+        if !protocol.eq_ignore_ascii_case("PLAINTEXT") {
             let text = format!("security.protocol={protocol} is not supported yet: use a listener with PLAINTEXT");
             return Err(PerfError::Usage(text));
         }
         for name in self.0.keys() {
             // Kafka's tools set the serializers too.
             if !name.ends_with("serializer") {
-                tracing::warn!("the property {name} has no effect here");
+                tracing::warn!("the property {} has no effect here", name.escape_debug());
             }
         }
         Ok(())
     }
 }
 
-/// Whether the line ends with an odd number of backslashes.
-fn is_continued(line: &str) -> bool {
-    line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
-}
-
-/// The name ends at the first `=`, `:` or space that has no backslash.
-fn split(line: &str) -> (&str, &str) {
-    let mut escaped = false;
-    let end = line.find(|c: char| {
-        let ends = !escaped && (c == '=' || c == ':' || c.is_whitespace());
-        escaped = c == '\\' && !escaped;
-        ends
-    });
-    let (name, rest) = line.split_at(end.unwrap_or(line.len()));
-    let rest = rest.trim_start();
-    (name, rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start())
-}
-
-fn unescaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        out.push(match c {
-            '\\' => match chars.next() {
-                Some('n') => '\n',
-                Some('t') => '\t',
-                Some('r') => '\r',
-                Some(other) => other,
-                None => break,
-            },
-            c => c,
-        });
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn from_file(bytes: &[u8]) -> Result<Properties, PerfError> {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, bytes).expect("written");
+        Properties::read(Some(file.path()), &[])
+    }
+
+    #[test]
+    fn no_property_is_lost_to_the_encoding_of_a_file() {
+        for bytes in [&b"\xef\xbb\xbfacks=1\r\n"[..], b"# slow\racks=1\r", b"# caf\xe9\nacks=1", b"acks=\\u0031"] {
+            assert_eq!(from_file(bytes).expect("a valid file").take("acks").as_deref(), Some("1"), "{bytes:x?}");
+        }
+        let error = from_file(b"acks=1\nclient.id=\\user").expect_err("a bad escape").to_string();
+        assert!(error.contains(":2: \\u needs four"), "{error}");
+    }
 
     #[test]
     fn files_are_read_as_java_reads_them() {
         let text =
             "# comment\n  ! another\n\nlinger.ms = 5\nbatch.size:100\nacks all\nclient.id=a\\\n   b\\=c\nempty=\n";
-        let mut found = Properties::parse(text);
+        let mut found = from_file(text.as_bytes()).expect("a valid file");
         for (name, value) in
             [("linger.ms", "5"), ("batch.size", "100"), ("acks", "all"), ("client.id", "ab=c"), ("empty", "")]
         {

@@ -82,7 +82,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("controller", &["base", "batch", "wire", "image", "settings"]),
     ("coordinators", &["base", "batch", "mistakes", "wire", "image", "settings", "link"]),
     ("node", &["base", "batch", "wire", "image", "settings", "link", "quorum", "controller", "coordinators", "view"]),
-    ("perf-tool", &["base", "batch", "wire"]),
+    ("perf-tool", &["base", "batch", "settings", "wire"]),
     ("transaction-model", &["base", "batch", "wire"]),
     // The dataplane's counter pages are mapped by the arena's code.
     (

@@ -33,10 +33,10 @@ impl ProducerSettings {
         if properties.take("transactional.id").is_some() {
             return Err(PerfError::Usage("transactions are not supported yet: remove transactional.id".to_owned()));
         }
-        let acks = acks(&properties.take("acks").unwrap_or_else(|| "all".to_owned()))?;
+        let acks = acks(&properties.take_word("acks").unwrap_or_else(|| "all".to_owned()))?;
         let in_flight_max = properties.take_parsed("max.in.flight.requests.per.connection")?.unwrap_or(5);
         let retries = properties.take_parsed("retries")?.unwrap_or(i32::MAX as u32);
-        let wished = properties.take_parsed::<bool>("enable.idempotence")?;
+        let wished = properties.take_boolean("enable.idempotence")?;
         let conflict = if acks != -1 {
             Some("acks to all")
         } else if in_flight_max > IDEMPOTENT_IN_FLIGHT_MAX {
@@ -82,7 +82,7 @@ fn acks(text: &str) -> Result<i16, PerfError> {
 }
 
 fn compression(properties: &mut Properties) -> Result<Compression, PerfError> {
-    let name = properties.take("compression.type").unwrap_or_else(|| "none".to_owned());
+    let name = properties.take_word("compression.type").unwrap_or_else(|| "none".to_owned());
     let codec = Codec::ALL.into_iter().find(|codec| codec.name() == name).ok_or_else(|| {
         let text = "use none, gzip, snappy, lz4 or zstd";
         PerfError::Usage(format!("Invalid value {name} for configuration compression.type: {text}"))
@@ -112,6 +112,14 @@ mod tests {
             let error = settings(&[pair, "enable.idempotence=true"]).expect_err("a conflict").to_string();
             assert!(error.contains("idempotent producer"), "{error}");
         }
+    }
+
+    #[test]
+    fn words_may_have_any_case() {
+        let found = settings(&["enable.idempotence=FALSE", "acks=ALL", "compression.type=LZ4"]).expect("valid");
+        assert!(!found.idempotent);
+        assert_eq!(found.acks, -1);
+        assert_eq!(found.compression.codec, Codec::Lz4);
     }
 
     #[test]
