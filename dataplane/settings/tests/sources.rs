@@ -209,6 +209,8 @@ fn all_errors_are_reported_at_once_with_their_lines() {
     assert_eq!(lines("f.toml", toml), [2, 3, 5, 6, 7, 9, 10, 11, 12]);
     let properties = "node.id=x\nbroker.rack=\\u\nnum.partitions=1\nlog.retention.ms=0\nqueued.max.request.bytes=1\n";
     assert_eq!(lines("s.properties", properties), [1, 2, 4, 5]);
+    assert_eq!(lines("s.properties", "broker.id=5\ncores=0\nio=x\n"), [2, 3]);
+    assert_eq!(lines("s.properties", "broker.id=-1\nnum.partitions=0\n"), [1, 2]);
     assert_eq!(lines("f.toml", "[[port]]\nname = \"a\"\ndevice = 1\naddresses = 2\nmtu = 3\n"), [3, 4, 5]);
 }
 

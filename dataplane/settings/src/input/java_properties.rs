@@ -22,7 +22,8 @@ pub fn java_properties(text: &str) -> Vec<Result<JavaProperty, MalformedEscape>>
     let mut properties = Vec::new();
     let mut lines = (1..).zip(text.lines().map(str::trim_start));
     while let Some((line, mut part)) = lines.next() {
-        if part.starts_with(['#', '!']) {
+        // After a backslash alone, the next line may still be a comment.
+        if part.is_empty() || part == "\\" || part.starts_with(['#', '!']) {
             continue;
         }
         let mut whole = String::new();
@@ -31,9 +32,6 @@ pub fn java_properties(text: &str) -> Vec<Result<JavaProperty, MalformedEscape>>
             part = lines.next().map_or("", |(_, next)| next);
         }
         whole.push_str(part);
-        if whole.is_empty() {
-            continue;
-        }
         let (name, value) = split(&whole);
         properties.push(match (unescaped(name), unescaped(value)) {
             (Some(name), Some(value)) => Ok(JavaProperty { line, name, value }),
@@ -109,6 +107,7 @@ mod tests {
             ("a=b,\\\n   c,\\\n#d", "a", "b,c,#d"),
             ("a\\\n b=\\u00\\\n 41", "ab", "A"),
             ("a=b\\", "a", "b"),
+            ("\\\n# c\na=b", "a", "b"),
             ("a=b\\\n\n", "a", "b"),
             ("# C:\\users\\\n  ! c\n\na=b", "a", "b"),
         ] {

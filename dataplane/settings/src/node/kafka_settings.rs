@@ -50,6 +50,9 @@ fn checked_text(item: &Item, setting: &Setting, name: &str) -> Result<String, Fi
         return item
             .refuse(format!("message.max.bytes may be at most {LARGEST_BATCH}, the largest batch that is stored"));
     }
+    if name == "broker.id" && value.as_integer() < Some(0) {
+        return item.refuse("broker.id has to be at least 0, because no id is generated");
+    }
     // Kafka's texts for these mistakes are those of Java's library, and do not help.
     if name == "max.connections.per.ip.overrides" && connections_per_ip(&text).is_err() {
         return item.refuse(format!("{name} has to be a list such as 10.0.0.1:100,10.0.0.2:200"));
@@ -59,10 +62,11 @@ fn checked_text(item: &Item, setting: &Setting, name: &str) -> Result<String, Fi
 
 /// Adds what Kafka requires, and what a single node needs, unless it is set.
 pub(crate) fn add_defaults(texts: &mut SettingTexts, node_id: i32, listen: &str) {
+    let id = texts.get("broker.id").cloned().unwrap_or_else(|| node_id.to_string());
     let mut provide = |name: &str, value: String| {
         texts.entry(name.to_owned()).or_insert(value);
     };
-    provide("node.id", node_id.to_string());
+    provide("node.id", id);
     provide("process.roles", "broker,controller".to_owned());
     provide("controller.listener.names", "CONTROLLER".to_owned());
     provide("listeners", format!("PLAINTEXT://{listen}"));
