@@ -4,9 +4,10 @@ use crate::start_error::{StartError, system};
 use base::{DirectoryLock, FileError, LockError, Random};
 use settings::PathContents;
 use std::path::{Path, PathBuf};
+use tempfile::TempDir;
 
 /// Longest path of a Unix socket: the length of `sun_path` without the final zero.
-const SOCKET_PATH_MAX: usize = 107;
+const SOCKET_PATH_MAX: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
 
 /// What Apache Kafka writes at the top of a log directory.
 const KAFKAS_FILES: [&str; 3] = ["meta.properties", "__cluster_metadata-0", "recovery-point-offset-checkpoint"];
@@ -73,18 +74,18 @@ fn has_partition_folder(directory: &Path) -> bool {
 
 /// A directory that may be temporary. A temporary one is removed on drop.
 #[derive(Debug)]
-pub struct RunDirectory {
-    path: PathBuf,
-    is_temporary: bool,
+pub enum RunDirectory {
+    Lasting(PathBuf),
+    Temporary(TempDir),
 }
 
 impl RunDirectory {
     /// Creates an empty temporary directory.
     pub fn temporary() -> Result<RunDirectory, StartError> {
-        let name = format!("pollux-{}-{:x}", std::process::id(), random()?.next_u64());
-        let path = std::env::temp_dir().join(name);
-        create(&path)?;
-        Ok(RunDirectory { path, is_temporary: true })
+        let parent = std::env::temp_dir();
+        create(&parent)?;
+        let made = TempDir::with_prefix_in(format!("pollux-{}-", std::process::id()), &parent);
+        Ok(RunDirectory::Temporary(made.map_err(FileError::on("making a directory in", &parent))?))
     }
 
     /// Uses `run` in the data directory, or a temporary directory if that path is too long for a socket.
@@ -99,20 +100,13 @@ impl RunDirectory {
 
     /// A directory that exists already. It stays when this value is dropped.
     pub fn existing(path: PathBuf) -> RunDirectory {
-        RunDirectory { path, is_temporary: false }
+        RunDirectory::Lasting(path)
     }
 
     pub fn path(&self) -> &Path {
-        &self.path
-    }
-}
-
-impl Drop for RunDirectory {
-    fn drop(&mut self) {
-        if self.is_temporary
-            && let Err(error) = std::fs::remove_dir_all(&self.path)
-        {
-            tracing::warn!(path = %self.path.display(), %error, "a temporary directory could not be removed");
+        match self {
+            RunDirectory::Lasting(path) => path,
+            RunDirectory::Temporary(directory) => directory.path(),
         }
     }
 }
@@ -135,8 +129,6 @@ pub fn create(path: &Path) -> Result<(), StartError> {
 
 /// A generator with a seed from the system.
 pub fn random() -> Result<Random, StartError> {
-    let mut seed = [0u8; 8];
-    rustix::rand::getrandom(&mut seed, rustix::rand::GetRandomFlags::empty())
-        .map_err(|error| system("random numbers")(error.into()))?;
-    Ok(Random::from_seed(u64::from_le_bytes(seed)))
+    let seed = getrandom::u64().map_err(|error| system("random numbers")(error.into()))?;
+    Ok(Random::from_seed(seed))
 }

@@ -21,7 +21,10 @@ pub fn start(reports_invalid: bool) -> WorkerGuard {
     let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(false).with_target(false);
     tracing_subscriber::registry().with(filter).with(lines).init();
     if reports_invalid && !invalid.is_empty() {
-        tracing::error!(invalid = invalid.join(","), "directives in POLLUX_LOG are invalid and ignored");
+        tracing::error!(
+            invalid = invalid.join(","),
+            "directives in POLLUX_LOG are invalid and ignored; the levels are off, error, warn, info, debug and trace"
+        );
     }
     guard
 }
@@ -33,12 +36,18 @@ pub fn lines_dropped() -> u64 {
 /// Returns the filter and the invalid directives. Without a valid directive, lines from `info` on are written.
 fn parse_filter(text: &str) -> (Targets, Vec<String>) {
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-    let (valid, invalid): (Vec<&str>, Vec<&str>) = parts.partition(|part| part.parse::<Targets>().is_ok());
+    let (valid, invalid): (Vec<&str>, Vec<&str>) = parts.partition(|part| is_valid(part));
     let filter = match valid.is_empty() {
         true => Targets::new().with_default(LevelFilter::INFO),
         false => valid.join(",").parse().expect("each directive is valid"),
     };
     (filter, invalid.into_iter().map(str::to_owned).collect())
+}
+
+/// `Targets` takes any word for a module, so a mistyped level would hide all lines. All our modules begin alike.
+fn is_valid(directive: &str) -> bool {
+    let has_level = directive.contains('=') || directive.parse::<LevelFilter>().is_ok();
+    (has_level || directive.starts_with("pollux")) && directive.parse::<Targets>().is_ok()
 }
 
 #[cfg(test)]
@@ -54,6 +63,8 @@ mod tests {
         assert_eq!(read(""), ("info".to_owned(), vec![]));
         assert_eq!(read("warn, pollux_core=debug"), ("pollux_core=debug,warn".to_owned(), vec![]));
         assert_eq!(read("warn,pollux_core=loud"), ("warn".to_owned(), vec!["pollux_core=loud".to_owned()]));
+        assert_eq!(read("warning"), ("info".to_owned(), vec!["warning".to_owned()]));
+        assert_eq!(read("pollux_core"), ("pollux_core=trace".to_owned(), vec![]));
         assert_eq!(read("pollux_core=loud"), ("info".to_owned(), vec!["pollux_core=loud".to_owned()]));
     }
 }

@@ -16,16 +16,18 @@ pub struct NodeIds {
 }
 
 impl NodeIds {
-    /// Reads the ids from `meta.properties`. If that file does not exist yet, the process that starts first chooses the
-    /// ids and writes them to `IDS_FILE`.
-    pub fn load(data: &Path, run_dir: &Path, cluster_id: Option<&str>) -> Result<NodeIds, StartError> {
+    /// Reads the ids from `meta.properties`, or from `IDS_FILE` if the node is not formatted yet. `None` for a new node.
+    pub fn stored(data: &Path, run_dir: &Path) -> Result<Option<NodeIds>, StartError> {
         let metadata = controlplane_path(data);
         if let Some((cluster_id, directory_id)) = daemon::formatted_ids(&metadata)? {
-            return Ok(NodeIds { cluster_id, directory_id });
+            return Ok(Some(NodeIds { cluster_id, directory_id }));
         }
         let path = run_dir.join(IDS_FILE);
+        if path.exists() {
+            return read(&path).map(Some);
+        }
         // With new ids, this node could not use its namespace any more.
-        if !path.exists() && daemon::has_run(&metadata) {
+        if daemon::has_run(&metadata) {
             return Err(StartError::Invalid(format!(
                 "{} has no meta.properties, but this node has run before: put the file or a copy back; `pollux dump {} \
                  superblock` shows the ids that belong in it",
@@ -33,6 +35,15 @@ impl NodeIds {
                 data.display()
             )));
         }
+        Ok(None)
+    }
+
+    /// As `stored`. For a new node, the process that starts first chooses the ids and writes them to `IDS_FILE`.
+    pub fn load(data: &Path, run_dir: &Path, cluster_id: Option<&str>) -> Result<NodeIds, StartError> {
+        if let Some(ids) = NodeIds::stored(data, run_dir)? {
+            return Ok(ids);
+        }
+        let path = run_dir.join(IDS_FILE);
         let cluster_id = match cluster_id {
             Some(given) => {
                 Uuid::from_str(given).map_err(|error| StartError::Invalid(format!("--cluster-id: {error}")))?

@@ -15,7 +15,8 @@ use base::Uuid;
 use std::collections::BTreeMap;
 
 /// The configuration of a node without a file.
-const LAPTOP: &str = include_str!("../../../hw-configs/laptop.toml");
+/// The file is a link to that in `hw-configs`. A packaged crate gets a copy.
+const LAPTOP: &str = include_str!("../table/laptop.toml");
 
 /// A configuration file, in TOML or in the format of Kafka's `server.properties`.
 #[derive(Clone, Copy, Debug)]
