@@ -202,6 +202,9 @@ fn put_link(page: &mut Page, status: &ControlPlaneStatus, own: &ProcessMetrics) 
     for (what, state, offset) in [
         ("assignments", "sent", status.sent.assignments),
         ("assignments", "applied", status.applied.assignments),
+        // An earlier name of "assignments", on which dashboards may depend.
+        ("duties", "sent", status.sent.assignments),
+        ("duties", "applied", status.applied.assignments),
         ("view", "sent", status.sent.view),
         ("view", "applied", status.applied.view),
     ] {
@@ -249,12 +252,12 @@ mod tests {
 
     #[test]
     fn only_a_core_that_knows_the_health_of_the_drive_shows_it() {
-        let path = std::env::temp_dir().join(format!("pollux-health-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("counters");
         let words: Words = Arc::new(SharedPages::create(&path, counters::mapping_bytes(2)).unwrap());
         let cores = [0, 1].map(|core| counters::CoreCounters::new(words.clone(), CoreId(core)));
         cores[0].set(Counter::DeviceKelvin, 300);
         let text = dataplane_metrics(&path);
-        std::fs::remove_file(&path).unwrap();
         let spare: Vec<&str> = text.lines().filter(|line| line.starts_with("pollux_device_available_spare")).collect();
         assert_eq!(spare, ["pollux_device_available_spare_percent{core=\"0\"} 0"]);
         assert!(text.contains("pollux_device_reads_total{core=\"1\"} 0"));

@@ -123,6 +123,11 @@ fn metrics_are_valid_and_have_values() {
     assert_eq!(samples["pollux_request_errors_total{api=\"Produce\"}"], 0.0);
     assert_eq!(samples["pollux_controlplane_up"], 1.0);
     assert_eq!(samples["pollux_ready"], 1.0);
+    for state in ["sent", "applied"] {
+        let offset = |what: &str| samples[&format!("pollux_link_metadata_offset{{what=\"{what}\",state=\"{state}\"}}")];
+        assert!(offset("assignments") > 0.0);
+        assert_eq!(offset("duties"), offset("assignments"));
+    }
     assert!(samples["pollux_controlplane_contact_age_seconds"] < 30.0);
 
     // Without the control plane, the port serves the data plane's metrics.
