@@ -20,6 +20,7 @@ mod processes;
 mod start_error;
 mod supervisor;
 mod tables;
+mod topic_names;
 mod version;
 
 use clap::Parser;

@@ -1,17 +1,20 @@
 //! The tools for a stopped node: `check`, `repair`, `dump`, `export` and `import`. `nvme_tools` does the work.
 
 use crate::device::named;
-use crate::directories::random;
 use crate::start_error::{StartError, system};
+use crate::topic_names::{PartitionName, TopicNames};
 use base::{DeviceName, FileError, Offset, PartitionId};
 use clap::Args;
-use nvme_tools::{CheckOptions, CheckStatus, DumpTarget, RepairOptions, ToolError};
+use nvme_tools::{
+    CheckOptions, CheckStatus, DumpLine, DumpTarget, DumpTargetError, RepairOptions, ToolError, TransferSummary,
+};
 use serde::Serialize;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::str::FromStr;
 
 /// The tool has failed. The codes below this one are results of `check`.
 const EXIT_FAILED: u8 = 4;
@@ -54,9 +57,10 @@ pub struct DumpArgs {
     /// The node's data directory, or a namespace itself (a file, a block device or an NVMe transport id).
     #[arg(value_name = "DIR")]
     pub data: DeviceName,
-    /// What to print: superblock, regions, roots, lanes, lane=N, partitions, or TOPICID-PARTITION for its batches.
+    /// What to print: superblock, regions, roots, lanes, lane=N, partitions, or TOPIC-PARTITION for its batches. TOPIC is a
+    /// name or an id.
     #[arg(value_name = "WHAT")]
-    pub what: DumpTarget,
+    pub what: DumpSubject,
     /// Print each line as a JSON object.
     #[arg(long)]
     pub json: bool,
@@ -67,9 +71,9 @@ pub struct PartitionArgs {
     /// The node's data directory, or a namespace itself (a file, a block device or an NVMe transport id).
     #[arg(value_name = "DIR")]
     pub data: DeviceName,
-    /// The partition as TOPICID-PARTITION. `dump DIR partitions` lists them.
-    #[arg(value_name = "PARTITION", value_parser = partition)]
-    pub partition: PartitionId,
+    /// The partition as TOPIC-PARTITION, such as orders-0. TOPIC is a name or an id. `dump DIR partitions` lists both.
+    #[arg(value_name = "PARTITION")]
+    pub partition: PartitionName,
     /// The segment file. Kafka's tools expect a name such as 00000000000000000000.log.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
@@ -87,10 +91,18 @@ pub struct ExportArgs {
     pub to: i64,
 }
 
-fn partition(text: &str) -> Result<PartitionId, String> {
-    match text.parse::<DumpTarget>() {
-        Ok(DumpTarget::Batches(id)) => Ok(id),
-        _ => Err("expected TOPICID-PARTITION: a topic's id, a hyphen and a partition number".to_owned()),
+/// What `dump` prints.
+#[derive(Debug, Clone)]
+pub enum DumpSubject {
+    Structure(DumpTarget),
+    Batches(PartitionName),
+}
+
+impl FromStr for DumpSubject {
+    type Err = DumpTargetError;
+
+    fn from_str(text: &str) -> Result<DumpSubject, DumpTargetError> {
+        text.parse().map(DumpSubject::Batches).or_else(|_| text.parse().map(DumpSubject::Structure))
     }
 }
 
@@ -158,8 +170,8 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, StartError> {
 }
 
 pub fn repair(args: &RepairArgs) -> Result<ExitCode, StartError> {
-    let (options, seed) = (RepairOptions { extents: args.extents }, random()?.next_u64());
-    let report = nvme_tools::repair(&named(&args.data)?, options, args.accept_loss, seed)?;
+    let options = RepairOptions { extents: args.extents };
+    let report = nvme_tools::repair(&named(&args.data)?, options, args.accept_loss)?;
     if report.accepted
         && let DeviceName::Path(data) = &args.data
         && data.is_dir()
@@ -175,8 +187,24 @@ pub fn repair(args: &RepairArgs) -> Result<ExitCode, StartError> {
 }
 
 pub fn dump(args: &DumpArgs) -> Result<ExitCode, StartError> {
+    let device = named(&args.data)?;
+    let (target, names) = match &args.what {
+        DumpSubject::Structure(target @ (DumpTarget::Superblock | DumpTarget::Regions | DumpTarget::Roots)) => {
+            (*target, TopicNames::default())
+        }
+        DumpSubject::Structure(target) => (*target, TopicNames::read(&device)?),
+        DumpSubject::Batches(partition) => {
+            let names = TopicNames::read(&device)?;
+            (DumpTarget::Batches(names.resolve(partition)?), names)
+        }
+    };
     let mut out = BufWriter::new(io::stdout().lock());
-    let dumped = nvme_tools::dump(&named(&args.data)?, args.what, &mut |line| {
+    let dumped = nvme_tools::dump(&device, target, &mut |mut line| {
+        let partition = match target {
+            DumpTarget::Batches(id) => Some(id),
+            _ => partition_of(&line),
+        };
+        line.values.extend(partition.map(|id| ("topic", names.topic_of(id).into())));
         if args.json { writeln!(out, "{}", line.to_json()) } else { writeln!(out, "{line}") }
     });
     match dumped {
@@ -187,23 +215,47 @@ pub fn dump(args: &DumpArgs) -> Result<ExitCode, StartError> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// The partition that a line of a dump is about.
+fn partition_of(line: &DumpLine) -> Option<PartitionId> {
+    let (_, value) = line.values.iter().find(|(key, _)| *key == "partition")?;
+    value.as_str()?.parse::<PartitionName>().ok()?.as_id()
+}
+
 pub fn export(args: &ExportArgs) -> Result<ExitCode, StartError> {
     let PartitionArgs { data, partition, file } = &args.partition;
-    let segment = File::create_new(file).map_err(FileError::on("creating", file))?;
-    let mut out = BufWriter::new(segment);
-    let range = Offset(args.from)..Offset(args.to);
-    let exported = nvme_tools::export(&named(data)?, *partition, range, &mut out);
-    let summary = exported.map_err(transfer_error("writing", file))?;
+    let device = named(data)?;
+    let names = TopicNames::read(&device)?;
+    let id = names.resolve(partition)?;
+    let mut out = BufWriter::new(File::create_new(file).map_err(FileError::on("creating", file))?);
+    let exported = nvme_tools::export(&device, id, Offset(args.from)..Offset(args.to), &mut out);
     out.flush().map_err(FileError::on("writing", file))?;
-    println!("{}", serde_json::json!(summary));
-    Ok(ExitCode::SUCCESS)
+    // An empty file would only be in the way of the next attempt.
+    if exported.is_err() && out.get_ref().metadata().is_ok_and(|written| written.len() == 0) {
+        std::fs::remove_file(file).map_err(FileError::on("removing", file))?;
+    }
+    print_transfer(exported.map_err(transfer_error("writing", file))?, id, &names)
 }
 
 pub fn import(args: &PartitionArgs) -> Result<ExitCode, StartError> {
     let mut segment = File::open(&args.file).map_err(FileError::on("opening", &args.file))?;
-    let seed = random()?.next_u64();
-    let imported = nvme_tools::import(&named(&args.data)?, args.partition, &mut segment, seed);
-    println!("{}", serde_json::json!(imported.map_err(transfer_error("reading", &args.file))?));
+    let device = named(&args.data)?;
+    let names = TopicNames::read(&device)?;
+    let id = names.resolve(&args.partition)?;
+    match nvme_tools::import(&device, id, &mut segment) {
+        Ok(summary) => print_transfer(summary, id, &names),
+        Err(error @ ToolError::ImportUnconfirmed(_)) => Err(error.into()),
+        Err(error) => {
+            let reason = transfer_error("reading", &args.file)(error);
+            Err(StartError::Invalid(format!("nothing was imported into {}: {reason}", args.partition)))
+        }
+    }
+}
+
+fn print_transfer(summary: TransferSummary, id: PartitionId, names: &TopicNames) -> Result<ExitCode, StartError> {
+    let mut line = serde_json::json!(summary);
+    line["partition"] = id.to_string().into();
+    line["topic"] = names.topic_of(id).into();
+    writeln!(io::stdout(), "{line}").or_else(ignore_closed_output)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -12,9 +12,10 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::metadata_request::MetadataRequestTopic;
@@ -25,6 +26,8 @@ const PARTITIONS: i32 = 3;
 /// The partition that the tests damage.
 const VICTIM: i32 = 1;
 const TOPIC: &str = "held";
+/// The name of a topic that is also a valid id.
+const LIKE_AN_ID: &str = "orders-of-the-shop-USA";
 
 /// The records of a partition by offset.
 type Values = Vec<Vec<u8>>;
@@ -386,4 +389,70 @@ fn the_error_names_a_segment_file_that_cannot_be_opened() {
     let log = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(4), "{log}");
     assert!(log.contains(&segment.display().to_string()), "{log}");
+}
+
+/// A stopped node whose partition 0 has records, and the segment file of that partition.
+fn site_with_segment(seed: u64) -> (Site, String) {
+    let mut site = Site::new(seed);
+    let mut running = site.start();
+    let mut node = running.client();
+    create_topic(&mut node, TOPIC, PARTITIONS);
+    create_topic(&mut node, LIKE_AN_ID, 1);
+    [300, 900_000, 900_000, 900].into_iter().for_each(|size| site.produce(&mut node, 0, size));
+    assert!(running.stop().success());
+    let segment = site.data.join("segment").display().to_string();
+    let (code, done) = site.tool(&["export", "held-0", &segment]);
+    assert!(code == 0 && done.contains("\"topic\":\"held\""), "{done}");
+    (site, segment)
+}
+
+#[test]
+fn the_tools_accept_and_show_topic_names() {
+    let (site, segment) = site_with_segment(6);
+    let partitions = site.dump("partitions");
+    let line = partitions.iter().find(|line| line["kind"] == "partition" && line["end"] == 4).expect("the partition");
+    assert_eq!(line["topic"], TOPIC);
+    assert_eq!(site.dump("held-0"), site.dump(line["partition"].as_str().expect("an id")));
+    let (code, done) = site.tool(&["import", &format!("{LIKE_AN_ID}-0"), &segment]);
+    assert!(code == 0 && done.contains(&format!("\"topic\":\"{LIKE_AN_ID}\"")), "{done}");
+    let unwritten = site.data.join("unwritten").display().to_string();
+    for wrong in ["hold-0", "held-3"] {
+        assert_eq!(site.tool(&["import", wrong, &segment]).0, 4);
+        assert_eq!(site.tool(&["export", wrong, &unwritten]).0, 4);
+    }
+    assert_eq!(site.tool(&["export", "AAAAAAAAAAAAAAAAAAAD6A-0", &unwritten]).0, 4);
+    assert!(!site.data.join("unwritten").exists());
+    assert_eq!(site.check().1["prediction"]["partitions"], PARTITIONS + 1, "a wrong name creates no partition");
+}
+
+#[test]
+fn an_import_that_is_cut_off_or_killed_leaves_nothing() {
+    let (mut site, segment) = site_with_segment(7);
+    let whole = std::fs::read(&segment).expect("read");
+    let cut_off = &whole[..whole.len() - 1];
+    let spawn_import = |data: &PathBuf| {
+        let mut import = Command::new(env!("CARGO_BIN_EXE_pollux"));
+        import.arg("import").arg(data).args(["held-1", "/dev/stdin"]).stdin(Stdio::piped()).stderr(Stdio::piped());
+        let mut import = import.spawn().expect("it starts");
+        import.stdin.as_mut().expect("a pipe").write_all(cut_off).expect("it reads");
+        import
+    };
+    let refused = spawn_import(&site.data).wait_with_output().expect("it ends");
+    let log = String::from_utf8_lossy(&refused.stderr);
+    assert!(refused.status.code() == Some(4) && log.contains("nothing was imported into held-1"), "{log}");
+    assert!(site.dump("held-1").is_empty());
+    site.is_clean();
+
+    let mut killed = spawn_import(&site.data);
+    killed.kill().and_then(|()| killed.wait()).expect("killed");
+    let (code, report) = site.check();
+    assert!(code == 1 && report.to_string().contains("an import did not end"), "{report}");
+    let mut running = site.start();
+    assert_eq!(read(&mut running.client(), TOPIC, 1, 0), Ok(Vec::new()));
+    assert!(running.stop().success());
+    assert!(running.log().contains("an import into this partition did not end"), "{}", running.log());
+
+    assert_eq!(site.tool(&["import", "held-1", &segment]).0, 0);
+    site.held[1] = site.held[0].clone();
+    site.serves_all();
 }

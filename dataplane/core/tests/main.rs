@@ -11,6 +11,7 @@ mod direct_path;
 mod link;
 #[path = "../../partition/tests/common/mod.rs"]
 mod partitions;
+mod random_ids;
 mod socket_drain;
 mod spdk;
 mod transactions;

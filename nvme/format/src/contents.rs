@@ -1,6 +1,6 @@
 //! Tells from the two ends of a device what is stored on it, before a format and for `pollux doctor`.
 
-use crate::superblock::Superblock;
+use crate::superblock::{NewerFormat, Superblock, newer_format};
 use base::BLOCK_SIZE;
 use std::fmt;
 
@@ -34,6 +34,7 @@ pub enum DeviceContents {
     /// Both ends are zeroes. That does not prove that the device is empty.
     Zeroes,
     Namespace(Box<Superblock>),
+    NewerNamespace(NewerFormat),
     /// The signature of other software.
     Foreign(&'static str),
     Unknown,
@@ -44,7 +45,9 @@ impl DeviceContents {
     pub fn identify(start: &[u8], end: &[u8]) -> DeviceContents {
         let mut copies = start.chunks_exact(BLOCK_SIZE).zip([0, 2]);
         let has = |at: usize, bytes: &[u8]| start.get(at..).is_some_and(|rest| rest.starts_with(bytes));
-        if let Some(superblock) = copies.find_map(|(block, copy)| Superblock::decode(block, copy).ok()) {
+        if let Some(newer) = copies.clone().find_map(|(block, copy)| newer_format(block, copy)) {
+            DeviceContents::NewerNamespace(newer)
+        } else if let Some(superblock) = copies.find_map(|(block, copy)| Superblock::decode(block, copy).ok()) {
             DeviceContents::Namespace(Box::new(superblock))
         } else if let Some((.., name)) = SIGNATURES.iter().find(|(at, bytes, _)| has(*at, bytes)) {
             DeviceContents::Foreign(name)
@@ -62,6 +65,9 @@ impl fmt::Display for DeviceContents {
             DeviceContents::Zeroes => f.write_str("only zeroes in its first and last MiB"),
             DeviceContents::Namespace(found) => {
                 write!(f, "the log of Pollux node {} of cluster {}", found.node, found.cluster)
+            }
+            DeviceContents::NewerNamespace(NewerFormat(format)) => {
+                write!(f, "a log in media format {format}, which only a newer release of Pollux can read")
             }
             DeviceContents::Foreign(name) => f.write_str(name),
             DeviceContents::Unknown => f.write_str("data of an unknown kind"),

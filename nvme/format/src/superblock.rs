@@ -9,18 +9,27 @@ use base::{BLOCK_SIZE, Block, NodeId, Uuid};
 const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXSB");
 /// The version of the whole media format. Each opening writes it, so that an older executable refuses the namespace: it
 /// would take newer records and blobs for damage. Version 2 has compacted logs, and version 3 has transactions.
-const VERSION: u32 = 3;
+pub const MEDIA_FORMAT: u32 = 3;
 /// The oldest version that this code can read.
-const VERSION_MIN: u32 = 1;
+const MEDIA_FORMAT_MIN: u32 = 1;
 /// Longest cluster id in bytes. Kafka's tools make ids of 22 characters.
 pub const CLUSTER_ID_MAX: usize = 64;
 /// Limit for the size of a namespace in blocks. With it, sizes in bytes never overflow.
 const BLOCKS_MAX: u64 = 1 << 48;
 
-/// Random bits, new at every start of a node. Commits and roots of another generation do not count. Zero until the
+/// 128 random bits, new at every start of a node. Commits and roots of another generation do not count. Zero until the
 /// first start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Generation(pub u128);
+
+/// A later release has opened the namespace, and has raised it to this media format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the namespace has media format {0}, and this executable reads only formats up to {MEDIA_FORMAT}: a newer release \
+     of Pollux has opened it; the namespace was not changed; use a release whose `pollux version` shows media format \
+     {0} or higher"
+)]
+pub struct NewerFormat(pub u32);
 
 /// The faster way to make a commit durable on this device, once it has been measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -79,13 +88,13 @@ impl Superblock {
     /// valid.
     pub fn encode(&self, copy: usize) -> Vec<u8> {
         assert!(copy < SUPERBLOCK_COPIES && self.cluster.len() <= CLUSTER_ID_MAX);
-        crc::encode_block(Superblock::head(VERSION, copy), self)
+        crc::encode_block(Superblock::head(MEDIA_FORMAT, copy), self)
     }
 
     pub(crate) fn decode(block: &[u8], copy: usize) -> Result<Superblock, Malformed> {
         let mut reader = crc::open_block(block)?;
         let head: ((u64, u32), (u32, u32)) = reader.read()?;
-        if !(VERSION_MIN..=VERSION).any(|version| head == Superblock::head(version, copy)) {
+        if !(MEDIA_FORMAT_MIN..=MEDIA_FORMAT).any(|version| head == Superblock::head(version, copy)) {
             return Err(Malformed);
         }
         let superblock = reader.read()?;
@@ -103,6 +112,18 @@ impl Superblock {
     }
 }
 
+/// Returns the media format that a block names, if it is an intact copy of a superblock with this number. Every format
+/// keeps the head and the checksum of the superblock as they are, so that older executables can name it.
+pub fn media_format(block: &[u8], copy: usize) -> Option<u32> {
+    let head: ((u64, u32), (u32, u32)) = crc::open_block(block).ok()?.read().ok()?;
+    let ((_, format), _) = head;
+    (head == Superblock::head(format, copy)).then_some(format)
+}
+
+pub(crate) fn newer_format(block: &[u8], copy: usize) -> Option<NewerFormat> {
+    media_format(block, copy).filter(|format| *format > MEDIA_FORMAT).map(NewerFormat)
+}
+
 /// What the four copies of the superblock say about a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SuperblockReading {
@@ -112,16 +133,26 @@ pub enum SuperblockReading {
     Present { superblock: Box<Superblock>, differing: Vec<usize> },
     /// The namespace holds something else, or a damaged superblock. It must not be formatted.
     Unreadable,
+    /// This executable must neither read nor format the namespace.
+    Newer(NewerFormat),
 }
 
 /// Reads the four copies. The superblock with the highest sequence of which two copies are equal counts.
 pub fn read(blocks: [&[u8]; SUPERBLOCK_COPIES]) -> SuperblockReading {
+    let newer_among = |copies: [usize; 2]| copies.into_iter().find_map(|copy| newer_format(blocks[copy], copy));
+    // Copies 0 and 2 are in blocks 0 and 1. The places of the others may hold a client's record that looks like them.
+    if let Some(newer) = newer_among([0, 2]) {
+        return SuperblockReading::Newer(newer);
+    }
     let decode = |(number, block): (usize, &&[u8])| Superblock::decode(block, number).ok();
     let copies: Vec<Option<Superblock>> = blocks.iter().enumerate().map(decode).collect();
     let agreed = (1..SUPERBLOCK_COPIES).filter(|number| copies[..*number].contains(&copies[*number]));
     if let Some(superblock) = agreed.filter_map(|number| copies[number].as_ref()).max_by_key(|copy| copy.sequence) {
         let differing = (0..SUPERBLOCK_COPIES).filter(|number| copies[*number].as_ref() != Some(superblock)).collect();
         return SuperblockReading::Present { superblock: Box::new(superblock.clone()), differing };
+    }
+    if let Some(newer) = newer_among([1, 3]) {
+        return SuperblockReading::Newer(newer);
     }
     let valid: Vec<&Superblock> = copies.iter().flatten().collect();
     let valid = match valid[..] {
@@ -162,7 +193,7 @@ pub fn choose(
     for (index, (places, reading)) in looked_at.into_iter().enumerate() {
         let decision = match &reading {
             SuperblockReading::Empty => SuperblockDecision::Unformatted,
-            SuperblockReading::Unreadable => SuperblockDecision::Refuse,
+            SuperblockReading::Unreadable | SuperblockReading::Newer(_) => SuperblockDecision::Refuse,
             SuperblockReading::Present { superblock, differing } => {
                 let map = &superblock.map;
                 let in_place = map.superblock_copies() == places || map.superblocks_end.0 > blocks;
@@ -171,8 +202,11 @@ pub fn choose(
                 judge_superblock(SuperblockCopies::Equal { in_place, at_start })
             }
         };
-        if decision > best.0 {
-            let reading = if decision == SuperblockDecision::Refuse { SuperblockReading::Unreadable } else { reading };
+        // A newer format explains a refusal better than damage does.
+        let is_newer = matches!(reading, SuperblockReading::Newer(_));
+        if decision > best.0 || (decision == best.0 && is_newer) {
+            let is_unreadable = decision == SuperblockDecision::Refuse && !is_newer;
+            let reading = if is_unreadable { SuperblockReading::Unreadable } else { reading };
             best = (decision, index, reading);
         }
     }
@@ -213,8 +247,25 @@ mod tests {
         let copies =
             |version| [0, 1, 2, 3].map(|copy| crc::encode_block(Superblock::head(version, copy), &superblock(1)));
         assert!(matches!(reading(copies(1)), SuperblockReading::Present { .. }));
-        assert_eq!(reading(copies(VERSION + 1)), SuperblockReading::Unreadable);
+        assert_eq!(reading(copies(MEDIA_FORMAT + 1)), SuperblockReading::Newer(NewerFormat(MEDIA_FORMAT + 1)));
         assert_ne!(copies(1)[0], superblock(1).encode(0), "executables without compaction must refuse it");
+    }
+
+    #[test]
+    fn a_newer_format_is_named_whatever_its_superblock_holds() {
+        let newer = |copy| crc::encode_block(Superblock::head(9, copy), &u128::MAX);
+        let old = |copy| superblock(1).encode(copy);
+        let garbage = |_| vec![0xA5; BLOCK_SIZE];
+        let found_in = |copies: [Vec<u8>; 4]| {
+            let places = superblock(1).map.superblock_copies().map(|place| place.0);
+            found(1 << 16, &places.into_iter().zip(copies).collect())
+        };
+        let named = SuperblockReading::Newer(NewerFormat(9));
+        assert_eq!(found_in([0, 1, 2, 3].map(newer)), named);
+        assert_eq!(found_in([newer(0), newer(1), old(2), old(3)]), named, "an upgrade that was interrupted");
+        assert_eq!(found_in([garbage(0), newer(1), garbage(2), newer(3)]), named, "the start is damaged");
+        let forged = found_in([old(0), newer(1), old(2), newer(3)]);
+        assert!(matches!(forged, SuperblockReading::Present { .. }), "a record cannot lock the namespace");
     }
 
     /// Goes through every interruption of an update from sequence 1 to 2. Each copy is old, new or garbage, in the

@@ -7,7 +7,7 @@ use arena::Arena;
 use base::{Block, BlockRange, NodeId, Random, Uuid};
 use nvme_format::contents::END_BLOCKS;
 use nvme_format::region::{FormatPlan, RING_DEFAULT, RegionError, RegionMap, superblock_candidates};
-use nvme_format::superblock::{CLUSTER_ID_MAX, FlushMethod, Generation, Superblock, SuperblockReading};
+use nvme_format::superblock::{CLUSTER_ID_MAX, FlushMethod, Generation, NewerFormat, Superblock, SuperblockReading};
 use nvme_plan::{Completion, DeviceError, Geometry, Plan};
 use std::collections::BTreeSet;
 
@@ -52,6 +52,8 @@ pub enum FormatError {
         "the namespace contains data, but no intact superblock: it was not formatted, to protect that data; `pollux format --erase` overwrites it"
     )]
     NotEmpty,
+    #[error(transparent)]
+    Newer(NewerFormat),
     #[error("{0}")]
     Device(DeviceError),
 }
@@ -66,11 +68,22 @@ pub struct Formatting {
 }
 
 impl Formatting {
+    /// For simulators: the id of the namespace follows from the seed of `random`.
     pub fn new(
         options: FormatOptions,
         geometry: &Geometry,
         arena: Arena,
         random: &mut Random,
+    ) -> Result<Formatting, FormatError> {
+        Formatting::with_id(options, geometry, arena, Uuid::random(random))
+    }
+
+    /// No other namespace may ever have had the id `namespace`.
+    pub fn with_id(
+        options: FormatOptions,
+        geometry: &Geometry,
+        arena: Arena,
+        namespace: Uuid,
     ) -> Result<Formatting, FormatError> {
         if options.cluster.len() > CLUSTER_ID_MAX {
             return Err(FormatError::ClusterId);
@@ -83,7 +96,7 @@ impl Formatting {
         })?;
         let superblock = Superblock {
             sequence: 1,
-            namespace: Uuid::random(random),
+            namespace,
             directory: options.directory,
             cluster: options.cluster,
             node: options.node,
@@ -155,5 +168,6 @@ fn refusal(found: &SuperblockReading) -> Option<FormatError> {
         SuperblockReading::Empty => None,
         SuperblockReading::Present { .. } => Some(FormatError::Formatted),
         SuperblockReading::Unreadable => Some(FormatError::NotEmpty),
+        SuperblockReading::Newer(newer) => Some(FormatError::Newer(*newer)),
     }
 }

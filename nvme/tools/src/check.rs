@@ -13,7 +13,7 @@ use crate::partition_check;
 use crate::report::{CheckReport, CheckStatus, Finding, GivenUpOffsets, LaneReport, Severity, SuspectPartition};
 use crate::source::{BlockSource, DeviceSource};
 use crate::trial;
-use base::{DeviceName, LaneId, Offset};
+use base::{DeviceName, LaneId, Offset, PartitionId};
 use nvme_format::SlabId;
 use nvme_format::blob::PartitionBlob;
 use nvme_format::decisions::CheckpointState;
@@ -64,6 +64,7 @@ pub fn check_source(
         Ok(opened) => {
             let (_, after) = image::load(&mut overlay)?;
             predict(&opened, &before, &after, &mut report);
+            report.findings.extend(opened.undone_imports.iter().map(undone_import));
             compare(&walks, &opened, &mut report.findings);
             check_state(&mut overlay, map, &after, &mut report, progress);
         }
@@ -87,6 +88,11 @@ pub fn check_source(
     overlay.ensure_readable()?;
     report.status = CheckStatus::of(&report.findings);
     Ok(report)
+}
+
+fn undone_import(partition: &PartitionId) -> Finding {
+    let text = "an import did not end, and the next start removes its records";
+    Finding::new(Severity::Recoverable, format!("partition {partition}"), text).at(*partition, Offset::ZERO)
 }
 
 fn new_report(superblock: &Superblock, options: CheckOptions) -> CheckReport {

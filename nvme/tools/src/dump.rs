@@ -32,7 +32,7 @@ pub enum DumpTarget {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0} cannot be dumped: use superblock, regions, roots, lanes, lane=N, partitions or TOPICID-PARTITION")]
+#[error("{0} cannot be dumped: use superblock, regions, roots, lanes, lane=N, partitions or TOPIC-PARTITION")]
 pub struct DumpTargetError(String);
 
 impl FromStr for DumpTarget {
@@ -70,7 +70,7 @@ pub fn dump(name: &DeviceName, what: DumpTarget, out: Out<'_>) -> Result<(), Too
     let superblock = &superblocks.superblock;
     match what {
         DumpTarget::Superblock => {
-            out(superblock_line(superblock))?;
+            out(superblock_line(superblock).with("media_format", superblocks.media_format))?;
             for (copy, (block, state)) in superblocks.copies.iter().enumerate() {
                 let state = match state {
                     CopyState::Equal => "good".to_owned(),

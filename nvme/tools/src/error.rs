@@ -1,6 +1,7 @@
 //! Errors of the tools.
 
 use base::PartitionId;
+use nvme_format::superblock::NewerFormat;
 use nvme_log::OpenError;
 use nvme_plan::DeviceError;
 
@@ -12,6 +13,8 @@ pub enum ToolError {
     NotFormatted,
     #[error("the namespace contains data, but no intact superblock: nothing was changed")]
     Unreadable,
+    #[error(transparent)]
+    Newer(NewerFormat),
     #[error("{0}")]
     Memory(#[from] nvme_device::ArenaError),
     #[error("{0}")]
@@ -27,6 +30,13 @@ pub enum ToolError {
     NoPartition(PartitionId),
     #[error("partition {0} has records already: import needs a new partition, or one of a topic that was just created")]
     Exists(PartitionId),
+    #[error("the namespace is full: delete topics, or raise data.size and start the node once")]
+    Full,
+    /// All batches were durable, but the device may lack the record that ends the import.
+    #[error(
+        "the import failed in its last step: {0}; the partition has all records or none, and `pollux dump` shows which"
+    )]
+    ImportUnconfirmed(Box<ToolError>),
     #[error("{0}")]
     Damaged(String),
     #[error("{0}")]

@@ -8,7 +8,7 @@ use nvme_format::blob::PartitionBlob;
 use nvme_format::decisions::{CheckpointDecision, CheckpointState, WhichCheckpoint, choose_checkpoint};
 use nvme_format::region::superblock_candidates;
 use nvme_format::root::{Root, RootReading};
-use nvme_format::superblock::{Superblock, SuperblockReading, choose, copies_named_at_start, read};
+use nvme_format::superblock::{Superblock, SuperblockReading, choose, copies_named_at_start, media_format, read};
 
 /// One copy of the superblock, compared with the superblock that counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub(crate) enum CopyState {
 pub(crate) struct Superblocks {
     pub superblock: Superblock,
     pub copies: Vec<(Block, CopyState)>,
+    /// The oldest media format among the copies.
+    pub media_format: Option<u32>,
 }
 
 /// Finds the superblock in the same way as an opening.
@@ -47,6 +49,7 @@ pub(crate) fn superblocks(source: &mut Overlay) -> Result<Superblocks, ToolError
         (index, SuperblockReading::Present { superblock, differing }) => (*superblock, differing, &looked_at[index]),
         (_, SuperblockReading::Empty) => return Err(ToolError::NotFormatted),
         (_, SuperblockReading::Unreadable) => return Err(ToolError::Unreadable),
+        (_, SuperblockReading::Newer(newer)) => return Err(ToolError::Newer(newer)),
     };
     let state = |copy: usize| match (&copies[copy], differing.contains(&copy)) {
         (Err(error), _) => CopyState::Unreadable(*error),
@@ -54,8 +57,9 @@ pub(crate) fn superblocks(source: &mut Overlay) -> Result<Superblocks, ToolError
         (Ok(block), true) if block.iter().all(|byte| *byte == 0) => CopyState::Zeroes,
         (Ok(_), true) => CopyState::Differs,
     };
+    let media_format = (0..copies.len()).filter_map(|copy| media_format(copies[copy].as_ref().ok()?, copy)).min();
     let copies = places.iter().enumerate().map(|(copy, place)| (*place, state(copy))).collect();
-    Ok(Superblocks { superblock, copies })
+    Ok(Superblocks { superblock, copies, media_format })
 }
 
 /// One of a shard's two root blocks.

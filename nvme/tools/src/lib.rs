@@ -3,16 +3,20 @@
 //! `controlplane/pollux` calls them. Only `repair` with `accept_loss` and `import` change the namespace. `check` tries
 //! the next opening with the code of `nvme/log`, and keeps all writes in memory. Invariant: the next start finds what
 //! `check` predicts. Tests: `tests/check.rs` damages namespaces in every way and opens them afterwards,
-//! `tests/files.rs` runs the tools on real files, and `tests/cleaned.rs` on compacted logs.
+//! `tests/files.rs` runs the tools on real files, `tests/cleaned.rs` on compacted logs, and `tests/import.rs` interrupts
+//! imports.
 #![forbid(unsafe_code)]
 
 mod batch_stream;
+mod catalog;
 mod check;
 mod checkpoint_image;
 mod dump;
 mod dump_line;
 mod error;
+mod export;
 mod image;
+mod import;
 mod inspect;
 mod journal_walk;
 mod log_part;
@@ -23,14 +27,16 @@ mod repair;
 mod report;
 mod session;
 mod source;
-mod transfer;
 mod trial;
 mod unreadable;
 
+pub use catalog::{Catalog, catalog};
 pub use check::{CheckOptions, Progress, check_namespace, check_source};
 pub use dump::{DumpTarget, DumpTargetError, dump};
 pub use dump_line::DumpLine;
 pub use error::{BlockReadError, ToolError};
+pub use export::{TransferSummary, export};
+pub use import::{import, import_device};
 pub use inspect::{Inspection, inspect};
 pub use repair::{RepairOptions, RepairPlan, plan_repair, repair, repair_device};
 pub use report::{
@@ -38,4 +44,3 @@ pub use report::{
     SuspectPartition,
 };
 pub use source::{BlockSource, DeviceSource};
-pub use transfer::{TransferSummary, export, import};

@@ -10,15 +10,16 @@ use crate::inspect::open_for_writing;
 use crate::journal_walk;
 use crate::overlay::Overlay;
 use crate::report::{Loss, RepairReport};
-use crate::session::{Clock, Session};
+use crate::session::{Clock, Session, log_opening, new_generation};
 use crate::source::{BlockSource, DeviceSource, SystemClock};
-use crate::trial::{self, trial_clock};
+use crate::trial::{self, TRIAL_GENERATION, trial_clock};
 use crate::unreadable::{self, Search, UnreadableRecords};
 use base::{DeviceName, LaneId, Offset, PartitionId, ShardId};
 use nvme_device::QueueOptions;
+use nvme_format::Generation;
 use nvme_format::journal::JournalRecords;
 use nvme_format::record::JournalRecord;
-use nvme_log::{ChangeError, OpenError};
+use nvme_log::{ChangeError, OpenError, RecoveryReport};
 use nvme_plan::Namespace;
 use std::collections::BTreeSet;
 
@@ -35,14 +36,8 @@ pub struct RepairPlan {
     pub(crate) unreadable: Vec<UnreadableRecords>,
 }
 
-/// Repairs the namespace, or shows what would be lost. `seed` is for the random numbers
-/// of the new generation.
-pub fn repair(
-    name: &DeviceName,
-    options: RepairOptions,
-    accept_loss: bool,
-    seed: u64,
-) -> Result<RepairReport, ToolError> {
+/// Repairs the namespace, or shows what would be lost.
+pub fn repair(name: &DeviceName, options: RepairOptions, accept_loss: bool) -> Result<RepairReport, ToolError> {
     if !accept_loss {
         return Ok(plan_repair(DeviceSource::open(name)?, options)?.report);
     }
@@ -53,7 +48,7 @@ pub fn repair(
     }
     let mut queue = device.attach(&QueueOptions::default()).map_err(system("a queue of the device"))?;
     let clock = SystemClock::start();
-    repair_device(&mut queue, &mut || clock.now(), &plan, seed)
+    repair_device(&mut queue, &mut || clock.now(), &plan, new_generation()?)
 }
 
 /// Finds out what a repair would do, without changing anything.
@@ -102,9 +97,11 @@ pub fn repair_device<N: Namespace>(
     queue: &mut N,
     clock: Clock<'_>,
     plan: &RepairPlan,
-    seed: u64,
+    generation: Generation,
 ) -> Result<RepairReport, ToolError> {
-    let (losses, _) = give_up(queue, clock, &plan.unreadable, seed)?;
+    let (session, opened) = Session::open(queue, clock, true, generation)?;
+    log_opening(&opened);
+    let (losses, _) = give_up(session, &opened, &plan.unreadable)?;
     if let Some(other) = losses.iter().find(|loss| !plan.report.losses.contains(loss)) {
         // The namespace was locked since the plan was made, so only a failing device can cause this.
         let text = format!("the device returns other data at each read; this was lost as well: {other}");
@@ -120,18 +117,20 @@ fn try_giving_up(
     overlay: &mut Overlay,
     unreadable: &[UnreadableRecords],
 ) -> Result<(Vec<Loss>, BTreeSet<PartitionId>), ToolError> {
-    trial::catch(|| give_up(overlay, &mut trial_clock(), unreadable, 1))
+    trial::catch(|| {
+        let mut clock = trial_clock();
+        let (session, opened) = Session::open(overlay, &mut clock, true, TRIAL_GENERATION)?;
+        give_up(session, &opened, unreadable)
+    })
 }
 
-/// Opens the namespace, accepts every loss, gives up the unreadable records, and stops cleanly. Returns what the
+/// Accepts every loss, gives up the unreadable records, and stops cleanly. Returns what the
 /// opening lost, and the partitions that remain.
 fn give_up<N: Namespace>(
-    queue: &mut N,
-    clock: Clock<'_>,
+    mut session: Session<'_, N>,
+    opened: &RecoveryReport,
     unreadable: &[UnreadableRecords],
-    seed: u64,
 ) -> Result<(Vec<Loss>, BTreeSet<PartitionId>), ToolError> {
-    let (mut session, opened) = Session::open(queue, clock, true, seed)?;
     let mut losses: Vec<Loss> = opened.unreadable_shards.iter().map(|shard| Loss::Shard { shard: shard.0 }).collect();
     let mut suspects: Vec<(PartitionId, Offset)> = session.store().suspects();
     suspects.sort();

@@ -1,8 +1,9 @@
 //! Opens a namespace with one core, and runs its store without the node's loop.
 
-use crate::error::ToolError;
+use crate::error::{ToolError, system};
 use arena::{Arena, ArenaSize};
 use base::{CoreId, Now, Random, Uuid};
+use nvme_format::{Generation, Superblock};
 use nvme_log::{LogEvent, OpenError, OpenOptions, Opened, Opening, RecoveryReport, SlabPool, Store};
 use nvme_log::{StoreOptions, StoreSeed};
 use nvme_plan::{Completion, Namespace, Plan};
@@ -24,17 +25,34 @@ fn store_options() -> StoreOptions {
     StoreOptions { zero_ahead: false, ..StoreOptions::default() }
 }
 
-/// Opens the namespace. `seed` is for the random numbers of the new generation.
+/// Returns a generation for a real device. All its bits come from the operating system.
+pub(crate) fn new_generation() -> Result<Generation, ToolError> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| system("random numbers")(std::io::Error::other(error.to_string())))?;
+    Ok(Generation(u128::from_le_bytes(bytes)))
+}
+
+/// Logs what the opening of a real device has changed beside the tool's own work.
+pub(crate) fn log_opening(report: &RecoveryReport) {
+    if let Some(warning) = report.upgrade_warning() {
+        tracing::warn!("{warning}");
+    }
+    for partition in &report.undone_imports {
+        tracing::warn!(%partition, "an earlier import into this partition did not end, so its records were removed");
+    }
+}
+
+/// Opens the namespace for a run with this generation.
 pub(crate) fn open<N: Namespace>(
     queue: &mut N,
     clock: Clock<'_>,
     accept_loss: bool,
-    seed: u64,
+    generation: Generation,
 ) -> Result<Opened, ToolError> {
     let geometry = queue.geometry().clone();
     // Without a boot id, the next start knows that another process has written to the namespace.
     let options = OpenOptions { cores: 1, store: store_options(), boot: Uuid::ZERO, accept_loss };
-    let mut opening = Opening::new(options, &geometry, arena(queue, clock)?, Random::from_seed(seed));
+    let mut opening = Opening::with_generation(options, &geometry, arena(queue, clock)?, generation);
     let mut plan = Plan::new();
     let mut completions: Vec<Completion> = Vec::new();
     let mut idle = IdleTurns::default();
@@ -44,6 +62,7 @@ pub(crate) fn open<N: Namespace>(
             Some(Ok(opened)) => return Ok(opened),
             Some(Err(OpenError::NotFormatted)) => return Err(ToolError::NotFormatted),
             Some(Err(OpenError::Unreadable)) => return Err(ToolError::Unreadable),
+            Some(Err(OpenError::Newer(newer))) => return Err(ToolError::Newer(newer)),
             Some(Err(error)) => return Err(ToolError::Refused(error)),
             None => {}
         }
@@ -63,7 +82,11 @@ struct IdleTurns(u32);
 impl IdleTurns {
     fn count(&mut self, activity: usize) -> Result<(), ToolError> {
         self.0 = if activity > 0 { 0 } else { self.0 + 1 };
-        if self.0 > IDLE_TURNS_MAX { Err(ToolError::Bug("it waits for ever".into())) } else { Ok(()) }
+        if self.is_stuck() { Err(ToolError::Bug("it waits for ever".into())) } else { Ok(()) }
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.0 > IDLE_TURNS_MAX
     }
 }
 
@@ -71,6 +94,7 @@ impl IdleTurns {
 pub(crate) struct Session<'a, N> {
     queue: &'a mut N,
     clock: Clock<'a>,
+    superblock: Superblock,
     store: Store,
     slab_pool: SlabPool,
     plan: Plan,
@@ -84,13 +108,31 @@ impl<'a, N: Namespace> Session<'a, N> {
         queue: &'a mut N,
         clock: Clock<'a>,
         accept_loss: bool,
-        seed: u64,
+        generation: Generation,
     ) -> Result<(Session<'a, N>, RecoveryReport), ToolError> {
-        let Opened { seeds, slab_pool, report, .. } = open(queue, &mut *clock, accept_loss, seed)?;
+        let Opened { seeds, slab_pool, report, superblock, .. } = open(queue, &mut *clock, accept_loss, generation)?;
         let [store_seed]: [StoreSeed; 1] = seeds.try_into().expect("an opening for one core makes one store");
-        let store = Store::from_seed(store_seed, store_options(), arena(queue, clock)?, Random::from_seed(seed ^ 1));
+        let random = Random::from_seed(generation.0 as u64);
+        let store = Store::from_seed(store_seed, store_options(), arena(queue, clock)?, random);
         let (plan, completions, events) = (Plan::new(), Vec::new(), Vec::new());
-        Ok((Session { queue, clock, store, slab_pool, plan, completions, events, idle: IdleTurns::default() }, report))
+        Ok((
+            Session {
+                queue,
+                clock,
+                superblock,
+                store,
+                slab_pool,
+                plan,
+                completions,
+                events,
+                idle: IdleTurns::default(),
+            },
+            report,
+        ))
+    }
+
+    pub fn superblock(&self) -> &Superblock {
+        &self.superblock
     }
 
     pub fn store(&self) -> &Store {
@@ -128,6 +170,26 @@ impl<'a, N: Namespace> Session<'a, N> {
             }
             self.turn()?;
         }
+    }
+
+    /// Forgets the events so far. A tool that only appends would collect them without end.
+    pub fn discard_events(&mut self) {
+        self.events.clear();
+    }
+
+    /// Ends without a checkpoint, when the device has completed all requests.
+    pub fn abandon(mut self) -> Result<(), ToolError> {
+        while self.queue.in_flight() > 0 {
+            self.turn()?;
+        }
+        Ok(())
+    }
+
+    /// Writes a checkpoint. If it makes no progress, the namespace has no space for it.
+    pub fn write_checkpoint(&mut self) -> Result<(), ToolError> {
+        self.store.checkpoint();
+        let written = self.run_until(|store| !store.is_checkpointing());
+        written.map_err(|error| if self.idle.is_stuck() { ToolError::Full } else { error })
     }
 
     /// Writes a checkpoint, and a commit that says that the stop was clean.

@@ -5,15 +5,16 @@ use crate::image;
 use crate::overlay::Overlay;
 use crate::session;
 use base::{Monotonic, Now, PartitionId, WallMillis};
+use nvme_format::Generation;
 use nvme_format::blob::PartitionBlob;
-use nvme_log::RecoveryReport;
+use nvme_log::{Opened, RecoveryReport};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 /// Time that passes each time that somebody reads the clock.
 const STEP: Duration = Duration::from_micros(100);
-/// Random numbers do not matter in a trial, because its writes are discarded.
-const SEED: u64 = 0x706F_6C6C_7578;
+/// A trial needs no random generation, because its writes are discarded.
+pub(crate) const TRIAL_GENERATION: Generation = Generation(0x706F_6C6C_7578);
 
 /// Returns a clock for trials. It makes each trial of a namespace run in the same way.
 pub(crate) fn trial_clock() -> impl FnMut() -> Now {
@@ -26,7 +27,12 @@ pub(crate) fn trial_clock() -> impl FnMut() -> Now {
 
 /// Opens the namespace. The overlay then holds what the next start would leave.
 pub(crate) fn try_open(overlay: &mut Overlay, accept_loss: bool) -> Result<RecoveryReport, ToolError> {
-    catch(|| session::open(overlay, &mut trial_clock(), accept_loss, SEED).map(|opened| opened.report))
+    opened(overlay, accept_loss).map(|opened| opened.report)
+}
+
+/// As `try_open`, with everything that the opening has found.
+pub(crate) fn opened(overlay: &mut Overlay, accept_loss: bool) -> Result<Opened, ToolError> {
+    catch(|| session::open(overlay, &mut trial_clock(), accept_loss, TRIAL_GENERATION))
 }
 
 /// Returns all partitions as the next start would find them.

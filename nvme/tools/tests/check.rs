@@ -191,7 +191,7 @@ fn superblock_copies_are_replaced_until_too_few_agree() {
     assert!(matches!(plan_repair(damaged.clone(), RepairOptions::default()), Err(ToolError::Unreadable)));
     let disk = disk_of(&damaged);
     let planned = plan_repair(medium, RepairOptions::default()).expect("a plan");
-    let refused = repair_device(&mut disk.open(), &mut passing_time(), &planned, 1);
+    let refused = repair_device(&mut disk.open(), &mut passing_time(), &planned, nvme_format::Generation(1));
     assert!(matches!(refused, Err(ToolError::Unreadable)));
     assert_eq!(disk.seen(), damaged, "nothing is written over what cannot be read");
 }

@@ -2,7 +2,7 @@
 
 use crate::common::damage::*;
 use crate::common::*;
-use crate::files::{Temporary, lines};
+use crate::files::{file_of, lines, medium_of, name_of};
 use crate::unreadable::{batches, gives_up};
 use base::*;
 use batch::{BatchBuilder, BatchProducer, BatchView};
@@ -53,9 +53,9 @@ fn stopped() -> (Medium, PartitionBlob, CleanedLog) {
     (medium, blob, cleaned)
 }
 
-fn exported(file: &Temporary, id: PartitionId) -> Vec<u8> {
+fn exported(file: &tempfile::NamedTempFile, id: PartitionId) -> Vec<u8> {
     let mut segment = Vec::new();
-    export(&file.name(), id, ALL, &mut segment).expect("exported");
+    export(&name_of(file), id, ALL, &mut segment).expect("exported");
     segment
 }
 
@@ -68,9 +68,9 @@ fn check_dump_and_export_see_the_batches_that_a_consumer_gets() {
         let (report, _) = agreed(&medium);
         assert_eq!(report.status, status, "{report}");
         assert!(report.bytes >= whole.len() as u64, "{report}");
-        let file = Temporary::holding("cleaned", &medium);
+        let file = file_of(&medium);
         assert!(exported(&file, partition(0)) == whole);
-        let json = |what: &str| lines(&file.name(), what).iter().map(DumpLine::to_json).collect::<Vec<_>>();
+        let json = |what: &str| lines(&name_of(&file), what).iter().map(DumpLine::to_json).collect::<Vec<_>>();
         let dumped = json(&partition(0).to_string());
         assert!(dumped.iter().map(|line| line["base"].as_i64()).eq(expected.iter().map(|(at, _)| Some(at.start))));
         assert!(dumped.iter().any(|line| line["delete_horizon"].is_i64()));
@@ -96,8 +96,8 @@ fn a_repair_gives_up_unreadable_bytes_of_the_cleaned_part() {
         let mut damaged = medium.clone();
         flip(&mut damaged, extent.address.start.0 + block, 60);
         gives_up(&medium, &damaged, blob.id, false);
-        let file = Temporary::holding("cleaned-damaged", &damaged);
-        assert!(matches!(export(&file.name(), blob.id, ALL, &mut Vec::new()), Err(ToolError::Damaged(_))));
+        let file = file_of(&damaged);
+        assert!(matches!(export(&name_of(&file), blob.id, ALL, &mut Vec::new()), Err(ToolError::Damaged(_))));
     }
 }
 
@@ -149,11 +149,11 @@ fn a_cleaned_part_stays_sound_when_the_log_is_cut_at_either_end() {
         node.stores[0].truncate(now, slot, end).expect("it is in the log");
         node.turns(2000);
         let whole: Vec<u8> = batches(&mut node, blob.id).into_iter().flat_map(|(_, bytes)| bytes).collect();
-        let file = Temporary::holding("cleaned-cut", &node.kill());
-        let (report, _) = agreed(&file.medium());
+        let file = file_of(&node.kill());
+        let (report, _) = agreed(&medium_of(&file));
         assert_eq!(report.status, CheckStatus::Recoverable, "{start} to {end}: {report}");
         assert!(!whole.is_empty() && exported(&file, blob.id) == whole, "{start} to {end}");
-        assert_eq!(lines(&file.name(), "lanes").iter().any(|line| line.kind == "rejoined"), end == middle);
+        assert_eq!(lines(&name_of(&file), "lanes").iter().any(|line| line.kind == "rejoined"), end == middle);
     }
 }
 
@@ -202,13 +202,13 @@ fn compacted_by_kafka() -> Vec<u8> {
 
 #[test]
 fn compacted_logs_can_be_imported() {
-    let file = Temporary::holding("cleaned-import", &cleaned_node().stop());
+    let file = file_of(&cleaned_node().stop());
     // An empty segment comes first, and leaves the partition ready for the next one.
-    assert_eq!(import(&file.name(), partition(1), &mut &[][..], 3).expect("imported"), TransferSummary::default());
+    assert_eq!(import(&name_of(&file), partition(1), &mut &[][..]).expect("imported"), TransferSummary::default());
     for (id, segment) in [(partition(1), compacted_by_kafka()), (partition(2), exported(&file, partition(0)))] {
-        let summary = import(&file.name(), id, &mut &segment[..], 4).expect("imported");
+        let summary = import(&name_of(&file), id, &mut &segment[..]).expect("imported");
         assert_eq!(summary.bytes, segment.len() as u64);
-        let (report, opened) = agreed(&file.medium());
+        let (report, opened) = agreed(&medium_of(&file));
         assert_eq!(report.status, CheckStatus::Clean, "{report}");
         let read: Vec<u8> =
             batches(&mut opened.expect("it opens"), id).into_iter().flat_map(|(_, bytes)| bytes).collect();

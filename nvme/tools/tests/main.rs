@@ -5,5 +5,6 @@ mod checkpoints;
 mod cleaned;
 mod common;
 mod files;
+mod import;
 mod spdk;
 mod unreadable;

@@ -18,8 +18,8 @@ fn foreign_drive() -> (SimDrive, DeviceName) {
 #[test]
 fn a_tool_that_writes_does_not_reserve_a_namespace_of_other_software() {
     let (drive, name) = foreign_drive();
-    assert!(matches!(repair(&name, RepairOptions::default(), true, 1), Err(ToolError::NotFormatted)));
-    assert!(matches!(import(&name, PartitionId::default(), &mut &[][..], 1), Err(ToolError::NotFormatted)));
+    assert!(matches!(repair(&name, RepairOptions::default(), true), Err(ToolError::NotFormatted)));
+    assert!(matches!(import(&name, PartitionId::default(), &mut &[][..]), Err(ToolError::NotFormatted)));
     assert_eq!(drive.fake().registrations(), (0, false));
 }
 

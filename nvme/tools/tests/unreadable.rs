@@ -42,7 +42,8 @@ pub fn gives_up(medium: &Medium, damaged: &Medium, id: PartitionId, ends_log: bo
     assert!(report.findings.iter().all(|finding| finding.from >= Some(*from) && finding.from < Some(*to)), "{report}");
 
     let disk = disk_of(damaged);
-    let done = repair_device(&mut disk.open(), &mut passing_time(), &planned, 99).expect("repaired");
+    let done =
+        repair_device(&mut disk.open(), &mut passing_time(), &planned, nvme_format::Generation(99)).expect("repaired");
     assert_eq!((done.accepted, &done.losses), (true, &planned.report.losses));
     let after = disk.seen();
     let (report, opened) = agreed(&after);
@@ -192,7 +193,8 @@ fn long_log(segment_bytes: u64) -> (Medium, PartitionBlob) {
 /// Returns the repaired medium, and the offsets that the repair names.
 fn repaired(damaged: &Medium) -> (Medium, Vec<Range<i64>>) {
     let (plan, disk) = (plan_repair(damaged.clone(), EXTENTS).expect("a plan"), disk_of(damaged));
-    let done = repair_device(&mut disk.open(), &mut passing_time(), &plan, 99).expect("repaired");
+    let done =
+        repair_device(&mut disk.open(), &mut passing_time(), &plan, nvme_format::Generation(99)).expect("repaired");
     let offsets = |loss: &Loss| match loss {
         Loss::Offsets { from, to, .. } => *from..*to,
         other => panic!("{other}"),

@@ -5,13 +5,14 @@ use crate::startup::cpus::{CpuPlan, lanes_to_format};
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use arena::{Arena, ArenaSize, Dma, SharedPages};
 use base::counters::{self, Words};
-use base::{CoreId, DeviceName, Durability, FileError, NodeId, Now, Random, RepeatedEvents, Uuid};
+use base::{CoreId, DeviceName, Durability, FileError, NodeId, Now, RepeatedEvents, Uuid};
 use net::kernel_socket::{SocketOptions, Waker};
 use nvme_device::spdk::{NvmeOpenError, SpdkOptions};
 use nvme_device::{Access, Device, DeviceOpenError, DeviceOpenOptions, DeviceQueue, QueueOptions, Wake};
-use nvme_format::superblock::SuperblockReading;
+use nvme_format::superblock::{Generation, SuperblockReading};
 use nvme_log::{
-    FormatOptions, Formatting, OVERSIZED_MAX, OpenError, OpenOptions, Opened, Opening, StoreOptions, SuperblockProbe,
+    FormatOptions, Formatting, OVERSIZED_MAX, OpenError, OpenOptions, Opened, Opening, RecoveryReport, StoreOptions,
+    SuperblockProbe,
 };
 use nvme_plan::{Completion, Namespace, Plan};
 use session::NodeFacts;
@@ -59,7 +60,7 @@ impl Shared {
             SyncMethod::Auto => matches!(options.namespace, DeviceName::Nvme(_)),
             method => method == SyncMethod::Dsync,
         };
-        tracing::info!(%device, "opened the namespace");
+        tracing::debug!(%device, "opened the device");
         let facts = NodeFacts {
             node: NodeId(options.config.node.id),
             cluster_id: options.cluster_id.clone(),
@@ -192,6 +193,7 @@ fn ensure_own(options: &DataplaneOptions, device: &Device) -> Result<(), Datapla
     match probe(device).map_err(|error| error.on(device))? {
         SuperblockReading::Present { superblock, .. } => options.check_identity(&superblock),
         SuperblockReading::Unreadable => Err(OpenError::Unreadable.into()),
+        SuperblockReading::Newer(newer) => Err(OpenError::Newer(newer).into()),
         SuperblockReading::Empty => ensure_formattable(options, device),
     }
 }
@@ -319,7 +321,7 @@ fn format_device(
         format.bytes_max = size_max(options, file, device.geometry().blocks * base::BLOCK_SIZE as u64)?;
     }
     let arena = map_memory(queue, CoreId(0), ArenaSize { bytes: STAGING_BYTES, oversized_max: 0 })?;
-    let mut formatting = Formatting::new(format, &device.geometry(), arena, &mut Random::from_seed(options.seed))?;
+    let mut formatting = Formatting::with_id(format, &device.geometry(), arena, Uuid(random_bits()?))?;
     let superblock = drive(queue, |_, plan, completion| match completion {
         Some(completion) => {
             formatting.on_completion(completion);
@@ -327,7 +329,7 @@ fn format_device(
         }
         None => formatting.poll(plan),
     })?;
-    tracing::info!(namespace = %superblock.namespace, lanes = superblock.map.lanes, "formatted the namespace");
+    tracing::debug!(namespace = %superblock.namespace, lanes = superblock.map.lanes, "formatted the namespace");
     Ok(())
 }
 
@@ -337,10 +339,9 @@ pub(crate) fn open_namespace(shared: &Shared, queue: &mut DeviceQueue) -> Result
     let boot = boot_uuid(&boot_id());
     let open = OpenOptions { cores: shared.cores(), store: shared.store_options(), boot, accept_loss: false };
     let arena = map_memory(queue, CoreId(0), ArenaSize { bytes: OPENING_BYTES, oversized_max: OVERSIZED_MAX })?;
-    let mut random = Random::from_seed(options.seed ^ 0x6F70_656E);
-    let mut recover = |queue: &mut DeviceQueue| {
-        let random = Random::from_seed(random.next_u64());
-        let mut opening = Opening::new(open.clone(), &device.geometry(), arena.clone(), random);
+    let generation = Generation(random_bits()?);
+    let recover = |queue: &mut DeviceQueue| {
+        let mut opening = Opening::with_generation(open.clone(), &device.geometry(), arena.clone(), generation);
         drive(queue, |now, plan, completion| match completion {
             Some(completion) => {
                 opening.on_completion(now, completion);
@@ -349,14 +350,37 @@ pub(crate) fn open_namespace(shared: &Shared, queue: &mut DeviceQueue) -> Result
             None => opening.poll(now, plan),
         })
     };
-    match recover(queue) {
+    let opened = match recover(queue) {
         Err(OpenError::NotFormatted) => {
             ensure_formattable(options, device)?;
             format_device(options, shared.lanes, false, device, queue)?;
-            Ok(recover(queue)?)
+            recover(queue)?
         }
-        opened => Ok(opened?),
+        opened => opened?,
+    };
+    log_opening(device, &opened.report);
+    Ok(opened)
+}
+
+fn log_opening(device: &Device, report: &RecoveryReport) {
+    let RecoveryReport { clean, commits, partitions, .. } = report;
+    if !report.first {
+        tracing::info!(%device, clean, commits, partitions, "recovered the namespace");
     }
+    if let Some(warning) = report.upgrade_warning() {
+        tracing::warn!("{warning}");
+    }
+    for partition in &report.undone_imports {
+        tracing::warn!(%partition, "an import into this partition did not end, so its records were removed; stop the node and run `pollux import` again");
+    }
+}
+
+/// 128 bits from the operating system. Bits that follow from `DataplaneOptions::seed` would be as easy to guess as 64.
+fn random_bits() -> Result<u128, DataplaneError> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| system("get random numbers")(std::io::Error::other(error.to_string())))?;
+    Ok(u128::from_le_bytes(bytes))
 }
 
 /// The kernel's id of the current boot of this host.
@@ -372,7 +396,7 @@ fn boot_uuid(text: &str) -> Uuid {
 
 /// Whether acknowledged records of the last run may be lost: recovery found damage, or `pollux repair` has changed the
 /// namespace.
-pub(crate) fn may_have_lost(report: &nvme_log::RecoveryReport) -> bool {
+pub(crate) fn may_have_lost(report: &RecoveryReport) -> bool {
     let repaired = !report.first && report.previous_boot == Uuid::ZERO;
     repaired || !report.suspects.is_empty() || !report.damages.is_empty() || !report.unreadable_shards.is_empty()
 }
@@ -388,7 +412,6 @@ pub fn format_namespace(options: DataplaneOptions, erases: bool) -> Result<(), D
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nvme_log::RecoveryReport;
 
     #[test]
     fn a_repaired_namespace_may_have_lost_records() {

@@ -8,7 +8,9 @@ use arena::Arena;
 use base::{BlockRange, Now};
 use nvme_format::Superblock;
 use nvme_format::region::superblock_candidates;
-use nvme_format::superblock::{CopyBlocks, FlushMethod, SuperblockReading, choose, copies_named_at_start, read};
+use nvme_format::superblock::{
+    CopyBlocks, FlushMethod, SuperblockReading, choose, copies_named_at_start, media_format, read,
+};
 use nvme_plan::{Class, Completion, DeviceError, DeviceRequest, Geometry, Operation, Plan, Promise, Token};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -63,9 +65,15 @@ impl SuperblockSearch {
     /// device's error, because another attempt may succeed.
     pub fn choose(&self, io: &IoBatch) -> Result<SuperblockReading, DeviceError> {
         match choose(self.blocks, self.readings(io)).1 {
-            found @ SuperblockReading::Present { .. } => Ok(found),
+            found @ (SuperblockReading::Present { .. } | SuperblockReading::Newer(_)) => Ok(found),
             other => io.copy_error().map_or(Ok(other), Err),
         }
+    }
+
+    /// Returns the oldest media format among the copies in the places that `choose` takes.
+    pub fn media_format(&self, io: &IoBatch) -> Option<u32> {
+        let (_, results) = self.read.get(choose(self.blocks, self.readings(io)).0)?;
+        results.iter().enumerate().filter_map(|(copy, result)| media_format(io.result(*result), copy)).min()
     }
 }
 

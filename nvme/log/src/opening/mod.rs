@@ -5,6 +5,7 @@
 //! overwritten before the superblock names the new generation.
 
 mod checkpoints;
+mod import_guard;
 mod journal_scan;
 mod publishing;
 mod recovered_shard;
@@ -13,6 +14,7 @@ mod root_check;
 mod slab_owners;
 mod write_check;
 
+pub use import_guard::ImportGuard;
 pub use journal_scan::JournalDamage;
 pub use report::{OpenError, Opened, RecoveryReport};
 
@@ -24,7 +26,7 @@ use arena::Arena;
 use base::{Block, BlockRange, LaneId, Monotonic, Now, Random, ShardId, Uuid};
 use checkpoints::CheckpointLoader;
 use journal_scan::JournalScan;
-use nvme_format::superblock::SuperblockReading;
+use nvme_format::superblock::{MEDIA_FORMAT, SuperblockReading};
 use nvme_format::{Generation, Superblock};
 use nvme_plan::{Completion, Geometry, Plan};
 use publishing::Publishing;
@@ -51,7 +53,8 @@ pub struct Opening {
     options: OpenOptions,
     geometry: Geometry,
     arena: Arena,
-    random: Random,
+    /// The generation of the new run.
+    generation: Generation,
     io: IoBatch,
     step: Step,
     /// When the step began.
@@ -111,13 +114,21 @@ impl Step {
 }
 
 impl Opening {
-    pub fn new(options: OpenOptions, geometry: &Geometry, arena: Arena, random: Random) -> Opening {
+    /// For simulators: the new generation follows from the seed of `random`.
+    pub fn new(options: OpenOptions, geometry: &Geometry, arena: Arena, mut random: Random) -> Opening {
+        let bits = u128::from(random.next_u64()) << 64 | u128::from(random.next_u64());
+        Opening::with_generation(options, geometry, arena, Generation(bits))
+    }
+
+    /// No earlier run may have had this generation, and no client may be able to guess it (nvme/README.md rule 3).
+    pub fn with_generation(options: OpenOptions, geometry: &Geometry, arena: Arena, generation: Generation) -> Opening {
         Opening {
             io: IoBatch::new(arena.clone(), geometry),
             geometry: geometry.clone(),
             options,
             arena,
-            random,
+            // Zero means that the namespace was never opened.
+            generation: Generation(generation.0.max(1)),
             step: Step::Start,
             began: None,
             superblock: None,
@@ -182,6 +193,7 @@ impl Opening {
                     return Ok(Step::Superblocks(search));
                 }
                 self.take_superblock(search.choose(&self.io).map_err(OpenError::Device)?)?;
+                self.report.raised_from = search.media_format(&self.io).filter(|format| *format < MEDIA_FORMAT);
                 self.io.flush();
                 Step::FirstFlush
             }
@@ -227,6 +239,7 @@ impl Opening {
         let (superblock, differing) = match reading {
             SuperblockReading::Present { superblock, differing } => (*superblock, differing),
             SuperblockReading::Unreadable => return Err(OpenError::Unreadable),
+            SuperblockReading::Newer(newer) => return Err(OpenError::Newer(newer)),
             SuperblockReading::Empty => return Err(OpenError::NotFormatted),
         };
         if self.geometry.blocks < superblock.blocks {
@@ -349,11 +362,10 @@ impl Opening {
     /// Makes the stores of the new run, which write everything under a new generation.
     fn publish(&mut self) -> Result<Step, OpenError> {
         let last = self.scans.iter().map(JournalScan::last_sequence).max().unwrap_or(0);
-        let generation = u128::from(self.random.next_u64()) << 64 | u128::from(self.random.next_u64());
         let superblock = self.superblock();
         let next = Superblock {
             sequence: superblock.sequence + 1,
-            generation: Generation(generation.max(1)),
+            generation: self.generation,
             first_sequence: last.max(superblock.first_sequence) + SEQUENCES_SKIPPED,
             cores: self.options.cores,
             boot: self.options.boot,
@@ -362,6 +374,7 @@ impl Opening {
             ..superblock.clone()
         };
         let mut shards = std::mem::take(&mut self.shards);
+        self.report.undone_imports = import_guard::undo_imports(&mut shards, self.superblock());
         slab_owners::move_out_of_shards_without_slabs(&mut shards);
         let report = &self.report;
         let damaged = [report.damages.len(), report.older_checkpoints.len(), report.unreadable_shards.len()] != [0; 3];

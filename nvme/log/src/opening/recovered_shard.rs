@@ -183,6 +183,26 @@ impl RecoveredShard {
         self.partitions.get(&partition).is_some_and(|recovered| recovered.partition.bytes().extent(tenancy).is_some())
     }
 
+    pub fn partition_ids(&self) -> impl Iterator<Item = PartitionId> {
+        self.partitions.keys().copied()
+    }
+
+    /// Takes a partition out of the shard. Its extents are free at once, so the opening may overwrite them.
+    pub fn remove(&mut self, id: PartitionId) -> Option<Partition> {
+        self.partitions.remove(&id).map(|recovered| recovered.partition)
+    }
+
+    /// Adds a partition without records in the place of a removed one. It keeps only the newest leader epoch.
+    pub fn insert_emptied(&mut self, removed: &Partition) {
+        let mut partition = Partition::new(removed.id(), self.id, Version(self.next_version), removed.created_at());
+        if let Some(newest) = removed.epochs().latest() {
+            let started = JournalChange::EpochStarted { epoch: newest.epoch, offset: Offset::ZERO };
+            partition.change(Version(self.next_version + 1), &started);
+        }
+        self.next_version += 2;
+        self.insert(partition, false);
+    }
+
     pub fn partition_count(&self) -> usize {
         self.partitions.len()
     }

@@ -6,9 +6,11 @@ use crate::journal::view_snapshot::SavedView;
 use crate::seed::StoreSeed;
 use crate::space::slab_pool::SlabPool;
 use base::{LaneId, Offset, PartitionId, ShardId, Uuid};
+use nvme_format::superblock::{MEDIA_FORMAT, NewerFormat};
 use nvme_format::{SlabId, Superblock};
 use nvme_plan::DeviceError;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,10 +19,11 @@ pub enum OpenError {
     NotFormatted,
     #[error(
         "the namespace has no intact superblock, and nothing was changed: put the right file or a copy of it there; \
-         `pollux check` shows what this one holds; a namespace that a newer version of Pollux has opened needs \
-         that version; to start with an empty namespace, move this one away"
+         `pollux check` shows what this one holds; to start with an empty namespace, move this one away"
     )]
     Unreadable,
+    #[error(transparent)]
+    Newer(NewerFormat),
     #[error(
         "{cores} cores are configured, but the namespace was formatted for at most {lanes}: set cores to {lanes} or \
          fewer"
@@ -86,6 +89,22 @@ pub struct RecoveryReport {
     /// Lanes whose last commits were discarded, and the first of these commits. Data that they refer to was lost with
     /// the power, and none of them had been acknowledged.
     pub rejected: Vec<(LaneId, u64)>,
+    /// The media format that the namespace had, if the opening has raised it.
+    pub raised_from: Option<u32>,
+    /// Partitions whose import did not end. The opening has removed the imported records (nvme/README.md rule 18).
+    pub undone_imports: Vec<PartitionId>,
     /// Time that each step of the opening took.
     pub steps: Vec<(&'static str, Duration)>,
+}
+
+impl RecoveryReport {
+    /// Returns the warning for the operator if the opening has raised the media format.
+    pub fn upgrade_warning(&self) -> Option<impl fmt::Display> {
+        self.raised_from.map(|from| {
+            format!(
+                "raised the media format of the namespace from {from} to {MEDIA_FORMAT}; there is no way back: older \
+                 releases of Pollux cannot open it any more"
+            )
+        })
+    }
 }

@@ -1,5 +1,4 @@
 //! Finds, changes and damages checkpoints and journals, and compares checks, openings and repairs.
-#![allow(dead_code, reason = "each test binary uses a part of it")]
 
 use super::*;
 use nvme_format::blob::PartitionBlob;
@@ -141,7 +140,8 @@ pub fn repaired(medium: &Medium) -> (RepairReport, Medium) {
     let planned = plan_repair(medium.clone(), RepairOptions::default()).expect("a plan");
     assert!(!planned.report.accepted);
     let disk = disk_of(medium);
-    let done = repair_device(&mut disk.open(), &mut passing_time(), &planned, 99).expect("repaired");
+    let done =
+        repair_device(&mut disk.open(), &mut passing_time(), &planned, nvme_format::Generation(99)).expect("repaired");
     assert_eq!(done.losses, planned.report.losses);
     assert!(done.accepted && done.audit.len() > done.losses.len());
     let after = disk.seen();

@@ -1,5 +1,4 @@
 //! Makes namespaces with various contents on the simulated device, and opens them.
-#![allow(dead_code, reason = "each test binary uses a part of it")]
 
 pub mod damage;
 

@@ -1,0 +1,23 @@
+//! Finds what a caller needs to turn the names of topics into ids, and ids into names.
+
+use crate::error::ToolError;
+use crate::overlay::Overlay;
+use crate::source::DeviceSource;
+use crate::trial;
+use base::{DeviceName, PartitionId};
+use nvme_log::StoreSeed;
+use std::collections::BTreeSet;
+
+/// What the next start would find in a namespace.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    pub partitions: BTreeSet<PartitionId>,
+    /// The node's last view of the cluster, as `dataplane/view` encodes it.
+    pub view: Option<Vec<u8>>,
+}
+
+pub fn catalog(name: &DeviceName) -> Result<Catalog, ToolError> {
+    let opened = trial::opened(&mut Overlay::new(DeviceSource::open(name)?), false)?;
+    let partitions = opened.seeds.iter().flat_map(StoreSeed::partition_ids).collect();
+    Ok(Catalog { partitions, view: opened.view.map(|view| view.bytes) })
+}

@@ -1,0 +1,59 @@
+//! `export`: writes a partition's batches as a segment file of Apache Kafka, which Kafka's own tools can read.
+
+use crate::error::ToolError;
+use crate::overlay::Overlay;
+use crate::partition_check;
+use crate::source::DeviceSource;
+use crate::trial;
+use base::{DeviceName, Offset, PartitionId};
+use batch::BatchHeader;
+use std::io::Write;
+use std::ops::Range;
+
+/// What was exported or imported.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub struct TransferSummary {
+    pub batches: u64,
+    pub bytes: u64,
+    /// First and last offset.
+    pub first: Option<i64>,
+    pub last: Option<i64>,
+}
+
+impl TransferSummary {
+    pub(crate) fn with(self, batch: &BatchHeader) -> TransferSummary {
+        TransferSummary {
+            batches: self.batches + 1,
+            bytes: self.bytes + u64::from(batch.size),
+            first: self.first.or(Some(batch.base_offset.0)),
+            last: Some(batch.last_offset().0),
+        }
+    }
+}
+
+/// Writes all batches that contain offsets of the range to `out`, as a consumer would get them. Fails if one of them is
+/// damaged.
+pub fn export(
+    name: &DeviceName,
+    partition: PartitionId,
+    offsets: Range<Offset>,
+    out: &mut dyn Write,
+) -> Result<TransferSummary, ToolError> {
+    let mut overlay = Overlay::new(DeviceSource::open(name)?);
+    let blob = trial::opened_partition(&mut overlay, partition)?;
+    let from = offsets.start.max(blob.log_start);
+    let mut done = TransferSummary::default();
+    let mut result = Ok(());
+    let (_, faults) = partition_check::read_all(&mut overlay, &blob, &mut |_, _, batch| {
+        if batch.last_offset() >= from && batch.base_offset() < offsets.end && result.is_ok() {
+            result = out.write_all(batch.bytes());
+            done = done.with(&batch.header());
+        }
+    });
+    result?;
+    overlay.ensure_readable()?;
+    match faults.into_iter().find(|fault| fault.from < offsets.end) {
+        Some(fault) => Err(ToolError::Damaged(format!("from offset {} on: {}", fault.from, fault.text))),
+        None => Ok(done),
+    }
+}
