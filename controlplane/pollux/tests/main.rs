@@ -11,5 +11,7 @@ mod pausing;
 mod perf_tool;
 mod placement;
 mod ports;
+mod promises;
 mod restart;
 mod stopping;
+mod version;

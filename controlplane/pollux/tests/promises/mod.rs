@@ -1,0 +1,6 @@
+//! Tests the two promises of `docs/upgrades.md`: programs keep working, and stored data opens in every later release.
+
+mod executable;
+mod stored;
+mod surface;
+mod upgrades;
