@@ -3,7 +3,7 @@
 
 use crate::start_error::StartError;
 use base::{DeviceName, PartitionId, PartitionIndex, TopicId};
-use nvme_tools::{Catalog, ToolError};
+use nvme_tools::{StoredTopics, ToolError};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
@@ -54,8 +54,8 @@ impl TopicNames {
     /// A namespace that cannot be recovered has no names. The tools still work on it with ids.
     pub fn read(device: &DeviceName) -> Result<TopicNames, StartError> {
         let without_names = |reason: String| TopicNames { obstacle: Some(reason), ..TopicNames::default() };
-        let Catalog { partitions, view } = match nvme_tools::catalog(device) {
-            Ok(catalog) => catalog,
+        let StoredTopics { partitions, view } = match nvme_tools::stored_topics(device) {
+            Ok(stored) => stored,
             Err(error @ (ToolError::Refused(_) | ToolError::Bug(_))) => return Ok(without_names(error.to_string())),
             Err(error) => return Err(error.into()),
         };

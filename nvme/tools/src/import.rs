@@ -62,7 +62,7 @@ fn import_under_guard<N: Namespace>(
     segment: &mut dyn Read,
 ) -> Result<TransferSummary, ToolError> {
     let guard = ImportGuard::new(partition, session.superblock());
-    let guard = create(session, guard.id, guard.created_at)?;
+    let guard = create(session, guard.id(), guard.created_at())?;
     // A checkpoint may hold records before the journal does, so the guard must be durable first. This change is durable
     // after the guard's creation, and has an event.
     session.change(ChangeError::Pressure, |store, _| store.set_log_start(guard, Offset::ZERO))?.map_err(refusal)?;

@@ -8,7 +8,6 @@
 #![forbid(unsafe_code)]
 
 mod batch_stream;
-mod catalog;
 mod check;
 mod checkpoint_image;
 mod dump;
@@ -27,10 +26,10 @@ mod repair;
 mod report;
 mod session;
 mod source;
+mod stored_topics;
 mod trial;
 mod unreadable;
 
-pub use catalog::{Catalog, catalog};
 pub use check::{CheckOptions, Progress, check_namespace, check_source};
 pub use dump::{DumpTarget, DumpTargetError, dump};
 pub use dump_line::DumpLine;
@@ -44,3 +43,4 @@ pub use report::{
     SuspectPartition,
 };
 pub use source::{BlockSource, DeviceSource};
+pub use stored_topics::{StoredTopics, stored_topics};

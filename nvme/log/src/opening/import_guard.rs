@@ -8,10 +8,10 @@ use nvme_format::Superblock;
 /// topic, and a negative index that no partition of Kafka can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImportGuard {
-    pub id: PartitionId,
+    id: PartitionId,
     /// Names the run that imports. An older release ignores the guard, and may append records to the target. So a guard
     /// counts only in the first opening after its own run.
-    pub created_at: i64,
+    created_at: i64,
 }
 
 impl ImportGuard {
@@ -22,6 +22,14 @@ impl ImportGuard {
     pub fn new(target: PartitionId, superblock: &Superblock) -> ImportGuard {
         assert!(!is_guard(target), "the index of a partition is not negative");
         ImportGuard { id: counterpart(target), created_at: superblock.first_sequence as i64 }
+    }
+
+    pub fn id(&self) -> PartitionId {
+        self.id
+    }
+
+    pub fn created_at(&self) -> i64 {
+        self.created_at
     }
 }
 

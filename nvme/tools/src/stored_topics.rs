@@ -10,14 +10,14 @@ use std::collections::BTreeSet;
 
 /// What the next start would find in a namespace.
 #[derive(Clone, Debug, Default)]
-pub struct Catalog {
+pub struct StoredTopics {
     pub partitions: BTreeSet<PartitionId>,
     /// The node's last view of the cluster, as `dataplane/view` encodes it.
     pub view: Option<Vec<u8>>,
 }
 
-pub fn catalog(name: &DeviceName) -> Result<Catalog, ToolError> {
+pub fn stored_topics(name: &DeviceName) -> Result<StoredTopics, ToolError> {
     let opened = trial::opened(&mut Overlay::new(DeviceSource::open(name)?), false)?;
     let partitions = opened.seeds.iter().flat_map(StoreSeed::partition_ids).collect();
-    Ok(Catalog { partitions, view: opened.view.map(|view| view.bytes) })
+    Ok(StoredTopics { partitions, view: opened.view.map(|view| view.bytes) })
 }
