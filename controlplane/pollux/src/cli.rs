@@ -135,7 +135,8 @@ pub struct DoctorArgs {
     /// Look only at this file, block device or NVMe transport id, or at the device of this data directory.
     #[arg(value_name = "DEVICE", conflicts_with_all = ["config", "env", "set"])]
     pub device: Option<DeviceName>,
-    /// Check the host for the devices and CPUs of this configuration file [default: as for `start`].
+    /// Check whether a node can start with this configuration file. Without it, only the hardware is checked, for the
+    /// configuration that `start` would use.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Read settings from KAFKA_* variables too, as `start --env` does.
@@ -147,6 +148,10 @@ pub struct DoctorArgs {
 }
 
 impl DoctorArgs {
+    pub fn names_configuration(&self) -> bool {
+        self.config.is_some() || self.env || !self.set.is_empty()
+    }
+
     /// The configuration that `start` would use with these arguments.
     pub fn node_config(&self) -> Result<NodeConfig, StartError> {
         NodeArgs { config: self.config.clone(), env: self.env, set: self.set.clone(), ..NodeArgs::default() }

@@ -129,6 +129,6 @@ pub fn create(path: &Path) -> Result<(), StartError> {
 
 /// A generator with a seed from the system.
 pub fn random() -> Result<Random, StartError> {
-    let seed = getrandom::u64().map_err(|error| system("random numbers")(error.into()))?;
-    Ok(Random::from_seed(seed))
+    let word = || getrandom::u64().map_err(|error| system("random numbers")(error.into()));
+    Ok(Random::from_words([word()?, word()?, word()?, word()?]))
 }

@@ -4,6 +4,7 @@
 use crate::cli::DoctorArgs;
 use crate::host_checks::{HostFinding, check_host};
 use crate::host_files::HostFiles;
+use crate::start_checks::start_obstacles;
 use crate::start_error::{EXIT_FAILURE, StartError, system};
 use base::{BLOCK_SIZE, DeviceName, TransportId};
 use nvme_device::spdk::NvmeOpenError;
@@ -22,7 +23,11 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
         }
         None => {
             let host = HostFiles::new(Path::new("/"));
-            let findings = check_host(&host, &args.node_config()?);
+            let config = args.node_config()?;
+            let mut findings = check_host(&host, &config);
+            if args.names_configuration() {
+                findings.extend(HostFinding::of_start(start_obstacles(&config)));
+            }
             let code = if findings.iter().any(HostFinding::is_obstacle) { EXIT_FAILURE } else { 0 };
             list_drives(out)
                 .and_then(|()| list_cards(&host, out))

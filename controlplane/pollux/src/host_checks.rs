@@ -37,6 +37,15 @@ pub struct HostFinding {
 }
 
 impl HostFinding {
+    /// What `start_obstacles` has found.
+    pub fn of_start(obstacles: Vec<String>) -> Vec<HostFinding> {
+        let finding = |severity, text| HostFinding { severity, subject: "start".to_owned(), text };
+        if obstacles.is_empty() {
+            return vec![finding(Severity::Fine, "the CPUs, addresses and data of the node are usable".to_owned())];
+        }
+        obstacles.into_iter().map(|text| finding(Severity::Obstacle, text)).collect()
+    }
+
     pub fn is_obstacle(&self) -> bool {
         self.severity == Severity::Obstacle
     }

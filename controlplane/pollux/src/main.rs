@@ -17,6 +17,7 @@ mod namespace_tools;
 mod node_ids;
 mod port_tools;
 mod processes;
+mod start_checks;
 mod start_error;
 mod supervisor;
 mod tables;

@@ -3,10 +3,11 @@
 use crate::cli::{FormatArgs, ProcessArgs};
 use crate::device;
 use crate::directories::{
-    RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random,
+    RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random, run_path,
 };
 use crate::node_ids::NodeIds;
 use crate::start_error::{StartError, system};
+use base::Uuid;
 use settings::NodeConfig;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,7 +15,7 @@ use std::process::ExitCode;
 pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let _cleanup = end_with_supervisor(args)?;
     let environment = Environment::for_start(args)?;
-    let options = environment.dataplane_options(args)?;
+    let options = environment.dataplane_options(args.node.ephemeral)?;
     // A supervisor claims the CPUs itself, so that its node keeps them over a restart of this process.
     let claimed = match args.cpus {
         Some(_) => None,
@@ -54,12 +55,23 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
         device::ensure_formattable(&args.node.config()?, args.erase.as_deref())?;
     }
     let environment = Environment::prepare(&process, args.cluster_id.as_deref())?;
-    let options = environment.dataplane_options(&process)?;
+    let options = environment.dataplane_options(args.node.ephemeral)?;
     data_core::format_namespace(options.clone(), args.erase.is_some())?;
     device::remember(&environment.data, &options.namespace)?;
     daemon::format_control_plane(&environment.controlplane_options(&process)?)?;
     println!("formatted {} for cluster {}", environment.data.display(), environment.ids.cluster_id);
     Ok(ExitCode::SUCCESS)
+}
+
+/// The options that a start would give the data plane. Creates no file.
+pub fn planned_options(config: &NodeConfig) -> Result<data_core::DataplaneOptions, StartError> {
+    let data = config.data.directory.clone();
+    let run_dir = RunDirectory::existing(run_path(&data));
+    let ids = match NodeIds::stored(&data, run_dir.path())? {
+        Some(ids) => ids,
+        None => NodeIds { cluster_id: Uuid::random(&mut random()?).to_string(), directory_id: Uuid::ZERO },
+    };
+    Environment { config: config.clone(), data, run_dir, ids }.dataplane_options(false)
 }
 
 /// Lets the system send this process SIGTERM when its parent ends.
@@ -154,12 +166,12 @@ impl Environment {
         Ok(Environment { config, data, run_dir, ids })
     }
 
-    fn dataplane_options(&self, args: &ProcessArgs) -> Result<data_core::DataplaneOptions, StartError> {
+    fn dataplane_options(&self, ephemeral: bool) -> Result<data_core::DataplaneOptions, StartError> {
         Ok(data_core::DataplaneOptions {
             config: self.config.clone(),
             namespace: device::configured(&self.config)?,
-            ephemeral: args.node.ephemeral,
-            has_run: !args.node.ephemeral && daemon::has_run(&controlplane_path(&self.data)),
+            ephemeral,
+            has_run: !ephemeral && daemon::has_run(&controlplane_path(&self.data)),
             cluster_id: self.ids.cluster_id.clone(),
             directory_id: self.ids.directory_id,
             link: link_path(self.run_dir.path()),

@@ -45,8 +45,8 @@ fn connect(port: u16) -> TcpStream {
 fn the_log_says_when_too_many_files_are_open_and_when_that_is_over() {
     const BEGINS: &str = "too many open files";
     const OVER: &str = "the error was: too many open files";
-    let folder = Folder::new();
-    let mut node = Running::start(&folder.0.join("data"), &[]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     let part = |name| node.part(name).expect("it runs");
     for outage in 1..=2 {
         let exhausted = Exhausted::new(part("dataplane"));

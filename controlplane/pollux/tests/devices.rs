@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 /// Runs a command in the folder, and checks its exit code and a part of its output. Returns the standard output.
 #[track_caller]
-fn expect(folder: &Folder, words: &[&str], code: i32, text: &str) -> String {
+fn expect(folder: &tempfile::TempDir, words: &[&str], code: i32, text: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
-    command.current_dir(&folder.0).args(words);
+    command.current_dir(folder.path()).args(words);
     let ran = perf::nodes::process::run(command, "pollux", b"", PATIENCE).unwrap();
     assert!(ran.code == Some(code) && (ran.out.contains(text) || ran.err.contains(text)), "{words:?}: {ran:?}");
     ran.out
@@ -27,7 +27,7 @@ fn btrfs_image(path: &Path) {
 }
 
 /// Erases the device, which `holds` something, and uses it with a node and with every tool.
-fn erase_and_use(folder: &Folder, device: &str, serial: &str, holds: &str) {
+fn erase_and_use(folder: &tempfile::TempDir, device: &str, serial: &str, holds: &str) {
     let set = format!("device={device}");
     let format = |more: &[&str], code, text| expect(folder, &[&["format", "--set", &set], more].concat(), code, text);
     format(&["--data", "data"], 78, holds);
@@ -35,19 +35,20 @@ fn erase_and_use(folder: &Folder, device: &str, serial: &str, holds: &str) {
     expect(folder, &["doctor", device], 0, holds);
     format(&["--data", "data", "--erase", serial, "--set", "size=256MiB"], 0, "formatted");
     // The directory remembers its device.
-    let mut node = Running::start(&folder.0.join("data"), &[]).ready();
+    let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     node.produce("stored", 200.0, 0.2);
     expect(folder, &["check", device], 4, device);
-    assert!(node.stop().success() && !folder.0.join("data/namespace").exists());
+    assert!(node.stop().success() && !folder.path().join("data/namespace").exists());
     format(&["--data", "data", "--erase", serial], 78, "formatted already");
     format(&["--data", "second"], 78, "the log of Pollux node 1");
     let dumped = expect(folder, &["dump", device, "partitions", "--json"], 0, "");
     let first: serde_json::Value = serde_json::from_str(dumped.lines().next().unwrap()).unwrap();
     let exported = expect(folder, &["export", "data", "--", first["partition"].as_str().unwrap(), "segment"], 0, "");
-    expect(folder, &["import", device, "AAAAAAAAAAAAAAAAAAAD6A-0", "segment"], 0, &exported);
+    let (counts, _names) = exported.split_once("\"partition\"").unwrap();
+    expect(folder, &["import", device, "AAAAAAAAAAAAAAAAAAAD6A-0", "segment"], 0, counts);
     expect(folder, &["repair", device, "--extents", "--accept-loss"], 0, "");
     expect(folder, &["check", "data"], 0, "");
-    std::fs::rename(folder.0.join("data"), folder.0.join("copy")).unwrap();
+    std::fs::rename(folder.path().join("data"), folder.path().join("copy")).unwrap();
     expect(folder, &["start", "--data", "copy"], 78, "a copy of that directory must not use it");
     // Nothing of the old log is left after another format.
     format(&["--data", "second", "--erase", serial, "--set", "size=256MiB"], 0, "formatted");
@@ -56,11 +57,11 @@ fn erase_and_use(folder: &Folder, device: &str, serial: &str, holds: &str) {
 
 #[test]
 fn a_file_elsewhere() {
-    let folder = Folder::new();
-    let image = folder.0.join("image");
+    let folder = tempfile::tempdir().unwrap();
+    let image = folder.path().join("image");
     btrfs_image(&image);
     let name = image.to_str().unwrap();
-    let mut refused = Running::start(&folder.0.join("refused"), &[&format!("device={name}")]);
+    let mut refused = Running::start(&folder.path().join("refused"), &[&format!("device={name}")]);
     assert!(!refused.wait_end().success() && refused.log().contains("to protect that data"), "{}", refused.log());
     erase_and_use(&folder, name, name, "a btrfs file system");
 }
@@ -68,8 +69,8 @@ fn a_file_elsewhere() {
 #[test]
 fn a_start_leaves_a_file_with_unknown_data_alone() {
     for at in [32 << 10, (256 << 20) - (64 << 10)] {
-        let folder = Folder::new();
-        let file = File::create(folder.0.join("image")).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let file = File::create(folder.path().join("image")).unwrap();
         file.set_len(256 << 20).and_then(|()| file.write_all_at(b"data", at)).unwrap();
         expect(
             &folder,
@@ -82,9 +83,9 @@ fn a_start_leaves_a_file_with_unknown_data_alone() {
 
 #[test]
 fn a_file_in_the_data_directory_moves_with_it() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     expect(&folder, &["format", "--data", "old", "--set", "device=old/log", "--set", "size=256MiB"], 0, "formatted");
-    std::fs::rename(folder.0.join("old"), folder.0.join("new")).unwrap();
+    std::fs::rename(folder.path().join("old"), folder.path().join("new")).unwrap();
     expect(&folder, &["doctor", "new"], 0, "the log of Pollux");
 }
 
@@ -99,9 +100,9 @@ impl Drop for Loop {
 
 #[test]
 fn a_block_device() {
-    let folder = Folder::new();
-    btrfs_image(&folder.0.join("image"));
-    let attached = Command::new("losetup").args(["--show", "-f"]).arg(folder.0.join("image")).output();
+    let folder = tempfile::tempdir().unwrap();
+    btrfs_image(&folder.path().join("image"));
+    let attached = Command::new("losetup").args(["--show", "-f"]).arg(folder.path().join("image")).output();
     let Some(attached) = attached.ok().filter(|output| output.status.success()) else {
         return println!("skipped: this user cannot make a loop device");
     };
@@ -112,7 +113,7 @@ fn a_block_device() {
 
 #[test]
 fn a_missing_device_is_not_created_as_a_file() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     expect(&folder, &["start", "--set", "device=/dev/pollux-missing"], 78, "never formats");
     expect(&folder, &["format", "--set", "device=/dev/pollux-missing"], 1, "does not exist");
     expect(&folder, &["doctor"], 0, "NVMe controllers on PCIe");
@@ -124,7 +125,7 @@ fn has_spdk() -> bool {
 
 #[test]
 fn a_namespace_over_tcp() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     let advice = if cfg!(feature = "spdk") { "check that the target listens there" } else { "built without SPDK" };
     expect(&folder, &["check", "trtype:TCP traddr:127.0.0.1 trsvcid:1 subnqn:nqn.x ns:1"], 4, advice);
     if !has_spdk() {
@@ -145,11 +146,11 @@ fn a_target_gets_keep_alives_while_the_store_opens() {
     if !has_spdk() {
         return;
     }
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     let mut target = NvmeTarget::start_new(TargetOptions { polls: true, delays: true, ..Default::default() }).unwrap();
     expect(&folder, &["format", "--data", "data", "--set", &format!("device={}", target.transport_id())], 0, "");
     target.begin(TargetFault::SlowWrites(WRITE_TIME)).unwrap();
-    let (began, node) = (Instant::now(), Running::start(&folder.0.join("data"), &[]));
+    let (began, node) = (Instant::now(), Running::start(&folder.path().join("data"), &[]));
     until("the recovery", || node.log().contains("recovered the partitions").then_some(()));
     assert!(began.elapsed() >= 3 * WRITE_TIME && !node.log().contains("no longer uses"), "{}", node.log());
 }

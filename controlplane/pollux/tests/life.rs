@@ -19,8 +19,8 @@ fn pids(node: &Running) -> [u32; 2] {
 
 #[test]
 fn the_children_end_with_a_supervisor_that_is_killed() {
-    let folder = Folder::new();
-    let mut node = Running::start(&folder.0.join("data"), &[]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     let children = pids(&node);
     signal(node.child.id(), Signal::KILL);
     node.wait_end();
@@ -28,14 +28,14 @@ fn the_children_end_with_a_supervisor_that_is_killed() {
         until("the end of a child", || (!is_alive(pid)).then_some(()));
     }
     // The next start works.
-    let mut next = Running::start(&folder.0.join("data"), &[]).ready();
+    let mut next = Running::start(&folder.path().join("data"), &[]).ready();
     assert!(next.stop().success());
 }
 
 #[test]
 fn a_stop_answers_waiting_requests_and_closes_the_namespace() {
-    let folder = Folder::new();
-    let mut node = Running::start(&folder.0.join("data"), &[]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     node.produce("stopped", 200.0, 0.5);
     let mut client = node.client();
     let partition = FetchPartition { partition: 0, fetch_offset: 100_000_000, ..Default::default() };
@@ -61,7 +61,7 @@ fn a_stop_answers_waiting_requests_and_closes_the_namespace() {
     }
     assert!(node.wait_end().success());
     assert!(start.elapsed() < STOP_TIME_MAX, "{:?}", start.elapsed());
-    let mut next = Running::start(&folder.0.join("data"), &[]).ready();
+    let mut next = Running::start(&folder.path().join("data"), &[]).ready();
     assert!(next.log().contains("clean=true first=false"), "{}", next.log());
     assert!(next.stop().success());
 }
@@ -69,8 +69,8 @@ fn a_stop_answers_waiting_requests_and_closes_the_namespace() {
 /// The control plane waits for the data plane, but has to leave it enough time before both are killed.
 #[test]
 fn a_stop_ends_in_time_although_the_data_plane_is_paused() {
-    let folder = Folder::new();
-    let mut node = Running::start(&folder.0.join("data"), &[]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     node.produce("kept", 200.0, 0.3);
     signal(node.part("dataplane").expect("it runs"), Signal::STOP);
     let start = Instant::now();
@@ -78,17 +78,17 @@ fn a_stop_ends_in_time_although_the_data_plane_is_paused() {
     node.wait_end();
     assert!(start.elapsed() < STOP_TIME_MAX, "{:?}", start.elapsed());
     assert!(node.log().contains("did not stop in time"), "{}", node.log());
-    let mut next = Running::start(&folder.0.join("data"), &[]).ready();
+    let mut next = Running::start(&folder.path().join("data"), &[]).ready();
     assert!(next.stop().success());
 }
 
 #[test]
 fn a_second_node_cannot_use_the_same_directory() {
-    let folder = Folder::new();
-    let mut first = Running::start(&folder.0.join("data"), &[]).ready();
-    let mut second = Running::start(&folder.0.join("data"), &[]);
+    let folder = tempfile::tempdir().unwrap();
+    let mut first = Running::start(&folder.path().join("data"), &[]).ready();
+    let mut second = Running::start(&folder.path().join("data"), &[]);
     assert!(!second.wait_end().success());
-    let logged = format!("already running on {} (process {})", folder.0.join("data").display(), first.child.id());
+    let logged = format!("already running on {} (process {})", folder.path().join("data").display(), first.child.id());
     assert!(second.log().contains(&logged), "{}", second.log());
     // The first node still works.
     first.produce("undisturbed", 100.0, 0.3);
@@ -97,24 +97,24 @@ fn a_second_node_cannot_use_the_same_directory() {
 
 #[test]
 fn the_error_names_a_port_that_is_taken() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("bound").port();
     let (_, free) = ports();
-    let mut node = Running::start_on(&folder.0.join("data"), port, free, &[]);
+    let mut node = Running::start_on(&folder.path().join("data"), port, free, &[]);
     assert!(!node.wait_end().success());
     assert!(node.log().contains(&format!("127.0.0.1:{port}")), "{}", node.log());
-    let mut node = Running::start_on(&folder.0.join("other"), free, port, &[]);
+    let mut node = Running::start_on(&folder.path().join("other"), free, port, &[]);
     assert!(!node.wait_end().success());
     assert!(node.log().contains(&format!("metrics on 127.0.0.1:{port}")), "{}", node.log());
 }
 
 #[test]
 fn a_node_starts_although_the_default_metrics_port_is_taken() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     // If this fails, another program has the port, and the test works too.
     let _taken = TcpListener::bind(("127.0.0.1", DEFAULT_METRICS_PORT));
-    let mut node = Running::start_with_default_metrics(&folder.0.join("data"));
+    let mut node = Running::start_with_default_metrics(&folder.path().join("data"));
     until("the node to be ready", || node.log().contains("ready bootstrap=").then_some(()));
     assert!(node.log().contains("the node runs without metrics"), "{}", node.log());
     node.produce("served", 100.0, 0.3);
@@ -123,17 +123,18 @@ fn a_node_starts_although_the_default_metrics_port_is_taken() {
 
 #[test]
 fn the_error_names_both_nodes_if_the_namespace_belongs_to_another() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     for name in ["a", "b"] {
-        let mut node = Running::start(&folder.0.join(name), &[]).ready();
+        let mut node = Running::start(&folder.path().join(name), &[]).ready();
         assert!(node.stop().success());
     }
-    fs::copy(folder.0.join("a/namespace"), folder.0.join("b/namespace")).expect("copied");
+    fs::copy(folder.path().join("a/namespace"), folder.path().join("b/namespace")).expect("copied");
     let cluster = |name: &str| {
-        let text = fs::read_to_string(folder.0.join(name).join("controlplane/meta.properties")).expect("formatted");
+        let text =
+            fs::read_to_string(folder.path().join(name).join("controlplane/meta.properties")).expect("formatted");
         text.lines().find_map(|line| line.strip_prefix("cluster.id=")).expect("an id").to_owned()
     };
-    let mut node = Running::start(&folder.0.join("b"), &[]);
+    let mut node = Running::start(&folder.path().join("b"), &[]);
     assert!(!node.wait_end().success());
     for name in ["a", "b"] {
         assert!(node.log().contains(&cluster(name)), "{}", node.log());
@@ -142,8 +143,8 @@ fn the_error_names_both_nodes_if_the_namespace_belongs_to_another() {
 
 #[test]
 fn a_missing_namespace_is_not_created_again() {
-    let folder = Folder::new();
-    let data = folder.0.join("data");
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
     let mut node = Running::start(&data, &[]).ready();
     node.produce("kept", 200.0, 0.3);
     assert!(node.stop().success());
@@ -171,8 +172,8 @@ fn a_missing_namespace_is_not_created_again() {
 /// records.
 #[test]
 fn a_running_node_waits_for_a_missing_directory_to_come_back() {
-    let folder = Folder::new();
-    let (data, moved) = (folder.0.join("data"), folder.0.join("moved"));
+    let folder = tempfile::tempdir().unwrap();
+    let (data, moved) = (folder.path().join("data"), folder.path().join("moved"));
     let mut node = Running::start(&data, &[]).ready();
     node.produce("kept", 200.0, 0.3);
     let dies = |node: &Running, part: &str| {
@@ -205,9 +206,9 @@ fn a_running_node_waits_for_a_missing_directory_to_come_back() {
 
 #[test]
 fn invalid_cores_are_refused_before_files_are_created() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     for (cores, logged) in [("cores=300", "the limit of 256"), ("cores=[9999]", "CPU 9999")] {
-        let mut node = Running::start(&folder.0.join("data"), &[cores]);
+        let mut node = Running::start(&folder.path().join("data"), &[cores]);
         assert!(!node.wait_end().success());
         assert!(node.log().contains(logged), "{}", node.log());
         assert!(!node.log().contains("panicked"), "{}", node.log());
@@ -216,8 +217,8 @@ fn invalid_cores_are_refused_before_files_are_created() {
 
 #[test]
 fn the_pauses_between_restarts_grow() {
-    let folder = Folder::new();
-    let mut node = Running::start(&folder.0.join("data"), &[]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     let mut last = 0;
     for _ in 0..3 {
         let pid = until("a new control plane", || node.part("controlplane").filter(|pid| *pid != last));
@@ -237,12 +238,12 @@ fn the_pauses_between_restarts_grow() {
 
 #[test]
 fn the_error_names_the_line_of_an_invalid_setting() {
-    let folder = Folder::new();
-    let file = folder.0.join("pollux.toml");
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("pollux.toml");
     let start = |text: &str| {
         fs::write(&file, text).expect("written");
         let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
-        command.arg("start").arg("--data").arg(folder.0.join("data")).arg("--config").arg(&file);
+        command.arg("start").arg("--data").arg(folder.path().join("data")).arg("--config").arg(&file);
         let output = command.output().expect("it runs");
         assert_eq!(output.status.code(), Some(78), "{text}");
         String::from_utf8_lossy(&output.stderr).into_owned()
@@ -251,13 +252,13 @@ fn the_error_names_the_line_of_an_invalid_setting() {
     assert!(log.contains("lissten") && log.contains('5'), "{log}");
     let log = start("[kafka]\n\"num.partitions\" = \"many\"\n");
     assert!(log.contains("num.partitions") && log.contains('2'), "{log}");
-    assert!(!folder.0.join("data/namespace").exists(), "the node formatted no namespace");
+    assert!(!folder.path().join("data/namespace").exists(), "the node formatted no namespace");
 }
 
 #[test]
 fn the_error_names_a_directory_that_cannot_be_created() {
-    let folder = Folder::new();
-    let file = folder.0.join("file");
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("file");
     fs::write(&file, "no directory").expect("written");
     let mut node = Running::start(&file.join("data"), &[]);
     assert!(!node.wait_end().success());
@@ -269,10 +270,10 @@ fn the_error_names_a_directory_that_cannot_be_created() {
 #[test]
 fn the_error_names_a_file_that_cannot_be_used() {
     for name in ["run/counters", "run/link.sock", "run/metrics.sock", "run/ids.json", "controlplane/.lock"] {
-        let folder = Folder::new();
-        let path = folder.0.join("data").join(name);
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("data").join(name);
         fs::create_dir_all(path.join("in the way")).expect("a new directory");
-        let mut node = Running::start(&folder.0.join("data"), &[]);
+        let mut node = Running::start(&folder.path().join("data"), &[]);
         assert!(!node.wait_end().success(), "{name}");
         let logged = format!("{}: ", path.display());
         assert!(node.log().contains(&logged), "{name} is not named: {}", node.log());
@@ -281,14 +282,14 @@ fn the_error_names_a_file_that_cannot_be_used() {
 
 #[test]
 fn a_killed_ephemeral_node_leaves_no_files() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
-    command.args(["start", "--ephemeral"]).env("TMPDIR", &folder.0);
+    command.args(["start", "--ephemeral"]).env("TMPDIR", folder.path());
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("starts");
     let mut line = String::new();
     BufReader::new(child.stdout.take().expect("a pipe")).read_line(&mut line).expect("a line");
     assert!(line.contains("bootstrap"), "{line}");
-    let left = || fs::read_dir(&folder.0).expect("the folder").count();
+    let left = || fs::read_dir(folder.path()).expect("the folder").count();
     assert!(left() > 0, "the temporary directory has files");
     child.kill().expect("killed");
     child.wait().expect("reaped");
@@ -297,12 +298,12 @@ fn a_killed_ephemeral_node_leaves_no_files() {
 
 #[test]
 fn missing_metadata_is_not_created_again() {
-    let folder = Folder::new();
-    let data = folder.0.join("data");
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
     let mut node = Running::start(&data, &[]).ready();
     node.produce("kept", 100.0, 0.3);
     assert!(node.stop().success());
-    let moved = folder.0.join("elsewhere");
+    let moved = folder.path().join("elsewhere");
     fs::rename(data.join("controlplane"), &moved).expect("moved");
     let mut node = Running::start(&data, &[]);
     assert_eq!(node.wait_end().code(), Some(65), "{}", node.log());
@@ -329,12 +330,12 @@ fn missing_metadata_is_not_created_again() {
 /// All processes of a terminal get SIGHUP when it ends. Only the supervisor reacts, and stops the others in order.
 #[test]
 fn the_end_of_the_terminal_stops_a_node_that_nohup_does_not_protect() {
-    let folder = Folder::new();
-    let mut node = Running::start(&folder.0.join("data"), &[]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     node.produce("stopped", 100.0, 0.3);
     signal(node.child.id(), Signal::HUP);
     assert!(node.wait_end().success(), "{}", node.log());
-    let mut node = Running::start_under(&folder.0.join("data"), &["nohup"]).ready();
+    let mut node = Running::start_under(&folder.path().join("data"), &["nohup"]).ready();
     assert!(node.log().contains("clean=true first=false"), "{}", node.log());
     signal(node.child.id(), Signal::HUP);
     node.produce("stopped", 100.0, 0.3);
@@ -344,15 +345,15 @@ fn the_end_of_the_terminal_stops_a_node_that_nohup_does_not_protect() {
 /// Otherwise, a process whose supervisor was killed early would lock the node's files until someone kills it.
 #[test]
 fn a_process_whose_supervisor_has_ended_does_not_start() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     for part in ["dataplane", "controlplane"] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
-        command.arg(part).arg("--data").arg(folder.0.join("data")).arg("--run-dir").arg(&folder.0);
+        command.arg(part).arg("--data").arg(folder.path().join("data")).arg("--run-dir").arg(folder.path());
         // This process is not the parent of the new one.
         let output = command.args(["--supervisor", "2147483647"]).output().expect("it runs");
         assert!(!output.status.success());
         let log = String::from_utf8_lossy(&output.stderr);
         assert!(log.contains("has ended"), "{log}");
-        assert!(!folder.0.join("data").exists(), "the process created no directory");
+        assert!(!folder.path().join("data").exists(), "the process created no directory");
     }
 }

@@ -4,6 +4,8 @@ mod common;
 mod configuration;
 mod descriptors;
 mod devices;
+mod doctor;
+mod first_start;
 mod life;
 mod metrics;
 mod namespace_tools;

@@ -89,8 +89,8 @@ const FED_BY_LOAD: [&str; 22] = [
 
 #[test]
 fn metrics_are_valid_and_have_values() {
-    let folder = Folder::new();
-    let mut node = Running::start(&folder.0.join("data"), &["durability=\"cache\""]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Running::start(&folder.path().join("data"), &["durability=\"cache\""]).ready();
     node.produce("measured", 500.0, 1.5);
     let samples = until("the gauges", || {
         let samples = parse(&node.metrics());

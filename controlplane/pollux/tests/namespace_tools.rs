@@ -34,7 +34,7 @@ type Values = Vec<Vec<u8>>;
 
 /// A node's directory, and the acknowledged records of its partitions.
 struct Site {
-    _folder: Folder,
+    _folder: tempfile::TempDir,
     data: PathBuf,
     random: Random,
     held: Vec<Values>,
@@ -42,8 +42,8 @@ struct Site {
 
 impl Site {
     fn new(seed: u64) -> Site {
-        let folder = Folder::new();
-        let data = folder.0.join("data");
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
         Site { _folder: folder, data, random: Random::from_seed(seed), held: vec![Values::new(); PARTITIONS as usize] }
     }
 
@@ -381,10 +381,10 @@ fn a_damaged_extent_can_be_skipped_after_a_repair() {
 
 #[test]
 fn the_error_names_a_segment_file_that_cannot_be_opened() {
-    let folder = Folder::new();
-    let segment = folder.0.join("missing.log");
+    let folder = tempfile::tempdir().unwrap();
+    let segment = folder.path().join("missing.log");
     let mut import = Command::new(env!("CARGO_BIN_EXE_pollux"));
-    import.arg("import").arg(&folder.0).arg("AAAAAAAAAAAAAAAAAAAD6A-0").arg(&segment);
+    import.arg("import").arg(folder.path()).arg("AAAAAAAAAAAAAAAAAAAD6A-0").arg(&segment);
     let output = import.output().expect("it runs");
     let log = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(4), "{log}");

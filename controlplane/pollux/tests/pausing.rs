@@ -61,9 +61,9 @@ fn heartbeat_over_a_pause(node: &Running, client: &mut Connection, parts: &[&str
 
 #[test]
 fn a_heartbeat_that_came_during_a_pause_keeps_the_member() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     let set = ["group.min.session.timeout.ms=1000", "group.initial.rebalance.delay.ms=0"];
-    let mut node = Running::start(&folder.0.join("data"), &set).ready();
+    let mut node = Running::start(&folder.path().join("data"), &set).ready();
     let mut client = node.client();
     find_coordinator(&mut client);
     for parts in [&["controlplane"][..], &["controlplane", "dataplane"]] {

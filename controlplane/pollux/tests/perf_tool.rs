@@ -1,6 +1,6 @@
 //! `pollux perf` against a node.
 
-use crate::common::{Folder, Running, signal, until};
+use crate::common::{Running, signal, until};
 use perf::client::{Connection, fetch_request};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader};
@@ -34,8 +34,8 @@ fn end_offsets(client: &mut Connection, topic: &str, partitions: i32) -> i64 {
 
 #[test]
 fn records_that_were_reported_as_sent_are_in_the_topic() {
-    let folder = Folder::new();
-    let node = Running::start(&folder.0.join("data"), &["durability=cache"]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let node = Running::start(&folder.path().join("data"), &["durability=cache"]).ready();
     let address = node.address().to_string();
     let cluster = ["--bootstrap-server", &address, "--topic", "measured"];
     let missing = perf(&[&["produce"], &cluster[..]].concat());
@@ -61,8 +61,8 @@ fn records_that_were_reported_as_sent_are_in_the_topic() {
 
 #[test]
 fn a_topic_is_read_once_by_each_group() {
-    let folder = Folder::new();
-    let node = Running::start(&folder.0.join("data"), &["durability=cache"]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let node = Running::start(&folder.path().join("data"), &["durability=cache"]).ready();
     let address = node.address().to_string();
     let cluster = ["--bootstrap-server", &address, "--topic", "measured"];
     let produce = ["--create-topic", "--partitions", "3", "--num-records", "20000", "--record-size", "100"];
@@ -86,10 +86,10 @@ fn a_topic_is_read_once_by_each_group() {
 
 #[test]
 fn records_are_read_soon_after_they_were_sent() {
-    let folder = Folder::new();
-    let node = Running::start(&folder.0.join("data"), &["durability=cache"]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let node = Running::start(&folder.path().join("data"), &["durability=cache"]).ready();
     let address = node.address().to_string();
-    let (json, svg) = (folder.0.join("result.json"), folder.0.join("result.svg"));
+    let (json, svg) = (folder.path().join("result.json"), folder.path().join("result.svg"));
     let files = ["--json", json.to_str().expect("text"), "--svg", svg.to_str().expect("text")];
     for options in [
         "--create-topic --num-records 1001 --record-size 3 --record-key-size 4",
@@ -116,8 +116,8 @@ fn records_are_read_soon_after_they_were_sent() {
 
 #[test]
 fn an_interrupted_measurement_prints_its_results() {
-    let folder = Folder::new();
-    let node = Running::start(&folder.0.join("data"), &["durability=cache"]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let node = Running::start(&folder.path().join("data"), &["durability=cache"]).ready();
     let address = node.address().to_string();
     let words = ["perf", "produce", "--bootstrap-server", &address, "--topic", "t", "--create-topic"];
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));

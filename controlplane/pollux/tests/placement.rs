@@ -54,8 +54,8 @@ fn data_core(node: &Running) -> Vec<usize> {
 /// Nodes of other tests may use all other CPUs. Then the log says that the nodes share a CPU.
 #[test]
 fn two_nodes_use_different_cpus_or_log_that_they_share_one() {
-    let folder = Folder::new();
-    let start = |name: &str| Running::start(&folder.0.join(name), &["durability=\"cache\""]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let start = |name: &str| Running::start(&folder.path().join(name), &["durability=\"cache\""]).ready();
     let (mut first, mut second) = (start("first"), start("second"));
     let cores = [&first, &second].map(data_core);
     let shares = second.log().contains("use the same CPUs");
@@ -70,18 +70,18 @@ fn two_nodes_use_different_cpus_or_log_that_they_share_one() {
 /// The data plane restricts its first thread to one CPU, and must not take that one for all CPUs of the process.
 #[test]
 fn a_node_starts_on_all_cpus_that_its_setting_names() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     let status = fs::read_to_string("/proc/self/status").expect("it runs");
     let allowed = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).expect("a list of CPUs");
     let cores = format!("cores={:?}", cpu_list(allowed));
-    let mut node = Running::start(&folder.0.join("data"), &[&cores, "durability=\"cache\""]).ready();
+    let mut node = Running::start(&folder.path().join("data"), &[&cores, "durability=\"cache\""]).ready();
     assert!(node.stop().success());
 }
 
 #[test]
 fn no_other_thread_runs_on_the_cpu_of_a_data_core() {
-    let folder = Folder::new();
-    let mut node = Running::start(&folder.0.join("data"), &["durability=\"cache\""]).ready();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Running::start(&folder.path().join("data"), &["durability=\"cache\""]).ready();
     // Flushes start the threads that write to the device.
     node.produce("placed", 500.0, 0.5);
     let mut all = threads("start", node.child.id());

@@ -1,6 +1,6 @@
 //! A node on a TAP port, and the kernel's TCP as its client. Each test has a network namespace of its own.
 
-use crate::common::{Folder, PATIENCE, Running, signal, until};
+use crate::common::{PATIENCE, Running, signal, until};
 use perf::client::{Connection, fetch_request};
 use perf::nodes::network_namespace::NetworkNamespace;
 use perf::producer_test::produce_one_by_one;
@@ -68,8 +68,8 @@ fn metric(node: &Running, name: &str) -> u64 {
 #[test]
 fn a_node_on_a_port_serves_on_all_cores_and_shows_its_connections() {
     let Some(_namespace) = enter_namespace() else { return };
-    let folder = Folder::new();
-    let data = folder.0.join("data");
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
     let mut node = start(&data, &["cores=2"]);
     // The chance that all of them belong to one core is 1 in 2^31.
     let mut clients: Vec<Connection> = (0..32).map(|_| served_client()).collect();
@@ -107,8 +107,8 @@ fn tcpdump_reads_the_capture_of_one_connection() {
         return println!("skipped: tcpdump is not installed");
     }
     let Some(_namespace) = enter_namespace() else { return };
-    let folder = Folder::new();
-    let (data, file) = (folder.0.join("data"), folder.0.join("frames.pcap"));
+    let folder = tempfile::tempdir().unwrap();
+    let (data, file) = (folder.path().join("data"), folder.path().join("frames.pcap"));
     let mut node = start(&data, &["cores=1"]);
     let mut chosen = served_client();
     let listed = text_of(tool("connections", &data, &["--json"]).output().unwrap());
@@ -138,8 +138,8 @@ fn tcpdump_reads_the_capture_of_one_connection() {
 #[test]
 fn the_log_and_the_metrics_show_the_link_and_a_duplicate_address() {
     let Some(namespace) = enter_namespace() else { return };
-    let folder = Folder::new();
-    let mut node = start(&folder.0.join("data"), &["cores=1"]);
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = start(&folder.path().join("data"), &["cores=1"]);
     let mut client = served_client();
     let lines = |words: &str| node.log().lines().filter(|line| line.contains(words) && line.contains("data")).count();
     let is = |up: u64| metric(&node, "port_links_up") == up && metric(&node, "port_links_down") == 1 - up;
@@ -165,8 +165,8 @@ fn the_log_and_the_metrics_show_the_link_and_a_duplicate_address() {
 #[test]
 fn a_silent_client_learns_that_the_data_plane_has_died_or_stopped() {
     let Some(_namespace) = enter_namespace() else { return };
-    let folder = Folder::new();
-    let mut node = start(&folder.0.join("data"), &["cores=1"]);
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = start(&folder.path().join("data"), &["cores=1"]);
     let silent_client = || {
         let client = TcpStream::connect(NODE).unwrap();
         client.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -186,9 +186,9 @@ fn a_silent_client_learns_that_the_data_plane_has_died_or_stopped() {
 #[test]
 fn a_missing_device_ends_the_start_with_its_name() {
     let Some(_namespace) = enter_namespace() else { return };
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     let settings = SETTINGS.map(|set| if set.ends_with("tap0") { "port.data.device=tap:absent" } else { set });
-    let mut node = Running::start(&folder.0.join("data"), &settings);
+    let mut node = Running::start(&folder.path().join("data"), &settings);
     assert!(!node.wait_end().success());
     assert!(node.log().contains("tap:absent cannot be used"), "{}", node.log());
 }

@@ -10,8 +10,8 @@ use wire::messages::{FindCoordinatorRequest, MetadataRequest};
 /// minutes.
 #[test]
 fn the_first_metadata_response_after_a_restart_has_the_broker() {
-    let folder = Folder::new();
-    let data = folder.0.join("data");
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
     let (port, metrics) = ports();
     let mut node = Running::start_on(&data, port, metrics, &[]).ready();
     node.produce("kept", 100.0, 0.3);

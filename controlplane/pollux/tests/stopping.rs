@@ -86,8 +86,8 @@ fn stored(node: &mut Connection) -> HashSet<u64> {
 /// again, and they would be stored twice.
 #[test]
 fn a_refused_record_is_not_stored_during_a_stop() {
-    let folder = Folder::new();
-    let data = folder.0.join("data");
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
     let mut all = ProduceResults::default();
     for stop in 0..STOPS {
         let mut node = Running::start(&data, &[]).ready();
@@ -136,8 +136,8 @@ fn flood<R: wire::Request>(address: SocketAddr, version: i16, request: &R) {
 /// Some clients never read their responses. Others flood the data plane and the control plane with requests.
 #[test]
 fn badly_behaved_clients_do_not_delay_a_stop() {
-    let folder = Folder::new();
-    let data = folder.0.join("data");
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
     let mut node = Running::start(&data, &[]).ready();
     node.produce(TOPIC, 2000.0, 2.0);
     let mut unread: Vec<Connection> = (0..8).map(|_| node.client()).collect();

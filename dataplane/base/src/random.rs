@@ -21,6 +21,12 @@ impl Random {
         Random { state: [next(), next(), next(), next()] }
     }
 
+    /// Keeps all bits. An id that is stored needs more than the 64 of a seed.
+    pub fn from_words(words: [u64; 4]) -> Random {
+        // A state of zeroes would stay so.
+        Random { state: [words[0] | 1, words[1], words[2], words[3]] }
+    }
+
     pub fn next_u64(&mut self) -> u64 {
         let s = &mut self.state;
         let result = s[1].wrapping_mul(5).rotate_left(7).wrapping_mul(9);

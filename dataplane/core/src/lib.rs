@@ -25,5 +25,6 @@ pub use startup::affinity::{allowed_cpus, restrict_this_thread};
 pub use startup::cpus::{ClaimedCpus, CpuPlan, claim_cpus, keep_off_data_cores};
 pub use startup::open::format_namespace;
 pub use startup::options::{DataplaneError, DataplaneOptions};
+pub use startup::rehearsal::rehearse_start;
 pub use startup::start::run_dataplane;
 pub use turn::{Core, CoreParts};

@@ -47,12 +47,7 @@ pub fn claim_cpus(cores: &Cores) -> Result<ClaimedCpus, DataplaneError> {
 fn choose(process: &ProcessCpus, cores: &Cores, prefix: ClaimPrefix<'_>) -> Result<ClaimedCpus, DataplaneError> {
     check(process, cores)?;
     let mut cpus: Vec<CpuUse> = process.cpus.iter().map(|cpu| prefix.look(*cpu)).collect();
-    let free = cpus.iter().filter(|cpu| !cpu.has_other_nodes()).count();
-    let count = match cores {
-        Cores::Auto => free.min(process.quota).saturating_sub(1).clamp(1, CORES_MAX),
-        Cores::Count(count) => usize::from(*count).max(1),
-        Cores::Cpus(wanted) => wanted.len(),
-    };
+    let count = count(process, cores, &cpus);
     let (mut data, mut claims) = (Vec::new(), Vec::new());
     while data.len() < count {
         let cpu = match cores {
@@ -68,6 +63,21 @@ fn choose(process: &ProcessCpus, cores: &Cores, prefix: ClaimPrefix<'_>) -> Resu
         }
     }
     Ok(ClaimedCpus { plan: plan(process, &cpus, data), _claims: claims })
+}
+
+/// How many data cores a node would get now. Claims nothing.
+pub(crate) fn count_data_cores(cores: &Cores) -> Result<usize, DataplaneError> {
+    let process = process_cpus()?;
+    Ok(count(process, cores, &process.cpus.iter().map(|cpu| HOST.look(*cpu)).collect::<Vec<_>>()))
+}
+
+fn count(process: &ProcessCpus, cores: &Cores, cpus: &[CpuUse]) -> usize {
+    let free = cpus.iter().filter(|cpu| !cpu.has_other_nodes()).count();
+    match cores {
+        Cores::Auto => free.min(process.quota).saturating_sub(1).clamp(1, CORES_MAX),
+        Cores::Count(count) => usize::from(*count).max(1),
+        Cores::Cpus(wanted) => wanted.len(),
+    }
 }
 
 /// Refuses more data cores than possible, and CPUs that this process cannot use.

@@ -9,5 +9,6 @@ pub(crate) mod listeners;
 pub(crate) mod open;
 pub(crate) mod options;
 pub(crate) mod ports;
+pub(crate) mod rehearsal;
 pub(crate) mod start;
 pub(crate) mod summary;

@@ -198,7 +198,7 @@ fn ensure_own(options: &DataplaneOptions, device: &Device) -> Result<(), Datapla
     }
 }
 
-fn probe(device: &Device) -> Result<SuperblockReading, DataplaneError> {
+pub(crate) fn probe(device: &Device) -> Result<SuperblockReading, DataplaneError> {
     let queue = &mut device.attach(&QueueOptions::default()).map_err(system("create a queue of the device"))?;
     let arena = map_memory(queue, CoreId(0), ArenaSize { bytes: MIB, oversized_max: 0 })?;
     let mut probe = SuperblockProbe::new(&device.geometry(), arena);
@@ -237,11 +237,10 @@ fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16, access: Acces
             return Ok(nvme_device::open(&DeviceOpenOptions::Spdk(spdk))?);
         }
     };
-    let engine = match data.io {
-        settings::IoEngine::Auto => nvme_device::Engine::Automatic,
-        settings::IoEngine::Uring => nvme_device::Engine::Uring,
-        settings::IoEngine::Threads => nvme_device::Engine::Threaded,
-    };
+    if data.durability == Durability::Cache {
+        file = file.with_cached_writes(rustix::param::page_size());
+    }
+    let engine = options.engine();
     if options.namespace.is_raw() {
         // With `Durability::Cache`, the loop itself writes to the page cache. Linux blocks such writes during a
         // discard, so a trim would stall the loop.
@@ -265,17 +264,18 @@ fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16, access: Acces
 
 /// The largest size of the namespace's file: that of the settings, or nine tenths of the free space. The file has taken
 /// `taken` bytes of the free space already.
-fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> Result<u64, FileError> {
+pub(crate) fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> Result<u64, FileError> {
     if let Some(size) = options.config.data.size {
         return Ok(size);
     }
-    let directory = file.parent().unwrap_or(Path::new("."));
+    // The data directory may not exist yet.
+    let directory = file.ancestors().skip(1).find(|folder| folder.exists()).unwrap_or(Path::new("."));
     let free = nvme_device::free_bytes(directory).map_err(FileError::on("measuring the free space of", directory))?;
     Ok((free + taken) / 10 * 9)
 }
 
 /// Whether the namespace's file is missing or empty. Opening an empty file would enlarge it.
-fn is_lost(namespace: &Path) -> bool {
+pub(crate) fn is_lost(namespace: &Path) -> bool {
     match std::fs::metadata(namespace) {
         Ok(found) => found.is_file() && found.len() == 0,
         Err(error) => error.kind() == std::io::ErrorKind::NotFound,
@@ -358,15 +358,12 @@ pub(crate) fn open_namespace(shared: &Shared, queue: &mut DeviceQueue) -> Result
         }
         opened => opened?,
     };
-    log_opening(device, &opened.report);
+    warn_of_changes(&opened.report);
     Ok(opened)
 }
 
-fn log_opening(device: &Device, report: &RecoveryReport) {
-    let RecoveryReport { clean, commits, partitions, .. } = report;
-    if !report.first {
-        tracing::info!(%device, clean, commits, partitions, "recovered the namespace");
-    }
+/// Logs what the opening has changed for good.
+fn warn_of_changes(report: &RecoveryReport) {
     if let Some(warning) = report.upgrade_warning() {
         tracing::warn!("{warning}");
     }
@@ -378,14 +375,20 @@ fn log_opening(device: &Device, report: &RecoveryReport) {
 /// 128 bits from the operating system. Bits that follow from `DataplaneOptions::seed` would be as easy to guess as 64.
 fn random_bits() -> Result<u128, DataplaneError> {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| system("get random numbers")(std::io::Error::other(error.to_string())))?;
+    getrandom::fill(&mut bytes).map_err(|error| system("get random numbers")(error.into()))?;
     Ok(u128::from_le_bytes(bytes))
 }
 
 /// The kernel's id of the current boot of this host.
+#[cfg(target_os = "linux")]
 pub(crate) fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn boot_id() -> String {
+    let asked = std::process::Command::new("/usr/sbin/sysctl").args(["-n", "kern.bootsessionuuid"]).output();
+    asked.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default()
 }
 
 /// The boot id as a number. Never zero: `pollux repair` writes zero into a namespace that it has changed.

@@ -1,8 +1,9 @@
 //! The options with which the executable starts the data plane, and the reasons for which it ends.
 
 use base::{DeviceName, FileError, ListenerId, Uuid};
+use nvme_device::Engine;
 use nvme_plan::DeviceError;
-use settings::{Listener, NodeConfig};
+use settings::{IoEngine, Listener, NodeConfig};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -35,6 +36,14 @@ impl DataplaneOptions {
         let expected =
             format!("cluster {}, node {}, directory {}", self.cluster_id, self.config.node.id, self.directory_id);
         if namespace == expected { Ok(()) } else { Err(DataplaneError::Identity { namespace, expected }) }
+    }
+
+    pub(crate) fn engine(&self) -> Engine {
+        match self.config.data.io {
+            IoEngine::Auto => Engine::Automatic,
+            IoEngine::Uring => Engine::Uring,
+            IoEngine::Threads => Engine::Threaded,
+        }
     }
 
     /// The listeners without those of the controller.
@@ -120,6 +129,7 @@ impl DataplaneError {
                 | DataplaneError::MetadataLost { .. }
                 | DataplaneError::Open(
                     nvme_log::OpenError::Unreadable
+                        | nvme_log::OpenError::Newer(_)
                         | nvme_log::OpenError::ShardUnreadable { .. }
                         | nvme_log::OpenError::TwoOwners { .. }
                 )

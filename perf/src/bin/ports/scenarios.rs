@@ -222,6 +222,9 @@ fn with_idle_connections(setup: &Setup) -> Result<Vec<Pair>> {
     Ok(pairs)
 }
 
+/// A flood below this share of its rate does not show the requirement.
+const FLOOD_SHARE_MIN: f64 = 0.95;
+
 /// The reference is a second node, because a flooded node repeats its SYN-ACKs long after the flood.
 fn during_syn_flood(setup: &Setup) -> Result<Vec<Pair>> {
     let mut nodes = [BenchNode::start(setup, setup.driver)?, BenchNode::start(setup, setup.driver)?];
@@ -240,6 +243,9 @@ fn during_syn_flood(setup: &Setup) -> Result<Vec<Pair>> {
     })?;
     for (target, [sent, answers, seconds]) in ["an unused address", "the listener"].into_iter().zip(totals) {
         println!("  {:.0} SYN/s to {target}; the node sent {:.0} frames/s", sent / seconds, answers / seconds);
+        if sent / seconds < FLOOD_SHARE_MIN * f64::from(setup.flood_rate) {
+            return Err("this machine cannot send the flood at its rate; give a lower --flood-rate".into());
+        }
     }
     Ok(pairs)
 }

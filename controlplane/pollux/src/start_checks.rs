@@ -1,0 +1,53 @@
+//! Finds out why `pollux start` would fail with a configuration, apart from the hardware that `host_checks.rs` looks at.
+
+use crate::device;
+use crate::processes::planned_options;
+use base::DeviceName;
+use rustix::fs::Access;
+use settings::{NodeConfig, PortDeviceName};
+use std::net::TcpListener;
+use std::path::Path;
+
+/// Returns one sentence for each reason. Changes nothing.
+pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
+    let mut obstacles = missing_libraries(config);
+    obstacles.extend(unusable_folder(&config.data.directory));
+    if let Some(DeviceName::Path(file)) = &config.data.device
+        && !file.exists()
+        && let Some(folder) =
+            file.parent().filter(|folder| *folder != Path::new("") && *folder != config.data.directory)
+    {
+        let missing =
+            || format!("data.device lies in {folder:?}, which does not exist; create it, or correct the path");
+        obstacles.extend(if folder.exists() { unusable_folder(folder) } else { Some(missing()) });
+    }
+    obstacles.extend(device::ensure_startable(config).err().map(|error| error.to_string()));
+    match planned_options(config) {
+        Ok(options) => obstacles.extend(data_core::rehearse_start(&options).iter().map(ToString::to_string)),
+        Err(error) => obstacles.push(error.to_string()),
+    }
+    if let Some(address) = config.node.metrics.filter(|_| config.node.metrics_required)
+        && let Err(error) = TcpListener::bind(address)
+    {
+        obstacles.push(format!("metrics on {address}: {error}; choose another port, or set metrics to \"off\""));
+    }
+    obstacles
+}
+
+/// Opening the device tells whether SPDK is missing. The ports are not opened, because they would answer on the network.
+fn missing_libraries(config: &NodeConfig) -> Vec<String> {
+    let with_dpdk = config.ports.iter().filter(|port| !matches!(port.device, PortDeviceName::Tap(_)));
+    let advice = "this executable was built without it; build it with `--features dpdk`";
+    let lacking = with_dpdk.filter(|_| !cfg!(feature = "dpdk"));
+    lacking.map(|port| format!("the port {} needs DPDK, and {advice}", port.name)).collect()
+}
+
+/// Why the node can neither write to this folder nor create it.
+fn unusable_folder(folder: &Path) -> Option<String> {
+    let existing = folder.ancestors().find(|path| path.symlink_metadata().is_ok()).unwrap_or(Path::new("."));
+    if !existing.is_dir() {
+        return Some(format!("{existing:?} is not a directory; name another place for the data"));
+    }
+    let error = rustix::fs::access(existing, Access::WRITE_OK | Access::EXEC_OK).err()?;
+    Some(format!("cannot write to {existing:?}: {error}; change its owner, or name another place for the data"))
+}

@@ -1,0 +1,78 @@
+//! `pollux doctor --config` fails for the configurations with which `pollux start` fails.
+
+use crate::common::{PATIENCE, Running};
+use perf::nodes::process::{Finished, run};
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+
+const CONFIG: &str = "[node]\nmetrics = \"off\"\n[network]\nlisten = \"127.0.0.1:0\"\n[data]\ndirectory = \"data\"\n";
+
+fn pollux(folder: &Path, subcommand: &str, set: &[&str]) -> Finished {
+    fs::write(folder.join("node.toml"), CONFIG).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    command.current_dir(folder).args([subcommand, "--config", "node.toml", "--set", "lane_ring=8MiB"]);
+    command.args(set.iter().flat_map(|setting| ["--set", setting]));
+    run(command, "pollux", b"", PATIENCE).unwrap()
+}
+
+#[track_caller]
+fn both_fail(folder: &Path, set: &[&str], reason: &str) {
+    let doctor = pollux(folder, "doctor", set);
+    let says_why = doctor.out.lines().any(|line| line.starts_with("PROBLEM") && line.contains(reason));
+    assert!(doctor.code == Some(1) && says_why, "{set:?}: {doctor:?}");
+    let start = pollux(folder, "start", set);
+    assert!(!start.success, "{set:?}: {start:?}");
+}
+
+#[test]
+fn a_usable_configuration_passes_and_nothing_is_written() {
+    let folder = tempfile::tempdir().unwrap();
+    let doctor = pollux(folder.path(), "doctor", &[]);
+    assert!(doctor.success && doctor.out.contains("ok      start"), "{doctor:?}");
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1, "only the configuration is there");
+}
+
+#[test]
+fn what_stops_a_new_node_is_a_problem() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listen = format!("listen={}", taken.local_addr().unwrap());
+    let metrics = format!("metrics={}", taken.local_addr().unwrap());
+    let port = [
+        "listen=:9092",
+        "listener_ports=PLAINTEXT:a",
+        "port.a.device=af_packet:absent",
+        "port.a.addresses=['10.0.0.2/24']",
+    ];
+    let port_reason = if cfg!(feature = "dpdk") { "no interface absent" } else { "needs DPDK" };
+    for (set, reason) in [
+        (&["cores=[1000]"][..], "CPU 1000"),
+        (&[&listen[..]], "cannot listen"),
+        (&[&metrics[..]], "metrics on"),
+        (&["size=2MiB"], "too small"),
+        (&["directory=node.toml/data"], "not a directory"),
+        (&["device=absent/namespace"], "does not exist"),
+        (
+            &["device=trtype:TCP traddr:127.0.0.1 trsvcid:1 subnqn:nqn.2026-01.test:a ns:1"],
+            "never formats a raw device",
+        ),
+        (&port, port_reason),
+    ] {
+        both_fail(tempfile::tempdir().unwrap().path(), set, reason);
+    }
+}
+
+#[test]
+fn what_stops_a_used_node_is_a_problem() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let mut node = Running::start(&data, &[]).ready();
+    both_fail(folder.path(), &[], "namespace");
+    assert!(node.stop().success());
+    let doctor = pollux(folder.path(), "doctor", &[]);
+    assert!(doctor.success, "{doctor:?}");
+    both_fail(folder.path(), &["id=2"], "belongs to");
+    fs::remove_file(data.join("namespace")).unwrap();
+    both_fail(folder.path(), &[], "missing or empty");
+}

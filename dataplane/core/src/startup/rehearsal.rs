@@ -1,0 +1,86 @@
+//! Finds out why a start of the data plane would fail, for `pollux doctor`. It changes nothing, and opens no port.
+
+use crate::startup::cpus::{count_data_cores, lanes_to_format};
+use crate::startup::listeners::resolve;
+use crate::startup::open::{is_lost, probe, size_max};
+use crate::startup::options::{DataplaneError, DataplaneOptions};
+use base::{BLOCK_SIZE, DeviceName};
+use nvme_device::spdk::SpdkOptions;
+use nvme_device::{Access, DeviceOpenOptions, Engine, FileOptions};
+use nvme_format::Superblock;
+use nvme_format::region::{FormatPlan, RegionMap};
+use nvme_format::superblock::SuperblockReading;
+use nvme_log::{FormatError, OpenError};
+use settings::Listener;
+use std::net::TcpListener;
+use std::path::Path;
+
+/// Returns the errors that a start with these options would meet. It does not recover the namespace: `pollux check`
+/// does that.
+pub fn rehearse_start(options: &DataplaneOptions) -> Vec<DataplaneError> {
+    let mut errors = Vec::new();
+    match lanes_to_format(&options.config.node.cores) {
+        Ok(lanes) => errors.extend(check_namespace(options, lanes).err()),
+        Err(error) => errors.push(error),
+    }
+    if matches!(options.namespace, DeviceName::Path(_)) && options.engine() == Engine::Uring {
+        errors.extend(nvme_device::check_engine(Engine::Uring).err().map(DataplaneError::from));
+    }
+    // All sockets are bound at the same time, because two listeners may want one address.
+    let on_kernel = options.client_listeners().filter(|(_, listener)| listener.on_port.is_none());
+    let sockets: Vec<_> = on_kernel.map(|(_, listener)| bind(listener)).collect();
+    errors.extend(sockets.into_iter().filter_map(Result::err));
+    errors
+}
+
+fn bind(listener: &Listener) -> Result<TcpListener, DataplaneError> {
+    let address = resolve(listener)?;
+    TcpListener::bind(address).map_err(|error| DataplaneError::Listen { name: listener.name.clone(), address, error })
+}
+
+fn check_namespace(options: &DataplaneOptions, lanes: u16) -> Result<(), DataplaneError> {
+    let read_only = match &options.namespace {
+        DeviceName::Path(path) if is_lost(path) => return check_new_file(options, path, lanes),
+        DeviceName::Path(path) => {
+            let file = FileOptions { access: Access::ReadOnly, ..FileOptions::new(path) };
+            DeviceOpenOptions::File { file, engine: Engine::Threaded }
+        }
+        DeviceName::Nvme(transport) => {
+            let spdk = SpdkOptions::new(transport.clone(), options.seed);
+            DeviceOpenOptions::Spdk(SpdkOptions { access: Access::ReadOnly, ..spdk })
+        }
+    };
+    let device = nvme_device::open(&read_only)?;
+    match probe(&device)? {
+        SuperblockReading::Present { superblock, .. } => {
+            check_formatted(options, &superblock, device.geometry().blocks)
+        }
+        SuperblockReading::Unreadable => Err(OpenError::Unreadable.into()),
+        SuperblockReading::Newer(newer) => Err(OpenError::Newer(newer).into()),
+        SuperblockReading::Empty if options.has_run => Err(DataplaneError::Lost(options.namespace.clone())),
+        SuperblockReading::Empty if options.namespace.is_raw() => {
+            Err(DataplaneError::NotFormatted(options.namespace.clone()))
+        }
+        SuperblockReading::Empty => Ok(()),
+    }
+}
+
+fn check_new_file(options: &DataplaneOptions, path: &Path, lanes: u16) -> Result<(), DataplaneError> {
+    if options.has_run {
+        return Err(DataplaneError::Lost(options.namespace.clone()));
+    }
+    let blocks = size_max(options, path, 0)? / BLOCK_SIZE as u64;
+    let plan = FormatPlan { blocks, blocks_max: blocks, cpus: lanes, ring_bytes: options.config.data.lane_ring };
+    RegionMap::compute(plan).map_err(FormatError::from)?;
+    Ok(())
+}
+
+fn check_formatted(options: &DataplaneOptions, superblock: &Superblock, blocks: u64) -> Result<(), DataplaneError> {
+    options.check_identity(superblock)?;
+    if blocks < superblock.blocks {
+        return Err(OpenError::Shrank { before: superblock.blocks, now: blocks }.into());
+    }
+    let lanes = superblock.map.lanes;
+    let cores = count_data_cores(&options.config.node.cores)? as u16;
+    if cores > lanes { Err(OpenError::TooManyCores { cores, lanes }.into()) } else { Ok(()) }
+}
