@@ -115,6 +115,11 @@ impl CombinedResponses {
         CombinedId(self.last_id)
     }
 
+    /// The response waits for one more part.
+    pub fn expect_part(&mut self, id: CombinedId) {
+        self.waiting.get_mut(&id).expect("a response waits until it has all parts").missing_parts += 1;
+    }
+
     pub fn add_part(&mut self, id: CombinedId, part: ResponsePart) {
         let response = self.waiting.get_mut(&id).expect("a response waits until it has all parts");
         response.missing_parts -= 1;

@@ -4,13 +4,14 @@ use crate::combined_responses::{CombinedResponses, in_version};
 use crate::deleted_topics::DeletedTopics;
 use crate::group::{GroupSettings, Groups, MembersMemory};
 use crate::marker_writes::MarkerWrites;
-use crate::messages::{Authorize, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, Output, TopicLookup};
+use crate::messages::{Authorize, CoordinatorEvent, CoordinatorKind, Output, TopicLookup};
 use crate::requests::{GROUP_APIS, handle_request};
 use crate::response::Reply;
 use crate::runtime::ShardContext;
 use crate::shards::Shards;
 use crate::transaction::{TransactionSettings, TransactionalIds};
 use crate::transaction_calls::TransactionCalls;
+use crate::transaction_listings::TransactionListings;
 use crate::transaction_requests::{TRANSACTION_APIS, handle_transaction_request};
 use crate::turn::CoordinatorTurn;
 use base::{Monotonic, Now, ProducerIdStock, Random};
@@ -39,6 +40,7 @@ pub struct Coordinators {
     combined: CombinedResponses,
     calls: TransactionCalls,
     markers: MarkerWrites,
+    listings: TransactionListings,
     producer_ids: ProducerIdStock,
     authorize: Authorize,
     random: Random,
@@ -59,6 +61,7 @@ impl Coordinators {
             combined: CombinedResponses::default(),
             calls: TransactionCalls::new(),
             markers: MarkerWrites::default(),
+            listings: TransactionListings::default(),
             producer_ids: ProducerIdStock::default(),
             authorize,
             random,
@@ -84,7 +87,10 @@ impl Coordinators {
         };
         let (calls, markers) = (&mut self.calls, &mut self.markers);
         match event {
-            CoordinatorEvent::Request(request) => on_request(&mut turn, calls, markers, *request),
+            CoordinatorEvent::Request(request) if TRANSACTION_APIS.contains(&request.body.api()) => {
+                handle_transaction_request(&mut turn, calls, markers, &mut self.listings, *request);
+            }
+            CoordinatorEvent::Request(request) => handle_request(&mut turn, *request),
             CoordinatorEvent::Verify { token, verification } => calls.verify(&mut turn, token, *verification),
             CoordinatorEvent::Appended { id, result } => {
                 turn.groups.on_appended(&mut turn.context, id, result);
@@ -116,6 +122,7 @@ impl Coordinators {
                 turn.groups.on_time(&mut turn.context, until);
                 turn.transactions.on_time(&mut turn.context, until);
                 calls.on_time(&mut turn, until);
+                self.listings.on_time(&mut turn, until);
             }
         }
         self.deleted_topics.delete_offsets(turn.groups, &mut turn.context);
@@ -132,26 +139,17 @@ impl Coordinators {
 
     /// When the event `Time` is due at the latest.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let transactions = self.transactions.next_deadline();
-        Monotonic::earliest([self.groups.next_deadline(), transactions, self.calls.next_deadline()])
+        Monotonic::earliest([
+            self.groups.next_deadline(),
+            self.transactions.next_deadline(),
+            self.calls.next_deadline(),
+            self.listings.next_deadline(),
+        ])
     }
 
     /// Whether the caller should have a block of producer ids allocated, and bring it with the event `ProducerIds`.
     pub fn needs_producer_ids(&self) -> bool {
         !self.transactions.is_empty() && self.producer_ids.count() < PRODUCER_IDS_LOW
-    }
-}
-
-fn on_request(
-    turn: &mut CoordinatorTurn<'_>,
-    calls: &mut TransactionCalls,
-    markers: &mut MarkerWrites,
-    request: CoordinatorRequest,
-) {
-    if TRANSACTION_APIS.contains(&request.body.api()) {
-        handle_transaction_request(turn, calls, markers, request);
-    } else {
-        handle_request(turn, request);
     }
 }
 

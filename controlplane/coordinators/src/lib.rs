@@ -21,6 +21,7 @@ mod runtime;
 mod shards;
 mod transaction;
 mod transaction_calls;
+mod transaction_listings;
 mod transaction_requests;
 mod transaction_terms;
 mod turn;

@@ -47,10 +47,6 @@ impl<M: StateMachine> Shards<M> {
         self.shards.get_mut(&at).filter(|shard| shard.refusal().is_none())
     }
 
-    pub fn machines(&self) -> impl Iterator<Item = &M> {
-        self.shards.values().map(Shard::machine)
-    }
-
     pub fn contains(&self, at: PartitionIndex) -> bool {
         self.shards.contains_key(&at)
     }

@@ -5,10 +5,9 @@ use crate::group::{TransactionalCommit, commit_transactional_offsets};
 use crate::marker_writes::MarkerWrites;
 use crate::messages::{CoordinatorKind, CoordinatorRequest};
 use crate::response::{CombinedId, WaitingClient};
-use crate::transaction::{
-    TransactionCall, TransactionFilter, TransactionalIds, describe_transactions, list_transactions,
-};
+use crate::transaction::{TransactionCall, describe_transactions};
 use crate::transaction_calls::{TransactionCaller, TransactionCalls, add_result, answer_caller};
+use crate::transaction_listings::TransactionListings;
 use crate::transaction_terms::{CallAnswer, PartitionName, PartitionNames, ProducerIdentity, TRANSACTION_VERSION_2};
 use crate::turn::CoordinatorTurn;
 use base::{
@@ -22,8 +21,7 @@ use wire::messages::describe_transactions_response::TransactionState;
 use wire::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use wire::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, DescribeTransactionsRequest,
-    EndTxnRequest, InitProducerIdRequest, ListTransactionsRequest, ListTransactionsResponse, TxnOffsetCommitRequest,
-    WriteTxnMarkersRequest,
+    EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
 };
 use wire::{ApiKey, ErrorCode, KafkaString, RequestKind, refused_markers};
 
@@ -56,6 +54,7 @@ pub(crate) fn handle_transaction_request(
     turn: &mut CoordinatorTurn<'_>,
     calls: &mut TransactionCalls,
     markers: &mut MarkerWrites,
+    listings: &mut TransactionListings,
     request: CoordinatorRequest,
 ) {
     let client = WaitingClient { token: request.token, version: request.version };
@@ -68,7 +67,7 @@ pub(crate) fn handle_transaction_request(
         RequestKind::WriteTxnMarkers(body) => handler.write_markers(markers, &body),
         RequestKind::TxnOffsetCommit(body) => handler.commit_offsets(body),
         RequestKind::DescribeTransactions(body) => handler.describe(body),
-        RequestKind::ListTransactions(body) => handler.list(body),
+        RequestKind::ListTransactions(body) => listings.begin(handler.turn, client, &request.client.principal, body),
         other => unreachable!("{:?} is none of TRANSACTION_APIS", other.api()),
     }
 }
@@ -331,27 +330,6 @@ impl TransactionHandler<'_, '_> {
         let may_describe = |topic: &str| authorize(principal, AclOperation::Describe, AclResource::Topic(topic));
         for (at, requested) in served {
             self.turn.run_transactions(at, |ids, _| describe_transactions(ids, response, &requested, may_describe));
-        }
-    }
-
-    fn list(&mut self, body: ListTransactionsRequest) {
-        let shards = self.turn.transactions.to_list();
-        let refusal = shards.iter().find_map(|(_, refusal)| *refusal);
-        let id_bytes = self.turn.transactions.machines().map(TransactionalIds::id_bytes).sum();
-        let filter =
-            match refusal.map_or_else(|| TransactionFilter::new(body, self.turn.context.now.wall, id_bytes), Err) {
-                Ok(filter) => filter,
-                Err(error) => {
-                    let response = ListTransactionsResponse { error_code: error.code(), ..Default::default() };
-                    return self.turn.respond(self.client, response);
-                }
-            };
-        let empty = ListTransactionsResponse { unknown_state_filters: filter.unknown_states(), ..Default::default() };
-        let response = self.turn.combine(self.client, shards.len(), Parts::ListTransactions(empty));
-        let (authorize, principal) = (self.turn.authorize, self.principal);
-        let may_describe = |id: &str| authorize(principal, AclOperation::Describe, AclResource::TransactionalId(id));
-        for (at, _) in shards {
-            self.turn.run_transactions(at, |ids, _| list_transactions(ids, response, &filter, may_describe));
         }
     }
 }

@@ -11,6 +11,7 @@ mod runtime;
 mod script;
 mod statics;
 mod transaction_clocks;
+mod transaction_listings;
 mod transaction_offsets;
 mod transaction_requests;
 mod transaction_table;

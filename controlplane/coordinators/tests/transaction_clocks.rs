@@ -1,13 +1,16 @@
 //! Timeouts and the expiry of transactional ids, with restarts and with clocks that are set.
 
 use crate::common::World;
-use crate::common::transactions::{MOMENT, TIMEOUT, add, init};
+use crate::common::transactions::{MOMENT, TIMEOUT, TIMEOUT_CHECK, add, init};
 use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::InitProducerIdRequest;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
+const CHECK_INTERVAL: &str = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
+/// A transaction is aborted as soon as its timeout has passed.
+const EXACT: (&str, &str) = (CHECK_INTERVAL, "1");
 const GONE: &str = "TransactionalIdNotFound";
 
 fn set_clock(world: &mut World, sign: i64, by: Duration) {
@@ -24,25 +27,53 @@ fn assert_times_out(mut world: World, after: Duration) {
 
 #[test]
 fn the_start_decides_the_timeout_also_after_a_restart() {
-    let mut world = World::with_transactions(&[]);
+    let mut world = World::with_transactions(&[EXACT]);
     let producer = world.begin();
     world.pass(TIMEOUT / 3);
     world.call(3, add(producer, "orders", &[2]));
     world.pass(TIMEOUT / 3);
-    assert_times_out(world.restarted(&[]), TIMEOUT / 3);
+    assert_times_out(world.restarted(&[EXACT]), TIMEOUT / 3);
     assert_times_out(world, TIMEOUT / 3);
 }
 
 #[test]
 fn a_clock_that_is_set_does_not_move_a_timeout() {
     for sign in [-1, 1] {
-        let mut world = World::with_transactions(&[]);
+        let mut world = World::with_transactions(&[EXACT]);
         world.begin();
         set_clock(&mut world, sign, DAY);
         if sign < 0 {
-            assert_times_out(world.restarted(&[]), TIMEOUT);
+            assert_times_out(world.restarted(&[EXACT]), TIMEOUT);
         }
         assert_times_out(world, TIMEOUT);
+    }
+}
+
+#[test]
+fn a_late_transaction_lives_until_the_next_check() {
+    for (settings, interval) in [(&[][..], TIMEOUT_CHECK), (&[(CHECK_INTERVAL, "3000")], Duration::from_secs(3))] {
+        // The clock of a new world shows 1 s.
+        let first_check = interval - Duration::from_secs(1);
+        let begin = |world: &mut World| {
+            let response = world.call(5, InitProducerIdRequest { transaction_timeout_ms: 100, ..init(None) });
+            let producer = (response.producer_id, response.producer_epoch);
+            world.call(3, add(producer, "orders", &[0]));
+            producer
+        };
+        let mut world = World::with_transactions(settings);
+        let producer = begin(&mut world);
+        world.pass(first_check - MOMENT);
+        assert_eq!(world.end(producer, true), Ok((producer.0, 1)));
+
+        // A check before the timeout aborts nothing.
+        begin(&mut world);
+        assert_times_out(world, interval + MOMENT);
+
+        let mut world = World::with_transactions(settings);
+        begin(&mut world);
+        world.pass(Duration::from_secs(1));
+        assert_times_out(world.restarted(settings), first_check - Duration::from_secs(1));
+        assert_times_out(world, first_check - Duration::from_secs(1));
     }
 }
 

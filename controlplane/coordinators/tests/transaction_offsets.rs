@@ -1,7 +1,7 @@
 //! Offsets that are committed inside transactions, and the markers of `__consumer_offsets`.
 
 use crate::common::groups::{commit, fetch};
-use crate::common::transactions::{Producer, TIMEOUT, add_offsets, commit_offset, end, errors, init};
+use crate::common::transactions::{Producer, TIMEOUT, TIMEOUT_CHECK, add_offsets, commit_offset, end, errors, init};
 use crate::common::{OFFSETS_TOPIC, World, error};
 use base::PartitionIndex;
 use pollux_coordinators::{AppendResult, CoordinatorEvent, CoordinatorKind, TopicEvent};
@@ -42,7 +42,7 @@ fn offsets_count_from_the_marker_that_commits_them() {
         for mut world in [world.restarted(&[]), world] {
             assert_eq!((offset(&mut world, false), offset(&mut world, true)), (Ok(5), UNSTABLE));
             if ending == "timeout" {
-                world.pass(TIMEOUT);
+                world.pass(TIMEOUT + TIMEOUT_CHECK);
             } else {
                 world.end(producer, ending == "commit").unwrap();
             }

@@ -1,9 +1,8 @@
 //! The checks of requests about transactions, and the requests of operators and other brokers.
 
+use crate::common::World;
 use crate::common::transactions::{Producer, add, add_offsets, commit_offset, end, errors, init, orders};
-use crate::common::{World, error};
 use pollux_coordinators::{CoordinatorEvent, TopicEvent};
-use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 use wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -27,12 +26,6 @@ fn markers(producer_id: i64, partitions: &[i32]) -> WriteTxnMarkersRequest {
         WritableTxnMarkerTopic { name: "orders".into(), partition_indexes: partitions.to_vec(), ..Default::default() };
     let marker = WritableTxnMarker { producer_id, topics: vec![topic], ..Default::default() };
     WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() }
-}
-
-fn list(world: &mut World, request: ListTransactionsRequest) -> Result<Vec<String>, ErrorCode> {
-    let response = world.call(2, request);
-    let ids = response.transaction_states.iter().map(|state| state.transactional_id.to_string()).collect();
-    if response.error_code == 0 { Ok(ids) } else { Err(error(response.error_code)) }
 }
 
 #[test]
@@ -114,33 +107,6 @@ fn markers_on_the_wire_get_the_results_of_their_partitions() {
 }
 
 #[test]
-fn transactions_are_listed_by_state_producer_duration_and_pattern() {
-    let mut world = World::with_transactions(&[]);
-    let (id, _) = world.begin();
-    world.call(5, InitProducerIdRequest { transactional_id: Some("tx-2".into()), ..init(None) });
-    world.pass(Duration::from_secs(10));
-    let all = ListTransactionsRequest::default;
-    let pattern = |pattern: &str| ListTransactionsRequest { transactional_id_pattern: Some(pattern.into()), ..all() };
-    for (request, expected) in [
-        (all(), &["t", "tx-2"][..]),
-        (ListTransactionsRequest { state_filters: vec!["Ongoing".into(), "Dead".into()], ..all() }, &["t"]),
-        (ListTransactionsRequest { state_filters: vec!["ongoing".into()], ..all() }, &[]),
-        (ListTransactionsRequest { producer_id_filters: vec![id + 1], ..all() }, &["tx-2"]),
-        (ListTransactionsRequest { duration_filter: 9_999, ..all() }, &["t", "tx-2"]),
-        (ListTransactionsRequest { duration_filter: 10_000, ..all() }, &["tx-2"]),
-        (pattern("t|x"), &["t"]),
-        (pattern(r".*-\d"), &["tx-2"]),
-    ] {
-        assert_eq!(list(&mut world, request).unwrap(), expected);
-    }
-    for bad in ["(", "a)|(b", "((a{100}){100}){100}"] {
-        assert_eq!(list(&mut world, pattern(bad)), Err(ErrorCode::InvalidRegularExpression), "{bad}");
-    }
-    let state_filters = vec!["Dead".into(), "ongoing".into()];
-    assert_eq!(world.call(0, ListTransactionsRequest { state_filters, ..all() }).unknown_state_filters, ["ongoing"]);
-}
-
-#[test]
 fn every_handler_asks_for_the_rights_that_kafka_asks_for() {
     let mut world = World::with_transactions(&[]);
     let producer = world.begin();
@@ -162,7 +128,7 @@ fn every_handler_asks_for_the_rights_that_kafka_asks_for() {
     assert_eq!(world.call(0, describe).transaction_states[0].topics, []);
     world.principal = r#"not Describe TransactionalId("t")"#;
     assert_eq!(world.transaction_state(), "TransactionalIdAuthorizationFailed");
-    assert_eq!(list(&mut world, ListTransactionsRequest::default()), Ok(Vec::new()));
+    assert_eq!(world.list_transactions(ListTransactionsRequest::default()), Ok(Vec::new()));
 
     let refused = [ErrorCode::ClusterAuthorizationFailed];
     world.principal = "not ClusterAction Cluster";
@@ -184,7 +150,7 @@ fn the_load_buffer_limits_a_read() {
     world.coordinators.handle(world.now, event, &world.topics, &mut outputs);
     assert!(matches!(outputs[..], [pollux_coordinators::Output::Read { bytes_max: 70_000, .. }]), "{outputs:?}");
     assert_eq!(world.transaction_state(), "CoordinatorLoadInProgress");
-    assert_eq!(list(&mut world, ListTransactionsRequest::default()), Err(ErrorCode::CoordinatorLoadInProgress));
+    assert_eq!(world.list_transactions(ListTransactionsRequest::default()), Err(ErrorCode::CoordinatorLoadInProgress));
 }
 
 #[test]
@@ -199,11 +165,6 @@ fn a_short_request_cannot_ask_for_seconds_of_work() {
     let transactions = vec![batched("t", producer, false, &[0]), batched("t", producer, false, &[1])];
     let twice = world.call(5, AddPartitionsToTxnRequest { transactions, ..Default::default() });
     assert_eq!(errors(twice), [ErrorCode::None, ErrorCode::InvalidRequest]);
-
-    let slow = ListTransactionsRequest { transactional_id_pattern: Some("(?:.*){200}b".into()), ..Default::default() };
-    assert_eq!(list(&mut world, slow.clone()), Ok(Vec::new()));
-    world.call(5, InitProducerIdRequest { transactional_id: Some(long.as_str().into()), ..init(None) });
-    assert_eq!(list(&mut world, slow), Err(ErrorCode::InvalidRegularExpression));
 
     // The records of this request would take 3 GB.
     let mut offsets = TxnOffsetCommitRequest { group_id: long.as_str().into(), ..commit_offset(producer, 1) };

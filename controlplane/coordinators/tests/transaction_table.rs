@@ -2,7 +2,7 @@
 //! into the state. Then the event happens, and the records and the answer are compared with Kafka's.
 
 use crate::common::World;
-use crate::common::transactions::{MOMENT, Producer, TIMEOUT, add, end, errors, init, orders};
+use crate::common::transactions::{MOMENT, Producer, TIMEOUT, TIMEOUT_CHECK, add, end, errors, init, orders};
 use pollux_coordinators::{CoordinatorEvent, RequestToken};
 use std::time::Duration;
 use wire::ErrorCode;
@@ -27,7 +27,7 @@ const EXPECTED: &str = "
     commit-v2        | invalid  | PC4 ok   | busy    | busy    | invalid  | invalid
     commit-hasty     | invalid  | PC4 ok   | busy    | busy    | busy     | busy
     abort-v2         | PA4 ok   | PA4 ok   | busy    | busy    | PA4 ok   | PA4 ok
-    commit-again     | fenced   | fenced   | busy    | invalid | ok       | invalid
+    commit-again     | fenced   | fenced   | busy    | busy    | ok       | fenced
     abort-again      | fenced   | fenced   | invalid | busy    | invalid  | ok
     other-epoch      | fenced   | fenced   | busy    | busy    | fenced   | fenced
     other-id         | unmapped | unmapped | busy    | busy    | unmapped | unmapped
@@ -80,7 +80,7 @@ fn happen(world: &mut World, (id, epoch): Producer, event: &str) -> Option<Reque
         "other-id" => world.ask(3, add((id + 1, epoch), "orders", &[0])),
         _ => {
             match event {
-                "timeout" => world.pass(TIMEOUT),
+                "timeout" => world.pass(TIMEOUT + TIMEOUT_CHECK),
                 "expiry" => world.pass(Duration::from_secs(32)),
                 "markers-written" if !world.markers.is_empty() => world.end_markers(|_| ErrorCode::None),
                 "markers-written" => {

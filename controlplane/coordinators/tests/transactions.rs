@@ -1,6 +1,6 @@
 //! The life of transactions: the order of records and markers, failures of both, restarts, and epochs that run out.
 
-use crate::common::transactions::{MOMENT, TIMEOUT, add, commit_offset, end, errors, init, orders};
+use crate::common::transactions::{MOMENT, TIMEOUT, TIMEOUT_CHECK, add, commit_offset, end, errors, init, orders};
 use crate::common::{EPOCH, World};
 use base::{PartitionId, PartitionIndex, TopicId, Uuid};
 use pollux_coordinators::{AppendResult, CoordinatorEvent, TopicEvent};
@@ -129,7 +129,8 @@ fn a_stored_result_completes_after_a_restart_and_a_repeated_request_finds_it() {
         world.settle();
         assert!(world.written_markers.len() == 2 && world.written_markers[0].1.commits == commits);
         assert_eq!(world.end(before, commits), Ok(after));
-        assert_eq!(world.end(before, !commits), Err(ErrorCode::InvalidTxnState));
+        let opposite = if commits { ErrorCode::InvalidTxnState } else { ErrorCode::ProducerFenced };
+        assert_eq!(world.end(before, !commits), Err(opposite));
         world.call(3, add(after, "orders", &[0]));
         assert_eq!(world.end(before, commits), Err(ErrorCode::ProducerFenced));
     }
@@ -207,7 +208,7 @@ fn a_refused_record_leaves_no_trace_and_its_error_is_retriable() {
         world.holding = false;
         world.settle();
         assert!(world.transaction_state() == "Ongoing" && world.written_markers.is_empty());
-        world.pass(TIMEOUT);
+        world.pass(TIMEOUT + TIMEOUT_CHECK);
         assert_eq!((world.transaction_state().as_str(), world.written_markers.len()), ("CompleteAbort", 2));
     }
 }
@@ -217,7 +218,7 @@ fn the_coordinator_repeats_its_own_refused_records() {
     let mut world = World::with_transactions(&[]);
     world.begin();
     world.holding = true;
-    world.pass(TIMEOUT);
+    world.pass(TIMEOUT + TIMEOUT_CHECK);
     world.end_append(AppendResult::Refused(ErrorCode::KafkaStorageError));
     world.pass(SECOND);
     world.finish_append();
@@ -309,8 +310,11 @@ fn every_way_past_the_last_epoch_leads_to_a_new_producer_id() {
         let (mut world, last) = exhausted();
         world.event(CoordinatorEvent::TransactionVersion(level));
         world.call(3, add(last, "orders", &[0]));
-        world.pass(TIMEOUT + MOMENT);
+        world.pass(TIMEOUT + TIMEOUT_CHECK);
         assert_eq!(world.written_markers[0].1.producer_epoch.0, i16::MAX);
+        if level == 2 {
+            assert_eq!(world.end(last, true), Err(ErrorCode::ProducerFenced), "a commit after the timeout");
+        }
         assert_ne!(world.init(None).unwrap().0, last.0);
 
         let (mut world, last) = exhausted();
@@ -348,7 +352,7 @@ fn the_level_decides_the_format_and_how_a_timeout_aborts() {
         let mut world = World::with_transactions(&[]);
         world.event(CoordinatorEvent::TransactionVersion(level));
         let producer = world.begin();
-        world.pass(TIMEOUT + MOMENT);
+        world.pass(TIMEOUT + TIMEOUT_CHECK);
         assert!(world.transaction_records().into_iter().all(|record| record.unwrap().1 == format));
         let marker = world.written_markers[0].1;
         assert_eq!((marker.commits, marker.producer_epoch.0, marker.raises_epoch), (false, 1, is_v2));
@@ -370,4 +374,19 @@ fn a_commit_that_overtakes_its_first_batch_may_be_repeated_once() {
     let producer = world.end(producer, true).unwrap();
     assert_eq!(world.end(producer, true), Err(ErrorCode::ConcurrentTransactions));
     assert_eq!(world.end(producer, true), Err(ErrorCode::InvalidTxnState), "no batch has followed");
+}
+
+#[test]
+fn a_commit_after_the_abort_for_its_timeout_is_fenced() {
+    let mut world = World::with_transactions(&[]);
+    let late = world.begin();
+    world.holding_markers = true;
+    world.pass(TIMEOUT + TIMEOUT_CHECK);
+    assert_eq!(world.transaction_state(), "PrepareAbort");
+    assert_eq!(world.end(late, true), Err(ErrorCode::ConcurrentTransactions));
+    world.holding_markers = false;
+    world.pass(SECOND);
+    assert_eq!(world.end(late, true), Err(ErrorCode::ProducerFenced));
+    assert_eq!(world.restarted(&[]).end(late, true), Err(ErrorCode::ProducerFenced));
+    assert_eq!(world.end(late, false), Ok((late.0, late.1 + 1)), "the producer can go on");
 }

@@ -20,7 +20,7 @@ const FAULTS: [&str; 5] =
     ["kills of the control plane", "kills of the data plane", "kills of both", "power cuts", "losses of the link"];
 const WORK: [&str; 2] = ["while PREPARE is written", "between PREPARE and COMPLETE"];
 const RARE_WORK: [&str; 3] = ["during a verification", "between two markers", "during a load"];
-const SITUATIONS: [&str; 33] = [
+const SITUATIONS: [&str; 34] = [
     "aborted batches removed by the cleaner",
     "aborted batches skipped by a consumer",
     "aborts with the new protocol",
@@ -28,6 +28,7 @@ const SITUATIONS: [&str; 33] = [
     "appends of coordinators with an unknown end",
     "batches refused while the coordinator was away",
     "clean stops",
+    "commits that were late and succeeded",
     "commits with the new protocol",
     "commits with the old protocol",
     "delayed EndTxn requests accepted",

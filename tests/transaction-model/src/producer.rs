@@ -218,6 +218,9 @@ impl Producer {
                 (self.updated, self.has_stray_initialization) = (began, false);
                 let (result, protocol) = (if *commits { "commits" } else { "aborts" }, self.options.protocol);
                 history.count(&format!("{result} with the {} protocol", format!("{protocol:?}").to_lowercase()));
+                if *commits && self.step_began.since(began) > self.options.timeout {
+                    history.count("commits that were late and succeeded");
+                }
                 if self.attempts > 1 {
                     history.count("EndTxn requests that succeeded when they were repeated");
                 }
@@ -258,9 +261,13 @@ impl Producer {
         let is_initialization = matches!(step, Step::Initialize { .. });
         let is_unknown_retry = is_initialization && self.attempts > 1 && !self.stores_last_epoch;
         let is_overtaken = self.has_stray_initialization && !is_initialization;
+        // This error would end the producer. A commit that comes too late gets PRODUCER_FENCED (KAFKA-20785).
+        let ends_late_commit = error == ErrorCode::InvalidTxnState
+            && *step == (Step::End { commits: true })
+            && self.options.protocol == TransactionProtocol::New;
         let causes = [
             (self.is_zombie(history), "another producer took the id"),
-            (has_timed_out && fits_new_epoch, "the transaction timed out"),
+            (has_timed_out && fits_new_epoch && !ends_late_commit, "the transaction timed out"),
             (has_expired, "the id expired"),
             (is_unknown_retry && fits_new_epoch, "InitProducerId was repeated"),
             (is_overtaken && fits_new_epoch, "a lost InitProducerId came late"),
@@ -406,5 +413,6 @@ mod tests {
         assert!(commit_fails(ErrorCode::ProducerFenced, timeout / 2).is_err());
         assert_eq!(commit_fails(ErrorCode::ProducerFenced, timeout), Ok(ClientProgress::Made));
         assert!(commit_fails(ErrorCode::UnknownServerError, timeout).is_err());
+        assert!(commit_fails(ErrorCode::InvalidTxnState, timeout).is_err());
     }
 }

@@ -101,14 +101,18 @@ fn check_size(
     let (least, most) = (metadata().min().unwrap_or(0), metadata().max().unwrap_or(0));
     // The group may choose any of the member's protocols.
     if group.metadata_with(replaced, least).max(most) > context.batch_bytes_max {
-        tracing::info!(group = %group.id(), most, "refused a member: its metadata makes the group too large to store");
+        tracing::info!(
+            group = &**group.id(),
+            most,
+            "refused a member: its metadata makes the group too large to store"
+        );
         return Err(ErrorCode::UnknownServerError);
     }
     let strings =
         id.len() + instance.map_or(0, |name| name.len()) + client.client_id.len() + "/".len() + client.host.len();
     let bytes = joining_bytes(strings, &request.protocols);
     if !group.has_memory_for(id, bytes) {
-        tracing::info!(group = %group.id(), bytes, "refused a member: the memory for members of groups is full");
+        tracing::info!(group = &**group.id(), bytes, "refused a member: the memory for members of groups is full");
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
     Ok(())

@@ -112,7 +112,11 @@ pub(super) fn expire_member(
         if group.member(member).is_none_or(|member| member.may_skip_heartbeats()) {
             return GroupOutcome::nothing();
         }
-        tracing::info!(group = %group.id(), member, "removed a member: it sent no heartbeat within its session timeout");
+        tracing::info!(
+            group = &**group.id(),
+            member,
+            "removed a member: it sent no heartbeat within its session timeout"
+        );
         answer_join(context, group, member);
     }
     group.remove(member);

@@ -52,7 +52,11 @@ pub(crate) fn sync(
             if bytes <= group.memory().available() {
                 return write_assignment(group, request, bytes);
             }
-            tracing::info!(group = %group.id(), bytes, "refused an assignment: the memory for members of groups is full");
+            tracing::info!(
+                group = &**group.id(),
+                bytes,
+                "refused an assignment: the memory for members of groups is full"
+            );
             refuse_assignment(context, group, ErrorCode::CoordinatorNotAvailable)
         }
     }

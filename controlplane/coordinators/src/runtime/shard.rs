@@ -99,10 +99,6 @@ impl<M: StateMachine> Shard<M> {
         self.epoch
     }
 
-    pub fn machine(&self) -> &M {
-        &self.machine
-    }
-
     pub fn has_failed(&self) -> bool {
         matches!(self.state, ShardState::Failed { .. })
     }

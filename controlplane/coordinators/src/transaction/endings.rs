@@ -136,7 +136,7 @@ impl Endings {
                 ErrorCode::None => {}
                 // No later attempt could succeed. If this one counted as missing, the id could never be used again.
                 ErrorCode::InvalidProducerEpoch => tracing::warn!(
-                    transactional_id = %id,
+                    transactional_id = id.as_str(),
                     topic = %partition.topic,
                     partition = %partition.index,
                     "a partition refused a transaction marker, because it has seen a later epoch of the producer. \
@@ -160,7 +160,7 @@ impl Endings {
         missing.failures = missing.failures.saturating_add(1);
         if missing.failures == FAILURES_TO_REPORT {
             tracing::warn!(
-                transactional_id = %id,
+                transactional_id = id.as_str(),
                 topic = %partition.topic,
                 partition = %partition.index,
                 ?error,

@@ -6,6 +6,8 @@
 mod call;
 mod describe;
 mod endings;
+mod id_pattern;
+mod id_search;
 mod metadata;
 mod operation;
 mod records;
@@ -14,7 +16,9 @@ mod table;
 mod transactional_ids;
 
 pub(crate) use call::TransactionCall;
-pub(crate) use describe::{TransactionFilter, describe_transactions, list_transactions};
+pub(crate) use describe::describe_transactions;
+pub(crate) use id_pattern::WorkBudget;
+pub(crate) use id_search::{IdSearch, unknown_states};
 pub(crate) use operation::{TransactionContext, TransactionOutcome};
 pub(crate) use settings::TransactionSettings;
 pub(crate) use transactional_ids::TransactionalIds;

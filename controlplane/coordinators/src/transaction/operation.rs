@@ -34,7 +34,7 @@ pub(crate) enum TransactionEffect {
 #[derive(Clone, Debug)]
 pub(crate) struct IdEntry {
     pub(super) metadata: TransactionMetadata,
-    /// When an open transaction times out.
+    /// When an open transaction times out. It may still commit until the next check.
     pub(super) timeout_at: Monotonic,
     /// When the metadata was last changed or loaded.
     pub(super) idle_since: Monotonic,

@@ -2,6 +2,7 @@
 
 use crate::runtime::{ShardSettings, millis, read_bytes};
 use crate::transaction_terms::TRANSACTION_VERSION_2;
+use base::Monotonic;
 use batch::Compression;
 use settings::BrokerSettings;
 use std::time::Duration;
@@ -14,6 +15,8 @@ pub(crate) struct TransactionSettings {
     /// The finalised level of the feature `transaction.version`.
     pub level: i16,
     pub timeout_max_ms: i32,
+    /// The time between two checks for transactions whose timeout has passed. It is not zero.
+    pub timeout_check_interval: Duration,
     pub id_expiration: Duration,
     pub id_expiration_check_interval: Duration,
     /// Whether offsets of old clients need the coordinator's confirmation.
@@ -34,6 +37,7 @@ impl TransactionSettings {
         TransactionSettings {
             level,
             timeout_max_ms: values.transaction_max_timeout_ms,
+            timeout_check_interval: millis(number("transaction.abort.timed.out.transaction.cleanup.interval.ms")),
             id_expiration: millis(number("transactional.id.expiration.ms")),
             id_expiration_check_interval: millis(number("transaction.remove.expired.transaction.cleanup.interval.ms")),
             verifies: values.transaction_partition_verification_enable,
@@ -42,6 +46,13 @@ impl TransactionSettings {
             offsets_partitions: u32::try_from(values.offsets_topic_num_partitions).unwrap_or(1),
             load_bytes_max: read_bytes(broker, "transaction.state.log.load.buffer.size"),
         }
+    }
+
+    /// When a transaction with this timeout is aborted: at the first check that is not earlier. As in Kafka, the checks
+    /// follow each other in a fixed rhythm from the start of the process, so a commit that is slightly late succeeds.
+    pub fn timeout_check_at(&self, timeout_at: Monotonic) -> Monotonic {
+        let interval = u64::try_from(self.timeout_check_interval.as_nanos()).unwrap_or(u64::MAX);
+        Monotonic(timeout_at.0.div_ceil(interval).saturating_mul(interval))
     }
 
     /// Whether the coordinator aborts on its own as a producer under transaction version 2 would.

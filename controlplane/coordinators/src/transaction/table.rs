@@ -67,7 +67,7 @@ pub(super) enum TransactionEvent {
     OtherEpoch,
     /// Any request but InitProducerId with another producer id.
     OtherId,
-    /// The timeout of the transaction has passed.
+    /// A check finds that the timeout of the transaction has passed.
     Timeout,
     MarkersWritten,
     /// The id was not used for `transactional.id.expiration.ms`.
@@ -120,7 +120,8 @@ pub(super) fn transition(state: TransactionState, event: TransactionEvent) -> Tr
         CommitV2       => [INVALID,  COMMIT,   BUSY,      BUSY,    INVALID,  INVALID],
         HastyCommit    => [INVALID,  COMMIT,   BUSY,      BUSY,    BUSY,     BUSY],
         AbortV2        => [ABORT,    ABORT,    BUSY,      BUSY,    ABORT,    ABORT],
-        CommitAgain    => [FENCED,   FENCED,   BUSY,      INVALID, NONE,     INVALID],
+        // A commit that finds an abort came after the timeout. The producer can recover from PRODUCER_FENCED (KAFKA-20785).
+        CommitAgain    => [FENCED,   FENCED,   BUSY,      BUSY,    NONE,     FENCED],
         AbortAgain     => [FENCED,   FENCED,   INVALID,   BUSY,    INVALID,  NONE],
         // While markers are written, a producer may already use its next producer id, so it must not be refused.
         OtherEpoch     => [FENCED,   FENCED,   BUSY,      BUSY,    FENCED,   FENCED],

@@ -19,6 +19,7 @@ use crate::transaction_terms::{CallAnswer, CallId, MarkerResults, MarkersId};
 use base::{Monotonic, Now, Offset, ProducerId, RepeatedEvents, WallMillis};
 use mistakes::Mistake;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::time::Duration;
 use wire::{DecodeError, EncodeError, ErrorCode, KafkaString};
 
@@ -45,13 +46,13 @@ impl TransactionalIds {
         self.entries.get(id).map(|entry| &entry.metadata)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&KafkaString, &TransactionMetadata)> {
-        self.entries.iter().map(|(id, entry)| (id, &entry.metadata))
-    }
-
-    /// The bytes of all ids together.
-    pub fn id_bytes(&self) -> usize {
-        self.entries.keys().map(|id| id.len()).sum()
+    /// The ids that follow `last` in their order, or all ids.
+    pub(super) fn after(
+        &self,
+        last: Option<KafkaString>,
+    ) -> impl Iterator<Item = (&KafkaString, &TransactionMetadata)> {
+        let start = last.map_or(Bound::Unbounded, Bound::Excluded);
+        self.entries.range((start, Bound::Unbounded)).map(|(id, entry)| (id, &entry.metadata))
     }
 
     /// Handles a call about `id`. Exactly one `Reply::Call` follows, at once or later.
@@ -128,7 +129,7 @@ impl TransactionalIds {
         let open = self.entries.get(id).filter(|entry| entry.metadata.state == TransactionState::Ongoing);
         let timeout_at = open.map_or(now + millis(metadata.timeout_ms.into()), |entry| entry.timeout_at);
         if open.is_none() && state == TransactionState::Ongoing {
-            context.timers.set(TransactionTimer::Timeout(id.clone()), timeout_at);
+            context.timers.set(TransactionTimer::Timeout(id.clone()), context.settings.timeout_check_at(timeout_at));
         }
         let entry = Some(IdEntry {
             metadata,
@@ -184,7 +185,7 @@ impl TransactionalIds {
     /// Sets the timer of a transaction that stays open, because its end could not be written.
     fn watch_timeout(&self, context: &mut TransactionContext<'_>, id: &KafkaString) {
         if let Some(entry) = self.entries.get(id) {
-            let at = entry.timeout_at.max(context.now.monotonic + RETRY_PAUSE_MAX);
+            let at = context.settings.timeout_check_at(entry.timeout_at).max(context.now.monotonic + RETRY_PAUSE_MAX);
             context.timers.set(TransactionTimer::Timeout(id.clone()), at);
         }
     }
@@ -272,7 +273,8 @@ impl StateMachine for TransactionalIds {
             entry.timeout_at = now.monotonic + millis(metadata.timeout_ms.into()).saturating_sub(open_for);
             (entry.idle_since, entry.idle_before) = (now.monotonic, age(metadata.updated, now.wall));
             if metadata.state == TransactionState::Ongoing {
-                context.timers.set(TransactionTimer::Timeout(id.clone()), entry.timeout_at);
+                let at = context.settings.timeout_check_at(entry.timeout_at);
+                context.timers.set(TransactionTimer::Timeout(id.clone()), at);
             } else if metadata.state.is_prepared() {
                 self.endings.begin(context, id, metadata);
             }
@@ -307,8 +309,8 @@ impl StateMachine for TransactionalIds {
             (TransactionEffect::Prepared(id), Ok(())) => {
                 let entry = self.entries.get(&id).filter(|entry| entry.metadata.state.is_prepared());
                 let entry = entry.expect("a transaction stays prepared until its markers are written");
-                if entry.timeout_at <= entry.idle_since {
-                    tracing::info!(transactional_id = %id, "a transaction has ended after its timeout");
+                if entry.metadata.state == TransactionState::PrepareAbort && entry.timeout_at <= entry.idle_since {
+                    tracing::info!(transactional_id = id.as_str(), "a transaction has ended after its timeout");
                 }
                 context.timers.cancel(&TransactionTimer::Timeout(id.clone()));
                 self.endings.begin(context, &id, &entry.metadata);
@@ -316,7 +318,7 @@ impl StateMachine for TransactionalIds {
             (TransactionEffect::Prepared(id), Err(error)) => {
                 if error == ErrorCode::UnknownServerError && self.oversized.begins(context.now.monotonic, ()) {
                     tracing::warn!(
-                        transactional_id = %id,
+                        transactional_id = id.as_str(),
                         "a transaction cannot end, because its record is too large. Raise max.message.bytes of the \
                          topic __transaction_state to the value that it had when the transaction began"
                     );

@@ -1,6 +1,5 @@
 //! A simulated node: the coordinators with a log for each partition of their topics, other topics, and virtual time.
 //! Requests and responses are encoded and decoded, so a field that a version lacks fails the test.
-#![allow(dead_code, reason = "every test binary uses its own part of this")]
 
 use base::{
     AclOperation, AclResource, LeaderEpoch, Monotonic, Now, Offset, PartitionId, PartitionIndex, Random, TopicId, Uuid,

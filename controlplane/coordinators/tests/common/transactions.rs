@@ -11,6 +11,8 @@ use wire::messages::*;
 use wire::{Decoder, ErrorCode, ResponseKind, TransactionRecordValue};
 
 pub const TIMEOUT: Duration = Duration::from_secs(60);
+/// The default time between two checks for transactions whose timeout has passed.
+pub const TIMEOUT_CHECK: Duration = Duration::from_secs(10);
 /// Longer than a record that nobody waits for lingers, and than EndTxn waits for markers.
 pub const MOMENT: Duration = Duration::from_millis(25);
 
@@ -155,6 +157,21 @@ impl World {
         let token = RequestToken(self.tokens);
         self.event(CoordinatorEvent::Verify { token, verification });
         token
+    }
+
+    /// The ids that ListTransactions names. Time passes until the answer is there.
+    pub fn list_transactions(&mut self, request: ListTransactionsRequest) -> Result<Vec<String>, ErrorCode> {
+        let token = self.ask(2, request);
+        self.listed(token)
+    }
+
+    pub fn listed(&mut self, token: RequestToken) -> Result<Vec<String>, ErrorCode> {
+        while !self.is_answered(token) {
+            self.pass(Duration::from_millis(1));
+        }
+        let response: ListTransactionsResponse = self.taken(token);
+        let ids = response.transaction_states.iter().map(|state| state.transactional_id.to_string()).collect();
+        if response.error_code == 0 { Ok(ids) } else { Err(error(response.error_code)) }
     }
 
     /// The name of the state of "t", or of the error.

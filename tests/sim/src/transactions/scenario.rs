@@ -51,7 +51,7 @@ impl TransactionScenario {
             device_faults: some_faults(random, store.durability),
             store,
             network,
-            settings: some_settings(&workload, random),
+            settings: some_settings(seed, &workload, random),
             workload,
             fills_namespace,
             has_worn_ids: seed % 4 == 1,
@@ -90,10 +90,13 @@ fn some_workload(seed: u64, random: &mut Random) -> WorkloadOptions {
     }
 }
 
-fn some_settings(workload: &WorkloadOptions, random: &mut Random) -> BrokerSettings {
+fn some_settings(seed: u64, workload: &WorkloadOptions, random: &mut Random) -> BrokerSettings {
     // With small buffers, a load takes several reads.
     let load_buffer = pick(random, &[2000, 1 << 20]);
+    // With a long interval, many commits arrive between their timeout and the check that would abort them.
+    let timeout_check_ms = [1, 20, 100, 300, 1000][seed as usize % 5];
     let mut settings = vec![
+        format!("transaction.abort.timed.out.transaction.cleanup.interval.ms={timeout_check_ms}"),
         format!("offsets.topic.num.partitions={}", 1 + random.below(2)),
         format!("transaction.state.log.num.partitions={}", 1 + random.below(3)),
         format!("offsets.load.buffer.size={load_buffer}"),
