@@ -72,20 +72,23 @@ pub(crate) fn start(path: PathBuf) -> Receiver<LinkEvent> {
 
 async fn keep_connected(path: &Path, events: Sender<LinkEvent>) {
     let mut pause = PAUSE_FIRST;
-    let mut reported = false;
+    // At a start, it is usual that the data plane does not listen yet. So only a wait after a lost link is reported.
+    let mut must_report = false;
     loop {
         match connect(path).await {
             Ok((reader, writer)) => {
-                (pause, reported) = (PAUSE_FIRST, false);
+                pause = PAUSE_FIRST;
+                must_report = true;
                 let Ok(refused) = serve_connection(reader, writer, &events).await else { return };
                 if refused {
                     tokio::time::sleep(PAUSE_REFUSED).await;
                 }
             }
             Err(error) => {
-                if !reported {
+                if std::mem::take(&mut must_report) {
                     tracing::info!(path = %path.display(), %error, "waiting for the data plane to listen");
-                    reported = true;
+                } else if pause == PAUSE_FIRST {
+                    tracing::debug!(path = %path.display(), %error, "waiting for the data plane to listen");
                 }
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(PAUSE_MAX);
@@ -202,14 +205,15 @@ mod tests {
     }
 
     /// A connection with many queued messages that the data plane has not read.
-    async fn connection_with_backlog(name: &str) -> (std::path::PathBuf, Receiver<LinkEvent>, Writer, UnixStream) {
-        let path = std::env::temp_dir().join(format!("pollux-link-{name}-{}", std::process::id()));
+    async fn connection_with_backlog() -> (Receiver<LinkEvent>, Writer, UnixStream) {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("link");
         let listener = UnixListener::bind(&path).unwrap();
-        let mut events = start(path.clone());
+        let mut events = start(path);
         let Some(LinkEvent::Connected(writer)) = events.recv().await else { panic!("it connects") };
         let (dataplane, _) = listener.accept().unwrap();
         assert!(writer.send(&(0..PARTS).map(part).collect::<Vec<_>>()));
-        (path, events, writer, dataplane)
+        (events, writer, dataplane)
     }
 
     async fn is_lost(events: &mut Receiver<LinkEvent>) -> bool {
@@ -224,7 +228,7 @@ mod tests {
     #[test]
     fn messages_that_do_not_fit_into_the_socket_arrive_whole_and_in_order() {
         runtime().block_on(async {
-            let (path, _events, writer, dataplane) = connection_with_backlog("slow").await;
+            let (_events, writer, dataplane) = connection_with_backlog().await;
             (PARTS..2 * PARTS).for_each(|id| assert!(writer.send(&[part(id)])));
             let mut expected = Vec::new();
             (0..2 * PARTS).for_each(|id| frame::encode(&part(id), &mut expected));
@@ -233,27 +237,25 @@ mod tests {
             read.fill(0);
             tokio::time::timeout(PATIENCE, dataplane.read_exact(&mut read)).await.expect("all bytes").unwrap();
             assert!(read == expected);
-            std::fs::remove_file(path).unwrap();
         });
     }
 
     #[test]
     fn a_lost_connection_is_noticed_while_messages_are_queued() {
         runtime().block_on(async {
-            let (path, mut events, writer, dataplane) = connection_with_backlog("dies").await;
+            let (mut events, writer, dataplane) = connection_with_backlog().await;
             // Now the socket's buffer is full, and the writing task waits.
             tokio::task::yield_now().await;
             drop(dataplane);
             assert!(is_lost(&mut events).await);
             tokio::time::timeout(PATIENCE, writer.bytes.closed()).await.expect("the queue is dropped");
-            std::fs::remove_file(path).unwrap();
         });
     }
 
     #[test]
     fn a_closed_connection_ends_although_the_data_plane_does_not_read() {
         runtime().block_on(async {
-            let (path, mut events, writer, mut dataplane) = connection_with_backlog("deaf").await;
+            let (mut events, writer, mut dataplane) = connection_with_backlog().await;
             let queue = writer.bytes.clone();
             writer.close();
             assert!(is_lost(&mut events).await);
@@ -262,7 +264,6 @@ mod tests {
             let mut read = Vec::new();
             dataplane.read_to_end(&mut read).unwrap();
             assert!(read.len() < PARTS as usize * link::PART_BYTES);
-            std::fs::remove_file(path).unwrap();
         });
     }
 }

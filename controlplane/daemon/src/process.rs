@@ -70,9 +70,11 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
     if !options.ephemeral {
         files.keep_reserve();
     }
-    match directory::formatted_ids(path)? {
+    let formatted = directory::formatted_ids(path)?;
+    let is_first_start = formatted.is_none();
+    match formatted {
         None => {
-            tracing::info!(directory = %path.display(), cluster = options.cluster_id, "formatting a new metadata directory");
+            tracing::debug!(directory = %path.display(), cluster = options.cluster_id, "formatting a new metadata directory");
             format_files(&mut files, &options)?;
         }
         Some((found, _)) if found != options.cluster_id => {
@@ -91,13 +93,15 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
     let random = Random::from_seed(options.seed);
     let (node, report) = ControlPlane::load(node_options, &files, run_file.as_deref(), clock.now(), random)
         .map_err(|error| DaemonError::Load { path: path.clone(), error })?;
-    tracing::info!(
-        cluster = node.cluster_id(),
-        batches = report.batches,
-        snapshots = report.snapshots,
-        torn_bytes = report.torn_bytes,
-        "loaded the metadata log"
-    );
+    if !is_first_start {
+        tracing::info!(
+            cluster = node.cluster_id(),
+            batches = report.batches,
+            snapshots = report.snapshots,
+            torn_bytes = report.torn_bytes,
+            "loaded the metadata log"
+        );
+    }
     let disk = DiskThread::start(files, path, NodeId(options.config.node.id))?;
     clock.note_work();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -165,7 +169,7 @@ impl Process {
             self.flush();
             self.clock.note_work();
             if on_ready.is_some() && self.node.is_ready() {
-                tracing::info!("the node can serve clients");
+                tracing::debug!("the node can serve clients");
                 on_ready.take().into_iter().for_each(|on_ready| on_ready());
             }
         }

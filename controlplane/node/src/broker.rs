@@ -241,7 +241,9 @@ impl Broker {
         let (run, boot_id) = (context.hello.run_id, context.hello.boot_id.clone());
         let known = context.image.cluster.broker(self.identity.node());
         let decision = decide(known, self.record.as_ref(), context.hello);
-        tracing::info!(?decision, %run, "chose how to register this run of the data plane");
+        if known.is_some() {
+            tracing::info!(?decision, %run, "chose how to register this run of the data plane");
+        }
         let (incarnation, previous_epoch) = match (decision, &self.record) {
             (Decision::Register { chosen, previous_epoch }, _) => {
                 (chosen.unwrap_or_else(|| Uuid::random(&mut self.random)), previous_epoch)
@@ -317,7 +319,7 @@ impl Broker {
         if response.error_code != 0 {
             return self.retry(BrokerStep::Register, response.error_code, context.now);
         }
-        tracing::info!(epoch = response.broker_epoch, "registered the broker");
+        tracing::debug!(epoch = response.broker_epoch, "registered the broker");
         self.epoch = Some(response.broker_epoch);
         self.state = State::Unfencing;
         self.heartbeat(context)

@@ -13,6 +13,7 @@ use crate::find_coordinator::{coordinator_kind, find_coordinator};
 use crate::metadata_pipeline::MetadataPipeline;
 use crate::metadata_startup::{ControlPlaneStartError, load_metadata};
 use crate::pending_responses::{PendingResponses, Requester};
+use crate::refusal_log::RefusalLog;
 use crate::run_record::RunRecord;
 use crate::shutdown::{Shutdown, ShutdownProgress, ShutdownStep};
 use crate::status::ControlPlaneStatus;
@@ -40,6 +41,7 @@ pub struct ControlPlane {
     responses: PendingResponses,
     coordination: Coordination,
     topic_creation: TopicCreation,
+    refusals: RefusalLog,
     strays: StrayPartitions,
     shutdown: Shutdown,
     forwarded_requests: u64,
@@ -69,6 +71,7 @@ impl ControlPlane {
             responses: PendingResponses::default(),
             coordination: Coordination::new(node, settings.clone(), options.largest_batch, seed()),
             topic_creation: TopicCreation::default(),
+            refusals: RefusalLog::default(),
             strays: StrayPartitions::default(),
             shutdown: Shutdown::default(),
             forwarded_requests: 0,
@@ -288,7 +291,6 @@ impl ControlPlane {
         if let Some(reason) = self.link.hello_error(&hello, &self.cluster_id, self.options.node) {
             return self.link.refuse(reason);
         }
-        tracing::info!(run = %hello.run_id, version = hello.software_version, cores = hello.cores, "the data plane has connected");
         self.link.connect(hello, now.monotonic);
         self.strays = StrayPartitions::default();
         self.broker.on_connection_changed();
@@ -319,7 +321,7 @@ impl ControlPlane {
         let removed = self.metadata.removed_since(known.unwrap_or(-1));
         self.link.send_images(image, removed, self.options.node, &origin);
         self.settings.report_invalid(image, image.configs.keys());
-        tracing::info!(
+        tracing::debug!(
             metadata_offset = image.provenance.offset,
             "sent the data plane its partitions and the cluster's metadata"
         );
@@ -353,6 +355,7 @@ impl ControlPlane {
             }
         };
         if let Some(response) = controller::timeout_response(caller.version, &request) {
+            self.refusals.on_response(&forwarded, &request, &response, now.monotonic);
             return self.link.respond(caller, &response);
         }
         let reading = ReadContext {
@@ -372,11 +375,11 @@ impl ControlPlane {
             }
             RequestKind::IncrementalAlterConfigs(mut request) => {
                 let screened = ScreenedResources::screen_incremental(&mut request, &reading);
-                self.change_configs(caller, screened, &request.into(), now);
+                self.ask_for_client(caller, &forwarded, &request.into(), Some(screened), now);
             }
             RequestKind::AlterConfigs(mut request) => {
                 let screened = ScreenedResources::screen_replacing(&mut request, &reading);
-                self.change_configs(caller, screened, &request.into(), now);
+                self.ask_for_client(caller, &forwarded, &request.into(), Some(screened), now);
             }
             RequestKind::FindCoordinator(request) => self.find_coordinator(caller, &request, &forwarded, now),
             RequestKind::DescribeQuorum(request) => {
@@ -385,9 +388,7 @@ impl ControlPlane {
                 self.link.respond(caller, &response.into());
             }
             request if Coordinators::serves(caller.api) => self.coordination.request(caller, &forwarded, request),
-            request if is_for_controller(caller.api) => {
-                self.ask_controller(caller.version, &request, Requester::Client(caller, None), now);
-            }
+            request if is_for_controller(caller.api) => self.ask_for_client(caller, &forwarded, &request, None, now),
             _ => {
                 tracing::error!(api = %caller.api, "the data plane forwarded a request that the control plane does not serve; this is a bug in Pollux; closing the client's connection");
                 self.reject(caller.id);
@@ -400,11 +401,25 @@ impl ControlPlane {
         self.link.close_client(id);
     }
 
-    fn change_configs(&mut self, caller: Caller, screened: ScreenedResources, request: &RequestKind, now: Now) {
-        match screened.response_if_all_refused(caller.api) {
-            Some(response) => self.link.respond(caller, &response),
-            None => self.ask_controller(caller.version, request, Requester::Client(caller, Some(screened)), now),
+    /// Passes a client's request to the controller. `screened` has the resources of a change of settings.
+    fn ask_for_client(
+        &mut self,
+        caller: Caller,
+        from: &ForwardedRequest,
+        request: &RequestKind,
+        screened: Option<ScreenedResources>,
+        now: Now,
+    ) {
+        if let Some(response) = screened.as_ref().and_then(|screened| screened.response_if_all_refused(caller.api)) {
+            self.refusals.on_response(from, request, &response, now.monotonic);
+            return self.link.respond(caller, &response);
         }
+        let (offset, mut response) = self.metadata.request(caller.version, request, now);
+        if let Some(screened) = screened {
+            response = screened.complete(response);
+        }
+        self.refusals.on_response(from, request, &response, now.monotonic);
+        self.responses.await_commit(offset, Requester::Client(caller), response);
     }
 
     fn find_coordinator(
@@ -442,11 +457,7 @@ impl ControlPlane {
     }
 
     fn ask_as_broker(&mut self, request: &RequestKind, requester: Requester, now: Now) {
-        self.ask_controller(request.api().stable_versions().max, request, requester, now);
-    }
-
-    fn ask_controller(&mut self, version: i16, request: &RequestKind, requester: Requester, now: Now) {
-        let (offset, response) = self.metadata.request(version, request, now);
+        let (offset, response) = self.metadata.request(request.api().stable_versions().max, request, now);
         self.responses.await_commit(offset, requester, response);
     }
 
@@ -468,12 +479,7 @@ impl ControlPlane {
     /// The records of a response are committed and published.
     fn on_committed(&mut self, requester: Requester, response: ResponseKind, now: Now) {
         match (requester, response) {
-            (Requester::Client(caller, screened), mut response) => {
-                if let Some(screened) = screened {
-                    response = screened.complete(response);
-                }
-                self.responses.await_apply(self.link.sent(), caller, response);
-            }
+            (Requester::Client(caller), response) => self.responses.await_apply(self.link.sent(), caller, response),
             (Requester::Broker(step), response) => {
                 self.with_broker(now, |broker, context| broker.on_response(step, &response, context));
             }
@@ -486,7 +492,8 @@ impl ControlPlane {
                 self.coordination.on_producer_ids(producer_id_block(&response));
             }
             (Requester::TopicCreation(names), ResponseKind::CreateTopics(response)) => {
-                self.topic_creation.on_response(&names, &response, now.monotonic);
+                self.topic_creation.on_response(&names, &response);
+                self.refusals.on_creation_on_use(&response, now.monotonic);
             }
             (Requester::Isr(partition), ResponseKind::AlterPartition(response)) => log_isr_error(partition, &response),
             (requester, response) => unreachable!("{:?} is no response for {requester:?}", response.api()),
@@ -497,7 +504,7 @@ impl ControlPlane {
     fn fail_uncommitted(&mut self) {
         for requester in self.responses.take_uncommitted() {
             match requester {
-                Requester::Client(caller, _) => self.link.close_client(caller.id),
+                Requester::Client(caller) => self.link.close_client(caller.id),
                 Requester::Broker(_) => self.broker.start_over(),
                 Requester::TopicCreation(names) => self.topic_creation.on_lost(&names),
                 Requester::TransactionalProducerIds => self.coordination.on_producer_ids(None),

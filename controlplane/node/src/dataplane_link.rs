@@ -68,6 +68,8 @@ struct Connection {
 
 #[derive(Debug, Default)]
 pub(crate) struct DataplaneLink {
+    /// A data plane has been connected in this run of the control plane.
+    has_been_connected: bool,
     connection: Connection,
     /// Not yet taken by `take_messages`.
     messages: Vec<ToDataplane>,
@@ -77,6 +79,12 @@ pub(crate) struct DataplaneLink {
 
 impl DataplaneLink {
     pub fn connect(&mut self, hello: DataplaneHello, now: Monotonic) {
+        let (run, version, cores) = (hello.run_id, &hello.software_version, hello.cores);
+        if std::mem::replace(&mut self.has_been_connected, true) {
+            tracing::info!(%run, version, cores, "the data plane has connected again");
+        } else {
+            tracing::debug!(%run, version, cores, "the data plane has connected");
+        }
         self.connection = Connection { hello: Some(hello), last_heard: now, ..Default::default() };
     }
 

@@ -27,6 +27,7 @@ mod large_requests;
 mod metadata_pipeline;
 mod metadata_startup;
 mod pending_responses;
+mod refusal_log;
 mod registration_decision;
 mod request_barrier;
 mod run_record;

@@ -319,7 +319,7 @@ impl MetadataPipeline {
         }
         match self.controller.claim(end, now) {
             Ok(append) => {
-                tracing::info!(%epoch, end, "this node is the active controller");
+                tracing::debug!(%epoch, end, "this node is the active controller");
                 self.append(append);
             }
             Err(error) => self.fail(error.message.unwrap_or_else(|| error.code.name().to_owned())),

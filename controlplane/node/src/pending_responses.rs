@@ -2,7 +2,6 @@
 //! so that the client's next request finds the change on every core.
 
 use crate::broker::BrokerStep;
-use crate::config_changes::ScreenedResources;
 use crate::dataplane_link::{Caller, LinkOffsets};
 use base::PartitionId;
 use std::collections::VecDeque;
@@ -11,8 +10,7 @@ use wire::ResponseKind;
 /// Who has sent a request to the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Requester {
-    /// If the client changes settings, the response also names the resources that this broker has refused.
-    Client(Caller, Option<ScreenedResources>),
+    Client(Caller),
     Broker(BrokerStep),
     /// A block for the data plane.
     ProducerIds,
@@ -70,7 +68,7 @@ impl PendingResponses {
 
     /// The data plane has disconnected, so no client waits any more.
     pub fn drop_clients(&mut self) {
-        self.uncommitted.retain(|waiting| !matches!(waiting.requester, Requester::Client(..)));
+        self.uncommitted.retain(|waiting| !matches!(waiting.requester, Requester::Client(_)));
         self.unapplied.clear();
     }
 
@@ -101,10 +99,10 @@ mod tests {
     #[test]
     fn a_response_waits_for_its_commit_and_then_for_the_data_plane() {
         let mut pending = PendingResponses::default();
-        pending.await_commit(5, Requester::Client(caller(1), None), response());
+        pending.await_commit(5, Requester::Client(caller(1)), response());
         pending.await_commit(7, Requester::ProducerIds, response());
         assert_eq!(pending.next_committed(4), None);
-        assert_eq!(pending.next_committed(6), Some((Requester::Client(caller(1), None), response())));
+        assert_eq!(pending.next_committed(6), Some((Requester::Client(caller(1)), response())));
         assert_eq!(pending.next_committed(6), None);
         pending.await_apply(LinkOffsets { assignments: 3, view: 6 }, caller(1), response());
         assert_eq!(pending.next_applied(LinkOffsets { assignments: 9, view: 5 }), None);
@@ -115,7 +113,7 @@ mod tests {
     #[test]
     fn requests_of_this_node_outlive_the_connection() {
         let mut pending = PendingResponses::default();
-        pending.await_commit(5, Requester::Client(caller(1), None), response());
+        pending.await_commit(5, Requester::Client(caller(1)), response());
         pending.await_commit(5, Requester::ProducerIds, response());
         pending.await_apply(LinkOffsets::default(), caller(2), response());
         pending.drop_clients();

@@ -1,6 +1,6 @@
 //! Topics that are created on use: those that a client has named in a Metadata request, and the coordinators' own.
 
-use base::{GROUP_TOPIC, Monotonic, RepeatedEvents, SHARE_TOPIC, TRANSACTION_TOPIC};
+use base::{GROUP_TOPIC, SHARE_TOPIC, TRANSACTION_TOPIC};
 use image::TopicsImage;
 use settings::BrokerSettings;
 use std::collections::BTreeSet;
@@ -13,7 +13,6 @@ use wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 pub(crate) struct TopicCreation {
     /// Topics whose creation is under way. Clients repeat their requests until the topic exists.
     pending: BTreeSet<String>,
-    failures: RepeatedEvents<String>,
 }
 
 impl TopicCreation {
@@ -35,16 +34,10 @@ impl TopicCreation {
         Some(CreateTopicsRequest { topics, timeout_ms: settings.typed().request_timeout_ms, ..Default::default() })
     }
 
-    pub fn on_response(&mut self, names: &[String], response: &CreateTopicsResponse, now: Monotonic) {
+    pub fn on_response(&mut self, names: &[String], response: &CreateTopicsResponse) {
         self.on_lost(names);
-        for topic in &response.topics {
-            let (name, code) = (topic.name.as_str(), topic.error_code);
-            if code == 0 || code == ErrorCode::TopicAlreadyExists.code() {
-                tracing::info!(name, "created a topic on use");
-            } else if self.failures.begins(now, name.to_owned()) {
-                let reason = topic.error_message.as_ref().map_or("", |message| message.as_str());
-                tracing::warn!(name, code, reason, "a topic could not be created on use");
-            }
+        for topic in response.topics.iter().filter(|topic| topic.error_code == ErrorCode::None.code()) {
+            tracing::info!(name = topic.name.as_str(), "created a topic on use");
         }
     }
 

@@ -5,6 +5,7 @@ mod common;
 mod groups;
 mod large;
 mod life;
+mod log;
 mod reference;
 mod requests;
 mod settings;

@@ -35,23 +35,6 @@ fn java(libs: &str, class: &str, args: &[&str]) -> Result<String, String> {
     if output.status.success() { Ok(text) } else { Err(format!("{text}{}", String::from_utf8_lossy(&output.stderr))) }
 }
 
-struct TempDir(PathBuf);
-
-impl TempDir {
-    fn new(name: &str) -> TempDir {
-        let path = std::env::temp_dir().join(format!("pollux-node-{name}-{}", std::process::id()));
-        let _nothing_there = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).unwrap();
-        TempDir(path)
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _left_behind = fs::remove_dir_all(&self.0);
-    }
-}
-
 fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
@@ -136,8 +119,8 @@ fn now() -> Now {
 #[test]
 fn pollux_starts_with_the_metadata_of_kafka() {
     let Some(libs) = libs() else { return };
-    let dir = TempDir::new("from-apache");
-    let (properties, bootstrap) = Apache::properties(&dir.0);
+    let dir = tempfile::tempdir().unwrap();
+    let (properties, bootstrap) = Apache::properties(dir.path());
     let properties_path = properties.to_str().unwrap();
     let mut format = vec!["format", "--standalone", "-t", common::CLUSTER, "-c", properties_path];
     // Kafka finalizes only the features that Pollux supports.
@@ -145,7 +128,7 @@ fn pollux_starts_with_the_metadata_of_kafka() {
         format.extend(["--feature", feature]);
     }
     java(&libs, "kafka.tools.StorageTool", &format).unwrap();
-    let mut apache = Apache::start_with(&libs, &dir.0, &properties, bootstrap);
+    let mut apache = Apache::start_with(&libs, dir.path(), &properties, bootstrap);
     for number in 0..TOPICS {
         let name = format!("topic-{number}");
         let args = ["--create", "--topic", &name, "--partitions", "4", "--config", "retention.ms=12345"];
@@ -155,7 +138,7 @@ fn pollux_starts_with_the_metadata_of_kafka() {
     apache.tool(&libs, "org.apache.kafka.tools.ConfigCommand", &args);
     apache.stop();
 
-    let disk = MemoryDisk::read_from(&dir.0.join("data"));
+    let disk = MemoryDisk::read_from(&dir.path().join("data"));
     let snapshots = disk.names().filter(|name| name.ends_with(".checkpoint")).count();
     assert!(snapshots > 1, "Apache wrote a snapshot of its own");
     let meta = quorum::read_meta(&disk.files).unwrap().expect("it is formatted");
@@ -185,17 +168,17 @@ fn pollux_starts_with_the_metadata_of_kafka() {
 #[test]
 fn the_error_names_a_feature_level_that_is_not_supported() {
     let Some(libs) = libs() else { return };
-    let dir = TempDir::new("levels");
-    let (properties, bootstrap) = Apache::properties(&dir.0);
+    let dir = tempfile::tempdir().unwrap();
+    let (properties, bootstrap) = Apache::properties(dir.path());
     let properties_path = properties.to_str().unwrap();
     let format = ["format", "--standalone", "-t", common::CLUSTER, "-c", properties_path];
     java(&libs, "kafka.tools.StorageTool", &format).unwrap();
-    let new = World::start(options(&[]), MemoryDisk::read_from(&dir.0.join("data")), now()).unwrap();
+    let new = World::start(options(&[]), MemoryDisk::read_from(&dir.path().join("data")), now()).unwrap();
     assert!(matches!(&new.end, Some(ExitReason::Fault(why)) if why.contains("was formatted with")), "{:?}", new.end);
-    let mut apache = Apache::start_with(&libs, &dir.0, &properties, bootstrap);
+    let mut apache = Apache::start_with(&libs, dir.path(), &properties, bootstrap);
     apache.tool(&libs, "org.apache.kafka.tools.TopicCommand", &["--create", "--topic", "t"]);
     apache.stop();
-    let mut used = World::start(options(&[]), MemoryDisk::read_from(&dir.0.join("data")), now()).unwrap();
+    let mut used = World::start(options(&[]), MemoryDisk::read_from(&dir.path().join("data")), now()).unwrap();
     used.connect(Plane::new(1));
     used.settle();
     assert!(matches!(&used.end, Some(ExitReason::Fault(why)) if why.contains("group.version")), "{:?}", used.end);
@@ -204,7 +187,7 @@ fn the_error_names_a_feature_level_that_is_not_supported() {
 #[test]
 fn kafka_starts_with_the_metadata_of_pollux() {
     let Some(libs) = libs() else { return };
-    let dir = TempDir::new("to-apache");
+    let dir = tempfile::tempdir().unwrap();
     let small = options(&["metadata.log.max.record.bytes.between.snapshots=1000"]);
     let mut world = World::start(small, common::formatted(), now()).unwrap();
     world.connect(Plane::new(1));
@@ -228,8 +211,8 @@ fn kafka_starts_with_the_metadata_of_pollux() {
     world.pass(Duration::from_secs(1));
     assert_eq!(world.end, Some(ExitReason::Stopped));
 
-    world.disk.write_to(&dir.0.join("data"));
-    let mut apache = Apache::start(&libs, &dir.0);
+    world.disk.write_to(&dir.path().join("data"));
+    let mut apache = Apache::start(&libs, dir.path());
     let text = apache.tool(&libs, "org.apache.kafka.tools.TopicCommand", &["--describe"]);
     for number in 0..TOPICS {
         let line = text.lines().find(|line| line.contains(&format!("Topic: topic-{number}\t")));

@@ -1,5 +1,4 @@
 //! Runs a control plane with a disk in memory and a simulated data plane.
-#![allow(dead_code)]
 
 pub mod disk;
 pub mod plane;
@@ -16,7 +15,7 @@ use pollux_node::{
 use settings::NodeConfig;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use wire::{ApiKey, Decoder, Request, RequestKind, ResponseKind};
+use wire::{ApiKey, Decoder, Request, ResponseKind};
 
 pub const CLUSTER: &str = "VAZU95LYRcG9RbcNAfiwLA";
 pub const NODE: NodeId = NodeId(1);
@@ -294,13 +293,6 @@ from_kind! {
     SyncGroup SyncGroupResponse;
     Heartbeat HeartbeatResponse;
     ListGroups ListGroupsResponse;
-}
-
-/// The bytes of a request.
-pub fn encoded(request: &RequestKind, version: i16) -> Bytes {
-    let mut body = BytesMut::new();
-    request.encode(&mut body, version).expect("the request fits its version");
-    body.freeze()
 }
 
 /// Counts messages by their kind.
