@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn the_error_of_a_failed_write_says_what_to_do() {
-        let nowhere = std::env::temp_dir().join(format!("pollux-no-such-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let nowhere = folder.path().join("missing");
         let error = store_run(&nowhere, &Bytes::from_static(b"run")).expect_err("there is no such directory");
         assert!(error.to_string().contains(&nowhere.display().to_string()), "{error}");
         assert!(error.to_string().ends_with("; correct the path"), "{error}");

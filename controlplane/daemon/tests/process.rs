@@ -11,7 +11,7 @@ use settings::NodeConfig;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::JoinHandle;
@@ -22,22 +22,6 @@ use wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 const CLUSTER: &str = "VAZU95LYRcG9RbcNAfiwLA";
 const PATIENCE: Duration = Duration::from_secs(20);
-
-struct Folder(PathBuf);
-
-impl Folder {
-    fn new() -> Folder {
-        let path = std::env::temp_dir().join(format!("pollux-daemon-{}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        Folder(path)
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _left_behind = std::fs::remove_dir_all(&self.0);
-    }
-}
 
 fn hello(run: u128) -> ToControlPlane {
     ToControlPlane::Hello(Box::new(DataplaneHello {
@@ -228,9 +212,9 @@ fn check_documented_metrics(page: &str) {
 
 #[test]
 fn the_process_serves_a_data_plane_and_stops() {
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().unwrap();
     let metrics = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let options = options(&folder.0, metrics);
+    let options = options(folder.path(), metrics);
     assert_eq!(formatted_ids(&options.directory).unwrap(), None);
     let listener = UnixListener::bind(&options.link).unwrap();
     let pages = arena::SharedPages::create(&options.counters, mapping_bytes(1)).unwrap();

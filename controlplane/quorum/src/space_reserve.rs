@@ -139,22 +139,6 @@ fn allocate(file: &File, from: u64, bytes: u64) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    struct Folder(PathBuf);
-
-    impl Folder {
-        fn new(name: &str) -> Folder {
-            let path = std::env::temp_dir().join(format!("pollux-reserve-{name}-{}", std::process::id()));
-            std::fs::create_dir_all(&path).unwrap();
-            Folder(path)
-        }
-    }
-
-    impl Drop for Folder {
-        fn drop(&mut self) {
-            let _left_behind = std::fs::remove_dir_all(&self.0);
-        }
-    }
-
     fn use_up(reserve: &mut SpaceReserve) -> u64 {
         let before = reserve.length();
         while reserve.free_space_after(ErrorKind::StorageFull) {}
@@ -163,8 +147,8 @@ mod tests {
 
     #[test]
     fn the_reserve_is_freed_in_pieces_and_each_start_has_some() {
-        let folder = Folder::new("pieces");
-        let mut reserve = SpaceReserve::open(&folder.0);
+        let folder = tempfile::tempdir().unwrap();
+        let mut reserve = SpaceReserve::open(folder.path());
         let facts = std::fs::metadata(&reserve.path).unwrap();
         assert!(facts.len() == RESERVE_BYTES && has_its_space(&facts), "{facts:?}");
         assert!(!reserve.free_space_after(ErrorKind::PermissionDenied), "space would not help");
@@ -184,9 +168,9 @@ mod tests {
 
     #[test]
     fn a_sparse_file_is_replaced() {
-        let folder = Folder::new("hole");
-        File::create(folder.0.join(RESERVE_FILE)).unwrap().set_len(RESERVE_BYTES).unwrap();
-        let reserve = SpaceReserve::open(&folder.0);
+        let folder = tempfile::tempdir().unwrap();
+        File::create(folder.path().join(RESERVE_FILE)).unwrap().set_len(RESERVE_BYTES).unwrap();
+        let reserve = SpaceReserve::open(folder.path());
         assert!(has_its_space(&std::fs::metadata(&reserve.path).unwrap()));
     }
 }

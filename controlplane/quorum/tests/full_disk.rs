@@ -9,13 +9,15 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+use tempfile::TempDir;
 
 const MIB: u64 = 1 << 20;
 
 /// A new file system in an image file. It is unmounted when the value is dropped.
 struct Mounted {
-    image: PathBuf,
     folder: PathBuf,
+    /// Holds the image and the mount point.
+    _files: TempDir,
 }
 
 fn succeeds(command: &mut Command) -> bool {
@@ -24,12 +26,13 @@ fn succeeds(command: &mut Command) -> bool {
 
 impl Mounted {
     fn new(kind: &str, bytes: u64) -> Option<Mounted> {
-        let base = std::env::temp_dir().join(format!("pollux-quorum-{kind}-{}", std::process::id()));
-        let mounted = Mounted { image: base.with_extension("image"), folder: base.with_extension("mounted") };
-        File::create(&mounted.image).unwrap().set_len(bytes).unwrap();
+        let files = tempfile::tempdir().unwrap();
+        let image = files.path().join("image");
+        let mounted = Mounted { folder: files.path().join("mounted"), _files: files };
+        File::create(&image).unwrap().set_len(bytes).unwrap();
         std::fs::create_dir_all(&mounted.folder).unwrap();
-        let made = succeeds(Command::new(format!("mkfs.{kind}")).arg(&mounted.image));
-        let mount = || succeeds(Command::new("mount").args(["-o", "loop"]).args([&mounted.image, &mounted.folder]));
+        let made = succeeds(Command::new(format!("mkfs.{kind}")).arg(&image));
+        let mount = || succeeds(Command::new("mount").args(["-o", "loop"]).args([&image, &mounted.folder]));
         (made && mount()).then_some(mounted)
     }
 
@@ -49,8 +52,6 @@ impl Mounted {
 impl Drop for Mounted {
     fn drop(&mut self) {
         let _not_mounted = succeeds(Command::new("umount").arg("-l").arg(&self.folder));
-        let _left_behind = std::fs::remove_dir(&self.folder);
-        let _left_behind = std::fs::remove_file(&self.image);
     }
 }
 
@@ -123,7 +124,8 @@ fn a_control_plane_starts_on_a_full_file_system() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_failed_write_uses_the_reserve() {
-    let directory = std::env::temp_dir().join(format!("pollux-quorum-full-{}", std::process::id()));
+    let folder = tempfile::tempdir().unwrap();
+    let directory = folder.path().join("controlplane");
     let mut files = open(&directory);
     files.run_steps(&format_steps(1, &[1], Vec::new())).unwrap();
     let log = FileName::Log(base::Offset(0));
@@ -131,8 +133,6 @@ fn a_failed_write_uses_the_reserve() {
         .unwrap();
     let write = Step::Write { file: log, position: 0, bytes: Bytes::from_static(b"batch") };
     let error = files.run_steps(&[write]).unwrap_err().to_string();
-    let left = reserve(&directory);
-    std::fs::remove_dir_all(&directory).unwrap();
     assert!(error.contains("make room"), "{error}");
-    assert_eq!(left, RESERVE_BYTES / 2);
+    assert_eq!(reserve(&directory), RESERVE_BYTES / 2);
 }

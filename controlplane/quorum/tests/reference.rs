@@ -47,23 +47,6 @@ fn dump(libs: &str, file: &Path) -> String {
     java(libs, "org.apache.kafka.tools.DumpLogSegments", &args)
 }
 
-struct TempDir(PathBuf);
-
-impl TempDir {
-    fn new(name: &str) -> TempDir {
-        let path = std::env::temp_dir().join(format!("pollux-quorum-{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).unwrap();
-        TempDir(path)
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
@@ -178,9 +161,9 @@ fn partition_files(path: &Path) -> Vec<PathBuf> {
 #[test]
 fn kafka_dump_log_reads_files_of_pollux() {
     let Some(libs) = libs() else { return };
-    let dir = TempDir::new("dump");
-    format_here(&dir.0, 19093);
-    let mut node = Node::load(&dir.0, 19093);
+    let dir = tempfile::tempdir().unwrap();
+    format_here(dir.path(), 19093);
+    let mut node = Node::load(dir.path(), 19093);
     node.append(features(), at(10));
     for n in 0..200u64 {
         node.append(vec![no_op(), no_op()], at(20 + n));
@@ -188,7 +171,7 @@ fn kafka_dump_log_reads_files_of_pollux() {
     node.snapshot(at(300));
     node.append(vec![no_op()], at(301));
     let (mut logs, mut indexes, mut snapshots) = (0, 0, 0);
-    for file in partition_files(&dir.0) {
+    for file in partition_files(dir.path()) {
         let name = file.file_name().unwrap().to_str().unwrap();
         let text = match FileName::parse(Folder::Partition, name) {
             Some(FileName::Log(base)) => {
@@ -231,13 +214,13 @@ fn kafka_metadata_shell_reads_a_snapshot_of_pollux() {
         println!("skipped: KAFKA_SHELL_LIBS names no folder of kafka-shell's jars");
         return;
     };
-    let dir = TempDir::new("shell");
-    format_here(&dir.0, 19094);
-    let mut node = Node::load(&dir.0, 19094);
+    let dir = tempfile::tempdir().unwrap();
+    format_here(dir.path(), 19094);
+    let mut node = Node::load(dir.path(), 19094);
     node.append(features(), at(10));
     node.snapshot(at(20));
     let id = node.quorum.latest_snapshot().unwrap();
-    let file = dir.0.join("__cluster_metadata-0").join(FileName::Snapshot(id).to_string());
+    let file = dir.path().join("__cluster_metadata-0").join(FileName::Snapshot(id).to_string());
     let args = ["--snapshot", file.to_str().unwrap(), "ls", "/image/features"];
     let text = java(&format!("{libs}:{shell}/*"), "org.apache.kafka.shell.MetadataShell", &args);
     assert!(text.contains("finalized_eligible.leader.replicas.version"), "{text}");
@@ -307,18 +290,18 @@ impl Drop for Broker {
 #[test]
 fn pollux_and_apache_kafka_take_turns_with_one_directory() {
     let Some(libs) = libs() else { return };
-    let dir = TempDir::new("theirs");
+    let dir = tempfile::tempdir().unwrap();
     let (port, controller_port) = (free_port(), free_port());
-    let properties = Broker::properties(&dir.0, port, controller_port);
+    let properties = Broker::properties(dir.path(), port, controller_port);
     let args = ["format", "--standalone", "-t", common::CLUSTER, "-c", properties.to_str().unwrap()];
     java(&libs, "kafka.tools.StorageTool", &args);
-    let broker = Broker::start(&libs, &dir.0, port, controller_port);
+    let broker = Broker::start(&libs, dir.path(), port, controller_port);
     for n in 0..TOPICS {
         broker.topics(&["--create", "--topic", &format!("theirs{n}"), "--partitions", "5"]);
     }
     broker.stop();
 
-    let data = dir.0.join("data");
+    let data = dir.path().join("data");
     let end = {
         let mut node = Node::load(&data, controller_port);
         assert_eq!(node.quorum.state(), StateName::Leader);
@@ -333,7 +316,7 @@ fn pollux_and_apache_kafka_take_turns_with_one_directory() {
     };
 
     // Kafka starts again with the records that Pollux has appended, and still has its topics.
-    let broker = Broker::start(&libs, &dir.0, port, controller_port);
+    let broker = Broker::start(&libs, dir.path(), port, controller_port);
     let listed = broker.topics(&["--list"]);
     assert!((0..TOPICS).all(|n| listed.contains(&format!("theirs{n}"))), "{listed}");
     broker.stop();
@@ -345,9 +328,9 @@ fn pollux_and_apache_kafka_take_turns_with_one_directory() {
 #[test]
 fn apache_kafka_runs_with_files_of_pollux() {
     let Some(libs) = libs() else { return };
-    let dir = TempDir::new("ours");
+    let dir = tempfile::tempdir().unwrap();
     let (port, controller_port) = (free_port(), free_port());
-    let data = dir.0.join("data");
+    let data = dir.path().join("data");
     fs::create_dir_all(&data).unwrap();
     format_here(&data, controller_port);
     {
@@ -360,7 +343,7 @@ fn apache_kafka_runs_with_files_of_pollux() {
         node.snapshot(at(300));
         node.append(vec![no_op()], at(301));
     }
-    let broker = Broker::start(&libs, &dir.0, port, controller_port);
+    let broker = Broker::start(&libs, dir.path(), port, controller_port);
     broker.topics(&["--create", "--topic", "ours", "--partitions", "2"]);
     assert!(broker.topics(&["--list"]).contains("ours"));
     broker.stop();

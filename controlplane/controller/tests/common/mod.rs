@@ -1,5 +1,4 @@
 //! Shared by the tests: the options of the recorded controller of Kafka, and a reader for the recordings.
-#![allow(dead_code)]
 
 use base::{Monotonic, NodeId, Now, Uuid, WallMillis};
 use image::{FeatureRange, MetadataRecord, MetadataVersion};

@@ -1,5 +1,4 @@
 //! A replica with a simulated disk, and a simple state machine above it: the list of all committed records.
-#![allow(dead_code)]
 
 pub mod disk;
 
