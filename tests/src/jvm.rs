@@ -68,6 +68,7 @@ impl Runner {
         let stdin = self.process.child().stdin.as_mut().ok_or("the runner's input is piped")?;
         writeln!(stdin, "{command}")?;
         stdin.flush()?;
+        // This is no timeout that a second try could mend: the runner stays busy with this case.
         let line = self
             .answers
             .recv_timeout(CASE)
@@ -88,7 +89,8 @@ impl Runner {
         if answer["ok"] == json!(true) {
             return Ok(answer["result"].clone());
         }
-        Err(answer["error"].as_str().unwrap_or("the runner names no error").to_owned().into())
+        let error = answer["error"].as_str().unwrap_or("the runner names no error").to_owned();
+        Err(if answer["timeout"] == true { wait::TimedOut(error).into() } else { error.into() })
     }
 
     /// Runs a command-line tool inside the JVM. That takes a tenth of the time of a new process.

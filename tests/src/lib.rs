@@ -9,6 +9,8 @@
 pub mod abuse;
 pub mod applications;
 pub mod cases;
+#[cfg(test)]
+mod ci_skips;
 mod compacted;
 pub mod crash;
 pub mod differential;
@@ -22,5 +24,6 @@ pub mod tools_edges;
 mod tools_transactions;
 pub mod topics;
 mod transactional;
+pub mod wait;
 
-pub use perf::nodes::{self as node, Fault, Result, process, reference, subject, wait};
+pub use perf::nodes::{self as node, Fault, Result, process, reference, subject};

@@ -23,6 +23,8 @@ pub fn schema() -> &'static Schema {
 
 /// Without a response in this time, a broker counts as silent.
 const SILENCE: Duration = Duration::from_secs(15);
+/// Stands in the place of a response that has not come in time.
+pub(crate) const SILENT: &str = "silent";
 
 /// A connection that is opened again after the broker has closed it.
 pub struct RawConnection {
@@ -69,7 +71,7 @@ impl RawConnection {
                 self.connection = None;
                 match error {
                     CallError::Closed => Ok(json!("closed")),
-                    CallError::TimedOut => Ok(json!("silent")),
+                    CallError::TimedOut => Ok(json!(SILENT)),
                     CallError::Malformed(reason) => Ok(json!({ "undecodable": reason })),
                     CallError::Io(error) => Err(error.into()),
                 }

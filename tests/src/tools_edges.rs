@@ -134,6 +134,7 @@ fn topics_in_every_state(context: &mut CaseContext<'_>) -> Result<Value> {
         ["--create", "--topic", &strict, "--partitions", "1", "--config", "min.insync.replicas=2", "--if-not-exists"];
     let both = context.name(".*");
     let mut found = vec![json!(["made", see(context, TOPICS, &made)?, see(context, TOPICS, &made)?])];
+    topics::wait_until_usable(&mut context.raw(), &strict, 1)?;
     for state in [
         "--unavailable-partitions",
         "--under-replicated-partitions",
@@ -188,6 +189,7 @@ fn configs_of_brokers(context: &mut CaseContext<'_>) -> Result<Value> {
         "unset for one": run(&one, &["--alter", "--delete-config", "log.cleaner.backoff.ms"])?,
         "unset for all": run(&all, &["--alter", "--delete-config", "log.cleaner.backoff.ms"])?,
         "one again": told(&one, "log.cleaner.backoff.ms=1", false)?,
+        "all again": told(&all, "log.cleaner.backoff.ms=1", false)?,
         "every broker": run(&["--entity-type", "brokers"], &["--describe"])?,
         "unset what is not set": run(&one, &["--alter", "--delete-config", "log.cleaner.backoff.ms"])?,
         "read only": run(&one, &["--alter", "--add-config", "num.partitions=4"])?,
@@ -310,10 +312,11 @@ fn delete_records_refused(context: &mut CaseContext<'_>) -> Result<Value> {
         run_tool(context, TOPICS, &["--create", "--topic", &compacted, "--config", "cleanup.policy=compact"])?,
         "kafka-topics --create",
     )?;
+    topics::wait_until_usable(&mut context.raw(), &compacted, 1)?;
     produce(context, &topic, 3)?;
     let scratch = crate::node::Scratch::new("records")?;
     let file = scratch.path().join("offsets.json");
-    // The client repeats a request for a missing partition until its own timeout.
+    // The client repeats a request for a missing partition until its own timeout. Other requests get the usual time.
     let hasty = scratch.path().join("hasty.properties");
     std::fs::write(&hasty, "default.api.timeout.ms=3000\nrequest.timeout.ms=2000\n")?;
     let hasty = hasty.display().to_string();
@@ -332,7 +335,10 @@ fn delete_records_refused(context: &mut CaseContext<'_>) -> Result<Value> {
             json!({ "partitions": [{ "topic": topic, "partition": partition, "offset": offset }], "version": 1 });
         std::fs::write(&file, wanted.to_string())?;
         let path = file.display().to_string();
-        let words = ["--offset-json-file", &path, "--command-config", &hasty];
+        let mut words = vec!["--offset-json-file", &path];
+        if partition == 7 || topic == "missing-topic" {
+            words.extend(["--command-config", &hasty]);
+        }
         found.push(json!([offset, see(context, "org.apache.kafka.tools.DeleteRecordsCommand", &words)?]));
     }
     // Keeps the names of exceptions and removes the texts behind them.
@@ -502,11 +508,12 @@ fn client_metrics(context: &mut CaseContext<'_>) -> Result<Value> {
     };
     Ok(json!({
         "set": run(&["--alter", "--name", &name, "--metrics", "org.apache.kafka.producer.", "--interval", "30000"])?,
-        "told": run(&["--describe", "--name", &name])?,
+        "told": see_once(context, CLASS, &["--describe", "--name", &name], "=30000", true)?,
         "listed": own(run(&["--list"])?),
         "matched": run(&["--alter", "--name", &name, "--match", "client_id=x"])?,
+        "told again": see_once(context, CLASS, &["--describe", "--name", &name], "client_id=x", true)?["code"],
         "refused": run(&["--alter", "--name", &name, "--match", "no_such=x"])?,
         "deleted": run(&["--delete", "--name", &name])?,
-        "listed again": own(run(&["--list"])?),
+        "listed again": own(see_once(context, CLASS, &["--list"], &name, false)?),
     }))
 }

@@ -12,6 +12,9 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Creates a topic and waits until every partition accepts requests. Returns the topic id.
 pub fn create(raw: &mut RawConnection, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<Uuid> {
     let created = raw.ask(7, &creation(name, partitions, configs).into())?;
+    if created == crate::raw::SILENT {
+        return Err(wait::TimedOut(format!("the creation of topic {name} got no answer in time")).into());
+    }
     let told = &created["answer"]["Topics"][0];
     if told["ErrorCode"] != 0 {
         return Err(format!("topic {name} was not created: {created}").into());

@@ -115,13 +115,16 @@ pub(crate) fn insist(raw: &mut RawConnection, version: i16, request: impl Into<R
     let is_retriable = |code: &i64| ErrorCode::from_code(*code as i16).is_some_and(ErrorCode::is_retriable);
     wait::until("a success", PATIENCE, || {
         last = raw.ask(version, &request)?;
+        if last == crate::raw::SILENT {
+            return Err(wait::TimedOut("no answer in time".to_owned()).into());
+        }
         let errors = error_codes(&last);
         if last.get("answer").is_none() || !errors.iter().all(is_retriable) {
             return Err("a client would give up".into());
         }
         Ok(errors.is_empty().then(|| last["answer"].clone()))
     })
-    .map_err(|fault| format!("{} v{version}: {fault}: {last}", request.api()).into())
+    .map_err(|fault| wait::reworded(&fault, format!("{} v{version}: {fault}: {last}", request.api())))
 }
 
 pub(crate) fn describe_transactions(names: &[&str]) -> DescribeTransactionsRequest {
@@ -360,7 +363,7 @@ impl RawProducer {
             let state = last["answer"]["TransactionStates"][0]["TransactionState"].as_str();
             Ok(state.is_some_and(&is_wanted).then_some(()))
         })
-        .map_err(|fault| format!("{fault}: {last}").into())
+        .map_err(|fault| wait::reworded(&fault, format!("{fault}: {last}")))
     }
 }
 

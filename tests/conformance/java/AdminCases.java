@@ -205,6 +205,7 @@ public final class AdminCases {
             alter(node, one, "log.retention.ms", null, AlterConfigOp.OpType.DELETE);
             alter(node, all, "log.retention.ms", null, AlterConfigOp.OpType.DELETE);
         }
+        Node.await("the value from before", () -> !value(node, one, "log.retention.ms").contains("DYNAMIC"));
         return found;
     }
 

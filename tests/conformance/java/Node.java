@@ -36,6 +36,15 @@ import org.apache.kafka.common.serialization.StringSerializer;
 public final class Node implements AutoCloseable {
     static final Duration PATIENCE = Duration.ofSeconds(60);
 
+    /** A wait of a case has reached its deadline. */
+    static final class Overdue extends IllegalStateException {
+        private static final long serialVersionUID = 1L;
+
+        Overdue(String message) {
+            super(message);
+        }
+    }
+
     private final String bootstrap;
     private final String prefix;
     private final Deque<AutoCloseable> open = new ArrayDeque<>();
@@ -165,7 +174,7 @@ public final class Node implements AutoCloseable {
         long until = System.nanoTime() + PATIENCE.toNanos();
         while (records.size() < count) {
             if (System.nanoTime() > until) {
-                throw new IllegalStateException("only " + records.size() + " of " + count + " records came");
+                throw new Overdue("only " + records.size() + " of " + count + " records came");
             }
             consumer.poll(Duration.ofMillis(200)).forEach(records::add);
         }
@@ -190,7 +199,7 @@ public final class Node implements AutoCloseable {
         long until = System.nanoTime() + PATIENCE.toNanos();
         while (!condition.call()) {
             if (System.nanoTime() > until) {
-                throw new IllegalStateException("in vain: " + what);
+                throw new Overdue("in vain: " + what);
             }
             TimeUnit.MILLISECONDS.sleep(20);
         }

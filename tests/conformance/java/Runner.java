@@ -2,7 +2,8 @@
 // answers each with one line on standard output:
 //   {"list": true}                                          -> {"cases": [NAME, ...]}
 //   {"tool": CLASS, "words": [WORD, ...], "input": TEXT}    -> {"code": NUMBER, "out": TEXT, "err": TEXT}
-//   {"case": NAME, "bootstrap": HOST:PORT, "prefix": TEXT}   -> {"ok": true, "result": ...} or {"ok": false, "error": ...}
+//   {"case": NAME, "bootstrap": HOST:PORT, "prefix": TEXT}   -> {"ok": true, "result": ...} or
+//                                                               {"ok": false, "error": TEXT, "timeout": BOOLEAN}
 // A case is a public static method of one of the classes below that takes a Node. What it returns is compared between two
 // brokers, so it holds nothing that differs from run to run; names carry the prefix, which the caller cuts off again.
 
@@ -39,6 +40,13 @@ public final class Runner {
         return found;
     }
 
+    /** Whether a deadline of the case or of a client has passed. */
+    private static boolean isTimeout(Throwable thrown) {
+        return thrown instanceof Node.Overdue || thrown instanceof java.util.concurrent.TimeoutException
+            || thrown instanceof org.apache.kafka.common.errors.TimeoutException
+            || (thrown.getCause() != null && isTimeout(thrown.getCause()));
+    }
+
     private static Map<String, Object> run(Method method, Node node) {
         Map<String, Object> answer = new LinkedHashMap<>();
         try (node) {
@@ -51,6 +59,7 @@ public final class Runner {
             answer.clear();
             answer.put("ok", false);
             answer.put("error", trace.toString());
+            answer.put("timeout", isTimeout(cause));
         }
         return answer;
     }

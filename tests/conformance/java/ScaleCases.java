@@ -57,6 +57,8 @@ public final class ScaleCases {
             topics.add(new NewTopic(node.name("many-" + i), 2, (short) 1));
         }
         Node.get(node.admin().createTopics(topics).all());
+        // Kafka answers a creation a little before its broker knows the topics.
+        Node.await("all topics", () -> Node.get(node.admin().listTopics().names()).containsAll(names));
         long usable = Node.get(node.admin().describeTopics(names).allTopicNames()).values().stream()
             .filter(t -> t.partitions().size() == 2 && t.partitions().stream().allMatch(p -> p.leader() != null)).count();
         Node.get(node.admin().deleteTopics(names).all());

@@ -82,7 +82,7 @@ impl<A: Application> Campaign<A> {
         for instance in &self.instances {
             println!("     an instance said last:\n{}", instance.log_tail());
         }
-        format!("{fault} (after {} starts, see above)", self.starts).into()
+        wait::reworded(fault, format!("{fault} (after {} starts, see above)", self.starts))
     }
 
     fn launch(&mut self, number: usize) -> Result<Instance> {

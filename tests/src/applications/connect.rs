@@ -86,7 +86,7 @@ impl Worker {
                 last = self.put_connector(name, &settings).unwrap_or_else(|fault| fault.to_string());
                 Ok(matches!(last.split(' ').nth(1), Some("200" | "201")).then_some(()))
             })
-            .map_err(|fault| format!("{fault}: {last}"))?;
+            .map_err(|fault| wait::reworded(&fault, format!("{fault}: {last}")))?;
         }
         Ok(())
     }

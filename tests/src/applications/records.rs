@@ -13,8 +13,6 @@ use std::time::SystemTime;
 
 /// The newest version that names topics.
 const PRODUCE_VERSION: i16 = 12;
-/// `.ci/run` looks for these words: a second try must not hide a wrong result.
-const WRONG: &str = "not exactly once";
 
 /// The values of each key.
 pub(super) type Values = BTreeMap<String, Vec<String>>;
@@ -124,7 +122,10 @@ pub(super) fn is_complete(found: &Values, expected: &Values, order: Order) -> Re
             let place = missing.iter().rposition(|candidate| *candidate == value);
             let Some(place) = place.filter(|place| order == Order::Any || place + 1 == missing.len()) else {
                 let next = missing.last();
-                return Err(format!("{WRONG}: value {number} of key {key:?} is {value:?} instead of {next:?}").into());
+                return Err(format!(
+                    "not exactly once: value {number} of key {key:?} is {value:?} instead of {next:?}"
+                )
+                .into());
             };
             missing.remove(place);
         }

@@ -67,6 +67,9 @@ struct Arguments {
     /// tools/many-transactions, and applications
     #[arg(long)]
     long: bool,
+    /// Run a case once more if it has timed out. A case with a wrong answer is never repeated
+    #[arg(long)]
+    repeat_timeouts: bool,
     /// Count a skipped case as failed
     #[arg(long)]
     no_skips: bool,
@@ -137,14 +140,12 @@ fn run(arguments: &Arguments) -> Result<bool> {
     mask::print();
     let detail = Detail { answers: arguments.show, differences: arguments.differences, long: arguments.long };
     let known = arguments.known.as_deref().map_or_else(|| Ok(KnownDifferences::default()), KnownDifferences::read)?;
-    let queue = Queue { cases: &cases, served: &served, known: &known, detail };
-    let more = arguments.jobs.min(cases.len()).saturating_sub(1);
+    let queue =
+        Queue { cases: &cases, served: &served, known: &known, detail, repeats_timeouts: arguments.repeat_timeouts };
+    let more = arguments.jobs.saturating_sub(1);
     let summary = queue.run(first, more, || stand(arguments, &classes, &scratch))?;
     for line in known.stale() {
         println!("listed as a known difference, and equal: {line}");
-    }
-    for name in summary.failed.iter().filter(|_| arguments.known.is_some()) {
-        println!("new: {name}");
     }
     summary.print();
     let ran = !(summary.passed.is_empty() && summary.failed.is_empty());

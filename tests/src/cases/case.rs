@@ -43,10 +43,6 @@ impl CaseContext<'_> {
 
 type Run = Box<dyn Fn(&mut CaseContext<'_>) -> Result<Value> + Send + Sync>;
 
-/// Cases that measure times or load the whole machine.
-const ALONE: &[&str] =
-    &["java/crowd/fiftyComeAndGo", "trap/idle-consumers", "trap/large-topics", "trap/silent-after-joining"];
-
 pub struct Case {
     pub name: String,
     pub run: Run,
@@ -58,11 +54,6 @@ impl Case {
         run: impl Fn(&mut CaseContext<'_>) -> Result<Value> + Send + Sync + 'static,
     ) -> Case {
         Case { name: name.into(), run: Box::new(run) }
-    }
-
-    /// Returns whether no other case may run at the same time.
-    pub fn runs_alone(&self) -> bool {
-        ALONE.contains(&self.name.as_str())
     }
 }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod case;
 mod coordinator_logs;
+mod isolation;
 pub mod known;
 pub mod run;
 pub(crate) mod traps;
@@ -15,6 +16,7 @@ mod traps_retention;
 mod traps_scale;
 mod traps_stored_transactions;
 mod traps_transactions;
+mod verdict;
 
 pub use case::{Case, CaseContext, KafkaCannotRun, Skip, skipped};
 

@@ -1,20 +1,28 @@
 //! Runs each case against Apache Kafka and Pollux, and compares the results.
 
-use super::case::{Case, CaseContext, KafkaCannotRun, skipped};
+use super::case::{Case, CaseContext};
+use super::isolation;
 use super::known::KnownDifferences;
-use crate::differential::MAY_CLOSE;
+use super::traps_groups::coordinated;
+use super::verdict::{BrokerResult, Verdict, judge};
 use crate::jvm::Runner;
 use crate::node::BrokerProcess;
+use crate::raw::RawConnection;
+use crate::transactional::wait_for_coordinators;
 use crate::{Fault, Result};
 use perf::client::{Connection, api_versions_request};
 use serde_json::Value;
 use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use wire::ApiKey;
 
 /// Values under this name differ from run to run, such as times. They are printed and not compared.
 const ASIDE: &str = "aside";
+/// If more cases time out, the cause is no stall of the machine, and none is repeated.
+const REPEATS_MAX: usize = 12;
 
 /// How much the run prints, and the size of its cases.
 #[derive(Clone, Copy, Debug)]
@@ -27,12 +35,8 @@ pub struct Detail {
     pub differences: usize,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    Passed,
-    Failed(String),
-    Skipped(String),
-}
+/// The verdicts by the numbers of their cases.
+type Verdicts = BTreeMap<usize, Verdict>;
 
 /// Names of the cases by result.
 #[derive(Debug, Default)]
@@ -43,14 +47,13 @@ pub struct Summary {
 }
 
 impl Summary {
-    fn of(cases: &[Case], mut verdicts: Vec<(usize, Verdict)>) -> Summary {
-        verdicts.sort_by_key(|(number, _)| *number);
+    fn of(cases: &[Case], verdicts: Verdicts) -> Summary {
         let mut summary = Summary::default();
         for (number, verdict) in verdicts {
             let name = cases[number].name.clone();
             match verdict {
                 Verdict::Passed => summary.passed.push(name),
-                Verdict::Failed(_) => summary.failed.push(name),
+                Verdict::Failed(_) | Verdict::TimedOut(_) => summary.failed.push(name),
                 Verdict::Skipped(reason) => summary.skipped.push(format!("{name}: {reason}")),
             }
         }
@@ -75,6 +78,18 @@ pub struct ComparedBrokers {
 }
 
 impl ComparedBrokers {
+    /// Waits until each broker has both internal topics, and has loaded all their partitions. Otherwise a result would
+    /// depend on the cases before it, and on how fast a broker loads.
+    fn wait_for_coordinators(&self) -> Result<()> {
+        for broker in &self.brokers {
+            let mut raw = RawConnection::new(broker.address());
+            wait_for_coordinators(&mut raw)?;
+            // Consecutive characters have consecutive hashes, so these groups cover every partition.
+            ('0'..='z').try_for_each(|group| coordinated(&mut raw, &group.to_string()))?;
+        }
+        Ok(())
+    }
+
     pub fn stop(self) -> Result<()> {
         for mut broker in self.brokers {
             broker.stop()?;
@@ -89,49 +104,59 @@ pub struct Queue<'a> {
     pub served: &'a [ApiKey],
     pub known: &'a KnownDifferences,
     pub detail: Detail,
+    /// A case that has timed out runs once more, alone and on new brokers.
+    pub repeats_timeouts: bool,
 }
 
 impl Queue<'_> {
     /// Runs all cases on `first` and on `more` further sets of brokers, each on its own thread. Cases that must run
-    /// alone follow at the end. With a single broker, a case passes when it completes.
+    /// alone follow on new brokers. With a single broker, a case passes when it completes.
     pub fn run(
         &self,
         mut first: ComparedBrokers,
         more: usize,
         another: impl Fn() -> Result<ComparedBrokers> + Sync,
     ) -> Result<Summary> {
-        let (alone, beside): (Vec<usize>, Vec<usize>) =
-            (0..self.cases.len()).partition(|number| self.cases[*number].runs_alone());
+        let rank = |number: &usize| isolation::rank(&self.cases[*number].name);
+        let (mut alone, beside): (Vec<usize>, Vec<usize>) =
+            (0..self.cases.len()).partition(|number| rank(number).is_some());
+        alone.sort_by_key(rank);
+        let on_new_brokers = |numbers: &[usize], next: &AtomicUsize| {
+            let mut stand = another()?;
+            let verdicts = self.work(&mut stand, numbers, next)?;
+            stand.stop()?;
+            Ok::<_, Fault>(verdicts)
+        };
         let next = AtomicUsize::new(0);
         let mut verdicts = std::thread::scope(|scope| {
-            let work = || {
-                let mut stand = another()?;
-                let verdicts = self.work(&mut stand, &beside, &next)?;
-                stand.stop()?;
-                Ok::<_, Fault>(verdicts)
-            };
-            let others: Vec<_> = (0..more).map(|_| scope.spawn(work)).collect();
+            let more = more.min(beside.len().saturating_sub(1));
+            let others: Vec<_> = (0..more).map(|_| scope.spawn(|| on_new_brokers(&beside, &next))).collect();
             let mut verdicts = self.work(&mut first, &beside, &next)?;
             for other in others {
                 verdicts.extend(other.join().map_err(|_| "a thread that ran cases panicked")??);
             }
             Ok::<_, Fault>(verdicts)
         })?;
-        verdicts.extend(self.work(&mut first, &alone, &AtomicUsize::new(0))?);
+        if beside.is_empty() {
+            verdicts.extend(self.work(&mut first, &take(&mut alone), &AtomicUsize::new(0))?);
+        }
         first.stop()?;
+        if !alone.is_empty() {
+            verdicts.extend(on_new_brokers(&alone, &AtomicUsize::new(0))?);
+        }
+        for number in if self.repeats_timeouts { to_repeat(&verdicts) } else { Vec::new() } {
+            println!("once more after a timeout: {}", self.cases[number].name);
+            verdicts.extend(on_new_brokers(&[number], &AtomicUsize::new(0))?);
+        }
         Ok(Summary::of(self.cases, verdicts))
     }
 
     /// Takes cases until none is left.
-    fn work(
-        &self,
-        stand: &mut ComparedBrokers,
-        numbers: &[usize],
-        next: &AtomicUsize,
-    ) -> Result<Vec<(usize, Verdict)>> {
-        let mut verdicts = Vec::new();
+    fn work(&self, stand: &mut ComparedBrokers, numbers: &[usize], next: &AtomicUsize) -> Result<Verdicts> {
+        stand.wait_for_coordinators()?;
+        let mut verdicts = Verdicts::new();
         while let Some(number) = numbers.get(next.fetch_add(1, Ordering::Relaxed)) {
-            verdicts.push((*number, self.play(&self.cases[*number], *number, stand)?));
+            verdicts.insert(*number, self.play(&self.cases[*number], *number, stand)?);
         }
         Ok(verdicts)
     }
@@ -150,18 +175,19 @@ impl Queue<'_> {
             };
             let result = run_one(case, number, around);
             let lived = revive(broker.as_mut(), &before)?;
-            results.push(if lived { result } else { Err("a process of the node ended, see above".into()) });
+            let result = if lived { result } else { Err("a process of the node ended, see above".into()) };
+            results.push(BrokerResult { broker: broker.name().to_owned(), result });
         }
         let mut report = Vec::new();
         if self.detail.answers
-            && let Some(Ok(value)) = results.first()
+            && let Some(BrokerResult { result: Ok(value), .. }) = results.first()
         {
             report.push(indented(&format!("{value:#}")));
         }
         self.known.begin(&case.name);
-        let verdict = judge(&case.name, &results, &stand.brokers, self.known, self.detail.differences);
+        let verdict = judge(&case.name, &results, self.known, self.detail.differences);
         report.push(format!("{} {} ({:.1} s)", mark(&verdict), case.name, start.elapsed().as_secs_f64()));
-        if let Verdict::Failed(text) | Verdict::Skipped(text) = &verdict {
+        if let Verdict::Failed(text) | Verdict::TimedOut(text) | Verdict::Skipped(text) = &verdict {
             report.push(indented(text));
         }
         // One call, since other threads print as well.
@@ -170,10 +196,18 @@ impl Queue<'_> {
     }
 }
 
+/// The cases that get a second try. A wrong answer never gets one.
+fn to_repeat(verdicts: &Verdicts) -> Vec<usize> {
+    let timed_out = verdicts.iter().filter(|(_, verdict)| matches!(verdict, Verdict::TimedOut(_)));
+    let numbers: Vec<usize> = timed_out.map(|(number, _)| *number).collect();
+    if numbers.len() <= REPEATS_MAX { numbers } else { Vec::new() }
+}
+
 fn mark(verdict: &Verdict) -> &'static str {
     match verdict {
         Verdict::Passed => "ok  ",
         Verdict::Failed(_) => "FAIL",
+        Verdict::TimedOut(_) => "LATE",
         Verdict::Skipped(_) => "skip",
     }
 }
@@ -190,8 +224,7 @@ struct CaseEnvironment<'a> {
 }
 
 fn run_one(case: &Case, number: usize, around: CaseEnvironment<'_>) -> Result<Value> {
-    // The process id makes the names unique for a node that was kept from another run.
-    let prefix = format!("c{number:03}-");
+    let prefix = isolation::prefix(number);
     let CaseEnvironment { broker, java, served, long } = around;
     let mut context = CaseContext { broker, java, prefix: prefix.clone(), served, long };
     let mut value = (case.run)(&mut context)?;
@@ -199,6 +232,9 @@ fn run_one(case: &Case, number: usize, around: CaseEnvironment<'_>) -> Result<Va
         println!("     {} beside {}: {aside}", context.broker.name(), case.name);
     }
     let mut plain = value.to_string().replace(&prefix, "");
+    if let Some(foreign) = isolation::foreign_prefix(&plain).filter(|_| isolation::rank(&case.name).is_none()) {
+        return Err(format!("the result has a name of another case ({foreign}): add this case to isolation.rs").into());
+    }
     // Behind a link, the node and its clients have other addresses than Apache Kafka and its clients.
     for address in [context.address().ip(), context.broker.clients_address()] {
         plain = plain.replace(&address.to_string(), "127.0.0.1");
@@ -221,104 +257,6 @@ fn revive(broker: &mut dyn BrokerProcess, before: &[u32]) -> Result<bool> {
     Ok(false)
 }
 
-fn judge(
-    case: &str,
-    results: &[Result<Value>],
-    brokers: &[Box<dyn BrokerProcess>],
-    known: &KnownDifferences,
-    shown: usize,
-) -> Verdict {
-    let mut faults = Vec::new();
-    let alone = |(index, result): &(usize, &Result<Value>)| {
-        index + 1 < results.len()
-            && result.as_ref().is_err_and(|fault| fault.downcast_ref::<KafkaCannotRun>().is_some())
-    };
-    for (index, result) in results.iter().enumerate().filter(|found| !alone(found)) {
-        let broker = &brokers[index];
-        match result {
-            Err(fault) if skipped(fault).is_some() => {
-                return Verdict::Skipped(skipped(fault).unwrap_or_default().to_owned());
-            }
-            Err(fault) => faults.push(format!("{}: {}", broker.name(), first_lines(fault))),
-            Ok(_) => {}
-        }
-    }
-    if !faults.is_empty() {
-        return Verdict::Failed(faults.join("\n"));
-    }
-    let mut values = results.iter().flatten();
-    let Some(reference) = values.next() else { return Verdict::Failed("no broker".to_owned()) };
-    let mut report = Vec::new();
-    for (value, broker) in values.zip(brokers.iter().skip(1)) {
-        let mut found = Vec::new();
-        differences("", reference, value, &mut found);
-        found.retain(|difference| !known.covers(case, &difference.path));
-        let more = found.len().saturating_sub(shown);
-        report.extend(
-            found.into_iter().take(shown).map(|found| format!("{}: {}: {}", broker.name(), found.path, found.text)),
-        );
-        if more > 0 {
-            report.push(format!("and {more} more differences"));
-        }
-    }
-    if report.is_empty() { Verdict::Passed } else { Verdict::Failed(report.join("\n")) }
-}
-
-fn first_lines(fault: &Fault) -> String {
-    const LINES: usize = 20;
-    fault.to_string().lines().take(LINES).collect::<Vec<_>>().join("\n")
-}
-
-/// A place where two results differ.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Difference {
-    path: String,
-    text: String,
-}
-
-fn differences(path: &str, reference: &Value, subject: &Value, found: &mut Vec<Difference>) {
-    match (reference, subject) {
-        (Value::Object(a), Value::Object(b)) => {
-            let mut names: Vec<&String> = a.keys().chain(b.keys()).collect();
-            names.sort();
-            names.dedup();
-            for name in names {
-                let inner = format!("{path}/{name}");
-                let one = |map: &serde_json::Map<String, Value>| map.get(name).cloned();
-                if name == MAY_CLOSE && b.get(name).is_some_and(|value| value == "closed") {
-                    continue;
-                }
-                match (one(a), one(b)) {
-                    (Some(x), Some(y)) => differences(&inner, &x, &y, found),
-                    (Some(x), None) => {
-                        found.push(Difference { path: inner, text: format!("{} is missing", short(&x)) })
-                    }
-                    (None, Some(y)) => {
-                        found.push(Difference { path: inner, text: format!("{} is not in the reference", short(&y)) });
-                    }
-                    (None, None) => {}
-                }
-            }
-        }
-        (Value::Array(a), Value::Array(b)) if a.len() == b.len() => {
-            for (index, (x, y)) in a.iter().zip(b).enumerate() {
-                differences(&format!("{path}/{index}"), x, y, found);
-            }
-        }
-        (a, b) if a == b => {}
-        (a, b) => {
-            let text = format!("{} instead of {}", short(b), short(a));
-            found.push(Difference { path: path.to_owned(), text });
-        }
-    }
-}
-
-fn short(value: &Value) -> String {
-    const LENGTH: usize = 300;
-    let text = value.to_string();
-    if text.chars().count() <= LENGTH { text } else { text.chars().take(LENGTH).collect::<String>() + ".." }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -326,24 +264,19 @@ mod tests {
 
     #[test]
     fn the_summary_keeps_the_order_of_the_cases() {
-        let cases: Vec<Case> = ["a", "b", "c"].map(|name| Case::new(name, |_| Ok(json!(1)))).into();
-        let failed = Verdict::Failed("why".to_owned());
-        let summary = Summary::of(&cases, vec![(2, Verdict::Passed), (1, failed), (0, Verdict::Passed)]);
-        assert_eq!((summary.passed, summary.failed), (vec!["a".to_owned(), "c".to_owned()], vec!["b".to_owned()]));
+        let cases: Vec<Case> = ["a", "b", "c", "d"].map(|name| Case::new(name, |_| Ok(json!(1)))).into();
+        let (failed, late) = (Verdict::Failed("why".to_owned()), Verdict::TimedOut("why".to_owned()));
+        let summary = Summary::of(&cases, [(3, late), (2, Verdict::Passed), (1, failed), (0, Verdict::Passed)].into());
+        assert_eq!(summary.passed, ["a", "c"]);
+        assert_eq!(summary.failed, ["b", "d"]);
     }
 
     #[test]
-    fn differences_name_the_path_and_both_values() {
-        let mut found = Vec::new();
-        let reference = json!({ "a": [1, { "b": 2 }], "gone": 1, "same": null });
-        let subject = json!({ "a": [1, { "b": 3 }], "new": 1, "same": null });
-        differences("", &reference, &subject, &mut found);
-        let lines: Vec<String> = found.iter().map(|found| format!("{}: {}", found.path, found.text)).collect();
-        assert_eq!(lines, ["/a/1/b: 3 instead of 2", "/gone: 1 is missing", "/new: 1 is not in the reference"]);
-        found.clear();
-        differences("", &json!({ MAY_CLOSE: { "answer": 1 } }), &json!({ MAY_CLOSE: "closed" }), &mut found);
-        assert_eq!(found.len(), 0, "{found:?}");
-        differences("", &json!([1, 2]), &json!([1]), &mut found);
-        assert_eq!(found, [Difference { path: String::new(), text: "[1] instead of [1,2]".to_owned() }]);
+    fn only_a_few_timeouts_are_repeated() {
+        let why = String::new;
+        let verdicts = [Verdict::Passed, Verdict::Failed(why()), Verdict::TimedOut(why()), Verdict::Skipped(why())];
+        assert_eq!(to_repeat(&verdicts.into_iter().enumerate().collect()), [2]);
+        let many = (0..=REPEATS_MAX).map(|number| (number, Verdict::TimedOut(why()))).collect();
+        assert_eq!(to_repeat(&many), [0; 0]);
     }
 }

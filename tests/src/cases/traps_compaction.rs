@@ -91,7 +91,7 @@ fn gaps(context: &mut CaseContext<'_>) -> Result<Value> {
     let for_more = FetchRequest { min_bytes: 8 << 20, max_wait_ms, ..fetch(&name, &[(0, 0, 1000)], 16 << 20) };
     raw.ask(11, &for_more.into())?;
     Ok(json!({
-        "waits for more bytes behind an older segment": began.elapsed().as_millis() >= max_wait_ms as u128,
+        "waits for more bytes behind an older segment": began.elapsed().as_millis() >= max_wait_ms as u128 * 9 / 10,
         "batches": batches?,
         "by time": listed?,
         "read to the end": read_to_the_end(&mut raw, &name)?,

@@ -82,7 +82,7 @@ fn after(context: &CaseContext<'_>, bytes: &[u8]) -> Result<Value> {
     Ok(match connection.receive_frame() {
         Ok(frame) => json!({ "frame": frame.len() }),
         Err(CallError::Closed) => json!("closed"),
-        Err(CallError::TimedOut) => json!("silent"),
+        Err(CallError::TimedOut) => json!(crate::raw::SILENT),
         Err(error) => json!(error.to_string()),
     })
 }

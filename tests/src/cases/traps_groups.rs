@@ -204,11 +204,12 @@ fn live_members_only(context: &mut CaseContext<'_>) -> Result<Value> {
     };
     let both = told(&joined);
     let members: Vec<KafkaString> = joined.members.iter().map(|member| member.member_id.clone()).collect();
+    // The leader's last request follows, and its session begins with that.
+    let began = Instant::now();
     let synced = (leader.sync(joined.generation_id, &members)?, other.sync(joined.generation_id, &[])?);
     // The leader dies. The other member becomes the leader and must not see the dead one.
     let dead = leader.id.clone();
     drop(leader);
-    let began = Instant::now();
     wait::until("the dead member's end", PATIENCE, || {
         Ok((other.beat(joined.generation_id)? == REBALANCE_IN_PROGRESS).then_some(()))
     })?;

@@ -69,8 +69,12 @@ fn other_settings(context: &mut CaseContext<'_>) -> Result<Value> {
     let name = context.name("first-by-kcat");
     create(&mut raw, &name, 1, &[])?;
     let second = SocketAddr::new(node.address().ip(), second);
+    // On a busy machine, kcat may give up on a new node of Kafka. With Pollux, its first try counts.
+    let first_read = wait::until("kcat to read", PATIENCE, || {
+        Ok(Some(stored_offset(node.address(), &name)?).filter(|read| read[0] == true || node.name() != "kafka"))
+    })?;
     let found = json!({
-        "kcat asks for committed offsets first": stored_offset(node.address(), &name)?,
+        "kcat asks for committed offsets first": first_read,
         "creation": creation_is_off(&mut raw, &context.name("unmade"))?,
         "an expired producer": expired_producer(&mut raw, &context.name("expiring"))?,
         "listeners": [
@@ -106,11 +110,20 @@ fn creation_is_off(raw: &mut RawConnection, name: &str) -> Result<Value> {
 
 /// While the broker knows the producer, it refuses a gap in the sequences. Later, any sequence is accepted.
 fn expired_producer(raw: &mut RawConnection, name: &str) -> Result<Value> {
+    const LAST_PRODUCER: i64 = 4715;
     create(raw, name, 1, &[])?;
-    let first = sequenced(raw, name, 4711, 0)?;
-    let gap = sequenced(raw, name, 4711, 10)?;
+    // The producer may expire between its two batches, in Kafka at any check, because their timestamps are old. Then the
+    // gap is accepted, and another producer tries.
+    let mut producer = 4711;
+    let (first, gap) = loop {
+        let codes = (sequenced(raw, name, producer, 0)?, sequenced(raw, name, producer, 10)?);
+        if codes.1 != NO_ERROR || producer == LAST_PRODUCER {
+            break codes;
+        }
+        producer += 1;
+    };
     let later = wait::until("the producer to expire", PATIENCE, || {
-        Ok(Some(sequenced(raw, name, 4711, 10)?).filter(|code| *code == NO_ERROR))
+        Ok(Some(sequenced(raw, name, producer, 10)?).filter(|code| *code == NO_ERROR))
     })?;
     Ok(json!([first, gap, later]))
 }

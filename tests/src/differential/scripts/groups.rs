@@ -89,8 +89,9 @@ pub(super) fn join(group: &str, member: &str, protocols: &[&str]) -> JoinGroupRe
     };
     JoinGroupRequest {
         group_id: text(group),
-        session_timeout_ms: 6_000,
-        rebalance_timeout_ms: 1_000,
+        // No member is removed during a script, also if the machine stalls.
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
         member_id: text(member),
         protocol_type: text("consumer"),
         protocols: protocols.iter().map(protocol).collect(),

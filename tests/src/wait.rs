@@ -1,0 +1,56 @@
+//! Waits for conditions, and tells a deadline that has passed from any other failure.
+
+use crate::{Fault, Result};
+use perf::client::CallError;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+/// A deadline has passed. That says nothing about the broker's answers, because a machine may stall.
+#[derive(Debug)]
+pub struct TimedOut(pub String);
+
+impl std::fmt::Display for TimedOut {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for TimedOut {}
+
+/// Checks `condition` until it returns a value. After `patience`, the error is `TimedOut`.
+pub fn until<T>(what: &str, patience: Duration, mut condition: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+    let mut has_failed = false;
+    let found = perf::nodes::wait::until(what, patience, || condition().inspect_err(|_| has_failed = true));
+    found.map_err(|fault| if has_failed { fault } else { TimedOut(fault.to_string()).into() })
+}
+
+/// The type of the fault decides, and never its text.
+pub fn is_timeout(fault: &Fault) -> bool {
+    let is_late = |error: &std::io::Error| error.kind() == ErrorKind::TimedOut;
+    match fault.downcast_ref::<CallError>() {
+        Some(CallError::TimedOut) => true,
+        Some(CallError::Io(error)) => is_late(error),
+        Some(CallError::Closed | CallError::Malformed(_)) => false,
+        None => fault.is::<TimedOut>() || fault.downcast_ref().is_some_and(is_late),
+    }
+}
+
+/// The fault with another text. A timeout stays one.
+pub fn reworded(fault: &Fault, text: String) -> Fault {
+    if is_timeout(fault) { TimedOut(text).into() } else { text.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_deadline_that_has_passed_is_a_timeout() {
+        let late = until::<()>("nothing", Duration::ZERO, || Ok(None)).expect_err("it never holds");
+        assert!(is_timeout(&late) && is_timeout(&reworded(&late, "more".to_owned())));
+        let wrong = until::<()>("nothing", Duration::ZERO, || Err(late.to_string().into())).expect_err("it fails");
+        assert!(!is_timeout(&wrong) && !is_timeout(&reworded(&wrong, "timed out".to_owned())));
+        assert!(is_timeout(&CallError::TimedOut.into()));
+        assert!(!is_timeout(&CallError::Closed.into()));
+    }
+}
