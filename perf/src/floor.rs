@@ -159,11 +159,11 @@ impl IdealBroker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nodes::Scratch;
+    use crate::nodes::scratch_folder;
 
     /// Returns `None` where the file system refuses O_DIRECT.
-    fn folder() -> Option<Scratch> {
-        let folder = Scratch::new("floor").unwrap();
+    fn folder() -> Option<tempfile::TempDir> {
+        let folder = scratch_folder("floor").unwrap();
         let created = SequentialFile::create(folder.path());
         created.inspect_err(|error| println!("skipped: the device cannot be measured: {error}")).ok().map(|_| folder)
     }

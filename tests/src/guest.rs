@@ -5,7 +5,7 @@
 
 use crate::node::wiring::{LinkDriver, Wiring, WiringOptions};
 use crate::node::{
-    BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, Scratch, free_ports, wait_until_ready,
+    BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, free_ports, scratch_folder, wait_until_ready,
 };
 use crate::process::{self, Process, prefixed};
 use crate::{Result, subject, wait};
@@ -30,7 +30,7 @@ const GUEST_PORT: u16 = 9092;
 
 pub struct Guest {
     process: Option<Process>,
-    scratch: Scratch,
+    scratch: tempfile::TempDir,
     /// QEMU forwards this port of the host to the guest's kernel.
     forwarded: SocketAddr,
     /// The TAP device behind the card.
@@ -44,7 +44,7 @@ impl Guest {
             wiring => wiring.map(|wiring| Wiring::new(wiring, CORES)).transpose()?,
         };
         let forwarded = SocketAddr::from((Ipv4Addr::LOCALHOST, free_ports(1)?[0]));
-        let mut guest = Guest { process: None, scratch: Scratch::new("guest")?, forwarded, wiring };
+        let mut guest = Guest { process: None, scratch: scratch_folder("guest")?, forwarded, wiring };
         let mut prepare = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/guest/prepare"));
         prepare.current_dir(guest.scratch.path()).arg(subject::program()?);
         if let Some(wiring) = &guest.wiring {

@@ -1,6 +1,6 @@
 //! A JVM that runs the Java cases and Kafka's tools for the whole run.
 
-use crate::node::Scratch;
+use crate::node::scratch_folder;
 use crate::process::prefixed;
 use crate::process::{FinishedProcess, Process};
 use crate::{Result, wait};
@@ -33,11 +33,11 @@ pub(crate) fn transaction_loop(bootstrap: SocketAddr, topic: &str, count: Option
 
 /// The compiled Java cases.
 #[derive(Debug)]
-pub struct Classes(Scratch);
+pub struct Classes(tempfile::TempDir);
 
 impl Classes {
     pub fn compile() -> Result<Classes> {
-        let classes = Scratch::new("classes")?;
+        let classes = scratch_folder("classes")?;
         compile(&folder().join("conformance/java"), classes.path())?;
         Ok(Classes(classes))
     }

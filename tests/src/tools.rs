@@ -333,7 +333,7 @@ fn delete_records(context: &mut CaseContext<'_>) -> Result<Value> {
     let topic = context.name("trimmed");
     create(context, &topic, 1)?;
     need(tool(context, PRODUCER, &["--topic", &topic], "a\nb\nc\n")?, "kafka-console-producer")?;
-    let scratch = crate::node::Scratch::new("records")?;
+    let scratch = crate::node::scratch_folder("records")?;
     let file = scratch.path().join("offsets.json");
     let wanted = json!({ "partitions": [{ "topic": topic, "partition": 0, "offset": 2 }], "version": 1 });
     std::fs::write(&file, wanted.to_string())?;

@@ -237,7 +237,7 @@ fn reset_offsets(context: &mut CaseContext<'_>) -> Result<Value> {
     produce(context, &other, 2)?;
     read_whole(context, &group, &topic, "5")?;
     read_whole(context, &group, &other, "2")?;
-    let scratch = crate::node::Scratch::new("plan")?;
+    let scratch = crate::node::scratch_folder("plan")?;
     let file = scratch.path().join("plan.csv").display().to_string();
     let run = |words: &[&str]| see(context, GROUPS, &[&["--reset-offsets", "--group", &group], words].concat());
     let on = |words: &[&str]| run(&[words, &["--topic", &topic, "--execute"]].concat());
@@ -314,7 +314,7 @@ fn delete_records_refused(context: &mut CaseContext<'_>) -> Result<Value> {
     )?;
     topics::wait_until_usable(&mut context.raw(), &compacted, 1)?;
     produce(context, &topic, 3)?;
-    let scratch = crate::node::Scratch::new("records")?;
+    let scratch = crate::node::scratch_folder("records")?;
     let file = scratch.path().join("offsets.json");
     // The client repeats a request for a missing partition until its own timeout. Other requests get the usual time.
     let hasty = scratch.path().join("hasty.properties");
@@ -353,7 +353,7 @@ fn delete_records_refused(context: &mut CaseContext<'_>) -> Result<Value> {
 fn leader_election(context: &mut CaseContext<'_>) -> Result<Value> {
     let topic = context.name("elected");
     create(context, &topic, 2)?;
-    let scratch = crate::node::Scratch::new("election")?;
+    let scratch = crate::node::scratch_folder("election")?;
     let file = scratch.path().join("partitions.json");
     let wanted = json!({ "partitions": [{ "topic": topic, "partition": 0 }, { "topic": topic, "partition": 1 }] });
     std::fs::write(&file, wanted.to_string())?;

@@ -284,7 +284,7 @@ fn cpu_list<'a>(cpus: impl Iterator<Item = &'a u16>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use perf::nodes::Scratch;
+    use perf::nodes::scratch_folder;
 
     const CARD: &str = "sys/bus/pci/devices/0000:3b:00.0";
     const NODE_PAGES: &str = "sys/devices/system/node/node1/hugepages/hugepages-2048kB/free_hugepages";
@@ -323,7 +323,7 @@ mod tests {
 
     /// The findings that are not fine, on a ready host with these changes.
     fn complaints(files: &[(&str, &str)], settings: &[&str]) -> Vec<String> {
-        let root = Scratch::new("host").unwrap();
+        let root = scratch_folder("host").unwrap();
         let unchanged = READY.iter().filter(|(path, _)| files.iter().all(|(changed, _)| changed != path));
         for (path, text) in unchanged.chain(files).filter(|(_, text)| *text != "-") {
             let path = root.path().join(path.replace("CARD", CARD));

@@ -1,6 +1,7 @@
 //! A process that runs out of file descriptors. This test has a process of its own, because the limit holds for all of
 //! it.
 
+#[expect(dead_code, reason = "the other test executable uses the rest")]
 mod common;
 
 use common::kernel_node;

@@ -6,7 +6,7 @@ use crate::data_core::DataCore;
 use crate::lockstep::Lockstep;
 use crate::profile::Profile;
 use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, Result, Scratch};
+use perf::nodes::{BrokerOptions, BrokerProcess, Result, scratch_folder};
 use perf::topics::prepare_topic;
 
 /// The values of the setting `durability`. There is one node for each.
@@ -52,7 +52,7 @@ impl Load {
 
 /// Starts a node with one data core and runs these loads on it, one after the other. Returns the windows of each.
 pub fn run(cpus: Cpus, durability: &str, settings: &[String], loads: &[&'static Load]) -> Result<Vec<Vec<Profile>>> {
-    let counts = Scratch::new("callgrind")?;
+    let counts = scratch_folder("callgrind")?;
     let mut own = vec!["cores=1".to_owned(), format!("durability=\"{durability}\"")];
     own.extend_from_slice(settings);
     let prefix = [cpus.prefix(), callgrind::prefix(counts.path())].concat();

@@ -8,7 +8,7 @@ use crate::lockstep::{PATIENCE, PRODUCE_VERSION, ensure_appended, one_record};
 use crate::profile::Profile;
 use perf::client::{Connection, fetch_request};
 use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, Result, Scratch, wait};
+use perf::nodes::{BrokerOptions, BrokerProcess, Result, scratch_folder, wait};
 use perf::topics::prepare_topic;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -136,7 +136,7 @@ impl BusyLoad {
 /// Starts a node with one data core and runs all loads on it. Returns the windows of each load, with the number by
 /// which their counts are divided.
 pub fn run(cpus: Cpus, settings: &[String]) -> Result<Vec<Vec<(Profile, f64)>>> {
-    let counts = Scratch::new("callgrind")?;
+    let counts = scratch_folder("callgrind")?;
     let own = [&["cores=1".to_owned(), "durability=cache".to_owned()], settings].concat();
     let prefix = [cpus.prefix(), callgrind::prefix(counts.path())].concat();
     let mut node = Pollux::start_new(&BrokerOptions { own, prefix, ..BrokerOptions::default() })?;

@@ -9,7 +9,7 @@ use perf::compare::{self, Comparison, MeasuredWindow, spread};
 use perf::floor::{self, IdealBroker};
 use perf::nodes::reference::Kafka;
 use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, Result, Scratch, java};
+use perf::nodes::{BrokerOptions, BrokerProcess, Result, java, scratch_folder};
 use perf::process::{self, PausedProcesses};
 use perf::producer_test::{self, ProduceSummary, one_record_a_request};
 use perf::topics::{delete_topic, prepare_topic};
@@ -207,7 +207,7 @@ fn produce(broker: SocketAddr, topic: &str, load: Load, seconds: u64, kafkas_hig
         Load::Highest { connections, size, in_flight } => ours(connections, size, -1.0, in_flight),
         Load::Share(share) => ours(64, 1024, (share * kafkas_highest).round(), 5),
         Load::KafkasTool { from_file } => {
-            let scratch = Scratch::new("payload")?;
+            let scratch = scratch_folder("payload")?;
             let file = scratch.path().join("value").display().to_string();
             std::fs::write(&file, [b'A'; 1024])?;
             let (flag, value) = if from_file { ("--payload-file", file.as_str()) } else { ("--record-size", "1024") };

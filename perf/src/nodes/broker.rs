@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tempfile::TempDir;
 use wire::messages::MetadataRequest;
 
 /// Time that a node may need to serve clients. Apache Kafka needs 20 s on a busy machine with two cores.
@@ -128,40 +129,16 @@ pub trait BrokerProcess {
     fn another(&self, options: &BrokerOptions) -> Result<Box<dyn BrokerProcess>>;
 }
 
-/// A temporary folder. It is deleted with this value, unless POLLUX_KEEP is set.
-#[derive(Debug)]
-pub struct Scratch {
-    path: PathBuf,
-    keep: bool,
+/// Makes a temporary folder. It is deleted with the value, unless POLLUX_KEEP is set.
+pub fn scratch_folder(name: &str) -> Result<TempDir> {
+    scratch_folder_in(&std::env::temp_dir(), name)
 }
 
-impl Scratch {
-    pub fn new(name: &str) -> Result<Scratch> {
-        Scratch::within(&std::env::temp_dir(), name)
-    }
-
-    pub fn within(parent: &Path, name: &str) -> Result<Scratch> {
-        use std::sync::atomic::{AtomicU32, Ordering};
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path = parent.join(format!("pollux-proof-{}-{number}-{name}", std::process::id()));
-        std::fs::create_dir_all(&path)?;
-        let keep = std::env::var_os("POLLUX_KEEP").is_some();
-        Ok(Scratch { path, keep })
-    }
-
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        if !self.keep {
-            // A process may still have files open. What is left is in the temporary folder of the system.
-            let _ = std::fs::remove_dir_all(&self.path);
-        }
-    }
+pub fn scratch_folder_in(parent: &Path, name: &str) -> Result<TempDir> {
+    std::fs::create_dir_all(parent)?;
+    let mut folder = TempDir::with_prefix_in(format!("pollux-proof-{name}-"), parent)?;
+    folder.disable_cleanup(std::env::var_os("POLLUX_KEEP").is_some());
+    Ok(folder)
 }
 
 /// Returns free ports. They are below the range for outgoing connections, so no client can take them in the meantime.

@@ -2,7 +2,7 @@
 //!
 //! The namespace is an AIO bdev on a file in /dev/shm, with a fixed UUID. So it outlives the target.
 
-use super::broker::{NODE_PATIENCE, Scratch, TargetFault, free_ports};
+use super::broker::{NODE_PATIENCE, TargetFault, free_ports, scratch_folder};
 use super::error::Result;
 use super::memory_file::MemoryFile;
 use super::process::{self, Process, prefixed};
@@ -40,7 +40,7 @@ impl Default for TargetOptions {
 pub struct NvmeTarget {
     options: TargetOptions,
     process: Option<Process>,
-    scratch: Scratch,
+    scratch: tempfile::TempDir,
     file: MemoryFile,
     port: u16,
 }
@@ -62,7 +62,7 @@ impl NvmeTarget {
 
     /// Starts a target with an empty namespace.
     pub fn start_new(options: TargetOptions) -> Result<NvmeTarget> {
-        let (scratch, port) = (Scratch::new("target")?, free_ports(1)?[0]);
+        let (scratch, port) = (scratch_folder("target")?, free_ports(1)?[0]);
         let file = MemoryFile::new(options.bytes)?;
         if options.is_filled {
             file.fill()?;

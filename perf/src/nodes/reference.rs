@@ -1,7 +1,8 @@
 //! Starts Apache Kafka from its published jars: one process that is broker and controller.
 
 use super::broker::{
-    BrokerOptions, BrokerProcess, PROTOCOLS, ProcessesToKill, Scratch, common_settings, free_ports, wait_until_ready,
+    BrokerOptions, BrokerProcess, PROTOCOLS, ProcessesToKill, common_settings, free_ports, scratch_folder,
+    wait_until_ready,
 };
 use super::error::Result;
 use super::java;
@@ -24,7 +25,7 @@ const FEATURES: [&str; 6] = [
 ];
 
 pub struct Kafka {
-    scratch: Scratch,
+    scratch: tempfile::TempDir,
     address: SocketAddr,
     process: Option<Process>,
     /// Words before `java`, for example `taskset -c 0`.
@@ -42,7 +43,7 @@ impl Kafka {
 
     /// Makes a new node without starting it.
     pub fn prepare(options: &BrokerOptions) -> Result<Kafka> {
-        let scratch = Scratch::new("kafka")?;
+        let scratch = scratch_folder("kafka")?;
         let ports = free_ports(2)?;
         let (port, controller) = (ports[0], ports[1]);
         let mut settings = common_settings();

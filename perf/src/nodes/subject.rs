@@ -1,8 +1,8 @@
 //! Starts Pollux: `pollux start` and its two child processes.
 
 use super::broker::{
-    BrokerOptions, BrokerProcess, NODE_PATIENCE, PROTOCOLS, ProcessesToKill, Scratch, TargetFault, common_settings,
-    free_ports, wait_until_ready,
+    BrokerOptions, BrokerProcess, NODE_PATIENCE, PROTOCOLS, ProcessesToKill, TargetFault, common_settings, free_ports,
+    scratch_folder, wait_until_ready,
 };
 use super::error::Result;
 use super::nvme_target::{NvmeTarget, TargetOptions};
@@ -20,7 +20,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 pub struct Pollux {
-    scratch: Scratch,
+    scratch: tempfile::TempDir,
     address: SocketAddr,
     process: Option<Process>,
     prefix: Vec<String>,
@@ -66,7 +66,7 @@ impl Pollux {
 
     /// Makes a new node without starting it.
     pub fn prepare(options: &BrokerOptions) -> Result<Pollux> {
-        let scratch = Scratch::new("pollux")?;
+        let scratch = scratch_folder("pollux")?;
         let ports = free_ports(2)?;
         let (port, metrics) = (ports[0], ports[1]);
         let wire = |wiring| Wiring::new(wiring, data_cores(&options.own)?);

@@ -3,7 +3,7 @@
 use super::full::{FilledTopic, fill, goes_on};
 use super::{MIB, PATIENCE, delete_topic};
 use crate::node::BrokerOptions;
-use crate::node::{BrokerProcess, ProcessesToKill, Scratch};
+use crate::node::{BrokerProcess, ProcessesToKill, scratch_folder};
 use crate::subject::Pollux;
 use crate::{Result, wait};
 use perf::client::Connection;
@@ -22,12 +22,12 @@ const TOPICS_MAX: usize = 20_000;
 
 /// A small file system in memory. It is unmounted when this value is dropped.
 struct Mounted {
-    folder: Scratch,
+    folder: tempfile::TempDir,
 }
 
 impl Mounted {
     fn new() -> Result<Option<Mounted>> {
-        let folder = Scratch::new("mounted")?;
+        let folder = scratch_folder("mounted")?;
         let size = format!("size={SYSTEM_MIB}m");
         let status =
             Command::new("mount").args(["-t", "tmpfs", "-o", &size, "pollux-abuse"]).arg(folder.path()).status();

@@ -3,7 +3,7 @@
 use super::instance::Instance;
 use super::records::{Output, Values, count};
 use crate::cases::CaseContext;
-use crate::node::{NODE_PATIENCE, Scratch};
+use crate::node::{NODE_PATIENCE, scratch_folder};
 use crate::{Fault, Result, wait};
 use perf::client::Connection;
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ pub(super) struct Campaign<A> {
     outputs: Vec<Output>,
     instances: Vec<Instance>,
     connection: Connection,
-    logs: Scratch,
+    logs: tempfile::TempDir,
     starts: usize,
     kills: usize,
     next_portion: Instant,
@@ -58,7 +58,7 @@ impl<A: Application> Campaign<A> {
             outputs,
             instances: Vec::new(),
             connection: Connection::open(context.address(), NODE_PATIENCE)?,
-            logs: Scratch::new("instances")?,
+            logs: scratch_folder("instances")?,
             starts: 0,
             kills: if context.long { KILLS_LONG } else { A::KILLS },
             next_portion: Instant::now(),

@@ -5,7 +5,7 @@ use super::campaign::{Application, Campaign, STAGE_PATIENCE};
 use super::instance::JavaProgram;
 use super::records::{Order, Output, Values, is_complete};
 use crate::cases::CaseContext;
-use crate::node::{NODE_PATIENCE, Scratch, free_ports};
+use crate::node::{NODE_PATIENCE, free_ports, scratch_folder};
 use crate::{Result, wait};
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -38,7 +38,7 @@ consumer.heartbeat.interval.ms=500
 struct Worker {
     program: JavaProgram,
     prefix: String,
-    scratch: Scratch,
+    scratch: tempfile::TempDir,
     rest_port: u16,
     source: File,
     lines: Vec<String>,
@@ -55,7 +55,7 @@ pub(super) fn file_to_file(context: &mut CaseContext<'_>) -> Result<Value> {
 
 impl Worker {
     fn prepare(context: &CaseContext<'_>) -> Result<Worker> {
-        let (scratch, rest_port, prefix) = (Scratch::new("connect")?, free_ports(1)?[0], context.prefix.clone());
+        let (scratch, rest_port, prefix) = (scratch_folder("connect")?, free_ports(1)?[0], context.prefix.clone());
         let mut settings = File::create(scratch.path().join(SETTINGS_FILE))?;
         writeln!(settings, "{SETTINGS}bootstrap.servers={}", context.address())?;
         writeln!(settings, "group.id={prefix}workers\nlisteners=http://127.0.0.1:{rest_port}")?;

@@ -5,7 +5,7 @@ use super::instance::JavaProgram;
 use super::records::{Input, Order, Output, Values};
 use crate::Result;
 use crate::cases::CaseContext;
-use crate::node::Scratch;
+use crate::node::scratch_folder;
 use base::Random;
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ struct CountAndJoin {
     program: JavaProgram,
     broker: SocketAddr,
     prefix: String,
-    scratch: Scratch,
+    scratch: tempfile::TempDir,
     random: Random,
     lines: Input,
     orders: Input,
@@ -28,7 +28,7 @@ struct CountAndJoin {
 }
 
 pub(super) fn count_and_join(context: &mut CaseContext<'_>) -> Result<Value> {
-    let scratch = Scratch::new("streams")?;
+    let scratch = scratch_folder("streams")?;
     let application = CountAndJoin {
         program: JavaProgram::compile("streams", scratch.path())?,
         broker: context.address(),

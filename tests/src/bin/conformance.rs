@@ -9,7 +9,7 @@ use pollux_tests::differential::{self, mask};
 use pollux_tests::jvm::{Classes, Runner};
 use pollux_tests::node::BrokerOptions;
 use pollux_tests::node::wiring::WiringArguments;
-use pollux_tests::node::{BrokerProcess, Scratch};
+use pollux_tests::node::{BrokerProcess, scratch_folder};
 use pollux_tests::reference::Kafka;
 use pollux_tests::subject::Pollux;
 use pollux_tests::{Fault, Result, applications};
@@ -101,7 +101,7 @@ fn chosen(arguments: &Arguments, cases: Vec<Case>) -> Vec<Case> {
 }
 
 /// Starts another set of nodes, with its own log.
-fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &Scratch) -> Result<ComparedBrokers> {
+fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &tempfile::TempDir) -> Result<ComparedBrokers> {
     static NUMBER: AtomicUsize = AtomicUsize::new(0);
     let log = scratch.path().join(format!("log-{}", NUMBER.fetch_add(1, Ordering::Relaxed)));
     let java = RefCell::new(Runner::start(classes, &log)?);
@@ -118,7 +118,7 @@ fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &Scratch) -> Re
 
 fn run(arguments: &Arguments) -> Result<bool> {
     arguments.wiring.apply()?;
-    let scratch = Scratch::new("runner")?;
+    let scratch = scratch_folder("runner")?;
     let classes = Arc::new(Classes::compile()?);
     let first = stand(arguments, &classes, &scratch)?;
     let subject = first.brokers.last().ok_or("a broker was started")?;

@@ -8,7 +8,7 @@ pub mod requests;
 mod transactions;
 
 use crate::node::process::{Process, signal};
-use crate::node::{Scratch, free_ports, wait_until_ready};
+use crate::node::{free_ports, scratch_folder, wait_until_ready};
 use crate::process::prefixed;
 use crate::raw::RawConnection;
 use crate::transactional::error_codes;
@@ -31,13 +31,13 @@ const AWAY: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 struct NodeProcesses {
-    scratch: Scratch,
+    scratch: tempfile::TempDir,
     address: SocketAddr,
     dataplane: Process,
     controlplane: Process,
 }
 
-fn launch(scratch: &Scratch, address: SocketAddr, subcommand: &str, own: &[String]) -> Result<Process> {
+fn launch(scratch: &tempfile::TempDir, address: SocketAddr, subcommand: &str, own: &[String]) -> Result<Process> {
     let mut command = prefixed(&[], subject::program()?.as_os_str());
     command.arg(subcommand).arg("--data").arg(scratch.path().join("data"));
     command.args(["--listen", &address.to_string(), "--set", "metrics=\"off\""]);
@@ -49,7 +49,7 @@ fn launch(scratch: &Scratch, address: SocketAddr, subcommand: &str, own: &[Strin
 
 impl NodeProcesses {
     fn start(own: &[String]) -> Result<NodeProcesses> {
-        let scratch = Scratch::new("outage")?;
+        let scratch = scratch_folder("outage")?;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_ports(1)?[0]));
         let controlplane = launch(&scratch, address, "controlplane", own)?;
         let mut dataplane = launch(&scratch, address, "dataplane", own)?;

@@ -2,7 +2,7 @@
 
 use super::client::{KnownRecord, PRODUCE_VERSION, ReadinessCheck, bulk_produce_request, partition_data, small_batch};
 use crate::node::process::Process;
-use crate::node::{BrokerProcess, Scratch};
+use crate::node::{BrokerProcess, scratch_folder};
 use crate::process::prefixed;
 use crate::{Result, crash, subject};
 use perf::client::Connection;
@@ -46,7 +46,7 @@ pub struct Ephemeral {
 }
 
 pub fn ephemeral(own: &[String]) -> Result<Ephemeral> {
-    let scratch = Scratch::new("ephemeral")?;
+    let scratch = scratch_folder("ephemeral")?;
     let mut command = prefixed(&[], subject::program()?.as_os_str());
     command.args(["start", "--ephemeral"]);
     for setting in own {

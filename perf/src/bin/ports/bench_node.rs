@@ -5,7 +5,7 @@ use clap::Args;
 use perf::nodes::network_namespace::NetworkNamespace;
 use perf::nodes::subject::Pollux;
 use perf::nodes::wiring::{LinkDriver, LinkEnd, Wiring, WiringOptions};
-use perf::nodes::{BrokerOptions, BrokerProcess, Result, Scratch};
+use perf::nodes::{BrokerOptions, BrokerProcess, Result, scratch_folder_in};
 use perf::process::PausedProcesses;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -59,14 +59,14 @@ pub struct BenchNode {
     /// None only during a window.
     paused: Option<PausedProcesses>,
     node: Pollux,
-    _data: Scratch,
+    _data: tempfile::TempDir,
 }
 
 impl BenchNode {
     /// Starts a node with its topics. Its clients get a namespace of their own.
     pub fn start(setup: &Setup, driver: LinkDriver) -> Result<BenchNode> {
         NetworkNamespace::new()?.enter()?;
-        let data = Scratch::within(Path::new(MEMORY_FOLDER), "ports")?;
+        let data = scratch_folder_in(Path::new(MEMORY_FOLDER), "ports")?;
         let is_kernel = driver == LinkDriver::Kernel;
         let mut own: Vec<String> = SETTINGS.map(str::to_owned).into();
         own.retain(|usual| !setup.settings.iter().any(|set| set.split('=').next() == usual.split('=').next()));

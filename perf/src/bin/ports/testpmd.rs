@@ -6,7 +6,7 @@ use packet::ETHERNET_HEADER;
 use perf::nodes::network_namespace::NetworkNamespace;
 use perf::nodes::process::{Process, prefixed};
 use perf::nodes::wiring::{LinkDriver, Wiring, WiringOptions};
-use perf::nodes::{NODE_PATIENCE, Result, Scratch, wait};
+use perf::nodes::{NODE_PATIENCE, Result, scratch_folder, wait};
 use perf::process::PausedProcesses;
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ pub struct Testpmd {
     paused: Option<PausedProcesses>,
     process: Process,
     wiring: Wiring,
-    _folder: Scratch,
+    _folder: tempfile::TempDir,
 }
 
 impl Testpmd {
@@ -35,7 +35,7 @@ impl Testpmd {
             LinkDriver::AfXdp => format!("net_af_xdp0,iface={interface}"),
             other => return Err(format!("{other} is no driver of DPDK; use --driver af_packet or af_xdp").into()),
         };
-        let folder = Scratch::new("testpmd")?;
+        let folder = scratch_folder("testpmd")?;
         let mut command = prefixed(&wiring.node().namespace.prefix(), "dpdk-testpmd".as_ref());
         command.env("RUNTIME_DIRECTORY", folder.path());
         command.args(["--lcores", &format!("0@{CLIENT_CORE},1@{BROKER_CORE}"), "--vdev", &device]);

@@ -9,7 +9,7 @@
 //! call that returned within the window. Any failure ends the process.
 
 use perf::nodes::process::{self, Process, prefixed};
-use perf::nodes::{NODE_PATIENCE, Result, Scratch, java};
+use perf::nodes::{NODE_PATIENCE, Result, java, scratch_folder};
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -55,13 +55,14 @@ pub struct LoadClient {
     library: Library,
     process: Process,
     results: BufReader<ChildStdout>,
-    _scratch: Scratch,
+    _scratch: tempfile::TempDir,
 }
 
 impl LoadClient {
     /// Compiles the program, and starts it with the words of `prefix` before it.
     pub fn start(library: Library, prefix: &[String]) -> Result<LoadClient> {
-        let (scratch, sources) = (Scratch::new("client")?, java::workspace().join("perf/src/bin/transactions/clients"));
+        let (scratch, sources) =
+            (scratch_folder("client")?, java::workspace().join("perf/src/bin/transactions/clients"));
         let command = match library {
             Library::Java => {
                 java::compile(&sources, scratch.path())?;
