@@ -96,10 +96,13 @@ pub enum ReaderKind {
 pub struct Fetch {
     pub request_id: PendingRequestId,
     pub reader: ReaderKind,
-    /// The limit of the whole response. Each core may return this much, and the session keeps to the limit.
+    /// What earlier commands have left of the response's limit. No core knows what the others find, so the session cuts
+    /// the answers to this limit and to those of the entries.
     pub bytes_max: u32,
     /// Bytes that the outcome may have in memory. It describes the rest as stored ranges.
     pub ready_max: u32,
+    /// Stored ranges that the outcome may have. Beyond these, each entry has one range for all its records.
+    pub ranges_max: u32,
     /// Another command had the first entries of this request. If they wait for records, they continue to.
     pub goes_on: bool,
     /// The earlier entries have records. A first batch above the limits is then not returned.
@@ -123,6 +126,12 @@ pub struct FetchEntry {
     pub offset: Offset,
     /// `None` if the client sent a negative limit. That is an error if there are records.
     pub bytes_max: Option<u32>,
+}
+
+/// What records of a partition count towards `fetch.min.bytes`: as in Kafka, at most the limit of their entry. The core
+/// and the session must count alike, or a fetch would wait for news that the core does not send.
+pub fn counted_bytes(bytes: u32, limit: Option<u32>) -> u32 {
+    bytes.min(limit.unwrap_or(0).max(1))
 }
 
 /// Reads stored ranges in order, up to `bytes_max` bytes.

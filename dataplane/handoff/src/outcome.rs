@@ -105,9 +105,10 @@ pub struct FetchedRecords {
     pub again: Option<StoredRange>,
     /// The stored ranges after `ready`. The session reads them with `ReadWindow` while the client takes the bytes.
     pub rest: Vec<StoredRange>,
-    /// Bytes of `ready` and `rest` together.
+    /// Bytes of `ready` and `rest` together. The last batches may end above the limits.
     pub bytes: u32,
-    /// Length of the first batch. It is returned whole, even above the client's limits.
+    /// Length of the first batch, which a response has whole or not at all. If none of it was read, this may also count
+    /// the batches that share its checksum, up to the limits.
     pub first_batch: u32,
     /// The fetch must not wait for more bytes, because these begin in an older segment than the last visible record.
     pub ends_wait: bool,

@@ -85,24 +85,6 @@ fn ready_bytes_that_were_given_back_are_found_again() {
     assert_eq!(node.partitions.pending(), 0);
 }
 
-/// However much a client asks for, an answer names a limited number of ranges.
-#[test]
-fn an_answer_names_a_limited_number_of_ranges() {
-    let mut node = Node::with_store(96, 9, StoreOptions { index_cache: 1 << 20, ..tight() });
-    node.lead(P(1), 0, &[]);
-    for number in 0..1200 {
-        let acks = if number % 100 == 99 { Acks::All } else { Acks::None };
-        let request_id = node.produce_async(acks, P(1), batch(1, 9000));
-        if acks == Acks::All {
-            node.produced(request_id);
-        }
-    }
-    node.turns(200);
-    let records = node.fetch(P(1), 0, 40 << 20).expect("it can be fetched");
-    assert!(records.rest.len() <= 512 && records.bytes > 4 << 20, "{} of {} bytes", records.rest.len(), records.bytes);
-    node.whole(records, 1 << 20);
-}
-
 #[test]
 fn fetch_offsets_and_epochs_are_checked() {
     let mut node = Node::new(64, 2);

@@ -137,27 +137,3 @@ fn very_many_fetches_of_one_partition_get_news_in_several_turns() {
         assert!(turns >= READERS / 512, "{turns} turns");
     }
 }
-
-#[test]
-fn an_answer_has_no_more_ready_bytes_than_the_session_allows() {
-    let mut node = Node::new(64, 23);
-    (1..=3).for_each(|number| node.lead(P(number), 0, &[]));
-    for number in 1..=3 {
-        node.produce(Acks::All, P(number), batch(1, 3000)).expect("appended");
-    }
-    let mut command = node.fetch_command((1..=3).map(|number| entry(P(number), 0, 1 << 20)).collect(), false);
-    let request_id = command.request_id;
-    (command.goes_on, command.has_bytes, command.ready_max) = (true, true, 4000);
-    command.entries.iter_mut().zip(0..).for_each(|(entry, at)| entry.index = EntryIndex(at));
-    node.send(Command::Fetch(command));
-    let bytes: Vec<u32> =
-        node.fetched(request_id).into_iter().map(|fetched| fetched.result.expect("it is read").bytes).collect();
-    // A first batch is complete, also if it exceeds the limit.
-    assert!(bytes[0] > 3000 && bytes[1] > 3000 && bytes[2] == 0, "{bytes:?}");
-    // If an earlier part has records, a first batch that does not fit is left out.
-    let mut command = node.fetch_command(vec![entry(P(1), 0, 1 << 20)], false);
-    let request_id = command.request_id;
-    (command.goes_on, command.has_bytes, command.bytes_max) = (true, true, 100);
-    node.send(Command::Fetch(command));
-    assert_eq!(node.fetched(request_id).remove(0).result.expect("it is read").bytes, 0);
-}

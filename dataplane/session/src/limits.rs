@@ -12,6 +12,13 @@ pub(crate) const FETCH_SESSION_IDLE_BEFORE_EVICTION: Duration = Duration::from_s
 /// Records of a response are read into memory in windows of this size.
 pub(crate) const WINDOW_BYTES: u32 = base::limits::RESPONSE_WINDOW as u32;
 
+/// Ranges in a response that name records by their place on the device, at about 100 bytes each. Further records take
+/// one range for each partition, so a client that asks for much and takes little holds little.
+pub(crate) const STORED_RANGES_MAX: usize = 512;
+
+/// Ranges that a core reads for one window. It takes about 2 us for each.
+pub(crate) const WINDOW_RANGES_MAX: usize = 64;
+
 /// The window for a client whose socket was full. Most of a larger one would have to be dropped again.
 pub(crate) const WINDOW_BYTES_SLOW: u32 = 64 << 10;
 

@@ -234,9 +234,20 @@ pub enum Located {
     /// There is no batch between the offset and the upper bound.
     Nothing,
     OutOfRange,
-    /// Whole batches in order, the position of the first one, which contains the offset, and an offset behind the last.
-    Found(Vec<Part>, LogPosition, Offset),
+    /// Whole batches in order. The first one contains the offset.
+    Found(Vec<Part>, FoundSpan),
     NeedsRead(ReadPlan),
+}
+
+/// What is known of located batches without a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundSpan {
+    /// The position of the first batch.
+    pub position: LogPosition,
+    /// An offset after the last batch.
+    pub next: Offset,
+    /// The length of the first batch. If the first part holds several batches, this is the length of that part.
+    pub first_batch_max: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -370,6 +370,8 @@ impl Consumer {
                 if total == 0 && bytes > 0 {
                     first = self.first_batch(told);
                 }
+                let limit = (self.options.partition_bytes_max as usize).max(if total == 0 { first } else { 0 });
+                assert!(bytes <= limit, "{}: {bytes} bytes of {partition} where {limit} are the most", self.name);
                 total += bytes;
                 self.on_partition(context, partition, *question, told);
             }

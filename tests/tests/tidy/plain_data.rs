@@ -15,6 +15,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "DirectWrite",
             "ExtentWrite",
             "FormatOptions",
+            "FoundSpan",
             "FreedExtent",
             "IndexRead",
             "JournalDamage",
@@ -122,6 +123,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "TransactionCounts",
             "TransactionGauges",
             "WaitingDeletion",
+            "Wanted",
         ],
     ),
 ];

@@ -1,7 +1,6 @@
-//! Splits the located records for the answer of a fetch: some are read at once, some are only named, so that the
-//! session reads them while the client takes the response, and some are left to the next fetch.
+//! Splits the located records for the answer of a fetch: some are read at once, and the others are only named, so
+//! that the session reads them while the client takes the response.
 
-use crate::read::pieces::header_at;
 use nvme_log::{Part, Store, Stretch};
 
 #[derive(Debug, Default)]
@@ -16,8 +15,8 @@ pub(crate) struct AnswerParts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NamedPart {
     Device(Stretch),
-    /// Records that are in memory now. They begin `at` bytes behind the first record of the answer, and are found again
-    /// by their position in the log.
+    /// Records that are in memory now, or for whose stretches the answer has no room. They begin `at` bytes after the
+    /// first record of the answer, and are found again by their position in the log.
     Log {
         at: usize,
         length: usize,
@@ -40,55 +39,44 @@ impl NamedPart {
     }
 }
 
-/// Splits what was located. The first `window` bytes are read at once, and all others are named. The first batch is
-/// always complete. Without a window the answer is empty.
-pub(crate) fn split_answer(
-    store: &mut Store,
-    parts: Vec<Part>,
-    window: Option<usize>,
-    first_batch: Option<usize>,
-) -> AnswerParts {
-    let (answer, dropped) = split(parts, window, first_batch);
-    for stretch in dropped {
+/// Splits what was located. The first `window` bytes are read at once, and all others are named in at most `ranges_max`
+/// ranges. One range is always allowed.
+pub(crate) fn split_answer(store: &mut Store, parts: Vec<Part>, window: usize, ranges_max: usize) -> AnswerParts {
+    let (answer, unnamed) = split(parts, window, ranges_max);
+    for stretch in unnamed {
         store.release(stretch);
     }
     answer
 }
 
-fn split(parts: Vec<Part>, window: Option<usize>, first_batch: Option<usize>) -> (AnswerParts, Vec<Stretch>) {
-    let (mut answer, mut dropped, is_wanted) = (AnswerParts::default(), Vec::new(), window.is_some());
-    let window = window.unwrap_or(0);
-    let first_batch = first_batch.or_else(|| match parts.first()? {
-        Part::Memory(bytes) => header_at(std::slice::from_ref(bytes), 0).map(|header| header.size as usize),
-        Part::Device(_) => None,
-    });
-    let first_batch = first_batch.unwrap_or_else(|| parts.first().map_or(0, Part::len));
-    // A part of the first batch may be in memory only. Then everything up to that part is read at once.
-    let mut ready_until = 0;
-    let mut at = 0;
-    for part in &parts {
-        if at < first_batch && (matches!(part, Part::Memory(_)) || at == 0) {
-            ready_until = at + part.len();
-        }
-        at += part.len();
-    }
-    at = 0;
+/// Also returns the stretches that the answer names only by their position.
+fn split(parts: Vec<Part>, window: usize, ranges_max: usize) -> (AnswerParts, Vec<Stretch>) {
+    let mut answer = AnswerParts::default();
+    let mut unnamed = Vec::new();
+    let mut end = 0;
     for part in parts {
-        let fits = at < ready_until || at + part.len() <= window;
-        let ready = is_wanted && answer.rest.is_empty() && fits;
-        at += part.len();
+        let (at, length) = (end, part.len());
+        end += length;
+        // The first part may exceed the window, so that a large batch in memory needs no second command.
+        if end <= window || (at == 0 && window > 0) {
+            answer.ready.push(part);
+            continue;
+        }
         match part {
-            part if ready => answer.ready.push(part),
-            Part::Device(stretch) if is_wanted => answer.rest.push(NamedPart::Device(stretch)),
-            Part::Device(stretch) => dropped.push(stretch),
-            Part::Memory(bytes) if is_wanted => match answer.rest.last_mut() {
-                Some(NamedPart::Log { length, .. }) => *length += bytes.len(),
-                _ => answer.rest.push(NamedPart::Log { at: at - bytes.len(), length: bytes.len() }),
-            },
+            // The last range is kept for all that follows.
+            Part::Device(stretch) if answer.rest.len() + 1 < ranges_max => {
+                answer.rest.push(NamedPart::Device(stretch));
+                continue;
+            }
+            Part::Device(stretch) => unnamed.push(stretch),
             Part::Memory(_) => {}
         }
+        match answer.rest.last_mut() {
+            Some(NamedPart::Log { length: before, .. }) => *before += length,
+            _ => answer.rest.push(NamedPart::Log { at, length }),
+        }
     }
-    (answer, dropped)
+    (answer, unnamed)
 }
 
 #[cfg(test)]
@@ -119,39 +107,41 @@ mod tests {
 
     const K: usize = 1024;
 
-    #[test]
-    fn the_window_is_ready_and_records_on_the_device_behind_it_are_named() {
-        let device = || (0..8).map(|_| stretch(64 * K as u32)).collect::<Vec<_>>();
-        let (answer, dropped) = split(device(), Some(256 * K), None);
-        assert_eq!(lengths(&answer), (vec![64 * K; 4], vec![64 * K; 4]));
-        assert!(dropped.is_empty());
-        // The first part is always read, because it contains the length of the first batch.
-        assert_eq!(lengths(&split(device(), Some(K), None).0), (vec![64 * K], vec![64 * K; 7]));
-        let (answer, dropped) = split(device(), None, None);
-        assert_eq!((lengths(&answer), dropped.len()), ((vec![], vec![]), 8));
+    fn device() -> Vec<Part> {
+        (0..8).map(|_| stretch(64 * K as u32)).collect()
     }
 
     #[test]
-    fn records_in_memory_behind_the_window_are_named_by_their_position() {
+    fn the_window_is_ready_and_records_on_the_device_after_it_are_named() {
+        let (answer, unnamed) = split(device(), 256 * K, 100);
+        assert_eq!(lengths(&answer), (vec![64 * K; 4], vec![64 * K; 4]));
+        assert!(unnamed.is_empty());
+        assert_eq!(lengths(&split(device(), K, 100).0), (vec![64 * K], vec![64 * K; 7]));
+        assert_eq!(lengths(&split(device(), 0, 100).0), (vec![], vec![64 * K; 8]));
+    }
+
+    #[test]
+    fn the_last_range_names_all_records_that_follow() {
+        let (answer, unnamed) = split(device(), 64 * K, 3);
+        assert_eq!(lengths(&answer), (vec![64 * K], vec![64 * K, 64 * K, 320 * K]));
+        assert_eq!(answer.rest[2], NamedPart::Log { at: 192 * K, length: 320 * K });
+        assert_eq!(unnamed.len(), 5);
+        assert_eq!(split(device(), 0, 0).0.rest, [NamedPart::Log { at: 0, length: 512 * K }]);
+    }
+
+    #[test]
+    fn records_in_memory_after_the_window_are_named_by_their_position() {
         let memory = |size: usize| Part::Memory(batch(size));
         let parts = vec![memory(10 * K), memory(10 * K), memory(10 * K), memory(20 * K)];
-        let (answer, _) = split(parts, Some(20 * K), None);
+        let (answer, _) = split(parts, 20 * K, 100);
         assert_eq!(lengths(&answer), (vec![10 * K, 10 * K], vec![30 * K]), "neighbours are one range");
         assert_eq!(answer.rest, [NamedPart::Log { at: 20 * K, length: 30 * K }]);
         // The first batch is ready whatever its length.
         let parts = vec![memory(500 * K), memory(10 * K)];
-        assert_eq!(lengths(&split(parts, Some(20 * K), None).0), (vec![500 * K], vec![10 * K]));
+        assert_eq!(lengths(&split(parts, 20 * K, 100).0), (vec![500 * K], vec![10 * K]));
         let parts = vec![stretch(64 * K as u32), stretch(64 * K as u32), memory(10 * K), stretch(9000)];
-        let (answer, dropped) = split(parts, Some(64 * K), None);
+        let (answer, unnamed) = split(parts, 64 * K, 100);
         assert_eq!(lengths(&answer), (vec![64 * K], vec![64 * K, 10 * K, 9000]));
-        assert!(dropped.is_empty());
-    }
-
-    #[test]
-    fn a_first_batch_that_ends_in_memory_is_completely_ready() {
-        let parts = || vec![stretch(64 * K as u32), stretch(64 * K as u32), Part::Memory(batch(10 * K)), stretch(8192)];
-        let (answer, dropped) = split(parts(), Some(64 * K), Some(138 * K));
-        assert_eq!(lengths(&answer), (vec![64 * K, 64 * K, 10 * K], vec![8192]));
-        assert!(dropped.is_empty());
+        assert!(unnamed.is_empty());
     }
 }

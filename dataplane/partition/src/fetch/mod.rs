@@ -2,12 +2,16 @@
 
 pub(crate) mod byte_count;
 pub(crate) mod fetch_answer;
+mod found_records;
+mod limits;
 pub(crate) mod read_window;
 pub(crate) mod stored_ranges;
 pub(crate) mod waiting_fetches;
 
 use crate::effects::{Context, Effects};
 use crate::fetch::fetch_answer::{NamedPart, split_answer};
+use crate::fetch::found_records::{FoundRecords, Wanted};
+use crate::fetch::limits::Limits;
 use crate::fetch::stored_ranges::{range_of_log, range_of_stretch};
 use crate::fetch::waiting_fetches::{EntryToWait, FetchToWait};
 use crate::partition_table::PartitionTable;
@@ -17,16 +21,9 @@ use crate::refusals::of_read;
 use crate::replica::Replica;
 use crate::replica::epochs::{Continuity, continuity};
 use arena::BufferRef;
-use base::limits::RESPONSE_WINDOW;
 use base::{CoreId, LeaderEpoch, Offset};
 use handoff::*;
 use nvme_log::{Located, LogPosition, Part, ReadError, Store};
-
-/// Ranges that an answer names behind its ready bytes. No batch has more, and a client that asks for much and takes
-/// little holds little.
-const RANGES_MAX: usize = 512;
-/// Each entry may have so many ready bytes, however many entries the fetch has.
-const READY_MIN: usize = 64 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct FetchRequest {
@@ -39,30 +36,18 @@ pub(crate) struct FetchRequest {
     bytes_min: u32,
     limits: Limits,
     entries: Vec<Entry>,
-    /// The answers of the entries that are done, and their bytes.
+    /// The answers of the entries that are done.
     answers: Vec<FetchedPartition>,
+    /// What these count towards `bytes_min`.
     bytes: u32,
     to_wait: Vec<EntryToWait>,
-}
-
-/// What entries may still add to the answer.
-#[derive(Debug)]
-struct Limits {
-    bytes_left: u32,
-    /// Ready bytes are in memory, and go out with the answer.
-    ready_left: usize,
-    ready_per_entry: usize,
-    /// An earlier part of the same fetch has records.
-    earlier_part_has_bytes: bool,
-    /// The first entry that has records.
-    first_with_bytes: Option<usize>,
 }
 
 #[derive(Debug)]
 struct Entry {
     asked: FetchEntry,
-    /// The length of the first batch. Known after an attempt that could not read it whole.
-    first_batch: Option<usize>,
+    /// Set while the entry searches for further records.
+    found: Option<FoundRecords>,
     /// The base offset of the first batch of the answer. It lies behind the fetch offset if that is in a gap.
     first_offset: Offset,
     /// Set if the fetch may wait for more records of the partition.
@@ -77,15 +62,9 @@ struct Entry {
 
 impl FetchRequest {
     pub(crate) fn new(core: CoreId, command: Fetch) -> FetchRequest {
-        let Fetch { request_id, reader, bytes_max, ready_max, has_bytes, wait, bytes_min, entries, .. } = command;
+        let limits = Limits::new(&command);
+        let Fetch { request_id, reader, wait, bytes_min, entries, .. } = command;
         let count = entries.len();
-        let limits = Limits {
-            bytes_left: bytes_max,
-            ready_left: RESPONSE_WINDOW.min(ready_max as usize),
-            ready_per_entry: (RESPONSE_WINDOW / count.max(1)).max(READY_MIN),
-            earlier_part_has_bytes: has_bytes,
-            first_with_bytes: None,
-        };
         FetchRequest {
             core,
             request_id,
@@ -122,21 +101,28 @@ impl FetchRequest {
                 break Err(error);
             }
             let Some((bytes, failure)) = read.take() else { return false };
-            let finished = self.entries[number].finish(context.store, self.core, bytes, failure);
-            if let Some(result) = finished.transpose() {
+            let entry = &mut self.entries[number];
+            if let Some(found) = &mut entry.found {
+                found.stop_extending();
+            } else if let Some(result) = entry.finish(context.store, self.core, bytes, failure).transpose() {
                 break result;
             }
         };
-        let entry = &self.entries[number];
+        let entry = &mut self.entries[number];
+        if let Some(found) = entry.found.take() {
+            found.release(context.store);
+        }
         match &mut result {
             Ok(records) => {
                 // As in Kafka, only the newest segment is worth a wait. So a fetch from the cleaned part of a log never
                 // waits, although its answer ends where that part ends.
+                let has_records = entry.to_wait.is_some_and(|to_wait| to_wait.available > 0);
+                let reported = counted_bytes(records.bytes, entry.asked.bytes_max);
                 records.ends_wait =
-                    (1..self.bytes_min).contains(&records.bytes) && entry.begins_in_older_segment(context.store, table);
-                self.bytes = self.bytes.saturating_add(records.bytes);
+                    has_records && reported < self.bytes_min && entry.begins_in_older_segment(context.store, table);
+                self.bytes = self.bytes.saturating_add(reported);
                 self.may_wait &= records.diverging.is_none() && !records.ends_wait;
-                self.to_wait.extend(entry.to_wait.map(|entry| EntryToWait { reported: records.bytes, ..entry }));
+                self.to_wait.extend(entry.to_wait.map(|entry| EntryToWait { reported, ..entry }));
             }
             Err(_) => self.may_wait = false,
         }
@@ -155,9 +141,55 @@ impl FetchRequest {
         Some(FetchToWait { request_id, reader, bytes_min, entries: to_wait })
     }
 
-    /// Checks an entry in Kafka's order (epoch and leadership, divergence, range), locates its records, and begins to
-    /// read them. Old versions of Fetch get zstd too, as from Kafka 4.4.
+    /// Locates the records of an entry, and begins to read those that go out with the answer.
     fn locate(
+        &mut self,
+        context: &mut Context<'_>,
+        table: &PartitionTable,
+        read: &mut LogRead,
+    ) -> Result<(), FetchError> {
+        let number = read.owner().entry;
+        if self.entries[number].found.is_none() {
+            self.locate_first(context, table, read)?;
+        }
+        let FetchRequest { limits, entries, .. } = self;
+        let entry = &mut entries[number];
+        let Some(mut found) = entry.found.take() else { return Ok(()) };
+        let own_limit = entry.asked.bytes_max.unwrap_or(0) as usize;
+        let limit = own_limit.min(limits.room(number));
+        let may_be_first = limits.may_be_first(number);
+        let is_left_out = !may_be_first && found.span().first_batch_max > limit;
+        // An entry at the end of the response fills it, so that no further partitions have to be searched.
+        let goal = if limit < own_limit && !may_be_first { limit } else { limit.min(self.bytes_min as usize) };
+        if !is_left_out && let Some(plan) = found.extend(context, goal) {
+            entry.found = Some(found);
+            read.read_index(context, plan);
+            return Ok(());
+        }
+        if let Some(to_wait) = &mut entry.to_wait {
+            to_wait.available = u32::try_from(found.bytes()).unwrap_or(u32::MAX);
+        }
+        if is_left_out {
+            found.release(context.store);
+            read.read_parts(context, Vec::new());
+            return Ok(());
+        }
+        let span = found.span();
+        limits.take_room(number, found.bytes(), span.first_batch_max, own_limit);
+        let (parts, aborted) = found.into_parts();
+        let answer = split_answer(context.store, parts, limits.window(), limits.ranges_left());
+        limits.take_memory(answer.ready.iter().map(Part::len).sum(), answer.rest.len());
+        entry.answer.aborted = aborted;
+        entry.answer.first_batch = u32::try_from(span.first_batch_max).unwrap_or(u32::MAX);
+        entry.position = span.position;
+        entry.rest = answer.rest;
+        read.read_parts(context, answer.ready);
+        Ok(())
+    }
+
+    /// Checks an entry in Kafka's order (epoch and leadership, divergence, range), and locates its first records. Sets
+    /// `Entry::found`, or tells `read` what to wait for. Old versions of Fetch get zstd too, as from Kafka 4.4.
+    fn locate_first(
         &mut self,
         context: &mut Context<'_>,
         table: &PartitionTable,
@@ -178,32 +210,23 @@ impl FetchRequest {
             diverging: check_offset(store, replica, &entry.asked)?,
             ..FetchedRecords::default()
         };
-        if entry.answer.diverging.is_some() {
+        let is_full = limits.room(number) == 0 && !limits.may_be_first(number) && bytes_max.is_some();
+        if entry.answer.diverging.is_some() || is_full {
             read.read_parts(context, Vec::new());
             return Ok(());
         }
         let limit = bytes_max.unwrap_or(0);
-        let to_wait = EntryToWait { partition: token, index, offset, limit, visible_end, available: 0, reported: 0 };
-        let to_wait = entry.to_wait.insert(to_wait);
-        let limit = limit.min(limits.bytes_left) as usize;
-        match store.locate(*now, log, offset, visible_end, limit) {
+        entry.to_wait =
+            Some(EntryToWait { partition: token, index, offset, limit, visible_end, available: 0, reported: 0 });
+        match store.locate(*now, log, offset, visible_end, limits.room(number).min(limit as usize)) {
             Located::OutOfRange => return Err(FetchError::OutOfRange),
             Located::Nothing => read.read_parts(context, Vec::new()),
             _ if bytes_max.is_none() => return Err(FetchError::NegativeSize),
             Located::NeedsRead(plan) => read.read_index(context, plan),
-            Located::Found(parts, position, next) => {
-                let available = parts.iter().map(Part::len).sum();
-                to_wait.available = u32::try_from(available).unwrap_or(u32::MAX);
-                let window = limits.window(number, available, limit);
-                let mut answer = split_answer(store, parts, window, entry.first_batch);
-                answer.rest.drain(RANGES_MAX.min(answer.rest.len())..).rev().for_each(|part| part.release(store));
-                limits.take(number, &answer.ready, &answer.rest);
-                if *reader == ReaderKind::Consumer(Isolation::ReadCommitted) && !answer.ready.is_empty() {
-                    let aborted = store.partition(log).transactions().aborted(offset, next);
-                    entry.answer.aborted = aborted.map(|range| (range.producer, range.first)).collect();
-                }
-                (entry.position, entry.rest) = (position, answer.rest);
-                read.read_parts(context, answer.ready);
+            Located::Found(parts, span) => {
+                let lists_aborted = *reader == ReaderKind::Consumer(Isolation::ReadCommitted);
+                let wanted = Wanted { log, from: offset, visible_end, lists_aborted };
+                entry.found = Some(FoundRecords::new(store, wanted, parts, span));
             }
         }
         Ok(())
@@ -215,7 +238,7 @@ impl Entry {
         Entry {
             first_offset: asked.offset,
             asked,
-            first_batch: None,
+            found: None,
             to_wait: None,
             answer: FetchedRecords::default(),
             position: LogPosition(0),
@@ -230,7 +253,7 @@ impl Entry {
     }
 
     /// Completes the answer with the records that were read. Returns none if the records have to be located
-    /// again: the store has moved them, or the first batch is longer than the bytes that were read.
+    /// again, because the store has moved them.
     fn finish(
         &mut self,
         store: &mut Store,
@@ -242,19 +265,16 @@ impl Entry {
         // After a failure, the answer ends before the piece that could not be read.
         let length = if failure.is_none() { ready_bytes + rest_bytes } else { ready_bytes };
         let header = header_at(&ready, 0);
-        let first_batch = header.map_or(0, |header| header.size as usize);
+        let first_batch = header.map_or(self.answer.first_batch, |header| header.size) as usize;
         self.first_offset = header.map_or(self.asked.offset, |header| header.base_offset);
         let is_whole = first_batch <= length;
-        if failure.is_some() || !is_whole {
+        debug_assert!(is_whole || failure.is_some(), "the store locates whole batches");
+        if failure.is_some() {
             self.rest.drain(..).for_each(|part| part.release(store));
         }
         match failure {
             Some(ReadError::Gone) => return Ok(None),
             Some(error) if ready.is_empty() || !is_whole => return Err(of_read(error)),
-            None if !is_whole => {
-                self.first_batch = Some(first_batch);
-                return Ok(None);
-            }
             _ => {}
         }
         let (partition, position) = (self.asked.partition, self.position);
@@ -292,60 +312,4 @@ fn check_offset(
         }
     }
     if asked.offset < log.log_start() || asked.offset > log.end() { Err(FetchError::OutOfRange) } else { Ok(None) }
-}
-
-impl Limits {
-    /// How many ready bytes an entry may have. None if earlier entries have records, and the first batch of this entry
-    /// does not fit behind them.
-    fn window(&self, entry: usize, available: usize, limit: usize) -> Option<usize> {
-        let is_first = !self.earlier_part_has_bytes && self.first_with_bytes.is_none_or(|first| first >= entry);
-        let window = self.ready_per_entry.min(self.ready_left);
-        (is_first || (available <= limit && window > 0)).then_some(window)
-    }
-
-    /// Subtracts what an entry adds to the answer.
-    fn take(&mut self, entry: usize, ready: &[Part], rest: &[NamedPart]) {
-        let ready: usize = ready.iter().map(Part::len).sum();
-        let all = ready + rest.iter().map(NamedPart::len).sum::<usize>();
-        self.ready_left = self.ready_left.saturating_sub(ready);
-        self.bytes_left = self.bytes_left.saturating_sub(u32::try_from(all).unwrap_or(u32::MAX));
-        if all > 0 {
-            self.first_with_bytes = Some(self.first_with_bytes.map_or(entry, |first| first.min(entry)));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use nvme_log::Stretch;
-
-    fn limits() -> Limits {
-        Limits {
-            bytes_left: 1000,
-            ready_left: 500,
-            ready_per_entry: 400,
-            earlier_part_has_bytes: false,
-            first_with_bytes: None,
-        }
-    }
-
-    fn part(length: u64) -> Part {
-        Part::Device(Stretch::from_words([1, 1, 1, length, 0]).expect("a stretch"))
-    }
-
-    #[test]
-    fn only_the_first_entry_with_records_may_exceed_the_limits() {
-        let mut limits = limits();
-        assert_eq!(limits.window(1, 2000, 1000), Some(400));
-        limits.take(1, &[part(450)], &[]);
-        assert_eq!((limits.bytes_left, limits.ready_left), (550, 50));
-        assert_eq!(limits.window(2, 500, 550), Some(50));
-        assert_eq!(limits.window(2, 600, 550), None, "its first batch may not fit");
-        assert_eq!(limits.window(0, 600, 550), Some(50), "it comes before the one with records");
-        limits.take(2, &[part(50)], &[]);
-        assert_eq!(limits.window(3, 10, 500), None, "nothing more may be in memory");
-        limits.earlier_part_has_bytes = true;
-        assert_eq!(limits.window(0, 600, 500), None);
-    }
 }

@@ -8,7 +8,7 @@ use crate::effects::Effects;
 use crate::partition_table::{FetchWaiter, Partition, PartitionTable};
 use crate::tokens::PartitionToken;
 use base::{IdMap, Offset, SlotToken, Slots};
-use handoff::{EntryIndex, FetchProgress, Outcome, PendingRequestId, ReaderKind};
+use handoff::{EntryIndex, FetchProgress, Outcome, PendingRequestId, ReaderKind, counted_bytes};
 use nvme_log::Store;
 use std::collections::VecDeque;
 
@@ -39,7 +39,7 @@ pub(crate) struct EntryToWait {
     pub visible_end: Offset,
     /// Bytes from `offset` to `visible_end`, as far as they were counted.
     pub available: u32,
-    /// Bytes in the answer, or in the last news.
+    /// What the answer or the last news counted towards `bytes_min`.
     pub reported: u32,
 }
 
@@ -277,7 +277,7 @@ impl WaitingFetches {
         // The byte count starts at 0 with each run of the node. New records have at least one byte, whatever it says.
         let least = u64::from(visible_end > facts.visible_end.max(facts.offset));
         let readable = (u64::from(facts.available) + more).max(least);
-        let readable = u32::try_from(readable).unwrap_or(u32::MAX).min(facts.limit.max(1));
+        let readable = counted_bytes(u32::try_from(readable).unwrap_or(u32::MAX), Some(facts.limit));
         if readable > facts.reported {
             self.add_news(waiter, readable, false);
         }

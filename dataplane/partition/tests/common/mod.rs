@@ -308,6 +308,7 @@ impl Node {
             reader: ReaderKind::Consumer(Isolation::ReadUncommitted),
             bytes_max: 50 << 20,
             ready_max: base::limits::RESPONSE_WINDOW as u32,
+            ranges_max: 512,
             goes_on: false,
             has_bytes: false,
             wait,

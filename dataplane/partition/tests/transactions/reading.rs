@@ -133,3 +133,23 @@ fn the_gauges_cover_more_partitions_than_one_turn_looks_at() {
     node.gauges = None;
     assert_eq!(node.wait_for(|node| node.gauges).open, 256);
 }
+
+#[test]
+fn records_that_are_only_named_come_with_their_aborted_transactions() {
+    let mut node = node();
+    node.stop_verifying();
+    for id in [7, 8] {
+        assert!(node.write(VERIFIES, (id, 0), 0).is_ok());
+        node.end((id, 0), false);
+    }
+    // The limit ends within the second transaction's batch, which the minimum brings into the answer.
+    let limit = node.fetch_committed(0, 1 << 20).bytes / 2 + 10;
+    let reader = ReaderKind::Consumer(Isolation::ReadCommitted);
+    let whole = node.fetch_command(vec![entry(P(1), 0, limit)], false);
+    let fetch = Fetch { reader, has_bytes: true, ready_max: 0, bytes_min: limit, ..whole };
+    let request_id = fetch.request_id;
+    node.send(Command::Fetch(fetch));
+    let records = node.fetched(request_id).remove(0).result.expect("no error");
+    assert!(records.ready.is_empty() && records.bytes >= limit);
+    assert_eq!(aborted(&records), [(7, 0), (8, 2)]);
+}

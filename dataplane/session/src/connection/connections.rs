@@ -5,7 +5,8 @@ use crate::connection::admission::Admission;
 use crate::connection::end_reason::EndReason;
 use crate::connection::frame_assembler::FrameAssembler;
 use crate::connection::paused_connections::PausedConnections;
-use crate::connection::response_queue::{RecordsToRead, ResponseNumber, ResponseSlot};
+use crate::connection::response_queue::{ResponseNumber, ResponseSlot};
+use crate::connection::window_read::RecordsToRead;
 use crate::connection::{Client, Connection, ConnectionStep};
 use crate::context::Context;
 use crate::limits::{

@@ -9,14 +9,17 @@ pub(crate) mod end_reason;
 pub(crate) mod frame_assembler;
 pub(crate) mod moving_connection;
 pub(crate) mod paused_connections;
+pub(crate) mod response_part;
 pub(crate) mod response_queue;
+pub(crate) mod window_read;
 
 use crate::connection::admission::Admission;
 use crate::connection::affinity::Affinity;
 use crate::connection::end_reason::EndReason;
 use crate::connection::frame_assembler::{FrameAssembler, ReceiveStep};
 use crate::connection::moving_connection::MovingConnection;
-use crate::connection::response_queue::{RecordsToRead, ResponseNumber, ResponseQueue, SendStep};
+use crate::connection::response_queue::{ResponseNumber, ResponseQueue, SendStep};
+use crate::connection::window_read::RecordsToRead;
 use crate::context::Context;
 use crate::limits::{
     FINISHED_PEER_TIME_MAX, FRAME_TIME_MAX, FULL_SOCKET_BYTES, PIPELINED_PRODUCES_MAX, UNREAD_BYTES_MAX,

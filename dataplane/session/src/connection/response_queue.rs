@@ -4,6 +4,8 @@
 //! records in memory are dropped, and read again when the socket has room. So a slow client does not keep memory of the
 //! log.
 
+use crate::connection::response_part::ResponsePart;
+use crate::connection::window_read::{PartsBetween, RecordsToRead, take_ranges};
 use crate::limits::{SEND_AHEAD_BYTES, WINDOW_BYTES, WINDOW_BYTES_SLOW};
 use crate::produce::direct_produce::DirectProduce;
 use arena::BufferRef;
@@ -35,44 +37,6 @@ pub enum Reply {
     Close,
 }
 
-#[derive(Clone, Debug)]
-pub enum ResponsePart {
-    Bytes(BufferRef),
-    /// Records in memory, and where they are stored.
-    Cached(BufferRef, StoredRange),
-    /// Records that are read when the socket has room.
-    Stored(StoredRange),
-}
-
-impl ResponsePart {
-    /// The first `room` bytes, and the rest if there is one.
-    fn split(self, room: usize) -> (ResponsePart, Option<ResponsePart>) {
-        match self {
-            ResponsePart::Bytes(bytes) if bytes.len() > room => {
-                let rest = ResponsePart::Bytes(bytes.slice(room..bytes.len()));
-                (ResponsePart::Bytes(bytes.slice(0..room)), Some(rest))
-            }
-            ResponsePart::Cached(bytes, stored) if bytes.len() > room => {
-                let (first, after) = (stored.first(room as u32), stored.after(room as u32));
-                let rest = ResponsePart::Cached(bytes.slice(room..bytes.len()), after);
-                (ResponsePart::Cached(bytes.slice(0..room), first), Some(rest))
-            }
-            whole => (whole, None),
-        }
-    }
-
-    fn len(&self) -> usize {
-        match self {
-            ResponsePart::Bytes(bytes) | ResponsePart::Cached(bytes, _) => bytes.len(),
-            ResponsePart::Stored(range) => range.length as usize,
-        }
-    }
-
-    fn is_cached(&self) -> bool {
-        matches!(self, ResponsePart::Cached(..))
-    }
-}
-
 /// What the connection has to do next to send its responses.
 #[derive(Debug)]
 pub enum SendStep {
@@ -85,13 +49,6 @@ pub enum SendStep {
     /// Ask again when the network has sent what it has.
     AwaitNetwork,
     Nothing,
-}
-
-/// Ranges of one core, from which at most `bytes_max` bytes are read at once.
-#[derive(Debug)]
-pub struct RecordsToRead {
-    pub ranges: Vec<StoredRange>,
-    pub bytes_max: u32,
 }
 
 /// The list to which records belong that are being read.
@@ -128,7 +85,7 @@ pub struct ResponseQueue {
     /// Parts that the network got since it had last sent everything.
     in_network: VecDeque<ResponsePart>,
     /// Set while records are being read.
-    reading: Option<ReadFor>,
+    reading: Option<(ReadFor, PartsBetween)>,
     /// The size of the next read. It is small after the socket was full, since most of the records would be dropped
     /// again.
     read_bytes_max: u32,
@@ -278,9 +235,9 @@ impl ResponseQueue {
                     if queued > 0 {
                         return SendStep::AwaitNetwork;
                     }
-                    self.reading = Some(read_for);
-                    let bytes_max = self.read_bytes_max;
-                    return SendStep::Read(RecordsToRead { ranges: take_ranges(parts, bytes_max), bytes_max });
+                    let (read, between) = take_ranges(parts, self.read_bytes_max);
+                    self.reading = Some((read_for, between));
+                    return SendStep::Read(read);
                 }
                 Some(part) if queued >= SEND_AHEAD_BYTES => {
                     parts.push_front(part);
@@ -315,19 +272,15 @@ impl ResponseQueue {
 
     /// The records that `SendStep::Read` asked for, and the ranges that are still to be read after them.
     pub fn on_read(&mut self, records: Vec<(BufferRef, StoredRange)>, rest: Vec<StoredRange>) {
-        let parts = match self.reading.take().expect("records were asked for") {
+        let (read_for, between) = self.reading.take().expect("records were asked for");
+        let parts = match read_for {
             ReadFor::Returned => &mut self.returned,
             ReadFor::FirstResponse => match self.queue.front_mut() {
                 Some(Place { state: PlaceState::Ready(Reply::Response(parts)), .. }) => parts,
                 _ => panic!("a response stays first until it has been sent"),
             },
         };
-        for range in rest.into_iter().rev() {
-            parts.push_front(ResponsePart::Stored(range));
-        }
-        for (bytes, stored) in records.into_iter().rev() {
-            parts.push_front(ResponsePart::Cached(bytes, stored));
-        }
+        between.put_back(parts, records, rest);
     }
 
     /// The network has sent everything that it had.
@@ -389,22 +342,6 @@ fn drop_cached(parts: &mut VecDeque<ResponsePart>) {
             parts.push_back(part);
         }
     }
-}
-
-/// Takes ranges from the front until they have `bytes_max` bytes, or until a range belongs to another core.
-fn take_ranges(parts: &mut VecDeque<ResponsePart>, bytes_max: u32) -> Vec<StoredRange> {
-    let mut ranges: Vec<StoredRange> = Vec::new();
-    let mut bytes = 0u32;
-    while let Some(ResponsePart::Stored(range)) = parts.front() {
-        let same_core = ranges.first().is_none_or(|first| first.owner == range.owner);
-        if !same_core || bytes >= bytes_max {
-            break;
-        }
-        bytes = bytes.saturating_add(range.length);
-        ranges.push(*range);
-        parts.pop_front();
-    }
-    ranges
 }
 
 #[cfg(test)]
@@ -480,7 +417,7 @@ mod tests {
         let numbers = [queue.push(false), queue.push(false)];
         queue.complete(
             numbers[0],
-            Reply::Response(VecDeque::from([bytes("h"), stored(10, 0), bytes("i"), stored(10, 0)])),
+            Reply::Response(VecDeque::from([bytes("h"), stored(10, 0), bytes("i"), stored(10, 1)])),
         );
         queue.complete(numbers[1], Reply::Response(VecDeque::from([bytes("next")])));
         for (before, read) in [("h", "w"), ("wi", "x")] {

@@ -1,11 +1,11 @@
-//! The response to a Fetch. It is cut to the client's limit in the order of the request (KIP-74), and leaves out
-//! partitions that have not changed in the session (KIP-227). Records are not copied into the response but sent from
-//! where they are.
+//! The response to a Fetch. It has the records that `response_room.rs` has admitted, and leaves out partitions that
+//! have not changed in the session (KIP-227). Records are not copied into the response but sent from where they are.
 //!
 //! Nothing here belongs to a core, so that a helper thread can make a long response.
 
 use crate::cluster::client_view::{BrokerEndpoint, ClientView};
-use crate::connection::response_queue::{Reply, ResponsePart};
+use crate::connection::response_part::ResponsePart;
+use crate::connection::response_queue::Reply;
 use crate::fetch::fetch_request::TOPIC_IDS_SINCE;
 use crate::fetch::fetch_session::{
     FetchSession, PartitionKey, RequestedPartition, ResponseSummary, SentOffsets, TopicKey,
@@ -68,14 +68,6 @@ struct PartitionResponse {
     record_bytes: usize,
 }
 
-/// What the response may still take.
-#[derive(Clone, Copy)]
-struct Room {
-    bytes: u32,
-    /// The response has no records yet. Its first batch is sent whole, even if it exceeds the limits.
-    is_first: bool,
-}
-
 impl FetchResponse {
     pub fn new(
         cluster: ClientView<'_>,
@@ -88,7 +80,6 @@ impl FetchResponse {
         let committed = options.reader == ReaderKind::Consumer(Isolation::ReadCommitted);
         // The saved view of an earlier run may name leaders of that time.
         let has_leaders = info.version >= CURRENT_LEADER_SINCE && cluster.view.is_confirmed();
-        let mut room = Room { bytes: options.max_bytes, is_first: true };
         let (mut record_bytes, mut failed) = (0, false);
         let mut partitions: Vec<(RequestedPartition, PartitionResponse)> = Vec::with_capacity(fetch.partition_count());
         // Like Kafka, this puts unknown partitions last. Other errors stay where the request has their partition.
@@ -99,11 +90,9 @@ impl FetchResponse {
                 (Err(error), _) if located.is_unknown() => PartitionResponse::unknown(index, error),
                 (Err(error), _) => PartitionResponse::error(index, error),
                 (Ok(_), Some(Err(error))) => PartitionResponse::error(index, errors::of_fetch(error)),
-                (Ok(_), Some(Ok(records))) => PartitionResponse::new(index, records, committed, room),
+                (Ok(_), Some(Ok(records))) => PartitionResponse::new(index, records, committed),
                 (Ok(_), None) => PartitionResponse::unknown(index, ErrorCode::UnknownServerError),
             };
-            room.bytes = room.bytes.saturating_sub(partition.record_bytes as u32);
-            room.is_first &= partition.record_bytes == 0;
             record_bytes += partition.record_bytes as u64;
             failed |= partition.data.error_code != 0;
             if has_leaders {
@@ -183,7 +172,7 @@ impl FetchResponse {
 }
 
 impl PartitionResponse {
-    fn new(index: i32, records: FetchedRecords, committed: bool, room: Room) -> PartitionResponse {
+    fn new(index: i32, records: FetchedRecords, committed: bool) -> PartitionResponse {
         let mut partition = PartitionResponse::unknown(index, ErrorCode::None);
         let data = &mut partition.data;
         data.high_watermark = records.high_watermark.0;
@@ -200,7 +189,7 @@ impl PartitionResponse {
         if let Some((epoch, end)) = records.diverging {
             data.diverging_epoch = EpochEndOffset { epoch: epoch.0, end_offset: end.0, ..Default::default() };
         }
-        partition.take_records(records, room);
+        partition.take_records(records);
         partition
     }
 
@@ -223,14 +212,10 @@ impl PartitionResponse {
         partition
     }
 
-    /// Takes as many records as there is room for.
-    fn take_records(&mut self, records: FetchedRecords, room: Room) {
-        let mut take = records.bytes.min(room.bytes);
-        if take < records.first_batch {
-            take = if room.is_first { records.first_batch } else { 0 };
-        }
-        self.record_bytes = take as usize;
-        let mut left = take as usize;
+    /// Takes the first `records.bytes` bytes.
+    fn take_records(&mut self, records: FetchedRecords) {
+        self.record_bytes = records.bytes as usize;
+        let mut left = self.record_bytes;
         let mut stored = records.again;
         for parcel in records.ready {
             if left == 0 {

@@ -5,3 +5,4 @@ pub(crate) mod fetch_response;
 pub(crate) mod fetch_session;
 pub(crate) mod fetch_session_cache;
 pub(crate) mod pending_fetch;
+mod response_room;

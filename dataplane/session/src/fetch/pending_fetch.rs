@@ -8,14 +8,14 @@ use crate::fetch::fetch_session::{
     FetchSession, PartitionFetch, PartitionKey, RequestedPartition, TopicKey, TopicName,
 };
 use crate::fetch::fetch_session_cache::FetchContext;
+use crate::fetch::response_room::ResponseRoom;
 use crate::limits::{ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX};
 use crate::outputs::{Effects, drop_on_helper};
 use crate::request::entry_queue::{group_by_core, send_batch};
-use base::limits::RESPONSE_WINDOW;
 use base::{CoreId, PartitionId, PartitionIndex, TimerToken};
 use handoff::{
     Command, EntryIndex, Fetch, FetchEntry, FetchError, FetchProgress, FetchedPartition, FetchedRecords,
-    PendingRequestId, ReaderKind,
+    PendingRequestId, ReaderKind, counted_bytes,
 };
 use std::sync::Arc;
 use wire::ErrorCode;
@@ -48,14 +48,15 @@ pub struct PendingFetch {
     next: usize,
     /// Commands whose outcome has not come.
     outstanding: usize,
-    /// Bytes that the cores found in this phase, and how many of them are in memory.
-    found: u64,
-    in_memory: usize,
+    /// What `answers` take of the response.
+    room: ResponseRoom,
     /// Bytes that all partitions have for the client, as far as is known.
     readable: u64,
     /// The client has to hear something at once, for example an error.
     is_urgent: bool,
-    /// The answers of this phase, as they came.
+    /// The answers to the commands that were sent last, until all have come.
+    arrived: Vec<FetchedPartition>,
+    /// The earlier answers of this phase, cut to the limits.
     answers: Vec<Vec<FetchedPartition>>,
 }
 
@@ -141,9 +142,9 @@ impl PendingFetch {
             timer: None,
             next: 0,
             outstanding: 0,
-            found: 0,
-            in_memory: 0,
+            room: ResponseRoom::new(bytes_max),
             readable: 0,
+            arrived: Vec::new(),
             answers: Vec::new(),
         }
     }
@@ -174,9 +175,17 @@ impl PendingFetch {
 
     pub fn on_fetched(&mut self, id: PendingRequestId, effects: &mut Effects, entries: Vec<FetchedPartition>) -> bool {
         entries.iter().for_each(|entry| self.count(entry));
-        self.answers.push(entries);
+        if self.arrived.is_empty() {
+            self.arrived = entries;
+        } else {
+            self.arrived.extend(entries);
+        }
         self.outstanding -= 1;
-        self.outstanding == 0 && self.ask(id, effects)
+        if self.outstanding > 0 {
+            return false;
+        }
+        self.take_arrived();
+        self.ask(id, effects)
     }
 
     /// A core reports that partitions have more records than before, or an error.
@@ -252,7 +261,9 @@ impl PendingFetch {
     }
 
     fn start_phase(&mut self, phase: Phase, effects: &mut Effects) {
-        (self.phase, self.next, self.found, self.in_memory) = (phase, 0, 0, 0);
+        self.phase = phase;
+        self.next = 0;
+        self.room = ResponseRoom::new(self.options.max_bytes);
         let answers = std::mem::take(&mut self.answers);
         if answers.len() > DROPPED_ON_THE_LOOP_MAX {
             drop_on_helper(&mut effects.outputs, answers);
@@ -260,7 +271,7 @@ impl PendingFetch {
     }
 
     fn has_enough(&self) -> bool {
-        self.readable >= u64::from(self.options.min_bytes) || self.is_urgent
+        self.readable.max(u64::from(self.room.taken())) >= u64::from(self.options.min_bytes) || self.is_urgent
     }
 
     /// Sends the next commands, one for each core. Returns their number.
@@ -281,18 +292,19 @@ impl PendingFetch {
             if groups.is_empty() {
                 continue;
             }
-            let found = u32::try_from(self.found).unwrap_or(u32::MAX);
+            let ranges_max = self.room.ranges_left() / groups.len() as u32;
             let wait = self.phase == Phase::First && !self.has_enough();
             let command = |entries| {
                 Command::Fetch(Fetch {
                     request_id: id,
                     reader: self.options.reader,
-                    bytes_max: self.options.max_bytes.saturating_sub(found),
-                    ready_max: RESPONSE_WINDOW.saturating_sub(self.in_memory) as u32,
+                    bytes_max: self.room.bytes_left(),
+                    ready_max: self.room.ready_left(),
+                    ranges_max,
                     wait,
                     bytes_min: self.options.min_bytes,
                     goes_on: from > 0,
-                    has_bytes: found > 0,
+                    has_bytes: self.room.taken() > 0,
                     entries,
                 })
             };
@@ -300,22 +312,33 @@ impl PendingFetch {
         }
     }
 
-    /// Counts the bytes of an answer.
+    /// Counts an answer towards `min_bytes`. As in Kafka, records count even if the response has no room for them.
     fn count(&mut self, fetched: &FetchedPartition) {
-        let (bytes, in_memory) = match &fetched.result {
+        let partition = &mut self.partitions[fetched.index.0 as usize];
+        let bytes = match &fetched.result {
             Ok(records) => {
                 self.is_urgent |= records.diverging.is_some() || records.ends_wait;
-                (u64::from(records.bytes), records.ready.iter().map(|parcel| parcel.len()).sum())
+                u64::from(counted_bytes(records.bytes, partition.requested.fetch.bytes_max))
             }
             Err(_) => {
                 self.is_urgent = true;
-                (0, 0)
+                0
             }
         };
-        self.found += bytes;
-        self.in_memory += in_memory;
-        let partition = &mut self.partitions[fetched.index.0 as usize];
         self.readable = self.readable - std::mem::replace(&mut partition.readable, bytes) + bytes;
+    }
+
+    /// All cores have answered the last commands. Cuts their records to the limits, in the order of the request.
+    fn take_arrived(&mut self) {
+        let mut arrived = std::mem::take(&mut self.arrived);
+        arrived.sort_unstable_by_key(|fetched| fetched.index);
+        for fetched in &mut arrived {
+            if let Ok(records) = &mut fetched.result {
+                let limit = self.partitions[fetched.index.0 as usize].requested.fetch.bytes_max;
+                self.room.take(records, limit.unwrap_or(0));
+            }
+        }
+        self.answers.push(arrived);
     }
 }
 

@@ -1,7 +1,8 @@
 //! Responses as bytes, apart from those of fetches (`fetch_response.rs`).
 
 use crate::connection::end_reason::EndReason;
-use crate::connection::response_queue::{Reply, ResponsePart, ResponseSlot};
+use crate::connection::response_part::ResponsePart;
+use crate::connection::response_queue::{Reply, ResponseSlot};
 use crate::request::RequestInfo;
 use arena::BufferRef;
 use bytes::BytesMut;

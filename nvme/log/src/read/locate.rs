@@ -1,7 +1,7 @@
 //! Finds batches by offset, by position and by timestamp: in memory, on the device, or behind a read that has to come
 //! first.
 
-use crate::api::{Located, LogPart, LogPosition, LogSlot, Part, ReadPlan, Relocated, Stretch};
+use crate::api::{FoundSpan, Located, LogPart, LogPosition, LogSlot, Part, ReadPlan, Relocated, Stretch};
 use crate::partition::Partition;
 use crate::partition::extent::{EntryList, Extent};
 use crate::partition::log_bytes::LogBytes;
@@ -16,8 +16,8 @@ use nvme_format::index::IndexEntry;
 use std::cmp::Reverse;
 use std::ops::Range;
 
-/// The parts that hold consecutive batches, the position of the first batch, and an offset behind the last one.
-type FoundBatches = (Vec<Part>, LogPosition, Offset);
+/// The parts that hold consecutive batches, and where these lie in the log.
+type FoundBatches = (Vec<Part>, FoundSpan);
 
 /// Finds the batches of `offsets`, which must not begin below `first`, and gives the reader leases on their extents.
 pub fn locate(
@@ -40,11 +40,11 @@ pub fn locate(
     match log.find_in_either_part(offsets, max_bytes) {
         Err(read) => Located::NeedsRead(read),
         Ok((parts, ..)) if parts.is_empty() => Located::Nothing,
-        Ok((parts, position, next)) => {
+        Ok((parts, span)) => {
             resources.memory.note_use();
             give_leases(parts.iter(), leases_expire, resources);
-            note_located(slot, (position, parts.iter().map(Part::len).sum()), leases_expire, resources);
-            Located::Found(parts, position, next)
+            note_located(slot, (span.position, parts.iter().map(Part::len).sum()), leases_expire, resources);
+            Located::Found(parts, span)
         }
     }
 }
@@ -152,10 +152,21 @@ impl<'a> SearchedLog<'a> {
     /// The first batch is returned whole, however large it is.
     pub fn find_batches(self, offsets: Range<Offset>, max_bytes: usize) -> Result<FoundBatches, ReadPlan> {
         let (log, from, upper) = (self.bytes, offsets.start, offsets.end);
-        let mut search =
-            Search { source: self, log, from, upper, max_bytes, parts: Vec::new(), start: None, bytes: 0, next: from };
+        let mut search = Search {
+            source: self,
+            log,
+            from,
+            upper,
+            max_bytes,
+            parts: Vec::new(),
+            start: None,
+            first_len: 0,
+            bytes: 0,
+            next: from,
+        };
         search.run()?;
-        Ok((search.parts, LogPosition::new(self.part, search.start.unwrap_or(0)), search.next))
+        let position = LogPosition::new(self.part, search.start.unwrap_or(0));
+        Ok((search.parts, FoundSpan { position, next: search.next, first_batch_max: search.first_len }))
     }
 
     fn find_bytes(self, positions: Range<u64>, replaced: &'a ReplacedExtents) -> Relocated {
@@ -289,6 +300,8 @@ struct Search<'a> {
     parts: Vec<Part>,
     /// Position of the first byte that was found.
     start: Option<u64>,
+    /// Bytes of the whole batches that were added first: one batch, or those of one stretch.
+    first_len: usize,
     bytes: usize,
     /// All batches that were found lie below this offset.
     next: Offset,
@@ -314,9 +327,17 @@ impl<'a> Search<'a> {
     }
 
     fn push(&mut self, position: u64, part: Part) {
-        self.start.get_or_insert(position);
-        self.bytes += part.len();
+        self.count(position, part.len());
         self.parts.push(part);
+    }
+
+    /// Counts `len` bytes of whole batches that begin at `position`.
+    fn count(&mut self, position: u64, len: usize) {
+        if self.start.is_none() {
+            self.start = Some(position);
+            self.first_len = len;
+        }
+        self.bytes += len;
     }
 
     /// Adds the pieces of the tail from this index on.
@@ -472,8 +493,7 @@ impl<'a> Search<'a> {
                 return false;
             }
         }
-        self.start = self.start.or(start);
-        self.bytes += parts.iter().map(Part::len).sum::<usize>();
+        self.count(start.expect("the group is not empty"), parts.iter().map(Part::len).sum());
         self.parts.append(&mut parts);
         true
     }

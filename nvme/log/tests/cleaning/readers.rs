@@ -64,7 +64,7 @@ impl Fetch {
                     // The caller of `locate` asks again if a pass has replaced the extent meanwhile.
                     wait(node, core, ticket, |_| true)?;
                 }
-                Located::Found(parts, position, _) => {
+                Located::Found(parts, pollux_nvme_log::FoundSpan { position, .. }) => {
                     let (len, found_at) = (parts.iter().map(Part::len).sum(), now.monotonic);
                     return Some(Fetch { partition, from, model, cuts, found_at, position, len, parts });
                 }

@@ -1,0 +1,42 @@
+//! A piece of a response: bytes of its own, or records that are in memory or still to be read.
+
+use arena::BufferRef;
+use handoff::StoredRange;
+
+#[derive(Clone, Debug)]
+pub enum ResponsePart {
+    Bytes(BufferRef),
+    /// Records in memory, and where they are stored.
+    Cached(BufferRef, StoredRange),
+    /// Records that are read when the socket has room.
+    Stored(StoredRange),
+}
+
+impl ResponsePart {
+    /// The first `room` bytes, and the rest if there is one.
+    pub fn split(self, room: usize) -> (ResponsePart, Option<ResponsePart>) {
+        match self {
+            ResponsePart::Bytes(bytes) if bytes.len() > room => {
+                let rest = ResponsePart::Bytes(bytes.slice(room..bytes.len()));
+                (ResponsePart::Bytes(bytes.slice(0..room)), Some(rest))
+            }
+            ResponsePart::Cached(bytes, stored) if bytes.len() > room => {
+                let (first, after) = (stored.first(room as u32), stored.after(room as u32));
+                let rest = ResponsePart::Cached(bytes.slice(room..bytes.len()), after);
+                (ResponsePart::Cached(bytes.slice(0..room), first), Some(rest))
+            }
+            whole => (whole, None),
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        match self {
+            ResponsePart::Bytes(bytes) | ResponsePart::Cached(bytes, _) => bytes.len(),
+            ResponsePart::Stored(range) => range.length as usize,
+        }
+    }
+
+    pub fn is_cached(&self) -> bool {
+        matches!(self, ResponsePart::Cached(..))
+    }
+}
