@@ -166,8 +166,8 @@ impl World {
                 self.node.collect();
             }
             for (_, command) in commands {
-                assert!(matches!(command, Command::Produce(_)));
-                self.commands += 1;
+                assert!(matches!(command, Command::Produce(_) | Command::NoteRefusals(_)));
+                self.commands += usize::from(matches!(command, Command::Produce(_)));
                 self.node.send(command);
             }
         }

@@ -1,6 +1,7 @@
 //! Commands from the core of a connection to the core that owns partitions. A request has one command at a time at each
 //! core. Entries keep the order of the request.
 
+use crate::refused_batch::RefusedBatch;
 use arena::Parcel;
 use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId};
 use std::sync::Arc;
@@ -20,6 +21,8 @@ pub struct EntryIndex(pub u32);
 #[derive(Debug)]
 pub enum Command {
     Produce(Produce),
+    /// Goes to every core. The outcome is `Outcome::Produced` without entries.
+    NoteRefusals(NoteRefusals),
     Fetch(Fetch),
     /// Reads more bytes of a response whose stored ranges the session has.
     ReadWindow(ReadWindow),
@@ -74,6 +77,13 @@ pub struct ProduceEntry {
     pub partition: PartitionId,
     /// The records as they were received. `None` if the request had null.
     pub records: Option<Parcel>,
+}
+
+/// The session has refused these batches of a Produce request, because their partitions were not ready.
+#[derive(Debug)]
+pub struct NoteRefusals {
+    pub request_id: PendingRequestId,
+    pub batches: Arc<[RefusedBatch]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ pub mod direct_append;
 pub mod error;
 pub mod outcome;
 pub mod partition_notice;
+pub mod refused_batch;
 pub mod ring;
 
 pub use command::*;
@@ -18,3 +19,4 @@ pub use direct_append::*;
 pub use error::*;
 pub use outcome::*;
 pub use partition_notice::*;
+pub use refused_batch::*;

@@ -1,6 +1,8 @@
-//! News of a core's partitions for the control plane.
+//! News of a core's partitions for the control plane, or for all cores.
 
+use crate::refused_batch::RefusedBatch;
 use base::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId, ProducerEpoch, ProducerId};
+use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartitionNotice {
@@ -16,6 +18,10 @@ pub enum PartitionNotice {
         reason: String,
     },
     VerifyTransaction(Verification),
+    /// For all cores: this core has refused a batch, because its partition was not ready.
+    Refused(RefusedBatch),
+    /// For all cores: no batch can overtake these any more.
+    RefusalsSettled(Arc<[RefusedBatch]>),
 }
 
 /// Asks the transaction coordinator whether partitions belong to a producer's transaction (KIP-890).

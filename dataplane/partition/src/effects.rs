@@ -171,7 +171,7 @@ impl Effects {
         self.outputs.outcomes.push((self.link_core, outcome));
     }
 
-    pub(crate) fn notify_control_plane(&mut self, notice: PartitionNotice) {
+    pub(crate) fn notify(&mut self, notice: PartitionNotice) {
         self.outputs.notices.push(notice);
     }
 

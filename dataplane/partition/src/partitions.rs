@@ -14,7 +14,7 @@ use crate::partition_table::PartitionTable;
 use crate::produce::append::Appender;
 use crate::produce::append_queue::ProduceId;
 use crate::produce::coordinator_append::on_coordinator_append;
-use crate::produce::{on_direct_append, on_produce, on_verified};
+use crate::produce::{on_direct_append, on_note_refusals, on_produce, on_verified};
 use crate::producers::producer_expiry::ProducerExpiry;
 use crate::read::describe::{NamespaceSpace, on_describe_logs, on_describe_producers, on_epoch_ends};
 use crate::read::list_offsets::OffsetLookup;
@@ -26,6 +26,7 @@ use crate::transactions::markers::{on_markers_deadline, on_write_markers};
 use base::{CoreId, Monotonic, NodeId, Now, Offset, PartitionId, Work};
 use handoff::{
     Command, DirectAnswer, DirectAppend, DirectRequestId, Fetch, Internal, PartitionError, PartitionNotice, ReaderKind,
+    RefusedBatch,
 };
 use nvme_log::{ChangeError, LogEvent, LogSlot, Store};
 use settings::BrokerSettings;
@@ -97,6 +98,7 @@ impl Partitions {
         let context = &mut Context { now, store, effects };
         match command {
             Command::Produce(produce) => on_produce(context, table, appender, produce),
+            Command::NoteRefusals(refusals) => on_note_refusals(context, appender, refusals),
             Command::Fetch(fetch) => self.on_fetch(now, store, fetch),
             Command::ReadWindow(window) => self.read(now, store, ReadRequest::Window(WindowRequest::new(window))),
             Command::Cancel(request_id) => {
@@ -122,6 +124,16 @@ impl Partitions {
     pub fn on_verified(&mut self, now: Now, store: &mut Store, number: u64, error_codes: &[i16]) {
         let Partitions { table, appender, effects, .. } = self;
         on_verified(&mut Context { now, store, effects }, table, appender, number, error_codes);
+    }
+
+    /// The partitions of some core have reported this batch with `PartitionNotice::Refused`.
+    pub fn on_refused(&mut self, now: Now, batch: RefusedBatch) {
+        self.appender.refused.note(now.monotonic, batch);
+    }
+
+    /// The partitions of some core have reported these batches with `PartitionNotice::RefusalsSettled`.
+    pub fn on_refusals_settled(&mut self, batches: &[RefusedBatch]) {
+        self.appender.refused.forget(batches);
     }
 
     /// The control plane is gone, and answers no `Verification` that it got.
@@ -224,6 +236,7 @@ impl Partitions {
                 Timer::DeleteRecordsDeadline(request) => self.deletions.on_deadline(effects, request),
                 Timer::ContinueSearch(owner) => self.continue_entry(now, store, owner),
                 Timer::ExpireProducers => {
+                    appender.refused.expire(now.monotonic);
                     self.producer_expiry.check_some(context, table, &mut appender.guards, settings.broker());
                 }
                 Timer::WatchTransactions => {
@@ -360,6 +373,9 @@ impl Partitions {
         let Some(log) = store.find(partition) else { return Ok(()) };
         if removed_at < store.partition(log).created_at() {
             return Err(AssignmentError::CreatedLater);
+        }
+        if let Some(replica) = self.table.replica(partition) {
+            self.appender.refused.on_removal(&mut self.effects, replica, store.partition(log).producers());
         }
         let deleted = store.delete(log);
         if deleted == Err(ChangeError::Pressure) {
@@ -503,7 +519,7 @@ impl Partitions {
         for token in self.table.tokens() {
             self.fail(now, store, token);
         }
-        self.effects.notify_control_plane(PartitionNotice::DirectoryFailed { reason });
+        self.effects.notify(PartitionNotice::DirectoryFailed { reason });
     }
 
     /// Ends all requests that wait for a partition.

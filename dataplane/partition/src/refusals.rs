@@ -62,8 +62,8 @@ pub(crate) fn of_sequence(verdict: Verdict, partition: PartitionId, batch: &Prod
         Verdict::NewEpochNotAtZero => ProduceError::OutOfOrderSequence(format!(
             "producer {id} begins its epoch {epoch} in {partition} with sequence {first} instead of 0"
         )),
-        Verdict::FirstNotAtZero => ProduceError::OutOfOrderSequence(format!(
-            "producer {id} begins with sequence {first} instead of 0 in {partition}, which never held a record"
+        Verdict::Overtakes { refused } => ProduceError::OutOfOrderSequence(format!(
+            "producer {id} begins with sequence {first} in {partition}, and has yet to repeat sequence {refused}"
         )),
         Verdict::OutOfOrder { last } => {
             let before = last.map_or_else(|| "nothing".to_owned(), |last| format!("sequence {last}"));

@@ -206,27 +206,6 @@ fn sequences_of_idempotent_producers_are_checked() {
     assert!(matches!(refused, Err(ProduceError::InvalidTransactionState(_))));
 }
 
-/// The first batch of a producer was refused because the partition had no leader yet. The second batch must not take
-/// its place.
-#[test]
-fn a_partition_that_never_held_a_record_accepts_only_sequence_0_first() {
-    let mut node = Node::new(64, 10);
-    node.lead(P(1), 0, &[]);
-    let send = |node: &mut Node, id: i64, sequence: i32| {
-        node.produce(Acks::All, P(1), producer_batch(5, id, 0, sequence)).map(|appended| appended.base_offset.0)
-    };
-    assert!(matches!(send(&mut node, 1, 5), Err(ProduceError::OutOfOrderSequence(_))));
-    assert_eq!(send(&mut node, 1, 0), Ok(0));
-    assert_eq!(send(&mut node, 1, 5), Ok(5));
-    assert_eq!(send(&mut node, 2, 70), Ok(10), "the partition holds records");
-    assert_eq!(crate::fetch::delete(&mut node, P(1), Some(15)), Ok(Offset(15)));
-    assert_eq!(send(&mut node, 3, 70), Ok(15), "the partition has held records");
-    let (disk, now) = node.kill();
-    let mut node = Node::open(&disk, 11, now, &broker_of(&[]), store_options());
-    node.lead(P(1), 1, &[]);
-    assert_eq!(send(&mut node, 4, 70), Ok(20));
-}
-
 #[test]
 fn a_duplicate_waits_until_its_original_is_durable() {
     let mut node = Node::new(64, 8);

@@ -68,7 +68,11 @@ impl ViewBuilder {
         let mut next = match self.pending.take() {
             Some((next, image)) if image == part.is_whole => next,
             Some(_) => return Err(MetadataError::OutOfOrder),
-            None if part.is_whole => View { placements: self.published.placements.clone(), ..View::default() },
+            None if part.is_whole => View {
+                placements: self.published.placements.clone(),
+                deleted: Arc::clone(&self.published.deleted),
+                ..View::default()
+            },
             None if self.published.confirmed => View::clone(&self.published),
             None => return Err(MetadataError::OutOfOrder),
         };
@@ -78,6 +82,11 @@ impl ViewBuilder {
         if !part.last {
             self.pending = Some((next, part.is_whole));
             return Ok(None);
+        }
+        if part.is_whole {
+            for (id, name) in self.published.names.iter().filter(|(id, _)| next.names.get(*id).is_none()) {
+                Arc::make_mut(&mut next.deleted).add(*id, Arc::clone(name));
+            }
         }
         next.provenance = Some(part.provenance);
         next.confirmed = true;
@@ -115,6 +124,7 @@ fn apply_change(view: &mut View, change: ViewChange) -> Result<(), MetadataError
         ViewChange::TopicRemoved(id) => {
             if let Some(name) = view.names.remove(&id) {
                 view.topics.remove(&name);
+                Arc::make_mut(&mut view.deleted).add(id, name);
             }
         }
         ViewChange::Partitions { topic, partitions } => put_partitions(view, topic, partitions)?,
@@ -142,6 +152,7 @@ fn put_topic(view: &mut View, topic: ViewTopic) {
     {
         let old = old.id;
         view.names.remove(&old);
+        Arc::make_mut(&mut view.deleted).add(old, Arc::clone(&name));
     }
     view.names.insert(topic.id, Arc::clone(&name));
     let topic = Topic { id: topic.id, name: Arc::clone(&name), partitions: Arc::new(partitions) };

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod builder;
+mod deleted_topics;
 mod saved;
 mod shared_map;
 mod snapshot;

@@ -1,5 +1,6 @@
 //! A view of the cluster.
 
+use crate::deleted_topics::DeletedTopics;
 use crate::shared_map::SharedMap;
 use base::{CoreId, IdHasher, NodeId, PartitionId, PartitionIndex, TopicId};
 use link::{ConfigResource, Provenance, ViewBroker, ViewChange, ViewPartition, ViewTopic};
@@ -40,6 +41,8 @@ pub struct View {
     pub(crate) brokers: Arc<BTreeMap<NodeId, Arc<ViewBroker>>>,
     pub(crate) topics: SharedMap<Arc<str>, Arc<Topic>>,
     pub(crate) names: SharedMap<TopicId, Arc<str>, IdHasher>,
+    /// Not stored, so it has only topics that were deleted during this run.
+    pub(crate) deleted: Arc<DeletedTopics>,
     pub(crate) configs: Arc<BTreeMap<ConfigResource, Arc<Overrides>>>,
     pub(crate) features: Arc<(i64, Vec<(String, i16)>)>,
     pub(crate) controller: Option<NodeId>,
@@ -79,6 +82,11 @@ impl View {
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topics.get(self.names.get(&id)?)
+    }
+
+    /// The name of a topic that exists, or that is among those deleted last.
+    pub fn present_or_former_name(&self, id: TopicId) -> Option<&Arc<str>> {
+        self.names.get(&id).or_else(|| self.deleted.name(id))
     }
 
     /// All topics, in no order.

@@ -20,9 +20,6 @@ const UNRESOLVED_MAX: usize = 5;
 /// Topics accept batches of up to 1 MiB.
 const BATCH_BYTES_MAX: usize = 900 << 10;
 const REQUESTS_MAX: usize = 5;
-/// A producer whose first sequence is not 0 can only write to a partition that has held records. In one of so many
-/// steps, it writes the first record of a partition with sequence 0.
-const BEGINS_A_PARTITION: u64 = 500;
 
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
@@ -35,7 +32,7 @@ pub struct ProducerOptions {
     pub lines: usize,
     /// The producer makes a batch in one of so many steps.
     pub laziness: u64,
-    /// The first sequence in a partition that has held records. Others accept only 0.
+    /// The first sequence in each partition.
     pub first_sequence: i32,
 }
 
@@ -202,11 +199,7 @@ impl Producer {
             if self.lines.iter().any(|line| line.partition == partition) {
                 return;
             }
-            let is_new = context.model.floor(partition).watermark == 0;
-            if is_new && self.options.first_sequence != 0 && !context.random.chance(1, BEGINS_A_PARTITION) {
-                return;
-            }
-            let next_sequence = if is_new { 0 } else { self.options.first_sequence };
+            let next_sequence = self.options.first_sequence;
             self.lines.push(Line { partition, topic, next_sequence, units: VecDeque::new(), begun: false });
         }
     }

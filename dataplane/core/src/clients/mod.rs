@@ -9,11 +9,11 @@ use crate::clients::waiting_room::WaitingRoom;
 use crate::context::CoreContext;
 use crate::driver::watchdog::Step;
 use crate::mesh::jobs::JobOwner;
-use crate::mesh::message::{ClientsMessage, CoreMessage, MovedClient, NewClient, NodeMessage};
+use crate::mesh::message::{ClientsMessage, CoreMessage, MovedClient, NewClient, NodeMessage, StorageMessage};
 use arena::Buffer;
 use base::counters::{CoreCounters, Counter};
 use base::{CoreId, Monotonic, Now, RepeatedEvents, Work};
-use handoff::{DirectAnswer, Outcome, PendingRequestId};
+use handoff::{DirectAnswer, Outcome, PendingRequestId, RefusedBatch, RefusedTopic};
 use net::{StreamEvent, StreamId, Streams};
 use offload::Offload;
 use session::{ArrivingBatch, EndReason, Gate, HelperJob, SessionOutputs, Sessions};
@@ -173,6 +173,7 @@ impl Clients {
                 self.drain = Some(SocketDrain::new(drain, turn.net.complete_polls()));
                 return;
             }
+            ClientsMessage::NameRefusedTopic(batch) => return self.spread_refusal(core, *batch),
             ClientsMessage::LinkUp => self.sessions.on_link_up(&mut turn),
             ClientsMessage::LinkDown => self.sessions.on_link_down(&mut turn),
             ClientsMessage::ForwardAnswer { id, response } => self.sessions.on_forward_answer(&mut turn, id, response),
@@ -180,6 +181,16 @@ impl Clients {
             ClientsMessage::ReleaseCredit { id } => self.sessions.on_forward_in_hand(&mut turn, id),
         }
         self.send_outputs(core);
+    }
+
+    /// Tells all cores of a refusal under the name of its topic. Any of them may get the next topic of that name.
+    fn spread_refusal(&self, core: &mut CoreContext<impl Streams, impl Offload>, batch: RefusedBatch) {
+        if let RefusedTopic::Id(id) = batch.topic
+            && let Some(name) = self.view().present_or_former_name(id)
+        {
+            let named = RefusedBatch { topic: RefusedTopic::Name(name.clone()), ..batch };
+            core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::Refused(Box::new(named.clone()))));
+        }
     }
 
     pub(crate) fn on_outcome(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, outcome: Outcome) {

@@ -2,7 +2,7 @@
 
 use arena::Parcel;
 use base::{CoreId, ListenerId, PartitionId};
-use handoff::{Command, Internal, Outcome};
+use handoff::{Command, Internal, Outcome, RefusedBatch};
 use link::{PartitionAssignment, PartitionRemoval, StoredPartition, ToControlPlane, VerificationMessage};
 use net::StreamId;
 use nvme_log::{PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
@@ -60,7 +60,7 @@ pub struct MovedClient<D> {
     pub connection: MovingConnection,
 }
 
-/// From core 0 to the sessions of one core.
+/// To the sessions of one core. All but `NameRefusedTopic` come from core 0.
 pub enum ClientsMessage {
     /// The answer to `NodeMessage::ClientArrived`.
     Verdict {
@@ -97,13 +97,15 @@ pub enum ClientsMessage {
     ReleaseCredit {
         id: u64,
     },
+    /// The partitions of this core have refused a batch, and know only the id of its topic. The view has the name.
+    NameRefusedTopic(Box<RefusedBatch>),
     /// Forward all requests that clients have sent so far. Answered by `NodeMessage::SocketsDrained`.
     DrainSockets {
         drain: u64,
     },
 }
 
-/// From core 0, or from a core whose device failed, to the storage of one core.
+/// To the storage of one core: from core 0, from a core whose device failed, or from one that has refused batches.
 pub enum StorageMessage {
     /// Answered by `NodeMessage::AssignmentsApplied` when the assignments are applied. Their records are then in the
     /// journal before those of any later append.
@@ -135,6 +137,10 @@ pub enum StorageMessage {
     },
     /// The control plane is gone, and answers no question that it got.
     LinkDown,
+    /// The partitions of the sender have refused a batch (dataplane/FIRST_SEQUENCE.md).
+    Refused(Box<RefusedBatch>),
+    /// No batch can overtake these any more.
+    RefusalsSettled(Arc<[RefusedBatch]>),
     /// Make everything durable and stop. Answered by `NodeMessage::Stopped`.
     Stop,
 }
@@ -224,6 +230,7 @@ impl<D> CoreMessage<D> {
             CoreMessage::Outcome(outcome) => partitions_answered(outcome),
             CoreMessage::Node(NodeMessage::StoredPartitions { partitions, .. }) => partitions.len(),
             CoreMessage::Storage(StorageMessage::TransactionVerified { error_codes, .. }) => error_codes.len(),
+            CoreMessage::Storage(StorageMessage::RefusalsSettled(batches)) => batches.len(),
             _ => 0,
         }
     }
@@ -232,6 +239,7 @@ impl<D> CoreMessage<D> {
 fn partitions_asked(command: &Command) -> usize {
     match command {
         Command::Produce(command) => command.entries.len(),
+        Command::NoteRefusals(command) => command.batches.len(),
         Command::Fetch(command) => command.entries.len(),
         Command::ListOffsets(command) => command.entries.len(),
         Command::EpochEnds(command) => command.entries.len(),

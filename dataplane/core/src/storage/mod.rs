@@ -8,7 +8,7 @@ pub(crate) mod partition_report;
 
 use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
-use crate::mesh::message::{CleanerNews, CleanerOrder, CoreMessage, NodeMessage, StorageMessage};
+use crate::mesh::message::{CleanerNews, CleanerOrder, ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
 use crate::storage::assignments_in_progress::{AssignmentsInProgress, LocalPartitions};
 use crate::storage::cleaner_report::{count_pass, count_survey};
 use crate::storage::log_event_queue::LogEventQueue;
@@ -25,6 +25,7 @@ use offload::Offload;
 use partition::{JobId, NamespaceSpace, PartitionOutputs, Partitions, TransactionCounts};
 use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a core still runs after its namespace has failed. In this time it answers waiting requests, tells the
@@ -137,6 +138,8 @@ impl Storage {
                 self.partitions.on_verified(now, &mut self.store, id - first_id_of(core.id), &error_codes);
             }
             StorageMessage::LinkDown => self.partitions.on_link_down(now, &mut self.store),
+            StorageMessage::Refused(batch) => self.partitions.on_refused(now, *batch),
+            StorageMessage::RefusalsSettled(batches) => self.partitions.on_refusals_settled(&batches),
             StorageMessage::Stop if !self.is_stopping => {
                 self.is_stopping = true;
                 self.store.stop();
@@ -277,6 +280,12 @@ impl Storage {
                 PartitionNotice::VerifyTransaction(verification) => {
                     let message = verification_message(core.id, verification);
                     core.send_to_node(NodeMessage::VerifyTransaction(Box::new(message)));
+                }
+                PartitionNotice::Refused(batch) => {
+                    core.mesh.send(core.id, CoreMessage::Clients(ClientsMessage::NameRefusedTopic(Box::new(batch))));
+                }
+                PartitionNotice::RefusalsSettled(batches) => {
+                    core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::RefusalsSettled(Arc::clone(&batches))));
                 }
             }
         }

@@ -8,6 +8,7 @@ use crate::produce::acknowledgements::PendingAck;
 use crate::produce::append_queue::{AppendOwner, BatchBytes, BatchState, ProduceId};
 use crate::produce::append_requests::AppendRequests;
 use crate::producers::producer_checks::KnownProducer;
+use crate::producers::refused_batches::RefusedBatches;
 use crate::refusals::of_append;
 use crate::replica::Replica;
 use crate::tokens::{PartitionToken, RequestToken};
@@ -15,16 +16,17 @@ use crate::transactions::guards::Guards;
 use crate::transactions::marker_requests::MarkerRequests;
 use crate::transactions::parked_batches::ParkedBatches;
 use crate::transactions::transaction_watch::TransactionWatch;
-use base::{Monotonic, Offset};
+use base::{Monotonic, Now, Offset};
 use batch::{AppendOrigin, AppendRules, BatchHeader, BatchView, EndTransaction, TimestampType, ValidationResult};
 use handoff::{Acks, AppendedBatch, DirectAnswer, PartitionError, ProduceError, Produced};
-use nvme_log::AppendMode;
+use nvme_log::{AppendError, AppendMode, Appended, Store};
 
 pub(crate) struct Appender {
     pub(crate) requests: AppendRequests,
     pub(crate) markers: MarkerRequests,
     pub(crate) parked: ParkedBatches,
     pub(crate) guards: Guards,
+    pub(crate) refused: RefusedBatches,
     pub(crate) transaction_watch: TransactionWatch,
     /// `transaction.partition.verification.enable`.
     verifies: bool,
@@ -39,6 +41,7 @@ impl Appender {
             markers: MarkerRequests::default(),
             parked: ParkedBatches::default(),
             guards: Guards::default(),
+            refused: RefusedBatches::default(),
             transaction_watch: TransactionWatch::default(),
             verifies,
             scratch: Vec::new(),
@@ -199,7 +202,12 @@ impl Appender {
     pub(crate) fn refuse_queue(&mut self, context: &mut Context<'_>, partition: &mut Partition, error: PartitionError) {
         let id = partition.replica.id();
         self.guards.remove_partition(id);
-        for owner in partition.append_queue.take_all().chain(self.parked.take_partition(id)) {
+        let queued = partition.append_queue.take_all().map(|batch| (batch.owner, batch.producer()));
+        let parked = self.parked.take_partition(id).into_iter().map(|batch| (batch.owner, batch.producer()));
+        for (owner, producer) in queued.chain(parked) {
+            if let Some(producer) = producer.filter(|_| owner.origin() == AppendOrigin::Client) {
+                self.refused.refuse(context.now.monotonic, context.effects, id, &producer);
+            }
             self.finish(context, &partition.replica, owner, Err(ProduceError::Partition(error)));
         }
     }
@@ -263,19 +271,20 @@ impl Appender {
         (bytes, checked): (&mut BatchBytes, &ValidationResult),
     ) -> Option<Result<(PendingAck, usize), ProduceError>> {
         let Context { now, store, effects } = context;
-        let leadership = replica.leadership();
-        if !leadership.is_leader() {
+        if !replica.leadership().is_leader() {
             return Some(Err(ProduceError::Partition(PartitionError::NotLeader)));
         }
-        let (log, epoch) = (replica.log(), leadership.epoch());
+        let log = replica.log();
         let log_start = store.partition(log).log_start();
         let pending = |end, answer| PendingAck { owner, end, answer, appended_at: now.monotonic, late: false };
         let (header, mut marker) = (&checked.header, None);
+        let mut is_first_of_producer = false;
         if let Some(producer) = header.producer() {
-            let stored = store.partition(log);
-            let known = KnownProducer::find(replica.id(), stored.producers(), producer.id);
+            let known = KnownProducer::find(replica.id(), store.partition(log).producers(), producer.id);
             if owner.origin() == AppendOrigin::Client {
-                match known.check_client_batch((header, &producer), stored.end(), &self.guards, self.verifies) {
+                is_first_of_producer = known.is_unknown();
+                let overtaken = || self.refused.overtaken_by(now.monotonic, replica, &producer);
+                match known.check_client_batch((header, &producer), overtaken, &self.guards, self.verifies) {
                     Ok(None) => {}
                     Ok(Some((base_offset, last, timestamp))) => {
                         // Kafka tells the timestamp of a duplicate on CreateTime topics too.
@@ -292,23 +301,11 @@ impl Appender {
                 }
             }
         }
-        let mode = AppendMode::Leader { epoch };
-        let result = match bytes {
-            BatchBytes::InFrame(frame, range) if checked.is_stored_as_sent() => {
-                store.append_from_request(*now, log, &checked.header, (frame, range.start), mode)
-            }
-            BatchBytes::Rebuilt(rebuilt) => store.append_batch(*now, log, &checked.stamp(rebuilt, now.wall), mode),
-            received => {
-                let batch = checked.as_sent(received.as_slice()).unwrap_or_else(|| {
-                    self.scratch.clear();
-                    self.scratch.extend_from_slice(&received.as_slice()[..checked.size()]);
-                    checked.stamp(&mut self.scratch, now.wall)
-                });
-                store.append_batch(*now, log, &batch, mode)
-            }
-        };
-        match result {
+        match self.write(*now, store, replica, bytes, checked) {
             Ok(appended) => {
+                if is_first_of_producer {
+                    self.refused.on_first_batch(effects, replica, header.producer_id);
+                }
                 if header.attributes.is_transactional() {
                     self.on_transactional_batch(now.monotonic, effects, replica, owner, header, marker);
                 }
@@ -318,6 +315,33 @@ impl Appender {
                 Some(Ok((pending(appended.last.plus(1), answer), checked.size())))
             }
             Err(error) => of_append(error).map(Err),
+        }
+    }
+
+    /// Gives a batch that has passed all checks to the store.
+    #[inline]
+    fn write(
+        &mut self,
+        now: Now,
+        store: &mut Store,
+        replica: &Replica,
+        bytes: &mut BatchBytes,
+        checked: &ValidationResult,
+    ) -> Result<Appended, AppendError> {
+        let (log, mode) = (replica.log(), AppendMode::Leader { epoch: replica.leadership().epoch() });
+        match bytes {
+            BatchBytes::InFrame(frame, range) if checked.is_stored_as_sent() => {
+                store.append_from_request(now, log, &checked.header, (frame, range.start), mode)
+            }
+            BatchBytes::Rebuilt(rebuilt) => store.append_batch(now, log, &checked.stamp(rebuilt, now.wall), mode),
+            received => {
+                let batch = checked.as_sent(received.as_slice()).unwrap_or_else(|| {
+                    self.scratch.clear();
+                    self.scratch.extend_from_slice(&received.as_slice()[..checked.size()]);
+                    checked.stamp(&mut self.scratch, now.wall)
+                });
+                store.append_batch(now, log, &batch, mode)
+            }
         }
     }
 

@@ -5,7 +5,8 @@ use crate::tokens::RequestToken;
 use arena::{BufferRef, Parcel};
 use base::{Call, WallMillis, Work};
 use batch::check::{check_and_rebuild, check_batch};
-use batch::{AppendOrigin, AppendRules, BatchRefusal, ValidationResult};
+use batch::header::ProducerStamp;
+use batch::{AppendOrigin, AppendRules, BatchRefusal, BatchView, ValidationResult};
 use bytes::Bytes;
 use handoff::{Acks, DirectRequestId, EntryIndex};
 use std::collections::VecDeque;
@@ -70,6 +71,11 @@ impl BatchBytes {
         }
     }
 
+    /// The idempotent producer that the header names. Nothing else of the batch is checked.
+    pub(crate) fn producer(&self) -> Option<ProducerStamp> {
+        BatchView::parse(self.as_slice()).ok()?.0.producer()
+    }
+
     /// The bytes for a helper thread. Only one of several batches is copied.
     fn into_shared(self) -> Bytes {
         match self {
@@ -92,7 +98,10 @@ impl AsRef<[u8]> for SharedParcel {
 #[derive(Debug)]
 pub(crate) enum BatchState {
     /// A helper thread checks the batch. A batch in a request of this core also stays here, so that it needs no copy.
-    Checking(Option<BatchBytes>),
+    Checking {
+        kept: Option<BatchBytes>,
+        producer: Option<ProducerStamp>,
+    },
     Ready(BatchBytes, ValidationResult),
 }
 
@@ -105,6 +114,15 @@ pub(crate) struct QueuedBatch {
     pub state: BatchState,
     /// Identifies the batch in this queue. Each new batch gets the next number. A job names its batch by this number.
     pub number: u64,
+}
+
+impl QueuedBatch {
+    pub(crate) fn producer(&self) -> Option<ProducerStamp> {
+        match &self.state {
+            BatchState::Checking { producer, .. } => *producer,
+            BatchState::Ready(_, checked) => checked.header.producer(),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -135,6 +153,7 @@ impl AppendQueue {
                     BatchBytes::InFrame(frame, range) => Some(BatchBytes::InFrame(frame.clone(), range.clone())),
                     _ => None,
                 };
+                let producer = bytes.producer();
                 let (bytes, rules, is_kept) = (bytes.into_shared(), *rules, kept.is_some());
                 let job = Call::boxed(move || -> CheckOutcome {
                     let checked = checked.map_or_else(|| check_batch(&bytes, &rules, now), Ok)?;
@@ -143,7 +162,7 @@ impl AppendQueue {
                     }
                     check_and_rebuild(&bytes, Some(checked), &rules, now).map(|(batch, checked)| (Some(batch), checked))
                 });
-                (BatchState::Checking(kept), Some((number, job)))
+                (BatchState::Checking { kept, producer }, Some((number, job)))
             }
         };
         self.batches.push_back(QueuedBatch { number, owner, state });
@@ -158,7 +177,7 @@ impl AppendQueue {
         match outcome {
             Ok((rebuilt, checked)) => {
                 let state = &mut self.batches[place].state;
-                let BatchState::Checking(kept) = state else { unreachable!("a batch has one job") };
+                let BatchState::Checking { kept, .. } = state else { unreachable!("a batch has one job") };
                 let bytes =
                     rebuilt.map(BatchBytes::Rebuilt).or(kept.take()).expect("the job or the queue has the batch");
                 *state = BatchState::Ready(bytes, checked);
@@ -202,9 +221,9 @@ impl AppendQueue {
     }
 
     /// Empties the queue.
-    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = AppendOwner> + use<> {
+    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = QueuedBatch> + use<> {
         self.blocked = false;
-        std::mem::take(&mut self.batches).into_iter().map(|batch| batch.owner)
+        std::mem::take(&mut self.batches).into_iter()
     }
 }
 

@@ -17,12 +17,12 @@ use crate::refusals::of_validation;
 use crate::replica::Replica;
 use crate::tokens::PartitionToken;
 use crate::transactions::parked_batches::{ClientBatch, ParkedBatch};
-use base::{Offset, WallMillis};
+use base::{Offset, PartitionId, WallMillis};
 use batch::check::check_inline;
 use batch::{AppendRules, BatchView, ValidationResult};
 use handoff::{
-    Acks, DirectAnswer, DirectAppend, EntryIndex, MalformedRecords, Outcome, PartitionError, Produce, ProduceError,
-    Produced, VerificationError,
+    Acks, DirectAnswer, DirectAppend, EntryIndex, MalformedRecords, NoteRefusals, Outcome, PartitionError, Produce,
+    ProduceError, Produced, VerificationError,
 };
 use std::ops::Range;
 
@@ -44,11 +44,12 @@ pub(crate) fn on_produce(
     let mut queued_in = Vec::new();
     for entry in entries {
         let owner = AppendOwner::Producer { request: ProduceId::Command(request), index: entry.index, acks };
+        let batch = ClientBatch { owner, version, bytes: entry.records.map(BatchBytes::Received) };
         let Some((token, partition)) = table.find_mut(entry.partition) else {
+            note_unready(context, appender, entry.partition, &batch);
             appender.requests.answer_entry(context.effects, request, unknown_partition(entry.index));
             continue;
         };
-        let batch = ClientBatch { owner, version, bytes: entry.records.map(BatchBytes::Received) };
         if transactional_id.is_none() && appender.parked.is_empty() {
             append_batch(context, appender, (token, partition), batch);
         } else {
@@ -67,11 +68,12 @@ pub(crate) fn on_direct_append(
     append: DirectAppend,
 ) {
     let DirectAppend { request_id, index, partition, acks, version, frame, records, transactional_id } = append;
-    let Some(place) = table.find_mut(partition) else {
-        return context.effects.answer_directly(DirectAnswer { request_id, produced: unknown_partition(index) });
-    };
     let owner = AppendOwner::Producer { request: ProduceId::Direct(request_id), index, acks };
     let batch = |frame| ClientBatch { owner, version, bytes: Some(BatchBytes::InFrame(frame, records)) };
+    let Some(place) = table.find_mut(partition) else {
+        note_unready(context, appender, partition, &batch(frame));
+        return context.effects.answer_directly(DirectAnswer { request_id, produced: unknown_partition(index) });
+    };
     if transactional_id.is_none() && appender.parked.is_empty() {
         return append_batch(context, appender, place, batch(frame));
     }
@@ -79,6 +81,21 @@ pub(crate) fn on_direct_append(
     let text = |at: Range<u32>| String::from_utf8_lossy(&frame[at.start as usize..at.end as usize]);
     let transactional_id = transactional_id.map(|at| text(at).into_owned());
     park_or_append(context, appender, place, batch(frame), transactional_id.as_deref());
+}
+
+/// Remembers a batch that is refused because this core does not lead its partition.
+#[cold]
+fn note_unready(context: &mut Context<'_>, appender: &mut Appender, partition: PartitionId, batch: &ClientBatch) {
+    if let Some(producer) = batch.producer() {
+        appender.refused.refuse(context.now.monotonic, context.effects, partition, &producer);
+    }
+}
+
+/// A session has refused batches. The outcome lets it send its response.
+pub(crate) fn on_note_refusals(context: &mut Context<'_>, appender: &mut Appender, command: NoteRefusals) {
+    let NoteRefusals { request_id, batches } = command;
+    batches.iter().for_each(|batch| appender.refused.note(context.now.monotonic, batch.clone()));
+    context.effects.answer(request_id.core, Outcome::Produced { request_id, last: true, entries: Vec::new() });
 }
 
 fn unknown_partition(index: EntryIndex) -> Produced {
@@ -171,8 +188,13 @@ fn append_batch(
     context: &mut Context<'_>,
     appender: &mut Appender,
     (token, partition): (PartitionToken, &mut Partition),
-    ClientBatch { owner, version, bytes }: ClientBatch,
+    batch: ClientBatch,
 ) {
+    if let Err(error) = partition.replica.check_leader(None) {
+        note_unready(context, appender, partition.replica.id(), &batch);
+        return appender.finish(context, &partition.replica, batch.owner, Err(ProduceError::Partition(error)));
+    }
+    let ClientBatch { owner, version, bytes } = batch;
     let rules = AppendRules { zstd_allowed: version >= ZSTD_SINCE, ..*partition.replica.rules() };
     let needs_min_isr = matches!(owner, AppendOwner::Producer { acks: Acks::All, .. });
     match check(context.now.wall, &partition.replica, needs_min_isr, &rules, bytes) {
@@ -181,8 +203,8 @@ fn append_batch(
     }
 }
 
-/// Checks leadership, the size of the ISR, and the batch, in this order (dataplane/README.md rule 10). Returns the
-/// records with the result of `check_inline`.
+/// Checks the size of the ISR, and then the batch (dataplane/README.md rule 10). Returns the records with the result of
+/// `check_inline`.
 fn check(
     now: WallMillis,
     replica: &Replica,
@@ -190,7 +212,6 @@ fn check(
     rules: &AppendRules,
     records: Option<BatchBytes>,
 ) -> Result<(BatchBytes, Option<ValidationResult>), ProduceError> {
-    replica.check_leader(None).map_err(ProduceError::Partition)?;
     if needs_min_isr && !replica.has_min_isr() {
         return Err(ProduceError::NotEnoughReplicas);
     }

@@ -2,4 +2,5 @@
 
 pub(crate) mod producer_checks;
 pub(crate) mod producer_expiry;
+pub(crate) mod refused_batches;
 pub(crate) mod sequence;

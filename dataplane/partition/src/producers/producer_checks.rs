@@ -4,7 +4,7 @@
 use crate::producers::sequence::{Verdict, judge};
 use crate::refusals::of_sequence;
 use crate::transactions::guards::Guards;
-use base::{Offset, PartitionId, ProducerEpoch, ProducerId, WallMillis};
+use base::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, WallMillis};
 use batch::header::ProducerStamp;
 use batch::{BatchHeader, EndTransaction};
 use handoff::ProduceError;
@@ -25,6 +25,10 @@ impl<'a> KnownProducer<'a> {
         KnownProducer { partition, state: producers.get(id) }
     }
 
+    pub(crate) fn is_unknown(self) -> bool {
+        self.state.is_none()
+    }
+
     pub(crate) fn has_open_transaction(self, epoch: ProducerEpoch) -> bool {
         self.state.is_some_and(|state| state.transaction.is_some() && state.epoch == epoch)
     }
@@ -38,16 +42,16 @@ impl<'a> KnownProducer<'a> {
     }
 
     /// Checks the batch of a client. Returns the original if the batch is a duplicate. `verifies` is
-    /// `transaction.partition.verification.enable`.
+    /// `transaction.partition.verification.enable`. `overtaken` is called only for an unknown producer (see `judge`).
     pub(crate) fn check_client_batch(
         self,
         (header, batch): (&BatchHeader, &ProducerStamp),
-        log_end: Offset,
+        overtaken: impl FnOnce() -> Option<Sequence>,
         guards: &Guards,
         verifies: bool,
     ) -> Result<Option<Original>, ProduceError> {
         let (partition, id) = (self.partition, batch.id);
-        let verdict = match judge(self.state, log_end, batch) {
+        let verdict = match judge(self.state, batch, overtaken) {
             Verdict::Duplicate { base, last, timestamp } => return Ok(Some((base, last, timestamp))),
             Verdict::StaleEpoch { current } => return Err(self.stale_epoch(batch, current)),
             verdict => verdict,

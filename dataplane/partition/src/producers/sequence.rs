@@ -18,8 +18,10 @@ pub(crate) enum Verdict {
     },
     /// The first batch of a new producer epoch must have sequence 0.
     NewEpochNotAtZero,
-    /// The first batch of a producer must have sequence 0 if the partition never held a record.
-    FirstNotAtZero,
+    /// The first batch of a producer comes after one with this sequence, which the node has just refused.
+    Overtakes {
+        refused: Sequence,
+    },
     /// `last` is the last sequence in the log. None if the last record of the producer epoch is a transaction marker.
     OutOfOrder {
         last: Option<Sequence>,
@@ -28,13 +30,16 @@ pub(crate) enum Verdict {
 
 /// Checks a batch against the last batches of its producer.
 ///
-/// If nothing is known of the producer, its state may have expired, so any first sequence is accepted. But in a log
-/// that never held a record (`log_end` is 0), a sequence above 0 means that this batch has overtaken the first batch of
-/// the producer. If it were appended, that first batch would be refused for good (KAFKA-15591).
-pub(crate) fn judge(known: Option<&ProducerState>, log_end: Offset, batch: &ProducerStamp) -> Verdict {
+/// If nothing is known of the producer, its state may have expired, or the topic may have been created again. So any
+/// first sequence is accepted, unless `overtaken` names the sequence of an earlier batch that the producer will send
+/// again. That batch would be refused for good after this one (KAFKA-15591).
+pub(crate) fn judge(
+    known: Option<&ProducerState>,
+    batch: &ProducerStamp,
+    overtaken: impl FnOnce() -> Option<Sequence>,
+) -> Verdict {
     let Some(known) = known else {
-        let begins = log_end > Offset::ZERO || batch.base_sequence == Sequence(0);
-        return if begins { Verdict::Append } else { Verdict::FirstNotAtZero };
+        return overtaken().map_or(Verdict::Append, |refused| Verdict::Overtakes { refused });
     };
     if known.epoch == batch.epoch {
         let same = |kept: &&nvme_log::ProducerBatch| {
@@ -61,8 +66,9 @@ mod tests {
     use base::ProducerId;
     use nvme_log::ProducerBatch;
 
-    /// The end of a log that holds records.
-    const LOG_END: Offset = Offset(300);
+    fn judge_known(known: &ProducerState, batch: &ProducerStamp) -> Verdict {
+        judge(Some(known), batch, || panic!("a known producer costs no search among the refusals"))
+    }
 
     fn stamp(epoch: i16, first: i32, last: i32) -> ProducerStamp {
         ProducerStamp {
@@ -112,24 +118,24 @@ mod tests {
             (stamp(4, 10, 10), Verdict::NewEpochNotAtZero),
         ];
         for (batch, verdict) in cases {
-            assert_eq!(judge(Some(&known), LOG_END, &batch), verdict, "{batch:?}");
+            assert_eq!(judge_known(&known, &batch), verdict, "{batch:?}");
         }
     }
 
     #[test]
-    fn the_first_sequence_of_an_unknown_producer_is_free_unless_the_log_never_held_a_record() {
-        assert_eq!(judge(None, Offset(1), &stamp(0, 55, 60)), Verdict::Append);
-        assert_eq!(judge(None, Offset::ZERO, &stamp(0, 55, 60)), Verdict::FirstNotAtZero);
-        assert_eq!(judge(None, Offset::ZERO, &stamp(3, 0, 4)), Verdict::Append);
+    fn the_first_sequence_of_an_unknown_producer_is_free_unless_it_overtakes_a_refused_batch() {
+        assert_eq!(judge(None, &stamp(0, 55, 60), || None), Verdict::Append);
+        let refused = Sequence(50);
+        assert_eq!(judge(None, &stamp(0, 55, 60), || Some(refused)), Verdict::Overtakes { refused });
     }
 
     #[test]
     fn the_largest_sequence_is_followed_by_zero() {
         let wraps = state(0, &[(i32::MAX - 1, i32::MAX)]);
-        assert_eq!(judge(Some(&wraps), LOG_END, &stamp(0, 0, 3)), Verdict::Append);
+        assert_eq!(judge_known(&wraps, &stamp(0, 0, 3)), Verdict::Append);
         let over = state(0, &[(i32::MAX - 1, 1)]);
-        assert_eq!(judge(Some(&over), LOG_END, &stamp(0, 2, 2)), Verdict::Append);
-        assert_eq!(judge(Some(&state(1, &[])), LOG_END, &stamp(1, 0, 0)), Verdict::Append);
-        assert_eq!(judge(Some(&state(1, &[])), LOG_END, &stamp(1, 4, 4)), Verdict::OutOfOrder { last: None });
+        assert_eq!(judge_known(&over, &stamp(0, 2, 2)), Verdict::Append);
+        assert_eq!(judge_known(&state(1, &[]), &stamp(1, 0, 0)), Verdict::Append);
+        assert_eq!(judge_known(&state(1, &[]), &stamp(1, 4, 4)), Verdict::OutOfOrder { last: None });
     }
 }

@@ -12,10 +12,12 @@ use batch::AppendRules;
 use handoff::{Isolation, PartitionError, ReaderKind};
 use nvme_log::{ChangeError, LogSlot, Store};
 use settings::TopicSettings;
+use std::sync::Arc;
 
 #[derive(Debug)]
 pub(crate) struct Replica {
     id: PartitionId,
+    topic_name: Arc<str>,
     log: LogSlot,
     leadership: Leadership,
     config: TopicConfig,
@@ -49,6 +51,7 @@ impl Replica {
         let high_watermark = stored.high_watermark().max(stored.log_start());
         Replica {
             id: assignment.partition,
+            topic_name: assignment.topic_name.as_str().into(),
             log,
             leadership: Leadership::new(assignment.leader_epoch, stored.end(), high_watermark),
             config,
@@ -59,6 +62,10 @@ impl Replica {
 
     pub(crate) fn id(&self) -> PartitionId {
         self.id
+    }
+
+    pub(crate) fn topic_name(&self) -> &Arc<str> {
+        &self.topic_name
     }
 
     pub(crate) fn log(&self) -> LogSlot {

@@ -35,6 +35,10 @@ pub(crate) struct ClientBatch {
 }
 
 impl ClientBatch {
+    pub(crate) fn producer(&self) -> Option<ProducerStamp> {
+        self.bytes.as_ref()?.producer()
+    }
+
     pub(crate) fn adds_partition(&self) -> bool {
         self.version >= ADDS_PARTITIONS_SINCE
     }
@@ -153,7 +157,7 @@ impl ParkedBatches {
         let question =
             Question { producer: producer.id, epoch: producer.epoch, partitions: partitions.clone(), deadline };
         self.questions.insert(number, question);
-        effects.notify_control_plane(PartitionNotice::VerifyTransaction(Verification {
+        effects.notify(PartitionNotice::VerifyTransaction(Verification {
             number,
             transactional_id: transactional_id.to_owned(),
             producer_id: producer.id,
@@ -182,10 +186,10 @@ impl ParkedBatches {
     }
 
     /// Removes all batches of a partition. Returns their requests.
-    pub(crate) fn take_partition(&mut self, partition: PartitionId) -> Vec<AppendOwner> {
+    pub(crate) fn take_partition(&mut self, partition: PartitionId) -> Vec<ClientBatch> {
         let producers: Vec<_> = self.queues.range(keys_of(partition)).map(|((_, producer), _)| *producer).collect();
         let batches = producers.into_iter().flat_map(|producer| self.take_queue(partition, producer));
-        batches.map(|parked| parked.batch.owner).collect()
+        batches.map(|parked| parked.batch).collect()
     }
 
     /// The deadline of a Produce request has passed. As in Kafka, it does not end the wait for the coordinator.

@@ -72,7 +72,7 @@ fn the_next_transaction_may_be_verified_while_the_marker_of_the_last_one_is_writ
 #[test]
 fn no_batch_overtakes_one_that_the_coordinator_has_refused() {
     let mut node = node();
-    node.produce(Acks::All, P(1), batch(1, 10)).expect("a log with records accepts any first sequence");
+    node.produce(Acks::All, P(1), batch(1, 10)).expect("appended");
     let (first, second) = (node.offer(VERIFIES, (7, 0), 5), node.offer(VERIFIES, (7, 0), 6));
     let question = node.question();
     node.answer(&question, CONCURRENT_TRANSACTIONS);
@@ -123,6 +123,7 @@ fn an_answer_from_before_a_change_of_leadership_is_ignored() {
     let (old, question) = (node.offer(ADDS, (7, 0), 0), node.question());
     node.apply(pollux_partition::ReplicaAssignment { leader: None, ..assignment(P(1), 1, &[]) }).expect("it resigns");
     assert_eq!(node.offset(old), Err(ProduceError::Partition(PartitionError::NotLeader)));
+    assert!(matches!(node.notices.pop(), Some(PartitionNotice::Refused(_))));
     node.lead(P(1), 2, &[]);
     let new = node.offer(ADDS, (7, 0), 0);
     node.answer(&question, 0);

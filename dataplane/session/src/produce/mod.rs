@@ -4,10 +4,12 @@ pub(crate) mod arriving_batch;
 pub(crate) mod direct_path;
 pub(crate) mod direct_produce;
 pub(crate) mod transactional_batches;
+mod unready_batches;
 
 use crate::cluster::client_view::ClientView;
 use crate::limits::PRODUCE_COMMANDS_MAX;
 use crate::produce::transactional_batches::TransactionalBatches;
+use crate::produce::unready_batches::{NamedTopic, UnreadyBatches};
 use crate::request::entry_queue::{EntryQueue, send_batch};
 use crate::request::errors;
 use crate::request::response::response_bytes;
@@ -46,12 +48,31 @@ pub struct PendingProduce {
     partition_count: usize,
     /// The entries to send. Each has the position of its batch in the frame, or `None` for null.
     entries: EntryQueue<(EntryIndex, PartitionId, Option<Range<usize>>)>,
+    unready: UnreadyBatches,
+    /// The number of data cores.
+    cores: u16,
 }
 
 impl PendingProduce {
+    fn new(acks: Acks, version: i16, deadline: Monotonic, cores: u16) -> PendingProduce {
+        PendingProduce {
+            acks,
+            version,
+            deadline,
+            transactional_id: None,
+            response: ProduceResponse::default(),
+            positions: Vec::new(),
+            partition_count: 0,
+            entries: EntryQueue::default(),
+            unready: UnreadyBatches::default(),
+            cores,
+        }
+    }
+
     /// `began` is when the request began. The decoder is at the body in the frame.
     pub fn read(
         cluster: ClientView<'_>,
+        cores: u16,
         version: i16,
         frame: &[u8],
         began: Monotonic,
@@ -59,21 +80,13 @@ impl PendingProduce {
     ) -> Result<PendingProduce, DecodeError> {
         let request = ProduceRequestView::decode_view(decoder, version)?;
         let acks = Acks::from_number(request.acks).ok_or(ErrorCode::InvalidRequiredAcks);
-        let mut pending = PendingProduce {
-            acks: acks.unwrap_or(Acks::All),
-            version,
-            deadline: began + Duration::from_millis(request.timeout_ms.max(0) as u64),
-            transactional_id: None,
-            response: ProduceResponse::default(),
-            positions: Vec::new(),
-            partition_count: 0,
-            entries: EntryQueue::default(),
-        };
+        let deadline = began + Duration::from_millis(request.timeout_ms.max(0) as u64);
+        let mut pending = PendingProduce::new(acks.unwrap_or(Acks::All), version, deadline, cores);
         let mut transactional = TransactionalBatches::default();
         for (t, topic) in request.topic_data.iter().enumerate() {
             let (by_id, name) = (version >= PRODUCE_TOPIC_IDS_SINCE, topic.name.lossy());
-            let view = cluster.view;
-            let found = if by_id { view.topic_by_id(TopicId(topic.topic_id)) } else { view.topic(&name) };
+            let (view, id) = (cluster.view, TopicId(topic.topic_id));
+            let found = if by_id { view.topic_by_id(id) } else { view.topic(&name) };
             let is_closed =
                 found.is_some_and(|topic| topic.is_internal()) && open_frame(frame).0 != Some(INTERNAL_CLIENT);
             let mut answers = Vec::with_capacity(topic.partition_data.len());
@@ -89,7 +102,13 @@ impl PendingProduce {
                     transactional.note(records.bytes(), located.is_ok());
                 }
                 match located {
-                    Err(error) => answer.error_code = error.code(),
+                    Err(error) => {
+                        answer.error_code = error.code();
+                        if let (Ok(_), Some(records)) = (acks, partition.records) {
+                            let named = if by_id { NamedTopic::ById(id) } else { NamedTopic::ByName(&name) };
+                            pending.unready.add(view, named, PartitionIndex(partition.index), records.bytes());
+                        }
+                    }
                     Ok(_) if is_closed => answer.error_code = ErrorCode::InvalidTopicException.code(),
                     Ok((id, core)) => {
                         let index = EntryIndex(pending.positions.len() as u32);
@@ -119,6 +138,7 @@ impl PendingProduce {
     /// Gives every partition this error, and sends no batch.
     fn refuse_all(&mut self, error: ErrorCode, message: Option<&'static str>) {
         self.entries = EntryQueue::default();
+        self.unready = UnreadyBatches::default();
         let message = message.filter(|_| self.version >= RECORD_ERRORS_SINCE);
         for answer in self.response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
             (answer.error_code, answer.error_message) = (error.code(), message.map(KafkaString::from_static));
@@ -134,8 +154,8 @@ impl PendingProduce {
         !self.entries.is_empty()
     }
 
-    /// Sends the next batches out of the request's frame, if fewer than `PRODUCE_COMMANDS_MAX` commands are
-    /// `outstanding`. Returns how many commands are outstanding then.
+    /// Sends the next batches out of the request's frame, and the next refusals, if fewer than `PRODUCE_COMMANDS_MAX`
+    /// commands are `outstanding`. Returns how many commands are outstanding then.
     pub fn send_commands(
         &mut self,
         request_id: PendingRequestId,
@@ -143,6 +163,7 @@ impl PendingProduce {
         frame: &BufferRef,
         commands: &mut Vec<(CoreId, Command)>,
     ) -> usize {
+        let sends_refusals = !self.unready.is_empty() && outstanding < PRODUCE_COMMANDS_MAX;
         let PendingProduce { acks, version, deadline, transactional_id, entries, .. } = self;
         let (acks, version, deadline) = (*acks, *version, *deadline);
         while outstanding < PRODUCE_COMMANDS_MAX && !entries.is_empty() {
@@ -154,6 +175,9 @@ impl PendingProduce {
                 let transactional_id = transactional_id.clone();
                 Command::Produce(Produce { request_id, acks, version, deadline, transactional_id, entries })
             });
+        }
+        if sends_refusals {
+            outstanding += self.unready.send(request_id, self.cores, commands);
         }
         outstanding
     }

@@ -79,7 +79,9 @@ impl PartitionRequest {
     ) -> Result<PartitionRequest, DecodeError> {
         let (cluster, version) = (node.client_view(info.listener), info.version);
         Ok(match info.api {
-            ApiKey::Produce => PartitionRequest::Produce(PendingProduce::read(cluster, version, frame, began, d)?),
+            ApiKey::Produce => {
+                PartitionRequest::Produce(PendingProduce::read(cluster, node.cores, version, frame, began, d)?)
+            }
             ApiKey::ListOffsets => list_offsets(cluster, version, &Message::decode(d, version)?),
             ApiKey::OffsetForLeaderEpoch => epoch_ends(cluster, &Message::decode(d, version)?),
             ApiKey::DeleteRecords => delete_records(cluster, began, &Message::decode(d, version)?),

@@ -432,6 +432,7 @@ fn request_id_of(command: &Command) -> Option<PendingRequestId> {
         Command::EpochEnds(command) => Some(command.request_id),
         Command::DeleteRecords(command) => Some(command.request_id),
         Command::DescribeProducers(command) => Some(command.request_id),
+        Command::NoteRefusals(command) => Some(command.request_id),
         Command::DescribeLogs(command) => Some(command.request_id),
         Command::Cancel(_) | Command::Internal(_) => None,
     }

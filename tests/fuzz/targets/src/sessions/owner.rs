@@ -43,6 +43,9 @@ impl Owner {
     pub fn answer(&mut self, command: Command, arena: &Arena, random: &mut Random) -> Vec<Outcome> {
         match command {
             Command::Produce(produce) => produced(produce, random),
+            Command::NoteRefusals(refusals) => {
+                vec![Outcome::Produced { request_id: refusals.request_id, last: true, entries: Vec::new() }]
+            }
             Command::Fetch(fetch) => self.fetched(fetch, arena, random),
             Command::ReadWindow(window) => vec![read_window(window, arena, random)],
             Command::Cancel(request_id) => {

@@ -1,0 +1,62 @@
+//! The batches of a Produce request that the session refuses because their partitions are not ready. Every core notes
+//! them before the client gets the response. So no later batch of the producer overtakes them, whichever connection it
+//! takes and whichever core gets the partition (dataplane/FIRST_SEQUENCE.md).
+
+use crate::api::is_valid_topic_name;
+use base::{CoreId, PartitionIndex, TopicId};
+use batch::BatchView;
+use handoff::{
+    Command, NoteRefusals, PendingRequestId, REFUSED_BATCHES_A_MESSAGE, REFUSED_BATCHES_MAX, RefusedBatch, RefusedTopic,
+};
+use std::sync::Arc;
+use view::View;
+
+#[derive(Debug, Default)]
+pub struct UnreadyBatches {
+    unsent: Vec<RefusedBatch>,
+}
+
+/// How a request names a topic.
+#[derive(Clone, Copy, Debug)]
+pub enum NamedTopic<'a> {
+    ByName(&'a str),
+    ById(TopicId),
+}
+
+impl UnreadyBatches {
+    /// Adds the records of a partition, if they come from an idempotent producer.
+    #[cold]
+    pub fn add(&mut self, view: &View, topic: NamedTopic<'_>, partition: PartitionIndex, records: &[u8]) {
+        let stamp = BatchView::parse(records).ok().and_then(|(batch, _)| batch.producer());
+        let Some(stamp) = stamp.filter(|_| self.unsent.len() < REFUSED_BATCHES_MAX) else { return };
+        let topic = match topic {
+            NamedTopic::ByName(name) if is_valid_topic_name(name) => RefusedTopic::Name(name.into()),
+            // No topic will ever have this name.
+            NamedTopic::ByName(_) => return,
+            NamedTopic::ById(id) => {
+                view.present_or_former_name(id).cloned().map_or(RefusedTopic::Id(id), RefusedTopic::Name)
+            }
+        };
+        let (producer, epoch, sequence) = (stamp.id, stamp.epoch, stamp.base_sequence);
+        self.unsent.push(RefusedBatch { topic, partition, producer, epoch, sequence });
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.unsent.is_empty()
+    }
+
+    /// Tells each of the node's `cores` of the next batches. Returns the number of commands.
+    #[cold]
+    pub fn send(&mut self, request_id: PendingRequestId, cores: u16, commands: &mut Vec<(CoreId, Command)>) -> usize {
+        let from = self.unsent.len().saturating_sub(REFUSED_BATCHES_A_MESSAGE);
+        let batches: Arc<[RefusedBatch]> = self.unsent.drain(from..).collect();
+        let command = || Command::NoteRefusals(NoteRefusals { request_id, batches: Arc::clone(&batches) });
+        commands.extend((0..cores).map(|core| (CoreId(core), command())));
+        usize::from(cores)
+    }
+}
+
+// One command has all refusals of a request that the loop reads itself. So they leave before the batches of the next
+// request of the connection. A longer request is the only one of its connection.
+const _: () = assert!(crate::limits::ITEMS_ON_THE_LOOP_MAX <= REFUSED_BATCHES_A_MESSAGE);
