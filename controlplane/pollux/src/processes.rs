@@ -180,6 +180,7 @@ impl Environment {
             inspection: inspection_path(self.run_dir.path()),
             seed: random()?.next_u64(),
             log_lines_dropped: crate::log_output::lines_dropped,
+            fua_stand_in: None,
         })
     }
 

@@ -6,6 +6,7 @@ use base::counters::{self, Counter};
 use batch::BatchBuilder;
 use std::sync::Arc;
 use std::time::Instant;
+use tempfile::TempDir;
 
 const PARTITIONS: i32 = 4;
 const RATE: &str = "log.cleaner.io.max.bytes.per.second";
@@ -19,17 +20,17 @@ struct CleaningNode {
     words: counters::Words,
     /// The metadata offset of the last change.
     offset: i64,
-    _directory: Directory,
+    _directory: TempDir,
 }
 
 impl CleaningNode {
     /// Starts a node with full logs that are not compacted yet.
-    fn start(name: &str, set: &[&str]) -> CleaningNode {
-        let directory = Directory::new(name);
+    fn start(set: &[&str]) -> CleaningNode {
+        let directory = TempDir::new().unwrap();
         let usual = ["cores=2", "size=\"64MiB\"", "durability=\"cache\"", "log.cleaner.backoff.ms=0"];
-        let dataplane = start(&directory.0, false, &[&usual, set].concat());
-        let plane = ControlPlane::connect(&directory.0);
-        let words = Arc::new(arena::SharedPages::open(&directory.0.join("counters")).unwrap());
+        let dataplane = start(directory.path(), false, &[&usual, set].concat());
+        let plane = ControlPlane::connect(directory.path());
+        let words = Arc::new(arena::SharedPages::open(&directory.path().join("counters")).unwrap());
         let mut node = CleaningNode { dataplane, plane, words, offset: 0, _directory: directory };
         node.configure("", &[]);
         let mut client = Client::connect(&node.dataplane);
@@ -80,7 +81,7 @@ impl CleaningNode {
 
 #[test]
 fn each_dirty_log_is_cleaned_once_and_then_the_cleaner_only_looks_for_work() {
-    let mut node = CleaningNode::start("cleaner", &[]);
+    let mut node = CleaningNode::start(&[]);
     node.configure("compact", &[]);
     node.wait_until_all_is_clean();
     let mut client = Client::connect(&node.dataplane);
@@ -105,8 +106,7 @@ fn each_dirty_log_is_cleaned_once_and_then_the_cleaner_only_looks_for_work() {
 #[test]
 fn the_number_of_passes_and_their_rate_change_while_the_node_runs() {
     // At one byte per second, no pass ends.
-    let mut node =
-        CleaningNode::start("cleaner-threads", &[&format!("{RATE}=1"), "log.cleaner.dedupe.buffer.size=4194304"]);
+    let mut node = CleaningNode::start(&[&format!("{RATE}=1"), "log.cleaner.dedupe.buffer.size=4194304"]);
     let running = |node: &CleaningNode| node.sum(Counter::CleanerRunningPasses);
     node.configure("compact", &[]);
     node.wait_until("a pass", |node| running(node) > 0);
@@ -127,7 +127,7 @@ fn the_number_of_passes_and_their_rate_change_while_the_node_runs() {
 
 #[test]
 fn a_node_stops_while_a_pass_waits_for_its_bytes() {
-    let mut node = CleaningNode::start("cleaner-stop", &[&format!("{RATE}=0")]);
+    let mut node = CleaningNode::start(&[&format!("{RATE}=0")]);
     node.configure("compact", &[]);
     node.wait_until("a pass", |node| node.sum(Counter::CleanerRunningPasses) > 0);
     node.stop();
@@ -137,7 +137,7 @@ fn a_node_stops_while_a_pass_waits_for_its_bytes() {
 fn short_passes_on_two_cores_stay_within_the_rate_together() {
     const BYTES_PER_SECOND: f64 = 1e6;
     let rate = format!("{RATE}={BYTES_PER_SECOND}");
-    let mut node = CleaningNode::start("cleaner-rate", &[&rate, "log.cleaner.threads=2"]);
+    let mut node = CleaningNode::start(&[&rate, "log.cleaner.threads=2"]);
     let began = Instant::now();
     node.configure("compact", &[]);
     node.wait_until_all_is_clean();
@@ -149,7 +149,7 @@ fn short_passes_on_two_cores_stay_within_the_rate_together() {
 
 #[test]
 fn a_log_for_whose_pass_there_is_no_space_is_uncleanable_and_keeps_its_records() {
-    let mut node = CleaningNode::start("cleaner-full", &[]);
+    let mut node = CleaningNode::start(&[]);
     let (mut client, value) = (Client::connect(&node.dataplane), vec![b'v'; 200_000]);
     let is_appended = |number: &i64| {
         let time = WallMillis(1_700_000_000_000 + 2000 * (number + 2));

@@ -5,13 +5,14 @@ use crate::common;
 use common::*;
 use std::io::Read;
 use std::time::{Duration, Instant};
+use tempfile::TempDir;
 
 #[test]
 fn connections_above_the_limit_of_an_address_are_refused() {
-    let directory = Directory::new("per-ip");
+    let directory = TempDir::new().unwrap();
     let set = ["cores=2", "max.connections.per.ip=3", "max.connections.per.ip.overrides=\"10.9.9.9:1\""];
-    let dataplane = start(&directory.0, true, &set);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let dataplane = start(directory.path(), true, &set);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     let mut clients: Vec<Client> = (0..3).map(|_| Client::connect(&dataplane)).collect();
     assert!(clients.iter_mut().all(is_served));
@@ -28,9 +29,9 @@ fn connections_above_the_limit_of_an_address_are_refused() {
 
 #[test]
 fn clients_above_max_connections_wait() {
-    let directory = Directory::new("most");
-    let dataplane = start(&directory.0, true, &["cores=2", "max.connections=2"]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &["cores=2", "max.connections=2"]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     let mut clients: Vec<Client> = (0..2).map(|_| Client::connect(&dataplane)).collect();
     assert!(clients.iter_mut().all(is_served));
@@ -54,10 +55,10 @@ fn clients_above_max_connections_wait() {
 
 #[test]
 fn an_address_can_have_its_own_limit() {
-    let directory = Directory::new("override");
+    let directory = TempDir::new().unwrap();
     let set = ["cores=2", "max.connections.per.ip=3", "max.connections.per.ip.overrides=\"127.0.0.1:1,10.9.9.9:5\""];
-    let dataplane = start(&directory.0, true, &set);
-    let plane = ControlPlane::connect(&directory.0);
+    let dataplane = start(directory.path(), true, &set);
+    let plane = ControlPlane::connect(directory.path());
     let mut client = Client::connect(&dataplane);
     assert!(is_served(&mut client));
     assert!(!is_served(&mut Client::connect(&dataplane)), "the second connection is closed");
@@ -69,10 +70,10 @@ fn an_address_can_have_its_own_limit() {
 fn clients_are_accepted_at_a_limited_rate() {
     // With two windows of one second, 20 clients are served at once, and then one every 50 ms.
     let (burst, late) = (20, 8);
-    let directory = Directory::new("rate");
+    let directory = TempDir::new().unwrap();
     let set = ["cores=2", "max.connection.creation.rate=20", "quota.window.num=2", "quota.window.size.seconds=1"];
-    let dataplane = start(&directory.0, true, &set);
-    let plane = ControlPlane::connect(&directory.0);
+    let dataplane = start(directory.path(), true, &set);
+    let plane = ControlPlane::connect(directory.path());
     let began = Instant::now();
     let mut clients: Vec<Client> = (0..burst + late).map(|_| Client::connect(&dataplane)).collect();
     assert!(clients[..burst].iter_mut().all(is_served));
@@ -88,9 +89,9 @@ fn clients_are_accepted_at_a_limited_rate() {
 
 #[test]
 fn an_idle_connection_is_closed() {
-    let directory = Directory::new("idle");
-    let dataplane = start(&directory.0, true, &["cores=2", "connections.max.idle.ms=400"]);
-    let plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &["cores=2", "connections.max.idle.ms=400"]);
+    let plane = ControlPlane::connect(directory.path());
     let (mut silent, mut busy) = (Client::connect(&dataplane), Client::connect(&dataplane));
     assert!(is_served(&mut silent));
     let began = Instant::now();

@@ -6,22 +6,19 @@ use base::*;
 use bytes::BytesMut;
 use common::*;
 use link::*;
-use nvme_format::Superblock;
-use nvme_format::region::superblock_candidates;
-use nvme_format::superblock::{FlushMethod, SuperblockReading, choose, read};
 use std::io::Write;
 use std::net::TcpStream;
-use std::path::Path;
 use std::time::{Duration, Instant};
+use tempfile::TempDir;
 use wire::messages::*;
 use wire::{ApiKey, KafkaString, encode_request};
 
 #[test]
 fn produce_and_fetch_work_also_without_the_control_plane() {
-    for (name, set) in [("one", &["cores=[0]"][..]), ("cache", &["durability=\"cache\"", "cores=[0]"])] {
-        let directory = Directory::new(name);
-        let dataplane = start(&directory.0, false, &[set, &["size=\"256MiB\""]].concat());
-        let mut plane = ControlPlane::connect(&directory.0);
+    for set in [&["cores=[0]"][..], &["durability=\"cache\"", "cores=[0]"]] {
+        let directory = TempDir::new().unwrap();
+        let dataplane = start(directory.path(), false, &[set, &["size=\"256MiB\""]].concat());
+        let mut plane = ControlPlane::connect(directory.path());
         plane.state(10, 0, 3);
         let mut client = Client::connect(&dataplane);
         let metadata = client.ask(12, &MetadataRequest { topics: None, ..Default::default() });
@@ -38,11 +35,11 @@ fn produce_and_fetch_work_also_without_the_control_plane() {
         assert_eq!((ids.error_code, ids.producer_id >= 1000), (0, true));
         assert_eq!(values(&client.fetch(2, 0, 500)).len(), 1);
         // The control plane comes back and stops the node. Acknowledged records are there after the next start.
-        let mut plane = ControlPlane::connect(&directory.0);
+        let mut plane = ControlPlane::connect(directory.path());
         plane.state(11, 0, 3);
         plane.stop(dataplane);
-        let dataplane = start(&directory.0, false, &[set, &["size=\"256MiB\""]].concat());
-        let mut plane = ControlPlane::connect(&directory.0);
+        let dataplane = start(directory.path(), false, &[set, &["size=\"256MiB\""]].concat());
+        let mut plane = ControlPlane::connect(directory.path());
         assert!(plane.hello.as_ref().unwrap().clean_stop);
         plane.state(20, 1, 3);
         let mut client = Client::connect(&dataplane);
@@ -56,9 +53,9 @@ fn produce_and_fetch_work_also_without_the_control_plane() {
 fn large_batches_are_written_from_the_buffer_in_which_they_arrive() {
     // The loop checks the smaller batches, and a helper thread the larger ones.
     for size in [30_000, 300_000] {
-        let directory = Directory::new("in-place");
-        let dataplane = start(&directory.0, false, &["cores=[0]", "size=\"256MiB\""]);
-        let mut plane = ControlPlane::connect(&directory.0);
+        let directory = TempDir::new().unwrap();
+        let dataplane = start(directory.path(), false, &["cores=[0]", "size=\"256MiB\""]);
+        let mut plane = ControlPlane::connect(directory.path());
         plane.state(10, 0, 1);
         let mut client = Client::connect(&dataplane);
         let value = |offset: i64| format!("{offset:10}").repeat(size / 10);
@@ -69,7 +66,7 @@ fn large_batches_are_written_from_the_buffer_in_which_they_arrive() {
             assert!(values(&client.fetch(0, offset, 500))[0] == (offset, value(offset)));
         }
         let words: counters::Words =
-            std::sync::Arc::new(arena::SharedPages::open(&directory.0.join("counters")).unwrap());
+            std::sync::Arc::new(arena::SharedPages::open(&directory.path().join("counters")).unwrap());
         let in_place = counters::readings(&words)[0].get(counters::Counter::ProduceInPlace);
         // The first batch of each extent is copied.
         assert!(in_place >= 10, "{in_place} of 20 batches of {size} bytes");
@@ -79,9 +76,9 @@ fn large_batches_are_written_from_the_buffer_in_which_they_arrive() {
 
 #[test]
 fn a_core_that_coalesces_requests_answers_once_in_each_interval() {
-    let directory = Directory::new("coalesce");
-    let dataplane = start(&directory.0, true, &["cores=[0]", "coalesce_us=1000"]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &["cores=[0]", "coalesce_us=1000"]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     let (mut client, began) = (Client::connect(&dataplane), Instant::now());
     for offset in 0..200 {
@@ -92,42 +89,11 @@ fn a_core_that_coalesces_requests_answers_once_in_each_interval() {
     plane.stop(dataplane);
 }
 
-/// The superblock of a stopped node, and the numbers of its copies that differ.
-fn superblock(directory: &Path) -> (Superblock, Vec<usize>) {
-    let namespace = std::fs::read(directory.join("namespace")).unwrap();
-    let block = |at: Block| &namespace[at.0 as usize * BLOCK_SIZE..][..BLOCK_SIZE];
-    let blocks = (namespace.len() / BLOCK_SIZE) as u64;
-    let places = superblock_candidates(blocks).into_iter().map(|places| (places, read(places.map(block))));
-    match choose(blocks, places) {
-        (_, SuperblockReading::Present { superblock, differing }) => (*superblock, differing),
-        (_, other) => panic!("{other:?}"),
-    }
-}
-
-/// The stops come before, while and after the node writes the measurement of its device into the superblock.
-#[test]
-fn after_a_clean_stop_all_copies_of_the_superblock_are_equal() {
-    let mut kept = 0;
-    for round in 0..8 {
-        let directory = Directory::new("superblock");
-        let dataplane = start(&directory.0, false, &["cores=[0]", "size=\"64MiB\""]);
-        let mut plane = ControlPlane::connect(&directory.0);
-        plane.state(10, 0, 1);
-        // This does not wait for a condition. It only lets each round stop at another moment.
-        std::thread::sleep(Duration::from_millis(150 + 20 * round));
-        plane.stop(dataplane);
-        let (superblock, differing) = superblock(&directory.0);
-        assert_eq!(differing, Vec::<usize>::new(), "round {round}");
-        kept += u32::from(superblock.flush != FlushMethod::Unknown);
-    }
-    println!("{kept} of 8 stops came after the measurement");
-}
-
 #[test]
 fn a_waiting_fetch_is_answered_by_a_produce_or_after_its_time() {
-    let directory = Directory::new("wait");
-    let dataplane = start(&directory.0, true, &[]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &[]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     let began = Instant::now();
     let mut consumer = Client::connect(&dataplane);
@@ -144,9 +110,9 @@ fn a_waiting_fetch_is_answered_by_a_produce_or_after_its_time() {
 /// one names a topic that does not exist.
 #[test]
 fn batches_of_a_connection_keep_their_order_when_they_have_waited_for_a_fetch() {
-    let directory = Directory::new("order");
-    let dataplane = start(&directory.0, true, &["cores=[0]"]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &["cores=[0]"]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 2);
     let mut client = Client::connect(&dataplane);
     let mut requests = BytesMut::new();
@@ -161,9 +127,9 @@ fn batches_of_a_connection_keep_their_order_when_they_have_waited_for_a_fetch() 
 
 #[test]
 fn every_core_serves_clients_for_the_partitions_of_all_cores() {
-    let directory = Directory::new("cores");
-    let dataplane = start(&directory.0, true, &["cores=3"]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &["cores=3"]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 12);
     let mut clients: Vec<Client> = (0..6).map(|_| Client::connect(&dataplane)).collect();
     for (c, client) in clients.iter_mut().enumerate() {
@@ -185,13 +151,13 @@ fn every_core_serves_clients_for_the_partitions_of_all_cores() {
 /// that their topics were deleted. And a restarted node that led under its old epoch could use an offset twice.
 #[test]
 fn without_a_control_plane_a_restarted_node_knows_its_topics_and_leads_none() {
-    let directory = Directory::new("alone");
+    let directory = TempDir::new().unwrap();
     let set = &["cores=3", "size=\"256MiB\""];
-    let dataplane = start(&directory.0, false, set);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let dataplane = start(directory.path(), false, set);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 12);
     plane.stop(dataplane);
-    let dataplane = start(&directory.0, false, set);
+    let dataplane = start(directory.path(), false, set);
     let mut clients: Vec<Client> = (0..6).map(|_| Client::connect(&dataplane)).collect();
     for client in &mut clients {
         let metadata = client.ask(12, &MetadataRequest { topics: None, ..Default::default() });
@@ -201,7 +167,7 @@ fn without_a_control_plane_a_restarted_node_knows_its_topics_and_leads_none() {
         assert_eq!(client.produce(0, records(&["early"])).error_code, refused);
         assert_eq!(client.fetch(0, 0, 0).error_code, refused);
     }
-    let mut plane = ControlPlane::connect(&directory.0);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(11, 1, 12);
     assert_eq!(clients[0].produce(0, records(&["led"])).error_code, 0);
     plane.stop(dataplane);
@@ -210,9 +176,9 @@ fn without_a_control_plane_a_restarted_node_knows_its_topics_and_leads_none() {
 /// A helper thread answers a long request, and the next request of the connection waits.
 #[test]
 fn a_long_metadata_request_is_answered_in_order() {
-    let directory = Directory::new("long");
-    let dataplane = start(&directory.0, true, &[]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &[]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     let mut client = Client::connect(&dataplane);
     let name = |number: usize| KafkaString::from(format!("a-topic-that-nobody-has-made-{number:04}"));
@@ -233,9 +199,9 @@ fn a_long_metadata_request_is_answered_in_order() {
 /// Records that no cache has are read from the device.
 #[test]
 fn a_backlog_larger_than_the_caches_is_read_to_its_end() {
-    let directory = Directory::new("backlog");
-    let dataplane = start(&directory.0, true, &["tail_cache=\"4MiB\"", "read_cache=\"4MiB\""]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &["tail_cache=\"4MiB\"", "read_cache=\"4MiB\""]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     let mut client = Client::connect(&dataplane);
     let text = "y".repeat(64_000);
@@ -265,15 +231,15 @@ fn a_backlog_larger_than_the_caches_is_read_to_its_end() {
 
 #[test]
 fn sockets_get_their_settings() {
-    let directory = Directory::new("sockets");
+    let directory = TempDir::new().unwrap();
     let set = [
         "cores=[0]",
         "socket.listen.backlog.size=17",
         "socket.send.buffer.bytes=20000",
         "socket.receive.buffer.bytes=30000",
     ];
-    let dataplane = start(&directory.0, true, &set);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let dataplane = start(directory.path(), true, &set);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     let mut client = Client::connect(&dataplane);
     assert!(is_served(&mut client));
@@ -298,9 +264,9 @@ fn sockets_get_their_settings() {
 
 #[test]
 fn old_records_are_deleted_in_the_configured_interval() {
-    let directory = Directory::new("looks");
-    let dataplane = start(&directory.0, true, &["cores=[0]", "log.retention.check.interval.ms=50"]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &["cores=[0]", "log.retention.check.interval.ms=50"]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     let mut client = Client::connect(&dataplane);
     // The records are years old, and a topic keeps a week.
@@ -315,7 +281,7 @@ fn old_records_are_deleted_in_the_configured_interval() {
 #[test]
 fn the_hello_has_the_nodes_id_and_listeners() {
     for id in ["node.id=7", "broker.id=7"] {
-        let directory = Directory::new("who");
+        let directory = TempDir::new().unwrap();
         let set = [
             "cores=[0]",
             id,
@@ -323,8 +289,8 @@ fn the_hello_has_the_nodes_id_and_listeners() {
             "advertised.listeners=\"PLAINTEXT://example.org:1234,INSIDE://127.0.0.1:0\"",
             "listener.security.protocol.map=\"PLAINTEXT:PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT\"",
         ];
-        let dataplane = start_with(&directory.0, true, &set);
-        let mut plane = ControlPlane::connect(&directory.0);
+        let dataplane = start_with(directory.path(), true, &set);
+        let mut plane = ControlPlane::connect(directory.path());
         let hello = plane.hello.clone().unwrap();
         assert_eq!(hello.node_id, NodeId(7));
         let listeners: Vec<_> = hello.listeners.iter().map(|l| (l.name.as_str(), l.advertised_host.as_str())).collect();

@@ -11,6 +11,7 @@ use link::{ToControlPlane, ToDataplane};
 use std::io::Write;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use tempfile::TempDir;
 use wire::encode_request;
 use wire::messages::*;
 
@@ -43,7 +44,7 @@ fn request(bytes: usize) -> Bytes {
 
 #[test]
 fn memory_stays_limited_while_the_control_plane_reads_nothing() {
-    let directory = Directory::new("deaf");
+    let directory = TempDir::new().unwrap();
     // The limit: twice the credit, because a request is kept until its answer comes and is also in the link's buffer.
     // In addition the receive memory, and as much outside it. The clients send 24 MB.
     ask_the_deaf(&directory, (200, SMALL), 100 << 20, |count| count(Counter::LinkNoCredit) > 0);
@@ -51,7 +52,7 @@ fn memory_stays_limited_while_the_control_plane_reads_nothing() {
 
 #[test]
 fn large_requests_take_only_their_own_memory_while_the_control_plane_reads_nothing() {
-    let directory = Directory::new("deaf-large");
+    let directory = TempDir::new().unwrap();
     // The limit: the memory for large requests, the first bytes of all other requests, and the receive memory. The
     // clients send 96 MB.
     let grown_max = link::LARGE_REQUESTS_BYTES_MAX as u64 + (64 << 20);
@@ -62,16 +63,16 @@ fn large_requests_take_only_their_own_memory_while_the_control_plane_reads_nothi
 /// Many clients send requests to a control plane that reads nothing, until `is_full` is true for the counters. Produce
 /// and fetch must continue.
 fn ask_the_deaf(
-    directory: &Directory,
+    directory: &TempDir,
     (clients, bytes): (usize, usize),
     grown_max: u64,
     is_full: impl Fn(&dyn Fn(Counter) -> u64) -> bool,
 ) {
     let _measuring = measuring();
-    let dataplane = start(&directory.0, true, &["cores=2"]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let dataplane = start(directory.path(), true, &["cores=2"]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 2);
-    let words: base::counters::Words = Arc::new(SharedPages::open(&directory.0.join("counters")).unwrap());
+    let words: base::counters::Words = Arc::new(SharedPages::open(&directory.path().join("counters")).unwrap());
     let sum = |counter| readings(&words).iter().map(|core| core.get(counter)).sum::<u64>();
     let mut good = Client::connect(&dataplane);
     assert_eq!(good.produce(0, records(&["before"])).error_code, 0);
@@ -101,7 +102,7 @@ fn ask_the_deaf(
     drop(clients);
     drop(plane);
     // The next control plane gets none of the old requests, and the node stops cleanly.
-    let plane = ControlPlane::connect(&directory.0);
+    let plane = ControlPlane::connect(directory.path());
     let began = Instant::now();
     while sum(Counter::LinkForwarded) > 0 {
         assert!(began.elapsed() < DEADLINE, "the credit is not released");
@@ -111,11 +112,11 @@ fn ask_the_deaf(
 }
 
 /// A node that is told to stop while the control plane has not read the requests of many clients.
-fn stopping(directory: &Directory) -> (Dataplane, ControlPlane, Vec<Client>) {
-    let dataplane = start(&directory.0, true, &["cores=2"]);
-    let mut plane = ControlPlane::connect(&directory.0);
+fn stopping(directory: &TempDir) -> (Dataplane, ControlPlane, Vec<Client>) {
+    let dataplane = start(directory.path(), true, &["cores=2"]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 2);
-    let words: base::counters::Words = Arc::new(SharedPages::open(&directory.0.join("counters")).unwrap());
+    let words: base::counters::Words = Arc::new(SharedPages::open(&directory.path().join("counters")).unwrap());
     let request = request(SMALL);
     let mut clients: Vec<Client> = (0..60).map(|_| Client::connect(&dataplane)).collect();
     for client in &mut clients {
@@ -142,9 +143,9 @@ fn stopping(directory: &Directory) -> (Dataplane, ControlPlane, Vec<Client>) {
 #[test]
 fn the_body_of_a_large_request_comes_in_parts() {
     let _measuring = measuring();
-    let directory = Directory::new("parts");
-    let dataplane = start(&directory.0, true, &["cores=2"]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &["cores=2"]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     for bytes in [SMALL + 20_000, LARGE, 6 << 20] {
         let mut client = Client::connect(&dataplane);
@@ -187,7 +188,7 @@ fn the_body_of_a_large_request_comes_in_parts() {
 
 #[test]
 fn a_stopped_data_plane_ends_when_the_control_plane_has_read_everything() {
-    let directory = Directory::new("backlog");
+    let directory = TempDir::new().unwrap();
     let (dataplane, mut plane, clients) = stopping(&directory);
     // The storage stops within milliseconds. The unread messages are much longer than the buffer of a socket.
     let closed = Instant::now();
@@ -206,7 +207,7 @@ fn a_stopped_data_plane_ends_when_the_control_plane_has_read_everything() {
 
 #[test]
 fn a_stop_waits_only_for_a_limited_time() {
-    let directory = Directory::new("deaf-stop");
+    let directory = TempDir::new().unwrap();
     let (dataplane, plane, clients) = stopping(&directory);
     let began = Instant::now();
     while !dataplane.thread.is_finished() {

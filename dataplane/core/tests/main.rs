@@ -8,10 +8,13 @@ mod common;
 mod connection_quotas;
 mod dataplane;
 mod direct_path;
+mod fetch_limits;
+mod first_sequence;
 mod link;
-#[path = "../../partition/tests/common/mod.rs"]
+#[path = "../../partition/tests/common/node.rs"]
 mod partitions;
 mod random_ids;
 mod socket_drain;
 mod spdk;
+mod superblock;
 mod transactions;

@@ -11,6 +11,7 @@ use link::{ToControlPlane, ToDataplane};
 use std::io::Write;
 use std::sync::Arc;
 use std::time::Instant;
+use tempfile::TempDir;
 use wire::messages::sync_group_request::SyncGroupRequestAssignment;
 use wire::messages::{HeartbeatRequest, SyncGroupRequest};
 use wire::{Request, encode_request};
@@ -59,9 +60,9 @@ fn answer(plane: &mut ControlPlane, ids: &[u64]) {
 
 #[test]
 fn requests_that_have_arrived_come_before_the_answer() {
-    let directory = Directory::new("reading");
-    let dataplane = start(&directory.0, true, &["cores=2"]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &["cores=2"]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     let mut clients = clients(&dataplane);
     let heartbeat = frame(4, &HeartbeatRequest { group_id: "g".into(), ..Default::default() });
@@ -76,11 +77,11 @@ fn requests_that_have_arrived_come_before_the_answer() {
 
 #[test]
 fn the_answer_does_not_wait_for_requests_without_credit() {
-    let directory = Directory::new("reading-credit");
-    let dataplane = start(&directory.0, true, &["cores=2"]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, &["cores=2"]);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
-    let words: Words = Arc::new(SharedPages::open(&directory.0.join("counters")).unwrap());
+    let words: Words = Arc::new(SharedPages::open(&directory.path().join("counters")).unwrap());
     let waiting = || readings(&words).iter().map(|core| core.get(Counter::LinkNoCredit)).sum::<u64>();
     let mut clients = clients(&dataplane);
     let assignment = Bytes::from(vec![1; LARGE]);

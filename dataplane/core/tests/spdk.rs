@@ -10,13 +10,14 @@ use spdk_sys::NvmeHealth;
 use spdk_sys::fake::FakeFault;
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
+use tempfile::TempDir;
 
 const HEALTH: NvmeHealth =
     NvmeHealth { media_errors: 5, kelvin: 350, critical_warning: 2, available_spare: 90, percentage_used: 7 };
 
 /// Waits until the metrics show `HEALTH`.
-fn wait_for_health(directory: &Directory) {
-    let words: counters::Words = Arc::new(arena::SharedPages::open(&directory.0.join("counters")).unwrap());
+fn wait_for_health(directory: &TempDir) {
+    let words: counters::Words = Arc::new(arena::SharedPages::open(&directory.path().join("counters")).unwrap());
     let (read, began) = (|| Counter::HEALTH.map(|name| counters::readings(&words)[0].get(name)), Instant::now());
     while read() != [5, 350, 2, 90, 7] {
         assert!(began.elapsed() < DEADLINE, "the metrics are {:?}", read());
@@ -61,12 +62,12 @@ fn run_three_times(options: DataplaneOptions, listening: &mpsc::Sender<String>) 
 
 #[test]
 fn a_removal_ends_the_data_plane_and_the_next_one_has_all_acknowledged_records() {
-    let directory = Directory::new("spdk");
-    let options = options(&directory.0, false, &["listen=\"127.0.0.1:0\"", "cores=[0]"]);
+    let directory = TempDir::new().unwrap();
+    let options = options(directory.path(), false, &["listen=\"127.0.0.1:0\"", "cores=[0]"]);
     let (listening, addresses) = mpsc::channel();
     let thread = std::thread::spawn(move || run_three_times(options, &listening));
     let mut dataplane = Dataplane { thread, address: addresses.recv_timeout(DEADLINE).unwrap() };
-    let mut plane = ControlPlane::connect(&directory.0);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     let mut client = Client::connect(&dataplane);
     // Every tenth batch is written directly to its extent.
@@ -82,7 +83,7 @@ fn a_removal_ends_the_data_plane_and_the_next_one_has_all_acknowledged_records()
         }
     }
     dataplane.address = addresses.recv_timeout(DEADLINE).unwrap();
-    let mut plane = ControlPlane::connect(&directory.0);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(20, 1, 1);
     let (mut client, mut read) = (Client::connect(&dataplane), Vec::new());
     while read.len() < acknowledged.len() {

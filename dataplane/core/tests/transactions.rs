@@ -6,6 +6,7 @@ use batch::{BatchBuilder, BatchProducer};
 use bytes::{Bytes, BytesMut};
 use link::*;
 use std::io::Write;
+use tempfile::TempDir;
 use wire::messages::produce_request::PartitionProduceData;
 use wire::messages::produce_response::PartitionProduceResponse;
 use wire::messages::*;
@@ -76,10 +77,10 @@ fn markers(id: u64, epoch: i16, commits: bool, partitions: Vec<PartitionId>) -> 
     ToDataplane::WriteMarkers(Box::new(MarkersMessage { id, marker, partitions }))
 }
 
-fn node(name: &str, set: &[&str]) -> (Directory, Dataplane, ControlPlane, Client) {
-    let directory = Directory::new(name);
-    let dataplane = start(&directory.0, true, set);
-    let mut plane = ControlPlane::connect(&directory.0);
+fn node(set: &[&str]) -> (TempDir, Dataplane, ControlPlane, Client) {
+    let directory = TempDir::new().unwrap();
+    let dataplane = start(directory.path(), true, set);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, PARTITIONS);
     let client = Client::connect(&dataplane);
     (directory, dataplane, plane, client)
@@ -88,7 +89,7 @@ fn node(name: &str, set: &[&str]) -> (Directory, Dataplane, ControlPlane, Client
 #[test]
 fn a_transaction_is_verified_once_for_each_core_and_ends_with_its_markers() {
     for cores in [1, 2] {
-        let (_directory, dataplane, mut plane, mut client) = node("transaction", &[&format!("cores={cores}")]);
+        let (_directory, dataplane, mut plane, mut client) = node(&[&format!("cores={cores}")]);
         for sequence in 0..3 {
             send(&mut client, 12, &request(&vec![batch(7, 0, sequence); PARTITIONS as usize]));
         }
@@ -127,7 +128,7 @@ fn a_transaction_is_verified_once_for_each_core_and_ends_with_its_markers() {
 #[test]
 fn errors_of_the_coordinator_are_mapped_for_the_version_of_the_request() {
     use ErrorCode::*;
-    let (_directory, dataplane, mut plane, mut client) = node("mapped", &["cores=1"]);
+    let (_directory, dataplane, mut plane, mut client) = node(&["cores=1"]);
     for (version, coordinators, clients, has_message) in [
         (10, TransactionAbortable, InvalidTxnState, true),
         (11, TransactionAbortable, TransactionAbortable, false),
@@ -168,7 +169,7 @@ fn errors_of_the_coordinator_are_mapped_for_the_version_of_the_request() {
 #[test]
 fn without_the_control_plane_only_partitions_of_the_transaction_accept_records() {
     use ErrorCode::{CoordinatorNotAvailable, NotEnoughReplicas};
-    let (directory, dataplane, mut plane, mut client) = node("away", &["cores=1"]);
+    let (directory, dataplane, mut plane, mut client) = node(&["cores=1"]);
     send(&mut client, 12, &request(&[batch(7, 0, 0)]));
     let first = question(&mut plane);
     answer(&mut plane, &first, ErrorCode::None);
@@ -183,7 +184,7 @@ fn without_the_control_plane_only_partitions_of_the_transaction_accept_records()
     assert_eq!(errors(&produced(&mut client, 12)), [ErrorCode::None, NotEnoughReplicas]);
     send(&mut client, 12, &request(&[batch(7, 0, 2), batch(7, 0, 0)]));
     assert_eq!(errors(&produced(&mut client, 12)), [ErrorCode::None, NotEnoughReplicas]);
-    let mut plane = ControlPlane::connect(&directory.0);
+    let mut plane = ControlPlane::connect(directory.path());
     plane.state(11, 0, PARTITIONS);
     plane.stop(dataplane);
 }

@@ -4,6 +4,8 @@ mod common;
 mod compaction;
 mod damage;
 mod fetch;
+mod fetch_limits;
+mod first_sequence;
 mod many_waiters;
 mod model;
 mod partitions;

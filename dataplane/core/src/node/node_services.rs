@@ -13,7 +13,7 @@ use crate::node::control_plane_link::ControlPlaneLink;
 use crate::node::coordinator_requests::{CoordinatorRequests, append_answer, markers_answer, read_refusal};
 use crate::node::effective_settings::EffectiveSettings;
 use crate::node::producer_id_supply::ProducerIdSupply;
-use crate::startup::calibration::FlushCalibration;
+use crate::startup::calibration::{FlushCalibration, Measurement};
 use crate::storage::cleaner_report::log_pass;
 use crate::storage::partition_report::PartitionReportCollector;
 use arena::Arena;
@@ -25,7 +25,6 @@ use link::{
     DataplaneHello, InternalAppendRefusal, InternalReadRefusal, InternalSliceMessage, ToControlPlane, ToDataplane,
 };
 use net::{Close, StreamEvent, StreamId, Streams};
-use nvme_device::Calibration;
 use nvme_log::{PassError, SlabPool, StopReason, SuperblockWriter};
 use nvme_plan::{Completion, Plan, Token};
 use offload::Offload;
@@ -58,7 +57,7 @@ pub struct NodeServicesOptions {
     pub superblock: SuperblockWriter,
     pub slab_pool: SlabPool,
     /// The measurement of the device, if one is needed.
-    pub calibration: Option<Box<Calibration>>,
+    pub calibration: Option<Box<Measurement>>,
     /// Memory for writes to the device.
     pub memory: Arena,
 }
@@ -183,7 +182,12 @@ impl NodeServices {
         let number = self.reports.begin(self.hello.cores);
         core.counters.set(Counter::LinkUp, 1);
         core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::ReportPartitions { number }));
-        tracing::info!("the control plane has connected");
+        // The first connection is a part of every start. A later one ends an outage.
+        if self.assignments.applied().is_some() {
+            tracing::info!("the control plane has connected again");
+        } else {
+            tracing::debug!("the control plane has connected");
+        }
     }
 
     fn on_link_closed(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {

@@ -5,6 +5,7 @@ use crate::driver::clock::{self, WATCHDOG_CLOCKS};
 use crate::driver::{DrivenCore, run_core};
 use crate::mesh::Mesh;
 use crate::node::node_services::{LINK_LISTENER, NodeServices, NodeServicesOptions};
+use crate::startup::calibration::Measurement;
 use crate::startup::listeners::bind_listeners;
 use crate::startup::open::{MIB, Shared, boot_id, map_memory, may_have_lost};
 use crate::startup::options::{DataplaneError, system};
@@ -151,12 +152,16 @@ pub(crate) fn build_services(
 
 /// The measurement that shows how commits become durable faster, if it is needed. With `durability = "cache"` no client
 /// waits for that.
-fn calibration(shared: &Shared, superblock: &nvme_format::Superblock) -> Option<Box<Calibration>> {
+fn calibration(shared: &Shared, superblock: &nvme_format::Superblock) -> Option<Box<Measurement>> {
     let data = &shared.options.config.data;
     let is_unknown = superblock.flush == FlushMethod::Unknown
         && data.sync == settings::SyncMethod::Auto
-        && data.durability == Durability::Flush
-        && shared.device.geometry().durable_write_is_one_command;
+        && data.durability == Durability::Flush;
     let scratch = superblock.map.scratch().filter(|_| is_unknown)?;
-    Calibration::new(&shared.device, scratch).map(Box::new)
+    let measurement = match &shared.options.fua_stand_in {
+        Some(stand_in) => Measurement::StandIn(stand_in.clone()),
+        None if !shared.device.geometry().durable_write_is_one_command => return None,
+        None => Measurement::Device(Calibration::new(&shared.device, scratch)?),
+    };
+    Some(Box::new(measurement))
 }

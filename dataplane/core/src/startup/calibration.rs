@@ -8,10 +8,45 @@ use crate::mesh::message::{CoreMessage, StorageMessage};
 use arena::Arena;
 use base::Work;
 use net::Streams;
-use nvme_device::Calibration;
+use nvme_device::{Calibrated, Calibration};
 use nvme_log::{FlushMethod, SuperblockWriter};
 use offload::Offload;
 use std::any::Any;
+use std::sync::{Arc, OnceLock};
+
+/// Stands in for the measurement of a device that reports FUA. The measurement goes on until it is given a result.
+#[derive(Clone, Debug, Default)]
+pub struct FuaStandIn(Arc<OnceLock<Calibrated>>);
+
+impl FuaStandIn {
+    pub fn end_measurement(&self, result: Calibrated) {
+        self.0.get_or_init(|| result);
+    }
+}
+
+/// The job for a helper thread. Each run measures a piece.
+pub enum Measurement {
+    Device(Calibration),
+    StandIn(FuaStandIn),
+}
+
+impl Measurement {
+    /// `None` if the job has to run again.
+    fn take_outcome(&mut self) -> Option<std::io::Result<Calibrated>> {
+        match self {
+            Measurement::Device(calibration) => calibration.take_outcome(),
+            Measurement::StandIn(stand_in) => stand_in.0.get().copied().map(Ok),
+        }
+    }
+}
+
+impl Work for Measurement {
+    fn run(&mut self) {
+        if let Measurement::Device(calibration) = self {
+            calibration.run();
+        }
+    }
+}
 
 #[derive(Default)]
 pub(crate) enum FlushCalibration {
@@ -19,7 +54,7 @@ pub(crate) enum FlushCalibration {
     #[default]
     Done,
     /// The next piece is to be measured.
-    Ready(Box<Calibration>),
+    Ready(Box<Measurement>),
     /// A helper is measuring a piece.
     Measuring,
     /// All cores use the result. The superblock has yet to take it.
@@ -27,7 +62,7 @@ pub(crate) enum FlushCalibration {
 }
 
 impl FlushCalibration {
-    pub(crate) fn new(calibration: Option<Box<Calibration>>) -> FlushCalibration {
+    pub(crate) fn new(calibration: Option<Box<Measurement>>) -> FlushCalibration {
         calibration.map_or(FlushCalibration::Done, FlushCalibration::Ready)
     }
 
@@ -56,7 +91,7 @@ impl FlushCalibration {
 
     /// A helper has measured a piece.
     pub(crate) fn on_job(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, work: Box<dyn Work>) {
-        let calibration = (work as Box<dyn Any>).downcast::<Calibration>();
+        let calibration = (work as Box<dyn Any>).downcast::<Measurement>();
         let mut calibration = calibration.unwrap_or_else(|_| unreachable!("a calibration has its own job token"));
         *self = match calibration.take_outcome() {
             None => FlushCalibration::Ready(calibration),
@@ -67,7 +102,7 @@ impl FlushCalibration {
             Some(Ok(measured)) => {
                 let durable_writes = measured.prefers_durable_writes();
                 let method = if durable_writes { FlushMethod::DurableWrite } else { FlushMethod::WriteThenFlush };
-                tracing::info!(
+                tracing::debug!(
                     ?method,
                     durable_write_us = measured.durable_write.as_micros() as u64,
                     write_and_flush_us = measured.write_and_flush.as_micros() as u64,

@@ -1,5 +1,6 @@
 //! The options with which the executable starts the data plane, and the reasons for which it ends.
 
+use crate::startup::calibration::FuaStandIn;
 use base::{DeviceName, FileError, ListenerId, Uuid};
 use nvme_device::Engine;
 use nvme_plan::DeviceError;
@@ -27,6 +28,8 @@ pub struct DataplaneOptions {
     pub seed: u64,
     /// Returns how many lines of the log were dropped so far because standard output was too slow.
     pub log_lines_dropped: fn() -> u64,
+    /// `None` in a node. With this, a test has a device that reports FUA on any disk.
+    pub fua_stand_in: Option<FuaStandIn>,
 }
 
 impl DataplaneOptions {

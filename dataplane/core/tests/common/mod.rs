@@ -1,5 +1,4 @@
 //! A data plane in this process, its control plane, and its clients.
-#![allow(dead_code, reason = "each test uses what it needs")]
 
 use base::*;
 use batch::BatchBuilder;
@@ -10,31 +9,15 @@ use settings::NodeConfig;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use wire::messages::*;
 use wire::{Decoder, KafkaString, Message, Request, encode_request};
 
 pub const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 pub const TOPIC: TopicId = TopicId(Uuid(4242));
 pub const DEADLINE: Duration = Duration::from_secs(20);
-
-pub struct Directory(pub PathBuf);
-
-impl Directory {
-    pub fn new(name: &str) -> Directory {
-        let path = std::env::temp_dir().join(format!("pollux-core-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        Directory(path)
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
 
 pub struct Dataplane {
     pub thread: std::thread::JoinHandle<()>,
@@ -61,11 +44,15 @@ pub fn options(directory: &Path, ephemeral: bool, set: &[&str]) -> DataplaneOpti
         ledgers: directory.to_owned(),
         seed: 7,
         log_lines_dropped: || 0,
+        fua_stand_in: None,
     }
 }
 
 pub fn start_with(directory: &Path, ephemeral: bool, set: &[&str]) -> Dataplane {
-    let options = options(directory, ephemeral, set);
+    run(options(directory, ephemeral, set))
+}
+
+pub fn run(options: DataplaneOptions) -> Dataplane {
     let (sender, receiver) = mpsc::channel();
     let thread = std::thread::spawn(move || {
         let cpus = claim_cpus(&options.config.node.cores).unwrap();
@@ -73,6 +60,42 @@ pub fn start_with(directory: &Path, ephemeral: bool, set: &[&str]) -> Dataplane 
     });
     let address = receiver.recv_timeout(DEADLINE).expect("it listens");
     Dataplane { thread, address }
+}
+
+pub fn provenance(metadata_offset: i64) -> Provenance {
+    Provenance { cluster_id: CLUSTER.into(), quorum_epoch: 1, metadata_offset, caught_up: true }
+}
+
+/// This node leads a partition of topic `t`.
+pub fn assignment(topic: TopicId, index: i32, epoch: i32) -> PartitionAssignment {
+    PartitionAssignment {
+        partition: PartitionId { topic, index: PartitionIndex(index) },
+        topic_name: "t".into(),
+        created_at: 1,
+        leader: Some(NodeId(1)),
+        leader_epoch: LeaderEpoch(epoch),
+        partition_epoch: PartitionEpoch(epoch),
+        replicas: vec![NodeId(1)],
+        isr: vec![NodeId(1)],
+        recovering: false,
+        config: Vec::new(),
+    }
+}
+
+/// Topic `t`, whose partitions this node leads.
+pub fn view_topic(id: TopicId, partitions: i32, epoch: i32) -> ViewChange {
+    let partition = |index| ViewPartition {
+        index: PartitionIndex(index),
+        leader: Some(NodeId(1)),
+        leader_epoch: LeaderEpoch(epoch),
+        partition_epoch: PartitionEpoch(epoch),
+        replicas: vec![NodeId(1)],
+        isr: vec![NodeId(1)],
+        eligible_leader_replicas: vec![],
+        last_known_elr: vec![],
+        offline: vec![],
+    };
+    ViewChange::Topic(ViewTopic { id, name: "t".into(), partitions: (0..partitions).map(partition).collect() })
 }
 
 /// Settings by name.
@@ -140,20 +163,9 @@ impl ControlPlane {
             node_id: NodeId(1),
             incarnation: Uuid(5),
         }));
-        let provenance =
-            Provenance { cluster_id: CLUSTER.into(), quorum_epoch: 1, metadata_offset: offset, caught_up: true };
-        let assignments = (0..partitions).map(|index| PartitionAssignment {
-            partition: PartitionId { topic: TOPIC, index: PartitionIndex(index) },
-            topic_name: "t".into(),
-            created_at: 1,
-            leader: Some(NodeId(1)),
-            leader_epoch: LeaderEpoch(epoch),
-            partition_epoch: PartitionEpoch(epoch),
-            replicas: vec![NodeId(1)],
-            isr: vec![NodeId(1)],
-            recovering: false,
-            config: owned(topic),
-        });
+        let provenance = provenance(offset);
+        let assignments = (0..partitions)
+            .map(|index| PartitionAssignment { config: owned(topic), ..assignment(TOPIC, index, epoch) });
         let assignments = assignments.collect();
         let part = AssignmentsPart {
             provenance: provenance.clone(),
@@ -164,17 +176,6 @@ impl ControlPlane {
         };
         self.say(ToDataplane::Assignments(Box::new(part)));
         let listener = hello.listeners[0].clone();
-        let view_partitions = (0..partitions).map(|index| ViewPartition {
-            index: PartitionIndex(index),
-            leader: Some(NodeId(1)),
-            leader_epoch: LeaderEpoch(epoch),
-            partition_epoch: PartitionEpoch(epoch),
-            replicas: vec![NodeId(1)],
-            isr: vec![NodeId(1)],
-            eligible_leader_replicas: vec![],
-            last_known_elr: vec![],
-            offline: vec![],
-        });
         let changes = vec![
             ViewChange::Broker(ViewBroker {
                 id: NodeId(1),
@@ -185,7 +186,7 @@ impl ControlPlane {
                 in_controlled_shutdown: false,
                 listeners: vec![(listener.name, listener.advertised_host, listener.advertised_port, 0)],
             }),
-            ViewChange::Topic(ViewTopic { id: TOPIC, name: "t".into(), partitions: view_partitions.collect() }),
+            view_topic(TOPIC, partitions, epoch),
             ViewChange::Config { resource: ConfigResource::BrokerDefault, entries: owned(cluster) },
         ];
         self.say(ToDataplane::View(Box::new(ViewPart { provenance, is_whole: true, last: true, changes })));
@@ -261,6 +262,14 @@ impl Client {
         let mut bytes = vec![0; i32::from_be_bytes(size) as usize];
         self.socket.read_exact(&mut bytes)?;
         Ok(bytes)
+    }
+
+    /// Waits until the core of this connection has the view in which the node serves the partition.
+    pub fn wait_until_served(&mut self, partition: i32) {
+        let began = Instant::now();
+        while self.fetch(partition, i64::MAX, 0).error_code != wire::ErrorCode::OffsetOutOfRange.code() {
+            assert!(began.elapsed() < DEADLINE, "partition {partition} is not served");
+        }
     }
 
     pub fn produce(&mut self, partition: i32, records: Bytes) -> produce_response::PartitionProduceResponse {

@@ -59,7 +59,6 @@ impl Bench {
     }
 
     /// One turn of a loop, which takes 100 us. The outputs stay in `Sessions::outputs`.
-    #[allow(dead_code, reason = "some test files do the steps of a turn themselves")]
     pub fn turn(&mut self, random: &mut Random) {
         let Bench { now, arena, net, sessions, .. } = self;
         let mut events = Vec::new();
