@@ -9,6 +9,7 @@ pub mod run;
 pub(crate) mod traps;
 mod traps_compaction;
 mod traps_connections;
+mod traps_first_batches;
 pub(crate) mod traps_groups;
 mod traps_large;
 mod traps_nodes;
@@ -42,6 +43,7 @@ pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<
         traps::CASES,
         traps_compaction::CASES,
         traps_connections::CASES,
+        traps_first_batches::CASES,
         traps_groups::CASES,
         traps_large::CASES,
         traps_retention::CASES,

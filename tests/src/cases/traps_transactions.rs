@@ -3,7 +3,7 @@
 
 use super::case::CaseContext;
 use super::coordinator_logs::{offset_batches, transaction_records};
-use super::traps::{batch, delete_records, produce};
+use super::traps::delete_records;
 use crate::differential::{Script, transcript};
 use crate::raw::RawConnection;
 use crate::tools::{need, tool};
@@ -247,8 +247,6 @@ fn at_one_level(s: &mut Script<'_>, protocol: TransactionProtocol) -> Result<()>
     s.observe(&format!("{label}: offsets"), 9, topic.offsets(&group, true))?;
     let stored = json!([transaction_records(s.raw, producer.name())?, offset_batches(s.raw, &group, producer.id())?]);
     s.note(&format!("{label}: stored"), stored);
-    // The case `trap/first-sequence` has a partition that never held a record.
-    insist(s.raw, 11, produce(topic.name(), vec![(1, batch(&[0], b"plain"))]))?;
     insist(s.raw, 3, producer.add_partitions(3, &[(topic.name(), &[1])]))?;
     s.observe(&format!("{label}: begins at 7"), protocol.produce_version(), producer.produce(&topic, 1, 7))
 }

@@ -35,8 +35,6 @@ pub fn produce(s: &mut Script<'_>) -> Result<()> {
     s.send("added, compressed", writer.produce_batch(&topic, 0, writer.batch(3).compression(Codec::Gzip.into())))?;
     let mut plain = BatchBuilder::new();
     plain.append(WallMillis(TIME), None, Some(b"plain"), &[]);
-    // The case `trap/first-sequence` has a partition that never held a record.
-    insist(s.raw, 11, writer.produce_batch(&topic, 2, &plain))?;
     s.send("added, begins at 7", writer.produce(&topic, 2, 7))?;
     s.send("added, then begins at 0", writer.produce(&topic, 2, 0))?;
     s.send("without the transactional id", ProduceRequest { transactional_id: None, ..writer.produce(&topic, 0, 4) })?;
