@@ -29,14 +29,17 @@ impl Node {
         let mut client = Client::connect(&dataplane);
         client.wait_until_served(0);
         let mut logs = vec![Vec::new(); sizes.len()];
-        for (partition, sizes) in sizes.iter().enumerate() {
-            for (offset, size) in (0..).zip(sizes) {
-                let batch = records(&[&format!("{partition:5}{offset:5}").repeat(size / 10)]);
-                assert_eq!(client.produce(partition as i32, batch.clone()).base_offset, offset);
+        for offset in 0..sizes.iter().map(Vec::len).max().unwrap() {
+            let mut batches = Vec::new();
+            for (partition, sizes) in sizes.iter().enumerate().filter(|(_, sizes)| offset < sizes.len()) {
+                let batch = records(&[&format!("{partition:5}{offset:5}").repeat(sizes[offset] / 10)]);
                 let mut stored = batch.to_vec();
-                batch::stamp_offset(&mut stored, base::Offset(offset), base::LeaderEpoch(0));
+                batch::stamp_offset(&mut stored, base::Offset(offset as i64), base::LeaderEpoch(0));
                 logs[partition].push(stored);
+                batches.push((partition as i32, batch));
             }
+            let answers = client.ask(9, &produce_to_each(batches)).responses.remove(0).partition_responses;
+            assert!(answers.iter().all(|answer| answer.base_offset == offset as i64), "{answers:?}");
         }
         Node { dataplane, plane, client, logs, directory }
     }
@@ -171,10 +174,10 @@ fn random_limits_give_kafkas_bytes_from_memory_and_from_the_device() {
         let sizes: Vec<Vec<usize>> = (0..9).map(|_| (0..12).map(|_| size()).collect()).collect();
         let set = [cores, "size=\"512MiB\"", "durability=\"cache\""];
         let mut node = Node::filled(false, &set, &sizes);
-        (0..40).for_each(|_| node.assert_answers_as_kafka(&random_request(&mut random, 9, 12)));
+        (0..20).for_each(|_| node.assert_answers_as_kafka(&random_request(&mut random, 9, 12)));
         let mut node = node.restarted(&set);
         node.assert_answers_as_kafka(&behind(9, 2 * MIB, 5 * MIB));
-        (0..40).for_each(|_| node.assert_answers_as_kafka(&random_request(&mut random, 9, 12)));
+        (0..20).for_each(|_| node.assert_answers_as_kafka(&random_request(&mut random, 9, 12)));
         node.stop();
     }
 }

@@ -18,7 +18,7 @@ const OUT_OF_ORDER: ErrorCode = ErrorCode::OutOfOrderSequenceNumber;
 struct Node {
     dataplane: Dataplane,
     plane: ControlPlane,
-    /// Each batch takes the next connection, and so the next core.
+    /// Each request takes the next connection, and so the next core.
     clients: Vec<Client>,
     metadata_offset: i64,
     /// The id of the present topic, or of the next or the last one.
@@ -104,13 +104,14 @@ impl Node {
             let mut builder = BatchBuilder::new();
             builder.producer(BatchProducer { id, epoch: ProducerEpoch(0), base_sequence });
             builder.append(WallMillis(1_700_000_000_000), None, Some(b"value"), &[]);
-            for partition in 0..PARTITIONS {
-                let mut request = produce_request(&["t"], partition, builder.build().into());
-                request.topic_data[0].topic_id = self.topic.0;
-                self.clients.rotate_left(1);
-                let code = self.clients[0].ask(version, &request).responses[0].partition_responses[0].error_code;
-                let error = ErrorCode::from_code(code).unwrap();
-                assert!(expected.contains(&error), "sequence {sequence}, v{version}, partition {partition}: {error:?}");
+            let mut request = produce_to_each((0..PARTITIONS).map(|partition| (partition, builder.build().into())));
+            request.topic_data[0].topic_id = self.topic.0;
+            self.clients.rotate_left(1);
+            let answers = self.clients[0].ask(version, &request).responses.remove(0).partition_responses;
+            assert_eq!(answers.len(), PARTITIONS as usize);
+            for answer in answers {
+                let error = ErrorCode::from_code(answer.error_code).unwrap();
+                assert!(expected.contains(&error), "sequence {sequence}, v{version}: {answer:?}");
             }
         }
     }

@@ -45,45 +45,62 @@ fn copies(directory: &Path) -> Option<Copies> {
     }
 }
 
-/// Starts a node on a device that reports FUA, and stops it as soon as `before_stop` returns. Returns the method in the
-/// superblock, all of whose copies must be equal then.
-fn method_after_stop(before_stop: impl FnOnce(&FuaStandIn, &Path)) -> FlushMethod {
+/// Starts a node on a device that reports FUA. Stops it as soon as `before_stop` returns, and ends the measurement
+/// `delay` later. Returns the method in the superblock, all of whose copies must be equal then.
+fn method_after_stop(before_stop: impl FnOnce(&FuaStandIn, &Path), delay: Option<Duration>) -> FlushMethod {
     let (directory, device) = (TempDir::new().unwrap(), FuaStandIn::default());
     let options = options(directory.path(), false, &["listen=\"127.0.0.1:0\"", "cores=[0]", "size=\"64MiB\""]);
     let dataplane = run(DataplaneOptions { fua_stand_in: Some(device.clone()), ..options });
     let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 1);
     before_stop(&device, directory.path());
-    plane.stop(dataplane);
+    std::thread::scope(|scope| {
+        scope.spawn(|| plane.stop(dataplane));
+        if let Some(delay) = delay {
+            // This waits for no condition. It chooses a moment of the stop.
+            std::thread::sleep(delay);
+            device.end_measurement(MEASURED);
+        }
+    });
     let copies = copies(directory.path()).expect("a stopped node has a superblock");
-    assert!(copies.are_equal, "{copies:?}");
+    assert!(copies.are_equal, "{copies:?} with a delay of {delay:?}");
     copies.flush
 }
 
-fn wait_for(directory: &Path, wanted: impl Fn(&Copies) -> bool) {
-    let began = Instant::now();
-    while !copies(directory).is_some_and(|copies| wanted(&copies)) {
-        assert!(began.elapsed() < DEADLINE, "the measurement does not reach the superblock");
-        std::thread::yield_now();
-    }
+#[test]
+fn a_stop_during_the_measurement_leaves_the_method_unknown() {
+    assert_eq!(method_after_stop(|_, _| (), None), FlushMethod::Unknown);
 }
 
 #[test]
-fn after_a_clean_stop_all_copies_of_the_superblock_are_equal() {
-    let has_result = |copies: &Copies| copies.flush == FlushMethod::WriteThenFlush;
-    assert_eq!(method_after_stop(|_, _| ()), FlushMethod::Unknown, "the stop came during the measurement");
-    for _ in 0..3 {
-        // The result and the stop race each other.
-        method_after_stop(|device, _| device.end_measurement(MEASURED));
-        let at_first_copy = method_after_stop(|device, directory| {
-            device.end_measurement(MEASURED);
-            wait_for(directory, has_result);
-        });
-        assert_eq!(at_first_copy, FlushMethod::WriteThenFlush);
-    }
-    let after_last_copy = method_after_stop(|device, directory| {
+fn a_stop_after_the_first_copy_has_the_measurement_leaves_it_in_all() {
+    let until_first_copy = |device: &FuaStandIn, directory: &Path| {
         device.end_measurement(MEASURED);
-        wait_for(directory, |copies| has_result(copies) && copies.are_equal);
-    });
-    assert_eq!(after_last_copy, FlushMethod::WriteThenFlush);
+        let began = Instant::now();
+        while copies(directory).is_none_or(|copies| copies.flush == FlushMethod::Unknown) {
+            assert!(began.elapsed() < DEADLINE, "the measurement does not reach the superblock");
+            std::thread::yield_now();
+        }
+    };
+    assert_eq!(method_after_stop(until_first_copy, None), FlushMethod::WriteThenFlush);
+}
+
+/// The hardest case is a measurement that ends just before the node would have stopped. The delay closes in on that
+/// moment: it grows after a stop that has kept the result, and shrinks after one that has not.
+#[test]
+fn a_measurement_that_ends_during_a_stop_is_in_all_copies_or_in_none() {
+    const KEPT_MIN: u32 = 10;
+    const ROUNDS_MAX: u32 = 200;
+    let mut delay = Duration::from_millis(1);
+    let (mut kept, mut too_late) = (0, 0);
+    while kept < KEPT_MIN || too_late == 0 {
+        assert!(kept + too_late < ROUNDS_MAX, "{kept} stops have kept the result, and {too_late} have not");
+        if method_after_stop(|_, _| (), Some(delay)) == FlushMethod::WriteThenFlush {
+            kept += 1;
+            delay = delay * 2 + Duration::from_micros(100);
+        } else {
+            too_late += 1;
+            delay /= 2;
+        }
+    }
 }

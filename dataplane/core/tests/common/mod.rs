@@ -313,6 +313,15 @@ pub fn produce_request(topics: &[&str], partition: i32, records: Bytes) -> Produ
     ProduceRequest { acks: -1, timeout_ms: 5000, topic_data: topics.iter().map(topic).collect(), ..Default::default() }
 }
 
+/// A request with a batch for each of these partitions of topic `t`.
+pub fn produce_to_each(batches: impl IntoIterator<Item = (i32, Bytes)>) -> ProduceRequest {
+    use produce_request::PartitionProduceData;
+    let data = |(index, records)| PartitionProduceData { index, records: Some(records), ..Default::default() };
+    let mut request = produce_request(&["t"], 0, Bytes::new());
+    request.topic_data[0].partition_data = batches.into_iter().map(data).collect();
+    request
+}
+
 pub fn fetch_request(partition: i32, offset: i64, wait_ms: i32, bytes_max: i32) -> FetchRequest {
     use fetch_request::{FetchPartition, FetchTopic};
     let asked =
