@@ -34,10 +34,15 @@ fn is_in_namespace(needs_dpdk: bool) -> bool {
         println!("skipped: {name} needs root, and `{probe}` in a network namespace");
     } else {
         let mut again = Command::new("unshare");
-        let run = again.arg("-n").arg(std::env::current_exe().unwrap()).args(["--exact", &name]).env(INSIDE, "1");
+        let run = again
+            .arg("-n")
+            .arg(std::env::current_exe().unwrap())
+            .args(["--exact", &name, "--nocapture"])
+            .env(INSIDE, "1");
         let run = run.output().unwrap();
         let output = String::from_utf8_lossy(&[run.stdout, run.stderr].concat()).into_owned();
         assert!(run.status.success() && output.contains("1 passed"), "{output}");
+        output.lines().filter(|line| line.contains("skipped: ")).for_each(|line| println!("{line}"));
     }
     false
 }
