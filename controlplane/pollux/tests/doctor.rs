@@ -1,7 +1,7 @@
 //! `pollux doctor --config` fails for the configurations with which `pollux start` fails.
 
 use crate::common::{PATIENCE, Running};
-use perf::nodes::process::{Finished, run};
+use perf::nodes::process::{FinishedProcess, run};
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::process::Command;
 
 const CONFIG: &str = "[node]\nmetrics = \"off\"\n[network]\nlisten = \"127.0.0.1:0\"\n[data]\ndirectory = \"data\"\n";
 
-fn pollux(folder: &Path, subcommand: &str, set: &[&str]) -> Finished {
+fn pollux(folder: &Path, subcommand: &str, set: &[&str]) -> FinishedProcess {
     fs::write(folder.join("node.toml"), CONFIG).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.current_dir(folder).args([subcommand, "--config", "node.toml", "--set", "lane_ring=8MiB"]);
@@ -50,7 +50,7 @@ fn what_stops_a_new_node_is_a_problem() {
         (&["cores=[1000]"][..], "CPU 1000"),
         (&[&listen[..]], "cannot listen"),
         (&[&metrics[..]], "metrics on"),
-        (&["size=2MiB"], "too small"),
+        (&["size=64MiB", "cores=60"], "too small"),
         (&["directory=node.toml/data"], "not a directory"),
         (&["device=absent/namespace"], "does not exist"),
         (
