@@ -54,7 +54,8 @@ pub const ENTRIES_A_COMMAND: usize = 32;
 /// Finished requests of the direct path whose memory a core keeps. Each has a few hundred bytes.
 pub(crate) const SPARE_PRODUCES_MAX: usize = 1024;
 
-/// Outstanding commands of one Produce. With several, one commit of a journal gets many of its batches.
+/// Outstanding commands of a Produce with more than `ITEMS_ON_THE_LOOP_MAX` partitions. With several, one commit of a
+/// journal gets many of its batches.
 pub const PRODUCE_COMMANDS_MAX: usize = 16;
 
 /// Elements in the arrays of a request, or partitions in a response, that a loop handles itself. A helper thread

@@ -259,6 +259,22 @@ fn no_request_overtakes_a_long_produce_of_its_connection() {
 }
 
 #[test]
+fn no_request_overtakes_a_produce_that_needs_many_commands() {
+    const SHORT: usize = 70;
+    let mut world = World::new();
+    world.bench.sessions.on_view(common::view_on_cores((0..SHORT).map(|n| (name(n).to_string(), id(n))), 8));
+    // A helper drops the earlier view.
+    world.settle();
+    world.run_helpers();
+    world.send(9, &produce(0..SHORT, "first"));
+    world.send(9, &produce(SHORT - 1..SHORT, "second"));
+    assert_eq!(world.run_helpers(), 0, "the loop reads both requests itself");
+    assert!(world.answer_commands().0 > PRODUCE_COMMANDS_MAX + 1);
+    let of_last = world.appended.iter().filter(|(at, _)| at.topic == id(SHORT - 1));
+    assert_eq!(of_last.map(|(_, records)| &records[..]).collect::<Vec<_>>(), [&b"first"[..], b"second"]);
+}
+
+#[test]
 fn a_long_fetch_session_is_handled_by_helpers_and_in_batches() {
     let mut world = World::new();
     world.send(12, &fetch(TOPICS, (0, 0)));

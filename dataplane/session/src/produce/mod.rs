@@ -7,7 +7,7 @@ pub(crate) mod transactional_batches;
 mod unready_batches;
 
 use crate::cluster::client_view::ClientView;
-use crate::limits::PRODUCE_COMMANDS_MAX;
+use crate::limits::{ITEMS_ON_THE_LOOP_MAX, PRODUCE_COMMANDS_MAX};
 use crate::produce::transactional_batches::TransactionalBatches;
 use crate::produce::unready_batches::{NamedTopic, UnreadyBatches};
 use crate::request::entry_queue::{EntryQueue, send_batch};
@@ -154,8 +154,8 @@ impl PendingProduce {
         !self.entries.is_empty()
     }
 
-    /// Sends the next batches out of the request's frame, and the next refusals, if fewer than `PRODUCE_COMMANDS_MAX`
-    /// commands are `outstanding`. Returns how many commands are outstanding then.
+    /// Sends the next batches out of the request's frame, and the next refusals. A long request does so only while fewer
+    /// than `PRODUCE_COMMANDS_MAX` commands are `outstanding`. Returns how many commands are outstanding then.
     pub fn send_commands(
         &mut self,
         request_id: PendingRequestId,
@@ -163,10 +163,13 @@ impl PendingProduce {
         frame: &BufferRef,
         commands: &mut Vec<(CoreId, Command)>,
     ) -> usize {
-        let sends_refusals = !self.unready.is_empty() && outstanding < PRODUCE_COMMANDS_MAX;
+        // The next Produce of the connection does not wait for a short one, and would overtake its unsent batches.
+        let is_short = self.partition_count <= ITEMS_ON_THE_LOOP_MAX;
+        let commands_max = if is_short { usize::MAX } else { PRODUCE_COMMANDS_MAX };
+        let sends_refusals = !self.unready.is_empty() && outstanding < commands_max;
         let PendingProduce { acks, version, deadline, transactional_id, entries, .. } = self;
         let (acks, version, deadline) = (*acks, *version, *deadline);
-        while outstanding < PRODUCE_COMMANDS_MAX && !entries.is_empty() {
+        while outstanding < commands_max && !entries.is_empty() {
             let batch = entries.next_batch(|(index, partition, records)| {
                 let records = records.map(|range| frame.slice(range).into_parcel());
                 ProduceEntry { index, partition, records }

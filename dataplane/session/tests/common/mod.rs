@@ -108,6 +108,11 @@ fn view() -> Arc<::view::View> {
 
 /// A view of topics with one partition each, which core 0 leads.
 pub fn view_of(topics: impl IntoIterator<Item = (String, TopicId)>) -> Arc<::view::View> {
+    view_on_cores(topics, 1)
+}
+
+/// The same, but so many cores take turns in leading the partitions.
+pub fn view_on_cores(topics: impl IntoIterator<Item = (String, TopicId)>, cores: u16) -> Arc<::view::View> {
     let partition = ViewPartition {
         index: PartitionIndex(0),
         leader: Some(NodeId(1)),
@@ -129,8 +134,8 @@ pub fn view_of(topics: impl IntoIterator<Item = (String, TopicId)>) -> Arc<::vie
         listeners: vec![("PLAINTEXT".into(), "localhost".into(), 9092, 0)],
     })];
     let mut placed = Vec::new();
-    for (name, id) in topics {
-        placed.push((PartitionId { topic: id, index: PartitionIndex(0) }, Some(CoreId(0))));
+    for ((name, id), core) in topics.into_iter().zip((0..cores).cycle()) {
+        placed.push((PartitionId { topic: id, index: PartitionIndex(0) }, Some(CoreId(core))));
         changes.push(ViewChange::Topic(ViewTopic { id, name, partitions: vec![partition.clone()] }));
     }
     let provenance = Provenance { cluster_id: "c".into(), quorum_epoch: 1, metadata_offset: 9, caught_up: true };
