@@ -8,8 +8,8 @@ use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::{InitProducerIdRequest, ListTransactionsRequest};
 
-/// Each byte of an id costs this pattern thousands of steps.
-const COSTLY: &str = "(?:.*){500}b";
+/// Each of the first 10,000 bytes of an id leads this pattern to a new state, which costs thousands of steps.
+const COSTLY: &str = "(?:(?:[ab]{100}){100})?.*b";
 /// The time from one slice to the next.
 const SLICE: Duration = Duration::from_millis(1);
 

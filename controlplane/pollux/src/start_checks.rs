@@ -1,6 +1,7 @@
 //! Finds out why `pollux start` would fail with a configuration, apart from the hardware that `host_checks.rs` looks at.
 
 use crate::device;
+use crate::directories::{controlplane_path, run_path};
 use crate::processes::planned_options;
 use base::DeviceName;
 use rustix::fs::Access;
@@ -23,7 +24,10 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     }
     obstacles.extend(device::ensure_startable(config).err().map(|error| error.to_string()));
     match planned_options(config) {
-        Ok(options) => obstacles.extend(data_core::rehearse_start(&options).iter().map(ToString::to_string)),
+        Ok(options) => {
+            obstacles.extend(unwritable_parts(&config.data.directory, &options.namespace));
+            obstacles.extend(data_core::rehearse_start(&options).iter().map(ToString::to_string));
+        }
         Err(error) => obstacles.push(error.to_string()),
     }
     if let Some(address) = config.node.metrics.filter(|_| config.node.metrics_required)
@@ -48,6 +52,19 @@ fn unusable_folder(folder: &Path) -> Option<String> {
     if !existing.is_dir() {
         return Some(format!("{existing:?} is not a directory; name another place for the data"));
     }
-    let error = rustix::fs::access(existing, Access::WRITE_OK | Access::EXEC_OK).err()?;
-    Some(format!("cannot write to {existing:?}: {error}; change its owner, or name another place for the data"))
+    unwritable(existing)
+}
+
+/// The parts of a used node that this user may not write, for example after a start as root.
+fn unwritable_parts(data: &Path, namespace: &DeviceName) -> Vec<String> {
+    let mut parts = vec![controlplane_path(data), run_path(data)];
+    if let DeviceName::Path(path) = namespace {
+        parts.push(path.clone());
+    }
+    parts.iter().filter(|path| path.exists()).filter_map(|path| unwritable(path)).collect()
+}
+
+fn unwritable(path: &Path) -> Option<String> {
+    let error = rustix::fs::access(path, Access::READ_OK | Access::WRITE_OK).err()?;
+    Some(format!("cannot write to {path:?}: {error}; change its owner, or name another place for the data"))
 }

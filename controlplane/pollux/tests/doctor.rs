@@ -4,6 +4,7 @@ use crate::common::{PATIENCE, Running};
 use perf::nodes::process::{FinishedProcess, run};
 use std::fs;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -11,7 +12,11 @@ const CONFIG: &str = "[node]\nmetrics = \"off\"\n[network]\nlisten = \"127.0.0.1
 
 fn pollux(folder: &Path, subcommand: &str, set: &[&str]) -> FinishedProcess {
     fs::write(folder.join("node.toml"), CONFIG).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    // Without this capability, the modes of files hold for root too.
+    let as_root = ["setpriv", "--bounding-set=-dac_override", "--inh-caps=-dac_override"];
+    let prefix = if rustix::process::geteuid().is_root() { &as_root[..] } else { &["env"] };
+    let mut command = Command::new(prefix[0]);
+    command.args(&prefix[1..]).arg(env!("CARGO_BIN_EXE_pollux"));
     command.current_dir(folder).args([subcommand, "--config", "node.toml", "--set", "lane_ring=8MiB"]);
     command.args(set.iter().flat_map(|setting| ["--set", setting]));
     run(command, "pollux", b"", PATIENCE).unwrap()
@@ -19,11 +24,18 @@ fn pollux(folder: &Path, subcommand: &str, set: &[&str]) -> FinishedProcess {
 
 #[track_caller]
 fn both_fail(folder: &Path, set: &[&str], reason: &str) {
+    doctor_fails(folder, set, reason);
+    let start = pollux(folder, "start", set);
+    assert!(!start.success, "{set:?}: {start:?}");
+    // The start may have left files behind.
+    doctor_fails(folder, set, reason);
+}
+
+#[track_caller]
+fn doctor_fails(folder: &Path, set: &[&str], reason: &str) {
     let doctor = pollux(folder, "doctor", set);
     let says_why = doctor.out.lines().any(|line| line.starts_with("PROBLEM") && line.contains(reason));
     assert!(doctor.code == Some(1) && says_why, "{set:?}: {doctor:?}");
-    let start = pollux(folder, "start", set);
-    assert!(!start.success, "{set:?}: {start:?}");
 }
 
 #[test]
@@ -73,6 +85,8 @@ fn what_stops_a_used_node_is_a_problem() {
     let doctor = pollux(folder.path(), "doctor", &[]);
     assert!(doctor.success, "{doctor:?}");
     both_fail(folder.path(), &["id=2"], "belongs to");
+    fs::set_permissions(data.join("namespace"), fs::Permissions::from_mode(0o444)).unwrap();
+    both_fail(folder.path(), &[], "cannot write");
     fs::remove_file(data.join("namespace")).unwrap();
     both_fail(folder.path(), &[], "missing or empty");
 }

@@ -270,7 +270,7 @@ mod tests {
     #[cfg_attr(miri, ignore = "maps memory")]
     fn large_pages_go_back_only_when_no_buffer_uses_them() {
         const PAGE: usize = 64 << 10;
-        // The last page is not whole.
+        // This kernel may not round up to 64 KiB, so `assert_whole_pages` stands in for it. The last page is not whole.
         let bytes = 64 * PAGE + 3 * BLOCK_SIZE;
         let arena = crate::Arena::new(base::CoreId(0), Region::with_page_size(bytes, PAGE).unwrap());
         let mut random = base::Random::from_seed(1);

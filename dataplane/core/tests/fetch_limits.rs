@@ -86,6 +86,24 @@ impl Node {
         assert!(ours == kafkas, "the bytes differ: {request:?}");
     }
 
+    /// With a consumer's usual minimum, a response may have fewer bytes than Kafka's. It keeps to the same rules.
+    fn assert_keeps_limits(&mut self, request: FetchRequest) {
+        let request = FetchRequest { min_bytes: 1, ..request };
+        let mut taken = 0;
+        for (asked, records) in request.topics[0].partitions.iter().zip(self.fetch(&request)) {
+            let batches = &self.logs[asked.partition as usize][asked.fetch_offset as usize..];
+            assert!(batches.concat().starts_with(&records), "the bytes differ: {request:?}");
+            let first_batch = batches.first().map_or(0, Vec::len);
+            let left = (request.max_bytes as usize).saturating_sub(taken);
+            let limit = left.min(asked.partition_max_bytes as usize);
+            let most = if taken == 0 { limit.max(first_batch) } else { limit };
+            assert!(records.len() <= most, "{asked:?} of {request:?}");
+            let may_be_empty = taken > 0 && (first_batch > limit || left < 64 << 10);
+            assert!(records.len() >= first_batch || (records.is_empty() && may_be_empty), "{asked:?} of {request:?}");
+            taken += records.len();
+        }
+    }
+
     fn stop(self) {
         self.plane.stop(self.dataplane);
     }
@@ -175,9 +193,11 @@ fn random_limits_give_kafkas_bytes_from_memory_and_from_the_device() {
         let set = [cores, "size=\"512MiB\"", "durability=\"cache\""];
         let mut node = Node::filled(false, &set, &sizes);
         (0..20).for_each(|_| node.assert_answers_as_kafka(&random_request(&mut random, 9, 12)));
+        (0..20).for_each(|_| node.assert_keeps_limits(random_request(&mut random, 9, 12)));
         let mut node = node.restarted(&set);
         node.assert_answers_as_kafka(&behind(9, 2 * MIB, 5 * MIB));
         (0..20).for_each(|_| node.assert_answers_as_kafka(&random_request(&mut random, 9, 12)));
+        (0..20).for_each(|_| node.assert_keeps_limits(random_request(&mut random, 9, 12)));
         node.stop();
     }
 }

@@ -23,6 +23,7 @@ struct Node {
     _socket: InspectionSocket,
     cores: Vec<(ConnectionLister, Box<dyn Port>)>,
     peer: Box<dyn Port>,
+    _folder: tempfile::TempDir,
 }
 
 /// A capture on another thread.
@@ -32,8 +33,9 @@ struct Tool {
 }
 
 impl Node {
-    fn new(name: &str) -> Node {
-        let path = std::env::temp_dir().join(format!("pollux-inspect-{name}-{}", std::process::id()));
+    fn new() -> Node {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("ports.sock");
         let segment = SimSegment::new(1, SegmentFaults::default());
         let mut server = InspectionServer::new(vec!["data".into()], || NOW);
         let cores = segment.attach(SimCard { queues: 2, ..SimCard::plain(NODE) }).into_iter().map(|port| {
@@ -41,7 +43,7 @@ impl Node {
             (lister, hooks.remove(0).around(port))
         });
         let (cores, peer) = (cores.collect(), segment.attach(SimCard::plain(PEER)).remove(0));
-        Node { _socket: server.start(&path, || ()).unwrap(), path, cores, peer }
+        Node { _socket: server.start(&path, || ()).unwrap(), path, cores, peer, _folder: folder }
     }
 
     fn turn(&mut self) {
@@ -175,7 +177,7 @@ fn sorted(mut frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
 
 #[test]
 fn the_list_has_the_chosen_connections_of_all_cores() {
-    let mut node = Node::new("list");
+    let mut node = Node::new();
     let mut list = |peer: Option<&str>, tcp_port| {
         let (client, peer) = (node.client(), peer.map(|peer| peer.parse().unwrap()));
         node.join(thread::spawn(move || client.connections(ConnectionFilter { peer, tcp_port }).unwrap()))
@@ -188,7 +190,7 @@ fn the_list_has_the_chosen_connections_of_all_cores() {
 
 #[test]
 fn a_capture_without_a_filter_has_each_frame_once() {
-    let mut node = Node::new("all");
+    let mut node = Node::new();
     node.exchange("10.0.0.1:999", None, b"too early for the capture");
     let tool = node.capture(everything(), || ());
     let mut sent = vec![node.send_arp()];
@@ -202,7 +204,7 @@ fn a_capture_without_a_filter_has_each_frame_once() {
 
 #[test]
 fn a_filter_chooses_both_directions_of_connections() {
-    let mut node = Node::new("filter");
+    let mut node = Node::new();
     for (network, vlan, chosen, others) in [
         ("10.0.0.0/24", None, "10.0.0.1:1000", ["10.0.0.1:1001", "10.0.1.1:1000"]),
         ("fd00::1/128", Some(7), "[fd00::1]:1000", ["[fd00::3]:1000", "10.0.0.1:1000"]),
@@ -221,7 +223,7 @@ fn a_filter_chooses_both_directions_of_connections() {
 #[test]
 fn frames_for_a_tool_that_does_not_read_are_dropped_and_counted() {
     const EXCHANGES: u64 = 5000;
-    let mut node = Node::new("slow");
+    let mut node = Node::new();
     let (release, released) = mpsc::channel::<()>();
     let tool = node.capture(everything(), move || while released.recv().is_ok() {});
     (0..EXCHANGES).for_each(|_| drop(node.exchange("10.0.0.1:1000", None, &[3; 1400])));
@@ -234,7 +236,7 @@ fn frames_for_a_tool_that_does_not_read_are_dropped_and_counted() {
 
 #[test]
 fn one_capture_runs_at_a_time_and_a_dead_tool_ends_it() {
-    let mut node = Node::new("dead");
+    let mut node = Node::new();
     let unknown = node.capture(CaptureOptions { port: Some("other".into()), ..everything() }, || ());
     assert!(node.end(unknown).0.unwrap_err().to_string().contains(r#"name one of ["data"]"#));
     let first = node.capture(everything(), || ());

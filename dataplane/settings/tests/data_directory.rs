@@ -67,6 +67,12 @@ fn the_choice_of_the_supervisor_holds() {
 }
 
 #[test]
+fn no_new_node_starts_beside_its_data_in_a_later_directory() {
+    let reason = read(new_host(), &["log.dirs=/a,/pollux"]).unwrap_err().reason;
+    assert!(reason.contains("/pollux holds the data of Pollux") && reason.contains("put it first"), "{reason}");
+}
+
+#[test]
 fn the_logs_of_kafka_are_refused() {
     for set in ["log.dirs=/kafka", "log.dirs=/a,/kafka", "log.dir=/kafka", "directory=/kafka"] {
         let reason = read(new_host(), &[set]).unwrap_err().reason;

@@ -2,6 +2,7 @@
 //! thousand crash images of one run are cheap.
 
 use base::{BLOCK_SIZE, Block, BlockRange};
+#[cfg(feature = "sim")]
 use nvme_plan::Operation;
 use std::collections::BTreeMap;
 use std::fs::File;

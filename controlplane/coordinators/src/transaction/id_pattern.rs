@@ -89,7 +89,8 @@ impl IdPattern {
                 *paused = Some(PartialMatch { state, position });
                 return Poll::Pending;
             }
-            budget.spend(steps);
+            let is_cached = !state.is_tagged() && !automaton.next_state_untagged(cache, state, byte).is_unknown();
+            budget.spend(if is_cached { 1 } else { steps });
             state = automaton.next_state(cache, state, byte).expect(NEVER_GIVES_UP);
         }
         budget.spend(steps);
@@ -208,6 +209,15 @@ mod tests {
             let mut pattern = IdPattern::compile(text).unwrap_or_else(|_| panic!("{text}"));
             assert!(!matches(&mut pattern, other), "{text} {other}");
             assert!(matches(&mut pattern, matching), "{text} {matching}");
+        }
+    }
+
+    #[test]
+    fn a_large_pattern_is_cheap_for_ids_that_are_alike() {
+        let mut pattern = IdPattern::compile(".{0,255}").unwrap();
+        let mut budget = WorkBudget::of_slice();
+        for number in 0..50 {
+            assert_eq!(pattern.poll_match(&format!("{number:040}"), &mut budget), Poll::Ready(true));
         }
     }
 

@@ -1,4 +1,5 @@
-//! Finds out why a start of the data plane would fail, for `pollux doctor`. It changes nothing, and opens no port.
+//! Finds out why a start of the data plane would fail, for `pollux doctor`. It changes nothing. It binds the
+//! listeners of the kernel for a moment, and opens no network device.
 
 use crate::startup::cpus::{count_data_cores, lanes_to_format};
 use crate::startup::listeners::resolve;
@@ -61,7 +62,8 @@ fn check_namespace(options: &DataplaneOptions, lanes: u16) -> Result<(), Datapla
         SuperblockReading::Empty if options.namespace.is_raw() => {
             Err(DataplaneError::NotFormatted(options.namespace.clone()))
         }
-        SuperblockReading::Empty => Ok(()),
+        // A start that could not format its file has left it behind.
+        SuperblockReading::Empty => device.path().map_or(Ok(()), |path| check_new_file(options, path, lanes)),
     }
 }
 

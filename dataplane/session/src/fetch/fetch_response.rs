@@ -143,7 +143,7 @@ impl FetchResponse {
 
     /// Copies the records of partitions that have few of them in memory. Otherwise a response about thousands of
     /// partitions would have thousands of parts, and sending them would hold the loop for milliseconds. At most
-    /// `RESPONSE_WINDOW` bytes are copied, since a response has no more records in memory.
+    /// `RESPONSE_WINDOW` bytes of each core are copied, since no core reads more for one response.
     fn with_small_records_copied(mut self) -> FetchResponse {
         let cached_bytes = |records: &Records| match records {
             Records::Cached(_, range) => Some(range.length as usize),

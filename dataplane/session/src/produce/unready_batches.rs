@@ -57,6 +57,6 @@ impl UnreadyBatches {
     }
 }
 
-// One command has all refusals of a request that the loop reads itself. So they leave before the batches of the next
-// request of the connection. A longer request is the only one of its connection.
+// The refusals of a short request fit into one command, so they reach the cores before the connection's next batches.
+// A longer request has its connection to itself.
 const _: () = assert!(crate::limits::ITEMS_ON_THE_LOOP_MAX <= REFUSED_BATCHES_A_MESSAGE);

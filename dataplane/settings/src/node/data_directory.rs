@@ -111,13 +111,24 @@ impl<'a> LogDirs<'a> {
         if !holds_data {
             // A new node would hide that the records in any of these directories are missing.
             let mut all = self.paths.iter().filter_map(|path| host.expanded(path));
-            findings.keep(all.try_for_each(|path| host.ensure_not_kafkas(&path, self.place)))?;
+            findings.keep(all.try_for_each(|path| self.ensure_unused(host, &path)))?;
         }
         if self.paths.len() > 1 {
             let text = format!("{name} lists several directories; the node uses only the first, {}", first.display());
             findings.warn(self.place.says(text));
         }
         Some(first)
+    }
+
+    fn ensure_unused(&self, host: &HostPaths<'_>, directory: &Path) -> Result<(), Finding> {
+        if host.holds_data(directory) {
+            return Err(self.place.says(format!(
+                "{} holds the data of Pollux, but the node uses only the first directory of {}; put it first",
+                directory.display(),
+                self.name
+            )));
+        }
+        host.ensure_not_kafkas(directory, self.place)
     }
 }
 

@@ -9,23 +9,18 @@ use base::{BLOCK_SIZE, Block, BlockRange, CoreId, WallMillis};
 use nvme_plan::{Class, Promise, Token};
 use rustix::event::{PollFd, PollFlags, poll};
 use std::fs::File;
-use std::path::PathBuf;
 
-fn path(name: &str) -> PathBuf {
-    std::env::temp_dir().join(format!("pollux-uring-{name}-{}", std::process::id()))
-}
-
-fn open(name: &str, engine: Engine) -> Result<Device, DeviceOpenError> {
-    let mut file = FileOptions::new(path(name));
-    file.create = Some(64 * BLOCK_SIZE as u64);
+/// The open file has no name.
+fn open(engine: Engine) -> Result<Device, DeviceOpenError> {
+    let folder = tempfile::tempdir().unwrap();
+    let file =
+        FileOptions { create: Some(64 * BLOCK_SIZE as u64), ..FileOptions::new(folder.path().join("namespace")) };
     crate::open(&DeviceOpenOptions::File { file, engine })
 }
 
-fn attach(name: &str) -> UringNamespace {
-    let device = open(name, Engine::Uring).unwrap();
-    let queue = UringNamespace::attach(device.file().unwrap().clone(), &[0]).unwrap();
-    std::fs::remove_file(path(name)).unwrap();
-    queue
+fn attach() -> UringNamespace {
+    let device = open(Engine::Uring).unwrap();
+    UringNamespace::attach(device.file().unwrap().clone(), &[0]).unwrap()
 }
 
 fn now(nanos: u64) -> Now {
@@ -61,7 +56,7 @@ fn never_answering(queue: &mut UringNamespace) -> File {
 #[test]
 fn a_timed_out_read_keeps_its_buffer_until_the_kernel_is_done() {
     use std::io::Write;
-    let mut queue = attach("late");
+    let mut queue = attach();
     let mut other_end = never_answering(&mut queue);
     let arena = Arena::heap(CoreId(0), 1 << 20);
     let into = arena.try_allocate(BLOCK_SIZE).unwrap();
@@ -87,7 +82,7 @@ fn a_timed_out_read_keeps_its_buffer_until_the_kernel_is_done() {
 
 #[test]
 fn closing_gives_the_buffers_of_a_timed_out_read_up() {
-    let mut queue = attach("stuck");
+    let mut queue = attach();
     let _other_end = never_answering(&mut queue);
     let arena = Arena::heap(CoreId(0), 1 << 20);
     let into = arena.try_allocate(BLOCK_SIZE).unwrap();
@@ -103,7 +98,7 @@ fn closing_gives_the_buffers_of_a_timed_out_read_up() {
 
 #[test]
 fn a_completion_wakes_a_loop_that_announced_its_sleep() {
-    let mut queue = attach("sleep");
+    let mut queue = attach();
     let watched = |queue: &UringNamespace, millis: i64| {
         let descriptor = queue.wake_descriptor();
         let timeout = rustix::event::Timespec { tv_sec: 0, tv_nsec: millis * 1_000_000 };
@@ -127,7 +122,7 @@ fn a_completion_wakes_a_loop_that_announced_its_sleep() {
 #[test]
 fn writes_over_written_blocks_are_not_punted() {
     let arena = Arena::heap(CoreId(0), 1 << 20);
-    let mut queue = attach("punts");
+    let mut queue = attach();
     let direct = queue.file.is_direct();
     for (round, promise) in (0..40).zip([Promise::Accepted, Promise::Durable].into_iter().cycle()) {
         if round == 4 {
@@ -154,7 +149,7 @@ fn flushed_write(arena: &Arena, token: u64, blocks: u32) -> DeviceRequest {
 #[test]
 fn a_write_and_its_flush_wake_the_loop_once() {
     let arena = Arena::heap(CoreId(0), 1 << 20);
-    let mut queue = attach("chain");
+    let mut queue = attach();
     if !queue.chains {
         println!("skipped: the kernel cannot leave out an answer");
         return;
@@ -183,7 +178,7 @@ fn a_failed_or_short_write_is_not_flushed_and_fails_once() {
     let arena = Arena::heap(CoreId(0), 8 << 20);
     for is_short in [false, true] {
         for chains in [true, false] {
-            let mut queue = attach(&format!("failing-{is_short}-{chains}"));
+            let mut queue = attach();
             queue.chains &= chains;
             let (ours, _theirs) = std::os::unix::net::UnixStream::pair().unwrap();
             ours.set_nonblocking(true).unwrap();
@@ -208,7 +203,7 @@ fn a_failed_or_short_write_is_not_flushed_and_fails_once() {
 #[test]
 fn a_chain_that_the_kernel_has_cut_is_never_complete() {
     let arena = Arena::heap(CoreId(0), 1 << 20);
-    let mut queue = attach("cut");
+    let mut queue = attach();
     if !queue.chains {
         println!("skipped: the kernel cannot leave out an answer");
         return;
@@ -247,13 +242,11 @@ fn where_io_uring_is_refused_a_thread_takes_over() {
     for errno in [libc::EPERM, libc::ENOSYS] {
         let refused = move || {
             forbid_io_uring(errno);
-            let name = format!("refused-{errno}");
-            match open(&name, Engine::Uring) {
+            match open(Engine::Uring) {
                 Err(DeviceOpenError::UringRefused { reason }) => assert!(!reason.is_empty()),
                 other => panic!("{other:?}"),
             }
-            let device = open(&name, Engine::Automatic).unwrap();
-            std::fs::remove_file(path(&name)).unwrap();
+            let device = open(Engine::Automatic).unwrap();
             assert!(device.to_string().contains("an I/O thread"), "{device}");
             let mut queue = device.attach(&crate::QueueOptions::default()).unwrap();
             assert!(queue.submit(now(0), request(1, Operation::Flush)).is_ok());

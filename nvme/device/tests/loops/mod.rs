@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use tempfile::TempDir;
 
 /// A loop device. It is detached when this value is dropped.
 pub struct Loop(pub String);
@@ -24,7 +25,8 @@ impl Drop for Loop {
 /// A small file system. It is unmounted when this value is dropped.
 pub struct Mounted {
     folder: PathBuf,
-    image: Option<PathBuf>,
+    /// Has the folder, and the image of the file system.
+    _around: TempDir,
 }
 
 impl Mounted {
@@ -36,9 +38,8 @@ impl Mounted {
 
     /// Makes a file system with `mkfs.KIND` in a file of `bytes`.
     pub fn image(name: &str, kind: &str, bytes: u64) -> Option<Mounted> {
-        let mut mounted = Mounted::folder(name)?;
+        let mounted = Mounted::folder(name)?;
         let image = mounted.folder.with_extension("image");
-        mounted.image = Some(image.clone());
         File::create(&image).and_then(|file| file.set_len(bytes)).ok()?;
         let made = Command::new(format!("mkfs.{kind}")).arg("-q").arg(&image).output().ok()?;
         made.status.success().then_some(())?;
@@ -46,9 +47,10 @@ impl Mounted {
     }
 
     fn folder(name: &str) -> Option<Mounted> {
-        let folder = std::env::temp_dir().join(format!("pollux-mounted-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).ok()?;
-        Some(Mounted { folder, image: None })
+        let around = TempDir::with_prefix(format!("pollux-mounted-{name}-")).ok()?;
+        let folder = around.path().join("mounted");
+        std::fs::create_dir(&folder).ok()?;
+        Some(Mounted { folder, _around: around })
     }
 
     fn mount(self, arguments: &[&str]) -> Option<Mounted> {
@@ -65,9 +67,5 @@ impl Drop for Mounted {
     /// Works even if mounting has failed.
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("-l").arg(&self.folder).output();
-        let _ = std::fs::remove_dir(&self.folder);
-        if let Some(image) = &self.image {
-            let _ = std::fs::remove_file(image);
-        }
     }
 }

@@ -5,7 +5,6 @@ use arena::{Arena, ArenaSize, Buffer, BufferRef};
 use base::{BLOCK_SIZE, Block, BlockRange, CoreId, Monotonic, Now, Random, WallMillis};
 use nvme_plan::{Class, Completion, DeviceError, DeviceRequest, Namespace, Operation, Plan, Promise, Token};
 use pollux_nvme_device::{DeviceOpenOptions, Engine, FileOptions, Medium, open};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// The source of time. A simulated device jumps to its next event, and a real one is polled until it answers.
@@ -314,13 +313,9 @@ fn check_completions(rig: &mut Rig, model: &Medium, in_flight: &mut Vec<(Token, 
 
 /// Uses io_uring, unless the system refuses it.
 pub fn uring_here() -> Option<Engine> {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let name = format!("pollux-suite-probe-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-    let mut file = FileOptions::new(std::env::temp_dir().join(name));
-    file.create = Some(BLOCK_SIZE as u64);
-    let opened = open(&DeviceOpenOptions::File { file: file.clone(), engine: Engine::Uring });
-    let _ = std::fs::remove_file(&file.path);
-    match opened {
+    let folder = tempfile::tempdir().unwrap();
+    let file = FileOptions { create: Some(BLOCK_SIZE as u64), ..FileOptions::new(folder.path().join("probe")) };
+    match open(&DeviceOpenOptions::File { file, engine: Engine::Uring }) {
         Ok(_) => Some(Engine::Uring),
         Err(error) => {
             println!("skipped: {error}");
