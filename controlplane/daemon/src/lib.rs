@@ -24,4 +24,4 @@ pub use disk_thread::has_run;
 pub use error::DaemonError;
 pub use metrics::dataplane_metrics;
 pub use metrics_server::{MetricsListener, http_response, read_request_head};
-pub use process::{DaemonOptions, format_control_plane, run_control_plane};
+pub use process::{DaemonOptions, check_control_plane, format_control_plane, run_control_plane};

@@ -8,12 +8,12 @@ use crate::error::{DaemonError, system};
 use crate::link_client::{self, LinkEvent, Writer};
 use crate::metrics::ProcessMetrics;
 use crate::metrics_server::{self, MetricsListener};
-use base::{NodeId, Random, Uuid};
+use base::{NodeId, Now, Random, Uuid};
 use link::ToDataplane;
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason};
-use quorum::MetadataDirectory;
+use quorum::{LoadReport, MetadataDirectory};
 use settings::NodeConfig;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::Receiver;
@@ -84,15 +84,10 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
         Some(_) => {}
     }
     let mut clock = Clock::start();
-    let node_options = ControlPlaneOptions {
-        node: NodeId(options.config.node.id),
-        settings: options.config.broker.clone(),
-        largest_batch: largest_batch(&options.config),
-    };
-    let run_file = disk_thread::read_run(path)?;
-    let random = Random::from_seed(options.seed);
-    let (node, report) = ControlPlane::load(node_options, &files, run_file.as_deref(), clock.now(), random)
-        .map_err(|error| DaemonError::Load { path: path.clone(), error })?;
+    let (node, report) = load(&options.config, path, &files, clock.now(), Random::from_seed(options.seed))?;
+    if report.torn_bytes > 0 {
+        tracing::warn!(bytes = report.torn_bytes, "cut an incomplete or damaged end off the metadata log");
+    }
     if !is_first_start {
         tracing::info!(
             cluster = node.cluster_id(),
@@ -116,6 +111,31 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
         exit: None,
     };
     runtime.block_on(process.serve(options, on_ready))
+}
+
+/// Fails if a start could not load the metadata in this directory. Changes none of it.
+pub fn check_control_plane(config: &NodeConfig, path: &Path) -> Result<(), DaemonError> {
+    if directory::formatted_ids(path)?.is_some() {
+        load(config, path, &directory::open(path)?, Clock::start().now(), Random::from_seed(0))?;
+    }
+    Ok(())
+}
+
+fn load(
+    config: &NodeConfig,
+    path: &Path,
+    files: &MetadataDirectory,
+    now: Now,
+    random: Random,
+) -> Result<(ControlPlane, LoadReport), DaemonError> {
+    let options = ControlPlaneOptions {
+        node: NodeId(config.node.id),
+        settings: config.broker.clone(),
+        largest_batch: largest_batch(config),
+    };
+    let run_file = disk_thread::read_run(path)?;
+    ControlPlane::load(options, files, run_file.as_deref(), now, random)
+        .map_err(|error| DaemonError::Load { path: path.to_owned(), error })
 }
 
 /// Bytes of the largest batch that fits into the namespace's slabs (nvme/README.md#media-format). Without a size in the

@@ -33,21 +33,26 @@ pub fn lines_dropped() -> u64 {
     ERRORS.get().map_or(0, |errors| errors.dropped_lines() as u64)
 }
 
-/// Returns the filter and the invalid directives. Without a valid directive, lines from `info` on are written.
+/// Returns the filter and the invalid directives. Without a valid directive, lines from `info` on are written. A module
+/// that no directive covers keeps its warnings and errors.
 fn parse_filter(text: &str) -> (Targets, Vec<String>) {
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     let (valid, invalid): (Vec<&str>, Vec<&str>) = parts.partition(|part| is_valid(part));
-    let filter = match valid.is_empty() {
+    let filter: Targets = match valid.is_empty() {
         true => Targets::new().with_default(LevelFilter::INFO),
         false => valid.join(",").parse().expect("each directive is valid"),
     };
-    (filter, invalid.into_iter().map(str::to_owned).collect())
+    let for_others = filter.default_level().unwrap_or(LevelFilter::WARN);
+    (filter.with_default(for_others), invalid.into_iter().map(str::to_owned).collect())
 }
 
 /// `Targets` takes any word for a module, so a mistyped level would hide all lines. All our modules begin alike.
 fn is_valid(directive: &str) -> bool {
-    let has_level = directive.contains('=') || directive.parse::<LevelFilter>().is_ok();
-    (has_level || directive.starts_with("pollux")) && directive.parse::<Targets>().is_ok()
+    let is_complete = match directive.split_once('=') {
+        Some((module, level)) => !module.is_empty() && !level.is_empty(),
+        None => directive.parse::<LevelFilter>().is_ok() || directive.starts_with("pollux"),
+    };
+    is_complete && directive.parse::<Targets>().is_ok()
 }
 
 #[cfg(test)]
@@ -64,7 +69,8 @@ mod tests {
         assert_eq!(read("warn, pollux_core=debug"), ("pollux_core=debug,warn".to_owned(), vec![]));
         assert_eq!(read("warn,pollux_core=loud"), ("warn".to_owned(), vec!["pollux_core=loud".to_owned()]));
         assert_eq!(read("warning"), ("info".to_owned(), vec!["warning".to_owned()]));
-        assert_eq!(read("pollux_core"), ("pollux_core=trace".to_owned(), vec![]));
+        assert_eq!(read("pollux_core"), ("pollux_core=trace,warn".to_owned(), vec![]));
+        assert_eq!(read("info,="), ("info".to_owned(), vec!["=".to_owned()]));
         assert_eq!(read("pollux_core=loud"), ("info".to_owned(), vec!["pollux_core=loud".to_owned()]));
     }
 }

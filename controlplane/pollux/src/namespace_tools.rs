@@ -10,11 +10,13 @@ use nvme_tools::{
 };
 use serde::Serialize;
 use std::fmt::Display;
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, BufWriter, IsTerminal, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::str::FromStr;
+use tempfile::NamedTempFile;
 
 /// The tool has failed. The codes below this one are results of `check`.
 const EXIT_FAILED: u8 = 4;
@@ -226,14 +228,25 @@ pub fn export(args: &ExportArgs) -> Result<ExitCode, StartError> {
     let device = named(data)?;
     let names = TopicNames::read(&device)?;
     let id = names.resolve(partition)?;
-    let mut out = BufWriter::new(File::create_new(file).map_err(FileError::on("creating", file))?);
+    let mut out = BufWriter::new(unfinished_file(file).map_err(FileError::on("creating", file))?);
     let exported = nvme_tools::export(&device, id, Offset(args.from)..Offset(args.to), &mut out);
-    out.flush().map_err(FileError::on("writing", file))?;
-    // An empty file would only be in the way of the next attempt.
-    if exported.is_err() && out.get_ref().metadata().is_ok_and(|written| written.len() == 0) {
-        std::fs::remove_file(file).map_err(FileError::on("removing", file))?;
+    let written = out.into_inner().map_err(|error| FileError::new("writing", file, error.into_error()))?;
+    // What could be read of a damaged log is worth keeping.
+    let is_salvage = matches!(exported, Err(ToolError::Damaged(_)));
+    if exported.is_ok() || (is_salvage && written.as_file().metadata().is_ok_and(|written| written.len() > 0)) {
+        written.as_file().sync_all().map_err(FileError::on("writing", file))?;
+        written.persist_noclobber(file).map_err(|refusal| FileError::new("creating", file, refusal.error))?;
     }
     print_transfer(exported.map_err(transfer_error("writing", file))?, id, &names)
+}
+
+/// An export gets its name when it is complete. Otherwise an import could take a part of it for the whole.
+fn unfinished_file(file: &Path) -> io::Result<NamedTempFile> {
+    if file.symlink_metadata().is_ok() {
+        return Err(rustix::io::Errno::EXIST.into());
+    }
+    let folder = file.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
+    tempfile::Builder::new().prefix("unfinished-export-").permissions(Permissions::from_mode(0o666)).tempfile_in(folder)
 }
 
 pub fn import(args: &PartitionArgs) -> Result<ExitCode, StartError> {

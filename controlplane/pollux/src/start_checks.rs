@@ -3,7 +3,9 @@
 use crate::device;
 use crate::directories::{controlplane_path, run_path};
 use crate::processes::planned_options;
+use crate::start_error::StartError;
 use base::DeviceName;
+use data_core::{DataplaneError, DataplaneOptions};
 use rustix::fs::Access;
 use settings::{NodeConfig, PortDeviceName};
 use std::net::TcpListener;
@@ -23,19 +25,32 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
         obstacles.extend(if folder.exists() { unusable_folder(folder) } else { Some(missing()) });
     }
     obstacles.extend(device::ensure_startable(config).err().map(|error| error.to_string()));
-    match planned_options(config) {
-        Ok(options) => {
-            obstacles.extend(unwritable_parts(&config.data.directory, &options.namespace));
-            obstacles.extend(data_core::rehearse_start(&options).iter().map(ToString::to_string));
-        }
-        Err(error) => obstacles.push(error.to_string()),
-    }
-    if let Some(address) = config.node.metrics.filter(|_| config.node.metrics_required)
-        && let Err(error) = TcpListener::bind(address)
-    {
+    // This socket stays bound while the listeners are tried, because one of them may want its address.
+    let metrics = config.node.metrics.filter(|_| config.node.metrics_required).map(|at| (at, TcpListener::bind(at)));
+    if let Some((address, Err(error))) = &metrics {
         obstacles.push(format!("metrics on {address}: {error}; choose another port, or set metrics to \"off\""));
     }
+    let options = match planned_options(config) {
+        Ok(options) => options,
+        Err(error) => return [obstacles, vec![error.to_string()]].concat(),
+    };
+    obstacles.extend(unwritable_parts(&config.data.directory, &options.namespace));
+    obstacles.extend(data_core::rehearse_start(&options).iter().map(ToString::to_string));
+    if obstacles.is_empty() {
+        obstacles.extend(check_metadata(&options).err().map(|error| error.to_string()));
+    }
     obstacles
+}
+
+/// The metadata must be readable, and a namespace with partitions must have some.
+fn check_metadata(options: &DataplaneOptions) -> Result<(), StartError> {
+    daemon::check_control_plane(&options.config, &controlplane_path(&options.config.data.directory))?;
+    // A new namespace cannot be read, and has no partitions.
+    let stored = (!options.has_run).then(|| nvme_tools::stored_topics(&options.namespace).ok()).flatten();
+    match stored.map_or(0, |stored| stored.partitions.len()) {
+        0 => Ok(()),
+        partitions => Err(DataplaneError::MetadataLost { partitions }.into()),
+    }
 }
 
 /// Opening the device tells whether SPDK is missing. The ports are not opened, because they would answer on the network.
@@ -57,11 +72,15 @@ fn unusable_folder(folder: &Path) -> Option<String> {
 
 /// The parts of a used node that this user may not write, for example after a start as root.
 fn unwritable_parts(data: &Path, namespace: &DeviceName) -> Vec<String> {
-    let mut parts = vec![controlplane_path(data), run_path(data)];
-    if let DeviceName::Path(path) = namespace {
-        parts.push(path.clone());
+    let folders = [controlplane_path(data), run_path(data)];
+    let mut obstacles: Vec<String> =
+        folders.iter().filter(|folder| folder.exists()).filter_map(|folder| unusable_folder(folder)).collect();
+    if let DeviceName::Path(path) = namespace
+        && path.exists()
+    {
+        obstacles.extend(unwritable(path));
     }
-    parts.iter().filter(|path| path.exists()).filter_map(|path| unwritable(path)).collect()
+    obstacles
 }
 
 fn unwritable(path: &Path) -> Option<String> {

@@ -1,6 +1,6 @@
 //! `pollux doctor --config` fails for the configurations with which `pollux start` fails.
 
-use crate::common::{PATIENCE, Running};
+use crate::common::{PATIENCE, Running, ports};
 use perf::nodes::process::{FinishedProcess, run};
 use std::fs;
 use std::net::TcpListener;
@@ -57,12 +57,16 @@ fn what_stops_a_new_node_is_a_problem() {
         "port.a.device=af_packet:absent",
         "port.a.addresses=['10.0.0.2/24']",
     ];
+    let free = ports().0;
+    let same_port = [format!("listen={free}"), format!("metrics={free}")];
     let port_reason = if cfg!(feature = "dpdk") { "no interface absent" } else { "needs DPDK" };
     for (set, reason) in [
         (&["cores=[1000]"][..], "CPU 1000"),
         (&[&listen[..]], "cannot listen"),
         (&[&metrics[..]], "metrics on"),
         (&["size=64MiB", "cores=60"], "too small"),
+        (&[&same_port[0][..], &same_port[1]], "cannot listen"),
+        (&["read_cache=1PiB"], "map memory"),
         (&["directory=node.toml/data"], "not a directory"),
         (&["device=absent/namespace"], "does not exist"),
         (
@@ -80,11 +84,22 @@ fn what_stops_a_used_node_is_a_problem() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let mut node = Running::start(&data, &[]).ready();
+    perf::topics::prepare_topic(node.address(), "kept", 1, &[]).unwrap();
     both_fail(folder.path(), &[], "namespace");
     assert!(node.stop().success());
     let doctor = pollux(folder.path(), "doctor", &[]);
     assert!(doctor.success, "{doctor:?}");
     both_fail(folder.path(), &["id=2"], "belongs to");
+    let metadata = data.join("controlplane");
+    let aside = folder.path().join("aside");
+    fs::rename(&metadata, &aside).unwrap();
+    doctor_fails(folder.path(), &[], "metadata about them is missing");
+    fs::rename(&aside, &metadata).unwrap();
+    let state = metadata.join("__cluster_metadata-0/quorum-state");
+    let intact = fs::read(&state).unwrap();
+    fs::write(&state, "junk").unwrap();
+    both_fail(folder.path(), &[], "quorum-state");
+    fs::write(&state, intact).unwrap();
     fs::set_permissions(data.join("namespace"), fs::Permissions::from_mode(0o444)).unwrap();
     both_fail(folder.path(), &[], "cannot write");
     fs::remove_file(data.join("namespace")).unwrap();

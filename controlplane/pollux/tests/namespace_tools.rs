@@ -456,3 +456,21 @@ fn an_import_that_is_cut_off_or_killed_leaves_nothing() {
     site.held[1] = site.held[0].clone();
     site.serves_all();
 }
+
+#[test]
+fn an_export_that_is_killed_leaves_no_file_of_its_name() {
+    let (site, segment) = site_with_segment(8);
+    let whole = std::fs::read(&segment).unwrap();
+    let cut = site.data.join("cut");
+    // The system kills a process whose file passes the limit.
+    let mut limited = std::process::Command::new("prlimit");
+    limited
+        .args(["--fsize=100000", "--core=0", env!("CARGO_BIN_EXE_pollux"), "export"])
+        .arg(&site.data)
+        .arg("held-0")
+        .arg(&cut);
+    assert_eq!(limited.output().unwrap().status.code(), None);
+    assert!(!cut.exists());
+    assert_eq!(site.tool(&["export", "held-0", &segment]).0, 4, "an export replaces no file");
+    assert_eq!(std::fs::read(&segment).unwrap(), whole);
+}

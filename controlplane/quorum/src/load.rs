@@ -5,9 +5,9 @@
 //! reported, because records that were acknowledged may be missing.
 
 use crate::batch_reader::{BatchReader, PIECE};
-use crate::config::{BATCH_BYTES_MAX, BATCHES_WAITING_MAX, Config, LogLimits};
+use crate::config::{BATCH_BYTES_MAX, BATCHES_WAITING_MAX, Config};
 use crate::disk::{DirectoryReader, FileName, Folder, StateFile, Step, replace};
-use crate::ids::SnapshotId;
+use crate::ids::{ReplicaKey, SnapshotId};
 use crate::log::{SnapshotInfo, StoredLog};
 use crate::records::{self, BatchInfo};
 use crate::snapshot_file::SnapshotHeader;
@@ -81,7 +81,7 @@ pub(crate) fn load_directory(config: &Config, source: &dyn DirectoryReader) -> R
     let mut repairs = Vec::new();
     let mut voters = VoterHistory::new(config.static_voters.clone());
     let (snapshots, bootstrap) = load_snapshots(&files, &mut voters, &mut repairs)?;
-    let (log, report) = load_log(&files, snapshots, config.log, &mut voters, &mut repairs)?;
+    let (log, report) = load_log(&files, snapshots, config, &mut voters, &mut repairs)?;
     // Without the file, the replica has never voted, and has never known a leader.
     let election = files.decoded(StateFile::QuorumState, ElectionState::decode)?.unwrap_or_default();
     if !files.sizes.contains_key(&FileName::State(StateFile::PartitionMetadata)) {
@@ -200,6 +200,7 @@ fn bootstrap_records(files: &Files<'_>, file: FileName) -> Result<Vec<Bytes>, Qu
 struct Scanner<'a> {
     source: &'a dyn DirectoryReader,
     log: StoredLog,
+    local: ReplicaKey,
     report: LoadReport,
     voters: &'a mut VoterHistory,
     repairs: &'a mut Vec<Step>,
@@ -214,7 +215,7 @@ struct Scanner<'a> {
 fn load_log(
     files: &Files<'_>,
     snapshots: Snapshots,
-    limits: LogLimits,
+    config: &Config,
     voters: &mut VoterHistory,
     repairs: &mut Vec<Step>,
 ) -> Result<(StoredLog, LoadReport), QuorumLoadError> {
@@ -239,7 +240,8 @@ fn load_log(
     let mut scanner = Scanner {
         source: files.source,
         report: LoadReport { snapshots: snapshots.len() as u32, ..LoadReport::default() },
-        log: StoredLog::new(start, snapshots, limits),
+        log: StoredLog::new(start, snapshots, config.log),
+        local: config.local,
         voters,
         repairs,
         kept: 0,
@@ -340,16 +342,20 @@ impl Scanner<'_> {
         }
         let rest = self.source.read(file, good, (size - good) as usize)?;
         let end = self.log.end().offset;
-        let next = (1..rest.len().saturating_sub(BATCH_HEADER_SIZE)).find_map(|at| batch_at(&rest[at..], end));
-        match (next, self.last) {
-            (Some(next), Some((epoch, time)))
-                if next.epoch > epoch || next.max_time.0.saturating_sub(time.0) > SYNC_TIME_MAX_MS =>
-            {
-                let reason = format!("{reason}, and valid batches follow from offset {}", next.base);
-                Err(damaged(file, good, reason))
-            }
-            _ => Ok(()),
+        let mut following =
+            (1..rest.len().saturating_sub(BATCH_HEADER_SIZE)).filter_map(|at| batch_at(&rest[at..], end));
+        let Some(next) = following.next() else { return Ok(()) };
+        let is_much_later = |batch: &BatchInfo, (epoch, time): (LeaderEpoch, WallMillis)| {
+            batch.epoch > epoch || batch.max_time.0.saturating_sub(time.0) > SYNC_TIME_MAX_MS
+        };
+        // A follower may write old and new batches at once. The only voter writes each batch when it makes it.
+        let is_only_voter = self.voters.latest().voters.is_only(&self.local);
+        let was_synced = self.last.is_some_and(|last| is_much_later(&next, last))
+            || (is_only_voter && following.any(|batch| is_much_later(&batch, (next.epoch, next.max_time))));
+        if was_synced {
+            return Err(damaged(file, good, format!("{reason}, and valid batches follow from offset {}", next.base)));
         }
+        Ok(())
     }
 
     fn finish(&mut self, files: &Files<'_>) -> Result<(), QuorumLoadError> {

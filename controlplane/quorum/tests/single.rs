@@ -222,3 +222,23 @@ fn an_incomplete_last_batch_is_cut_and_other_damage_is_refused() {
     flipped[whole.len() / 2] ^= 1;
     assert!(matches!(reload(flipped), Err(QuorumLoadError::Damaged { .. })), "later batches were synced");
 }
+
+#[test]
+fn damage_among_batches_of_one_second_is_refused_if_much_later_ones_follow() {
+    let mut replica = leader();
+    for n in 0..20 {
+        let now = at(if n < 19 { u64::from(n) } else { 100_000 });
+        replica.append(&[record(n)], now).unwrap();
+        replica.settle(now);
+    }
+    let log = FileName::Log(Offset(0));
+    let whole = replica.disk.content(log).unwrap().to_vec();
+    for position in [70, whole.len() / 2] {
+        let mut flipped = whole.clone();
+        flipped[position] ^= 1;
+        let mut disk = replica.disk.clone();
+        disk.set_content(log, flipped);
+        let loaded = Replica::load(config(1), disk, at(1 << 32), 2);
+        assert!(matches!(loaded.err(), Some(QuorumLoadError::Damaged { .. })), "byte {position}");
+    }
+}

@@ -219,3 +219,11 @@ fn a_cleaner_without_threads_is_explained() {
     let reason = refusal("s.properties", "log.cleaner.threads=0");
     assert!(reason.starts_with("s.properties:1: log.cleaner.threads must be at least 1"), "{reason}");
 }
+
+#[test]
+fn a_stray_header_and_a_single_role_give_warnings() {
+    let config = file("server.properties", "num.partitions: 3\n[foo]\nprocess.roles=controller\n");
+    assert_eq!(integer(&config, "num.partitions"), 3);
+    let warnings = format!("{:?}", config.warnings);
+    assert!(warnings.contains("[foo]") && warnings.contains("both broker and controller"), "{warnings}");
+}

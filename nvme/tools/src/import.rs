@@ -135,8 +135,9 @@ impl Target {
         }
         let TransferSummary { batches, bytes, .. } = self.done;
         Err(ToolError::Damaged(format!(
-            "the file ends inside a batch: get the whole file, or cut it to its first {bytes} bytes, which hold \
-             {batches} complete batches"
+            "the file ends inside a batch: it is cut off, or the length of the batch at byte {bytes} is damaged. Get an \
+             intact file. To give up all that follows, cut it to its first {bytes} bytes, which hold {batches} complete \
+             batches"
         )))
     }
 

@@ -4,7 +4,8 @@
 use crate::startup::cpus::{count_data_cores, lanes_to_format};
 use crate::startup::listeners::resolve;
 use crate::startup::open::{is_lost, probe, size_max};
-use crate::startup::options::{DataplaneError, DataplaneOptions};
+use crate::startup::options::{DataplaneError, DataplaneOptions, system};
+use arena::Region;
 use base::{BLOCK_SIZE, DeviceName};
 use nvme_device::spdk::SpdkOptions;
 use nvme_device::{Access, DeviceOpenOptions, Engine, FileOptions};
@@ -27,11 +28,23 @@ pub fn rehearse_start(options: &DataplaneOptions) -> Vec<DataplaneError> {
     if matches!(options.namespace, DeviceName::Path(_)) && options.engine() == Engine::Uring {
         errors.extend(nvme_device::check_engine(Engine::Uring).err().map(DataplaneError::from));
     }
+    errors.extend(check_memory(options).err());
     // All sockets are bound at the same time, because two listeners may want one address.
     let on_kernel = options.client_listeners().filter(|(_, listener)| listener.on_port.is_none());
     let sockets: Vec<_> = on_kernel.map(|(_, listener)| bind(listener)).collect();
     errors.extend(sockets.into_iter().filter_map(Result::err));
     errors
+}
+
+/// Maps one core's share of each budget. That takes addresses, and no physical memory.
+fn check_memory(options: &DataplaneOptions) -> Result<(), DataplaneError> {
+    let network = &options.config.network;
+    let cores = count_data_cores(&options.config.node.cores)?;
+    for budget in [network.receive_budget, network.copy_out_window, network.tail_cache, network.read_cache] {
+        let share = usize::try_from(budget).unwrap_or(usize::MAX) / cores;
+        Region::anonymous(share.max(1)).map_err(system("map memory for the budgets in [network]; lower them"))?;
+    }
+    Ok(())
 }
 
 fn bind(listener: &Listener) -> Result<TcpListener, DataplaneError> {

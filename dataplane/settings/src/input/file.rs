@@ -24,7 +24,7 @@ fn is_toml(file: &str, text: &str) -> bool {
         read_toml(file, text, &mut findings);
         !findings.has_errors()
     };
-    has_extension(file, "toml") || has_header() || is_correct()
+    has_extension(file, "toml") || (has_header() && !has_extension(file, "properties")) || is_correct()
 }
 
 fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item> {

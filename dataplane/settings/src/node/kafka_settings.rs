@@ -124,6 +124,9 @@ pub(crate) fn warn_of_missing_nodes(items: &[Item], broker: &BrokerSettings, fin
             findings.warn(item.place.says(text));
         }
     }
+    if let Some(item) = kafka_item(items, "process.roles").filter(|_| broker.list("process.roles").len() == 1) {
+        findings.warn(item.place.says("process.roles has one role, but this node is both broker and controller"));
+    }
     let voters = broker.list("controller.quorum.voters").len();
     if let Some(item) = kafka_item(items, "controller.quorum.voters").filter(|_| voters as i64 > NODES) {
         let text = format!("controller.quorum.voters lists {voters} nodes, but this node forms a cluster of its own");
