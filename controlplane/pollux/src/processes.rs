@@ -117,9 +117,17 @@ struct TemporaryData {
     directories: Vec<PathBuf>,
 }
 
+impl TemporaryData {
+    /// Linux signals the end of the supervisor's first thread. The parent changes only when its last thread has ended.
+    fn is_orphaned(&self) -> bool {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", rustix::process::Pid::as_raw(self.supervisor)));
+        status.is_ok_and(|status| status.contains("State:\tZ")) || rustix::process::getppid() != self.supervisor
+    }
+}
+
 impl Drop for TemporaryData {
     fn drop(&mut self) {
-        if rustix::process::getppid() != self.supervisor {
+        if self.is_orphaned() {
             for directory in &self.directories {
                 // The other child may still write to the directory, or may have removed it.
                 let _ = std::fs::remove_dir_all(directory);

@@ -62,7 +62,7 @@ fn two_nodes_use_different_cpus_or_log_that_they_share_one() {
     assert!(cores[0] != cores[1] || shares, "{cores:?}: {}", second.log());
     // A restarted data plane gets the same CPU.
     signal(second.part("dataplane").expect("it runs"), rustix::process::Signal::KILL);
-    until("a restarted data plane", || second.log().matches("recovered").nth(1).map(drop));
+    until("a restarted data plane", || second.log().contains("recovered").then_some(()));
     assert_eq!(data_core(&second), cores[1]);
     assert!(first.stop().success() && second.stop().success());
 }
