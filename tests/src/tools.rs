@@ -248,7 +248,8 @@ fn pollux_perf(context: &mut CaseContext<'_>) -> Result<Value> {
     let pollux_sent = summary(pollux_sent, "pollux perf produce")?;
     let ratio = pollux_sent.records_per_second / kafka.records_per_second;
     if (ratio - 1.0).abs() > DIFFERENCE_MAX {
-        return Err(format!("the rates differ by more than 2 %:\n{kafka:?}\n{pollux_sent:?}").into());
+        // Both have the same schedule, so one of them was late.
+        return Err(wait::TimedOut(format!("the rates differ by more than 2 %:\n{kafka:?}\n{pollux_sent:?}")).into());
     }
     let words = ["--topic", &theirs, "--num-records", RECORDS];
     let read = process::run(pollux(&[&["consume"], &words[..]].concat())?, "pollux perf consume", b"", PATIENCE)?;

@@ -47,6 +47,11 @@ fn hold(context: &CaseContext<'_>, what: &str, found: f64, most: f64) -> Result<
     if name == "kafka" || found <= most { Ok(()) } else { Err(format!("{what} is {found:.3}, above {most:.3}").into()) }
 }
 
+/// As `hold`, for a time. To exceed it is a timeout, and no wrong answer.
+fn hold_time(context: &CaseContext<'_>, what: &str, found: f64, most: f64) -> Result<()> {
+    hold(context, what, found, most).map_err(|fault| wait::TimedOut(fault.to_string()).into())
+}
+
 fn spent(node: &dyn BrokerProcess) -> Result<Usage> {
     Ok(usage(&node.pids()?)?)
 }
@@ -183,7 +188,7 @@ fn idle_consumers(context: &mut CaseContext<'_>) -> Result<Value> {
         beside_consumers(address, &tip, AT_THE_TIP, &whole, |_| latencies(address, &tip, seconds))?;
     println!("     {}: produce p99 {alone_p99} ms, beside {AT_THE_TIP} at the tip {beside_p99} ms", node.name());
     let most = (alone * TIP_FACTOR_MAX).max(TIP_FLOOR_MS);
-    hold(context, "median of produce beside consumers at the tip, ms", beside, most)?;
+    hold_time(context, "median of produce beside consumers at the tip, ms", beside, most)?;
     Ok(json!({ "idle": true, "tip": true }))
 }
 
@@ -255,5 +260,5 @@ fn metadata_under_load(context: &CaseContext<'_>, address: SocketAddr, topics: u
         beside.1
     );
     let most = (alone * METADATA_FACTOR_MAX).max(TIP_FLOOR_MS);
-    hold(context, "median of produce beside Metadata of every topic, ms", beside.0, most)
+    hold_time(context, "median of produce beside Metadata of every topic, ms", beside.0, most)
 }
