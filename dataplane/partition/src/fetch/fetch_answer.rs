@@ -55,7 +55,8 @@ fn split(parts: Vec<Part>, window: usize, ranges_max: usize) -> (AnswerParts, Ve
     let mut unnamed = Vec::new();
     let mut end = 0;
     for part in parts {
-        let (at, length) = (end, part.len());
+        let at = end;
+        let length = part.len();
         end += length;
         // The first part may exceed the window, so that a large batch in memory needs no second command.
         if end <= window || (at == 0 && window > 0) {

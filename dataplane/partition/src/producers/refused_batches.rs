@@ -132,10 +132,21 @@ impl RefusedBatches {
         let PartitionId { topic, index: partition } = replica.id();
         let topics = || [RefusedTopic::Name(Arc::clone(replica.topic_name())), RefusedTopic::Id(topic)];
         (!self.batches.is_empty()).then(topics).into_iter().flatten().flat_map(move |topic| {
-            let (producer, epoch, sequence) = (*producers.start(), ProducerEpoch(i16::MIN), Sequence(i32::MIN));
-            let lowest = RefusedBatch { topic: topic.clone(), partition, producer, epoch, sequence };
-            let (producer, epoch, sequence) = (*producers.end(), ProducerEpoch(i16::MAX), Sequence(i32::MAX));
-            self.batches.range(lowest..=RefusedBatch { topic, partition, producer, epoch, sequence })
+            let lowest = RefusedBatch {
+                topic: topic.clone(),
+                partition,
+                producer: *producers.start(),
+                epoch: ProducerEpoch(i16::MIN),
+                sequence: Sequence(i32::MIN),
+            };
+            let highest = RefusedBatch {
+                topic,
+                partition,
+                producer: *producers.end(),
+                epoch: ProducerEpoch(i16::MAX),
+                sequence: Sequence(i32::MAX),
+            };
+            self.batches.range(lowest..=highest)
         })
     }
 }

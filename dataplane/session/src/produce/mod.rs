@@ -85,7 +85,8 @@ impl PendingProduce {
         let mut transactional = TransactionalBatches::default();
         for (t, topic) in request.topic_data.iter().enumerate() {
             let (by_id, name) = (version >= PRODUCE_TOPIC_IDS_SINCE, topic.name.lossy());
-            let (view, id) = (cluster.view, TopicId(topic.topic_id));
+            let view = cluster.view;
+            let id = TopicId(topic.topic_id);
             let found = if by_id { view.topic_by_id(id) } else { view.topic(&name) };
             let is_closed =
                 found.is_some_and(|topic| topic.is_internal()) && open_frame(frame).0 != Some(INTERNAL_CLIENT);

@@ -37,8 +37,13 @@ impl UnreadyBatches {
                 view.present_or_former_name(id).cloned().map_or(RefusedTopic::Id(id), RefusedTopic::Name)
             }
         };
-        let (producer, epoch, sequence) = (stamp.id, stamp.epoch, stamp.base_sequence);
-        self.unsent.push(RefusedBatch { topic, partition, producer, epoch, sequence });
+        self.unsent.push(RefusedBatch {
+            topic,
+            partition,
+            producer: stamp.id,
+            epoch: stamp.epoch,
+            sequence: stamp.base_sequence,
+        });
     }
 
     #[inline]
