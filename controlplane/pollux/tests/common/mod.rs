@@ -36,6 +36,16 @@ pub fn ports() -> (u16, u16) {
     (ports[0], ports[1])
 }
 
+/// A whole HTTP response from a port of this host.
+pub fn http_get(port: u16, path: &str) -> Option<String> {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
+    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: node\r\n\r\n").as_bytes()).ok()?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).ok()?;
+    Some(answer)
+}
+
 /// A running `pollux start`.
 pub struct Running {
     pub child: Child,
@@ -104,12 +114,7 @@ impl Running {
 
     /// A whole HTTP response of the metrics port.
     pub fn http(&self, path: &str) -> Option<String> {
-        let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.metrics)).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).ok()?;
-        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: node\r\n\r\n").as_bytes()).ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        Some(answer)
+        http_get(self.metrics, path)
     }
 
     pub fn metrics(&self) -> String {

@@ -1,12 +1,11 @@
 //! Runs an executable of Pollux, which may be that of another release.
 
-use crate::common::{PATIENCE, is_alive, ports, signal, until};
+use crate::common::{PATIENCE, http_get, is_alive, ports, signal, until};
 use perf::client::Connection;
 use rustix::process::Signal;
 use std::ffi::OsStr;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use tempfile::NamedTempFile;
@@ -98,10 +97,7 @@ impl Node {
 
     /// A whole HTTP response of the metrics port.
     pub fn http(&self, path: &str) -> Option<String> {
-        let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.metrics)).ok()?;
-        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: node\r\n\r\n").as_bytes()).ok()?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).ok().map(|_| response)
+        http_get(self.metrics, path)
     }
 
     /// The standard output and the log.
