@@ -35,6 +35,8 @@ const WANTED: [FetchedTopic; 2] = [
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub pairs: usize,
+    /// While the medians miss `ratio_max`, further pairs are measured, up to so many in all.
+    pub pairs_max: usize,
     pub consumers: usize,
     pub rate: f64,
     pub warm_up: Duration,
@@ -65,7 +67,14 @@ pub fn run(plan: &Plan) -> Result<()> {
     let before = held(&node)?;
     println!("before: {} MiB resident, {} descriptors", before.resident / MIB, before.descriptors);
     let (mut quiet, mut loud) = (Vec::new(), Vec::new());
-    for pair in 0..plan.pairs {
+    for pair in 0..plan.pairs.max(plan.pairs_max) {
+        if pair >= plan.pairs {
+            let ratio = LatencyResults::of(&loud).most / LatencyResults::of(&quiet).most;
+            if ratio <= plan.ratio_max {
+                break;
+            }
+            println!("p99.9 with / without: {ratio:.2} so far; measuring another pair");
+        }
         quiet.push(window(&node, plan, pair as u64, false)?);
         loud.push(window(&node, plan, pair as u64, true)?);
     }

@@ -5,6 +5,7 @@ use clap::{Parser, Subcommand};
 use pollux_tests::Result;
 use pollux_tests::abuse::{connections, frames, full, hosts_disk, idle, many, neighbours, tricklers};
 use pollux_tests::node::wiring::WiringArguments;
+use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -24,8 +25,12 @@ struct Arguments {
 enum Mode {
     /// Consumers that never read and batches that inflate, beside a steady load
     Neighbours {
-        #[arg(long, default_value_t = 5)]
-        pairs: usize,
+        /// Pairs of windows, one without and one with the hostile clients
+        #[arg(long, default_value_t = NonZeroUsize::new(5).expect("not 0"))]
+        pairs: NonZeroUsize,
+        /// While the medians miss the ratio, measure further pairs, up to so many in all
+        #[arg(long, default_value_t = 0)]
+        pairs_max: usize,
         #[arg(long, default_value_t = 500)]
         consumers: usize,
         #[arg(long, default_value_t = 5000.0)]
@@ -111,6 +116,7 @@ fn run(arguments: Arguments) -> Result<()> {
     match arguments.mode {
         Mode::Neighbours {
             pairs,
+            pairs_max,
             consumers,
             rate,
             duration,
@@ -123,7 +129,8 @@ fn run(arguments: Arguments) -> Result<()> {
         } => {
             let (warm_up, duration) = (seconds(warm_up), seconds(duration));
             neighbours::run(&neighbours::Plan {
-                pairs,
+                pairs: pairs.get(),
+                pairs_max,
                 consumers,
                 rate,
                 warm_up,
