@@ -89,6 +89,9 @@ pub(crate) struct Broker {
     random: Random,
     /// The content of the run file, including a write that is not finished yet.
     record: Option<RunRecord>,
+    /// The last offset of the metadata log before this process, or one that served no data plane either, appended to it.
+    /// `None` once a data plane is served.
+    loaded_offset: Option<i64>,
     state: State,
     /// The registration that was chosen for this connection. The run file has it before the broker registers.
     registration: Option<RunRecord>,
@@ -104,11 +107,14 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    pub fn new(identity: BrokerIdentity, record: Option<RunRecord>, random: Random) -> Broker {
+    /// `last_offset` is that of the metadata log as it was loaded.
+    pub fn new(identity: BrokerIdentity, record: Option<RunRecord>, last_offset: i64, random: Random) -> Broker {
+        let short_log_end = record.as_ref().and_then(|record| record.short_log_end);
         Broker {
             identity,
             random,
             record,
+            loaded_offset: Some(short_log_end.map_or(last_offset, |end| end.min(last_offset))),
             state: State::New,
             registration: None,
             epoch: None,
@@ -129,6 +135,7 @@ impl Broker {
             State::RunStored => self.register(context),
             State::Unfenced if context.has_caught_up => {
                 self.state = State::Serving;
+                self.loaded_offset = None;
                 let registration = self.registration.as_ref().expect("the broker has registered");
                 vec![BrokerAction::Serve { incarnation: registration.incarnation }]
             }
@@ -220,6 +227,27 @@ impl Broker {
         }
     }
 
+    /// Why a data plane that has applied the metadata up to this offset is refused: it would take partitions for strays.
+    /// Records that were appended since the log was loaded do not replace the missing ones.
+    pub fn missing_metadata(&self, applied: Option<i64>, image: &MetadataImage) -> Option<String> {
+        let end = self.loaded_offset.unwrap_or(image.provenance.offset);
+        let applied = applied.filter(|applied| *applied > end)?;
+        Some(format!(
+            "the data plane has applied metadata up to offset {applied}, but the metadata log ends at {end}: the log is \
+             damaged, or an old copy of the directory controlplane was put back; restore the newest copy of that whole \
+             directory. Without one, `pollux export` saves the records"
+        ))
+    }
+
+    /// Writes the log's end into the run file, because each start makes the log longer.
+    fn note_short_log(&mut self) -> Option<BrokerAction> {
+        let end = self.loaded_offset?;
+        let record = self.record.as_mut().filter(|record| record.short_log_end != Some(end))?;
+        record.short_log_end = Some(end);
+        self.state = State::StoringRun;
+        Some(BrokerAction::StoreRun(record.encode()))
+    }
+
     fn hasten_heartbeat(&mut self) {
         if self.state == State::Serving {
             self.next_heartbeat = Some(Monotonic::ZERO);
@@ -235,8 +263,9 @@ impl Broker {
         if !context.is_settled {
             return Vec::new();
         }
-        if let Some(reason) = newer_metadata(context) {
-            return vec![BrokerAction::RefuseDataplane(reason)];
+        let applied = context.hello.assignments_offset.max(context.hello.view_offset);
+        if let Some(reason) = self.missing_metadata(applied, context.image) {
+            return self.note_short_log().into_iter().chain([BrokerAction::RefuseDataplane(reason)]).collect();
         }
         let (run, boot_id) = (context.hello.run_id, context.hello.boot_id.clone());
         let known = context.image.cluster.broker(self.identity.node());
@@ -251,7 +280,7 @@ impl Broker {
             (_, Some(last)) => (last.incarnation, last.previous_epoch),
             (_, None) => unreachable!("only the registration of a recorded run is kept or fenced"),
         };
-        self.registration = Some(RunRecord { run, boot_id, incarnation, previous_epoch });
+        self.registration = Some(RunRecord { run, boot_id, incarnation, previous_epoch, short_log_end: None });
         match known {
             Some(known) if decision != Decision::Keep && !known.fenced => {
                 self.state = State::Fencing;
@@ -399,17 +428,6 @@ fn ask(step: BrokerStep, request: impl Into<RequestKind>) -> Vec<BrokerAction> {
     vec![BrokerAction::Request(step, Box::new(request.into()))]
 }
 
-/// Why a data plane that has applied newer metadata than this node has is refused: it would take partitions for strays.
-fn newer_metadata(context: &BrokerContext<'_>) -> Option<String> {
-    let offset = context.image.provenance.offset;
-    let applied =
-        context.hello.assignments_offset.max(context.hello.view_offset).filter(|applied| *applied > offset)?;
-    Some(format!(
-        "the data plane has applied metadata up to offset {applied}, but the metadata log ends at {offset}: an old copy of \
-         the directory controlplane was put back; restore the newest copy"
-    ))
-}
-
 fn heartbeat_interval(settings: &BrokerSettings) -> Duration {
     let millis = u64::try_from(settings.typed().broker_heartbeat_interval_ms).unwrap_or(0);
     Duration::from_millis(millis.max(1))
@@ -434,7 +452,7 @@ mod tests {
             has_caught_up: true,
             dataplane_is_silent: false,
         };
-        test(&mut Broker::new(identity, None, Random::from_seed(1)), &mut context);
+        test(&mut Broker::new(identity, None, -1, Random::from_seed(1)), &mut context);
     }
 
     fn requested(actions: &[BrokerAction]) -> Vec<BrokerStep> {

@@ -63,11 +63,12 @@ impl ControlPlane {
         let record = run_file.and_then(RunRecord::read);
         let (node, settings) = (options.node, &options.settings);
         let mut seed = || Random::from_seed(random.next_u64());
+        let last_offset = metadata.quorum().log_end().offset.0 - 1;
         let control_plane = ControlPlane {
             metadata,
             settings: EffectiveSettings::new(node, settings.clone()),
             link: DataplaneLink::default(),
-            broker: Broker::new(BrokerIdentity::new(node, &cluster_id, settings), record, seed()),
+            broker: Broker::new(BrokerIdentity::new(node, &cluster_id, settings), record, last_offset, seed()),
             responses: PendingResponses::default(),
             coordination: Coordination::new(node, settings.clone(), options.largest_batch, seed()),
             topic_creation: TopicCreation::default(),
@@ -86,6 +87,11 @@ impl ControlPlane {
 
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
+    }
+
+    /// Why a data plane that has applied the metadata up to this offset would be refused.
+    pub fn missing_metadata(&self, applied: Option<i64>) -> Option<String> {
+        self.broker.missing_metadata(applied, self.metadata.image())
     }
 
     /// Handles one event, and returns what the caller has to do.
@@ -297,7 +303,7 @@ impl ControlPlane {
     }
 
     fn on_link_lost(&mut self) {
-        if self.link.disconnect() {
+        if self.link.disconnect() && !self.shutdown.has_begun() {
             tracing::warn!("lost the connection to the data plane");
         }
         self.strays = StrayPartitions::default();

@@ -13,13 +13,16 @@ pub(crate) struct RunRecord {
     /// The epoch of the registration that this incarnation replaces. `None` for a new broker, and if the previous run
     /// may have lost acknowledged records. The node reads it again if it failed before it registered the broker.
     pub previous_epoch: Option<i64>,
+    /// The last offset of the metadata log when a data plane was found to be ahead of it (controlplane/README.md rule 2).
+    pub short_log_end: Option<i64>,
 }
 
 impl RunRecord {
     pub fn encode(&self) -> Bytes {
         let previous = self.previous_epoch.unwrap_or(-1);
+        let short = self.short_log_end.map(|end| format!("short.log.end={end}\n")).unwrap_or_default();
         Bytes::from(format!(
-            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n",
+            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{short}",
             self.run,
             self.boot_id.replace(['\n', '\r'], " "),
             self.incarnation,
@@ -44,12 +47,14 @@ impl RunRecord {
             return Err(format!("the version {} is unknown", value("version")?));
         }
         let id = |key: &str| value(key)?.parse::<Uuid>().map_err(|error| format!("{key}: {error}"));
-        let previous = value("previous.epoch")?.parse::<i64>().map_err(|error| format!("previous.epoch: {error}"))?;
+        let number = |key: &str| value(key)?.parse::<i64>().map_err(|error| format!("{key}: {error}"));
+        let previous = number("previous.epoch")?;
         Ok(RunRecord {
             run: id("run")?,
             boot_id: value("boot")?.to_owned(),
             incarnation: id("incarnation")?,
             previous_epoch: (previous >= 0).then_some(previous),
+            short_log_end: value("short.log.end").is_ok().then(|| number("short.log.end")).transpose()?,
         })
     }
 }
@@ -62,9 +67,12 @@ mod tests {
     fn a_record_is_read_back_and_an_invalid_file_is_an_error() {
         for previous_epoch in [None, Some(17)] {
             let boot_id = "6f1c-8\n=x".to_owned();
-            let record = RunRecord { run: Uuid(500), boot_id, incarnation: Uuid(u128::MAX), previous_epoch };
+            let incarnation = Uuid(u128::MAX);
+            let record = RunRecord { run: Uuid(500), boot_id, incarnation, previous_epoch, short_log_end: None };
             let read = RunRecord::decode(&record.encode()).unwrap();
             assert_eq!(read, RunRecord { boot_id: "6f1c-8 =x".to_owned(), ..record.clone() });
+            let short = RunRecord { short_log_end: Some(-1), ..read };
+            assert_eq!(RunRecord::decode(&short.encode()).unwrap(), short);
             let whole = record.encode();
             for cut in 0..whole.len() - 3 {
                 assert!(RunRecord::decode(&whole[..cut]).is_err(), "{cut}");

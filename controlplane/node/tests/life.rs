@@ -202,6 +202,46 @@ fn a_dataplane_of_another_cluster_or_version_is_refused() {
 }
 
 #[test]
+fn metadata_that_lacks_its_newest_records_is_refused_however_far_its_log_grows() {
+    let mut world = World::served();
+    create(&mut world, "early", 50);
+    let old_copy = world.disk.clone();
+    create(&mut world, "late", 1);
+    let newest = world.disk.clone();
+    let mut hello = world.disconnect().restarted(2).hello;
+    let applied = hello.view_offset.expect("the data plane has a view");
+    let plane = |hello: &link::DataplaneHello| {
+        let mut plane = Plane::new(2);
+        plane.hello = hello.clone();
+        plane
+    };
+    world.disk = old_copy;
+    for start in 0..10 {
+        world = world.restart_node();
+        // The controller fences the broker, which takes a record for each partition.
+        world.pass(Duration::from_secs(30));
+        world.connect(plane(&hello));
+        world.settle();
+        assert!(world.refused.as_ref().is_some_and(|why| why.contains("put back")), "start {start}");
+    }
+    assert!(world.status().published_offset > applied, "the old log has grown beyond the newest");
+    let grown = std::mem::replace(&mut world.disk, newest);
+    world = world.restart_node();
+    world.connect(plane(&hello));
+    world.settle();
+    assert!(world.status().ready, "the newest copy is served");
+
+    // A namespace that is as old as the metadata is served too, also after the next start.
+    world.disconnect();
+    world.disk = grown;
+    world = world.restart_node();
+    hello.view_offset = Some(1);
+    world.connect(plane(&hello));
+    world.settle();
+    assert!(world.status().ready && world.restart_node().status().ready);
+}
+
+#[test]
 fn changed_listeners_are_registered_again() {
     let mut world = World::served();
     let mut plane = world.disconnect().restarted(2);
