@@ -129,8 +129,10 @@ impl NodeConfig {
             ListenerPorts::parse(text, &ports).or_else(|reason| own.item("listener_ports").refuse(reason))
         });
         let found = listeners(&broker, &findings.keep(listener_ports)?);
-        let (listeners, advertised) =
-            findings.keep(found.map_err(|reason| listener_place(items, &reason).says(reason)))?;
+        for reason in found.as_ref().err().into_iter().flatten() {
+            findings.refuse(listener_place(items, reason).says(reason));
+        }
+        let (listeners, advertised) = found.ok()?;
         let warnings = Vec::new();
         Some(NodeConfig { node: node?, data: data?, network: network?, ports, listeners, advertised, broker, warnings })
     }
@@ -236,6 +238,24 @@ mod tests {
         assert_eq!(config.broker.list("log.cleanup.policy"), ["compact", "delete"]);
         assert!(!config.broker.typed().auto_create_topics_enable);
         assert_eq!(read("[node]\ncores = 2\n", &[]).unwrap().node.cores, Cores::Count(2));
+    }
+
+    #[test]
+    fn all_errors_about_listeners_are_reported_at_once() {
+        let text = "[kafka]\nlisteners = 'SSL://:1,X://:1'\n'advertised.listeners' = 'SSL://0.0.0.0:1,Y://a:2,Z'\n";
+        let told = reason(text, &[]);
+        for error in [
+            "2: listeners has port 1 twice",
+            "2: listener SSL needs SSL",
+            "no protocol for the listener X",
+            "3: advertised.listeners cannot use",
+            "3: advertised.listeners has Y",
+            "3: advertised.listeners has the invalid entry 'Z'",
+        ] {
+            assert!(told.contains(error), "{error}: {told}");
+        }
+        let told = reason("[kafka]\nlisteners = 'PLAINTEXT://a:b'\n'advertised.listeners' = 'PLAINTEXT://a:1'\n", &[]);
+        assert_eq!(told.lines().count(), 1, "an invalid listener is not missing: {told}");
     }
 
     #[test]

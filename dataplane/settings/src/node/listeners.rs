@@ -104,52 +104,63 @@ fn addresses_on_port(listener: &Listener, port: &PortSettings) -> Result<Vec<Soc
     Ok(addresses)
 }
 
-/// The listeners to open, and those that clients get.
+/// The listeners to open, and those that clients get. Otherwise all errors.
 pub(crate) fn listeners(
     broker: &BrokerSettings,
     ports: &ListenerPorts,
-) -> Result<(Vec<Listener>, Vec<Listener>), String> {
-    let controllers: Vec<String> =
-        broker.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect();
-    let parse = |setting: &str| {
-        let one = |text: &String| parse_listener(setting, text, &controllers);
-        broker.list(setting).iter().map(one).collect::<Result<Vec<Listener>, String>>()
-    };
-    let mut open = parse("listeners")?;
-    ensure_distinct(&open)?;
+) -> Result<(Vec<Listener>, Vec<Listener>), Vec<String>> {
+    let mut errors = Vec::new();
+    let mut open = parse_list(broker, "listeners", &mut errors);
+    let has_all = errors.is_empty();
+    errors.extend(repetitions(&open));
     let protocols = broker.text("listener.security.protocol.map").unwrap_or_default();
-    for listener in &open {
-        ensure_plaintext(listener, protocols, broker.file().contains_key("listener.security.protocol.map"))?;
+    let map_is_set = broker.file().contains_key("listener.security.protocol.map");
+    errors.extend(open.iter().filter_map(|listener| ensure_plaintext(listener, protocols, map_is_set).err()));
+    let mut advertised = parse_list(broker, "advertised.listeners", &mut errors);
+    // The further checks would take an invalid listener for a missing one.
+    if !has_all {
+        return Err(errors);
     }
-    let mut advertised = parse("advertised.listeners")?;
-    let is_derived = advertised.is_empty();
+    let is_derived = broker.list("advertised.listeners").is_empty();
     if is_derived {
         advertised = open.clone();
     }
     advertised.retain(|listener| !listener.controller);
-    ports.assign(&mut open)?;
+    if let Err(error) = ports.assign(&mut open) {
+        errors.push(error);
+        return Err(errors);
+    }
     for listener in &mut advertised {
+        let known = open.iter().find(|known| known.name == listener.name);
         // The name of the machine leads to an address of the kernel, where nobody listens.
-        let on_port = open.iter().find(|known| known.name == listener.name).and_then(|known| known.on_port.as_ref());
+        let on_port = known.and_then(|known| known.on_port.as_ref());
         if let Some(on_port) = on_port.filter(|_| is_derived || listener.host.is_empty()) {
             listener.host = on_port.addresses[0].ip().to_string();
         }
         if matches!(listener.host.as_str(), "0.0.0.0" | "::") {
-            return Err(format!(
+            errors.push(format!(
                 "advertised.listeners cannot use the nonroutable meta-address {}. Use a routable IP address. \
                  (Without advertised.listeners, what listeners says is advertised.)",
                 listener.host
             ));
         }
-        if !open.iter().any(|known| known.name == listener.name) {
-            let name = &listener.name;
-            return Err(format!("advertised.listeners has {name}, which is missing in listeners"));
+        if known.is_none() {
+            errors.push(format!("advertised.listeners has {}, which is missing in listeners", listener.name));
         }
     }
-    if advertised.is_empty() {
-        return Err("listeners has no listener for clients".to_owned());
+    if errors.is_empty() && advertised.is_empty() {
+        errors.push("listeners has no listener for clients".to_owned());
     }
-    Ok((open, advertised))
+    errors.dedup();
+    if errors.is_empty() { Ok((open, advertised)) } else { Err(errors) }
+}
+
+/// Returns the valid entries of a setting, and adds an error for each other one.
+fn parse_list(broker: &BrokerSettings, setting: &str, errors: &mut Vec<String>) -> Vec<Listener> {
+    let controllers: Vec<String> =
+        broker.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect();
+    let parsed = broker.list(setting).iter().map(|text| parse_listener(setting, text, &controllers));
+    parsed.filter_map(|listener| listener.map_err(|error| errors.push(error)).ok()).collect()
 }
 
 fn parse_listener(setting: &str, text: &str, controllers: &[String]) -> Result<Listener, String> {
@@ -169,20 +180,18 @@ fn parse_listener(setting: &str, text: &str, controllers: &[String]) -> Result<L
     Ok(Listener { name, host, port, controller, on_port: None })
 }
 
-fn ensure_distinct(open: &[Listener]) -> Result<(), String> {
-    for (at, listener) in open.iter().enumerate() {
-        for earlier in &open[..at] {
-            if earlier.name == listener.name {
-                return Err(format!("listeners has {} twice", listener.name));
-            }
-            // Listeners for IPv4 and IPv6 may share a port. Port 0 is a different port each time.
-            let families = earlier.host.contains(':') != listener.host.contains(':');
-            if earlier.port == listener.port && listener.port != 0 && !families {
-                return Err(format!("listeners has port {} twice", listener.port));
-            }
+/// An error for each listener that has the name or the port of an earlier one.
+fn repetitions(open: &[Listener]) -> impl Iterator<Item = String> {
+    let conflict = |earlier: &Listener, listener: &Listener| {
+        if earlier.name == listener.name {
+            return Some(format!("listeners has {} twice", listener.name));
         }
-    }
-    Ok(())
+        // Listeners for IPv4 and IPv6 may share a port. Port 0 is a different port each time.
+        let families = earlier.host.contains(':') != listener.host.contains(':');
+        let shares_port = earlier.port == listener.port && listener.port != 0 && !families;
+        shares_port.then(|| format!("listeners has port {} twice", listener.port))
+    };
+    (0..open.len()).filter_map(move |at| open[..at].iter().find_map(|earlier| conflict(earlier, &open[at])))
 }
 
 fn ensure_plaintext(listener: &Listener, protocols: &str, map_is_set: bool) -> Result<(), String> {
@@ -211,7 +220,8 @@ mod tests {
             [("node.id", "1"), ("process.roles", "broker,controller"), ("controller.listener.names", "CONTROLLER")];
         let texts: SettingTexts =
             fixed.iter().chain(pairs).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        listeners(&BrokerSettings::from_file(&texts).unwrap(), &ListenerPorts::parse("", &[])?)
+        let found = listeners(&BrokerSettings::from_file(&texts).unwrap(), &ListenerPorts::parse("", &[])?);
+        found.map_err(|errors| errors.join("\n"))
     }
 
     #[test]
