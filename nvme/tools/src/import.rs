@@ -144,6 +144,9 @@ impl Target {
     fn append<N: Namespace>(&mut self, session: &mut Session<'_, N>, bytes: &mut [u8]) -> Result<(), ToolError> {
         let slot = self.slot;
         let base = BatchView::parse(bytes).map_err(|error| self.damage(error))?.0.base_offset();
+        if base < Offset::ZERO {
+            return Err(self.damage(format!("its base offset {base} is negative")));
+        }
         if let Some(epoch) = self.epoch {
             batch::stamp_offset(bytes, base, epoch);
         }

@@ -68,7 +68,10 @@ fn a_bad_file_leaves_nothing() {
     let whole = segment(&[200, 400_000, 400_000, 400_000, 300]);
     let mut flipped = whole.clone();
     *flipped.last_mut().expect("a byte") ^= 1;
-    let files: [(u128, &mut dyn Read, &str); 4] = [
+    let mut negative = whole.clone();
+    batch::stamp_offset(&mut negative, Offset(-5), EPOCH);
+    let files: [(u128, &mut dyn Read, &str); 5] = [
+        (MISSING, &mut &negative[..], "base offset -5 is negative"),
         (EMPTY, &mut &whole[..whole.len() - 1], "4 complete batches"),
         (MISSING, &mut &flipped[..], "the batch at byte 1200"),
         (EMPTY, &mut (&whole[..]).chain(&whole[..]), "offset 100"),
