@@ -26,6 +26,11 @@ pub fn formatted_ids(directory: &Path) -> Result<Option<(String, Uuid)>, DaemonE
     }
 }
 
+/// The space that the control plane has kept in the directory, for a start on a full file system.
+pub fn reserved_bytes(directory: &Path) -> u64 {
+    std::fs::metadata(directory.join(quorum::RESERVE_FILE)).map_or(0, |found| found.len())
+}
+
 /// Locks the directory, and creates it if necessary.
 pub(crate) fn open(directory: &Path) -> Result<MetadataDirectory, DaemonError> {
     let mut tries = 0;

@@ -113,12 +113,14 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
     runtime.block_on(process.serve(options, on_ready))
 }
 
-/// Fails if a start could not load the metadata in this directory. Changes none of it.
-pub fn check_control_plane(config: &NodeConfig, path: &Path) -> Result<(), DaemonError> {
-    if directory::formatted_ids(path)?.is_some() {
-        load(config, path, &directory::open(path)?, Clock::start().now(), Random::from_seed(0))?;
+/// Fails if a start could not load the metadata in this directory, or if that ends before the offset `applied`, which
+/// the namespace has. Changes none of it.
+pub fn check_control_plane(config: &NodeConfig, path: &Path, applied: Option<i64>) -> Result<(), DaemonError> {
+    if directory::formatted_ids(path)?.is_none() {
+        return Ok(());
     }
-    Ok(())
+    let (node, _) = load(config, path, &directory::open(path)?, Clock::start().now(), Random::from_seed(0))?;
+    node.missing_metadata(applied).map_or(Ok(()), |reason| Err(DaemonError::Fault(reason)))
 }
 
 fn load(

@@ -111,6 +111,12 @@ fn end_with_supervisor(args: &ProcessArgs) -> Result<TemporaryData, StartError> 
     Ok(TemporaryData { supervisor: rustix::process::getppid(), directories: directories.unwrap_or_default() })
 }
 
+/// Lets a write beyond `ulimit -f` return an error instead of killing this process.
+fn survive_file_size_limit() -> Result<(), StartError> {
+    let handler = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Default::default());
+    handler.map(drop).map_err(system("a signal handler"))
+}
+
 /// The directories of `start --ephemeral`. The supervisor removes them. If it was killed, its children do.
 struct TemporaryData {
     supervisor: Option<rustix::process::Pid>,
@@ -154,6 +160,7 @@ impl Environment {
     }
 
     fn prepare(args: &ProcessArgs, cluster_id: Option<&str>) -> Result<Environment, StartError> {
+        survive_file_size_limit()?;
         let config = args.node.config()?;
         let data = config.data.directory.clone();
         if args.served {

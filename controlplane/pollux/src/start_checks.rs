@@ -6,15 +6,25 @@ use crate::processes::planned_options;
 use crate::start_error::StartError;
 use base::DeviceName;
 use data_core::{DataplaneError, DataplaneOptions};
+use nvme_tools::{OpenError, StoredTopics, ToolError};
 use rustix::fs::Access;
+use rustix::process::{Resource, getrlimit};
 use settings::{NodeConfig, PortDeviceName};
 use std::net::TcpListener;
 use std::path::Path;
 
+/// What a node needs at least for its own files and sockets, with a margin.
+const DESCRIPTORS_MIN: u64 = 32;
+const INODES_OF_FIRST_START: u64 = 32;
+const INODES_OF_RESTART: u64 = 8;
+const BYTES_OF_START: u64 = 256 << 10;
+
 /// Returns one sentence for each reason. Changes nothing.
 pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     let mut obstacles = missing_libraries(config);
+    obstacles.extend(too_few_descriptors());
     obstacles.extend(unusable_folder(&config.data.directory));
+    obstacles.extend(full_file_system(&config.data.directory));
     if let Some(DeviceName::Path(file)) = &config.data.device
         && !file.exists()
         && let Some(folder) =
@@ -37,20 +47,33 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     obstacles.extend(unwritable_parts(&config.data.directory, &options.namespace));
     obstacles.extend(data_core::rehearse_start(&options).iter().map(ToString::to_string));
     if obstacles.is_empty() {
-        obstacles.extend(check_metadata(&options).err().map(|error| error.to_string()));
+        obstacles.extend(match recovered(&options.namespace) {
+            Ok(stored) => check_metadata(&options, &stored).err().map(|error| error.to_string()),
+            Err(error) => Some(error.to_string()),
+        });
     }
     obstacles
 }
 
-/// The metadata must be readable, and a namespace with partitions must have some.
-fn check_metadata(options: &DataplaneOptions) -> Result<(), StartError> {
-    daemon::check_control_plane(&options.config, &controlplane_path(&options.config.data.directory))?;
-    // A new namespace cannot be read, and has no partitions.
-    let stored = (!options.has_run).then(|| nvme_tools::stored_topics(&options.namespace).ok()).flatten();
-    match stored.map_or(0, |stored| stored.partitions.len()) {
-        0 => Ok(()),
-        partitions => Err(DataplaneError::MetadataLost { partitions }.into()),
+/// Recovers the namespace in memory.
+fn recovered(namespace: &DeviceName) -> Result<StoredTopics, ToolError> {
+    match nvme_tools::stored_topics(namespace) {
+        // A start creates and formats a new namespace, and lets a full one grow.
+        Err(ToolError::Open(_) | ToolError::NotFormatted | ToolError::Refused(OpenError::NoRoom)) => {
+            Ok(StoredTopics::default())
+        }
+        result => result,
     }
+}
+
+/// The metadata must be readable, and must have all that the namespace has applied.
+fn check_metadata(options: &DataplaneOptions, stored: &StoredTopics) -> Result<(), StartError> {
+    let partitions = stored.partitions.len();
+    if partitions > 0 && !options.has_run {
+        return Err(DataplaneError::MetadataLost { partitions }.into());
+    }
+    let applied = stored.view.as_ref().map(|view| view.metadata_offset);
+    Ok(daemon::check_control_plane(&options.config, &controlplane_path(&options.config.data.directory), applied)?)
 }
 
 /// Opening the device tells whether SPDK is missing. The ports are not opened, because they would answer on the network.
@@ -63,11 +86,39 @@ fn missing_libraries(config: &NodeConfig) -> Vec<String> {
 
 /// Why the node can neither write to this folder nor create it.
 fn unusable_folder(folder: &Path) -> Option<String> {
-    let existing = folder.ancestors().find(|path| path.symlink_metadata().is_ok()).unwrap_or(Path::new("."));
+    let existing = nearest_existing(folder);
     if !existing.is_dir() {
         return Some(format!("{existing:?} is not a directory; name another place for the data"));
     }
     unwritable(existing)
+}
+
+fn nearest_existing(folder: &Path) -> &Path {
+    folder.ancestors().find(|path| path.symlink_metadata().is_ok()).unwrap_or(Path::new("."))
+}
+
+/// Why the file system of the data directory cannot take the small files of a start.
+fn full_file_system(data: &Path) -> Option<String> {
+    let facts = rustix::fs::statvfs(nearest_existing(data)).ok()?;
+    let metadata = controlplane_path(data);
+    let inodes = if daemon::has_run(&metadata) { INODES_OF_RESTART } else { INODES_OF_FIRST_START };
+    let bytes = facts.f_bavail.saturating_mul(facts.f_frsize).saturating_add(daemon::reserved_bytes(&metadata));
+    // A file system without a limit reports a total of 0.
+    if facts.f_files > 0 && facts.f_favail < inodes {
+        Some(format!("the file system of {data:?} has only {} free inodes; remove files there", facts.f_favail))
+    } else if facts.f_blocks > 0 && bytes < BYTES_OF_START {
+        Some(format!("the file system of {data:?} is full; make room there"))
+    } else {
+        None
+    }
+}
+
+fn too_few_descriptors() -> Option<String> {
+    let limit = getrlimit(Resource::Nofile).current.filter(|limit| *limit < DESCRIPTORS_MIN)?;
+    Some(format!(
+        "a process may open only {limit} files, and a node needs {DESCRIPTORS_MIN} and one for each client; raise \
+         `ulimit -n` or systemd's LimitNOFILE"
+    ))
 }
 
 /// The parts of a used node that this user may not write, for example after a start as root.

@@ -5,6 +5,7 @@ use crate::cli::NodeArgs;
 use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_DEVICE_LOST, EXIT_FAILURE, StartError, system};
 use base::FileError;
 use std::io::IsTerminal;
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
@@ -293,6 +294,7 @@ impl Supervisor {
         tracing::warn!(
             process = name,
             ?code,
+            signal = status.signal(),
             pause_ms = process.pause_ms(),
             "a process of the node has ended; restarting it after a pause"
         );

@@ -59,7 +59,7 @@ impl TopicNames {
             Err(error @ (ToolError::Refused(_) | ToolError::Bug(_))) => return Ok(without_names(error.to_string())),
             Err(error) => return Err(error.into()),
         };
-        Ok(match view.as_deref().map(view::decode_view) {
+        Ok(match view.map(|saved| view::decode_view(&saved.bytes)) {
             Some(Ok(view)) => TopicNames { view, stored: partitions, obstacle: None },
             Some(Err(error)) => without_names(error.to_string()),
             None => without_names("the namespace holds no metadata".to_owned()),

@@ -11,12 +11,18 @@ use std::process::Command;
 const CONFIG: &str = "[node]\nmetrics = \"off\"\n[network]\nlisten = \"127.0.0.1:0\"\n[data]\ndirectory = \"data\"\n";
 
 fn pollux(folder: &Path, subcommand: &str, set: &[&str]) -> FinishedProcess {
+    pollux_after("true", folder, subcommand, set)
+}
+
+/// Runs the executable after a command of the shell, such as `ulimit`.
+fn pollux_after(preparation: &str, folder: &Path, subcommand: &str, set: &[&str]) -> FinishedProcess {
     fs::write(folder.join("node.toml"), CONFIG).unwrap();
     // Without this capability, the modes of files hold for root too.
     let as_root = ["setpriv", "--bounding-set=-dac_override", "--inh-caps=-dac_override"];
     let prefix = if rustix::process::geteuid().is_root() { &as_root[..] } else { &["env"] };
-    let mut command = Command::new(prefix[0]);
-    command.args(&prefix[1..]).arg(env!("CARGO_BIN_EXE_pollux"));
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("{preparation} && exec \"$@\""), "sh"]);
+    command.args(prefix).arg(env!("CARGO_BIN_EXE_pollux"));
     command.current_dir(folder).args([subcommand, "--config", "node.toml", "--set", "lane_ring=8MiB"]);
     command.args(set.iter().flat_map(|setting| ["--set", setting]));
     run(command, "pollux", b"", PATIENCE).unwrap()
@@ -33,9 +39,13 @@ fn both_fail(folder: &Path, set: &[&str], reason: &str) {
 
 #[track_caller]
 fn doctor_fails(folder: &Path, set: &[&str], reason: &str) {
-    let doctor = pollux(folder, "doctor", set);
+    assert_problem(&pollux(folder, "doctor", set), reason);
+}
+
+#[track_caller]
+fn assert_problem(doctor: &FinishedProcess, reason: &str) {
     let says_why = doctor.out.lines().any(|line| line.starts_with("PROBLEM") && line.contains(reason));
-    assert!(doctor.code == Some(1) && says_why, "{set:?}: {doctor:?}");
+    assert!(doctor.code == Some(1) && says_why, "{reason}: {doctor:?}");
 }
 
 #[test]
@@ -95,6 +105,13 @@ fn what_stops_a_used_node_is_a_problem() {
     fs::rename(&metadata, &aside).unwrap();
     doctor_fails(folder.path(), &[], "metadata about them is missing");
     fs::rename(&aside, &metadata).unwrap();
+    let log = metadata.join("__cluster_metadata-0/00000000000000000000.log");
+    let whole = fs::read(&log).unwrap();
+    fs::write(&log, &whole[..whole.len() / 4]).unwrap();
+    doctor_fails(folder.path(), &[], "put back");
+    fs::remove_file(&log).unwrap();
+    doctor_fails(folder.path(), &[], "put back");
+    fs::write(&log, whole).unwrap();
     let state = metadata.join("__cluster_metadata-0/quorum-state");
     let intact = fs::read(&state).unwrap();
     fs::write(&state, "junk").unwrap();
@@ -104,4 +121,36 @@ fn what_stops_a_used_node_is_a_problem() {
     both_fail(folder.path(), &[], "cannot write");
     fs::remove_file(data.join("namespace")).unwrap();
     both_fail(folder.path(), &[], "missing or empty");
+}
+
+#[test]
+fn limits_of_the_process_are_a_problem() {
+    let new = tempfile::tempdir().unwrap();
+    let used = tempfile::tempdir().unwrap();
+    assert!(Running::start(&used.path().join("data"), &[]).ready().stop().success());
+    for folder in [new.path(), used.path()] {
+        for (limit, reason) in [("ulimit -f 2000", "ulimit -f"), ("ulimit -n 12", "ulimit -n")] {
+            assert_problem(&pollux_after(limit, folder, "doctor", &[]), reason);
+            let start = pollux_after(limit, folder, "start", &[]);
+            assert_eq!(start.code, Some(1), "{limit}: {start:?}");
+        }
+    }
+}
+
+#[test]
+fn a_file_system_without_room_is_a_problem() {
+    let folder = tempfile::tempdir().unwrap();
+    let mounts = Command::new("unshare").args(["--mount", "mount", "-t", "tmpfs", "test"]).arg(folder.path()).output();
+    if !mounts.is_ok_and(|output| output.status.success()) {
+        return println!("skipped: a tmpfs cannot be mounted here");
+    }
+    fs::create_dir(folder.path().join("data")).unwrap();
+    for (options, reason) in [("nr_inodes=10", "inodes"), ("size=20m", "no room for"), ("size=16k", "is full")] {
+        // Each process mounts its own file system, which ends with it.
+        let mount = format!("mount -t tmpfs -o {options} test data && exec \"$@\"");
+        let preparation = format!("set -- unshare --mount sh -c '{mount}' sh \"$@\"");
+        assert_problem(&pollux_after(&preparation, folder.path(), "doctor", &["size=256MiB"]), reason);
+        let start = pollux_after(&preparation, folder.path(), "start", &["size=256MiB"]);
+        assert_eq!(start.code, Some(1), "{options}: {start:?}");
+    }
 }

@@ -5,6 +5,7 @@ mod configuration;
 mod descriptors;
 mod devices;
 mod doctor;
+mod file_size_limit;
 mod first_start;
 mod life;
 mod metrics;

@@ -64,5 +64,5 @@ pub use records::CommittedBatch;
 pub use role::StateName;
 pub use snapshot_file::snapshot_id;
 pub use snapshot_writer::SnapshotError;
-pub use space_reserve::RESERVE_BYTES;
+pub use space_reserve::{RESERVE_BYTES, RESERVE_FILE};
 pub use state_files::{MetaProperties, StoredFileError};

@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// The file's name in the control plane's directory. Anybody may delete the file: it is created again.
-const RESERVE_FILE: &str = "reserve";
+pub const RESERVE_FILE: &str = "reserve";
 /// Size of the whole reserve. It is enough for dozens of starts, or for some thousand new topics.
 pub const RESERVE_BYTES: u64 = 4 << 20;
 /// Space that is freed for one failed write. If another program takes it first, the next piece is freed.

@@ -37,6 +37,7 @@ pub use error::{BlockReadError, ToolError};
 pub use export::{TransferSummary, export};
 pub use import::{import, import_device};
 pub use inspect::{Inspection, inspect};
+pub use nvme_log::OpenError;
 pub use repair::{RepairOptions, RepairPlan, plan_repair, repair, repair_device};
 pub use report::{
     CheckReport, CheckStatus, Finding, GivenUpOffsets, LaneReport, Loss, Prediction, RepairReport, Severity,

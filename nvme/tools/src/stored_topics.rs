@@ -5,7 +5,7 @@ use crate::overlay::Overlay;
 use crate::source::DeviceSource;
 use crate::trial;
 use base::{DeviceName, PartitionId};
-use nvme_log::StoreSeed;
+use nvme_log::{SavedView, StoreSeed};
 use std::collections::BTreeSet;
 
 /// What the next start would find in a namespace.
@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 pub struct StoredTopics {
     pub partitions: BTreeSet<PartitionId>,
     /// The node's last view of the cluster, as `dataplane/view` encodes it.
-    pub view: Option<Vec<u8>>,
+    pub view: Option<SavedView>,
 }
 
 pub fn stored_topics(name: &DeviceName) -> Result<StoredTopics, ToolError> {
     let opened = trial::opened(&mut Overlay::new(DeviceSource::open(name)?), false)?;
     let partitions = opened.seeds.iter().flat_map(StoreSeed::partition_ids).collect();
-    Ok(StoredTopics { partitions, view: opened.view.map(|view| view.bytes) })
+    Ok(StoredTopics { partitions, view: opened.view })
 }

@@ -6,6 +6,7 @@ pub(crate) mod calibration;
 pub(crate) mod cpu_claims;
 pub(crate) mod cpus;
 pub(crate) mod listeners;
+pub(crate) mod namespace_file;
 pub(crate) mod open;
 pub(crate) mod options;
 pub(crate) mod ports;

@@ -2,6 +2,7 @@
 
 use crate::driver::clock;
 use crate::startup::cpus::{CpuPlan, lanes_to_format};
+use crate::startup::namespace_file::{self, is_lost, size_max};
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use arena::{Arena, ArenaSize, Dma, SharedPages};
 use base::counters::{self, Words};
@@ -17,7 +18,6 @@ use nvme_log::{
 use nvme_plan::{Completion, Namespace, Plan};
 use session::NodeFacts;
 use settings::SyncMethod;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -250,36 +250,12 @@ fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16, access: Acces
     if options.has_run && is_lost(&file.path) {
         return Err(DataplaneError::Lost(options.namespace.clone()));
     }
-    let size = size_max(options, &file.path, 0)?;
-    // The file's fixed regions and its first slabs. If `size` is too small for them, the file gets all of it, and
-    // formatting reports the error.
-    let first_size = |ring_bytes| {
-        let plan = nvme_format::region::FormatPlan { blocks: 0, blocks_max: size / block, cpus: lanes, ring_bytes };
-        nvme_format::region::initial_blocks(plan).unwrap_or(size / block) * block
-    };
-    file.create = Some(first_size(data.lane_ring));
-    file.create_written = Some(first_size(data.lane_ring.min(WRITTEN_RING_MAX)));
+    let first_size = namespace_file::first_size(options, &file.path, lanes, data.lane_ring)?;
+    namespace_file::ensure_within_limit(&file.path, first_size)?;
+    file.create = Some(first_size);
+    let written_ring = data.lane_ring.min(WRITTEN_RING_MAX);
+    file.create_written = Some(namespace_file::first_size(options, &file.path, lanes, written_ring)?);
     Ok(nvme_device::open(&DeviceOpenOptions::File { file, engine })?)
-}
-
-/// The largest size of the namespace's file: that of the settings, or nine tenths of the free space. The file has taken
-/// `taken` bytes of the free space already.
-pub(crate) fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> Result<u64, FileError> {
-    if let Some(size) = options.config.data.size {
-        return Ok(size);
-    }
-    // The data directory may not exist yet.
-    let directory = file.ancestors().skip(1).find(|folder| folder.exists()).unwrap_or(Path::new("."));
-    let free = nvme_device::free_bytes(directory).map_err(FileError::on("measuring the free space of", directory))?;
-    Ok((free + taken) / 10 * 9)
-}
-
-/// Whether the namespace's file is missing or empty. Opening an empty file would enlarge it.
-pub(crate) fn is_lost(namespace: &Path) -> bool {
-    match std::fs::metadata(namespace) {
-        Ok(found) => found.is_file() && found.len() == 0,
-        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
-    }
 }
 
 /// Runs formatting or recovery until it ends. `step` gets each completion of the device, and puts further requests into

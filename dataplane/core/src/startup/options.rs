@@ -105,6 +105,11 @@ pub enum DataplaneError {
          controlplane directory or a copy of it. To give up all records, delete the node's whole data directory"
     )]
     MetadataLost { partitions: usize },
+    #[error(
+        "the namespace's file takes {bytes} bytes, but this process may write only {limit} to a file; raise `ulimit -f` or \
+         systemd's LimitFSIZE"
+    )]
+    FileSizeLimit { bytes: u64, limit: u64 },
     #[error("cores={wanted} is more than the limit of {most}; set cores to fewer")]
     TooManyCores { wanted: usize, most: usize },
     #[error(

@@ -3,7 +3,8 @@
 
 use crate::startup::cpus::{count_data_cores, lanes_to_format};
 use crate::startup::listeners::resolve;
-use crate::startup::open::{is_lost, probe, size_max};
+use crate::startup::namespace_file::{ensure_room, ensure_within_limit, first_size, is_lost, size_max};
+use crate::startup::open::probe;
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use arena::Region;
 use base::{BLOCK_SIZE, DeviceName};
@@ -17,8 +18,7 @@ use settings::Listener;
 use std::net::TcpListener;
 use std::path::Path;
 
-/// Returns the errors that a start with these options would meet. It does not recover the namespace: `pollux check`
-/// does that.
+/// Returns the errors that a start with these options would meet. It does not recover the namespace.
 pub fn rehearse_start(options: &DataplaneOptions) -> Vec<DataplaneError> {
     let mut errors = Vec::new();
     match lanes_to_format(&options.config.node.cores) {
@@ -56,6 +56,7 @@ fn check_namespace(options: &DataplaneOptions, lanes: u16) -> Result<(), Datapla
     let read_only = match &options.namespace {
         DeviceName::Path(path) if is_lost(path) => return check_new_file(options, path, lanes),
         DeviceName::Path(path) => {
+            ensure_within_limit(path, 0)?;
             let file = FileOptions { access: Access::ReadOnly, ..FileOptions::new(path) };
             DeviceOpenOptions::File { file, engine: Engine::Threaded }
         }
@@ -87,6 +88,11 @@ fn check_new_file(options: &DataplaneOptions, path: &Path, lanes: u16) -> Result
     let blocks = size_max(options, path, 0)? / BLOCK_SIZE as u64;
     let plan = FormatPlan { blocks, blocks_max: blocks, cpus: lanes, ring_bytes: options.config.data.lane_ring };
     RegionMap::compute(plan).map_err(FormatError::from)?;
+    if is_lost(path) {
+        let bytes = first_size(options, path, lanes, plan.ring_bytes)?;
+        ensure_within_limit(path, bytes)?;
+        ensure_room(path, bytes)?;
+    }
     Ok(())
 }
 

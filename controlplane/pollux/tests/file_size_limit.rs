@@ -1,0 +1,29 @@
+//! A namespace that grows to the limit of `ulimit -f` is full, and the node goes on.
+
+use crate::common::{PATIENCE, Running};
+use base::WallMillis;
+use batch::BatchBuilder;
+use perf::client::produce_request;
+use wire::ErrorCode;
+
+/// Above the size of a new file, and below the namespace's largest size.
+const LIMIT_MIB: u64 = 150;
+
+#[test]
+fn a_namespace_at_the_limit_refuses_records_and_no_process_ends() {
+    let folder = tempfile::tempdir().unwrap();
+    let limit = format!("--fsize={}", LIMIT_MIB << 20);
+    let mut node = Running::start_under(&folder.path().join("data"), &["prlimit", &limit]).ready();
+    perf::topics::prepare_topic(node.address(), "large", 1, &[]).unwrap();
+    let mut builder = BatchBuilder::new();
+    builder.append(WallMillis(4_000_000_000), None, Some(&vec![7; 1_000_000]), &[]);
+    let request = produce_request("large", 0, builder.build().into(), -1, PATIENCE);
+    let mut client = node.client();
+    let mut codes =
+        (0..LIMIT_MIB).map(|_| client.call(11, &request).unwrap().responses[0].partition_responses[0].error_code);
+    let refusal = codes.find(|code| *code != 0);
+    assert_eq!(refusal, Some(ErrorCode::KafkaStorageError.code()));
+    let log = node.log();
+    assert!(log.contains("the namespace cannot grow") && !log.contains("has ended"), "{log}");
+    assert!(node.stop().success());
+}

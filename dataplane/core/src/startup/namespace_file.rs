@@ -1,0 +1,66 @@
+//! The sizes of a namespace that is a file, and whether the host allows them.
+
+use crate::startup::options::{DataplaneError, DataplaneOptions};
+use base::{BLOCK_SIZE, FileError};
+use nvme_device::DeviceOpenError;
+use nvme_format::region::{FormatPlan, initial_blocks};
+use rustix::process::{Resource, getrlimit};
+use std::path::Path;
+
+/// The largest size of the file: that of the settings, or nine tenths of the free space. The file has taken `taken`
+/// bytes of the free space already.
+pub(crate) fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> Result<u64, FileError> {
+    if let Some(size) = options.config.data.size {
+        return Ok(size);
+    }
+    let directory = existing_directory(file);
+    let free = nvme_device::free_bytes(directory).map_err(FileError::on("measuring the free space of", directory))?;
+    Ok((free + taken) / 10 * 9)
+}
+
+/// The size of a new file: its fixed regions and its first slabs. If the largest size is too small for them, the file
+/// gets all of it, and formatting reports the error.
+pub(crate) fn first_size(
+    options: &DataplaneOptions,
+    file: &Path,
+    lanes: u16,
+    ring_bytes: u64,
+) -> Result<u64, FileError> {
+    let blocks_max = size_max(options, file, 0)? / BLOCK_SIZE as u64;
+    let plan = FormatPlan { blocks: 0, blocks_max, cpus: lanes, ring_bytes };
+    Ok(initial_blocks(plan).unwrap_or(blocks_max) * BLOCK_SIZE as u64)
+}
+
+/// Whether the file is missing or empty. Opening an empty file would enlarge it.
+pub(crate) fn is_lost(file: &Path) -> bool {
+    match std::fs::metadata(file) {
+        Ok(found) => found.is_file() && found.len() == 0,
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    }
+}
+
+/// Fails if this process may not write the end of the file. A new file gets `first_size` bytes.
+pub(crate) fn ensure_within_limit(file: &Path, first_size: u64) -> Result<(), DataplaneError> {
+    let present = std::fs::metadata(file).map_or(0, |found| found.len());
+    let bytes = if is_lost(file) { first_size } else { present };
+    match getrlimit(Resource::Fsize).current {
+        Some(limit) if limit < bytes => Err(DataplaneError::FileSizeLimit { bytes, limit }),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if the file system has no room for a new file of this size.
+pub(crate) fn ensure_room(file: &Path, wanted: u64) -> Result<(), DeviceOpenError> {
+    match rustix::fs::statvfs(existing_directory(file)) {
+        // A file system in memory may report no size.
+        Ok(facts) if facts.f_blocks > 0 && facts.f_bavail.saturating_mul(facts.f_frsize) < wanted => {
+            Err(DeviceOpenError::NoSpace { path: file.to_owned(), wanted })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The directory of the file, or the nearest one above it, because the data directory may not exist yet.
+fn existing_directory(file: &Path) -> &Path {
+    file.ancestors().skip(1).find(|folder| folder.exists()).unwrap_or(Path::new("."))
+}
