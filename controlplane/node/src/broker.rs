@@ -4,6 +4,7 @@
 use crate::broker_requests::{BrokerIdentity, is_registered_as};
 use crate::registration_decision::{Decision, decide};
 use crate::run_record::RunRecord;
+use crate::unserved_tail::UnservedTail;
 use base::{Monotonic, Random, Uuid};
 use bytes::Bytes;
 use image::MetadataImage;
@@ -89,9 +90,8 @@ pub(crate) struct Broker {
     random: Random,
     /// The content of the run file, including a write that is not finished yet.
     record: Option<RunRecord>,
-    /// The last offset of the metadata log before this process, or one that served no data plane either, appended to it.
     /// `None` once a data plane is served.
-    loaded_offset: Option<i64>,
+    unserved: Option<UnservedTail>,
     state: State,
     /// The registration that was chosen for this connection. The run file has it before the broker registers.
     registration: Option<RunRecord>,
@@ -107,14 +107,12 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// `last_offset` is that of the metadata log as it was loaded.
-    pub fn new(identity: BrokerIdentity, record: Option<RunRecord>, last_offset: i64, random: Random) -> Broker {
-        let short_log_end = record.as_ref().and_then(|record| record.short_log_end);
+    pub fn new(identity: BrokerIdentity, record: Option<RunRecord>, unserved: UnservedTail, random: Random) -> Broker {
         Broker {
             identity,
             random,
             record,
-            loaded_offset: Some(short_log_end.map_or(last_offset, |end| end.min(last_offset))),
+            unserved: Some(unserved),
             state: State::New,
             registration: None,
             epoch: None,
@@ -127,6 +125,14 @@ impl Broker {
         }
     }
 
+    /// The new content of the run file at a start. It must be durable before the log grows. Call `on_run_stored` then.
+    pub fn record_unserved_tail(&mut self) -> Option<Bytes> {
+        let record = self.record.as_mut().filter(|record| record.unserved != self.unserved)?;
+        record.unserved = self.unserved;
+        self.state = State::StoringRun;
+        Some(record.encode())
+    }
+
     /// Takes the next step that is possible. Call this only while a data plane is connected and this node is the
     /// controller.
     pub fn advance(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
@@ -135,7 +141,7 @@ impl Broker {
             State::RunStored => self.register(context),
             State::Unfenced if context.has_caught_up => {
                 self.state = State::Serving;
-                self.loaded_offset = None;
+                self.unserved = None;
                 let registration = self.registration.as_ref().expect("the broker has registered");
                 vec![BrokerAction::Serve { incarnation: registration.incarnation }]
             }
@@ -228,24 +234,14 @@ impl Broker {
     }
 
     /// Why a data plane that has applied the metadata up to this offset is refused: it would take partitions for strays.
-    /// Records that were appended since the log was loaded do not replace the missing ones.
     pub fn missing_metadata(&self, applied: Option<i64>, image: &MetadataImage) -> Option<String> {
-        let end = self.loaded_offset.unwrap_or(image.provenance.offset);
+        let end = self.unserved.map_or(image.provenance.offset, |tail| tail.start.0 - 1);
         let applied = applied.filter(|applied| *applied > end)?;
         Some(format!(
             "the data plane has applied metadata up to offset {applied}, but the metadata log ends at {end}: the log is \
-             damaged, or an old copy of the directory controlplane was put back; restore the newest copy of that whole \
-             directory. Without one, `pollux export` saves the records"
+             damaged, or an old copy of the directory controlplane was put back; stop the node, and restore the \
+             newest copy. Without one, `pollux export` saves the records"
         ))
-    }
-
-    /// Writes the log's end into the run file, because each start makes the log longer.
-    fn note_short_log(&mut self) -> Option<BrokerAction> {
-        let end = self.loaded_offset?;
-        let record = self.record.as_mut().filter(|record| record.short_log_end != Some(end))?;
-        record.short_log_end = Some(end);
-        self.state = State::StoringRun;
-        Some(BrokerAction::StoreRun(record.encode()))
     }
 
     fn hasten_heartbeat(&mut self) {
@@ -265,7 +261,7 @@ impl Broker {
         }
         let applied = context.hello.assignments_offset.max(context.hello.view_offset);
         if let Some(reason) = self.missing_metadata(applied, context.image) {
-            return self.note_short_log().into_iter().chain([BrokerAction::RefuseDataplane(reason)]).collect();
+            return vec![BrokerAction::RefuseDataplane(reason)];
         }
         let (run, boot_id) = (context.hello.run_id, context.hello.boot_id.clone());
         let known = context.image.cluster.broker(self.identity.node());
@@ -280,7 +276,7 @@ impl Broker {
             (_, Some(last)) => (last.incarnation, last.previous_epoch),
             (_, None) => unreachable!("only the registration of a recorded run is kept or fenced"),
         };
-        self.registration = Some(RunRecord { run, boot_id, incarnation, previous_epoch, short_log_end: None });
+        self.registration = Some(RunRecord { run, boot_id, incarnation, previous_epoch, unserved: None });
         match known {
             Some(known) if decision != Decision::Keep && !known.fenced => {
                 self.state = State::Fencing;
@@ -437,7 +433,7 @@ fn heartbeat_interval(settings: &BrokerSettings) -> Duration {
 mod tests {
     use super::*;
     use crate::dataplane_link::tests::hello;
-    use base::NodeId;
+    use base::{NodeId, Offset, WallMillis};
 
     /// Calls the test with a new broker, and with the context of a node that has no registration.
     fn with_broker(test: impl FnOnce(&mut Broker, &mut BrokerContext<'_>)) {
@@ -452,7 +448,8 @@ mod tests {
             has_caught_up: true,
             dataplane_is_silent: false,
         };
-        test(&mut Broker::new(identity, None, -1, Random::from_seed(1)), &mut context);
+        let unserved = UnservedTail { start: Offset::ZERO, since: WallMillis(0) };
+        test(&mut Broker::new(identity, None, unserved, Random::from_seed(1)), &mut context);
     }
 
     fn requested(actions: &[BrokerAction]) -> Vec<BrokerStep> {

@@ -19,6 +19,7 @@ use crate::shutdown::{Shutdown, ShutdownProgress, ShutdownStep};
 use crate::status::ControlPlaneStatus;
 use crate::stray_partitions::StrayPartitions;
 use crate::topic_creation::TopicCreation;
+use crate::unserved_tail::UnservedTail;
 use base::{Monotonic, Now, Random, Uuid};
 use controller::ReadContext;
 use coordinators::Coordinators;
@@ -60,15 +61,19 @@ impl ControlPlane {
         mut random: Random,
     ) -> Result<(ControlPlane, LoadReport), ControlPlaneStartError> {
         let (metadata, cluster_id, report) = load_metadata(&options, directory, now, &mut random)?;
-        let record = run_file.and_then(RunRecord::read);
+        let record = run_file.map(RunRecord::read);
         let (node, settings) = (options.node, &options.settings);
         let mut seed = || Random::from_seed(random.next_u64());
-        let last_offset = metadata.quorum().log_end().offset.0 - 1;
+        let stored = record.as_ref().and_then(|record| record.unserved);
+        let unserved = UnservedTail::at_load(stored, metadata.quorum().log_end().offset, &report, now.wall);
+        let mut broker = Broker::new(BrokerIdentity::new(node, &cluster_id, settings), record, unserved, seed());
+        // The disk does its work in order, so this write precedes those of the quorum.
+        let disk = broker.record_unserved_tail().map(DiskWork::StoreRun).into_iter().collect();
         let control_plane = ControlPlane {
             metadata,
             settings: EffectiveSettings::new(node, settings.clone()),
             link: DataplaneLink::default(),
-            broker: Broker::new(BrokerIdentity::new(node, &cluster_id, settings), record, last_offset, seed()),
+            broker,
             responses: PendingResponses::default(),
             coordination: Coordination::new(node, settings.clone(), options.largest_batch, seed()),
             topic_creation: TopicCreation::default(),
@@ -77,7 +82,7 @@ impl ControlPlane {
             shutdown: Shutdown::default(),
             forwarded_requests: 0,
             malformed_requests: 0,
-            disk: Vec::new(),
+            disk,
             exit: None,
             cluster_id,
             options,
@@ -303,6 +308,7 @@ impl ControlPlane {
     }
 
     fn on_link_lost(&mut self) {
+        // During a stop the data plane ends first. The supervisor reports if it has failed.
         if self.link.disconnect() && !self.shutdown.has_begun() {
             tracing::warn!("lost the connection to the data plane");
         }

@@ -35,6 +35,7 @@ mod shutdown;
 mod status;
 mod stray_partitions;
 mod topic_creation;
+mod unserved_tail;
 
 pub use broker::BrokerPhase;
 pub use control_plane::ControlPlane;

@@ -78,13 +78,7 @@ mod tests {
 
     fn last(run: u128, incarnation: u128) -> RunRecord {
         let boot_id = "boot".to_owned();
-        RunRecord {
-            run: Uuid(run),
-            boot_id,
-            incarnation: Uuid(incarnation),
-            previous_epoch: Some(7),
-            short_log_end: None,
-        }
+        RunRecord { run: Uuid(run), boot_id, incarnation: Uuid(incarnation), previous_epoch: Some(7), unserved: None }
     }
 
     fn run(id: u128) -> DataplaneHello {

@@ -1,7 +1,9 @@
 //! The file `dataplane-run`. It names the last run of the data plane and the incarnation id of its broker. With it, a
 //! control plane that restarts knows whether the data plane has restarted too (controlplane/README.md rule 3).
+//! From a start until the broker registers, the file also says where the unserved tail of the metadata log begins.
 
-use base::Uuid;
+use crate::unserved_tail::UnservedTail;
+use base::{Offset, Uuid, WallMillis};
 use bytes::Bytes;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,28 +15,35 @@ pub(crate) struct RunRecord {
     /// The epoch of the registration that this incarnation replaces. `None` for a new broker, and if the previous run
     /// may have lost acknowledged records. The node reads it again if it failed before it registered the broker.
     pub previous_epoch: Option<i64>,
-    /// The last offset of the metadata log when a data plane was found to be ahead of it (controlplane/README.md rule 2).
-    pub short_log_end: Option<i64>,
+    pub unserved: Option<UnservedTail>,
 }
 
 impl RunRecord {
     pub fn encode(&self) -> Bytes {
         let previous = self.previous_epoch.unwrap_or(-1);
-        let short = self.short_log_end.map(|end| format!("short.log.end={end}\n")).unwrap_or_default();
+        let lines = |tail: UnservedTail| format!("unserved.start={}\nunserved.since={}\n", tail.start.0, tail.since.0);
+        let unserved = self.unserved.map(lines).unwrap_or_default();
         Bytes::from(format!(
-            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{short}",
+            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}",
             self.run,
             self.boot_id.replace(['\n', '\r'], " "),
             self.incarnation,
         ))
     }
 
-    /// Reads the file. An invalid file counts as missing.
-    pub fn read(bytes: &[u8]) -> Option<RunRecord> {
-        let warn = |error: &String| {
+    /// Reads the file. An invalid one gives a record that matches no run and no registration.
+    pub fn read(bytes: &[u8]) -> RunRecord {
+        RunRecord::decode(bytes).unwrap_or_else(|error| {
             tracing::warn!(error, "the file dataplane-run is invalid; the broker registers as if the node were new");
-        };
-        RunRecord::decode(bytes).inspect_err(warn).ok()
+            let unknown = Uuid::ZERO;
+            RunRecord {
+                run: unknown,
+                boot_id: String::new(),
+                incarnation: unknown,
+                previous_epoch: None,
+                unserved: None,
+            }
+        })
     }
 
     fn decode(bytes: &[u8]) -> Result<RunRecord, String> {
@@ -49,12 +58,16 @@ impl RunRecord {
         let id = |key: &str| value(key)?.parse::<Uuid>().map_err(|error| format!("{key}: {error}"));
         let number = |key: &str| value(key)?.parse::<i64>().map_err(|error| format!("{key}: {error}"));
         let previous = number("previous.epoch")?;
+        let unserved = match (number("unserved.start"), number("unserved.since")) {
+            (Ok(start), Ok(since)) => Some(UnservedTail { start: Offset(start), since: WallMillis(since) }),
+            _ => None,
+        };
         Ok(RunRecord {
             run: id("run")?,
             boot_id: value("boot")?.to_owned(),
             incarnation: id("incarnation")?,
             previous_epoch: (previous >= 0).then_some(previous),
-            short_log_end: value("short.log.end").is_ok().then(|| number("short.log.end")).transpose()?,
+            unserved,
         })
     }
 }
@@ -68,11 +81,12 @@ mod tests {
         for previous_epoch in [None, Some(17)] {
             let boot_id = "6f1c-8\n=x".to_owned();
             let incarnation = Uuid(u128::MAX);
-            let record = RunRecord { run: Uuid(500), boot_id, incarnation, previous_epoch, short_log_end: None };
+            let record = RunRecord { run: Uuid(500), boot_id, incarnation, previous_epoch, unserved: None };
             let read = RunRecord::decode(&record.encode()).unwrap();
             assert_eq!(read, RunRecord { boot_id: "6f1c-8 =x".to_owned(), ..record.clone() });
-            let short = RunRecord { short_log_end: Some(-1), ..read };
-            assert_eq!(RunRecord::decode(&short.encode()).unwrap(), short);
+            let starting =
+                RunRecord { unserved: Some(UnservedTail { start: Offset(3), since: WallMillis(9) }), ..read };
+            assert_eq!(RunRecord::decode(&starting.encode()).unwrap(), starting);
             let whole = record.encode();
             for cut in 0..whole.len() - 3 {
                 assert!(RunRecord::decode(&whole[..cut]).is_err(), "{cut}");

@@ -3,9 +3,11 @@
 use crate::common;
 
 use base::{NodeId, PartitionId, PartitionIndex, TopicId, Uuid};
+use bytes::Bytes;
+use common::disk::MemoryDisk;
 use common::plane::Plane;
 use common::{World, count_downs, options};
-use link::{StoredPartition, ToControlPlane, ToDataplane};
+use link::{DataplaneHello, StoredPartition, ToControlPlane, ToDataplane};
 use pollux_node::{BrokerPhase, ControlPlaneEvent, ExitReason};
 use std::time::Duration;
 use wire::messages::create_topics_request::CreatableTopic;
@@ -201,44 +203,80 @@ fn a_dataplane_of_another_cluster_or_version_is_refused() {
     }
 }
 
+/// A stopped node whose metadata was replaced by an old copy.
+struct Restored {
+    world: World,
+    newest: MemoryDisk,
+    hello: DataplaneHello,
+}
+
+impl Restored {
+    fn new() -> Restored {
+        let mut world = World::served();
+        create(&mut world, "early", 50);
+        let old_copy = world.disk.clone();
+        // The newest log and the old copy both go on with the same epoch at the same offset.
+        world = world.restart_node();
+        create(&mut world, "late", 1);
+        let hello = world.disconnect().restarted(2).hello;
+        world.pass(Duration::from_millis(1));
+        let newest = std::mem::replace(&mut world.disk, old_copy);
+        Restored { world, newest, hello }
+    }
+
+    /// Starts the control plane alone. It fences the broker, which takes a record for each partition.
+    fn start_alone(mut self) -> Restored {
+        self.world = self.world.restart_node();
+        self.world.pass(Duration::from_secs(30));
+        self
+    }
+
+    fn is_served(&mut self) -> bool {
+        let mut plane = Plane::new(2);
+        plane.hello = self.hello.clone();
+        self.world.connect(plane);
+        self.world.settle();
+        assert!(self.world.refused.as_ref().is_none_or(|why| why.contains("put back")));
+        self.world.status().ready
+    }
+}
+
 #[test]
 fn metadata_that_lacks_its_newest_records_is_refused_however_far_its_log_grows() {
-    let mut world = World::served();
-    create(&mut world, "early", 50);
-    let old_copy = world.disk.clone();
-    create(&mut world, "late", 1);
-    let newest = world.disk.clone();
-    let mut hello = world.disconnect().restarted(2).hello;
-    let applied = hello.view_offset.expect("the data plane has a view");
-    let plane = |hello: &link::DataplaneHello| {
-        let mut plane = Plane::new(2);
-        plane.hello = hello.clone();
-        plane
-    };
-    world.disk = old_copy;
-    for start in 0..10 {
-        world = world.restart_node();
-        // The controller fences the broker, which takes a record for each partition.
-        world.pass(Duration::from_secs(30));
-        world.connect(plane(&hello));
-        world.settle();
-        assert!(world.refused.as_ref().is_some_and(|why| why.contains("put back")), "start {start}");
+    for has_valid_run_file in [true, false] {
+        let mut node = Restored::new();
+        if !has_valid_run_file {
+            node.world.disk.run_file = Some(Bytes::new());
+        }
+        for start in 0..10 {
+            node = node.start_alone();
+            // The first starts end before a data plane connects.
+            assert!(start < 3 || !node.is_served(), "start {start}, valid run file: {has_valid_run_file}");
+        }
+        assert!(Some(node.world.status().published_offset) > node.hello.view_offset, "the old log has grown enough");
     }
-    assert!(world.status().published_offset > applied, "the old log has grown beyond the newest");
-    let grown = std::mem::replace(&mut world.disk, newest);
-    world = world.restart_node();
-    world.connect(plane(&hello));
-    world.settle();
-    assert!(world.status().ready, "the newest copy is served");
+}
 
-    // A namespace that is as old as the metadata is served too, also after the next start.
-    world.disconnect();
-    world.disk = grown;
-    world = world.restart_node();
-    hello.view_offset = Some(1);
-    world.connect(plane(&hello));
-    world.settle();
-    assert!(world.status().ready && world.restart_node().status().ready);
+#[test]
+fn the_newest_metadata_is_served_after_an_old_copy_was_refused() {
+    for restores_run_file in [true, false] {
+        let mut node = Restored::new().start_alone();
+        assert!(!node.is_served());
+        node.world.disk.files = node.newest.files.clone();
+        if restores_run_file {
+            node.world.disk.run_file = node.newest.run_file.clone();
+        }
+        assert!(node.start_alone().is_served(), "with the run file: {restores_run_file}");
+    }
+}
+
+#[test]
+fn a_namespace_that_is_as_old_as_the_metadata_is_served_from_then_on() {
+    let mut node = Restored::new().start_alone();
+    assert!(!node.is_served());
+    node.hello.view_offset = Some(1);
+    assert!(node.is_served());
+    assert!(node.world.restart_node().status().ready);
 }
 
 #[test]

@@ -183,3 +183,13 @@ fn no_refusal_quotes_a_password() {
         world.pass(Duration::from_secs(60));
     }
 }
+
+#[test]
+fn a_lost_link_is_a_warning_only_before_a_stop() {
+    let mut world = World::served();
+    assert_warns(&logged(|| world.disconnect()), &["lost the connection to the data plane"]);
+    let mut world = World::served();
+    world.event(ControlPlaneEvent::Stop);
+    let lines = logged(|| world.disconnect());
+    assert!(lines.iter().all(|line| !line.contains("WARN")), "{lines:?}");
+}

@@ -60,6 +60,8 @@ pub struct LoadReport {
     /// Index files that were missing or wrong.
     pub indexes_rebuilt: u32,
     pub snapshots: u32,
+    /// When the first batch of each epoch was appended, by its offset.
+    pub epoch_starts: BTreeMap<Offset, WallMillis>,
 }
 
 /// A directory that was loaded.
@@ -328,6 +330,9 @@ impl Scanner<'_> {
         let kept = (is_delivered && self.kept < KEPT_BYTES_MAX).then(|| Bytes::copy_from_slice(bytes));
         self.kept += kept.as_ref().map_or(0, Bytes::len);
         self.log.load_batch(info, is_delivered, kept);
+        if self.last.is_none_or(|(epoch, _)| epoch < info.epoch) {
+            self.report.epoch_starts.insert(info.base, info.max_time);
+        }
         self.last = Some((info.epoch, info.max_time));
         self.report.batches += 1;
         Ok(())
