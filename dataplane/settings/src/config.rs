@@ -256,6 +256,12 @@ mod tests {
         }
         let told = reason("[kafka]\nlisteners = 'PLAINTEXT://a:b'\n'advertised.listeners' = 'PLAINTEXT://a:1'\n", &[]);
         assert_eq!(told.lines().count(), 1, "an invalid listener is not missing: {told}");
+        let of = |open: &str, advertised: &str| {
+            reason(&format!("[kafka]\nlisteners = '{open}'\n'advertised.listeners' = '{advertised}'\n"), &[])
+        };
+        assert!(of("PLAINTEXT://:x", "PLAINTEXT://0.0.0.0:1").contains("3: advertised.listeners cannot use"));
+        assert!(of("CONTROLLER://:1", "Z").contains("2: listeners has no listener for clients"));
+        assert!(of("PLAINTEXT://:1", "CONTROLLER://a:2").contains("3: advertised.listeners has no listener"));
     }
 
     #[test]

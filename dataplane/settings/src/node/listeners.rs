@@ -104,7 +104,8 @@ fn addresses_on_port(listener: &Listener, port: &PortSettings) -> Result<Vec<Soc
     Ok(addresses)
 }
 
-/// The listeners to open, and those that clients get. Otherwise all errors.
+/// The listeners to open, and those that clients get. Otherwise the errors, without those that may only follow from
+/// another.
 pub(crate) fn listeners(
     broker: &BrokerSettings,
     ports: &ListenerPorts,
@@ -117,19 +118,14 @@ pub(crate) fn listeners(
     let map_is_set = broker.file().contains_key("listener.security.protocol.map");
     errors.extend(open.iter().filter_map(|listener| ensure_plaintext(listener, protocols, map_is_set).err()));
     let mut advertised = parse_list(broker, "advertised.listeners", &mut errors);
-    // The further checks would take an invalid listener for a missing one.
-    if !has_all {
-        return Err(errors);
-    }
     let is_derived = broker.list("advertised.listeners").is_empty();
-    if is_derived {
-        advertised = open.clone();
+    let has_all_advertised = advertised.len() == broker.list("advertised.listeners").len();
+    // Without all listeners, an invalid one would count as missing.
+    let is_assigned = has_all && ports.assign(&mut open).map_err(|error| errors.push(error)).is_ok();
+    if is_derived && is_assigned {
+        advertised = open.iter().map(|listener| Listener { on_port: None, ..listener.clone() }).collect();
     }
     advertised.retain(|listener| !listener.controller);
-    if let Err(error) = ports.assign(&mut open) {
-        errors.push(error);
-        return Err(errors);
-    }
     for listener in &mut advertised {
         let known = open.iter().find(|known| known.name == listener.name);
         // The name of the machine leads to an address of the kernel, where nobody listens.
@@ -144,12 +140,14 @@ pub(crate) fn listeners(
                 listener.host
             ));
         }
-        if known.is_none() {
+        if has_all && known.is_none() {
             errors.push(format!("advertised.listeners has {}, which is missing in listeners", listener.name));
         }
     }
-    if errors.is_empty() && advertised.is_empty() {
+    if has_all && open.iter().all(|listener| listener.controller) {
         errors.push("listeners has no listener for clients".to_owned());
+    } else if !is_derived && has_all_advertised && advertised.is_empty() {
+        errors.push("advertised.listeners has no listener for clients".to_owned());
     }
     errors.dedup();
     if errors.is_empty() { Ok((open, advertised)) } else { Err(errors) }
