@@ -15,6 +15,8 @@ pub enum DaemonError {
          it)", path.display()
     )]
     Unreadable { path: PathBuf, reason: String },
+    #[error("{} has no metadata, but the namespace has been used; put the directory back", .0.display())]
+    Missing(PathBuf),
     #[error("{} is already formatted", .0.display())]
     Formatted(PathBuf),
     #[error("{} belongs to cluster {found}, but the node was started for cluster {expected}", path.display())]

@@ -11,7 +11,7 @@ use crate::metrics_server::{self, MetricsListener};
 use base::{NodeId, Now, Random, Uuid};
 use link::ToDataplane;
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason};
-use quorum::{LoadReport, MetadataDirectory};
+use quorum::{DirectoryReader, LoadReport, MetadataDirectory};
 use settings::NodeConfig;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -117,16 +117,16 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
 /// the namespace has. Changes none of it.
 pub fn check_control_plane(config: &NodeConfig, path: &Path, applied: Option<i64>) -> Result<(), DaemonError> {
     if directory::formatted_ids(path)?.is_none() {
-        return Ok(());
+        return applied.map_or(Ok(()), |_| Err(DaemonError::Missing(path.to_owned())));
     }
-    let (node, _) = load(config, path, &directory::open(path)?, Clock::start().now(), Random::from_seed(0))?;
+    let (node, _) = load(config, path, &MetadataDirectory::reader(path), Clock::start().now(), Random::from_seed(0))?;
     node.missing_metadata(applied).map_or(Ok(()), |reason| Err(DaemonError::Fault(reason)))
 }
 
 fn load(
     config: &NodeConfig,
     path: &Path,
-    files: &MetadataDirectory,
+    files: &dyn DirectoryReader,
     now: Now,
     random: Random,
 ) -> Result<(ControlPlane, LoadReport), DaemonError> {

@@ -13,10 +13,13 @@ use settings::{NodeConfig, PortDeviceName};
 use std::net::TcpListener;
 use std::path::Path;
 
-/// What a node needs at least for its own files and sockets, with a margin.
+/// The files and sockets that a process opens before its first client, with a margin.
 const DESCRIPTORS_MIN: u64 = 32;
+/// The files and folders of a new data directory, with a margin.
 const INODES_OF_FIRST_START: u64 = 32;
+/// The sockets and temporary files of a restart, with a margin.
 const INODES_OF_RESTART: u64 = 8;
+/// The small files that each start writes, with a margin.
 const BYTES_OF_START: u64 = 256 << 10;
 
 /// Returns one sentence for each reason. Changes nothing.
@@ -47,7 +50,7 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     obstacles.extend(unwritable_parts(&config.data.directory, &options.namespace));
     obstacles.extend(data_core::rehearse_start(&options).iter().map(ToString::to_string));
     if obstacles.is_empty() {
-        obstacles.extend(match recovered(&options.namespace) {
+        obstacles.extend(match recovered(&options) {
             Ok(stored) => check_metadata(&options, &stored).err().map(|error| error.to_string()),
             Err(error) => Some(error.to_string()),
         });
@@ -56,14 +59,20 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
 }
 
 /// Recovers the namespace in memory.
-fn recovered(namespace: &DeviceName) -> Result<StoredTopics, ToolError> {
-    match nvme_tools::stored_topics(namespace) {
-        // A start creates and formats a new namespace, and lets a full one grow.
-        Err(ToolError::Open(_) | ToolError::NotFormatted | ToolError::Refused(OpenError::NoRoom)) => {
-            Ok(StoredTopics::default())
-        }
+fn recovered(options: &DataplaneOptions) -> Result<StoredTopics, ToolError> {
+    match nvme_tools::stored_topics(&options.namespace) {
+        // A start creates and formats a new namespace.
+        Err(ToolError::Open(_) | ToolError::NotFormatted) => Ok(StoredTopics::default()),
+        Err(ToolError::Refused(OpenError::NoRoom)) if may_grow(options) => Ok(StoredTopics::default()),
         result => result,
     }
+}
+
+/// Whether the namespace is a file that is smaller than the configuration demands.
+fn may_grow(options: &DataplaneOptions) -> bool {
+    let DeviceName::Path(path) = &options.namespace else { return false };
+    let size = options.config.data.size;
+    path.metadata().is_ok_and(|found| found.is_file() && size.is_some_and(|size| found.len() < size))
 }
 
 /// The metadata must be readable, and must have all that the namespace has applied.
@@ -116,7 +125,7 @@ fn full_file_system(data: &Path) -> Option<String> {
 fn too_few_descriptors() -> Option<String> {
     let limit = getrlimit(Resource::Nofile).current.filter(|limit| *limit < DESCRIPTORS_MIN)?;
     Some(format!(
-        "a process may open only {limit} files, and a node needs {DESCRIPTORS_MIN} and one for each client; raise \
+        "a process may open only {limit} files, and a node needs about {DESCRIPTORS_MIN} and one for each client; raise \
          `ulimit -n` or systemd's LimitNOFILE"
     ))
 }

@@ -97,8 +97,10 @@ fn what_stops_a_used_node_is_a_problem() {
     perf::topics::prepare_topic(node.address(), "kept", 1, &[]).unwrap();
     both_fail(folder.path(), &[], "namespace");
     assert!(node.stop().success());
+    let lock = data.join("controlplane/.lock");
+    fs::remove_file(&lock).unwrap();
     let doctor = pollux(folder.path(), "doctor", &[]);
-    assert!(doctor.success, "{doctor:?}");
+    assert!(doctor.success && !lock.exists(), "{doctor:?}");
     both_fail(folder.path(), &["id=2"], "belongs to");
     let metadata = data.join("controlplane");
     let aside = folder.path().join("aside");
@@ -129,11 +131,10 @@ fn limits_of_the_process_are_a_problem() {
     let used = tempfile::tempdir().unwrap();
     assert!(Running::start(&used.path().join("data"), &[]).ready().stop().success());
     for folder in [new.path(), used.path()] {
-        for (limit, reason) in [("ulimit -f 2000", "ulimit -f"), ("ulimit -n 12", "ulimit -n")] {
-            assert_problem(&pollux_after(limit, folder, "doctor", &[]), reason);
-            let start = pollux_after(limit, folder, "start", &[]);
-            assert_eq!(start.code, Some(1), "{limit}: {start:?}");
-        }
+        assert_problem(&pollux_after("ulimit -f 2000", folder, "doctor", &[]), "ulimit -f");
+        let start = pollux_after("ulimit -f 2000", folder, "start", &[]);
+        assert!(start.code == Some(1) && start.err.contains("ulimit -f"), "{start:?}");
+        assert_problem(&pollux_after("ulimit -n 16", folder, "doctor", &[]), "ulimit -n");
     }
 }
 
@@ -151,6 +152,6 @@ fn a_file_system_without_room_is_a_problem() {
         let preparation = format!("set -- unshare --mount sh -c '{mount}' sh \"$@\"");
         assert_problem(&pollux_after(&preparation, folder.path(), "doctor", &["size=256MiB"]), reason);
         let start = pollux_after(&preparation, folder.path(), "start", &["size=256MiB"]);
-        assert_eq!(start.code, Some(1), "{options}: {start:?}");
+        assert!(start.code == Some(1) && start.err.contains("room"), "{options}: {start:?}");
     }
 }

@@ -1,6 +1,6 @@
 //! A namespace that grows to the limit of `ulimit -f` is full, and the node goes on.
 
-use crate::common::{PATIENCE, Running};
+use crate::common::{PATIENCE, Running, until};
 use base::WallMillis;
 use batch::BatchBuilder;
 use perf::client::produce_request;
@@ -23,7 +23,7 @@ fn a_namespace_at_the_limit_refuses_records_and_no_process_ends() {
         (0..LIMIT_MIB).map(|_| client.call(11, &request).unwrap().responses[0].partition_responses[0].error_code);
     let refusal = codes.find(|code| *code != 0);
     assert_eq!(refusal, Some(ErrorCode::KafkaStorageError.code()));
-    let log = node.log();
-    assert!(log.contains("the namespace cannot grow") && !log.contains("has ended"), "{log}");
+    until("the reason in the log", || node.log().contains("the namespace cannot grow").then_some(()));
     assert!(node.stop().success());
+    assert!(!node.log().contains("has ended"));
 }

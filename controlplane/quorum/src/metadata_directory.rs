@@ -21,7 +21,7 @@ pub struct MetadataDirectory {
     root: PathBuf,
     open: HashMap<FileName, File>,
     reserve: Option<SpaceReserve>,
-    _lock: DirectoryLock,
+    _lock: Option<DirectoryLock>,
 }
 
 impl MetadataDirectory {
@@ -29,7 +29,12 @@ impl MetadataDirectory {
     pub fn open(root: &Path) -> Result<MetadataDirectory, LockError> {
         std::fs::create_dir_all(root).map_err(FileError::on("creating the directory", root))?;
         let lock = DirectoryLock::take(root)?;
-        Ok(MetadataDirectory { root: root.to_owned(), open: HashMap::new(), reserve: None, _lock: lock })
+        Ok(MetadataDirectory { root: root.to_owned(), open: HashMap::new(), reserve: None, _lock: Some(lock) })
+    }
+
+    /// Reads the directory without a lock, because taking one writes a file.
+    pub fn reader(root: &Path) -> impl DirectoryReader + use<> {
+        MetadataDirectory { root: root.to_owned(), open: HashMap::new(), reserve: None, _lock: None }
     }
 
     /// Keeps some space in reserve for these files, for the time when the file system is full.

@@ -37,7 +37,7 @@ pub fn is_full(kind: ErrorKind) -> bool {
 fn advice(kind: ErrorKind) -> &'static str {
     match kind {
         kind if is_full(kind) => "; make room on its file system",
-        ErrorKind::FileTooLarge => "; raise `ulimit -f` or systemd's LimitFSIZE",
+        ErrorKind::FileTooLarge => "; raise `ulimit -f`, or choose a file system that allows larger files",
         ErrorKind::PermissionDenied => "; run as its owner, or give this user the right to read and write there",
         ErrorKind::ReadOnlyFilesystem => "; mount its file system for writing, or choose another directory (--data)",
         ErrorKind::NotADirectory => "; a part of the path is a file: choose another path",

@@ -7,6 +7,9 @@ use nvme_format::region::{FormatPlan, initial_blocks};
 use rustix::process::{Resource, getrlimit};
 use std::path::Path;
 
+/// What the control plane takes of the file system at a first start: its reserve of 4 MiB, and its small files.
+const CONTROL_PLANE_BYTES: u64 = 5 << 20;
+
 /// The largest size of the file: that of the settings, or nine tenths of the free space. The file has taken `taken`
 /// bytes of the free space already.
 pub(crate) fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> Result<u64, FileError> {
@@ -39,18 +42,22 @@ pub(crate) fn is_lost(file: &Path) -> bool {
     }
 }
 
-/// Fails if this process may not write the end of the file. A new file gets `first_size` bytes.
-pub(crate) fn ensure_within_limit(file: &Path, first_size: u64) -> Result<(), DataplaneError> {
-    let present = std::fs::metadata(file).map_or(0, |found| found.len());
-    let bytes = if is_lost(file) { first_size } else { present };
+/// The length of the file, unless it is missing or empty.
+pub(crate) fn present_size(file: &Path) -> Option<u64> {
+    std::fs::metadata(file).ok().map(|found| found.len()).filter(|bytes| *bytes > 0)
+}
+
+/// Fails if this process may not write the end of a file of this size.
+pub(crate) fn ensure_within_limit(bytes: u64) -> Result<(), DataplaneError> {
     match getrlimit(Resource::Fsize).current {
         Some(limit) if limit < bytes => Err(DataplaneError::FileSizeLimit { bytes, limit }),
         _ => Ok(()),
     }
 }
 
-/// Fails if the file system has no room for a new file of this size.
-pub(crate) fn ensure_room(file: &Path, wanted: u64) -> Result<(), DeviceOpenError> {
+/// Fails if the file system has no room for a new file of this size beside the control plane's files.
+pub(crate) fn ensure_room(file: &Path, bytes: u64) -> Result<(), DeviceOpenError> {
+    let wanted = bytes + CONTROL_PLANE_BYTES;
     match rustix::fs::statvfs(existing_directory(file)) {
         // A file system in memory may report no size.
         Ok(facts) if facts.f_blocks > 0 && facts.f_bavail.saturating_mul(facts.f_frsize) < wanted => {

@@ -251,7 +251,7 @@ fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16, access: Acces
         return Err(DataplaneError::Lost(options.namespace.clone()));
     }
     let first_size = namespace_file::first_size(options, &file.path, lanes, data.lane_ring)?;
-    namespace_file::ensure_within_limit(&file.path, first_size)?;
+    namespace_file::ensure_within_limit(namespace_file::present_size(&file.path).unwrap_or(first_size))?;
     file.create = Some(first_size);
     let written_ring = data.lane_ring.min(WRITTEN_RING_MAX);
     file.create_written = Some(namespace_file::first_size(options, &file.path, lanes, written_ring)?);

@@ -102,7 +102,7 @@ pub enum DataplaneError {
     DeviceLost(Box<DataplaneError>),
     #[error(
         "the namespace holds {partitions} partitions, but the cluster's metadata about them is missing; restore the node's \
-         controlplane directory or a copy of it. To give up all records, delete the node's whole data directory"
+         controlplane directory or its newest copy. To give up all records, delete the node's whole data directory"
     )]
     MetadataLost { partitions: usize },
     #[error(

@@ -3,7 +3,7 @@
 
 use crate::startup::cpus::{count_data_cores, lanes_to_format};
 use crate::startup::listeners::resolve;
-use crate::startup::namespace_file::{ensure_room, ensure_within_limit, first_size, is_lost, size_max};
+use crate::startup::namespace_file::{ensure_room, ensure_within_limit, first_size, is_lost, present_size, size_max};
 use crate::startup::open::probe;
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use arena::Region;
@@ -56,7 +56,7 @@ fn check_namespace(options: &DataplaneOptions, lanes: u16) -> Result<(), Datapla
     let read_only = match &options.namespace {
         DeviceName::Path(path) if is_lost(path) => return check_new_file(options, path, lanes),
         DeviceName::Path(path) => {
-            ensure_within_limit(path, 0)?;
+            present_size(path).map_or(Ok(()), ensure_within_limit)?;
             let file = FileOptions { access: Access::ReadOnly, ..FileOptions::new(path) };
             DeviceOpenOptions::File { file, engine: Engine::Threaded }
         }
@@ -90,7 +90,7 @@ fn check_new_file(options: &DataplaneOptions, path: &Path, lanes: u16) -> Result
     RegionMap::compute(plan).map_err(FormatError::from)?;
     if is_lost(path) {
         let bytes = first_size(options, path, lanes, plan.ring_bytes)?;
-        ensure_within_limit(path, bytes)?;
+        ensure_within_limit(bytes)?;
         ensure_room(path, bytes)?;
     }
     Ok(())
