@@ -111,11 +111,11 @@ fn full_file_system(data: &Path) -> Option<String> {
     let facts = rustix::fs::statvfs(nearest_existing(data)).ok()?;
     let metadata = controlplane_path(data);
     let inodes = if daemon::has_run(&metadata) { INODES_OF_RESTART } else { INODES_OF_FIRST_START };
-    let bytes = facts.f_bavail.saturating_mul(facts.f_frsize).saturating_add(daemon::reserved_bytes(&metadata));
-    // A file system without a limit reports a total of 0.
+    let bytes = BYTES_OF_START.saturating_sub(daemon::reserved_bytes(&metadata));
+    // A file system without a limit on inodes reports a total of 0.
     if facts.f_files > 0 && facts.f_favail < inodes {
         Some(format!("the file system of {data:?} has only {} free inodes; remove files there", facts.f_favail))
-    } else if facts.f_blocks > 0 && bytes < BYTES_OF_START {
+    } else if !nvme_device::has_room(&facts, bytes) {
         Some(format!("the file system of {data:?} is full; make room there"))
     } else {
         None

@@ -176,10 +176,7 @@ impl NamespaceFile {
     /// Returns whether the file system has room for this many bytes, and some to spare. Returns true if that is
     /// unknown.
     pub(crate) fn has_room(&self, bytes: u64) -> bool {
-        rustix::fs::fstatvfs(&self.file).map_or(true, |facts| {
-            // A file system in memory may have no limit of its own.
-            facts.f_blocks == 0 || free(&facts) >= bytes + self.space_left
-        })
+        rustix::fs::fstatvfs(&self.file).map_or(true, |facts| has_room(&facts, bytes + self.space_left))
     }
 
     /// Returns the result of a request that completes at once: a refused one, or a write into the page cache. The
@@ -247,6 +244,11 @@ fn geometry(
 /// a share of them.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(free(&rustix::fs::statvfs(path)?))
+}
+
+/// Returns whether a file system has this many free bytes. One in memory may have no limit of its own.
+pub fn has_room(facts: &rustix::fs::StatVfs, bytes: u64) -> bool {
+    facts.f_blocks == 0 || free(facts) >= bytes
 }
 
 fn free(facts: &rustix::fs::StatVfs) -> u64 {

@@ -44,7 +44,7 @@ pub use blocking_read::read_blocking;
 pub use calibrate::{Calibrated, Calibration};
 pub use counts::Counts;
 pub use device::{Device, DeviceOpenOptions, DeviceQueue, Engine, QueueOptions, check_engine, open};
-pub use file::free_bytes;
+pub use file::{free_bytes, has_room};
 pub use file_options::{Access, FileOptions};
 pub use inventory::PciController;
 pub use medium::Medium;

@@ -21,17 +21,12 @@ pub(crate) fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> R
     Ok((free + taken) / 10 * 9)
 }
 
-/// The size of a new file: its fixed regions and its first slabs. If the largest size is too small for them, the file
+/// The size of a new file: its fixed regions and its first slabs. If `bytes_max` is too small for them, the file
 /// gets all of it, and formatting reports the error.
-pub(crate) fn first_size(
-    options: &DataplaneOptions,
-    file: &Path,
-    lanes: u16,
-    ring_bytes: u64,
-) -> Result<u64, FileError> {
-    let blocks_max = size_max(options, file, 0)? / BLOCK_SIZE as u64;
+pub(crate) fn first_size(bytes_max: u64, lanes: u16, ring_bytes: u64) -> u64 {
+    let blocks_max = bytes_max / BLOCK_SIZE as u64;
     let plan = FormatPlan { blocks: 0, blocks_max, cpus: lanes, ring_bytes };
-    Ok(initial_blocks(plan).unwrap_or(blocks_max) * BLOCK_SIZE as u64)
+    initial_blocks(plan).unwrap_or(blocks_max) * BLOCK_SIZE as u64
 }
 
 /// Whether the file is missing or empty. Opening an empty file would enlarge it.
@@ -59,8 +54,7 @@ pub(crate) fn ensure_within_limit(bytes: u64) -> Result<(), DataplaneError> {
 pub(crate) fn ensure_room(file: &Path, bytes: u64) -> Result<(), DeviceOpenError> {
     let wanted = bytes + CONTROL_PLANE_BYTES;
     match rustix::fs::statvfs(existing_directory(file)) {
-        // A file system in memory may report no size.
-        Ok(facts) if facts.f_blocks > 0 && facts.f_bavail.saturating_mul(facts.f_frsize) < wanted => {
+        Ok(facts) if !nvme_device::has_room(&facts, wanted) => {
             Err(DeviceOpenError::NoSpace { path: file.to_owned(), wanted })
         }
         _ => Ok(()),

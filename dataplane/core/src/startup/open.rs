@@ -2,7 +2,7 @@
 
 use crate::driver::clock;
 use crate::startup::cpus::{CpuPlan, lanes_to_format};
-use crate::startup::namespace_file::{self, is_lost, size_max};
+use crate::startup::namespace_file::{ensure_within_limit, first_size, is_lost, present_size, size_max};
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use arena::{Arena, ArenaSize, Dma, SharedPages};
 use base::counters::{self, Words};
@@ -250,11 +250,11 @@ fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16, access: Acces
     if options.has_run && is_lost(&file.path) {
         return Err(DataplaneError::Lost(options.namespace.clone()));
     }
-    let first_size = namespace_file::first_size(options, &file.path, lanes, data.lane_ring)?;
-    namespace_file::ensure_within_limit(namespace_file::present_size(&file.path).unwrap_or(first_size))?;
-    file.create = Some(first_size);
-    let written_ring = data.lane_ring.min(WRITTEN_RING_MAX);
-    file.create_written = Some(namespace_file::first_size(options, &file.path, lanes, written_ring)?);
+    let bytes_max = size_max(options, &file.path, 0)?;
+    let new_size = first_size(bytes_max, lanes, data.lane_ring);
+    ensure_within_limit(present_size(&file.path).unwrap_or(new_size))?;
+    file.create = Some(new_size);
+    file.create_written = Some(first_size(bytes_max, lanes, data.lane_ring.min(WRITTEN_RING_MAX)));
     Ok(nvme_device::open(&DeviceOpenOptions::File { file, engine })?)
 }
 

@@ -85,11 +85,12 @@ fn check_new_file(options: &DataplaneOptions, path: &Path, lanes: u16) -> Result
     if options.has_run {
         return Err(DataplaneError::Lost(options.namespace.clone()));
     }
-    let blocks = size_max(options, path, 0)? / BLOCK_SIZE as u64;
+    let bytes_max = size_max(options, path, 0)?;
+    let blocks = bytes_max / BLOCK_SIZE as u64;
     let plan = FormatPlan { blocks, blocks_max: blocks, cpus: lanes, ring_bytes: options.config.data.lane_ring };
     RegionMap::compute(plan).map_err(FormatError::from)?;
     if is_lost(path) {
-        let bytes = first_size(options, path, lanes, plan.ring_bytes)?;
+        let bytes = first_size(bytes_max, lanes, plan.ring_bytes);
         ensure_within_limit(bytes)?;
         ensure_room(path, bytes)?;
     }
