@@ -43,7 +43,7 @@ pub use journal::view_snapshot::SavedView;
 pub use memory::OVERSIZED_MAX;
 pub use nvme_format::blob::{AbortedRange, EpochStart, ProducerBatch, ProducerState, Segment};
 pub use nvme_format::superblock::FlushMethod;
-pub use opening::{ImportGuard, JournalDamage, OpenError, OpenOptions, Opened, Opening, RecoveryReport};
+pub use opening::{ImportGuard, JournalDamage, OpenError, OpenOptions, Opened, Opening, RecoveryReport, ensure_fits};
 pub use partition::Partition;
 pub use partition::cleanable::CleanableRange;
 pub use partition::epochs::EpochTable;

@@ -99,10 +99,6 @@ fn check_new_file(options: &DataplaneOptions, path: &Path, lanes: u16) -> Result
 
 fn check_formatted(options: &DataplaneOptions, superblock: &Superblock, blocks: u64) -> Result<(), DataplaneError> {
     options.check_identity(superblock)?;
-    if blocks < superblock.blocks {
-        return Err(OpenError::Shrank { before: superblock.blocks, now: blocks }.into());
-    }
-    let lanes = superblock.map.lanes;
     let cores = count_data_cores(&options.config.node.cores)? as u16;
-    if cores > lanes { Err(OpenError::TooManyCores { cores, lanes }.into()) } else { Ok(()) }
+    Ok(nvme_log::ensure_fits(superblock, blocks, cores)?)
 }

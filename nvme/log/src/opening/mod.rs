@@ -242,13 +242,7 @@ impl Opening {
             SuperblockReading::Newer(newer) => return Err(OpenError::Newer(newer)),
             SuperblockReading::Empty => return Err(OpenError::NotFormatted),
         };
-        if self.geometry.blocks < superblock.blocks {
-            return Err(OpenError::Shrank { before: superblock.blocks, now: self.geometry.blocks });
-        }
-        let (cores, lanes) = (self.options.cores, superblock.map.lanes);
-        if cores == 0 || cores > lanes {
-            return Err(OpenError::TooManyCores { cores, lanes });
-        }
+        ensure_fits(&superblock, self.geometry.blocks, self.options.cores)?;
         self.report.previous_boot = superblock.boot;
         self.report.first = superblock.generation == Generation::default();
         (self.superblock, self.report.rewritten_superblocks) = (Some(superblock), differing);
@@ -421,4 +415,16 @@ impl Opening {
         let publishing = self.publishing.take().expect("the stores were made in an earlier step");
         publishing.finish(superblock, report, self.ring_written)
     }
+}
+
+/// Fails if the namespace has shrunk to `blocks`, or has no lane for each of the `cores`.
+pub fn ensure_fits(superblock: &Superblock, blocks: u64, cores: u16) -> Result<(), OpenError> {
+    if blocks < superblock.blocks {
+        return Err(OpenError::Shrank { before: superblock.blocks, now: blocks });
+    }
+    let lanes = superblock.map.lanes;
+    if cores == 0 || cores > lanes {
+        return Err(OpenError::TooManyCores { cores, lanes });
+    }
+    Ok(())
 }
