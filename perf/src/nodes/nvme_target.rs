@@ -62,7 +62,8 @@ impl NvmeTarget {
 
     /// Starts a target with an empty namespace.
     pub fn start_new(options: TargetOptions) -> Result<NvmeTarget> {
-        let (scratch, port) = (scratch_folder("target")?, free_ports(1)?[0]);
+        let scratch = scratch_folder("target")?;
+        let port = free_ports(1)?[0];
         let file = MemoryFile::new(options.bytes)?;
         if options.is_filled {
             file.fill()?;

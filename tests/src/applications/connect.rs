@@ -55,7 +55,9 @@ pub(super) fn file_to_file(context: &mut CaseContext<'_>) -> Result<Value> {
 
 impl Worker {
     fn prepare(context: &CaseContext<'_>) -> Result<Worker> {
-        let (scratch, rest_port, prefix) = (scratch_folder("connect")?, free_ports(1)?[0], context.prefix.clone());
+        let scratch = scratch_folder("connect")?;
+        let rest_port = free_ports(1)?[0];
+        let prefix = context.prefix.clone();
         let mut settings = File::create(scratch.path().join(SETTINGS_FILE))?;
         writeln!(settings, "{SETTINGS}bootstrap.servers={}", context.address())?;
         writeln!(settings, "group.id={prefix}workers\nlisteners=http://127.0.0.1:{rest_port}")?;

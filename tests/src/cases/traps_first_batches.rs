@@ -37,7 +37,8 @@ fn delete(raw: &mut RawConnection, name: &str) -> Result<()> {
 
 /// An idempotent producer goes on with its sequence after its topic was deleted and created again.
 fn producer_outlives_topic(context: &mut CaseContext<'_>) -> Result<Value> {
-    let (mut raw, name) = (context.raw(), context.name("outlived"));
+    let mut raw = context.raw();
+    let name = context.name("outlived");
     let too_early = send(&mut raw, &name, 5101, &[0])?;
     create(&mut raw, &name, 1, &[])?;
     let before = send(&mut raw, &name, 5101, &[0, 1])?;
@@ -48,7 +49,8 @@ fn producer_outlives_topic(context: &mut CaseContext<'_>) -> Result<Value> {
 
 /// The first batch of a producer comes before its topic, and the second one over another connection after it.
 fn refused_batch_overtaken(context: &mut CaseContext<'_>) -> Result<Value> {
-    let (mut raw, name) = (context.raw(), context.name("late"));
+    let mut raw = context.raw();
+    let name = context.name("late");
     let too_early = send(&mut raw, &name, 5102, &[0])?;
     create(&mut raw, &name, 1, &[])?;
     let overtaking = send(&mut context.raw(), &name, 5102, &[1, 0])?;
@@ -63,7 +65,8 @@ fn refused_batch_overtaken(context: &mut CaseContext<'_>) -> Result<Value> {
 /// A consumer is behind on eight partitions. Kafka ends each partition with a part of a batch, which no client uses. So
 /// this compares whole batches, and whether the response has the minimum of bytes.
 fn fetch_behind(context: &mut CaseContext<'_>) -> Result<Value> {
-    let (mut raw, name) = (context.raw(), context.name("behind"));
+    let mut raw = context.raw();
+    let name = context.name("behind");
     create(&mut raw, &name, 8, &[("retention.ms", "-1")])?;
     let large = batch(&[0], &vec![7; 500_000]);
     for number in 0..24 {

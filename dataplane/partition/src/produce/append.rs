@@ -328,7 +328,8 @@ impl Appender {
         bytes: &mut BatchBytes,
         checked: &ValidationResult,
     ) -> Result<Appended, AppendError> {
-        let (log, mode) = (replica.log(), AppendMode::Leader { epoch: replica.leadership().epoch() });
+        let log = replica.log();
+        let mode = AppendMode::Leader { epoch: replica.leadership().epoch() };
         match bytes {
             BatchBytes::InFrame(frame, range) if checked.is_stored_as_sent() => {
                 store.append_from_request(now, log, &checked.header, (frame, range.start), mode)

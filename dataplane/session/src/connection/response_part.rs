@@ -21,9 +21,8 @@ impl ResponsePart {
                 (ResponsePart::Bytes(bytes.slice(0..room)), Some(rest))
             }
             ResponsePart::Cached(bytes, stored) if bytes.len() > room => {
-                let (first, after) = (stored.first(room as u32), stored.after(room as u32));
-                let rest = ResponsePart::Cached(bytes.slice(room..bytes.len()), after);
-                (ResponsePart::Cached(bytes.slice(0..room), first), Some(rest))
+                let rest = ResponsePart::Cached(bytes.slice(room..bytes.len()), stored.after(room as u32));
+                (ResponsePart::Cached(bytes.slice(0..room), stored.first(room as u32)), Some(rest))
             }
             whole => (whole, None),
         }

@@ -61,8 +61,8 @@ pub struct LoadClient {
 impl LoadClient {
     /// Compiles the program, and starts it with the words of `prefix` before it.
     pub fn start(library: Library, prefix: &[String]) -> Result<LoadClient> {
-        let (scratch, sources) =
-            (scratch_folder("client")?, java::workspace().join("perf/src/bin/transactions/clients"));
+        let scratch = scratch_folder("client")?;
+        let sources = java::workspace().join("perf/src/bin/transactions/clients");
         let command = match library {
             Library::Java => {
                 java::compile(&sources, scratch.path())?;
