@@ -60,7 +60,7 @@ pub struct LoadReport {
     /// Index files that were missing or wrong.
     pub indexes_rebuilt: u32,
     pub snapshots: u32,
-    /// When the first batch of each epoch was appended, by its offset.
+    /// Maps the first offset of each epoch to the time at which its batch was appended.
     pub epoch_starts: BTreeMap<Offset, WallMillis>,
 }
 

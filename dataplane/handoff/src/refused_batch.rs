@@ -26,6 +26,6 @@ pub struct RefusedBatch {
 pub enum RefusedTopic {
     /// Also stands for a topic that gets this name later.
     Name(Arc<str>),
-    /// The core that has refused the batch does not know the name.
+    /// Stands for one topic only. A core uses the id if it does not know the name of the topic.
     Id(TopicId),
 }

@@ -185,7 +185,7 @@ impl ParkedBatches {
         self.questions.keys().copied().collect()
     }
 
-    /// Removes all batches of a partition. Returns their requests.
+    /// Removes all batches of a partition, and returns them.
     pub(crate) fn take_partition(&mut self, partition: PartitionId) -> Vec<ClientBatch> {
         let producers: Vec<_> = self.queues.range(keys_of(partition)).map(|((_, producer), _)| *producer).collect();
         let batches = producers.into_iter().flat_map(|producer| self.take_queue(partition, producer));
