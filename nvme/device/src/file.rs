@@ -246,7 +246,8 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(free(&rustix::fs::statvfs(path)?))
 }
 
-/// Returns whether a file system has this many free bytes. One in memory may have no limit of its own.
+/// Returns whether a file system has this many free bytes. A file system in memory may report a size of 0, which means
+/// that it has no limit.
 pub fn has_room(facts: &rustix::fs::StatVfs, bytes: u64) -> bool {
     facts.f_blocks == 0 || free(facts) >= bytes
 }

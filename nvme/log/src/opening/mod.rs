@@ -417,7 +417,7 @@ impl Opening {
     }
 }
 
-/// Fails if the namespace has shrunk to `blocks`, or has no lane for each of the `cores`.
+/// Fails if the device has fewer `blocks` than the superblock records, or if `cores` is 0 or above the number of lanes.
 pub fn ensure_fits(superblock: &Superblock, blocks: u64, cores: u16) -> Result<(), OpenError> {
     if blocks < superblock.blocks {
         return Err(OpenError::Shrank { before: superblock.blocks, now: blocks });
