@@ -9,6 +9,12 @@
 pub enum Mistake {
     /// A pass does not flush its new extents before the journal names them.
     SwapWithoutFlush,
+    /// A step of the cleaner counts all keys of its pass as read, also those of later steps.
+    StepAheadOfItsRecords,
+    /// A checkpoint does not write a page of producers again after one of them has changed.
+    ChangedPageNotWritten,
+    /// Appends may take the space that the next checkpoints need.
+    NoReserveForCheckpoints,
     /// A delete horizon counts as passed 1 ms too early.
     EarlyTombstoneRemoval,
     /// The record that finds the map full counts as superseded.

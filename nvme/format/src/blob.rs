@@ -1,22 +1,22 @@
-//! The blob of a partition in a checkpoint. It contains everything that a recovery needs to know about the partition,
-//! so recovery does not read extents. The directory that names a blob contains its CRC.
+//! The state of a partition in a checkpoint: its blob, and the lists that the blob's pages hold. It contains everything
+//! that a recovery needs to know about the partition, so recovery does not read extents.
 
-use crate::codec::{FieldReader, Length, Malformed, Sink, Stored, encode_count, stored};
-use crate::extent::ExtentAddress;
+use crate::block_map::BlockMap;
+use crate::codec::{FieldReader, Malformed, Sink, Stored, stored};
 use crate::index::IndexEntry;
+use crate::pages::{StateList, StatePage, fill};
+use arrayvec::ArrayVec;
 use base::{LeaderEpoch, Offset, PartitionId, Position, ProducerEpoch, ProducerId, Sequence, Tenancy, WallMillis};
 
-const MAGIC: u32 = u32::from_le_bytes(*b"PXPB");
-/// Version of a blob whose extents are all readable.
-const VERSION: u16 = 1;
-/// Version of a blob in which an operator has given up bytes. Each extent lists them.
-const VERSION_GIVEN_UP: u16 = 2;
-/// Version of a blob whose log has a cleaned part. Each extent lists given-up bytes here, too.
-const VERSION_CLEANED: u16 = 3;
-/// Version of a blob whose log has open transactions. It may have a cleaned part, and each extent lists given-up bytes.
-const VERSION_BEGUN: u16 = 4;
+pub(crate) const MAGIC: u32 = u32::from_le_bytes(*b"PXPB");
+/// The version of the layout. `older.rs` reads the earlier ones.
+pub(crate) const VERSION: u16 = 5;
 /// Number of batches per producer whose duplicates are recognised, as in Kafka.
 pub const PRODUCER_BATCHES: usize = 5;
+/// Size of a batch header in Kafka's format, and where it has two of its fields.
+pub const BATCH_HEADER: usize = 61;
+const LENGTH_AT: usize = 8;
+const LAST_OFFSET_DELTA_AT: usize = 23;
 
 /// The number of a partition's last change. A shard never uses a number twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -62,7 +62,21 @@ pub struct ProducerState {
     /// First offset of the producer's open transaction.
     pub transaction: Option<Offset>,
     /// The last few batches, oldest first.
-    pub batches: Vec<ProducerBatch>,
+    pub batches: ArrayVec<ProducerBatch, PRODUCER_BATCHES>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredProducer {
+    pub state: ProducerState,
+    /// When the first batch of its open transaction was appended, by the clock of this node.
+    pub began: Option<WallMillis>,
+}
+
+/// The state of a producer at a segment's base or at a mark, which a later batch has replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EarlierState {
+    pub replaced_at: Offset,
+    pub state: ProducerState,
 }
 
 /// An aborted transaction, as in Kafka's transaction index.
@@ -76,13 +90,6 @@ pub struct AbortedRange {
     pub last_stable: Offset,
 }
 
-/// When the first batch of an open transaction was appended, by the clock of this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BegunTransaction {
-    pub first: Offset,
-    pub at: WallMillis,
-}
-
 /// A transaction that has ended, while its marker may be above the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndedTransaction {
@@ -90,19 +97,18 @@ pub struct EndedTransaction {
     pub marker: Offset,
 }
 
-/// The state of all producers at an offset. A truncation starts from it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProducerSnapshot {
+/// An offset within a segment for which the history has the state of all producers. A truncation starts from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryMark {
     pub offset: Offset,
     pub position: Position,
     /// Largest timestamp and its offset in the segment up to here.
     pub largest_timestamp: WallMillis,
     pub offset_of_largest: Offset,
-    pub producers: Vec<ProducerState>,
 }
 
 /// Place of the index blocks of a full extent. `block` counts from the start of the extent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IndexPlace {
     pub block: u32,
     pub entries: u32,
@@ -120,7 +126,7 @@ pub struct GivenUp {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExtentState {
-    pub address: ExtentAddress,
+    pub blocks: BlockMap,
     pub tenancy: Tenancy,
     pub position: Position,
     pub base_offset: Offset,
@@ -140,16 +146,16 @@ pub struct ExtentState {
     pub given_up: Vec<GivenUp>,
 }
 
-/// The cleaned part of a compacted log: what the last pass of the cleaner has written (nvme/COMPACTION.md). Its
+/// A cleaned part of a compacted log: what one pass of the cleaner has written (nvme/COMPACTION.md). Its
 /// positions count all bytes that the passes over this partition have written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CleanedLog {
-    /// The first offset of the appended part, which follows.
+    /// The first offset of the next part.
     pub end: Offset,
     pub end_position: Position,
     /// The records that the pass has left. Retention may have deleted some since.
     pub records: u64,
-    /// A segment may be empty. There are none if retention has deleted them all.
+    /// A segment may be empty.
     pub segments: Vec<Segment>,
     /// They are sealed and contiguous, and the last one ends at `end_position`.
     pub extents: Vec<ExtentState>,
@@ -178,19 +184,25 @@ pub struct PartitionBlob {
     pub epochs: Vec<EpochStart>,
     pub segments: Vec<Segment>,
     pub extents: Vec<ExtentState>,
-    pub producers: Vec<ProducerState>,
-    pub snapshots: Vec<ProducerSnapshot>,
+    /// In the order of their ids.
+    pub producers: Vec<StoredProducer>,
+    pub history: Vec<EarlierState>,
+    /// The history is complete for the segment bases and marks from this offset on.
+    pub history_from: Offset,
+    pub marks: Vec<HistoryMark>,
     pub aborted: Vec<AbortedRange>,
-    pub begun: Vec<BegunTransaction>,
     pub ended: Vec<EndedTransaction>,
     /// The first offset whose keys no pass of the cleaner has read.
     pub dirty_offset: Option<Offset>,
-    /// `segments` and `extents` hold the offsets behind this part.
-    pub cleaned: Option<CleanedLog>,
-    /// Size of the largest batch so far. The size of the next extent depends on it.
-    pub largest_batch: u32,
+    /// In the order of their offsets. `segments` and `extents` hold the offsets after these parts.
+    pub cleaned: Vec<CleanedLog>,
+    /// The position at which the cleaner writes next.
+    pub cleaned_end: Position,
     /// Records from this offset on may be lost. The partition refuses appends until the operator accepts the loss.
     pub suspect: Option<Offset>,
+    /// Sorted by list. `history` and `aborted` never have the items of their pages.
+    pub pages: Vec<StatePage>,
+    /// Only the first part can be the rest of a batch.
     pub tail: Vec<TailPart>,
     pub tail_bytes: Vec<u8>,
 }
@@ -200,112 +212,56 @@ stored! {
     Segment { base, position, largest_timestamp, offset_of_largest, rolls_from, modified };
     EpochStart { epoch, offset };
     ProducerBatch { first_sequence, last_sequence, base_offset, last_offset, timestamp };
+    ProducerState { id, epoch, coordinator_epoch, last_timestamp, last_offset, transaction, batches };
+    StoredProducer { state, began };
+    EarlierState { replaced_at, state };
+    HistoryMark { offset, position, largest_timestamp, offset_of_largest };
     AbortedRange { producer, first, last, last_stable };
-    BegunTransaction { first, at };
     EndedTransaction { first, marker };
-    ProducerSnapshot { offset, position, largest_timestamp, offset_of_largest, producers };
     IndexPlace { block, entries };
     GivenUp { from, to, first, next } if |given_up| given_up.from < given_up.to;
     TailPart { position, base, last, is_rest, len };
+    ExtentState {
+        blocks, tenancy, position, base_offset, len, submitted, sealed, largest_timestamp, offset_of_largest, entries,
+        index, given_up,
+    } if ExtentState::is_sound;
+    CleanedLog { end, end_position, records, segments, extents };
 }
 
-impl Stored<'_> for ProducerState {
+impl Stored<'_> for ArrayVec<ProducerBatch, PRODUCER_BATCHES> {
     fn encode(&self, sink: &mut impl Sink) {
-        self.id.encode(sink);
-        self.epoch.encode(sink);
-        self.coordinator_epoch.encode(sink);
-        self.last_timestamp.encode(sink);
-        self.last_offset.encode(sink);
-        self.transaction.encode(sink);
-        (self.batches.len() as u8).encode(sink);
-        self.batches.iter().for_each(|batch| batch.encode(sink));
+        (self.len() as u8).encode(sink);
+        self.iter().for_each(|batch| batch.encode(sink));
     }
 
-    fn decode(reader: &mut FieldReader<'_>) -> Result<ProducerState, Malformed> {
-        let mut state = ProducerState {
-            id: reader.read()?,
-            epoch: reader.read()?,
-            coordinator_epoch: reader.read()?,
-            last_timestamp: reader.read()?,
-            last_offset: reader.read()?,
-            transaction: reader.read()?,
-            batches: Vec::new(),
-        };
+    fn decode(reader: &mut FieldReader<'_>) -> Result<Self, Malformed> {
         let count: u8 = reader.read()?;
         if usize::from(count) > PRODUCER_BATCHES {
             return Err(Malformed);
         }
-        state.batches = (0..count).map(|_| reader.read()).collect::<Result<_, _>>()?;
-        Ok(state)
+        (0..count).map(|_| reader.read()).collect()
     }
 }
 
 impl ExtentState {
-    fn encode(&self, layout: u16, sink: &mut impl Sink) {
-        self.address.encode(sink);
-        self.tenancy.encode(sink);
-        self.position.encode(sink);
-        self.base_offset.encode(sink);
-        self.len.encode(sink);
-        self.submitted.encode(sink);
-        self.sealed.encode(sink);
-        self.largest_timestamp.encode(sink);
-        self.offset_of_largest.encode(sink);
-        self.entries.encode(sink);
-        self.index.encode(sink);
-        if layout >= VERSION_GIVEN_UP {
-            self.given_up.encode(sink);
-        }
-    }
-
-    fn decode(layout: u16, reader: &mut FieldReader<'_>) -> Result<ExtentState, Malformed> {
-        let state = ExtentState {
-            address: reader.read()?,
-            tenancy: reader.read()?,
-            position: reader.read()?,
-            base_offset: reader.read()?,
-            len: reader.read()?,
-            submitted: reader.read()?,
-            sealed: reader.read()?,
-            largest_timestamp: reader.read()?,
-            offset_of_largest: reader.read()?,
-            entries: reader.read()?,
-            index: reader.read()?,
-            given_up: if layout >= VERSION_GIVEN_UP { reader.read()? } else { Vec::new() },
-        };
-        let size = state.address.order.bytes();
-        let in_order = state.given_up.windows(2).all(|pair| pair[0].to <= pair[1].from);
-        let inside = state.given_up.last().is_none_or(|last| u64::from(last.to) <= state.len);
-        let sound = state.len <= size && state.submitted <= size && in_order && inside;
-        if sound { Ok(state) } else { Err(Malformed) }
+    pub(crate) fn is_sound(&self) -> bool {
+        let size = self.blocks.bytes();
+        let in_order = self.given_up.windows(2).all(|pair| pair[0].to <= pair[1].from);
+        let inside = self.given_up.last().is_none_or(|last| u64::from(last.to) <= self.len);
+        let has_index = self.index.is_none_or(|place| place.end() <= u64::from(self.blocks.count()));
+        self.len <= size && self.submitted <= size && in_order && inside && has_index
     }
 }
 
-impl Stored<'_> for CleanedLog {
-    fn encode(&self, sink: &mut impl Sink) {
-        (self.end, self.end_position).encode(sink);
-        self.records.encode(sink);
-        self.segments.encode(sink);
-        encode_count(self.extents.len(), sink);
-        self.extents.iter().for_each(|extent| extent.encode(VERSION_CLEANED, sink));
-    }
-
-    fn decode(reader: &mut FieldReader<'_>) -> Result<CleanedLog, Malformed> {
-        let log = CleanedLog {
-            end: reader.read()?,
-            end_position: reader.read()?,
-            records: reader.read()?,
-            segments: reader.read()?,
-            extents: (0..reader.read::<u32>()?)
-                .map(|_| ExtentState::decode(VERSION_CLEANED, reader))
-                .collect::<Result<_, _>>()?,
-        };
-        if log.is_sound() { Ok(log) } else { Err(Malformed) }
+impl IndexPlace {
+    /// The number of the first block after the index.
+    pub fn end(self) -> u64 {
+        u64::from(self.block) + crate::index::index_blocks(self.entries as usize)
     }
 }
 
 impl CleanedLog {
-    fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self) -> bool {
         let starts = self.extents.iter().map(|extent| extent.position.0).chain([self.end_position.0]);
         let ends_at = |(extent, end): (&ExtentState, u64)| extent.position.0.checked_add(extent.len) == Some(end);
         let bases = self.segments.iter().map(|segment| segment.base).chain([self.end]);
@@ -318,15 +274,15 @@ impl CleanedLog {
 }
 
 impl PartitionBlob {
-    /// The extents of the cleaned part, and then those of the appended part.
+    /// The extents of the cleaned parts, and then those of the appended part.
     pub fn all_extents(&self) -> impl Iterator<Item = &ExtentState> {
         self.cleaned.iter().flat_map(|cleaned| &cleaned.extents).chain(&self.extents)
     }
 
+    /// Encodes a blob whose lists have only the items that are in none of its pages.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(512 + self.tail_bytes.len());
-        let layout = self.layout();
-        (MAGIC, layout).encode(&mut bytes);
+        let mut bytes = Vec::with_capacity(512 + self.tail_bytes.len() + 96 * self.pages.len());
+        (MAGIC, VERSION).encode(&mut bytes);
         self.id.encode(&mut bytes);
         self.version.encode(&mut bytes);
         self.created_at.encode(&mut bytes);
@@ -336,51 +292,26 @@ impl PartitionBlob {
         self.high_watermark.encode(&mut bytes);
         self.epochs.encode(&mut bytes);
         self.segments.encode(&mut bytes);
-        encode_count(self.extents.len(), &mut bytes);
-        self.extents.iter().for_each(|extent| extent.encode(layout, &mut bytes));
+        self.extents.encode(&mut bytes);
         self.producers.encode(&mut bytes);
-        self.snapshots.encode(&mut bytes);
+        self.history.encode(&mut bytes);
+        self.history_from.encode(&mut bytes);
+        self.marks.encode(&mut bytes);
         self.aborted.encode(&mut bytes);
         self.ended.encode(&mut bytes);
         self.dirty_offset.encode(&mut bytes);
-        self.largest_batch.encode(&mut bytes);
+        self.cleaned.encode(&mut bytes);
+        self.cleaned_end.encode(&mut bytes);
         self.suspect.encode(&mut bytes);
-        self.tail.encode(&mut bytes);
+        self.pages.encode(&mut bytes);
+        self.tail.first().copied().filter(|first| first.is_rest).encode(&mut bytes);
         self.tail_bytes.as_slice().encode(&mut bytes);
-        if layout == VERSION_BEGUN {
-            self.cleaned.is_some().encode(&mut bytes);
-        }
-        self.cleaned.iter().for_each(|cleaned| cleaned.encode(&mut bytes));
-        if layout == VERSION_BEGUN {
-            self.begun.encode(&mut bytes);
-        }
         bytes
     }
 
-    /// Encodes the blob, and tries to stay within `limit` bytes. It leaves out the oldest snapshots first, and then the
-    /// producers that were idle longest. Records and open transactions always stay, so the result may still be too
-    /// long. Returns the bytes and the number of producers that were left out.
-    pub fn encode_within(mut self, limit: usize) -> (Vec<u8>, usize) {
-        let whole = self.encode();
-        let mut excess = whole.len().saturating_sub(limit);
-        if excess == 0 {
-            return (whole, 0);
-        }
-        self.snapshots.retain(|snapshot| !leave_out(snapshot, &mut excess));
-        let producers = self.producers.len();
-        self.producers.sort_unstable_by_key(|state| state.last_offset);
-        self.producers.retain(|state| state.transaction.is_some() || !leave_out(state, &mut excess));
-        self.producers.sort_unstable_by_key(|state| state.id);
-        (self.encode(), producers - self.producers.len())
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<PartitionBlob, Malformed> {
-        let mut reader = FieldReader::new(bytes);
-        let (magic, layout): (u32, u16) = reader.read()?;
-        if magic != MAGIC || !(VERSION..=VERSION_BEGUN).contains(&layout) {
-            return Err(Malformed);
-        }
-        let blob = PartitionBlob {
+    /// Decodes what follows the version. `fill_lists` completes the blob.
+    pub(crate) fn decode_fields(reader: &mut FieldReader<'_>) -> Result<PartitionBlob, Malformed> {
+        let mut blob = PartitionBlob {
             id: reader.read()?,
             version: reader.read()?,
             created_at: reader.read()?,
@@ -390,43 +321,75 @@ impl PartitionBlob {
             high_watermark: reader.read()?,
             epochs: reader.read()?,
             segments: reader.read()?,
-            extents: (0..reader.read::<u32>()?)
-                .map(|_| ExtentState::decode(layout, &mut reader))
-                .collect::<Result<_, _>>()?,
+            extents: reader.read()?,
             producers: reader.read()?,
-            snapshots: reader.read()?,
+            history: reader.read()?,
+            history_from: reader.read()?,
+            marks: reader.read()?,
             aborted: reader.read()?,
             ended: reader.read()?,
             dirty_offset: reader.read()?,
-            largest_batch: reader.read()?,
+            cleaned: reader.read()?,
+            cleaned_end: reader.read()?,
             suspect: reader.read()?,
-            tail: reader.read()?,
+            pages: reader.read()?,
+            tail: reader.read::<Option<TailPart>>()?.into_iter().collect(),
             tail_bytes: reader.read::<&[u8]>()?.to_vec(),
-            cleaned: match layout {
-                VERSION_CLEANED => Some(reader.read()?),
-                VERSION_BEGUN if reader.read()? => Some(reader.read()?),
-                _ => None,
-            },
-            begun: if layout == VERSION_BEGUN { reader.read()? } else { Vec::new() },
         };
-        let sound = reader.rest().is_empty() && blob.layout() == layout && blob.is_sound();
-        if sound { Ok(blob) } else { Err(Malformed) }
+        if blob.tail.iter().any(|part| !part.is_rest) {
+            return Err(Malformed);
+        }
+        blob.find_tail_batches()?;
+        Ok(blob)
     }
 
-    /// Returns the version of the layout: the oldest one that can hold the blob.
-    fn layout(&self) -> u16 {
-        if !self.begun.is_empty() {
-            return VERSION_BEGUN;
+    /// Adds the whole batches of `tail_bytes` to `tail`. Their headers tell their lengths and offsets.
+    fn find_tail_batches(&mut self) -> Result<(), Malformed> {
+        let start = self.end_position.0.checked_sub(self.tail_bytes.len() as u64).ok_or(Malformed)?;
+        let mut at = self.tail.first().map_or(0, |rest| rest.len as usize);
+        while at < self.tail_bytes.len() {
+            let header: &[u8; BATCH_HEADER] = self.tail_bytes[at..].first_chunk().ok_or(Malformed)?;
+            let field = |at: usize| u32::from_be_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
+            let base = i64::from_be_bytes(*header.first_chunk().expect("a header is longer than its base offset"));
+            let len = field(LENGTH_AT).checked_add(LENGTH_AT as u32 + 4).ok_or(Malformed)?;
+            let last = base.checked_add((field(LAST_OFFSET_DELTA_AT) as i32).into()).ok_or(Malformed)?;
+            let position = Position(start + at as u64);
+            self.tail.push(TailPart { position, base: Offset(base), last: Offset(last), is_rest: false, len });
+            at += len as usize;
         }
-        if self.cleaned.is_some() {
-            return VERSION_CLEANED;
+        Ok(())
+    }
+
+    /// The pages that `fill_lists` needs.
+    pub fn pages_to_read(&self) -> impl Iterator<Item = &StatePage> {
+        self.pages.iter().filter(|page| !page.list.is_read_on_demand())
+    }
+
+    /// Adds the items of `pages_to_read` to the lists. `contents` has the bytes of each of these pages.
+    pub fn fill_lists(&mut self, contents: &[Vec<u8>]) -> Result<(), Malformed> {
+        let to_read = self.pages.iter().filter(|page| !page.list.is_read_on_demand());
+        let pages: Vec<(&StatePage, &[u8])> = to_read.zip(contents.iter().map(Vec::as_slice)).collect();
+        for pages in pages.chunk_by(|one, next| one.0.list == next.0.list) {
+            match pages[0].0.list {
+                StateList::Epochs => fill(&mut self.epochs, pages)?,
+                StateList::Segments => fill(&mut self.segments, pages)?,
+                StateList::Extents => fill(&mut self.extents, pages)?,
+                StateList::Ended => fill(&mut self.ended, pages)?,
+                StateList::Producers => fill(&mut self.producers, pages)?,
+                StateList::CleanedSegments(part) => {
+                    fill(&mut self.cleaned.get_mut(part as usize).ok_or(Malformed)?.segments, pages)?;
+                }
+                StateList::CleanedExtents(part) => {
+                    fill(&mut self.cleaned.get_mut(part as usize).ok_or(Malformed)?.extents, pages)?;
+                }
+                StateList::Aborted | StateList::History => unreachable!("these are read on demand"),
+            }
         }
-        let whole = self.extents.iter().all(|extent| extent.given_up.is_empty());
-        if whole { VERSION } else { VERSION_GIVEN_UP }
+        if self.cleaned.iter().all(CleanedLog::is_sound) { Ok(()) } else { Err(Malformed) }
     }
 
     /// Checks that the parts of the tail are contiguous, end at the end of the log, and match `tail_bytes`.
-    fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self) -> bool {
         let mut at = self.tail.first().map_or(self.end_position.0, |part| part.position.0);
         for part in &self.tail {
             if part.position.0 != at {
@@ -435,15 +398,9 @@ impl PartitionBlob {
             at = at.saturating_add(u64::from(part.len));
         }
         let bytes: u64 = self.tail.iter().map(|part| u64::from(part.len)).sum();
-        at == self.end_position.0 && bytes == self.tail_bytes.len() as u64 && self.log_start <= self.end
+        at == self.end_position.0
+            && bytes == self.tail_bytes.len() as u64
+            && self.log_start <= self.end
+            && self.pages.is_sorted_by_key(|page| page.list)
     }
-}
-
-/// `excess` is the number of bytes by which a blob is too long. Returns true if `part` must be left out for that
-/// reason, and reduces `excess` by the length of `part`.
-fn leave_out<'a>(part: &impl Stored<'a>, excess: &mut usize) -> bool {
-    let (is_too_long, mut length) = (*excess > 0, Length(0));
-    part.encode(&mut length);
-    *excess = excess.saturating_sub(length.0);
-    is_too_long
 }

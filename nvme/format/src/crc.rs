@@ -29,10 +29,11 @@ pub(crate) fn block_is_sealed(block: &[u8]) -> bool {
 }
 
 /// Encodes a whole block, which ends with its CRC.
-pub(crate) fn encode_block<'a>(head: impl Stored<'a>, contents: &impl Stored<'a>) -> Vec<u8> {
+pub(crate) fn encode_block<'a>(head: impl Stored<'a>, contents: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut block = Vec::with_capacity(BLOCK_SIZE);
     head.encode(&mut block);
-    contents.encode(&mut block);
+    contents(&mut block);
+    assert!(block.len() + 4 <= BLOCK_SIZE, "{} bytes do not fit into a block", block.len());
     block.resize(BLOCK_SIZE, 0);
     seal_block(&mut block);
     block

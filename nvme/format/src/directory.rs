@@ -1,60 +1,57 @@
-//! The directory of a shard's checkpoint: the slabs of the shard, and the place of each partition's blob. The root that
-//! names a directory contains its CRC.
+//! The directory of a shard's checkpoint: where the blob of each partition is. The root that names a directory contains
+//! its CRC.
 
 use crate::codec::{FieldReader, Malformed, Stored, stored};
-use crate::crc;
-use crate::extent::{ExtentAddress, SlabId};
-use base::{BLOCK_SIZE, Block, BlockRange, PartitionId, ShardId};
+use crate::older;
+use crate::place::{BlobPlace, PagePlace};
+use base::{Offset, PartitionId, ShardId, WallMillis};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXDI");
-const VERSION: u32 = 1;
-
-/// Place, length and CRC of a blob.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BlobPlace {
-    /// The block of the first byte, and the byte's position in the block.
-    pub block: Block,
-    pub at: u16,
-    pub len: u32,
-    pub crc: u32,
-}
-
-/// Place of the saved metadata snapshot. Only shard 0 has one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ViewPlace {
-    pub metadata_offset: i64,
-    pub place: BlobPlace,
-}
+const VERSION: u32 = 2;
+/// The version up to media format 3.
+const OLDER_VERSION: u32 = 1;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Directory {
     pub shard: ShardId,
-    pub slabs: Vec<SlabId>,
-    /// The extents that contain this directory and its blobs.
-    pub storage: Vec<ExtentAddress>,
-    pub partitions: Vec<(PartitionId, BlobPlace)>,
+    /// Each of these parts is a list of entries.
+    pub parts: Vec<BlobPlace>,
+    /// The entries that are in no part.
+    pub entries: Vec<DirectoryEntry>,
+    /// Only shard 0 has a saved view.
     pub view: Option<ViewPlace>,
+    pub scrub: Option<ScrubPlace>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DirectoryEntry {
+    pub id: PartitionId,
+    /// One or two copies of the blob. A blob that the checkpoint before has too exists twice (nvme/CHECKPOINTS.md).
+    pub copies: Vec<BlobPlace>,
+}
+
+/// Place of the saved view of the cluster's metadata.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ViewPlace {
+    pub metadata_offset: i64,
+    /// Bytes at the start of the first page that do not belong to the view.
+    pub skipped: u8,
+    pub pages: Vec<PagePlace>,
+}
+
+/// Where the scrub goes on. It reads the partitions in the order of their ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScrubPlace {
+    pub cycle_began: WallMillis,
+    /// The partition and the offset that the scrub reads next. `None` if the cycle is complete.
+    pub next: Option<(PartitionId, Offset)>,
 }
 
 stored! {
-    BlobPlace { block, at, len, crc }
-        if |place| place.block.0 < 1 << 48 && usize::from(place.at) < BLOCK_SIZE && place.len > 0;
-    ViewPlace { metadata_offset, place };
-    Directory { shard, slabs, storage, partitions, view };
-}
-
-impl BlobPlace {
-    /// Returns the blocks that contain the blob.
-    pub fn blocks(&self) -> BlockRange {
-        let bytes = u64::from(self.at) + u64::from(self.len);
-        BlockRange::new(self.block, bytes.div_ceil(BLOCK_SIZE as u64) as u32)
-    }
-
-    /// Returns the blob from the contents of its blocks, if its checksum is right.
-    pub fn find_in<'a>(&self, blocks: &'a [u8]) -> Option<&'a [u8]> {
-        let at = usize::from(self.at);
-        blocks.get(at..at + self.len as usize).filter(|bytes| crc::crc32c(bytes) == self.crc)
-    }
+    DirectoryEntry { id, copies } if |entry| (1..=2).contains(&entry.copies.len());
+    ViewPlace { metadata_offset, skipped, pages };
+    ScrubPlace { cycle_began, next };
+    Directory { shard, parts, entries, view, scrub };
 }
 
 impl Directory {
@@ -67,8 +64,33 @@ impl Directory {
 
     pub fn decode(bytes: &[u8], shard: ShardId) -> Result<Directory, Malformed> {
         let mut reader = FieldReader::new(bytes);
-        let (head, directory): ((u64, u32), Directory) = reader.read()?;
+        let directory: Directory = match reader.read()? {
+            (MAGIC, VERSION) => reader.read()?,
+            (MAGIC, OLDER_VERSION) => older_directory(&mut reader)?,
+            _ => return Err(Malformed),
+        };
         reader.end()?;
-        if (head, directory.shard) == ((MAGIC, VERSION), shard) { Ok(directory) } else { Err(Malformed) }
+        if directory.shard == shard { Ok(directory) } else { Err(Malformed) }
     }
+}
+
+/// An older directory also lists the slabs of its shard and the extents of its checkpoint. Nobody needs them any more.
+fn older_directory(reader: &mut FieldReader<'_>) -> Result<Directory, Malformed> {
+    let shard = reader.read()?;
+    let _slabs: Vec<u32> = reader.read()?;
+    for _ in 0..reader.read::<u32>()? {
+        older::extent_blocks(reader)?;
+    }
+    let mut directory = Directory { shard, ..Directory::default() };
+    for _ in 0..reader.read::<u32>()? {
+        directory.entries.push(DirectoryEntry { id: reader.read()?, copies: vec![older::blob_place(reader)?] });
+    }
+    if reader.read()? {
+        // The only copy of the view begins with its offset.
+        let metadata_offset = reader.read()?;
+        let place = older::blob_place(reader)?;
+        let pages = vec![PagePlace { copies: [place.clone(), place] }];
+        directory.view = Some(ViewPlace { metadata_offset, skipped: size_of::<i64>() as u8, pages });
+    }
+    Ok(directory)
 }

@@ -4,10 +4,12 @@
 //! notices a missing change, and skips changes that a newer checkpoint contains.
 
 pub use crate::blob::Version;
-use crate::blob::{CleanedLog, GivenUp, ProducerState};
+pub use crate::blob::BATCH_HEADER;
+use crate::blob::{AbortedRange, CleanedLog, GivenUp, ProducerState};
+use crate::block_map::BlockMap;
 use crate::codec::{FieldReader, Length, Malformed, Sink, Stored, encode_count, stored};
-use crate::extent::{ExtentAddress, SlabId};
 use crate::index::IndexEntry;
+use crate::older;
 use base::{
     Block, LeaderEpoch, Offset, PartitionId, Position, ProducerEpoch, ProducerId, ShardId, Tenancy, Uuid, WallMillis,
 };
@@ -54,13 +56,11 @@ pub struct AppendDirect<'a> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExtentTaken {
-    pub extent: ExtentAddress,
+    pub blocks: BlockMap,
     pub tenancy: Tenancy,
     /// Position and offset in the partition's log at which the extent starts.
     pub position: Position,
     pub base_offset: Offset,
-    /// Reserved, and always `None`. The cleaner names its extents in `Cleaned` instead.
-    pub job: Option<u64>,
 }
 
 /// A truncation. It removes everything from offset `to` on.
@@ -77,7 +77,22 @@ pub struct Truncated {
     pub producers: Vec<ProducerState>,
 }
 
-/// A finished pass of the cleaner. `log` replaces all records below its end (nvme/COMPACTION.md).
+/// A step of the cleaner. `log` replaces the records from `from` up to its end (nvme/COMPACTION.md).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CleanerStep {
+    /// The end of the step before. `None` in the first step of a pass, which begins a new cleaned part.
+    pub from: Option<Offset>,
+    /// Its first segment replaces the last one of the step before, if both have the same base.
+    pub log: CleanedLog,
+    /// The position of the first batch that stays, in its part of the log.
+    pub cut: Position,
+    /// The pass has read the keys of the records below this offset.
+    pub keys_read_until: Offset,
+    /// Of the aborted transactions whose markers lie in the step and below `keys_read_until`, only these remain.
+    pub aborted_kept: Vec<AbortedRange>,
+}
+
+/// A whole pass of the cleaner, in media formats 2 and 3. `log` replaces all records below its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cleaned {
     pub log: CleanedLog,
@@ -123,10 +138,23 @@ pub enum JournalChange<'a> {
     },
     Deleted,
     ExtentTaken(ExtentTaken),
-    ExtentFreed {
-        extent: ExtentAddress,
+    /// The extent gets further blocks at its end.
+    ExtentGrown {
         tenancy: Tenancy,
+        blocks: BlockMap,
     },
+    /// The extent keeps so many blocks. The others were never written.
+    ExtentShrunk {
+        tenancy: Tenancy,
+        blocks: u32,
+    },
+    /// The extent has a new index, because the old one or a stretch is damaged.
+    Reindexed {
+        tenancy: Tenancy,
+        entries: Vec<IndexEntry>,
+    },
+    /// An empty segment begins at the end of the log.
+    Rolled,
     Truncated(Truncated),
     LogStartMoved {
         to: Offset,
@@ -160,21 +188,22 @@ pub enum JournalChange<'a> {
         ranges: Vec<GivenUp>,
     },
     Cleaned(Cleaned),
-    /// The appended part is empty, and the extents of the cleaned part take its place. A truncation into the cleaned
-    /// part follows.
+    CleanerStep(CleanerStep),
+    /// The appended part is empty, and the extents of the cleaned parts take its place. A truncation into them follows.
     Rejoined,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JournalRecord<'a> {
     Partition(Link, JournalChange<'a>),
+    /// Up to media format 3, a shard owned slabs. A replay ignores these two records.
     SlabTaken {
-        slab: SlabId,
+        slab: u32,
     },
     SlabReleased {
-        slab: SlabId,
+        slab: u32,
     },
-    /// A part of the saved metadata snapshot. The last part makes the snapshot valid.
+    /// Up to media format 3, a part of the saved view. The last part makes the view valid.
     ViewPart {
         metadata_offset: i64,
         total: u32,
@@ -202,13 +231,15 @@ const HEAD: usize = 8;
 const LINK: usize = 36;
 /// Size of the encoded `AppendFacts`.
 const FACTS: usize = 33;
+/// Size of the numbers and counts in `AppendDirect`, with the padding of its record.
+const DIRECT_FIELDS: usize = 48;
 /// Distance from the start of an inline append to its batches. The store copies the batches there and changes their
 /// offsets in place.
 pub const INLINE_BATCHES_AT: usize = HEAD + LINK + FACTS + 4;
-/// Size of a batch header in Kafka's format.
-pub const BATCH_HEADER: usize = 61;
 
 const APPEND_INLINE: u8 = 1;
+/// Up to media format 3, an extent had a fixed size.
+const OLDER_EXTENT_TAKEN: u8 = 5;
 const SLAB_TAKEN: u8 = 32;
 const SLAB_RELEASED: u8 = 33;
 const VIEW_PART: u8 = 34;
@@ -255,6 +286,7 @@ macro_rules! stored_changes {
                         $($(let $field = reader.read()?;)*)?
                         JournalChange::$change $(($value))? $({ $($field),* })?
                     })*
+                    OLDER_EXTENT_TAKEN => JournalChange::ExtentTaken(older_extent_taken(reader)?),
                     _ => return Err(Malformed),
                 })
             }
@@ -267,8 +299,6 @@ stored_changes! {
     2 "append-direct" AppendDirect { facts, done };
     3 "created" Created { created_at };
     4 "deleted" Deleted;
-    5 "extent-taken" ExtentTaken(taken);
-    6 "extent-freed" ExtentFreed { extent, tenancy };
     7 "truncated" Truncated(truncated);
     8 "log-start-moved" LogStartMoved { to };
     9 "restarted" Restarted { at };
@@ -281,6 +311,12 @@ stored_changes! {
     18 "given-up" GivenUp { tenancy, ranges };
     19 "cleaned" Cleaned(cleaned);
     20 "rejoined" Rejoined;
+    21 "extent-taken" ExtentTaken(taken);
+    22 "extent-grown" ExtentGrown { tenancy, blocks };
+    23 "extent-shrunk" ExtentShrunk { tenancy, blocks };
+    24 "cleaned" CleanerStep(step);
+    25 "reindexed" Reindexed { tenancy, entries };
+    26 "rolled" Rolled;
 }
 
 stored! {
@@ -288,10 +324,30 @@ stored! {
     AppendFacts { rolls, previous_end, appended_at, position, tenancy };
     AppendDirect<'a> { direct_block, direct_from, direct_len, direct_crc, entries, headers, remainder }
         if |done| done.headers.len().is_multiple_of(BATCH_HEADER) && done.direct_block.0 < 1 << 48;
-    ExtentTaken { extent, tenancy, position, base_offset, job };
+    ExtentTaken { blocks, tenancy, position, base_offset };
     Truncated { to, position, entries, extent_largest, segment_largest, producers };
-    Cleaned { log, dirty_offset, aborted_kept };
+    CleanerStep { from, log, cut, keys_read_until, aborted_kept }
+        if |step| step.log.is_sound() && !step.log.segments.is_empty();
     TransactionEnded { producer, epoch, coordinator_epoch, marker, aborted, timestamp };
+}
+
+fn older_extent_taken(reader: &mut FieldReader<'_>) -> Result<ExtentTaken, Malformed> {
+    let blocks = older::extent_blocks(reader)?;
+    let taken = ExtentTaken { blocks, tenancy: reader.read()?, position: reader.read()?, base_offset: reader.read()? };
+    let _reserved: Option<u64> = reader.read()?;
+    Ok(taken)
+}
+
+impl Stored<'_> for Cleaned {
+    fn encode(&self, sink: &mut impl Sink) {
+        older::encode_cleaned_log(&self.log, sink);
+        self.dirty_offset.encode(sink);
+        self.aborted_kept.encode(sink);
+    }
+
+    fn decode(reader: &mut FieldReader<'_>) -> Result<Cleaned, Malformed> {
+        Ok(Cleaned { log: older::cleaned_log(reader)?, dirty_offset: reader.read()?, aborted_kept: reader.read()? })
+    }
 }
 
 impl Stored<'_> for MoveState {
@@ -387,6 +443,12 @@ fn encode_head(sink: &mut impl Sink, kind: u8, shard: ShardId, length: usize) {
 /// Returns the size of an inline append with `batches` bytes of batches.
 pub fn inline_len(batches: usize) -> usize {
     (INLINE_BATCHES_AT + batches).next_multiple_of(RECORD_ALIGN)
+}
+
+/// Returns the most that the record of a direct write takes, for one batch with so many index entries. Its remainder is
+/// less than a block.
+pub fn direct_len_max(entries: usize) -> usize {
+    HEAD + LINK + FACTS + DIRECT_FIELDS + BATCH_HEADER + entries * size_of::<IndexEntry>() + base::BLOCK_SIZE
 }
 
 /// Writes everything of an inline append but its batches, which the caller copies to `INLINE_BATCHES_AT`. The result is

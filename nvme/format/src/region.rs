@@ -1,8 +1,8 @@
 //! The regions of a namespace. A format computes their places from the size and the number of CPUs, and stores them in
-//! the superblock.
+//! the superblock. Each opening divides the journal among its cores. All blocks outside the regions are for data.
 
+use crate::block_map::BLOCKS_MAX;
 use crate::codec::stored;
-use crate::extent::{EXTENT_MAX, EXTENT_UNIT_BLOCKS, ExtentOrder, SlabId};
 use base::{BLOCK_SIZE, Block, BlockRange, LaneId, ShardId};
 
 const MIB: u64 = 1024 * 1024;
@@ -13,15 +13,22 @@ const BLOCK: u64 = BLOCK_SIZE as u64;
 const NAMESPACE_MIN: u64 = 16 * MIB;
 /// Size of a lane's ring in bytes if nothing else is configured.
 pub const RING_DEFAULT: u64 = 64 * MIB;
-const RING_MIN: u64 = MIB;
+/// The smallest ring that a format can be told to make.
+const RING_SETTING_MIN: u64 = MIB;
+/// The smallest ring into which the journal is divided.
+const RING_MIN: u64 = 128 * 1024;
 const LANES_MIN: u16 = 4;
-const SHARDS_PER_CPU: u16 = 4;
-const SHARDS_MIN: u16 = 8;
-const SHARDS_MAX: u16 = 1024;
-/// All rings together take at most 1/4 of the namespace.
-const RINGS_PART: u64 = 4;
+/// The journal takes at most 1/16 of the namespace, but it may always take `JOURNAL_MIN`.
+const JOURNAL_PART: u64 = 16;
+const JOURNAL_MIN: u64 = 4 * MIB;
+/// A format keeps the roots of one shard for so many bytes of the namespace, within these limits.
+const BYTES_PER_SHARD: u64 = MIB;
+const SHARDS_MIN: u64 = 32;
+const SHARDS_MAX: u64 = 256;
+/// Regions and rings begin at a multiple of so many blocks.
+const ALIGNMENT: u64 = 16;
 const SLABS_MIN: u64 = 4;
-/// Largest slab in bytes.
+const SLAB_MIN: u64 = 64 * 1024;
 const SLAB_MAX: u64 = GIB;
 /// Number of superblock copies. Two are at each end of the first GiB.
 pub const SUPERBLOCK_COPIES: usize = 4;
@@ -36,25 +43,41 @@ pub struct FormatPlan {
     pub cpus: u16,
     /// Largest size of a lane's ring.
     pub ring_bytes: u64,
+    /// `None` derives the size of a slab from that of the namespace.
+    pub slab_bytes: Option<u64>,
+}
+
+impl FormatPlan {
+    /// The size of a ring, in blocks, while the journal has room for it.
+    pub fn ring_blocks_max(&self) -> u64 {
+        let part = self.blocks_max.max(self.blocks) * BLOCK / JOURNAL_PART;
+        self.ring_bytes.min(part).max(RING_SETTING_MIN) / MIB * MIB / BLOCK
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegionError {
     #[error("a namespace of {bytes} bytes is too small: at least {least} bytes are needed")]
     TooSmall { bytes: u64, least: u64 },
+    #[error("a slab cannot have {bytes} bytes: set data.slab to a power of two from 64KiB to 1GiB, or to auto")]
+    Slab { bytes: u64 },
 }
 
 /// The places and sizes of all regions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RegionMap {
+    /// The number of rings, of which a generation uses one for each core.
     pub lanes: u16,
+    /// The number of shards for which there are root blocks.
     pub shards: u16,
     /// First block after the second pair of superblock copies.
     pub superblocks_end: Block,
     pub rings: Block,
     pub ring_blocks: u64,
     pub roots: Block,
+    /// First block after the regions as they were formatted.
     pub slabs: Block,
+    /// The number of free blocks that a core takes at once.
     pub slab_blocks: u64,
     pub blocks_max: u64,
 }
@@ -71,43 +94,80 @@ impl RegionMap {
         if plan.blocks * BLOCK < NAMESPACE_MIN {
             return Err(too_small(NAMESPACE_MIN));
         }
-        let lanes = plan.cpus.max(LANES_MIN);
-        let shards = plan.cpus.saturating_mul(SHARDS_PER_CPU).clamp(SHARDS_MIN, SHARDS_MAX);
         let bytes = nominal * BLOCK;
-        let slab_bytes = slab_bytes(bytes);
-        let largest = (bytes / 16).min(bytes / RINGS_PART / u64::from(lanes));
-        let ring_bytes = plan.ring_bytes.min(largest).max(RING_MIN) / MIB * MIB;
+        let slab_bytes = plan.slab_bytes.unwrap_or_else(|| slab_bytes(bytes));
+        if !slab_bytes.is_power_of_two() || !(SLAB_MIN..=SLAB_MAX).contains(&slab_bytes) {
+            return Err(RegionError::Slab { bytes: slab_bytes });
+        }
+        let shards = (bytes / BYTES_PER_SHARD).clamp(SHARDS_MIN, SHARDS_MAX) as u16;
+        let ring_blocks = plan.ring_blocks_max();
+        let journal = (ring_blocks * u64::from(plan.cpus.max(LANES_MIN))).min(journal_blocks_max(nominal));
+        let lanes = (journal / ring_blocks) as u16;
+        let journal = ring_blocks * u64::from(lanes);
         let superblocks_end = Block(superblocks_end(plan.blocks, plan.blocks_max > plan.blocks));
         let hole = BlockRange::new(Block(superblocks_end.0 - 2), 2);
         let place = |from: u64, blocks: u64| {
-            let wanted = from.next_multiple_of(EXTENT_UNIT_BLOCKS);
+            let wanted = from.next_multiple_of(ALIGNMENT);
             let overlaps = wanted < hole.end().0 && hole.start.0 < wanted + blocks;
-            if overlaps { hole.end().0.next_multiple_of(EXTENT_UNIT_BLOCKS) } else { wanted }
+            if overlaps { hole.end().0.next_multiple_of(ALIGNMENT) } else { wanted }
         };
-        let rings = place(2, ring_bytes / BLOCK * u64::from(lanes));
-        let roots = place(rings + ring_bytes / BLOCK * u64::from(lanes), u64::from(shards) * 2);
-        let slabs = (roots + u64::from(shards) * 2).next_multiple_of(EXTENT_UNIT_BLOCKS);
-        let map = RegionMap {
+        let rings = place(2, journal);
+        let roots = place(rings + journal, u64::from(shards) * 2);
+        let slabs = (roots + u64::from(shards) * 2).next_multiple_of(ALIGNMENT);
+        let least = slabs * BLOCK + SLABS_MIN * slab_bytes;
+        if plan.blocks * BLOCK < least {
+            return Err(too_small(least));
+        }
+        Ok(RegionMap {
             lanes,
             shards,
             superblocks_end,
             rings: Block(rings),
-            ring_blocks: ring_bytes / BLOCK,
+            ring_blocks,
             roots: Block(roots),
             slabs: Block(slabs),
             slab_blocks: slab_bytes / BLOCK,
             blocks_max: nominal,
-        };
-        if u64::from(map.slabs_within(plan.blocks)) < SLABS_MIN {
-            return Err(too_small(slabs * BLOCK + SLABS_MIN * slab_bytes));
-        }
-        Ok(map)
+        })
     }
 
-    /// Returns the map of the same file with a size limit of `bytes`, if that is higher. Slabs keep their size.
+    /// Returns the map of the same file with a size limit of `bytes`, if that is higher.
     pub fn enlarged_to(self, bytes: u64) -> RegionMap {
-        let blocks = (bytes / BLOCK).min(self.slabs.0 + ENLARGED_SLABS_MAX * self.slab_blocks);
-        RegionMap { blocks_max: self.blocks_max.max(blocks), ..self }
+        RegionMap { blocks_max: self.blocks_max.max((bytes / BLOCK).min(BLOCKS_MAX - 1)), ..self }
+    }
+
+    /// Returns the map in which the journal has a ring for each core, of at most `ring_blocks_max`. `None` if the journal
+    /// is too small for that. A journal that an older format has made larger than its part of the namespace shrinks.
+    pub fn divided(self, cores: u16, ring_blocks_max: u64) -> Option<RegionMap> {
+        let journal = self.journal_blocks();
+        let ring_blocks = journal.checked_div(cores.into())?.min(ring_blocks_max) / ALIGNMENT * ALIGNMENT;
+        let lanes = u16::try_from(journal.checked_div(ring_blocks)?).unwrap_or(u16::MAX);
+        (ring_blocks * BLOCK >= RING_MIN).then_some(RegionMap { lanes, ring_blocks, ..self })
+    }
+
+    /// The most cores among which the journal can be divided.
+    pub fn cores_max(&self) -> u16 {
+        u16::try_from(self.journal_blocks() * BLOCK / RING_MIN).unwrap_or(u16::MAX)
+    }
+
+    fn journal_blocks(&self) -> u64 {
+        (self.ring_blocks * u64::from(self.lanes)).min(journal_blocks_max(self.blocks_max))
+    }
+
+    /// The numbers of the blocks that cannot hold data, while the first `lanes` rings are needed.
+    pub fn regions(&self, lanes: u16) -> [std::ops::Range<u64>; 4] {
+        [
+            0..ALIGNMENT.min(self.rings.0),
+            self.rings.0..self.rings.0 + self.ring_blocks * u64::from(lanes),
+            self.roots.0..self.roots.0 + u64::from(self.shards) * 2,
+            self.superblocks_end.0 - 2..self.superblocks_end.0,
+        ]
+    }
+
+    /// Returns whether the range may hold data or a checkpoint, in a namespace of `blocks`.
+    pub fn is_for_data(&self, range: BlockRange, blocks: u64) -> bool {
+        let is_apart = |region: &std::ops::Range<u64>| region.end <= range.start.0 || range.end().0 <= region.start;
+        range.end().0 <= blocks && self.regions(self.lanes).iter().all(is_apart)
     }
 
     /// Returns the blocks of the four superblock copies. Each pair has one copy at each end of the first GiB, so the
@@ -130,52 +190,14 @@ impl RegionMap {
         self.slab_blocks * BLOCK
     }
 
-    pub fn slab_start(&self, slab: SlabId) -> Block {
-        Block(self.slabs.0 + u64::from(slab.0) * self.slab_blocks)
-    }
-
-    pub fn slab_of(&self, block: Block) -> Option<SlabId> {
-        let from = block.0.checked_sub(self.slabs.0)?;
-        u32::try_from(from / self.slab_blocks).ok().map(SlabId)
-    }
-
-    /// Returns how many slabs lie completely within the first `blocks` of the namespace.
-    pub fn slabs_within(&self, blocks: u64) -> u32 {
-        (blocks.saturating_sub(self.slabs.0) / self.slab_blocks) as u32
-    }
-
-    /// Returns the blocks of the second pair of superblock copies. They may lie inside the slab region, and no extent
-    /// may contain them.
-    pub fn end_copies(&self) -> BlockRange {
-        BlockRange::new(Block(self.superblocks_end.0 - 2), 2)
-    }
-
     /// Returns blocks that belong to no region. The node measures the speed of the device with them.
     pub fn scratch(&self) -> Option<BlockRange> {
         let count = (self.rings.0 - 2).min(2);
         (count > 0).then(|| BlockRange::new(Block(2), count as u32))
     }
 
-    /// Returns the order of the largest possible extent.
-    pub fn largest_extent(&self) -> ExtentOrder {
-        ExtentOrder::holding(self.slab_bytes().min(EXTENT_MAX)).expect("a slab is a power of two of the unit")
-    }
-
-    /// Returns the size of the largest batch that fits. `max.message.bytes` cannot be set higher.
-    pub fn batch_max(&self) -> u64 {
-        (16 * MIB).min(self.slab_bytes() / 2)
-    }
-
-    /// Returns the number of slabs that are kept for checkpoints, deletions and other internal records: 64 MiB, or 1/16
-    /// of the namespace if that is less.
-    pub fn reserved_slabs(&self, blocks: u64) -> u32 {
-        let bytes = (64 * MIB).min(blocks * BLOCK / 16);
-        u32::try_from(bytes / self.slab_bytes()).unwrap_or(u32::MAX).max(1)
-    }
-
     /// Returns false if regions overlap or a size is impossible.
     fn is_sound(&self) -> bool {
-        let far = 1u64 << 48;
         let all = [
             self.superblocks_end.0,
             self.rings.0,
@@ -185,28 +207,22 @@ impl RegionMap {
             self.slab_blocks,
             self.blocks_max,
         ];
-        if all.iter().any(|n| *n >= far) || self.lanes == 0 || self.shards == 0 || self.superblocks_end.0 < 4 {
+        if all.iter().any(|n| *n >= BLOCKS_MAX) || self.lanes == 0 || self.shards == 0 || self.superblocks_end.0 < 4 {
             return false;
         }
-        let rings_end = self.rings.0 + self.ring_blocks * u64::from(self.lanes);
-        let roots_end = self.roots.0 + u64::from(self.shards) * 2;
-        let hole = self.superblocks_end.0 - 2;
-        let clear = |from: u64, to: u64| to <= hole || self.superblocks_end.0 <= from;
-        self.rings.0 >= 2
+        let mut regions = self.regions(self.lanes);
+        regions.sort_by_key(|region| region.start);
+        regions.windows(2).all(|pair| pair[0].end <= pair[1].start)
+            && self.rings.0 >= 2
             && self.ring_blocks * BLOCK >= RING_MIN
-            && rings_end <= self.roots.0
-            && roots_end <= self.slabs.0
-            && clear(self.rings.0, rings_end)
-            && clear(self.roots.0, roots_end)
-            && self.slabs.0.is_multiple_of(EXTENT_UNIT_BLOCKS)
             && self.slab_blocks.is_power_of_two()
-            && self.slab_blocks >= EXTENT_UNIT_BLOCKS
-            && self.slab_blocks <= SLAB_MAX / BLOCK
+            && (SLAB_MIN / BLOCK..=SLAB_MAX / BLOCK).contains(&self.slab_blocks)
     }
 }
 
-/// A file whose size limit is raised gets at most so many slabs, because a data core searches the list of all slabs.
-const ENLARGED_SLABS_MAX: u64 = 16 * 1024;
+fn journal_blocks_max(blocks: u64) -> u64 {
+    (blocks / JOURNAL_PART).max(JOURNAL_MIN / BLOCK)
+}
 
 /// Number of bytes by which a file grows at once.
 pub const GROWTH_STEP: u64 = 256 * MIB;
@@ -226,7 +242,7 @@ pub fn initial_blocks(plan: FormatPlan) -> Option<u64> {
 }
 
 /// Returns the size of a slab. It is 1/1024 of the namespace as a power of two, from 64 MiB to 1 GiB. Below 4 GiB it is
-/// 1/64, at least 4 MiB. Below 64 MiB it is 1 MiB, so that each shard of a test has a slab.
+/// 1/64, at least 4 MiB. Below 64 MiB it is 1 MiB.
 fn slab_bytes(bytes: u64) -> u64 {
     let floor = |n: u64| 1 << n.ilog2();
     if bytes < 64 * MIB {

@@ -1,15 +1,18 @@
 //! The root blocks of a shard. Each names a checkpoint, and the commit from which the shard's lane must be replayed.
 
-use crate::codec::{Malformed, stored};
+use crate::codec::{FieldReader, Malformed, Sink, Stored};
 use crate::crc;
-use crate::directory::BlobPlace;
+use crate::older;
+use crate::place::BlobPlace;
 use crate::superblock::Generation;
-use base::{Block, LaneId, ShardId, Uuid};
+use base::{LaneId, ShardId, Uuid};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXRT");
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
+/// The version up to media format 3. Its directory has contiguous blocks.
+const OLDER_VERSION: u32 = 1;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Root {
     pub namespace: Uuid,
     pub shard: ShardId,
@@ -28,10 +31,8 @@ pub struct Root {
     /// Versions and tenancies below these numbers may be in use.
     pub next_version: u64,
     pub next_tenancy: u64,
-    pub directory: Block,
-    /// Zero if the shard holds nothing.
-    pub directory_len: u32,
-    pub directory_crc: u32,
+    /// `None` if the shard holds nothing.
+    pub directory: Option<BlobPlace>,
 }
 
 /// Contents of a root block.
@@ -42,29 +43,49 @@ pub enum RootReading {
     Unreadable,
 }
 
-stored! {
-    Root {
-        namespace, shard, slot, checkpoint, generation, lane, next_sequence, position, previous, next_version,
-        next_tenancy, directory, directory_len, directory_crc,
-    };
-}
-
 impl Root {
     pub fn encode(&self) -> Vec<u8> {
-        crc::encode_block((MAGIC, VERSION), self)
+        crc::encode_block((MAGIC, VERSION), |sink| self.encode_fields(sink))
+    }
+
+    fn encode_fields(&self, sink: &mut impl Sink) {
+        self.namespace.encode(sink);
+        self.shard.encode(sink);
+        self.slot.encode(sink);
+        self.checkpoint.encode(sink);
+        self.generation.encode(sink);
+        self.lane.encode(sink);
+        self.next_sequence.encode(sink);
+        self.position.encode(sink);
+        self.previous.encode(sink);
+        self.next_version.encode(sink);
+        self.next_tenancy.encode(sink);
+        self.directory.encode(sink);
     }
 
     fn decode(block: &[u8]) -> Result<Root, Malformed> {
         let mut reader = crc::open_block(block)?;
-        let (head, root): ((u64, u32), Root) = reader.read()?;
+        let directory: fn(&mut FieldReader<'_>) -> Result<Option<BlobPlace>, Malformed> = match reader.read()? {
+            (MAGIC, VERSION) => |reader| reader.read(),
+            (MAGIC, OLDER_VERSION) => older::directory_place,
+            _ => return Err(Malformed),
+        };
+        let root = Root {
+            namespace: reader.read()?,
+            shard: reader.read()?,
+            slot: reader.read()?,
+            checkpoint: reader.read()?,
+            generation: reader.read()?,
+            lane: reader.read()?,
+            next_sequence: reader.read()?,
+            position: reader.read()?,
+            previous: reader.read()?,
+            next_version: reader.read()?,
+            next_tenancy: reader.read()?,
+            directory: directory(&mut reader)?,
+        };
         reader.end()?;
-        if head == (MAGIC, VERSION) { Ok(root) } else { Err(Malformed) }
-    }
-
-    /// Returns the place of the directory, or `None` if the shard holds nothing.
-    pub fn directory_place(&self) -> Option<BlobPlace> {
-        let place = BlobPlace { block: self.directory, at: 0, len: self.directory_len, crc: self.directory_crc };
-        (place.len > 0).then_some(place)
+        Ok(root)
     }
 
     /// Reads the root block of a shard's slot. A root of another namespace, shard or slot is unreadable.

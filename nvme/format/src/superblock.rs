@@ -1,5 +1,6 @@
 //! The superblock: the ids of a namespace, the map of its regions, and the current generation of its journals.
 
+use crate::block_map::BLOCKS_MAX;
 use crate::codec::{FieldReader, Malformed, Sink, Stored, stored};
 use crate::crc;
 use crate::decisions::{SuperblockCopies, SuperblockDecision, ValidCopies, judge_superblock};
@@ -8,14 +9,13 @@ use base::{BLOCK_SIZE, Block, NodeId, Uuid};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXSB");
 /// The version of the whole media format. Each opening writes it, so that an older executable refuses the namespace: it
-/// would take newer records and blobs for damage. Version 2 has compacted logs, and version 3 has transactions.
-pub const MEDIA_FORMAT: u32 = 3;
+/// would take newer records and blobs for damage. Version 2 has compacted logs, and version 3 has transactions. Version 4
+/// has extents that grow, and state in pages.
+pub const MEDIA_FORMAT: u32 = 4;
 /// The oldest version that this code can read.
 const MEDIA_FORMAT_MIN: u32 = 1;
 /// Longest cluster id in bytes. Kafka's tools make ids of 22 characters.
 pub const CLUSTER_ID_MAX: usize = 64;
-/// Limit for the size of a namespace in blocks. With it, sizes in bytes never overflow.
-const BLOCKS_MAX: u64 = 1 << 48;
 
 /// 128 random bits, new at every start of a node. Commits and roots of another generation do not count. Zero until the
 /// first start.
@@ -62,13 +62,15 @@ pub struct Superblock {
     pub flush: FlushMethod,
     /// In the rings of the lanes below this number, every block has been written at least once.
     pub lanes_written: u16,
+    /// The size that a ring has if the journal has room for it. Zero in a generation of media format 3 or older.
+    pub ring_blocks_max: u64,
 }
 
 stored! {
     Generation { 0 };
     Superblock {
         sequence, namespace, directory, cluster, node, map, blocks, generation, first_sequence, cores, boot, flush,
-        lanes_written,
+        lanes_written, ring_blocks_max,
     } if Superblock::is_sound;
 }
 
@@ -88,7 +90,7 @@ impl Superblock {
     /// valid.
     pub fn encode(&self, copy: usize) -> Vec<u8> {
         assert!(copy < SUPERBLOCK_COPIES && self.cluster.len() <= CLUSTER_ID_MAX);
-        crc::encode_block(Superblock::head(MEDIA_FORMAT, copy), self)
+        crc::encode_block(Superblock::head(MEDIA_FORMAT, copy), |sink| Stored::encode(self, sink))
     }
 
     pub(crate) fn decode(block: &[u8], copy: usize) -> Result<Superblock, Malformed> {
@@ -102,13 +104,23 @@ impl Superblock {
         Ok(superblock)
     }
 
+    /// Returns whether the checkpoints and the journal of this generation are of media format 3 or older.
+    pub fn is_of_older_format(&self) -> bool {
+        self.ring_blocks_max == 0
+    }
+
+    /// The number of shards in this generation: one for each core. Older formats use all that have roots.
+    pub fn shards(&self) -> u16 {
+        if self.is_of_older_format() { self.map.shards } else { self.cores }
+    }
+
     /// Returns what each copy begins with.
     fn head(version: u32, copy: usize) -> ((u64, u32), (u32, u32)) {
         ((MAGIC, version), (copy as u32, BLOCK_SIZE as u32))
     }
 
     fn is_sound(&self) -> bool {
-        self.cluster.len() <= CLUSTER_ID_MAX && self.cores <= self.map.lanes && self.blocks < BLOCKS_MAX
+        self.cluster.len() <= CLUSTER_ID_MAX && self.cores <= self.map.lanes && self.shards() <= self.map.shards && self.blocks < BLOCKS_MAX && self.ring_blocks_max < BLOCKS_MAX
     }
 }
 

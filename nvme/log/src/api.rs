@@ -2,9 +2,9 @@
 
 use crate::cleaning::{LogSurvey, PassError, PassReport};
 use arena::BufferRef;
-use base::{BLOCK_SIZE, BlockRange, LeaderEpoch, Offset, PartitionId, ShardId, SlotToken, Tenancy};
-use nvme_format::index::index_blocks;
-use nvme_format::{ExtentAddress, SlabId};
+use base::{CoreId, LeaderEpoch, Offset, PartitionId, SlotToken, Tenancy};
+use nvme_format::BlockMap;
+use nvme_format::blob::IndexPlace;
 use nvme_plan::DeviceError;
 use std::time::Duration;
 
@@ -43,8 +43,6 @@ pub enum AppendError {
     Malformed,
     #[error("records of this partition may be lost: it refuses appends until `pollux repair --accept-loss`")]
     Suspect,
-    #[error("the partition has as many open and aborted transactions as a checkpoint can hold")]
-    TooManyTransactions,
 }
 
 /// Why a change other than an append was refused.
@@ -73,7 +71,6 @@ pub enum ChangeError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stretch {
     pub(crate) slot: LogSlot,
-    pub(crate) extent: ExtentAddress,
     pub(crate) tenancy: Tenancy,
     pub(crate) position: u32,
     pub(crate) length: u32,
@@ -97,27 +94,26 @@ impl Stretch {
 
     /// Returns the stretch as plain numbers, for messages between cores.
     pub fn to_words(self) -> [u64; 5] {
-        let pair = |high: u32, low: u32| u64::from(high) << 32 | u64::from(low);
-        let place = self.extent.start.0 | u64::from(self.extent.order.number()) << 56;
-        [self.slot.0.to_bits(), place, self.tenancy.0, pair(self.position, self.length), pair(self.crc, self.seed)]
+        let range = u64::from(self.position) << 32 | u64::from(self.length);
+        [self.slot.0.to_bits(), self.seed.into(), self.tenancy.0, range, self.crc.into()]
     }
 
     /// Returns `None` for numbers that cannot be those of a stretch.
     pub fn from_words(words: [u64; 5]) -> Option<Stretch> {
-        let [slot, place, tenancy, range, check] = words;
-        let extent = ExtentAddress {
-            start: base::Block(place << 8 >> 8),
-            order: nvme_format::ExtentOrder::new((place >> 56) as u8)?,
-        };
+        let [slot, seed, tenancy, range, crc] = words;
         Some(Stretch {
             slot: LogSlot(SlotToken::from_bits(slot)),
-            extent,
             tenancy: Tenancy(tenancy),
             position: (range >> 32) as u32,
             length: range as u32,
-            crc: (check >> 32) as u32,
-            seed: check as u32,
+            crc: crc.try_into().ok()?,
+            seed: seed.try_into().ok()?,
         })
+    }
+
+    /// The positions of its bytes in the extent.
+    pub(crate) fn bytes(&self) -> std::ops::Range<u64> {
+        u64::from(self.position)..u64::from(self.position) + u64::from(self.length)
     }
 }
 
@@ -150,42 +146,21 @@ pub enum ReadPlan {
     Stretch(Stretch),
     /// The index blocks of an extent.
     Index(IndexRead),
+    /// The aborted transactions among the records from an offset on.
+    Aborted(AbortedRead),
 }
 
-impl ReadPlan {
-    pub(crate) fn slot(&self) -> LogSlot {
-        let (ReadPlan::Stretch(Stretch { slot, .. }) | ReadPlan::Index(IndexRead { slot, .. })) = self;
-        *slot
-    }
-
-    pub(crate) fn tenancy(&self) -> Tenancy {
-        let (ReadPlan::Stretch(Stretch { tenancy, .. }) | ReadPlan::Index(IndexRead { tenancy, .. })) = self;
-        *tenancy
-    }
-
-    /// The blocks that have to be read.
-    pub(crate) fn range(&self) -> BlockRange {
-        const BLOCK: u64 = BLOCK_SIZE as u64;
-        let (extent, from, end) = match self {
-            ReadPlan::Stretch(Stretch { extent, position, length, .. }) => {
-                (extent, u64::from(*position), u64::from(*position) + u64::from(*length))
-            }
-            ReadPlan::Index(IndexRead { extent, block, entries, .. }) => {
-                let from = u64::from(*block);
-                (extent, from * BLOCK, (from + index_blocks(*entries as usize)) * BLOCK)
-            }
-        };
-        extent.range(from / BLOCK * BLOCK, end.next_multiple_of(BLOCK))
-    }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct AbortedRead {
+    pub(crate) slot: LogSlot,
+    pub(crate) from: Offset,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IndexRead {
     pub(crate) slot: LogSlot,
-    pub(crate) extent: ExtentAddress,
     pub(crate) tenancy: Tenancy,
-    pub(crate) block: u32,
-    pub(crate) entries: u32,
+    pub(crate) place: IndexPlace,
 }
 
 /// A position in bytes, counted from the first byte that was ever appended to the log. The bytes that the cleaner
@@ -206,17 +181,12 @@ impl LogPosition {
     }
 }
 
-/// A compacted log has two parts, each with extents and positions of its own (nvme/COMPACTION.md). Other logs
-/// have only the second.
+/// The two kinds of parts of a compacted log. Each kind counts its positions by itself (nvme/COMPACTION.md). Other logs
+/// have only an appended part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LogPart {
     Cleaned,
     Appended,
-}
-
-impl LogPart {
-    /// In the order of their offsets.
-    pub(crate) const BOTH: [LogPart; 2] = [LogPart::Cleaned, LogPart::Appended];
 }
 
 /// The result of `Store::relocate`.
@@ -322,9 +292,6 @@ pub enum LogEvent {
     ReadDone { ticket: ReadTicket, result: Result<BufferRef, ReadError> },
     /// Batches from about this offset on cannot be read. Reported once, until a read of them succeeds.
     Unreadable { partition: PartitionId, from: Offset, error: ReadError },
-    /// The partition has too many producers for a checkpoint. The checkpoint left out the `count` producers that were
-    /// idle longest (nvme/README.md rule 8).
-    ProducersLeftOut { partition: PartitionId, count: usize },
     /// The log start was moved, by retention or by `Store::set_log_start`, and that is durable.
     LogStartMoved { slot: LogSlot, to: Offset },
     /// The end of a truncation for which `Store::truncate` returned `Reading`.
@@ -335,7 +302,7 @@ pub enum LogEvent {
     Cleaned { partition: PartitionId, result: Result<PassReport, PassError> },
     /// The deletion of the partition is durable.
     Deleted { partition: PartitionId },
-    /// The snapshot that `Store::save_view` got is durable.
+    /// The view that `Store::save_view` got is durable.
     ViewSaved { metadata_offset: i64 },
     /// A write or flush has failed, here or on another core. Nothing more is written.
     NamespaceStopped { reason: StopReason },
@@ -347,33 +314,44 @@ pub enum LogEvent {
     Stopped,
 }
 
-/// Why a shard needs a slab.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SlabNeed {
-    /// For partitions to come. The slab pool gives such a slab only while it has plenty.
-    Ahead,
-    Data,
-    /// For a checkpoint, which may use the reserve.
-    Internal,
+/// How much free space the namespace has (nvme/SPACE.md#when-space-runs-short).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SpaceLevel {
+    Plenty,
+    Short,
+    /// Appends are refused, or will be soon.
+    Exhausted,
 }
 
-/// A message from a store to the slab pool on core 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The space of a whole namespace, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NamespaceSpace {
+    /// For a file, the size to which it can grow.
+    pub capacity: u64,
+    /// What is neither in use nor kept in reserve.
+    pub free: u64,
+    /// The records that fit into the free space.
+    pub usable: u64,
+}
+
+/// A message from a store to the slab pool on core 0. All numbers count blocks.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SlabPoolRequest {
-    /// The shard needs another slab.
-    Slab { shard: ShardId, need: SlabNeed },
-    /// The shard has given the slab back, and that is durable.
-    Released { slab: SlabId },
+    /// The core gets up to `wanted` blocks, and at least `needed`. If the pool has fewer, the core gets only what it
+    /// lacks `for_reserves`.
+    Blocks { core: CoreId, for_reserves: u64, needed: u64, wanted: u64 },
+    /// The core does not need these free blocks.
+    Released { core: CoreId, blocks: BlockMap },
+    /// The free blocks of the core beyond its reserves.
+    Spare { core: CoreId, blocks: i64 },
     /// The ring of this core needs no more zeroes. Its share of the write rate is free.
     RingWritten,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SlabPoolReply {
-    /// The shard gets a slab. `reserve`: it is from the reserve for checkpoints.
-    Slab { shard: ShardId, slab: SlabId, reserve: bool },
-    /// No slab is left.
-    Full { shard: ShardId },
-    /// There are too few slabs to give one for partitions to come.
-    NotNow { shard: ShardId },
+    /// The answer to `SlabPoolRequest::Blocks`. `is_refused`: the pool does not have what was needed.
+    Blocks { blocks: BlockMap, is_refused: bool },
+    /// All cores hear of each change.
+    Level(SpaceLevel),
 }

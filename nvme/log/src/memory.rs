@@ -2,12 +2,10 @@
 //! give memory back.
 
 use arena::{Arena, Buffer, BufferRef};
-use nvme_format::ExtentOrder;
 use nvme_format::record::JournalRecordView;
 
-/// Bytes of the longest buffer that a store needs outside its arena's budget: a part of a checkpoint in a largest
-/// extent.
-pub const OVERSIZED_MAX: usize = ExtentOrder::LARGEST.bytes() as usize;
+/// Bytes that a store needs outside its arena's budget for commits and checkpoints. Larger batches need more.
+pub const OVERSIZED_MAX: usize = 64 << 20;
 /// At most this part of an arena is kept free by `allocate_for_read`.
 const KEPT_PART: usize = 16;
 

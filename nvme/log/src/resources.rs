@@ -9,7 +9,10 @@ use crate::partition_table::{PartitionQueue, PartitionTable};
 use crate::read::page_cache::PageCache;
 use crate::read::read_cache::ReadCache;
 use crate::space::replaced_extents::ReplacedExtents;
-use crate::space::shards::Shards;
+use crate::space::core_space::CoreSpace;
+use crate::numbers::Numbers;
+use base::ShardId;
+use nvme_format::directory::ScrubPlace;
 use crate::write::backpressure::Backpressure;
 
 pub struct Resources {
@@ -19,7 +22,12 @@ pub struct Resources {
     /// Partitions that changed in a way that makes their blob in the checkpoint under way invalid.
     pub stale_blobs: Vec<LogSlot>,
     pub replaced: ReplacedExtents,
-    pub shards: Shards,
+    pub space: CoreSpace,
+    /// The shard of this core.
+    pub shard: ShardId,
+    pub numbers: Numbers,
+    /// Where the scrub is. Each checkpoint stores that.
+    pub scrub_place: Option<ScrubPlace>,
     pub journal: Journal,
     pub memory: Memory,
     pub requests: DeviceRequests,

@@ -1,4 +1,9 @@
-//! Checkpoints: when they are written, and where they lie.
+//! Checkpoints: when they are written, and where they lie (nvme/CHECKPOINTS.md).
 
 pub(crate) mod checkpoint_storage;
 pub(crate) mod checkpointer;
+pub(crate) mod saved_view;
+
+mod round;
+mod visit;
+mod writer;

@@ -2,9 +2,9 @@
 //! they stage, and the store carries them out.
 
 use crate::api::{LogEvent, LogSlot};
-use base::{Monotonic, Offset, ShardId, Tenancy};
+use base::{Monotonic, Offset, Tenancy};
 use nvme_format::record::Version;
-use nvme_format::{ExtentAddress, SlabId};
+use nvme_format::BlockMap;
 
 #[derive(Debug)]
 pub enum CommitEffect {
@@ -12,23 +12,20 @@ pub enum CommitEffect {
     Appended { slot: LogSlot, version: Version, up_to: Offset },
     /// The truncation with this version is durable, and so are all records that were staged before it.
     Truncated { slot: LogSlot, version: Version },
-    /// The record with which a pass of the cleaner ends is durable.
+    /// The record with which a step of the cleaner ends is durable.
     Cleaned { slot: LogSlot },
     /// The extents can be used again when nothing refers to them any more.
-    ExtentsFreed { shard: ShardId, extents: Vec<FreedExtent> },
-    /// The slab belongs to the shard, and can be written.
-    SlabTaken { shard: ShardId, slab: SlabId },
-    /// The slab can be given to another shard.
-    SlabReleased { slab: SlabId },
+    ExtentsFreed { extents: Vec<FreedExtent> },
     /// The owner of the store gets this event.
     Event(LogEvent),
 }
 
 /// An extent that its partition gave back. It waits in quarantine until nothing refers to it (nvme/README.md rule 7).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FreedExtent {
-    pub address: ExtentAddress,
-    pub tenancy: Tenancy,
+    pub blocks: BlockMap,
+    /// `None` for unused blocks at the end of an extent that stays.
+    pub tenancy: Option<Tenancy>,
     pub leases: ReaderLeases,
 }
 

@@ -7,7 +7,6 @@
 pub(crate) mod commit_effects;
 pub(crate) mod commits;
 pub(crate) mod ring_zeroes;
-pub(crate) mod view_snapshot;
 
 use crate::api::{LogEvent, LogSlot};
 use crate::device::device_requests::DeviceRequests;
@@ -492,6 +491,11 @@ impl Journal {
     /// Most bytes of a record that gets a commit of its own.
     pub fn record_max(&self) -> usize {
         ((u64::from(COMMIT_BLOCKS_MAX) / 2).min(self.ring_blocks / 16) * BLOCK) as usize
+    }
+
+    /// Returns whether an empty ring would take records of `len` bytes from an append.
+    pub fn can_hold(&self, len: usize) -> bool {
+        len as u64 <= (u64::from(COMMIT_BLOCKS_MAX) / 2).min(self.ring_blocks / 4) * BLOCK
     }
 
     /// Most bytes of a commit with several records.

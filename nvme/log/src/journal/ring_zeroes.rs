@@ -166,7 +166,7 @@ impl RingZeroes {
     fn complete(&mut self, resources: &mut Resources) {
         self.ring = None;
         resources.journal.keep_below(None);
-        resources.shards.send(SlabPoolRequest::RingWritten);
+        resources.space.send(SlabPoolRequest::RingWritten);
     }
 
     /// When the next zeroes are due.

@@ -1,24 +1,31 @@
 //! The start offset of each leader epoch (KIP-101). Both the epochs and the offsets rise.
 
+use crate::lists::paged_list::PagedList;
+use crate::lists::{Listing, PageSink, Paging};
 use base::{LeaderEpoch, Offset};
 use nvme_format::blob::EpochStart;
+use nvme_format::pages::{StateList, StatePage, encode_page};
+use std::collections::VecDeque;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+const EPOCHS_PER_PAGE: u64 = 2048;
+
+#[derive(Clone, Debug, Default)]
 pub struct EpochTable {
-    starts: Vec<EpochStart>,
+    starts: PagedList<EpochStart>,
 }
 
 impl EpochTable {
-    pub(crate) fn from_starts(starts: Vec<EpochStart>) -> EpochTable {
-        EpochTable { starts }
+    /// `pages` are all pages of the blob.
+    pub(crate) fn from_blob(starts: Vec<EpochStart>, pages: &[StatePage]) -> EpochTable {
+        EpochTable { starts: PagedList::from_blob(starts, StateList::Epochs, pages) }
     }
 
-    pub fn starts(&self) -> &[EpochStart] {
+    pub fn starts(&self) -> &VecDeque<EpochStart> {
         &self.starts
     }
 
     pub fn latest(&self) -> Option<EpochStart> {
-        self.starts.last().copied()
+        self.starts.back().copied()
     }
 
     /// Returns the epoch of the record at this offset.
@@ -27,28 +34,37 @@ impl EpochTable {
         self.starts.get(next.checked_sub(1)?).map(|start| start.epoch)
     }
 
-    /// Begins an epoch, unless it is known. It replaces an epoch with the same start, which has no records.
-    pub(crate) fn start(&mut self, epoch: LeaderEpoch, offset: Offset) {
+    /// Begins an epoch, unless it is known. It replaces an epoch with the same start, which has no records. Returns
+    /// whether the table is longer than before.
+    pub(crate) fn start(&mut self, epoch: LeaderEpoch, offset: Offset) -> bool {
         if epoch.0 < 0 || self.latest().is_some_and(|last| epoch <= last.epoch) {
-            return;
+            return false;
         }
-        while self.latest().is_some_and(|last| last.offset >= offset) {
-            self.starts.pop();
-        }
-        self.starts.push(EpochStart { epoch, offset });
+        let before = self.starts.len();
+        self.truncate(offset);
+        self.starts.push_back(EpochStart { epoch, offset });
+        self.starts.len() > before
     }
 
     pub(crate) fn truncate(&mut self, to: Offset) {
-        self.starts.retain(|start| start.offset < to);
+        self.starts.truncate(self.starts.partition_point(|start| start.offset < to));
     }
 
     /// Keeps the epoch that contains the new log start. It starts there now.
     pub(crate) fn delete_before(&mut self, log_start: Offset) {
         let covering = self.starts.partition_point(|start| start.offset <= log_start);
         if covering > 0 {
-            self.starts.drain(..covering - 1);
-            self.starts[0].offset = self.starts[0].offset.max(log_start);
+            self.starts.drop_front(covering - 1);
+            self.starts.front_mut().expect("one epoch stays").offset = log_start;
         }
+    }
+
+    pub(crate) fn store_next(&mut self, sink: PageSink<'_>) -> Paging {
+        self.starts.store_next(EPOCHS_PER_PAGE, |items| Some(encode_page::<EpochStart>(items)), sink)
+    }
+
+    pub(crate) fn to_blob(&self, listing: Listing, pages: &mut Vec<StatePage>) -> Vec<EpochStart> {
+        self.starts.to_blob(StateList::Epochs, listing, pages, Clone::clone)
     }
 }
 

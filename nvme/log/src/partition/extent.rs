@@ -4,6 +4,9 @@
 //! log. The blocks are written in order and once (nvme/README.md#write-once-blocks). Behind the data, a sealed extent
 //! has index blocks.
 
+mod given_up;
+
+use super::entry_list::EntryList;
 use super::tail::Tail;
 use crate::api::{IndexRead, LogSlot, ReadPlan, Stretch};
 use crate::journal::commit_effects::{FreedExtent, ReaderLeases};
@@ -11,10 +14,10 @@ use crate::read::read_cache::ReadCache;
 use crate::write::sum::Sum;
 use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset, PartitionId, WallMillis};
 use batch::{BatchHeader, NO_TIMESTAMP};
-use nvme_format::blob::{ExtentState, GivenUp, IndexPlace};
-use nvme_format::crc;
+use nvme_format::blob::{ExtentState, IndexPlace};
 use nvme_format::index::{IndexEntry, encode_blocks, index_blocks};
-use nvme_format::record::ExtentTaken;
+use nvme_format::record::{ExtentTaken, JournalChange};
+use nvme_format::{BlockMap, crc};
 use std::ops::Range;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
@@ -24,6 +27,8 @@ pub const STRETCH_TARGET: u64 = 8 * 1024;
 pub const STRETCH_MAX: u64 = 64 * 1024;
 /// Most bytes that one copy-out writes.
 const COPY_OUT_MAX: u64 = 512 * 1024;
+/// An extent takes no further batch when its blocks lie in so many ranges.
+const RANGES_MAX: usize = 256;
 
 /// The last stretch, while it still takes batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,11 +74,21 @@ pub struct DirectWrite {
     pub first_entry: usize,
 }
 
+/// The most index entries that a batch of `len` bytes adds, with the one that a later seal adds.
+pub fn entries_for(len: u64) -> usize {
+    (len / STRETCH_MAX) as usize + 3
+}
+
+/// The blocks of an extent with so many bytes and index entries.
+pub fn blocks_for(len: u64, entries: usize) -> u64 {
+    len.div_ceil(BLOCK) + index_blocks(entries)
+}
+
 impl Extent {
     pub fn new(partition: PartitionId, taken: &ExtentTaken) -> Extent {
-        let ExtentTaken { extent: address, tenancy, position, base_offset, .. } = *taken;
+        let ExtentTaken { ref blocks, tenancy, position, base_offset } = *taken;
         let state = ExtentState {
-            address,
+            blocks: blocks.clone(),
             tenancy,
             position,
             base_offset,
@@ -119,8 +134,8 @@ impl Extent {
         self.open
     }
 
-    pub fn freed(&self) -> FreedExtent {
-        FreedExtent { address: self.state.address, tenancy: self.state.tenancy, leases: self.leases }
+    pub fn into_freed(self) -> FreedExtent {
+        FreedExtent { blocks: self.state.blocks, tenancy: Some(self.state.tenancy), leases: self.leases }
     }
 
     pub fn leases_mut(&mut self) -> &mut ReaderLeases {
@@ -146,19 +161,18 @@ impl Extent {
             None => &[][..],
             Some(place) => &cache.index(self.state.tenancy)?[..place.entries as usize],
         };
-        Some(EntryList { head, tail: &self.state.entries })
+        Some(EntryList::new(head, &self.state.entries))
     }
 
     /// The read of the index blocks, for an extent whose `entries` are `None`.
     pub fn index_read(&self, slot: LogSlot) -> ReadPlan {
-        let IndexPlace { block, entries } = self.state.index.expect("entries outside memory are in index blocks");
-        ReadPlan::Index(IndexRead { slot, extent: self.state.address, tenancy: self.state.tenancy, block, entries })
+        let place = self.state.index.expect("entries outside memory are in index blocks");
+        ReadPlan::Index(IndexRead { slot, tenancy: self.state.tenancy, place })
     }
 
     pub fn stretch(&self, slot: LogSlot, entry: &IndexEntry) -> Stretch {
         Stretch {
             slot,
-            extent: self.state.address,
             tenancy: self.state.tenancy,
             position: entry.position,
             length: entry.length,
@@ -171,20 +185,42 @@ impl Extent {
         self.seed
     }
 
-    /// Returns whether the batch fits, together with the index blocks that the extent will then need.
-    pub fn fits(&self, header: &BatchHeader) -> bool {
-        let entries = self.state.entries.len() as u64 + 3 + u64::from(header.size) / STRETCH_MAX;
-        let data = (self.state.len + u64::from(header.size)).div_ceil(BLOCK);
-        let base = if self.state.len == 0 { header.base_offset } else { self.state.base_offset };
-        let relative = header.next_offset().0.saturating_sub(base.0);
-        !self.state.sealed
-            && data + index_blocks(entries as usize) <= self.state.address.order.blocks()
-            && u32::try_from(relative).is_ok()
+    /// Returns whether the batch may follow in this extent, which is to have at most `len_max` bytes.
+    pub fn takes(&self, header: &BatchHeader, len_max: u64) -> bool {
+        let relative = header.next_offset().0.saturating_sub(self.state.base_offset.0);
+        let has_room = self.state.len + u64::from(header.size) <= len_max && self.state.blocks.ranges().len() < RANGES_MAX;
+        !self.state.sealed && (self.state.len == 0 || (has_room && u32::try_from(relative).is_ok()))
     }
 
-    /// Size of the smallest extent that takes a batch of `len` bytes.
-    pub fn needed_for(len: u64) -> u64 {
-        len.div_ceil(BLOCK) * BLOCK + index_blocks((len / STRETCH_MAX + 3) as usize) * BLOCK
+    /// The blocks that the extent lacks for a batch of `len` bytes, and for the index that it will then have.
+    pub fn blocks_lacking(&self, len: u64) -> u64 {
+        blocks_for(self.state.len + len, self.state.entries.len() + entries_for(len))
+            .saturating_sub(self.state.blocks.count().into())
+    }
+
+    /// The blocks at the end that neither the batches nor the index need.
+    pub fn unused_blocks(&self) -> u32 {
+        let entries = self.state.entries.len() + usize::from(self.open.is_some());
+        let index = if self.index_write == IndexWrite::NotYet { index_blocks(entries) } else { 0 };
+        let used = (self.index_start().max(self.state.len).div_ceil(BLOCK) + index).max(1);
+        self.state.blocks.count().saturating_sub(used as u32)
+    }
+
+    /// The change that gives the unused blocks back, if there are any.
+    pub fn shrinkage(&self) -> Option<JournalChange<'static>> {
+        let (tenancy, unused) = (self.state.tenancy, self.unused_blocks());
+        (unused > 0).then(|| JournalChange::ExtentShrunk { tenancy, blocks: self.state.blocks.count() - unused })
+    }
+
+    pub fn grow(&mut self, blocks: &BlockMap) {
+        blocks.ranges().for_each(|range| self.state.blocks.push(range));
+    }
+
+    /// Keeps so many blocks, and returns the others.
+    pub fn shrink(&mut self, blocks: u32) -> FreedExtent {
+        let kept = u64::from(blocks) * BLOCK;
+        assert!(blocks > 0 && kept >= self.state.len.max(self.state.submitted), "only unused blocks are given back");
+        FreedExtent { blocks: self.state.blocks.split_off(blocks), tenancy: None, leases: ReaderLeases::default() }
     }
 
     fn relative(&self, offset: Offset) -> u32 {
@@ -238,6 +274,7 @@ impl Extent {
         open.crc = sum.crc_behind(open.crc);
         let opened = open.start;
         self.state.len += len;
+        debug_assert!(self.state.len <= self.state.blocks.bytes(), "the extent has grown for the batch");
         if self.state.len - opened >= STRETCH_TARGET {
             self.close_stretch();
         }
@@ -312,20 +349,17 @@ impl Extent {
         self.state.len - self.state.submitted
     }
 
-    /// Notes that these blocks are given to the device, and returns their range within the extent. No block is written
-    /// twice in a tenancy, so the range must begin where the last one ended.
-    pub fn submit(&mut self, blocks: BlockRange) -> (u64, u64) {
-        let from = (blocks.start.0 - self.state.address.start.0) * BLOCK;
+    /// Notes that the next contiguous blocks are given to the device, at most `count_max`. Returns them, and their range
+    /// within the extent. No block is written twice in a tenancy, so `from` must be where the last range ended.
+    pub fn submit(&mut self, from: u64, count_max: u32) -> (BlockRange, Range<u64>) {
+        assert!(from == self.state.submitted && from.is_multiple_of(BLOCK), "an extent block written twice");
+        assert!(self.in_flight.last().is_none_or(|(_, end)| *end <= from), "overlapping writes in flight");
+        let blocks = self.state.blocks.range_at((from / BLOCK) as u32, count_max);
         let to = from + blocks.bytes();
-        assert!(
-            from == self.state.submitted && from < to && to <= self.state.address.order.bytes(),
-            "an extent block written twice"
-        );
-        assert!(self.in_flight.iter().all(|(_, end)| *end <= from), "overlapping writes in flight");
         self.in_flight.push((from, to));
         self.state.submitted = to;
         self.skip_direct();
-        (from, to)
+        (blocks, from..to)
     }
 
     pub fn on_written(&mut self, from: u64, to: u64) {
@@ -343,7 +377,7 @@ impl Extent {
 
     /// Everything below is on the device, though perhaps not flushed.
     pub fn written(&self) -> u64 {
-        self.in_flight.iter().map(|(from, _)| *from).min().unwrap_or(self.state.submitted)
+        self.in_flight.first().map_or(self.state.submitted, |(from, _)| *from)
     }
 
     /// What has to be written before a checkpoint of this moment is valid: everything below this position.
@@ -386,9 +420,11 @@ impl Extent {
         self.closed_until(self.written())
     }
 
-    /// As `readable`, once everything is written that can be.
-    pub fn readable_when_written(&self) -> u64 {
-        self.closed_until(self.writable_until())
+    /// The last bytes of an active extent, which cannot be read from the device even when all whole blocks are written.
+    pub fn tail_len(&self) -> u64 {
+        let whole = self.writable_until();
+        let last = self.state.entries.iter().rev().find(|entry| entry.end() <= whole);
+        self.state.len - last.map_or(0, IndexEntry::end)
     }
 
     fn closed_until(&self, written: u64) -> u64 {
@@ -415,11 +451,10 @@ impl Extent {
         self.state.sealed && self.index_write == IndexWrite::NotYet && !self.state.entries.is_empty()
     }
 
-    /// Returns the size of the index blocks, if they may be written. `len_max` is the most that the device takes at
-    /// once.
-    pub fn index_len(&mut self, len_max: u64) -> Option<u64> {
+    /// Returns the size of the index blocks, if the extent has room for them.
+    pub fn index_len(&mut self) -> Option<u64> {
         let len = index_blocks(self.state.entries.len()) * BLOCK;
-        if self.state.index.is_some() || len > len_max || self.index_start() + len > self.state.address.order.bytes() {
+        if self.state.index.is_some() || self.index_start() + len > self.state.blocks.bytes() {
             self.index_write = IndexWrite::NoRoom;
             return None;
         }
@@ -436,14 +471,17 @@ impl Extent {
 
     /// Fills the index blocks, which the caller writes to the place that this returns.
     pub fn write_index(&mut self, blocks: &mut [u8]) -> IndexPlace {
-        encode_blocks(self.state.address.start, self.state.tenancy, &self.state.entries, blocks);
+        encode_blocks(self.state.blocks.start(), self.state.tenancy, &self.state.entries, blocks);
         self.state.submitted = self.index_start();
         self.index_write = IndexWrite::InFlight;
         IndexPlace { block: (self.state.submitted / BLOCK) as u32, entries: self.state.entries.len() as u32 }
     }
 
-    /// The index blocks are written. Returns their entries, or `None` if the extent was changed meanwhile.
+    /// Some index blocks are written. Returns the entries after the last ones, unless the extent was changed meanwhile.
     pub fn on_index_written(&mut self, place: IndexPlace) -> Option<Vec<IndexEntry>> {
+        if self.in_flight.last().is_some_and(|(from, _)| *from >= u64::from(place.block) * BLOCK) {
+            return None;
+        }
         if self.index_write == IndexWrite::Void {
             self.index_write = IndexWrite::NotYet;
         }
@@ -455,67 +493,24 @@ impl Extent {
         Some(std::mem::take(&mut self.state.entries))
     }
 
-    /// Returns whether the byte at `position` was given up.
-    pub fn is_given_up(&self, position: u64) -> bool {
-        self.given_up_at(position).is_some()
+    /// Replaces the index. That of a sealed extent is written again where there is room for it.
+    pub fn reindex(&mut self, entries: &[IndexEntry]) {
+        debug_assert!(entries.windows(2).all(|pair| pair[0].end() == u64::from(pair[1].position)));
+        self.state.entries = entries.to_vec();
+        self.state.index = None;
+        self.index_write = match self.index_write {
+            IndexWrite::InFlight | IndexWrite::Void => IndexWrite::Void,
+            IndexWrite::NotYet | IndexWrite::Done | IndexWrite::NoRoom => IndexWrite::NotYet,
+        };
     }
 
-    /// Returns the range that was given up with the byte at `position`.
-    pub fn given_up_at(&self, position: u64) -> Option<&GivenUp> {
-        let index = self.state.given_up.partition_point(|range| u64::from(range.to) <= position);
-        self.state.given_up.get(index).filter(|range| u64::from(range.from) <= position)
-    }
-
-    /// A truncation has ended the log at `end`. The offsets from there on will belong to new records.
-    pub fn end_given_up_at(&mut self, end: Offset) {
-        if let Some(last) = self.state.given_up.last_mut() {
-            last.next = last.next.min(end);
-        }
-    }
-
-    /// Returns whether all bytes were given up.
-    pub fn is_lost(&self) -> bool {
-        self.state.given_up.first().is_some_and(|range| range.from == 0 && u64::from(range.to) == self.state.len)
-    }
-
-    /// Gives up ranges that cannot be read.
-    pub fn give_up(&mut self, ranges: &[GivenUp]) {
-        for range in ranges.iter().filter(|range| u64::from(range.to) <= self.state.len) {
-            let index = self.state.given_up.partition_point(|other| other.to <= range.from);
-            let end = self.state.given_up.partition_point(|other| other.from < range.to).max(index);
-            let mut whole = *range;
-            for other in self.state.given_up.drain(index..end) {
-                (whole.from, whole.to) = (whole.from.min(other.from), whole.to.max(other.to));
-                (whole.first, whole.next) = (whole.first.min(other.first), whole.next.max(other.next));
-            }
-            self.state.given_up.insert(index, whole);
-        }
-        self.forget_lost_index();
-    }
-
-    /// The index of a lost extent is not needed. It may be the reason for the loss, so nothing must try to read it.
-    fn forget_lost_index(&mut self) {
-        if self.state.sealed && self.is_lost() {
-            self.state.entries.clear();
-            self.state.index = None;
-            self.index_write = IndexWrite::NoRoom;
-        }
-    }
-
-    /// Removes the bytes from `len` on, and seals the extent. `entries` is its new index, and is written again where
-    /// there is room for it.
+    /// Removes the bytes from `len` on, and seals the extent. `entries` is its new index.
     pub fn truncate(&mut self, len: u64, entries: &[IndexEntry], largest: (WallMillis, Offset)) {
         self.open = None;
         self.state.sealed = true;
         self.state.len = len;
         self.set_largest(largest);
-        self.state.entries = entries.to_vec();
-        self.state.index = None;
-        self.index_write = match self.index_write {
-            IndexWrite::Done => IndexWrite::NotYet,
-            IndexWrite::InFlight => IndexWrite::Void,
-            other => other,
-        };
+        self.reindex(entries);
         self.state.given_up.retain(|range| u64::from(range.from) < len);
         if let Some(last) = self.state.given_up.last_mut() {
             last.to = last.to.min(len as u32);
@@ -528,13 +523,12 @@ impl Extent {
     }
 
     pub fn from_state(partition: PartitionId, state: ExtentState) -> Extent {
-        let seed = crc::stretch_seed(partition, state.address.start, state.tenancy);
+        let seed = crc::stretch_seed(partition, state.blocks.start(), state.tenancy);
         let (open, leases, index_write) = (None, ReaderLeases::default(), IndexWrite::NotYet);
         let (in_flight, direct, located_until) = (Vec::new(), Vec::new(), Monotonic::ZERO);
         let mut extent = Extent { state, open, index_write, in_flight, direct, leases, located_until, seed };
         if let Some(place) = extent.state.index {
-            let end = u64::from(place.block) * BLOCK + index_blocks(place.entries as usize) * BLOCK;
-            extent.state.submitted = extent.state.submitted.max(end.min(extent.state.address.order.bytes()));
+            extent.state.submitted = extent.state.submitted.max(place.end() * BLOCK);
             extent.index_write = IndexWrite::Done;
         }
         extent.forget_lost_index();
@@ -551,40 +545,5 @@ impl Extent {
         let (start, crc) = (self.indexed_until(), self.seed);
         let open = self.open.get_or_insert(OpenStretch { start, base, crc });
         open.crc = crc::append_bytes(open.crc, bytes);
-    }
-}
-
-/// Index entries in two parts, as if they were one list.
-#[derive(Clone, Copy)]
-pub struct EntryList<'a> {
-    head: &'a [IndexEntry],
-    tail: &'a [IndexEntry],
-}
-
-impl<'a> EntryList<'a> {
-    pub fn len(&self) -> usize {
-        self.head.len() + self.tail.len()
-    }
-
-    pub fn get(&self, index: usize) -> Option<&'a IndexEntry> {
-        match self.head.get(index) {
-            Some(entry) => Some(entry),
-            None => self.tail.get(index - self.head.len()),
-        }
-    }
-
-    /// Returns the last of the leading entries for which `holds` is true.
-    pub fn last_with(&self, holds: impl FnMut(&IndexEntry) -> bool) -> Option<&'a IndexEntry> {
-        self.get(self.partition_point(holds).checked_sub(1)?)
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = &'a IndexEntry> {
-        self.head.iter().chain(self.tail)
-    }
-
-    /// Returns the number of leading entries for which `holds` is true.
-    pub fn partition_point(&self, mut holds: impl FnMut(&IndexEntry) -> bool) -> usize {
-        let in_head = self.head.partition_point(&mut holds);
-        if in_head < self.head.len() { in_head } else { in_head + self.tail.partition_point(holds) }
     }
 }

@@ -2,25 +2,24 @@
 //! start of the log, except within an `Extent`.
 
 use super::extent::{DirectWrite, Extent};
+use super::extent_list::ExtentList;
 use super::tail::{Tail, TailBytes, TailPiece};
 use crate::journal::commit_effects::FreedExtent;
+use crate::lists::{PageSink, Paging};
 use crate::write::sum::Sum;
 use arena::{Arena, BufferRef};
 use base::{BLOCK_SIZE, Offset, PartitionId, Position, Tenancy};
 use batch::BatchHeader;
-use nvme_format::blob::{ExtentState, TailPart};
+use nvme_format::blob::{ExtentState, PartitionBlob, TailPart};
+use nvme_format::pages::{StateList, StatePage};
 use nvme_format::record::{AppendDirect, ExtentTaken, Truncated};
-use nvme_format::{ExtentAddress, ExtentOrder, Malformed};
-use std::collections::VecDeque;
+use nvme_format::Malformed;
 use std::ops::Range;
-
-/// A new extent holds at least this many of the largest batch so far.
-const BATCHES_PER_EXTENT: u64 = 4;
 
 #[derive(Debug, Default)]
 pub struct LogBytes {
     partition: PartitionId,
-    extents: VecDeque<Extent>,
+    extents: ExtentList,
     tail: Tail,
     end: u64,
     /// Extents that end below this position need no more writes. A log of 1 TB has 16,000 extents, so a copy-out must
@@ -35,8 +34,6 @@ pub enum CopyOutStep {
     Data { tenancy: Tenancy, range: Range<u64> },
     /// The index blocks of a sealed extent.
     Index { tenancy: Tenancy },
-    /// The extent's slab may not be written yet.
-    Wait,
     /// Nothing can be written before more is appended or a commit is closed.
     Nothing,
 }
@@ -52,14 +49,22 @@ pub enum TailEviction {
 }
 
 impl LogBytes {
-    pub fn new(partition: PartitionId) -> LogBytes {
-        LogBytes { partition, ..LogBytes::default() }
+    /// Returns a log without bytes, whose first byte will have this position.
+    pub fn new(partition: PartitionId, end: u64) -> LogBytes {
+        LogBytes { partition, end, ..LogBytes::default() }
     }
 
-    /// Returns a log of sealed extents, the last of which ends at `end`.
-    pub fn sealed(partition: PartitionId, end: u64, extents: &[ExtentState]) -> LogBytes {
-        let extents = extents.iter().map(|state| Extent::from_state(partition, state.clone())).collect();
-        LogBytes { partition, extents, end, ..LogBytes::default() }
+    /// Returns a log whose last extent ends at `end`, without bytes in memory. `pages` are all pages of the blob.
+    pub fn from_extents(
+        partition: PartitionId,
+        end: u64,
+        extents: Vec<ExtentState>,
+        list: StateList,
+        pages: &[StatePage],
+    ) -> LogBytes {
+        let extents = ExtentList::from_blob(partition, extents, list, pages);
+        let incomplete = extents.iter().find(|extent| !extent.is_complete());
+        LogBytes { partition, complete_below: incomplete.map_or(end, Extent::position), extents, end, tail: Tail::default() }
     }
 
     pub fn end(&self) -> u64 {
@@ -75,7 +80,7 @@ impl LogBytes {
         self.tail.on_commit_closed(buffer);
     }
 
-    pub fn extents(&self) -> &VecDeque<Extent> {
+    pub fn extents(&self) -> &ExtentList {
         &self.extents
     }
 
@@ -84,11 +89,21 @@ impl LogBytes {
     }
 
     pub fn extent(&self, tenancy: Tenancy) -> Option<&Extent> {
-        self.extents.iter().rev().find(|extent| extent.state().tenancy == tenancy)
+        self.extents.get(self.extents.index_of(tenancy)?)
     }
 
+    /// For changes of what no page stores.
     pub fn extent_mut(&mut self, tenancy: Tenancy) -> Option<&mut Extent> {
-        self.extents.iter_mut().rev().find(|extent| extent.state().tenancy == tenancy)
+        let index = self.extents.index_of(tenancy)?;
+        self.extents.range_mut(index..index + 1).next()
+    }
+
+    /// Changes the stored state of an extent. Returns the bytes by which a blob may have grown.
+    pub fn change_extent(&mut self, tenancy: Tenancy, change: impl FnOnce(&mut Extent)) -> u64 {
+        let Some(index) = self.extents.index_of(tenancy) else { return 0 };
+        self.complete_below = self.complete_below.min(self.extents[index].position());
+        change(self.extent_mut(tenancy).expect("it has an index"));
+        self.extents.forget_page(index)
     }
 
     /// The extent that holds the byte at `position`.
@@ -107,10 +122,21 @@ impl LogBytes {
         self.extent_at(position).filter(|extent| extent.position() < position)
     }
 
+    fn indexes_at(&self, positions: Range<u64>) -> Range<usize> {
+        let first = self.extents.partition_point(|extent| extent.end() <= positions.start);
+        first..self.extents.partition_point(|extent| extent.position() < positions.end).max(first)
+    }
+
     /// The extents that hold bytes at these positions.
+    pub fn extents_at(&self, positions: Range<u64>) -> impl Iterator<Item = &Extent> {
+        self.extents.range(self.indexes_at(positions))
+    }
+
+    /// As `extents_at`, for changes of what no page stores.
     pub fn extents_at_mut(&mut self, positions: Range<u64>) -> impl Iterator<Item = &mut Extent> {
         let first = self.extents.partition_point(|extent| extent.end() <= positions.start);
-        self.extents.range_mut(first..).take_while(move |extent| extent.position() < positions.end)
+        let len = self.extents.len();
+        self.extents.range_mut(first..len).take_while(move |extent| extent.position() < positions.end)
     }
 
     /// The extents that `delete_before` would free.
@@ -118,21 +144,23 @@ impl LogBytes {
         self.extents.iter().take_while(move |extent| extent.state().sealed && extent.end() <= start)
     }
 
-    /// The size of the extent that the next batch should get, if there is space for it. `largest` is the size of the
-    /// largest batch so far.
-    pub fn next_extent_order(&self, largest: u64) -> ExtentOrder {
-        let doubled = self.extents.back().map_or(ExtentOrder::SMALLEST, |last| last.state().address.order.next());
-        doubled.max(ExtentOrder::holding(largest * BATCHES_PER_EXTENT).unwrap_or(ExtentOrder::LARGEST))
+    /// Adds a sealed extent at the end.
+    pub fn adopt(&mut self, extent: Extent) {
+        assert_eq!(extent.position(), self.end, "the extents of a log are contiguous");
+        self.end = extent.end();
+        self.extents.push_back(extent);
     }
 
-    /// Moves the sealed extents of another part of the log behind the end of this one, which has no extents.
-    pub fn adopt(&mut self, other: &mut LogBytes) {
-        assert!(self.extents.is_empty(), "the extents of a log are contiguous");
-        self.extents = std::mem::take(&mut other.extents);
-        for extent in &mut self.extents {
+    /// Moves the sealed extents of another part of the log to the end of this one.
+    pub fn adopt_all(&mut self, other: &mut LogBytes) {
+        for mut extent in other.extents.take_back(0) {
             extent.move_to(self.end);
-            self.end = extent.end();
+            self.adopt(extent);
         }
+    }
+
+    pub fn store_next(&mut self, sink: PageSink<'_>) -> Paging {
+        self.extents.store_next(sink)
     }
 
     /// Seals the active extent. The next batches go to this one.
@@ -179,7 +207,7 @@ impl LogBytes {
         let start = extent.position();
         if direct_end + done.remainder.len() as u64 != end
             || from < start
-            || end - start > extent.state().address.order.bytes()
+            || end - start > extent.state().blocks.bytes()
         {
             return false;
         }
@@ -208,32 +236,20 @@ impl LogBytes {
 
     /// Frees the extents that end at or below the first segment, whose position is `start`.
     pub fn delete_before(&mut self, start: u64) -> Vec<FreedExtent> {
-        let mut freed = Vec::new();
-        while let Some(extent) = self.extents.pop_front_if(|extent| extent.state().sealed && extent.end() <= start) {
-            freed.push(extent.freed());
-        }
+        let freed = self.extents.take_front(self.extents_before(start).count());
         // Older bytes of the first extent may share a block with bytes that are yet to be written.
         self.tail.drop_below(self.extents.front().map_or(self.end, Extent::position));
-        freed
+        freed.into_iter().map(Extent::into_freed).collect()
     }
 
     pub fn delete_all(&mut self) -> Vec<FreedExtent> {
         self.tail = Tail::default();
-        self.extents.drain(..).map(|extent| extent.freed()).collect()
-    }
-
-    /// Frees one extent, whose data was moved elsewhere.
-    pub fn delete_extent(&mut self, tenancy: Tenancy) -> Vec<FreedExtent> {
-        let index = self.extents.iter().position(|extent| extent.state().tenancy == tenancy);
-        index.and_then(|index| self.extents.remove(index)).map(|extent| extent.freed()).into_iter().collect()
+        self.extents.take_back(0).into_iter().map(Extent::into_freed).collect()
     }
 
     pub fn truncate(&mut self, truncated: &Truncated) -> Vec<FreedExtent> {
         let at = truncated.position.0;
-        let mut freed = Vec::new();
-        while let Some(extent) = self.extents.pop_back_if(|extent| extent.position() >= at) {
-            freed.push(extent.freed());
-        }
+        let freed = self.extents.take_back(self.extents.partition_point(|extent| extent.position() < at));
         match self.extents.back_mut() {
             Some(extent) if extent.end() > at => {
                 extent.truncate(at - extent.position(), &truncated.entries, truncated.extent_largest);
@@ -247,7 +263,7 @@ impl LogBytes {
         self.tail.truncate(at);
         self.end = at;
         self.complete_below = self.complete_below.min(at);
-        freed
+        freed.into_iter().map(Extent::into_freed).collect()
     }
 
     /// The extents that may need writes, and the one before them.
@@ -255,15 +271,12 @@ impl LogBytes {
         self.extents.range(self.extents.partition_point(|extent| extent.end() < self.complete_below)..)
     }
 
-    /// Returns the next copy-out. `may_write` tells whether the slab of an extent may be written.
-    pub fn next_copy_out(&mut self, may_write: impl Fn(ExtentAddress) -> bool) -> CopyOutStep {
+    /// Returns the next copy-out.
+    pub fn next_copy_out(&mut self) -> CopyOutStep {
         let complete = self.incomplete_extents().take_while(|extent| extent.is_complete()).last();
         self.complete_below = complete.map_or(self.complete_below, Extent::end);
         for extent in self.incomplete_extents() {
             let tenancy = extent.state().tenancy;
-            if !may_write(extent.state().address) {
-                return CopyOutStep::Wait;
-            }
             if !extent.is_submitted() {
                 let range = extent.next_copy_out(&self.tail);
                 return range.map_or(CopyOutStep::Nothing, |range| CopyOutStep::Data { tenancy, range });
@@ -345,10 +358,7 @@ impl LogBytes {
     /// The bytes that a checkpoint has to contain, because no extent will. `staged` is the buffer of the commit that is
     /// being built.
     pub fn checkpoint_tail(&self, staged: &[u8]) -> (Vec<TailPart>, Vec<u8>) {
-        let from = match self.active_extent() {
-            Some(extent) => extent.position() + extent.readable_when_written(),
-            None => self.end,
-        };
+        let from = self.end - self.active_extent().map_or(0, Extent::tail_len);
         let mut bytes = vec![0; (self.end - from) as usize];
         assert!(self.tail.copy(from, &mut bytes, staged), "bytes that are not on the device are in memory");
         let pieces = self.tail.index_at(from).into_iter().flat_map(|first| self.tail.pieces_from(first));
@@ -365,20 +375,17 @@ impl LogBytes {
         (parts.collect(), bytes)
     }
 
-    pub fn from_checkpoint(
-        partition: PartitionId,
-        end: u64,
-        extents: Vec<ExtentState>,
-        parts: &[TailPart],
-        bytes: Vec<u8>,
-    ) -> Result<LogBytes, Malformed> {
-        if extents.iter().any(|extent| extent.len > extent.address.order.bytes()) {
+    /// Takes the appended part's extents and its tail out of a blob that has the items of its pages.
+    pub fn from_blob(blob: &mut PartitionBlob) -> Result<LogBytes, Malformed> {
+        let is_followed = |pair: &[ExtentState]| pair[0].sealed && pair[0].position.0 + pair[0].len == pair[1].position.0;
+        if !blob.extents.windows(2).all(is_followed) {
             return Err(Malformed);
         }
-        let extents = extents.into_iter().map(|state| Extent::from_state(partition, state)).collect();
-        let bytes = BufferRef::from_vec(bytes);
-        let (mut tail, mut at) = (Tail::default(), 0);
-        for part in parts {
+        let extents = std::mem::take(&mut blob.extents);
+        let mut log = LogBytes::from_extents(blob.id, blob.end_position.0, extents, StateList::Extents, &blob.pages);
+        let bytes = BufferRef::from_vec(std::mem::take(&mut blob.tail_bytes));
+        let (tail, mut at) = (&mut log.tail, 0);
+        for part in &blob.tail {
             let next = at + part.len as usize;
             tail.push(TailPiece {
                 position: part.position.0,
@@ -390,7 +397,6 @@ impl LogBytes {
             });
             at = next;
         }
-        let mut log = LogBytes { partition, extents, tail, end, complete_below: 0 };
         log.reopen_stretch()?;
         Ok(log)
     }

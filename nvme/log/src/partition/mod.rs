@@ -2,42 +2,48 @@
 //! and `apply` run when a record is staged, and again when a recovery replays the record.
 
 pub mod cleanable;
-pub mod cleaned;
+pub mod entry_list;
 pub mod epochs;
 pub mod extent;
+pub mod extent_list;
+pub mod history;
 pub mod log_bytes;
+pub mod part;
 pub mod parts;
 pub mod pending_records;
+pub mod producer_pages;
 pub mod producers;
 pub mod segments;
+pub mod state_size;
+pub mod stored;
 pub mod tail;
+pub mod transactions;
 
+mod changes;
 mod durable_end;
-mod producer_snapshots;
 
 use crate::config::LogConfig;
-use crate::journal::commit_effects::FreedExtent;
+use crate::space::growth::ExtentGrowth;
 use crate::write::sum::Sum;
 use arena::BufferRef;
-use base::{Offset, PartitionId, Position, Random, ShardId, WallMillis};
+use base::{Offset, PartitionId, Position, ProducerId, Random, ShardId, WallMillis};
 use batch::BatchHeader;
 use cleanable::CleanableRange;
-use cleaned::CleanedPart;
 use durable_end::DurableEnd;
 use epochs::EpochTable;
 use extent::{DirectWrite, Extent};
+use history::History;
 use log_bytes::LogBytes;
-use nvme_format::Malformed;
-use nvme_format::blob::{PartitionBlob, ProducerSnapshot, Segment};
+use nvme_format::blob::Segment;
 use nvme_format::decisions::Continuity;
-use nvme_format::directory::BlobPlace;
-use nvme_format::record::{AppendDirect, AppendFacts, Cleaned, JournalChange, Link, Truncated, Version};
+use nvme_format::record::{AppendDirect, AppendFacts, Link, Version};
 use parts::LogParts;
 use pending_records::PendingRecords;
-use producer_snapshots::ProducerSnapshots;
-use producers::{ProducerTable, Transactions};
-use segments::Segments;
+use producers::ProducerTable;
+use segments::empty_segment;
+use state_size::{BlobSize, EPOCH_BYTES, SEGMENT_BYTES};
 use tail::TailBytes;
+use transactions::Transactions;
 
 #[derive(Default)]
 pub struct Partition {
@@ -53,10 +59,9 @@ pub struct Partition {
     epochs: EpochTable,
     parts: LogParts,
     producers: ProducerTable,
-    snapshots: ProducerSnapshots,
+    history: History,
     transactions: Transactions,
     dirty_offset: Option<Offset>,
-    largest_batch: u32,
     /// Records from this offset on may be lost.
     suspect: Option<Offset>,
 
@@ -67,8 +72,10 @@ pub struct Partition {
     staged: Option<(Version, Offset)>,
     /// The partition has changed since its newest blob. A blob is the partition's state in a checkpoint.
     changed: bool,
-    /// Where the newest blob is.
-    blob: Option<BlobPlace>,
+    blob_size: BlobSize,
+    growth: ExtentGrowth,
+    /// No extent has more bytes of blocks.
+    largest_extent: u64,
     /// The newest high watermark in the journal, and whether another is about to be written.
     journaled_high_watermark: Offset,
     high_watermark_queued: bool,
@@ -127,8 +134,8 @@ impl Partition {
         &self.transactions
     }
 
-    pub(crate) fn snapshots(&self) -> impl DoubleEndedIterator<Item = &ProducerSnapshot> {
-        self.snapshots.iter()
+    pub(crate) fn history(&self) -> &History {
+        &self.history
     }
 
     /// The first offset that consumers of committed records may not read: that of an open transaction, or of one whose
@@ -142,17 +149,17 @@ impl Partition {
         self.parts.size()
     }
 
-    /// Whether `offset` lies in the cleaned part, or in an older segment than `other`.
+    /// Whether `offset` lies in a cleaned part, or in an older segment than `other`.
     pub fn is_in_older_segment(&self, offset: Offset, other: Offset) -> bool {
-        offset < self.parts.appended_segments().base_of(other)
+        offset < self.parts.appended_segments().containing(other).base
     }
 
     /// The segments, oldest first, each with its size as clients see it.
     pub fn segments(&self) -> impl Iterator<Item = (&Segment, u64)> + Clone {
-        self.parts.segments()
+        self.parts.segments_from(Offset(i64::MIN))
     }
 
-    /// The extents of both parts of the log.
+    /// The extents of all parts of the log.
     pub fn extents(&self) -> impl Iterator<Item = &Extent> {
         self.parts.extents()
     }
@@ -166,7 +173,7 @@ impl Partition {
     pub fn cleanable(&self, now: WallMillis) -> Option<CleanableRange> {
         let config = self.config.compaction.filter(|_| self.suspect.is_none())?;
         let stable = self.first_unstable(self.high_watermark).unwrap_or(self.high_watermark).min(self.high_watermark);
-        Some(CleanableRange::new(self.segments(), self.dirty_offset()..stable, (&config, &self.transactions), now))
+        Some(CleanableRange::new(&self.parts, self.dirty_offset()..stable, &config, now))
     }
 
     /// Offset from which on records may be lost. The partition refuses appends until the loss is repaired or accepted.
@@ -210,28 +217,40 @@ impl Partition {
 
     /// Moves the partition on to a new version, and returns the link for the record of the change.
     fn link(&mut self, version: Version) -> Link {
+        debug_assert!(version >= self.version, "the versions of a partition rise");
         let link = Link { partition: self.id, previous: self.version, version };
         self.version = version;
         self.changed = true;
         link
     }
 
-    /// The size of the largest batch so far.
-    pub(crate) fn largest_batch(&self) -> u64 {
-        self.largest_batch.into()
+    pub(crate) fn growth(&self) -> &ExtentGrowth {
+        &self.growth
     }
 
-    /// Decides about the segment of the next batch, and returns what its record says. `append` or `append_direct`
-    /// follows.
+    pub(crate) fn growth_mut(&mut self) -> &mut ExtentGrowth {
+        &mut self.growth
+    }
+
+    /// An upper bound for the bytes of the largest extent.
+    pub(crate) fn largest_extent(&self) -> u64 {
+        self.largest_extent
+    }
+
+    /// Returns whether the batch begins a new segment.
+    pub(crate) fn rolls(&self, header: &BatchHeader) -> bool {
+        self.parts.appended_segments().rolls(header, self.bytes().end(), &self.config)
+    }
+
+    /// Returns what the record of the next batch says. `append` or `append_direct` follows.
     pub(crate) fn begin_append(
         &mut self,
         version: Version,
-        header: &BatchHeader,
+        rolls: bool,
         appended_at: WallMillis,
         random: &mut Random,
     ) -> (Link, AppendFacts) {
         let position = self.bytes().end();
-        let rolls = self.parts.appended_segments().rolls(header, position, &self.config, &self.transactions);
         if rolls {
             let most = self.config.segment_jitter.as_millis().min(i64::MAX as u128 / 2) as u64;
             self.parts.appended_segments_mut().set_jitter(random.below(most + 1) as i64);
@@ -245,6 +264,7 @@ impl Partition {
     pub(crate) fn append(&mut self, header: &BatchHeader, summed: (&[u8], Sum), place: TailBytes, facts: &AppendFacts) {
         self.note_batch(header, facts.rolls, facts.appended_at);
         self.bytes_mut().append(header, summed, place);
+        self.note_active_extent();
     }
 
     /// As `append`, for a batch whose whole blocks the caller writes now.
@@ -255,7 +275,9 @@ impl Partition {
         facts: &AppendFacts,
     ) -> DirectWrite {
         self.note_batch(header, facts.rolls, facts.appended_at);
-        self.bytes_mut().append_direct(header, bytes, sum)
+        let write = self.bytes_mut().append_direct(header, bytes, sum);
+        self.note_active_extent();
+        write
     }
 
     /// The record of an append is in the commit that is being built. Returns whether it is the first of this partition.
@@ -272,133 +294,43 @@ impl Partition {
 
     /// Notes everything about a batch except its bytes, which follow. `rolls`: it starts a segment.
     fn note_batch(&mut self, header: &BatchHeader, rolls: bool, appended_at: WallMillis) {
-        let position = self.bytes().end();
+        debug_assert!(header.base_offset >= self.end, "offsets rise: {} follows {}", header.base_offset, self.end);
+        let Partition { parts, history, producers, blob_size, .. } = self;
+        let position = parts.bytes().end();
         if rolls {
-            self.parts.appended_segments_mut().roll(header.base_offset, position);
+            parts.appended_segments_mut().push(empty_segment(header.base_offset, position));
+            history.find_boundary(parts.appended_segments());
+            blob_size.add(SEGMENT_BYTES);
         }
-        if self.snapshots.is_due(position, rolls) {
-            self.take_snapshot(header.base_offset);
+        blob_size.add(history.before_batch(header.base_offset, position, parts.appended_segments()));
+        parts.appended_segments_mut().note_batch(header, appended_at);
+        if self.epochs.start(header.partition_leader_epoch, header.base_offset) {
+            blob_size.add(EPOCH_BYTES);
         }
-        self.parts.appended_segments_mut().note_batch(header, appended_at);
-        self.epochs.start(header.partition_leader_epoch, header.base_offset);
-        if self.producers.note(header) {
+        if producers.note(header, |state| blob_size.add(history.on_replaced(state, header.base_offset))) {
             self.transactions.begin(header.base_offset, appended_at);
         }
-        self.largest_batch = self.largest_batch.max(header.size);
+        blob_size.add(producers.pages_mut().take_blob_growth());
         self.unflushed_records += header.records_count.max(0) as u64;
         self.end = header.next_offset();
     }
 
-    fn take_snapshot(&mut self, offset: Offset) {
-        let segment = self.parts.appended_segments().active();
-        let snapshot = ProducerSnapshot {
-            offset,
-            position: Position(self.bytes().end()),
-            largest_timestamp: segment.largest_timestamp,
-            offset_of_largest: segment.offset_of_largest,
-            producers: self.producers.states(),
-        };
-        self.snapshots.add(snapshot, self.parts.appended_segments());
+    /// The active extent may have further index entries, a longer tail or more blocks.
+    fn note_active_extent(&mut self) {
+        let Some(extent) = self.parts.bytes().active_extent() else { return self.blob_size.note_extent(0, 0) };
+        self.blob_size.note_extent(extent.state().entries.len(), extent.tail_len());
+        self.largest_extent = self.largest_extent.max(extent.state().blocks.bytes());
     }
 
-    /// Makes a change that is not an append. Returns the link for its record, and the extents that it freed.
-    pub(crate) fn change(&mut self, version: Version, change: &JournalChange<'_>) -> (Link, Vec<FreedExtent>) {
-        (self.link(version), self.apply(change))
-    }
-
-    fn apply(&mut self, change: &JournalChange<'_>) -> Vec<FreedExtent> {
-        match change {
-            JournalChange::AppendInline { .. } | JournalChange::AppendDirect { .. } => {
-                unreachable!("appends have functions of their own")
-            }
-            JournalChange::Created { created_at } => self.created_at = *created_at,
-            JournalChange::Deleted => return self.restart(self.end),
-            JournalChange::ExtentTaken(taken) => self.bytes_mut().take_extent(taken),
-            JournalChange::ExtentFreed { tenancy, .. } => return self.bytes_mut().delete_extent(*tenancy),
-            JournalChange::Truncated(truncated) => return self.truncate(truncated),
-            JournalChange::LogStartMoved { to } => return self.move_log_start(*to),
-            JournalChange::Restarted { at } => return self.restart(*at),
-            JournalChange::EpochStarted { epoch, offset } => self.epochs.start(*epoch, *offset),
-            JournalChange::HighWatermark { offset } => {
-                self.advance_high_watermark(*offset);
-                self.journaled_high_watermark = *offset;
-            }
-            JournalChange::TransactionEnded(ended) => {
-                if let Some(first) = self.producers.end_transaction(ended) {
-                    self.transactions.end(ended, first, self.producers.first_open());
-                }
-            }
-            JournalChange::DirtyOffset { offset } => self.dirty_offset = Some(*offset),
-            JournalChange::Moved { .. } => {}
-            JournalChange::LossAccepted { end } => {
-                self.suspect = None;
-                self.high_watermark = self.high_watermark.min(*end);
-            }
-            JournalChange::GivenUp { tenancy, ranges } => self.parts.give_up(*tenancy, ranges),
-            JournalChange::Cleaned(cleaned) => return self.swap(cleaned),
-            JournalChange::Rejoined => {
-                self.snapshots = ProducerSnapshots::default();
-                return self.parts.rejoin();
-            }
-        }
-        Vec::new()
-    }
-
-    /// Replaces the records below the end of the new cleaned part.
-    fn swap(&mut self, cleaned: &Cleaned) -> Vec<FreedExtent> {
-        self.dirty_offset = Some(cleaned.dirty_offset.max(self.log_start));
-        self.advance_high_watermark(cleaned.log.end);
-        self.transactions.on_cleaned(cleaned);
-        self.snapshots.delete_before(cleaned.log.end);
-        self.parts.swap(self.id, &cleaned.log)
-    }
-
-    /// Removes all records, also those that wait for a direct write. The log goes on at an offset.
-    fn restart(&mut self, at: Offset) -> Vec<FreedExtent> {
-        let mut freed = self.pending.cancel();
-        self.snapshots = ProducerSnapshots::default();
-        self.epochs = EpochTable::default();
-        self.producers = ProducerTable::default();
-        self.transactions = Transactions::default();
-        (self.log_start, self.end, self.high_watermark) = (at, at, at);
-        self.durable.reset(at);
-        self.staged = None;
-        self.dirty_offset = None;
-        freed.append(&mut self.parts.restart(at));
-        freed
-    }
-
-    fn move_log_start(&mut self, to: Offset) -> Vec<FreedExtent> {
-        if to <= self.log_start {
-            return Vec::new();
-        }
-        self.log_start = to;
-        let freed = self.parts.delete_before(to, self.end);
-        if to >= self.end {
-            self.snapshots = ProducerSnapshots::default();
-            self.take_snapshot(to);
-        }
-        self.epochs.delete_before(to);
-        self.transactions.delete_before(to);
-        self.snapshots.delete_before(to);
-        self.high_watermark = self.high_watermark.max(to);
-        self.dirty_offset = self.dirty_offset.map(|dirty| dirty.max(to));
-        freed
-    }
-
-    /// Removes everything from an offset on (nvme/README.md rule 11).
-    fn truncate(&mut self, truncated: &Truncated) -> Vec<FreedExtent> {
-        let to = truncated.to;
-        self.end = to;
-        self.durable.truncate(self.version, to);
-        self.staged = self.staged.map(|(version, up_to)| (version, up_to.min(to)));
-        self.epochs.truncate(to);
-        self.producers.truncate(to, &truncated.producers);
-        self.transactions.truncate(to);
-        self.snapshots.truncate(to);
-        self.high_watermark = self.high_watermark.min(to);
-        self.dirty_offset = self.dirty_offset.map(|dirty| dirty.min(to));
-        self.parts.truncate(truncated)
+    /// What holds after every change.
+    fn check_invariants(&self) {
+        debug_assert!(self.log_start <= self.end && self.high_watermark <= self.end, "{}: offsets", self.id);
+        debug_assert!(self.durable_end() <= self.end, "{}: only appended records are durable", self.id);
+        debug_assert!(self.parts.appended_segments().active().base <= self.end, "{}: the active segment", self.id);
+        debug_assert!(self.epochs.latest().is_none_or(|latest| latest.offset <= self.end), "{}: epochs", self.id);
+        debug_assert!(self.producers.first_open().is_none_or(|first| first < self.end), "{}: transactions", self.id);
+        let has_bytes = |log: &LogBytes| log.extents().back().is_none_or(|last| last.end() == log.end());
+        debug_assert!(self.parts.iter().all(|placed| has_bytes(placed.part.bytes())), "{}: extents", self.id);
     }
 
     /// The append with this version is durable. Returns the new durable end if it rose.
@@ -443,106 +375,28 @@ impl Partition {
         (self.high_watermark > self.journaled_high_watermark).then_some(self.high_watermark)
     }
 
-    /// Forgets producers that wrote nothing since `before`. Returns their number.
-    pub(crate) fn expire_producers(&mut self, before: WallMillis) -> usize {
-        let expired = self.producers.expire(before);
-        self.changed |= expired > 0;
-        expired
+    /// Forgets some producers that wrote nothing since `before`, from the id `from` on. Returns the id at which to go on.
+    pub(crate) fn expire_producers(&mut self, before: WallMillis, from: ProducerId) -> Option<ProducerId> {
+        let expiry = self.producers.expire(before, from);
+        self.changed |= expiry.has_removed;
+        self.blob_size.add(self.producers.pages_mut().take_blob_growth());
+        expiry.next
     }
 
-    /// Returns whether the partition changed since its last blob.
-    pub(crate) fn is_changed(&self) -> bool {
-        self.changed
-    }
-
-    /// Makes the next checkpoint contain a new blob, even if nothing changes.
-    pub(crate) fn mark_changed(&mut self) {
-        self.changed = true;
-    }
-
-    /// The place of the last blob.
-    pub(crate) fn blob(&self) -> Option<BlobPlace> {
-        self.blob
-    }
-
-    pub(crate) fn set_blob(&mut self, place: BlobPlace) {
-        self.blob = Some(place);
-    }
-
-    /// Returns the present state for a checkpoint. `staged` is the buffer of the commit that is being built.
-    pub(crate) fn take_blob(&mut self, staged: &[u8]) -> PartitionBlob {
-        self.changed = false;
-        self.to_blob(staged)
-    }
-
-    /// Drops older producer snapshots, which take most of the space in a checkpoint. Returns whether there were any.
-    pub(crate) fn drop_older_snapshots(&mut self) -> bool {
-        let dropped = self.snapshots.drop_older();
-        self.changed |= dropped;
-        dropped
-    }
-
-    pub(crate) fn to_blob(&self, staged: &[u8]) -> PartitionBlob {
-        let (tail, tail_bytes) = self.bytes().checkpoint_tail(staged);
-        PartitionBlob {
-            id: self.id,
-            version: self.version,
-            created_at: self.created_at,
-            log_start: self.log_start,
-            end: self.end,
-            end_position: Position(self.bytes().end()),
-            high_watermark: self.high_watermark,
-            epochs: self.epochs.starts().to_vec(),
-            segments: self.parts.appended_segments().iter().copied().collect(),
-            extents: self.bytes().extents().iter().map(Extent::to_state).collect(),
-            producers: self.producers.states(),
-            snapshots: self.snapshots.iter().cloned().collect(),
-            aborted: self.transactions.all_aborted().to_vec(),
-            begun: self.transactions.begun(),
-            ended: self.transactions.ended().to_vec(),
-            dirty_offset: self.dirty_offset,
-            cleaned: self.parts.cleaned().map(|cleaned| cleaned.to_log(self.parts.appended_from())),
-            largest_batch: self.largest_batch,
-            suspect: self.suspect,
-            tail,
-            tail_bytes,
-        }
-    }
-
-    /// Returns the partition that a blob describes. `place` is where a checkpoint has the blob, if any.
-    pub(crate) fn from_blob(
-        blob: PartitionBlob,
-        shard: ShardId,
-        place: Option<BlobPlace>,
-    ) -> Result<Partition, Malformed> {
-        let cleaned = blob.cleaned.map(|log| CleanedPart::new(blob.id, &log));
-        let bytes = LogBytes::from_checkpoint(blob.id, blob.end_position.0, blob.extents, &blob.tail, blob.tail_bytes)?;
-        let mut partition = Partition {
-            log_start: blob.log_start,
-            end: blob.end,
-            high_watermark: blob.high_watermark,
-            journaled_high_watermark: blob.high_watermark,
-            epochs: EpochTable::from_starts(blob.epochs),
-            parts: LogParts::from_checkpoint(cleaned, Segments::from_list(blob.segments).ok_or(Malformed)?, bytes),
-            producers: ProducerTable::from_states(blob.producers),
-            snapshots: ProducerSnapshots::from_list(blob.snapshots),
-            transactions: Transactions::new(blob.aborted, blob.ended, &blob.begun),
-            dirty_offset: blob.dirty_offset,
-            largest_batch: blob.largest_batch,
-            suspect: blob.suspect,
-            changed: place.is_none(),
-            blob: place,
-            ..Partition::new(blob.id, shard, blob.version, blob.created_at)
-        };
-        partition.durable.reset(blob.end);
-        Ok(partition)
-    }
-
-    /// Gives the recovered partition to a shard. Its next checkpoint is written there.
+    /// Gives the recovered partition to a shard.
     pub(crate) fn move_to(&mut self, shard: ShardId) {
-        if self.shard != shard {
-            (self.shard, self.blob, self.changed) = (shard, None, true);
+        self.shard = shard;
+    }
+
+    /// Takes the unused blocks from the extents of a recovered partition, without a journal record.
+    pub(crate) fn drop_unused_blocks(&mut self) {
+        let unused = self.extents().filter(|extent| extent.unused_blocks() > 0);
+        let unused: Vec<_> = unused.map(|it| (it.state().tenancy, it.state().blocks.count() - it.unused_blocks())).collect();
+        for (tenancy, blocks) in unused {
+            self.blob_size.add(self.parts.change_extent(tenancy, |extent| drop(extent.shrink(blocks))));
+            self.changed = true;
         }
+        self.largest_extent = self.extents().map(|extent| extent.state().blocks.bytes()).max().unwrap_or(0);
     }
 
     /// Returns whether a replayed append continues the log.
@@ -569,6 +423,7 @@ impl Partition {
             self.note_batch(header, facts.rolls && number == 0, facts.appended_at);
             self.bytes_mut().replay_batch(header, done.direct_from.0 + done.direct_len, remainder);
         }
+        self.note_active_extent();
         true
     }
 

@@ -1,18 +1,23 @@
-//! The segments of a partition: ranges of offsets, as in Kafka. A batch goes into the active segment, which is the last
-//! one, or rolls a new one. Retention deletes whole segments.
+//! The segments of one part of a log: ranges of offsets, as in Kafka. In the appended part, a batch goes into the active
+//! segment, which is the last one, or rolls a new one. Retention deletes whole segments.
 
-use super::producers::Transactions;
 use crate::config::LogConfig;
+use crate::lists::paged_list::PagedList;
+use crate::lists::{Listing, PageSink, Paging};
 use base::{Offset, Position, WallMillis};
 use batch::{BatchHeader, NO_TIMESTAMP};
 use nvme_format::blob::Segment;
-use std::collections::VecDeque;
+use nvme_format::pages::{StateList, StatePage, encode_page};
 use std::time::Duration;
 
-/// The segments of one partition. There is always at least one.
+const SEGMENTS_PER_PAGE: u64 = 2048;
+/// Most segments that retention deletes from a log at once (dataplane/README.md rule 1).
+pub const DELETED_AT_ONCE: usize = 1024;
+
+/// There is always at least one segment.
 #[derive(Clone, Debug)]
 pub struct Segments {
-    segments: VecDeque<Segment>,
+    segments: PagedList<Segment>,
     /// The active segment reaches its age limit this many milliseconds earlier.
     jitter: i64,
 }
@@ -41,16 +46,16 @@ impl Default for Segments {
 impl Segments {
     /// Makes a log with one empty segment.
     pub fn new(base: Offset, position: u64) -> Segments {
-        Segments { segments: VecDeque::from([empty_segment(base, position)]), jitter: 0 }
+        Segments { segments: PagedList::from_iter([empty_segment(base, position)]), jitter: 0 }
     }
 
-    /// Returns `None` for an empty list.
-    pub fn from_list(segments: Vec<Segment>) -> Option<Segments> {
-        (!segments.is_empty()).then(|| Segments { segments: segments.into(), jitter: 0 })
+    /// Returns `None` for an empty list. `pages` are all pages of the blob.
+    pub fn from_blob(segments: Vec<Segment>, list: StateList, pages: &[StatePage]) -> Option<Segments> {
+        (!segments.is_empty()).then(|| Segments { segments: PagedList::from_blob(segments, list, pages), jitter: 0 })
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Segment> {
-        self.segments.iter()
+    pub fn len(&self) -> usize {
+        self.segments.len()
     }
 
     pub fn first(&self) -> &Segment {
@@ -61,18 +66,37 @@ impl Segments {
         self.segments.back().expect("a log has a segment")
     }
 
-    /// The base of the segment that holds an offset. For an offset below the first segment, the base of that one.
-    pub fn base_of(&self, offset: Offset) -> Offset {
-        self.segments[self.segments.partition_point(|segment| segment.base <= offset).saturating_sub(1)].base
+    fn active_mut(&mut self) -> &mut Segment {
+        self.segments.back_mut().expect("a log has a segment")
     }
 
-    /// The segments with their sizes as clients see them. `end` is the position of the log's end.
-    pub fn with_sizes(&self, end: u64) -> impl Iterator<Item = (&Segment, u64)> + Clone {
-        with_sizes(&self.segments, end)
+    fn index_of(&self, offset: Offset) -> usize {
+        if offset >= self.active().base {
+            return self.segments.len() - 1;
+        }
+        self.segments.partition_point(|segment| segment.base <= offset).saturating_sub(1)
+    }
+
+    /// The segment that holds an offset. For an offset below the first segment, that one.
+    pub fn containing(&self, offset: Offset) -> &Segment {
+        &self.segments[self.index_of(offset)]
+    }
+
+    /// The first segment whose base is this offset or a higher one.
+    pub fn at_or_after(&self, offset: Offset) -> Option<&Segment> {
+        self.segments.get(self.segments.partition_point(|segment| segment.base < offset))
+    }
+
+    /// The segments from the one that holds `from`, with their sizes as clients see them. The last one ends at the
+    /// position `end`.
+    pub fn with_sizes(&self, from: Offset, end: u64) -> impl Iterator<Item = (&Segment, u64)> + Clone {
+        let first = self.index_of(from);
+        let ends = self.segments.range(first + 1..).map(|next| next.position.0).chain([end]);
+        self.segments.range(first..).zip(ends).map(|(segment, end)| (segment, end - segment.position.0))
     }
 
     /// Returns whether a batch at position `end` needs a new segment, by Kafka's rules.
-    pub fn rolls(&self, header: &BatchHeader, end: u64, config: &LogConfig, transactions: &Transactions) -> bool {
+    pub fn rolls(&self, header: &BatchHeader, end: u64, config: &LogConfig) -> bool {
         let segment = self.active();
         let size = end - segment.position.0;
         if size == 0 {
@@ -86,13 +110,14 @@ impl Segments {
             _ => false,
         };
         let relative = header.last_offset().0.saturating_sub(segment.base.0);
-        let by_aborts = config.compaction.is_some() && transactions.has_many_aborted(segment.base..header.base_offset);
-        by_size || by_age || by_aborts || i32::try_from(relative).is_err()
+        by_size || by_age || i32::try_from(relative).is_err()
     }
 
-    /// Starts a segment with the next batch.
-    pub fn roll(&mut self, base: Offset, position: u64) {
-        self.segments.push_back(empty_segment(base, position));
+    /// Adds a segment at the end. It replaces the last one if both have the same base.
+    pub fn push(&mut self, segment: Segment) {
+        let last = self.active_mut();
+        assert!(last.base <= segment.base && last.position <= segment.position, "{segment:?} follows {last:?}");
+        if last.base == segment.base { *last = segment } else { self.segments.push_back(segment) }
     }
 
     /// Sets how many milliseconds earlier than its age limit the active segment rolls.
@@ -101,46 +126,72 @@ impl Segments {
     }
 
     pub fn note_batch(&mut self, header: &BatchHeader, appended_at: WallMillis) {
-        let segment = self.segments.back_mut().expect("a log has a segment");
+        let segment = self.active_mut();
         note_in_segment(segment, header);
         segment.modified = appended_at;
     }
 
-    /// Drops the segments that end at or below the new log start.
+    /// Drops the segments that end at or below the new log start. The last segment always stays.
     pub fn delete_before(&mut self, log_start: Offset) {
-        drop_before(&mut self.segments, log_start);
+        self.segments.drop_front(self.index_of(log_start));
+    }
+
+    /// The first segment loses its first batches. It begins at this offset and position now. `largest` is at least the
+    /// largest timestamp of what remains, with its offset.
+    pub fn split_first(&mut self, base: Offset, position: Position, largest: (WallMillis, Offset)) {
+        let first = self.segments.front_mut().expect("a log has a segment");
+        assert!(first.base < base && first.position <= position, "{first:?} cannot begin at {base}");
+        first.base = base;
+        first.position = position;
+        if first.offset_of_largest < base {
+            (first.largest_timestamp, first.offset_of_largest) = largest;
+        }
     }
 
     /// Removes the offsets from `to` on. `largest` is the largest timestamp of what remains in the last segment, and
     /// its offset.
     pub fn truncate(&mut self, to: Offset, largest: (WallMillis, Offset)) {
-        while self.segments.len() > 1 && self.active().base >= to {
-            if self.segments.pop_back().is_some_and(|removed| removed.base == to) {
-                // The segment before stays whole. `largest` may be that of the removed one.
-                return;
-            }
-        }
-        let segment = self.segments.back_mut().expect("a log has a segment");
+        let kept = self.segments.partition_point(|segment| segment.base < to).max(1);
+        let is_at_base = self.segments.get(kept).is_some_and(|removed| removed.base == to);
+        self.segments.truncate(kept);
+        let segment = self.active_mut();
         if to <= segment.base {
             *segment = empty_segment(segment.base, segment.position.0);
-        } else {
+        } else if !is_at_base {
+            // Otherwise the segment stays whole, and `largest` may be that of the removed one.
             (segment.largest_timestamp, segment.offset_of_largest) = largest;
         }
     }
+
+    pub fn store_next(&mut self, sink: PageSink<'_>) -> Paging {
+        self.segments.store_next(SEGMENTS_PER_PAGE, |items| Some(encode_page::<Segment>(items)), sink)
+    }
+
+    pub fn to_blob(&self, list: StateList, listing: Listing, pages: &mut Vec<StatePage>) -> Vec<Segment> {
+        self.segments.to_blob(list, listing, pages, Clone::clone)
+    }
 }
 
-/// Returns the log start that retention wants: behind all segments that are too old or exceed the size limit, and that
-/// lie below the high watermark. `None` if no segment is to be deleted. `segments` are all segments of a log with their
-/// sizes, and the log ends at `end`.
+/// What retention needs to know about a log beside its segments.
+#[derive(Clone, Copy, Debug)]
+pub struct LogEnd {
+    pub size: u64,
+    pub end: Offset,
+    pub high_watermark: Offset,
+}
+
+/// Returns the log start that retention wants: after the segments that are too old or exceed the size limit, and that
+/// lie below the high watermark. Also returns their number, which is at most `DELETED_AT_ONCE`. `None` if no segment is
+/// to be deleted. `segments` are all segments of a log with their sizes.
 pub fn retained_from<'a>(
-    segments: impl Iterator<Item = (&'a Segment, u64)> + Clone,
+    segments: impl Iterator<Item = (&'a Segment, u64)>,
     config: &LogConfig,
     now: WallMillis,
-    (end, high_watermark): (Offset, Offset),
-) -> Option<Offset> {
-    let mut size: u64 = config.retention_bytes.map_or(0, |_| segments.clone().map(|(_, bytes)| bytes).sum());
-    let (mut segments, mut by_age, mut log_start) = (segments.peekable(), true, None);
-    while let Some((segment, bytes)) = segments.next() {
+    LogEnd { mut size, end, high_watermark }: LogEnd,
+) -> Option<(Offset, usize)> {
+    let (mut segments, mut by_age, mut found) = (segments.peekable(), true, None);
+    for count in 1..=DELETED_AT_ONCE {
+        let Some((segment, bytes)) = segments.next() else { break };
         let next = segments.peek().map(|(next, _)| next.base);
         // The active segment is not deleted while it is empty, and never for its size.
         by_age &= config.retention_age.is_some_and(|age| now.0.saturating_sub(newest_time(segment).0) > millis(age))
@@ -149,9 +200,10 @@ pub fn retained_from<'a>(
         if !(by_age || by_size) || next.unwrap_or(end) > high_watermark {
             break;
         }
-        (size, log_start) = (size.saturating_sub(bytes), Some(next.unwrap_or(end)));
+        size -= bytes;
+        found = Some((next.unwrap_or(end), count));
     }
-    log_start
+    found
 }
 
 /// The time from which the age of a segment counts: its largest timestamp, or else the time of its last append.
@@ -166,19 +218,6 @@ pub fn note_in_segment(segment: &mut Segment, header: &BatchHeader) {
         segment.offset_of_largest = header.base_offset;
     }
     segment.rolls_from.get_or_insert(header.max_timestamp);
-}
-
-/// Drops the segments that end at or below the log start. The last segment always stays.
-pub fn drop_before(segments: &mut VecDeque<Segment>, log_start: Offset) {
-    while segments.get(1).is_some_and(|next| next.base <= log_start) {
-        segments.pop_front();
-    }
-}
-
-/// Pairs segments with their sizes. The last one ends at the position `end`.
-pub fn with_sizes(segments: &VecDeque<Segment>, end: u64) -> impl Iterator<Item = (&Segment, u64)> + Clone {
-    let ends = segments.iter().skip(1).map(|next| next.position.0).chain([end]);
-    segments.iter().zip(ends).map(|(segment, end)| (segment, end - segment.position.0))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ type Place = (LogSlot, LogPart, u64);
 #[derive(Default)]
 pub struct ReplacedExtents {
     extents: BTreeMap<Place, Extent>,
-    tenancies: BTreeSet<Tenancy>,
+    places: BTreeMap<Tenancy, Place>,
     expiries: BTreeSet<(Monotonic, Place)>,
     bytes: u64,
 }
@@ -24,9 +24,9 @@ pub struct ReplacedExtents {
 impl ReplacedExtents {
     pub fn add(&mut self, slot: LogSlot, part: LogPart, extent: Extent) {
         let place = (slot, part, extent.end());
-        self.tenancies.insert(extent.state().tenancy);
+        self.places.insert(extent.state().tenancy, place);
         self.expiries.insert((extent.located_until(), place));
-        self.bytes += extent.state().address.order.bytes();
+        self.bytes += extent.state().blocks.bytes();
         self.extents.insert(place, extent);
     }
 
@@ -46,8 +46,8 @@ impl ReplacedExtents {
         self.extents.range((slot, LogPart::Cleaned, 0)..=(slot, LogPart::Cleaned, u64::MAX)).next().is_some()
     }
 
-    pub fn contains(&self, tenancy: Tenancy) -> bool {
-        self.tenancies.contains(&tenancy)
+    pub fn extent(&self, tenancy: Tenancy) -> Option<&Extent> {
+        self.extents.get(self.places.get(&tenancy)?)
     }
 
     /// Forgets the extents whose time is over. The quarantine wakes the store then.
@@ -55,8 +55,8 @@ impl ReplacedExtents {
         while let Some((_, place)) = self.expiries.first().copied().filter(|(at, _)| *at <= now) {
             self.expiries.pop_first();
             if let Some(extent) = self.extents.remove(&place) {
-                self.tenancies.remove(&extent.state().tenancy);
-                self.bytes -= extent.state().address.order.bytes();
+                self.places.remove(&extent.state().tenancy);
+                self.bytes -= extent.state().blocks.bytes();
                 cache.remove_index(extent.state().tenancy);
             }
         }

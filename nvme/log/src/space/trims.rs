@@ -3,8 +3,7 @@
 //! A core has one trim in flight, for a range of adjacent extents. They are free when the device has answered, with any
 //! result and however late. Before that, the trim could erase what their next owner writes.
 
-use base::{Block, BlockRange, Monotonic, ShardId};
-use nvme_format::ExtentAddress;
+use base::{BLOCK_SIZE, Block, BlockRange, Monotonic};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -19,14 +18,12 @@ const LATE: Duration = Duration::from_secs(1);
 /// Most extents that one turn frees without a trim.
 const UNTRIMMED_A_TURN: usize = 256;
 
-type Extents = Vec<(ShardId, ExtentAddress)>;
-
 pub struct Trims {
     bytes_per_second: u64,
-    /// Extents whose trim has not begun, by their first block.
-    waiting: BTreeMap<Block, (ShardId, ExtentAddress)>,
-    /// The extents of the trim in flight.
-    trimming: Extents,
+    /// Ranges whose trim has not begun, by their first block.
+    waiting: BTreeMap<Block, BlockRange>,
+    /// The blocks of the trim in flight.
+    trimming: Option<BlockRange>,
     /// The next trim begins here or later, if it can. So no extent waits for ever behind lower ones.
     cursor: Block,
     /// When the budget allows the next trim.
@@ -40,51 +37,55 @@ impl Trims {
         Trims {
             bytes_per_second: BYTES_PER_SECOND / u64::from(cores),
             waiting: BTreeMap::new(),
-            trimming: Vec::new(),
+            trimming: None,
             cursor: Block(0),
             next_at: Monotonic::ZERO,
             late_at: Monotonic::ZERO,
         }
     }
 
-    pub fn add(&mut self, shard: ShardId, extent: ExtentAddress) {
-        self.waiting.insert(extent.start, (shard, extent));
+    pub fn add(&mut self, range: BlockRange) {
+        let most = (TRIM_BYTES_MAX / BLOCK_SIZE as u64) as u32;
+        for skipped in (0..range.count).step_by(most as usize) {
+            let part = BlockRange::new(Block(range.start.0 + u64::from(skipped)), most.min(range.count - skipped));
+            self.waiting.insert(part.start, part);
+        }
     }
 
     /// Returns the range that the device must trim now, if any.
     pub fn begin(&mut self, now: Monotonic) -> Option<BlockRange> {
-        if !self.trimming.is_empty() || now < self.next_at {
+        if self.trimming.is_some() || now < self.next_at {
             return None;
         }
         let (first, _) = self.waiting.range(self.cursor..).next().or(self.waiting.first_key_value())?;
         let mut range = BlockRange { start: *first, count: 0 };
-        while let Some(&(shard, extent)) = self.waiting.get(&range.end())
-            && range.bytes() + extent.order.bytes() <= TRIM_BYTES_MAX
+        while let Some(&next) = self.waiting.get(&range.end())
+            && range.bytes() + next.bytes() <= TRIM_BYTES_MAX
         {
-            self.waiting.remove(&extent.start);
-            self.trimming.push((shard, extent));
-            range.count += extent.whole().count;
+            self.waiting.remove(&next.start);
+            range.count += next.count;
         }
+        self.trimming = Some(range);
         let cost = Duration::from_nanos(range.bytes() * 1_000_000_000 / self.bytes_per_second);
         (self.cursor, self.next_at, self.late_at) = (range.end(), now + cost.max(INTERVAL_MIN), now + LATE);
         Some(range)
     }
 
-    /// The device has answered. Returns the extents that are free now.
-    pub fn on_answer(&mut self) -> Extents {
-        std::mem::take(&mut self.trimming)
+    /// The device has answered. Returns the blocks that are free now.
+    pub fn on_answer(&mut self) -> BlockRange {
+        self.trimming.take().expect("a trim is in flight")
     }
 
-    /// Returns extents that are free without a trim, because the trim before them is late or the namespace `is_full`.
-    pub fn take_untrimmed(&mut self, now: Monotonic, is_full: bool) -> Extents {
-        let is_late = !self.trimming.is_empty() && now >= self.late_at;
+    /// Returns blocks that are free without a trim, because the trim before them is late or the namespace `is_full`.
+    pub fn take_untrimmed(&mut self, now: Monotonic, is_full: bool) -> Vec<BlockRange> {
+        let is_late = self.trimming.is_some() && now >= self.late_at;
         let count = if is_late || is_full { UNTRIMMED_A_TURN } else { 0 };
-        (0..count).map_while(|_| self.waiting.pop_first()).map(|(_, extent)| extent).collect()
+        (0..count).map_while(|_| self.waiting.pop_first()).map(|(_, range)| range).collect()
     }
 
     /// When `begin` or `take_untrimmed` has something. `None` if no extent waits.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let at = if self.trimming.is_empty() { self.next_at } else { self.late_at };
+        let at = if self.trimming.is_none() { self.next_at } else { self.late_at };
         (!self.waiting.is_empty()).then_some(at)
     }
 }

@@ -2,7 +2,7 @@
 //! `Durability::Cache`, flushes from time to time, and earlier where a topic sets `flush.messages` or `flush.ms`
 //! (nvme/README.md#commit-policy).
 
-use crate::api::{LogEvent, SlabPoolRequest};
+use crate::api::LogEvent;
 use crate::device::device_requests::Purpose;
 use crate::journal::commit_effects::CommitEffect;
 use crate::partition_table::PartitionTable;
@@ -117,7 +117,7 @@ impl Acknowledgements {
 }
 
 fn carry_out(effect: CommitEffect, resources: &mut Resources) {
-    let Resources { partitions, shards, journal, backpressure, events, .. } = resources;
+    let Resources { partitions, space, journal, events, .. } = resources;
     match effect {
         CommitEffect::Appended { slot, version, up_to } => {
             let partition = partitions.get_mut(slot);
@@ -133,16 +133,11 @@ fn carry_out(effect: CommitEffect, resources: &mut Resources) {
             }
         }
         CommitEffect::Cleaned { slot } => {
-            if let Some(cleaned) = partitions.get_mut(slot).and_then(|partition| partition.parts_mut().cleaned_mut()) {
-                cleaned.on_durable();
+            if let Some(partition) = partitions.get_mut(slot) {
+                partition.parts_mut().on_step_durable();
             }
         }
-        CommitEffect::ExtentsFreed { shard, extents } => shards.free_later(shard, journal.commits().durable(), extents),
-        CommitEffect::SlabTaken { shard, slab } => {
-            shards.on_slab_taken(shard, slab);
-            backpressure.on_freed();
-        }
-        CommitEffect::SlabReleased { slab } => shards.send(SlabPoolRequest::Released { slab }),
+        CommitEffect::ExtentsFreed { extents } => space.quarantine_mut().add(journal.commits().durable(), extents),
         CommitEffect::Event(event) => events.push(event),
     }
 }

@@ -1,10 +1,12 @@
 //! Appends batches: small ones to the journal, large ones directly to their extent (nvme/README.md#write-once-blocks).
 
-use crate::api::{AppendError, AppendMode, Appended, LogSlot};
+use crate::api::{AppendError, AppendMode, Appended, LogSlot, SpaceLevel};
 use crate::device::device_requests::{ExtentWrite, Purpose};
 use crate::journal::{NoRoom, RingShare};
-use crate::partition::Partition;
-use crate::partition::extent::{Extent, STRETCH_MAX};
+use crate::partition::extent::{Extent, entries_for};
+use crate::space::core_space::NoSpace;
+use crate::write::admission::{Admission, admit};
+use crate::write::extent_bytes::ExtentBytes;
 use crate::partition::pending_records::PendingRecord;
 use crate::partition::producers::transaction_ended;
 use crate::partition::tail::TailBytes;
@@ -14,12 +16,10 @@ use crate::write::changes::change_reserved;
 use crate::write::lent_buffers::LentBuffers;
 use crate::write::sum::Sum;
 use arena::{Buffer, BufferRef};
-use base::{BLOCK_SIZE, Block, LeaderEpoch, Now, Offset, Position, Random};
+use base::{BLOCK_SIZE, LeaderEpoch, Now, Position, Random};
 use batch::{BatchHeader, BatchView, EndTransaction};
 use nvme_format::index::IndexEntry;
 use nvme_format::record::*;
-use nvme_format::region::RegionMap;
-use nvme_format::{ExtentAddress, ExtentOrder};
 use nvme_plan::Class;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -31,13 +31,10 @@ const DIRECT_WRITES_MAX: u32 = 32;
 /// to write. With 64 KiB and records of 1 KiB, every 64th commit was slow, which determined the 99th percentile of the
 /// latency.
 const COPY_OUT_MIN: u64 = 256 * 1024;
-/// Room for the records that an append may bring along: a new extent, and the end of a transaction.
-const OTHER_RECORDS: usize = 512;
-/// The open and aborted transactions of a partition may take this part of the largest extent in a checkpoint.
-const TRANSACTIONS_PART: u64 = 4;
+/// Room for the record that ends a transaction.
+const ENDED_RECORD: usize = 128;
 
 pub struct Appender {
-    map: RegionMap,
     /// Bytes from which on an append is written directly, together with the block that it continues.
     direct_from: usize,
     /// For `segment.jitter.ms`.
@@ -75,6 +72,16 @@ struct Incoming<'a> {
     /// A leader writes its epoch and the offset into the batch.
     leader_epoch: Option<LeaderEpoch>,
     marker: Option<EndTransaction>,
+    /// The batch begins a new segment.
+    rolls: bool,
+}
+
+/// How a batch is written.
+enum Way {
+    /// Through the journal. A partition with records that wait has a buffer for the record, which waits after them.
+    Inline(Option<Buffer>),
+    /// To its extent, from this buffer.
+    Direct(Buffer),
 }
 
 impl Incoming<'_> {
@@ -95,9 +102,8 @@ struct AppendCall<'a> {
 }
 
 impl Appender {
-    pub fn new(map: RegionMap, direct_from: usize, random: Random) -> Appender {
+    pub fn new(direct_from: usize, random: Random) -> Appender {
         Appender {
-            map,
             direct_from,
             random,
             direct_writes: 0,
@@ -181,17 +187,6 @@ impl Appender {
     }
 }
 
-/// A blob must fit into one extent, and may leave out no open or aborted transaction (nvme/README.md rule 8). So no
-/// further transaction begins while these take their part of the largest extent.
-fn check_transactions(partition: &Partition, header: &BatchHeader, largest: ExtentOrder) -> Result<(), AppendError> {
-    let bytes = partition.transactions().checkpoint_bytes(partition.producers().open_count());
-    let is_full = bytes >= largest.bytes() / TRANSACTIONS_PART;
-    if is_full && partition.producers().is_outside_transaction(header.producer_id) {
-        return Err(AppendError::TooManyTransactions);
-    }
-    Ok(())
-}
-
 impl AppendCall<'_> {
     /// Returns the batch as it will be in the log.
     fn check<'a>(
@@ -218,69 +213,75 @@ impl AppendCall<'_> {
         if partition.suspect_from().is_some() {
             return Err(AppendError::Suspect);
         }
-        let limit = self.appender.map.batch_max();
+        let limit = self.resources.space.limits().batch_bytes();
         if u64::from(header.size) > limit {
             return Err(AppendError::TooLarge { limit });
         }
-        if header.attributes.is_transactional() && marker.is_none() && leader_epoch.is_some() {
-            check_transactions(partition, &header, self.appender.map.largest_extent())?;
-        }
-        Ok(Incoming { header, source, leader_epoch, marker })
+        Ok(Incoming { rolls: partition.rolls(&header), header, source, leader_epoch, marker })
     }
 
     fn append(&mut self, incoming: &mut Incoming<'_>) -> Result<(), AppendError> {
         if self.tail_cache.is_window_full() {
             return Err(AppendError::Pressure);
         }
-        let Resources { partitions, shards, journal, memory, .. } = &mut *self.resources;
+        let Resources { partitions, space, memory, .. } = &mut *self.resources;
         memory.note_use();
         let partition = partitions.get(self.slot).expect("checked before");
-        let (header, size) = (&incoming.header, u64::from(incoming.header.size));
-        let (shard, is_waiting) = (partition.shard(), !partition.pending().is_empty());
-        if !shards.admits_append(self.now, shard) {
-            return Err(AppendError::Full);
-        }
-        let active = partition.bytes().active_extent().filter(|extent| extent.fits(header));
-        let needs_extent = active.is_none();
-        let (partial, unsubmitted) = active.map_or((0, 0), |active| (active.state().len % BLOCK, active.unsubmitted()));
-        // Inline bytes are written twice. When copy-outs have fallen behind by half their window, the device is near
-        // its bandwidth, and every batch that fills a block is written once.
-        let preferred = if self.tail_cache.is_window_half_full() { 0 } else { self.appender.direct_from };
-        let is_direct = partial + size >= preferred.max(2 * BLOCK_SIZE) as u64;
-        let record = if is_direct {
-            1024 + BLOCK_SIZE + 32 * (size / STRETCH_MAX + 4) as usize
-        } else {
-            inline_len(size as usize)
+        let admitted = admit(self.now, partition, &incoming.header, incoming.source.bytes(), incoming.rolls, space);
+        let admission = admitted.map_err(|why| if why == NoSpace::Full { AppendError::Full } else { AppendError::Pressure })?;
+        let way = match self.prepare(incoming, &admission) {
+            Ok(way) => way,
+            Err(error) => {
+                admission.cancel(&mut self.resources.space);
+                return Err(error);
+            }
         };
-        let room = journal.reserve(record + OTHER_RECORDS, RingShare::Appends, memory, partitions);
-        room.map_err(|error| match error {
-            NoRoom::Ring if shards.is_without_checkpoint_space() => AppendError::Full,
-            NoRoom::Ring | NoRoom::Memory => AppendError::Pressure,
-            NoRoom::Ended => AppendError::Stopped,
-        })?;
-        let extent = if needs_extent { Some(self.find_extent(size)?) } else { None };
-        let buffer = match (is_direct, is_waiting) {
-            (true, _) => self.direct_buffer(extent, unsubmitted as usize, &mut incoming.source),
-            (false, true) => self.resources.memory.allocate_large(record, record),
-            (false, false) => None,
-        };
-        if buffer.is_none() && (is_direct || is_waiting) {
-            extent.into_iter().for_each(|extent| self.resources.shards.free(shard, extent));
-            return Err(AppendError::Pressure);
-        }
         // Nothing fails from here on.
-        if let Some(extent) = extent {
-            self.take_extent(extent, header.base_offset);
-        }
-        let position = match buffer {
-            Some(buffer) if is_direct => self.append_direct(incoming, buffer),
-            buffer => self.append_inline(incoming, buffer),
+        let header = &incoming.header;
+        admission.carry_out(self.now, self.slot, header.base_offset, self.resources);
+        let is_inline = !matches!(way, Way::Direct(_));
+        let position = match way {
+            Way::Inline(buffer) => self.append_inline(incoming, buffer),
+            Way::Direct(buffer) => self.append_direct(incoming, buffer),
         };
-        self.tail_cache.add(self.slot, position, size as usize, !is_direct);
+        self.tail_cache.add(self.slot, position, header.size as usize, is_inline);
         if let Some(marker) = incoming.marker {
             self.end_transaction(transaction_ended(header, &marker));
         }
         Ok(())
+    }
+
+    /// Decides how the batch is written, and finds room in the journal and memory for that.
+    fn prepare(&mut self, incoming: &mut Incoming<'_>, admission: &Admission) -> Result<Way, AppendError> {
+        let Resources { partitions, space, journal, memory, .. } = &mut *self.resources;
+        let partition = partitions.get(self.slot).expect("checked before");
+        let size = u64::from(incoming.header.size);
+        let is_waiting = !partition.pending().is_empty();
+        let active = partition.bytes().active_extent().filter(|_| !admission.is_new_extent());
+        let (partial, unsubmitted) = active.map_or((0, 0), |active| (active.state().len % BLOCK, active.unsubmitted()));
+        // Inline bytes are written twice. When copy-outs have fallen behind by half their window, the device is near
+        // its bandwidth, and every batch that fills a block is written once. Such a batch also leaves less for the
+        // checkpoints, which matters when space is short.
+        let is_sparing = self.tail_cache.is_window_half_full() || space.level() != SpaceLevel::Plenty;
+        let preferred = if is_sparing { 0 } else { self.appender.direct_from };
+        let is_direct = partial + size >= preferred.max(2 * BLOCK_SIZE) as u64;
+        let record = if is_direct { direct_len_max(entries_for(size)) } else { inline_len(size as usize) };
+        let records = record + admission.records_len() + ENDED_RECORD;
+        if records > journal.commit_max() && !journal.can_hold(records) {
+            // The free blocks are so scattered that the journal cannot list them.
+            return Err(AppendError::Full);
+        }
+        journal.reserve(records, RingShare::Appends, memory, partitions).map_err(|error| match error {
+            NoRoom::Ring if space.is_checkpoint_stuck() => AppendError::Full,
+            NoRoom::Ring | NoRoom::Memory => AppendError::Pressure,
+            NoRoom::Ended => AppendError::Stopped,
+        })?;
+        let way = match (is_direct, is_waiting) {
+            (true, _) => self.direct_buffer(unsubmitted as usize, &mut incoming.source).map(Way::Direct),
+            (false, true) => memory.allocate_large(record, record).map(|buffer| Way::Inline(Some(buffer))),
+            (false, false) => Some(Way::Inline(None)),
+        };
+        way.ok_or(AppendError::Pressure)
     }
 
     /// Ends the transaction whose marker was just appended. The marker and this record must be in the same commit.
@@ -290,19 +291,10 @@ impl AppendCall<'_> {
         self.resources.partitions.get_mut(self.slot).expect("checked before").pending_mut().tie_last_two();
     }
 
-    /// Returns a buffer with room for `before` bytes, followed by the batch. It is for the new extent, or else for the
-    /// active one. `None` if a direct write has to wait.
-    fn direct_buffer(
-        &mut self,
-        extent: Option<ExtentAddress>,
-        before: usize,
-        source: &mut BatchSource<'_>,
-    ) -> Option<Buffer> {
-        let Resources { partitions, shards, memory, page_cache, .. } = &mut *self.resources;
-        let partition = partitions.get(self.slot)?;
-        let address = extent.or_else(|| partition.bytes().active_extent().map(|active| active.state().address))?;
-        let is_device_behind = self.appender.direct_writes >= DIRECT_WRITES_MAX || page_cache.is_full();
-        if is_device_behind || !shards.is_writable(partition.shard(), address) {
+    /// Returns a buffer with room for `before` bytes, followed by the batch. `None` if a direct write has to wait.
+    fn direct_buffer(&mut self, before: usize, source: &mut BatchSource<'_>) -> Option<Buffer> {
+        let Resources { memory, page_cache, .. } = &mut *self.resources;
+        if self.appender.direct_writes >= DIRECT_WRITES_MAX || page_cache.is_full() {
             return None;
         }
         if let BatchSource::InRequest(request, batch) = source {
@@ -319,38 +311,14 @@ impl AppendCall<'_> {
         Some(buffer)
     }
 
-    /// Returns a free extent for the next batches of the partition.
-    fn find_extent(&mut self, batch: u64) -> Result<ExtentAddress, AppendError> {
-        let Resources { partitions, shards, .. } = &mut *self.resources;
-        let partition = partitions.get(self.slot).expect("checked before");
-        let map = &self.appender.map;
-        let largest = map.largest_extent();
-        let least = ExtentOrder::holding(Extent::needed_for(batch)).filter(|order| *order <= largest);
-        let least = least.ok_or(AppendError::TooLarge { limit: map.batch_max() })?;
-        let wanted = partition.bytes().next_extent_order(partition.largest_batch().max(batch)).max(least).min(largest);
-        shards.allocate_data(self.now, partition.shard(), wanted, least)
-    }
-
-    /// Gives an extent to the partition. The one before is sealed, and its last bytes can be copied out.
-    fn take_extent(&mut self, extent: ExtentAddress, base_offset: Offset) {
-        let Resources { partitions, shards, copy_outs, .. } = &mut *self.resources;
-        let partition = partitions.get(self.slot).expect("checked before");
-        if !partition.bytes().extents().is_empty() {
-            copy_outs.push(self.slot);
-        }
-        let (tenancy, position) = (shards.take_tenancy(partition.shard()), Position(partition.bytes().end()));
-        let taken = ExtentTaken { extent, tenancy, position, base_offset, job: None };
-        change_reserved(self.resources, self.slot, JournalChange::ExtentTaken(taken));
-    }
-
-    /// Appends a batch through the journal. A partition with records that wait gets a buffer for the record, which has
-    /// to wait behind them. Returns the position of the batch.
+    /// Appends a batch through the journal. Returns the position of the batch.
     fn append_inline(&mut self, incoming: &Incoming<'_>, buffer: Option<Buffer>) -> u64 {
-        let Resources { partitions, shards, journal, copy_outs, .. } = &mut *self.resources;
+        let Resources { partitions, numbers, space, journal, copy_outs, .. } = &mut *self.resources;
         let (slot, random) = (self.slot, &mut self.appender.random);
         let partition = partitions.get_mut(slot).expect("checked before");
         let (shard, header, size) = (partition.shard(), &incoming.header, incoming.header.size as usize);
-        let (link, facts) = partition.begin_append(shards.take_version(shard), header, self.now.wall, random);
+        let state_before = partition.state_size();
+        let (link, facts) = partition.begin_append(numbers.take_version(), incoming.rolls, self.now.wall, random);
         let (len, range) = (inline_len(size), INLINE_BATCHES_AT..INLINE_BATCHES_AT + size);
         let fill = |into: &mut [u8]| {
             encode_inline_around(into, shard, link, &facts, size);
@@ -382,6 +350,7 @@ impl AppendCall<'_> {
                 partition.pending_mut().push(record);
             }
         }
+        space.on_resized(state_before, partition.state_size());
         let active = partition.bytes().active_extent();
         if active.is_some_and(|extent| extent.unsubmitted() >= COPY_OUT_MIN + BLOCK) {
             copy_outs.push(slot);
@@ -393,13 +362,14 @@ impl AppendCall<'_> {
     /// journal record follows when they are written. `buffer` is from `direct_buffer`. Returns the position of the
     /// batch.
     fn append_direct(&mut self, incoming: &Incoming<'_>, mut buffer: Buffer) -> u64 {
-        let Resources { partitions, shards, journal, requests, page_cache, memory, .. } = &mut *self.resources;
+        let Resources { partitions, numbers, space, journal, requests, page_cache, memory, .. } = &mut *self.resources;
         let (slot, random) = (self.slot, &mut self.appender.random);
         let partition = partitions.get_mut(slot).expect("checked before");
         let (shard, header) = (partition.shard(), &incoming.header);
-        let (link, facts) = partition.begin_append(shards.take_version(shard), header, self.now.wall, random);
+        let state_before = partition.state_size();
+        let (link, facts) = partition.begin_append(numbers.take_version(), incoming.rolls, self.now.wall, random);
         let extent = partition.bytes().active_extent().expect("an extent was taken");
-        let (address, start) = (extent.state().address, extent.position());
+        let start = extent.position();
         let batch = extent.unsubmitted() as usize..extent.unsubmitted() as usize + header.size as usize;
         let (before, into) = buffer.split_at_mut(batch.start);
         let are_there = partition.bytes().tail().copy(facts.position.0 - batch.start as u64, before, journal.staged());
@@ -410,13 +380,13 @@ impl AppendCall<'_> {
         let sum = Sum::of_batch(&bytes, header);
         let write = partition.append_direct(header, (bytes, sum), &facts);
         let direct = buffer.slice(0..(write.range.end - write.range.start) as usize);
-        let block = Block(address.start.0 + write.range.start / BLOCK);
+        space.on_resized(state_before, partition.state_size());
         let (tenancy, version) = (facts.tenancy, link.version);
         let extent = partition.bytes_mut().extent_mut(tenancy).expect("an extent was taken");
         let mut entries = std::mem::take(&mut self.appender.spare_entries);
         extent.state().entries[write.first_entry..].clone_into(&mut entries);
         let done = AppendDirect {
-            direct_block: block,
+            direct_block: extent.state().blocks.range_at((write.range.start / BLOCK) as u32, 1).start,
             direct_from: Position(start + write.range.start),
             direct_len: direct.len() as u64,
             direct_crc: Sum::of(&direct[..batch.start]).then(write.written).crc(),
@@ -430,11 +400,8 @@ impl AppendCall<'_> {
         if let JournalRecord::Partition(_, JournalChange::AppendDirect { done, .. }) = record.record {
             self.appender.spare_entries = done.entries;
         }
-        let promise = page_cache.promise(direct.len());
-        let writes = requests.write(self.now, Class::Commit, block, &direct, promise, |range| {
-            let (from, to) = extent.submit(range);
-            Purpose::DirectWrite(ExtentWrite { slot, tenancy, from, to }, version)
-        });
+        let bytes = ExtentBytes { slot, from: write.range.start, promise: page_cache.promise(direct.len()), bytes: &direct };
+        let writes = bytes.submit(self.now, Class::Commit, extent, requests, |write| Purpose::DirectWrite(write, version));
         self.appender.direct_writes += writes;
         let (record, appended) = (encoded, Some(header.next_offset()));
         let record = PendingRecord { version, record, appended, effects: Vec::new(), writes, needs_flush: true };

@@ -7,11 +7,11 @@
 //! - After `Pressure`, it comes at the end of the first turn in which something was freed: a commit, copy-out or
 //!   checkpoint is complete. While no request is in flight, it comes every millisecond, since other cores may give back
 //!   memory.
-//! - After `Full` for a new partition, it comes when a slab arrives, and after 100 ms, since other cores may free
-//!   slabs.
+//! - After `Full` for a new partition, it comes when blocks arrive, and after 100 ms, since other cores may free
+//!   some.
 
 use crate::api::{LogEvent, PressureLevel};
-use crate::space::shards::SPACE_RETRY;
+use crate::space::core_space::SPACE_RETRY;
 use base::{Monotonic, Now};
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ impl Backpressure {
         }
     }
 
-    /// The slab pool gave a slab to this core.
+    /// The slab pool gave blocks to this core.
     pub fn on_slab(&mut self, now: Now) {
         self.space_retry = self.space_retry.map(|_| now.monotonic);
         self.on_freed();

@@ -5,6 +5,9 @@ use crate::journal::commit_effects::CommitEffect;
 use crate::journal::{NoRoom, RingShare};
 use crate::partition::Partition;
 use crate::partition::pending_records::PendingRecord;
+use crate::partition::state_size::StateSize;
+use crate::space::core_space::NoSpace;
+use crate::space::reserves::{Claimant, Reserves};
 use crate::partition_table::PartitionTable;
 use crate::resources::Resources;
 use base::{Monotonic, Now, Offset, PartitionId};
@@ -27,36 +30,39 @@ fn reserve(resources: &mut Resources, len: usize) -> Result<(), ChangeError> {
     })
 }
 
-/// Creates an empty partition in the shard with the fewest. `created_at` is the offset of its creation in the metadata
-/// log.
+/// Creates an empty partition. `created_at` is the offset of its creation in the metadata log.
 ///
 /// A partition takes space in every later checkpoint, also in that of the next opening. So a new partition is
-/// refused if there is no space for data, or if only the part of the ring is left that deletions need (nvme/README.md
+/// refused if there is no space for that, or if only the part of the ring is left that deletions need (nvme/README.md
 /// rule 9).
-pub fn create(resources: &mut Resources, now: Now, id: PartitionId, created_at: i64) -> Result<LogSlot, ChangeError> {
-    let Resources { partitions, shards, journal, backpressure, .. } = resources;
+pub fn create(
+    resources: &mut Resources,
+    now: Now,
+    id: PartitionId,
+    created_at: i64,
+    claimant: Claimant,
+) -> Result<LogSlot, ChangeError> {
+    let Resources { partitions, space, journal, backpressure, .. } = resources;
     if partitions.find(id).is_some() {
         return Err(ChangeError::Exists);
     }
     if journal.has_ended() {
         return Err(ChangeError::Stopped);
     }
-    let no_checkpoint_space = shards.is_without_checkpoint_space();
-    if no_checkpoint_space || !shards.has_room_for_partition() {
+    let partition = Partition::new(id, resources.shard, Version(0), created_at);
+    let size = partition.state_size();
+    let room = space.ensure(now, claimant, Reserves::cost_of(size));
+    if room == Err(NoSpace::Full) || space.is_checkpoint_stuck() {
         backpressure.on_refused_for_space(now);
-        if !no_checkpoint_space {
-            shards.request_partition_space(now);
-        }
         return Err(ChangeError::Full);
     }
-    if !journal.has_room(CREATION_MAX, RingShare::Appends) {
+    if room.is_err() || !journal.has_room(CREATION_MAX, RingShare::Appends) {
         backpressure.on_refused();
         return Err(ChangeError::Pressure);
     }
     reserve(resources, CREATION_MAX)?;
-    let shard = resources.shards.choose_for_partition(now);
-    resources.shards.on_partition_added(shard);
-    let slot = resources.partitions.insert(Partition::new(id, shard, Version(0), created_at));
+    resources.space.on_resized(StateSize::default(), size);
+    let slot = resources.partitions.insert(partition);
     change_reserved(resources, slot, JournalChange::Created { created_at });
     Ok(slot)
 }
@@ -65,7 +71,7 @@ pub fn create(resources: &mut Resources, now: Now, id: PartitionId, created_at: 
 pub fn delete(resources: &mut Resources, slot: LogSlot) -> Result<(), ChangeError> {
     change(resources, slot, JournalChange::Deleted)?;
     let partition = resources.partitions.remove(slot).expect("it was changed");
-    resources.shards.on_partition_removed(partition.shard());
+    resources.space.on_resized(partition.state_size(), StateSize::default());
     Ok(())
 }
 
@@ -82,30 +88,34 @@ pub fn change(resources: &mut Resources, slot: LogSlot, change: JournalChange<'_
 /// Makes a change for whose record there is room. The record is staged behind all those of the partition that wait for
 /// a direct write.
 pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: JournalChange<'_>) {
-    let Resources { partitions, shards, journal, read_cache, copy_outs, stale_blobs, .. } = resources;
+    let Resources { partitions, space, numbers, journal, read_cache, copy_outs, stale_blobs, .. } = resources;
     let partition = partitions.get_mut(slot).expect("the caller has looked for it");
-    let (shard, version) = (partition.shard(), shards.take_version(partition.shard()));
+    let (shard, version, before) = (partition.shard(), numbers.take_version(), partition.state_size());
     let (link, extents) = partition.change(version, &change);
+    space.on_resized(before, partition.state_size());
     let (changed, effect) = match &change {
-        JournalChange::Truncated(_) => {
-            copy_outs.push(slot);
-            (partition.bytes().extents().back(), Some(CommitEffect::Truncated { slot, version }))
+        JournalChange::Truncated(_) => (partition.bytes().extents().back(), Some(CommitEffect::Truncated { slot, version })),
+        JournalChange::GivenUp { tenancy, .. } | JournalChange::Reindexed { tenancy, .. } => {
+            (partition.parts().extent(*tenancy), None)
         }
-        JournalChange::GivenUp { tenancy, .. } => (partition.parts().extent(*tenancy), None),
-        JournalChange::Cleaned(_) => (None, Some(CommitEffect::Cleaned { slot })),
+        JournalChange::CleanerStep(_) => (None, Some(CommitEffect::Cleaned { slot })),
         JournalChange::LogStartMoved { to } | JournalChange::Restarted { at: to } => {
             (None, Some(CommitEffect::Event(LogEvent::LogStartMoved { slot, to: *to })))
         }
         JournalChange::Deleted => (None, Some(CommitEffect::Event(LogEvent::Deleted { partition: partition.id() }))),
         _ => (None, None),
     };
-    if changed.is_some() || !extents.is_empty() {
+    if changed.is_some() || matches!(change, JournalChange::Rolled | JournalChange::ExtentTaken(_)) {
+        // A sealed extent has its last bytes and its index to write.
+        copy_outs.push(slot);
+    }
+    let freed = extents.iter().filter_map(|freed| freed.tenancy);
+    if changed.is_some() || freed.clone().next().is_some() {
         stale_blobs.push(slot);
     }
     let without_index = changed.filter(|extent| extent.state().index.is_none()).map(|extent| extent.state().tenancy);
-    let freed = extents.iter().map(|freed| freed.tenancy);
     freed.chain(without_index).for_each(|tenancy| read_cache.remove_index(tenancy));
-    let freed = (!extents.is_empty()).then_some(CommitEffect::ExtentsFreed { shard, extents });
+    let freed = (!extents.is_empty()).then_some(CommitEffect::ExtentsFreed { extents });
     let effects = effect.into_iter().chain(freed);
     let record = JournalRecordView { shard, record: JournalRecord::Partition(link, change) };
     if partition.pending().is_empty() {

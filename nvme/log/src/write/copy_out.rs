@@ -5,7 +5,8 @@ use crate::api::LogSlot;
 use crate::device::device_requests::{ExtentWrite, Purpose};
 use crate::partition::log_bytes::CopyOutStep;
 use crate::resources::Resources;
-use base::{BLOCK_SIZE, Block, Now};
+use crate::write::extent_bytes::ExtentBytes;
+use base::{BLOCK_SIZE, Now};
 use nvme_format::blob::IndexPlace;
 use nvme_plan::Class;
 
@@ -37,36 +38,31 @@ impl CopyOut {
     /// Begins the partition's next copy-out, and adds its bytes to `copied`. Returns whether to try again in the
     /// next turn.
     fn copy_next(&mut self, now: Now, slot: LogSlot, copied: &mut usize, resources: &mut Resources) -> bool {
-        let Resources { partitions, shards, memory, requests, page_cache, .. } = resources;
+        let Resources { partitions, memory, requests, page_cache, .. } = resources;
         let Some(partition) = partitions.get_mut(slot) else { return false };
-        let shard = partition.shard();
-        let may_write = |extent| shards.is_writable(shard, extent);
-        let (tenancy, start, buffer, index) = match partition.bytes_mut().next_copy_out(may_write) {
+        let mut due = partition.parts_mut().all_bytes_mut().map(|log| (log.next_copy_out(), log));
+        let Some((step, log)) = due.find(|(step, _)| *step != CopyOutStep::Nothing) else { return false };
+        let (tenancy, from, buffer, index) = match step {
             CopyOutStep::Nothing => return false,
-            CopyOutStep::Wait => return true,
             CopyOutStep::Data { tenancy, range } => {
                 let Some(mut buffer) = memory.allocate((range.end - range.start) as usize) else { return true };
-                partition.bytes().copy(tenancy, range.start, &mut buffer);
-                (tenancy, range.start / BLOCK, buffer, None)
+                log.copy(tenancy, range.start, &mut buffer);
+                (tenancy, range.start, buffer, None)
             }
             CopyOutStep::Index { tenancy } => {
-                let extent = partition.bytes_mut().extent_mut(tenancy).expect("an extent of this partition");
-                let Some(len) = extent.index_len(u64::from(requests.transfer_max()) * BLOCK) else { return true };
-                let Some(mut buffer) = memory.allocate(len as usize) else { return true };
+                let extent = log.extent_mut(tenancy).expect("an extent of this partition");
+                let Some(len) = extent.index_len().map(|len| len as usize) else { return true };
+                let Some(mut buffer) = memory.allocate_large(len, len) else { return true };
                 let place = extent.write_index(&mut buffer);
-                (tenancy, u64::from(place.block), buffer, Some(place))
+                (tenancy, u64::from(place.block) * BLOCK, buffer, Some(place))
             }
         };
-        let extent = partition.bytes_mut().extent_mut(tenancy).expect("an extent of this partition");
-        let start = Block(extent.state().address.start.0 + start);
-        let promise = page_cache.promise(buffer.len());
+        let extent = log.extent_mut(tenancy).expect("an extent of this partition");
         *copied += buffer.len();
-        self.in_flight += requests.write(now, Class::CopyOut, start, &buffer.freeze(), promise, |range| {
-            let (from, to) = extent.submit(range);
-            Purpose::CopyOut(ExtentWrite { slot, tenancy, from, to }, index)
-        });
+        let write = ExtentBytes { slot, from, promise: page_cache.promise(buffer.len()), bytes: &buffer.freeze() };
+        self.in_flight += write.submit(now, Class::CopyOut, extent, requests, |write| Purpose::CopyOut(write, index));
         // The partition stays in the queue only if work is left now. Otherwise every turn would make a tiny write.
-        partition.bytes_mut().next_copy_out(may_write) != CopyOutStep::Nothing
+        partition.parts_mut().all_bytes_mut().any(|log| log.next_copy_out() != CopyOutStep::Nothing)
     }
 
     pub fn on_written(&mut self, write: ExtentWrite, index: Option<IndexPlace>, resources: &mut Resources) {
@@ -74,7 +70,7 @@ impl CopyOut {
         resources.backpressure.on_freed();
         // An extent that was freed meanwhile needs nothing more.
         let partition = resources.partitions.get_mut(write.slot);
-        let Some(extent) = partition.and_then(|partition| partition.bytes_mut().extent_mut(write.tenancy)) else {
+        let Some(extent) = partition.and_then(|partition| partition.parts_mut().extent_mut(write.tenancy)) else {
             return;
         };
         extent.on_written(write.from, write.to);

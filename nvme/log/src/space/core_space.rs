@@ -1,0 +1,326 @@
+//! The free blocks of a core. The core takes them from the slab pool, keeps its reserves, and gives back what it does
+//! not need (nvme/SPACE.md).
+
+use crate::api::{SlabPoolReply, SlabPoolRequest, SpaceLevel};
+use crate::device::device_requests::DeviceRequests;
+use crate::partition::state_size::StateSize;
+use crate::space::free_blocks::{FreeBlocks, numbers};
+use crate::space::limits::SpaceLimits;
+use crate::space::quarantine::{Quarantine, Released};
+use crate::space::reserves::{Claimant, Reserves};
+use crate::space::trims::Trims;
+use base::{Block, BlockRange, CoreId, Monotonic, Now};
+use nvme_format::BlockMap;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Time until a core asks again for blocks that it did not get.
+pub const SPACE_RETRY: Duration = Duration::from_millis(100);
+/// Time from a change of a core's spare blocks until it tells the slab pool.
+const REPORT_DELAY: Duration = Duration::from_millis(250);
+/// While the namespace is exhausted, a reader keeps a freed extent only for so long.
+const LEASE_WHEN_EXHAUSTED: Duration = Duration::from_secs(3);
+/// Most ranges and blocks in one message to the slab pool.
+const RANGES_MAX: usize = 256;
+pub const MESSAGE_BLOCKS_MAX: u64 = 1 << 22;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoSpace {
+    /// Blocks may be on their way.
+    Yet,
+    /// The namespace has none.
+    Full,
+}
+
+/// What the slab pool has refused: so many free blocks in this core.
+#[derive(Clone, Copy, Debug)]
+struct Refusal {
+    at: Monotonic,
+    target: u64,
+}
+
+pub struct CoreSpace {
+    core: CoreId,
+    limits: SpaceLimits,
+    free: FreeBlocks,
+    reserves: Reserves,
+    level: SpaceLevel,
+    quarantine: Quarantine,
+    lease_time: Duration,
+    /// `None` if the device does not trim.
+    trims: Option<Trims>,
+    requests: VecDeque<SlabPoolRequest>,
+    /// The free blocks that the request under way is to bring about.
+    asked_for: Option<u64>,
+    refusal: Option<Refusal>,
+    /// Somebody waits for so many free blocks, so the core gives none of them back.
+    awaited: u64,
+    /// The core asks for blocks that nobody waits for, and gives back awaited ones, only from then on.
+    settled_at: Monotonic,
+    /// When the free blocks have to be compared with the needs again.
+    next_balance: Option<Monotonic>,
+    next_report: Option<Monotonic>,
+    /// The core takes unused blocks from its extents.
+    is_reclaiming: bool,
+    /// The checkpoint has found no space in the namespace.
+    is_checkpoint_stuck: bool,
+}
+
+impl CoreSpace {
+    pub fn new(core: CoreId, limits: SpaceLimits, free: FreeBlocks, trims: Option<Trims>, lease_time: Duration) -> Self {
+        CoreSpace {
+            core,
+            limits,
+            free,
+            reserves: Reserves::new(limits),
+            level: SpaceLevel::Plenty,
+            quarantine: Quarantine::default(),
+            lease_time,
+            trims,
+            requests: VecDeque::new(),
+            asked_for: None,
+            refusal: None,
+            awaited: 0,
+            settled_at: Monotonic::ZERO,
+            next_balance: Some(Monotonic::ZERO),
+            next_report: None,
+            is_reclaiming: false,
+            is_checkpoint_stuck: false,
+        }
+    }
+
+    pub fn limits(&self) -> SpaceLimits {
+        self.limits
+    }
+
+    pub fn level(&self) -> SpaceLevel {
+        self.level
+    }
+
+    pub fn free_blocks(&self) -> u64 {
+        self.free.count()
+    }
+
+    pub fn reserves(&self) -> &Reserves {
+        &self.reserves
+    }
+
+    pub fn reserves_mut(&mut self) -> &mut Reserves {
+        self.next_balance = Some(Monotonic::ZERO);
+        &mut self.reserves
+    }
+
+    /// The state of a partition has had the size `before`.
+    pub fn on_resized(&mut self, before: StateSize, after: StateSize) {
+        if before != after {
+            self.reserves_mut().on_resized(before, after);
+        }
+    }
+
+    pub fn floor(&self, claimant: Claimant) -> u64 {
+        self.reserves.floor(claimant, self.quarantine.blocks())
+    }
+
+    /// The blocks that the claimant can take at once.
+    pub fn spare(&self, claimant: Claimant) -> u64 {
+        self.free.count().saturating_sub(self.floor(claimant))
+    }
+
+    /// Succeeds if the claimant can take so many blocks. Otherwise asks the slab pool for them.
+    pub fn ensure(&mut self, now: Now, claimant: Claimant, blocks: u64) -> Result<(), NoSpace> {
+        let target = self.floor(claimant) + blocks;
+        if self.free.count() >= target { Ok(()) } else { Err(self.ask_for(now.monotonic, claimant, target)) }
+    }
+
+    #[cold]
+    fn ask_for(&mut self, now: Monotonic, claimant: Claimant, target: u64) -> NoSpace {
+        let is_refused = self.refusal.is_some_and(|last| target >= last.target && now.since(last.at) < SPACE_RETRY);
+        if !is_refused {
+            self.awaited = self.awaited.max(target);
+            self.settled_at = now + SPACE_RETRY;
+            self.request(target);
+            return NoSpace::Yet;
+        }
+        let is_returning = match claimant {
+            Claimant::Cleaner => self.quarantine.blocks() > 0,
+            _ => self.quarantine.has_unwritten(),
+        };
+        if is_returning || self.is_reclaiming { NoSpace::Yet } else { NoSpace::Full }
+    }
+
+    /// Asks for enough blocks to have `target` free ones, and for the core's stock.
+    fn request(&mut self, target: u64) {
+        if self.asked_for.is_none() {
+            let lacking = |blocks: u64| blocks.saturating_sub(self.free.count());
+            self.requests.push_back(SlabPoolRequest::Blocks {
+                core: self.core,
+                for_reserves: lacking(self.floor(Claimant::Data)),
+                needed: lacking(target),
+                wanted: lacking(target.max(self.without_stock()) + self.limits.stock_blocks(self.level)),
+            });
+            self.asked_for = Some(target);
+        }
+    }
+
+    /// The free blocks that the core wants beside its stock.
+    fn without_stock(&self) -> u64 {
+        let floor = self.floor(Claimant::Data);
+        let partial = self.reserves.for_partial_checkpoint().saturating_sub(self.floor(Claimant::Cleaner));
+        if self.level == SpaceLevel::Exhausted { floor } else { floor + partial }
+    }
+
+    /// Takes blocks of which `ensure` or `spare` has told. They begin at `next_to` if possible.
+    pub fn take(&mut self, blocks: u64, next_to: Option<Block>) -> BlockMap {
+        self.next_balance = Some(Monotonic::ZERO);
+        self.free.take(blocks, next_to)
+    }
+
+    /// As `take`, for the second copy of something.
+    pub fn take_apart(&mut self, blocks: u64) -> BlockMap {
+        self.next_balance = Some(Monotonic::ZERO);
+        self.free.take_last(blocks)
+    }
+
+    /// Frees blocks that nothing refers to.
+    pub fn free(&mut self, range: BlockRange) {
+        self.next_balance = Some(Monotonic::ZERO);
+        self.free.insert(numbers(range));
+    }
+
+    pub fn quarantine(&self) -> &Quarantine {
+        &self.quarantine
+    }
+
+    pub fn quarantine_mut(&mut self) -> &mut Quarantine {
+        &mut self.quarantine
+    }
+
+    /// The time by which leases on freed extents end sooner than they were given.
+    pub fn lease_cut(&self) -> Duration {
+        match self.level {
+            SpaceLevel::Exhausted => self.lease_time.saturating_sub(LEASE_WHEN_EXHAUSTED),
+            SpaceLevel::Short | SpaceLevel::Plenty => Duration::ZERO,
+        }
+    }
+
+    pub fn set_reclaiming(&mut self, is_reclaiming: bool) {
+        self.is_reclaiming = is_reclaiming;
+    }
+
+    pub fn set_checkpoint_stuck(&mut self, is_stuck: bool) {
+        self.is_checkpoint_stuck = is_stuck;
+    }
+
+    /// Returns whether the checkpoint waits for space that the namespace does not have. The ring fills up, and only
+    /// deletions help. The reserves prevent that, except in a namespace that an older release has filled.
+    pub fn is_checkpoint_stuck(&self) -> bool {
+        self.is_checkpoint_stuck
+    }
+
+    /// Frees blocks whose quarantine has ended, and balances the free blocks with the slab pool. `flushed` is the newest
+    /// flushed commit. Returns whether blocks were freed.
+    pub fn poll(&mut self, now: Now, flushed: u64, requests: &mut DeviceRequests) -> bool {
+        let before = self.free.count();
+        if self.quarantine.blocks() > 0 {
+            for released in self.quarantine.poll(now.monotonic, self.lease_cut(), flushed, requests) {
+                match (released, &mut self.trims) {
+                    (Released::Written(blocks), Some(trims)) => blocks.ranges().for_each(|range| trims.add(range)),
+                    (Released::Written(blocks) | Released::Unwritten(blocks), _) => {
+                        blocks.ranges().for_each(|range| self.free(range));
+                    }
+                }
+            }
+        }
+        if let Some(trims) = self.trims.as_mut().filter(|trims| trims.next_deadline().is_some()) {
+            let untrimmed = trims.take_untrimmed(now.monotonic, self.level == SpaceLevel::Exhausted);
+            if let Some(range) = trims.begin(now.monotonic) {
+                requests.trim(range);
+            }
+            untrimmed.into_iter().for_each(|range| self.free(range));
+        }
+        let has_freed = self.free.count() > before;
+        if self.next_balance.is_some_and(|at| at <= now.monotonic) {
+            self.balance(now.monotonic);
+        }
+        if self.next_report.take_if(|at| *at <= now.monotonic).is_some() {
+            let spare = self.free.count() as i64 - self.floor(Claimant::Data) as i64;
+            self.requests.push_back(SlabPoolRequest::Spare { core: self.core, blocks: spare });
+        }
+        has_freed
+    }
+
+    /// Keeps between a half and two times the stock.
+    fn balance(&mut self, now: Monotonic) {
+        self.next_balance = None;
+        self.next_report.get_or_insert(now + REPORT_DELAY);
+        let is_settled = now >= self.settled_at;
+        if is_settled {
+            self.awaited = 0;
+        }
+        let stock = self.limits.stock_blocks(self.level);
+        let wanted = self.without_stock();
+        let kept = wanted.max(self.awaited);
+        let free = self.free.count();
+        if free > kept + 2 * stock {
+            let blocks = self.free.take_scraps((free - kept - stock).min(MESSAGE_BLOCKS_MAX), RANGES_MAX);
+            self.requests.push_back(SlabPoolRequest::Released { core: self.core, blocks });
+            self.next_balance = Some(now);
+            self.refusal = None;
+        } else if !is_settled {
+            self.next_balance = Some(self.settled_at);
+        } else if free < wanted + stock / 2 {
+            self.request(0);
+        }
+    }
+
+    /// The trim has ended, with any result.
+    pub fn on_trimmed(&mut self) {
+        let range = self.trims.as_mut().expect("only `Trims` begins a trim").on_answer();
+        self.free(range);
+    }
+
+    /// When `poll` has something to do.
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        let quarantine = if self.quarantine.blocks() > 0 { self.quarantine.next_deadline(self.lease_cut()) } else { None };
+        let trim = self.trims.as_ref().and_then(Trims::next_deadline);
+        Monotonic::earliest([quarantine, trim, self.next_balance, self.next_report])
+    }
+
+    /// The next request for the slab pool.
+    pub fn take_request(&mut self) -> Option<SlabPoolRequest> {
+        self.requests.pop_front()
+    }
+
+    pub fn has_requests(&self) -> bool {
+        !self.requests.is_empty()
+    }
+
+    /// Sends a message to the slab pool.
+    pub fn send(&mut self, request: SlabPoolRequest) {
+        self.requests.push_back(request);
+    }
+
+    pub fn on_reply(&mut self, now: Now, reply: &SlabPoolReply) {
+        match reply {
+            SlabPoolReply::Level(level) => {
+                self.level = *level;
+                self.next_balance = Some(now.monotonic);
+            }
+            SlabPoolReply::Blocks { blocks, is_refused } => {
+                let target = self.asked_for.take().expect("the slab pool answers a request");
+                self.free.insert_all(blocks);
+                if *is_refused {
+                    self.refusal = Some(Refusal { at: now.monotonic, target });
+                    self.awaited = 0;
+                }
+                // A core that lacks its reserves asks until it has them. For its stock, it asks after the next change.
+                if self.free.count() < self.without_stock() + self.limits.stock_blocks(self.level) / 2 {
+                    self.settled_at = now.monotonic + SPACE_RETRY;
+                }
+                if blocks.count() > 0 || self.free.count() < self.floor(Claimant::Data) {
+                    self.next_balance = Some(now.monotonic);
+                }
+            }
+        }
+    }
+}

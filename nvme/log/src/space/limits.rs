@@ -1,0 +1,74 @@
+//! The sizes that follow from that of the namespace and from the number of cores (nvme/SPACE.md).
+
+use crate::api::SpaceLevel;
+use base::BLOCK_SIZE;
+use nvme_format::region::RegionMap;
+
+const BLOCK: u64 = BLOCK_SIZE as u64;
+const MIB: u64 = 1 << 20;
+/// An extent takes no further batch when it has so many bytes, if the namespace is large.
+pub const EXTENT_MAX: u64 = 64 * MIB;
+/// A new segment begins a new extent if the last one has so many bytes. Smaller segments share an extent, because each
+/// extent has an index block.
+pub const EXTENT_MIN: u64 = 256 * 1024;
+/// The steps of all cores' cleaners together take at most this part of the namespace.
+const STEP_PART: u64 = 32;
+/// All cores together keep this part of the namespace for internal topics, markers and tombstones.
+const INTERNAL_PART: u64 = 128;
+const INTERNAL_MAX: u64 = 8 * MIB;
+/// The journal record of a batch has 32 bytes for each 64 KiB of it, and may take an eighth of the ring.
+const BATCH_PER_RING_BYTE: u64 = 2048 / 8;
+
+#[derive(Clone, Copy, Debug)]
+pub struct SpaceLimits {
+    /// The bytes of the namespace at its largest.
+    namespace: u64,
+    cores: u64,
+    slab: u64,
+    ring: u64,
+}
+
+impl SpaceLimits {
+    pub fn new(map: RegionMap, cores: u16) -> SpaceLimits {
+        SpaceLimits {
+            namespace: map.blocks_max * BLOCK,
+            cores: cores.into(),
+            slab: map.slab_bytes(),
+            ring: map.ring_blocks * BLOCK,
+        }
+    }
+
+    /// One core's share of a part of the namespace, in bytes.
+    fn share(&self, part: u64) -> u64 {
+        self.namespace / part / self.cores
+    }
+
+    /// Most bytes that a step of the cleaner replaces, unless one extent has more.
+    pub fn step_bytes(&self) -> u64 {
+        self.share(STEP_PART).min(2 * EXTENT_MAX)
+    }
+
+    /// Most bytes of an extent, unless one batch has more.
+    pub fn extent_bytes(&self) -> u64 {
+        (self.step_bytes() / 2).min(self.slab).max(EXTENT_MIN)
+    }
+
+    /// The largest batch that an empty namespace takes. Kafka's batches have less than 2 GiB.
+    pub fn batch_bytes(&self) -> u64 {
+        self.namespace.min(self.ring * BATCH_PER_RING_BYTE).min(i32::MAX as u64)
+    }
+
+    pub fn internal_blocks(&self) -> u64 {
+        self.share(INTERNAL_PART).min(INTERNAL_MAX) / BLOCK
+    }
+
+    /// The free blocks that a core takes beyond its needs, so that appends do not wait for core 0.
+    pub fn stock_blocks(&self, level: SpaceLevel) -> u64 {
+        let part = match level {
+            SpaceLevel::Plenty => 16,
+            SpaceLevel::Short => 256,
+            SpaceLevel::Exhausted => 4096,
+        };
+        self.slab.min(self.share(part)).div_ceil(BLOCK)
+    }
+}

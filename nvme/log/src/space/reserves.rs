@@ -1,0 +1,152 @@
+//! The free blocks that a core keeps from appends, so that nothing gets stuck (nvme/SPACE.md#reserves).
+
+use crate::partition::state_size::StateSize;
+use crate::space::limits::{EXTENT_MIN, SpaceLimits};
+use base::BLOCK_SIZE;
+use mistakes::Mistake;
+
+const BLOCK: u64 = BLOCK_SIZE as u64;
+/// Blocks of a checkpoint beside its blobs and their entries: the directory, partly filled blocks, and a root.
+const CHECKPOINT_OVERHEAD: u64 = 8;
+/// A checkpoint takes this part more than its bytes: each write ends with a partly filled block, and the directory
+/// lists each range of blocks. The output of the cleaner may grow as much.
+const OVERHEAD_PART: u64 = 32;
+
+/// Who wants blocks. Each may also use the reserves of those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Claimant {
+    Data,
+    /// Internal topics, transaction markers and tombstones.
+    Internal,
+    Cleaner,
+    Checkpoint,
+}
+
+/// The blocks that the blobs and directories of a core's checkpoints take.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CheckpointBlocks {
+    /// All of them, and replaced pages that are not freed yet.
+    pub held: u64,
+    /// Those that are freed when the next checkpoint is complete.
+    pub freed_next: u64,
+    /// Those that the checkpoint under way has taken.
+    pub written: u64,
+    /// The checkpoint under way keeps unchanged blobs where they are.
+    pub is_partial: bool,
+}
+
+/// What the compacted logs of a core take, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CompactedBytes {
+    pub all: u64,
+    pub largest_extent: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct Reserves {
+    limits: SpaceLimits,
+    /// The sum over all partitions.
+    state: StateSize,
+    checkpoints: CheckpointBlocks,
+    compacted: CompactedBytes,
+    /// Blocks that the cleaner has taken for the step under way.
+    step_blocks: u64,
+}
+
+impl CompactedBytes {
+    pub fn add(&mut self, other: CompactedBytes) {
+        self.all += other.all;
+        self.largest_extent = self.largest_extent.max(other.largest_extent);
+    }
+}
+
+impl Reserves {
+    pub fn new(limits: SpaceLimits) -> Reserves {
+        Reserves {
+            limits,
+            state: StateSize::default(),
+            checkpoints: CheckpointBlocks::default(),
+            compacted: CompactedBytes::default(),
+            step_blocks: 0,
+        }
+    }
+
+    /// The state of a partition has another size.
+    pub fn on_resized(&mut self, before: StateSize, after: StateSize) {
+        debug_assert!(before.blob <= self.state.blob && before.pages <= self.state.pages, "the sum has {before:?}");
+        self.state.blob = self.state.blob - before.blob + after.blob;
+        self.state.pages = self.state.pages - before.pages + after.pages;
+    }
+
+    pub fn set_checkpoints(&mut self, blocks: CheckpointBlocks) {
+        debug_assert!(blocks.written + blocks.freed_next <= blocks.held, "{blocks:?}");
+        self.checkpoints = blocks;
+    }
+
+    pub fn compacted_mut(&mut self) -> &mut CompactedBytes {
+        &mut self.compacted
+    }
+
+    pub fn set_step_blocks(&mut self, blocks: u64) {
+        self.step_blocks = blocks;
+    }
+
+    /// The most blocks of a checkpoint that writes every blob.
+    pub fn whole_checkpoint(&self) -> u64 {
+        with_overhead(self.state.blob) + CHECKPOINT_OVERHEAD
+    }
+
+    /// The blocks by which the reserve of the checkpoints grows with so much state, at most.
+    pub fn cost_of(growth: StateSize) -> u64 {
+        3 * with_overhead(growth.blob) + with_overhead(growth.pages)
+    }
+
+    /// The blocks that the claimant must leave free. `returning` blocks are freed, but cannot be used yet.
+    pub fn floor(&self, claimant: Claimant, returning: u64) -> u64 {
+        let cleaner = || self.for_cleaner().saturating_sub(self.step_blocks + returning);
+        match claimant {
+            Claimant::Checkpoint => 0,
+            Claimant::Cleaner => self.for_checkpoints(),
+            Claimant::Internal => self.for_checkpoints() + cleaner(),
+            Claimant::Data => self.for_checkpoints() + cleaner() + self.limits.internal_blocks(),
+        }
+    }
+
+    /// Each of the next three checkpoints must fit, while the two before it still have their blocks. After that, each
+    /// one takes the place of an earlier one. A partial checkpoint may free nothing.
+    fn for_checkpoints(&self) -> u64 {
+        if Mistake::NoReserveForCheckpoints.is_made() {
+            return 0;
+        }
+        let CheckpointBlocks { held, freed_next, written, is_partial } = self.checkpoints;
+        let one = self.whole_checkpoint();
+        let blobs = if is_partial {
+            (3 * one).saturating_sub(written)
+        } else {
+            let first = one.saturating_sub(written);
+            let second = (2 * one).saturating_sub(written + freed_next);
+            let third = (3 * one).saturating_sub(held);
+            first.max(second).max(third)
+        };
+        blobs + with_overhead(self.state.pages)
+    }
+
+    /// With so many free blocks, a checkpoint may leave unchanged blobs where they are.
+    pub fn for_partial_checkpoint(&self) -> u64 {
+        4 * self.whole_checkpoint() + with_overhead(self.state.pages)
+    }
+
+    /// One step has to fit. It may leave behind a small extent that it shares with the next segment.
+    fn for_cleaner(&self) -> u64 {
+        if self.compacted.all == 0 {
+            return 0;
+        }
+        let step = self.limits.step_bytes().max(self.compacted.largest_extent);
+        with_overhead(step.min(self.compacted.all) + EXTENT_MIN)
+    }
+}
+
+/// The blocks that so many bytes may take.
+pub fn with_overhead(bytes: u64) -> u64 {
+    (bytes + bytes / OVERHEAD_PART).div_ceil(BLOCK)
+}
