@@ -9,6 +9,7 @@ pub mod awake_cores;
 pub mod committed;
 pub mod compare;
 pub mod floor;
+pub mod loads;
 pub mod nodes;
 pub mod process;
 pub mod producer_test;

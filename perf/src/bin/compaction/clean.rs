@@ -2,9 +2,9 @@
 
 use crate::cleaning_broker::CleaningBroker;
 use crate::keyed_log::{KeyedLog, LogContents, read_partition};
-use crate::paced_producer::{RequestTimes, produce_during};
 use crate::setup::{MIB, Setup};
 use perf::compare::{Comparison, judge, spread};
+use perf::loads::paced_producer::{RequestTimes, produce_during};
 use perf::nodes::reference::Kafka;
 use perf::nodes::subject::Pollux;
 use perf::nodes::{Result, wait};

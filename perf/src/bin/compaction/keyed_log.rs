@@ -1,16 +1,16 @@
 //! The log that both brokers clean. It is built once, so that both get the same bytes.
 
-use base::{Random, WallMillis};
+use base::Random;
 use batch::{BatchBuilder, Batches};
 use perf::client::{Connection, fetch_request, produce_request};
+use perf::loads::produce::{PRODUCE_VERSION, before_now, check_produced};
 use perf::nodes::{NODE_PATIENCE, Result, succeeded};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime};
-use wire::messages::{ProduceRequest, ProduceResponse};
+use std::time::Duration;
+use wire::messages::ProduceRequest;
 
-/// The newest versions that name topics.
-pub const PRODUCE_VERSION: i16 = 12;
+/// The newest version that names topics.
 const FETCH_VERSION: i16 = 12;
 /// `batch.size` of Kafka's producer.
 const BATCH_BYTES: usize = 16 << 10;
@@ -84,15 +84,6 @@ impl KeyedLog {
         }
         Ok(())
     }
-}
-
-pub fn before_now(age: Duration) -> Result<WallMillis> {
-    Ok(WallMillis((SystemTime::UNIX_EPOCH.elapsed()? - age).as_millis() as i64))
-}
-
-pub fn check_produced(response: &ProduceResponse) -> Result<()> {
-    let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
-    succeeded("Produce", partition.map(|partition| partition.error_code))
 }
 
 /// Reads a whole partition as a consumer does.

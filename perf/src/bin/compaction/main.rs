@@ -4,9 +4,7 @@
 
 mod clean;
 mod cleaning_broker;
-mod committing_groups;
 mod keyed_log;
-mod paced_producer;
 mod setup;
 mod start;
 

@@ -1,8 +1,8 @@
 //! The scenario `start`: a node whose `__consumer_offsets` received many commits starts nearly as fast as a fresh one.
 
-use crate::committing_groups::CommittingGroups;
 use crate::keyed_log::read_partition;
 use crate::setup::{MIB, Setup};
+use perf::loads::committing_groups::CommittingGroups;
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerProcess, Result};
 use perf::restarts::{compare_starts, wait_until_cleaned};

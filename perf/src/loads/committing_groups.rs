@@ -1,9 +1,9 @@
 //! Groups that commit offsets in rounds, and check later that a node still has them.
 
-use perf::client::Connection;
-use perf::nodes::{NODE_PATIENCE, Result, succeeded, wait};
-use perf::restarts::CoordinatorState;
-use perf::topics::prepare_topic;
+use crate::client::Connection;
+use crate::nodes::{NODE_PATIENCE, Result, succeeded, wait};
+use crate::restarts::CoordinatorState;
+use crate::topics::prepare_topic;
 use std::net::SocketAddr;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -42,7 +42,8 @@ impl CommittingGroups {
 
     pub fn commit(&mut self, rounds: u64) -> Result<()> {
         let open = |_| Connection::open(self.broker, NODE_PATIENCE);
-        let mut connections = (0..CONNECTIONS).map(open).collect::<std::result::Result<Vec<_>, _>>()?;
+        let mut connections =
+            (0..CONNECTIONS.min(self.groups as usize)).map(open).collect::<std::result::Result<Vec<_>, _>>()?;
         let groups: Vec<u32> = (0..self.groups).collect();
         for _ in 0..rounds {
             self.rounds += 1;

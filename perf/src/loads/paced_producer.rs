@@ -3,10 +3,10 @@
 //! One thread sends and another one receives. The sender never waits for a response, so a broker that stalls is charged
 //! for every request that was due meanwhile.
 
-use crate::keyed_log::{PRODUCE_VERSION, before_now, check_produced};
+use super::produce::{PRODUCE_VERSION, before_now, check_produced};
+use crate::client::{Connection, produce_request};
+use crate::nodes::{NODE_PATIENCE, Result};
 use batch::BatchBuilder;
-use perf::client::{Connection, produce_request};
-use perf::nodes::{NODE_PATIENCE, Result};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::mpsc::{self, RecvTimeoutError};

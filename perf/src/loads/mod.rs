@@ -1,0 +1,5 @@
+//! Clients that put a load on a broker, and check what it answers.
+
+pub mod committing_groups;
+pub mod paced_producer;
+pub mod produce;
