@@ -43,12 +43,32 @@ pub fn usage(pids: &[u32]) -> io::Result<Usage> {
 
 /// The sum of the peaks of the resident memory of these processes, in bytes.
 pub fn resident_peak(pids: &[u32]) -> io::Result<u64> {
-    let peak = |pid: &u32| {
-        let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-        line.and_then(|kib| kib.trim().parse::<u64>().ok()).map(|kib| kib << 10).ok_or_else(|| odd("status"))
+    Ok(sum_of_field(pids, "status", "VmHWM:")? << 10)
+}
+
+/// The proportional set size of these processes in bytes. A page that they share counts once.
+pub fn proportional_bytes(pids: &[u32]) -> io::Result<u64> {
+    Ok(sum_of_field(pids, "smaps_rollup", "Pss:")? << 10)
+}
+
+/// The bytes that devices have delivered to these processes. Reads from the page cache do not count.
+pub fn device_bytes_read(pids: &[u32]) -> io::Result<u64> {
+    sum_of_field(pids, "io", "read_bytes:")
+}
+
+/// The bytes that these processes have written to devices, or have made dirty in the page cache.
+pub fn device_bytes_written(pids: &[u32]) -> io::Result<u64> {
+    sum_of_field(pids, "io", "write_bytes:")
+}
+
+/// Adds up the number that follows `name` in this file of each process.
+fn sum_of_field(pids: &[u32], file: &str, name: &str) -> io::Result<u64> {
+    let field = |pid: &u32| {
+        let text = fs::read_to_string(format!("/proc/{pid}/{file}"))?;
+        let number = text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
+        number.and_then(|number| number.parse::<u64>().ok()).ok_or_else(|| odd(file))
     };
-    pids.iter().map(peak).sum()
+    pids.iter().map(field).sum()
 }
 
 /// Lowers the peaks to the memory that is resident now (proc_pid_clear_refs(5)), and returns their sum.

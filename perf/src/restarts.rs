@@ -53,7 +53,7 @@ fn seconds(work: impl FnOnce() -> Result<()>) -> Result<f64> {
 }
 
 /// Kills all processes of the node, and waits until they have released their files.
-fn kill(node: &mut Pollux) -> Result<()> {
+pub fn kill<Node: BrokerProcess + ?Sized>(node: &mut Node) -> Result<()> {
     let pids = node.pids()?;
     node.kill(ProcessesToKill::Everything)?;
     let have_ended = || Ok((!pids.iter().any(|pid| process::is_alive(*pid))).then_some(()));

@@ -1,4 +1,4 @@
-//! Creates, changes and deletes the topics of a measurement.
+//! Creates, changes, describes and deletes the topics of a measurement.
 
 use crate::client::{CallError, Connection};
 use crate::nodes::{self, succeeded, wait};
@@ -9,15 +9,17 @@ use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-    ListOffsetsRequest,
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
+    IncrementalAlterConfigsRequest, ListOffsetsRequest,
 };
 use wire::{ErrorCode, KafkaString};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 /// The newest version that names topics in a plain list.
 const DELETE_TOPICS_VERSION: i16 = 5;
-const LIST_OFFSETS_VERSION: i16 = 7;
+pub(crate) const LIST_OFFSETS_VERSION: i16 = 7;
+/// The first version with the usable bytes.
+const DESCRIBE_LOG_DIRS_VERSION: i16 = 4;
 /// The timestamp that asks for the end of a log.
 const LATEST: i64 = -1;
 /// Kafka's number for a topic in requests about settings.
@@ -110,5 +112,32 @@ pub fn delete_topic(bootstrap: SocketAddr, name: &str) -> Result<(), CallError> 
     match response.responses.first().map_or(-1, |topic| topic.error_code) {
         0 => Ok(()),
         code => Err(CallError::Malformed(format!("DeleteTopics answered {}", ErrorCode::name_of(code)))),
+    }
+}
+
+/// What DescribeLogDirs says about a broker with one log directory.
+#[derive(Clone, Copy, Debug)]
+pub struct LogDirSpace {
+    held_bytes: u64,
+    usable_bytes: u64,
+}
+
+impl LogDirSpace {
+    pub fn describe(broker: SocketAddr) -> nodes::Result<LogDirSpace> {
+        let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
+        let response = Connection::open(broker, PATIENCE)?.call(DESCRIBE_LOG_DIRS_VERSION, &request)?;
+        let directory = response.results.first().ok_or("DescribeLogDirs answered without a directory")?;
+        succeeded("DescribeLogDirs", Some(directory.error_code))?;
+        let held: i64 = directory.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.partition_size).sum();
+        Ok(LogDirSpace { held_bytes: held.try_into()?, usable_bytes: directory.usable_bytes.try_into()? })
+    }
+
+    /// The bytes of the batches of all partitions.
+    pub fn held_bytes(self) -> u64 {
+        self.held_bytes
+    }
+
+    pub fn usable_bytes(self) -> u64 {
+        self.usable_bytes
     }
 }

@@ -1,7 +1,7 @@
 //! A producer at a fixed rate that notes the latency of each request, so that any span of time can be judged later.
 //!
-//! One thread sends and another one receives. The sender never waits for a response, so a broker that stalls is charged
-//! for every request that was due meanwhile.
+//! One thread sends, and one for each connection receives. The sender never waits for a response, so a broker that
+//! stalls is charged for every request that was due meanwhile.
 
 use super::produce::{PRODUCE_VERSION, before_now, check_produced};
 use crate::client::{Connection, produce_request};
@@ -31,40 +31,57 @@ impl RequestTimes {
     }
 }
 
-/// Sends `rate` requests a second with acks=all to partition 0 of the topic, as long as `work` runs.
+/// Sends `rate` requests a second with acks=all to partition 0 of the topic, as long as `work` runs. The connections
+/// take turns.
 pub fn produce_during<T>(
     broker: SocketAddr,
     topic: &str,
     rate: u32,
+    connections: usize,
     work: impl FnOnce() -> Result<T>,
 ) -> Result<(T, RequestTimes)> {
     let batch = BatchBuilder::new().append(before_now(Duration::ZERO)?, None, Some(&[b'x'; VALUE_BYTES]), &[]).build();
     let request = produce_request(topic, 0, batch.into(), -1, NODE_PATIENCE);
-    let mut sending = Connection::open(broker, NODE_PATIENCE)?;
-    let mut receiving = Connection::over(sending.try_clone_stream()?, NODE_PATIENCE)?;
     let (running, ended) = mpsc::channel::<()>();
-    let (sent, in_flight) = mpsc::channel();
     thread::scope(|scope| {
+        let mut senders = Vec::new();
+        let mut receivers = Vec::new();
+        for _ in 0..connections {
+            let sending = Connection::open(broker, NODE_PATIENCE)?;
+            let receiving = Connection::over(sending.try_clone_stream()?, NODE_PATIENCE)?;
+            let (sent, in_flight) = mpsc::channel();
+            senders.push((sending, sent));
+            receivers.push(scope.spawn(move || receive_all(receiving, in_flight)));
+        }
         let sender = scope.spawn(move || -> Result<()> {
             let mut due = Instant::now();
-            while ended.recv_timeout(due.saturating_duration_since(Instant::now())) == Err(RecvTimeoutError::Timeout) {
+            for turn in (0..connections).cycle() {
+                if ended.recv_timeout(due.saturating_duration_since(Instant::now())) != Err(RecvTimeoutError::Timeout) {
+                    break;
+                }
+                let (sending, sent) = &mut senders[turn];
                 sent.send((Instant::now(), sending.send(PRODUCE_VERSION, &request)?))?;
                 due += Duration::from_secs(1) / rate;
             }
             Ok(())
         });
-        let receiver = scope.spawn(move || -> Result<RequestTimes> {
-            let mut times = RequestTimes::default();
-            for (at, correlation) in in_flight {
-                check_produced(&receiving.receive::<ProduceRequest>(PRODUCE_VERSION, correlation)?)?;
-                times.0.push((at, at.elapsed()));
-            }
-            Ok(times)
-        });
         let result = work();
         drop(running);
-        let times = receiver.join().map_err(|_| "the thread that receives responses panicked")??;
+        let mut times = RequestTimes::default();
+        for receiver in receivers {
+            times.0.extend(receiver.join().map_err(|_| "a thread that receives responses panicked")??.0);
+        }
         sender.join().map_err(|_| "the thread that sends requests panicked")??;
         Ok((result?, times))
     })
+}
+
+/// `in_flight` has the time and the correlation id of each request that was sent on this connection.
+fn receive_all(mut connection: Connection, in_flight: mpsc::Receiver<(Instant, i32)>) -> Result<RequestTimes> {
+    let mut times = RequestTimes::default();
+    for (at, correlation) in in_flight {
+        check_produced(&connection.receive::<ProduceRequest>(PRODUCE_VERSION, correlation)?)?;
+        times.0.push((at, at.elapsed()));
+    }
+    Ok(times)
 }

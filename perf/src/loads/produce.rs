@@ -3,7 +3,9 @@
 use crate::nodes::{Result, succeeded};
 use base::WallMillis;
 use std::time::{Duration, SystemTime};
+use wire::ErrorCode;
 use wire::messages::ProduceResponse;
+use wire::messages::produce_response::PartitionProduceResponse;
 
 /// The newest version that names topics.
 pub const PRODUCE_VERSION: i16 = 12;
@@ -15,4 +17,13 @@ pub fn before_now(age: Duration) -> Result<WallMillis> {
 pub fn check_produced(response: &ProduceResponse) -> Result<()> {
     let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
     succeeded("Produce", partition.map(|partition| partition.error_code))
+}
+
+/// Returns true if the partition has stored its batch, and false if it has refused it for lack of space. Every other
+/// answer is an error.
+pub(super) fn is_stored(answer: &PartitionProduceResponse) -> Result<bool> {
+    if answer.error_code == ErrorCode::KafkaStorageError.code() {
+        return Ok(false);
+    }
+    succeeded("Produce", Some(answer.error_code)).map(|()| true)
 }

@@ -165,7 +165,7 @@ impl CleanOptions {
         rustix::fs::sync();
         let spans = || self.clean_between_windows(broker, topic);
         let (spans, requests) = if producing {
-            produce_during(address, PRODUCER_TOPIC, self.rate, spans)?
+            produce_during(address, PRODUCER_TOPIC, self.rate, 1, spans)?
         } else {
             (spans()?, RequestTimes::default())
         };
