@@ -17,4 +17,5 @@ mod ports;
 mod promises;
 mod restart;
 mod stopping;
+mod store_limits;
 mod version;
