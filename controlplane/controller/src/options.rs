@@ -38,6 +38,4 @@ pub struct ControllerOptions {
     pub idle_interval: Option<Duration>,
     /// Whether a fenced broker may register again before its old session has ended. Kafka's controller makes it wait.
     pub fenced_may_reregister: bool,
-    /// The largest record batch that a node can store. A larger max.message.bytes is rejected.
-    pub largest_batch: u32,
 }

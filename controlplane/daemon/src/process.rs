@@ -22,11 +22,6 @@ use tokio::sync::mpsc::Receiver;
 const BURST: usize = 64;
 /// The log names events that take longer.
 const SLOW_EVENT: Duration = Duration::from_millis(100);
-/// The largest batch that any namespace can store.
-const LARGEST_BATCH: u64 = 16 << 20;
-const SLABS_PER_SMALL_NAMESPACE: u64 = 64;
-const SMALL_NAMESPACE: u64 = 4 << 30;
-const SMALLEST_SLAB: u64 = 4 << 20;
 
 #[derive(Clone, Debug)]
 pub struct DaemonOptions {
@@ -130,24 +125,10 @@ fn load(
     now: Now,
     random: Random,
 ) -> Result<(ControlPlane, LoadReport), DaemonError> {
-    let options = ControlPlaneOptions {
-        node: NodeId(config.node.id),
-        settings: config.broker.clone(),
-        largest_batch: largest_batch(config),
-    };
+    let options = ControlPlaneOptions { node: NodeId(config.node.id), settings: config.broker.clone() };
     let run_file = disk_thread::read_run(path)?;
     ControlPlane::load(options, files, run_file.as_deref(), now, random)
         .map_err(|error| DaemonError::Load { path: path.to_owned(), error })
-}
-
-/// Bytes of the largest batch that fits into the namespace's slabs (nvme/README.md#media-format). Without a size in the
-/// configuration this is the general limit, and the data plane refuses batches that are too large.
-fn largest_batch(config: &NodeConfig) -> u32 {
-    let small = config.data.size.filter(|size| *size < SMALL_NAMESPACE);
-    let slab = config.data.slab.or(small.map(|size| (size / SLABS_PER_SMALL_NAMESPACE).max(SMALLEST_SLAB)));
-    // A slab is a power of two.
-    let slab = slab.map(|slab| 1u64 << slab.ilog2());
-    slab.map_or(LARGEST_BATCH, |slab| (slab / 2).min(LARGEST_BATCH)) as u32
 }
 
 struct Process {
@@ -289,24 +270,5 @@ fn event_name(event: &ControlPlaneEvent) -> &'static str {
         ControlPlaneEvent::RunStored(_) => "run stored",
         ControlPlaneEvent::Stop => "stop",
         ControlPlaneEvent::Time => "time",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_batch_fits_into_a_slab() {
-        let of = |overrides: &[&str]| {
-            let overrides: Vec<String> = overrides.iter().map(|text| (*text).to_owned()).collect();
-            largest_batch(&NodeConfig::laptop(&overrides).expect("a configuration"))
-        };
-        assert_eq!(of(&[]), 16 << 20);
-        assert_eq!(of(&["slab=\"4MiB\""]), 2 << 20);
-        assert_eq!(of(&["slab=\"64MiB\""]), 16 << 20);
-        assert_eq!(of(&["size=\"64MiB\""]), 2 << 20);
-        assert_eq!(of(&["size=\"1000MiB\""]), 4 << 20);
-        assert_eq!(of(&["size=\"8GiB\""]), 16 << 20);
     }
 }

@@ -75,7 +75,7 @@ impl ControlPlane {
             link: DataplaneLink::default(),
             broker,
             responses: PendingResponses::default(),
-            coordination: Coordination::new(node, settings.clone(), options.largest_batch, seed()),
+            coordination: Coordination::new(node, settings.clone(), seed()),
             topic_creation: TopicCreation::default(),
             refusals: RefusalLog::default(),
             strays: StrayPartitions::default(),

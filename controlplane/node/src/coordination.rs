@@ -71,14 +71,14 @@ pub(crate) struct Coordination {
 }
 
 impl Coordination {
-    pub fn new(node: NodeId, settings: BrokerSettings, largest_batch: u32, random: Random) -> Coordination {
+    pub fn new(node: NodeId, settings: BrokerSettings, random: Random) -> Coordination {
         let members_bytes_max = coordinators::MEMBERS_BYTES_MAX;
         let options = coordinators::CoordinatorOptions { settings, random, members_bytes_max, authorize };
         Coordination {
             coordinators: Coordinators::new(options),
             events: VecDeque::new(),
             topics: [CoordinatorKind::Group, CoordinatorKind::Transaction]
-                .map(|kind| CoordinatorTopic::new(kind, node, largest_batch)),
+                .map(|kind| CoordinatorTopic::new(kind, node)),
             awaits_producer_ids: false,
             barrier: RequestBarrier::default(),
             last_token: 0,

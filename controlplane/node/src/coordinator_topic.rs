@@ -10,8 +10,6 @@ use std::collections::{BTreeMap, VecDeque};
 pub(crate) struct CoordinatorTopic {
     kind: CoordinatorKind,
     node: NodeId,
-    /// Bytes of the largest batch that the namespace can store.
-    largest_batch: u32,
     /// Id and number of partitions.
     topic: Option<(TopicId, u32)>,
     /// The limit for one batch that the coordinators know.
@@ -25,9 +23,9 @@ pub(crate) struct CoordinatorTopic {
 type Events = VecDeque<CoordinatorEvent>;
 
 impl CoordinatorTopic {
-    pub fn new(kind: CoordinatorKind, node: NodeId, largest_batch: u32) -> CoordinatorTopic {
+    pub fn new(kind: CoordinatorKind, node: NodeId) -> CoordinatorTopic {
         let leading = BTreeMap::new();
-        CoordinatorTopic { kind, node, largest_batch, topic: None, batch_bytes_max: None, leading, is_stale: false }
+        CoordinatorTopic { kind, node, topic: None, batch_bytes_max: None, leading, is_stale: false }
     }
 
     pub fn on_publication(&mut self, publication: &Publication, settings: &BrokerSettings, events: &mut Events) {
@@ -90,7 +88,7 @@ impl CoordinatorTopic {
         let topic = image.overrides(&Resource::topic(self.kind.topic()));
         let own = topic.and_then(|topic| settings::topic_override(topic, "max.message.bytes")?.as_integer());
         let bytes = own.unwrap_or(settings.typed().message_max_bytes.into());
-        let bytes = u32::try_from(bytes).unwrap_or(0).min(self.largest_batch);
+        let bytes = u32::try_from(bytes).unwrap_or(0);
         if self.batch_bytes_max.replace(bytes) != Some(bytes) {
             self.tell(events, TopicEvent::BatchBytesMax(bytes));
         }

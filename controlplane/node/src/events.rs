@@ -13,8 +13,6 @@ pub struct ControlPlaneOptions {
     pub node: NodeId,
     /// The settings from the configuration file, without those that are stored in the cluster.
     pub settings: BrokerSettings,
-    /// Bytes of the largest batch that the namespace can store. `max.message.bytes` cannot be set above it.
-    pub largest_batch: u32,
 }
 
 #[derive(Clone, Debug)]

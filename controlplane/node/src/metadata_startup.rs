@@ -121,7 +121,6 @@ fn controller_options(
         idle_interval: Some(milliseconds(values.metadata_max_idle_interval_ms.into()))
             .filter(|interval| !interval.is_zero()),
         fenced_may_reregister: true,
-        largest_batch: options.largest_batch,
     }
 }
 

@@ -163,6 +163,12 @@ mod tests {
     }
 
     #[test]
+    fn message_max_bytes_has_the_range_of_kafka() {
+        let config = NodeConfig::laptop(&["message.max.bytes=2147483647".to_owned()]).unwrap();
+        assert_eq!(config.broker.typed().message_max_bytes, i32::MAX);
+    }
+
+    #[test]
     fn the_built_in_configuration() {
         let config = NodeConfig::laptop(&[]).unwrap();
         assert_eq!(config.node.id, 1);
@@ -279,7 +285,6 @@ mod tests {
                 .starts_with("f.toml:2: authorizer.class.name is refused")
         );
         assert!(reason("[kafka]\n\n\"log.roll.ms\" = 0\n", &[]).starts_with("f.toml:3: "));
-        assert!(reason("[kafka]\n\"message.max.bytes\" = \"17MiB\"\n", &[]).contains("at most 16777216"));
         assert!(reason("[node]\ncores = [0, 0]\n", &[]).starts_with("f.toml:2: cores is"));
         assert!(reason("[network]\ntail_cache = \"5 miles\"\n", &[]).contains("units are KiB"));
         assert!(reason("[data]\nslab = \"5MiB\"\n", &[]).contains("power of two"));

@@ -67,7 +67,7 @@ impl Node {
             };
         }
         match scope {
-            Scope::Topic => validate_topic_overrides(&after, &before, &self.broker, 16 << 20)?,
+            Scope::Topic => validate_topic_overrides(&after, &before, &self.broker)?,
             Scope::Group => validate_group_overrides(&after, &self.broker)?,
             Scope::ClientMetrics => validate_client_metrics(&after)?,
             Scope::Broker => {}
@@ -133,7 +133,7 @@ fn replay() -> (Node, usize) {
                     let (name, value) = next[2..].split_once('|').unwrap();
                     overrides.insert(name.to_owned(), value.to_owned());
                 }
-                validate_topic_overrides(&overrides, &SettingTexts::new(), &node.broker, 16 << 20).unwrap();
+                validate_topic_overrides(&overrides, &SettingTexts::new(), &node.broker).unwrap();
                 for entry in describe_created_topic(&overrides, &node.broker) {
                     let (value, source) = (shown(&entry.value), entry.source.name());
                     let ours = format!("T|{}|{value}|{source}|{}|{}", entry.name, entry.read_only, entry.sensitive);

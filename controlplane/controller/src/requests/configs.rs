@@ -208,7 +208,7 @@ fn check_configs(
         Scope::Topic if name.is_empty() => return invalid("Default topic resources are not allowed."),
         Scope::Topic => {
             check_topic_name(name)?;
-            settings::validate_topic_overrides(all, stored, &options.settings, options.largest_batch)?;
+            settings::validate_topic_overrides(all, stored, &options.settings)?;
         }
         Scope::Broker if name.is_empty() => {}
         Scope::Broker => match name.parse::<i32>() {

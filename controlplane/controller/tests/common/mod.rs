@@ -47,7 +47,6 @@ pub fn options() -> ControllerOptions {
         unclean_election_interval: Duration::from_secs(300),
         idle_interval: Some(Duration::from_millis(500)),
         fenced_may_reregister: false,
-        largest_batch: u32::MAX,
     }
 }
 

@@ -4,11 +4,12 @@ use super::state_machine::{RecordPosition, StateMachine};
 use crate::messages::LogSlice;
 use crate::transaction_terms::ProducerIdentity;
 use base::Offset;
+use base::limits::INFLATE_BYTES_MAX;
 use batch::{BatchHeader, BatchView, Batches, ControlKind, InflateLimits, Records, Walk, walk_records};
 use std::collections::HashMap;
 
-/// What a compressed batch may inflate to. This is more than Kafka's own limits allow.
-const INFLATE_LIMITS: InflateLimits = InflateLimits { batch_bytes_max: 256 << 20, record_bytes_max: 128 << 20 };
+/// A load must not refuse a batch that its partition has accepted.
+const INFLATE_LIMITS: InflateLimits = InflateLimits { batch_bytes_max: INFLATE_BYTES_MAX, record_bytes_max: u32::MAX };
 
 /// Applies the records of a slice from `position` on. An error says what is wrong with the log.
 pub(super) fn replay_slice<M: StateMachine>(machine: &mut M, position: Offset, slice: &LogSlice) -> Result<(), String> {

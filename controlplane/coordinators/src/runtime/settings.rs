@@ -4,7 +4,7 @@ use batch::Compression;
 use settings::BrokerSettings;
 use std::time::Duration;
 
-/// The largest read while loading, which is the size of the largest batch. All partitions share the memory for reads.
+/// The largest read while loading. All partitions share the memory for reads. A larger batch is read alone.
 const READ_BYTES_MAX: i64 = 16 << 20;
 
 pub(crate) trait ShardSettings: Copy {

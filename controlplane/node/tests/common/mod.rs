@@ -24,7 +24,7 @@ pub const LISTENER: &str = "PLAINTEXT";
 pub fn options(overrides: &[&str]) -> ControlPlaneOptions {
     let overrides: Vec<String> = overrides.iter().map(|text| (*text).to_owned()).collect();
     let settings = NodeConfig::laptop(&overrides).expect("a configuration").broker;
-    ControlPlaneOptions { node: NODE, settings, largest_batch: 16 << 20 }
+    ControlPlaneOptions { node: NODE, settings }
 }
 
 pub fn formatted() -> MemoryDisk {

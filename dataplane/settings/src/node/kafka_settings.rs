@@ -9,9 +9,6 @@ use crate::input::keys::Key;
 use crate::status::SettingStatus;
 use crate::value::{SettingTexts, Value};
 
-/// The largest batch that a namespace accepts. A small namespace accepts less, which is known when it is opened.
-pub(crate) const LARGEST_BATCH: i64 = 16 << 20;
-
 /// The nodes of a cluster.
 const NODES: i64 = 1;
 
@@ -45,10 +42,6 @@ fn checked_text(item: &Item, setting: &Setting, name: &str) -> Result<String, Fi
     let value = setting.parse(&text).or_else(|error| item.refuse(error.0))?;
     if let (SettingStatus::Refused { why }, true) = (setting.status, value != setting.default_value()) {
         return item.refuse(format!("{name} is refused: {why}"));
-    }
-    if setting.name == "message.max.bytes" && value.as_integer().is_some_and(|bytes| bytes > LARGEST_BATCH) {
-        return item
-            .refuse(format!("message.max.bytes may be at most {LARGEST_BATCH}, the largest batch that is stored"));
     }
     if name == "broker.id" && value.as_integer() < Some(0) {
         return item.refuse("broker.id has to be at least 0, because no id is generated");

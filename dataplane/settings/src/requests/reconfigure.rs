@@ -3,7 +3,6 @@
 use crate::broker::BrokerSettings;
 use crate::catalog::Catalog;
 use crate::kind::Scope;
-use crate::node::kafka_settings::LARGEST_BATCH;
 use crate::requests::validate::{ensure_copy_lag, ensure_local_retention};
 use crate::status::SettingStatus;
 use crate::topic_defaults::topic_default_number;
@@ -80,11 +79,9 @@ pub(crate) fn ensure_within_pollux(before: &BrokerSettings, after: &BrokerSettin
         if old == new {
             continue;
         }
-        let too_large = setting.name == "message.max.bytes" && number(after, setting.name) > LARGEST_BATCH;
         let why = match setting.status {
             SettingStatus::Refused { why } => why.to_owned(),
             _ if FIXED_WHILE_RUNNING.contains(&setting.name) => "it can change only when the node starts".to_owned(),
-            _ if too_large => format!("Value must be no more than {LARGEST_BATCH}, the largest batch that is stored"),
             _ => continue,
         };
         let text = new.map_or_else(String::new, Value::message_text);

@@ -6,13 +6,11 @@ use crate::kind::Scope;
 use crate::topic;
 use crate::value::{ConfigRefusal, InvalidSetting, SettingTexts, Value};
 
-/// Checks the settings that a topic would have after a change. `before` has the present ones. `largest_batch` is the
-/// largest batch that this node can store, which is a limit of Pollux.
+/// Checks the settings that a topic would have after a change. `before` has the present ones.
 pub fn validate_topic_overrides(
     overrides: &SettingTexts,
     before: &SettingTexts,
     broker: &BrokerSettings,
-    largest_batch: u32,
 ) -> Result<(), ConfigRefusal> {
     let catalog = Catalog::get();
     if let Some(name) = overrides.keys().find(|name| catalog.find(Scope::Topic, name).is_none()) {
@@ -31,13 +29,6 @@ pub fn validate_topic_overrides(
     } else {
         let was = before.get("remote.storage.enable").is_some_and(|text| text.eq_ignore_ascii_case("true"));
         topic.ensure_remote_may_end(was)?;
-    }
-    let bytes = topic.number("max.message.bytes");
-    if overrides.contains_key("max.message.bytes") && bytes > i64::from(largest_batch) {
-        return Err(ConfigRefusal::config(format!(
-            "Invalid value {bytes} for configuration max.message.bytes: Value must be no more than {largest_batch}, the \
-             largest batch that this node's storage takes"
-        )));
     }
     Ok(())
 }
@@ -172,7 +163,7 @@ mod tests {
             ("remote.log.storage.system.enable", "true"),
         ];
         let broker = BrokerSettings::from_file(&texts(&file)).unwrap();
-        match validate_topic_overrides(&texts(overrides), &texts(before), &broker, 16 << 20) {
+        match validate_topic_overrides(&texts(overrides), &texts(before), &broker) {
             Ok(()) => String::new(),
             Err(refusal) => refusal.message,
         }
@@ -200,8 +191,8 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_must_fit_the_storage() {
-        assert_eq!(message(&[("max.message.bytes", "16777216")], &[]), "");
-        assert!(message(&[("max.message.bytes", "16777217")], &[]).contains("no more than 16777216"));
+    fn max_message_bytes_has_the_range_of_kafka() {
+        assert_eq!(message(&[("max.message.bytes", "2147483647")], &[]), "");
+        assert!(message(&[("max.message.bytes", "2147483648")], &[]).contains("Not a number of type INT"));
     }
 }

@@ -85,7 +85,6 @@ fn options() -> ControllerOptions {
         unclean_election_interval: Duration::from_secs(300),
         idle_interval: Some(Duration::from_millis(500)),
         fenced_may_reregister: true,
-        largest_batch: 16 << 20,
     }
 }
 

@@ -62,7 +62,7 @@ pub fn setting_changes(data: &[u8]) {
                 let _ = describe_topic(&stored, broker);
                 let topic = TopicSettings::resolve(&stored, broker);
                 assert_eq!(topic.cleanup_allowed, invalid_topic_overrides(&stored).is_empty());
-                if validate_topic_overrides(&stored, &none, broker, 16 << 20).is_ok() {
+                if validate_topic_overrides(&stored, &none, broker).is_ok() {
                     assert!(topic.cleanup_allowed, "what is valid is obeyed");
                 }
             }

@@ -26,8 +26,6 @@ const PHASE_TIME_MAX: Duration = Duration::from_secs(90);
 /// After so many turns without work, time jumps to the next deadline. A core may miss a turn, and a poll an event.
 const IDLE_TURNS: u32 = 3;
 const JUMP_MAX: Duration = Duration::from_millis(20);
-/// Half of the smallest slab.
-const LARGEST_BATCH: u32 = 512 << 10;
 const CLOCK_STEP_MAX_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,8 +88,7 @@ impl Simulation {
         let scenario = TransactionScenario::of(seed, &mut random);
         let (mut now, mut seed) = (START, || Random::from_seed(random.next_u64()));
         let network = SimNetwork::new(seed(), SimFaults::none());
-        let options =
-            ControlPlaneOptions { node: NODE, settings: scenario.settings.clone(), largest_batch: LARGEST_BATCH };
+        let options = ControlPlaneOptions { node: NODE, settings: scenario.settings.clone() };
         Simulation {
             data_plane: DataProcess::new(&scenario, network.clone(), seed(), &mut now),
             control_plane: ControlProcess::new(options, network.clone(), seed(), now),
