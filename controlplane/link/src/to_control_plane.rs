@@ -109,8 +109,9 @@ pub struct DataplaneHello {
     pub damaged: bool,
     /// `durability = "cache"`: a power cut may lose acknowledged records.
     pub durability_cache: bool,
-    /// The metadata offsets of the assignments and of the view that this run has applied.
+    /// The metadata offset of the assignments that this run has applied.
     pub assignments_offset: Option<i64>,
+    /// The metadata offset of the view, or the one that created the newest stored partition if that is later.
     pub view_offset: Option<i64>,
     /// The listeners with the port numbers that the kernel has given them.
     pub listeners: Vec<BoundListener>,

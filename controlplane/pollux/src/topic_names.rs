@@ -1,5 +1,5 @@
 //! The names of topics, for the tools of a stopped node. The log knows a topic only by its id, but a namespace also
-//! stores the node's last view of the cluster, which has the names.
+//! stores the node's last view of the cluster, which has the names. After a crash, it may lack the newest ones.
 
 use crate::start_error::StartError;
 use base::{DeviceName, PartitionId, PartitionIndex, TopicId};
@@ -81,7 +81,10 @@ impl TopicNames {
             (_, Some(id), _) if self.stored.contains(&id) => return Ok(id),
             (_, Some(_), _) => format!("the node stores no partition {} of the topic {topic}", given.index.0),
             (None, None, None) => {
-                format!("the node knows no topic {topic}; before an import, create it and stop the node")
+                format!(
+                    "the node knows no topic {topic}; before an import, create it and stop the node. After a crash, \
+                     give a topic that was only seconds old by its id"
+                )
             }
             (None, None, Some(obstacle)) => format!("give the id of {topic}, because no names are known: {obstacle}"),
         };

@@ -14,6 +14,7 @@ mod link;
 #[path = "../../partition/tests/common/node.rs"]
 mod partitions;
 mod random_ids;
+mod saved_view;
 mod socket_drain;
 mod spdk;
 mod superblock;

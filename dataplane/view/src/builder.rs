@@ -129,11 +129,10 @@ fn apply_change(view: &mut View, change: ViewChange) -> Result<(), MetadataError
         }
         ViewChange::Partitions { topic, partitions } => put_partitions(view, topic, partitions)?,
         ViewChange::Config { resource, entries } => {
-            let configs = Arc::make_mut(&mut view.configs);
             if entries.is_empty() {
-                configs.remove(&resource);
+                view.configs.remove(&resource);
             } else {
-                configs.insert(resource, Arc::new(entries));
+                view.configs.insert(resource, Arc::new(entries));
             }
         }
         ViewChange::Features { epoch, levels } => view.features = Arc::new((epoch, levels)),
@@ -159,17 +158,17 @@ fn put_topic(view: &mut View, topic: ViewTopic) {
     view.topics.insert(name, Arc::new(topic));
 }
 
+/// A large topic comes in many changes. Only the first one of a view copies the topic's partitions.
 fn put_partitions(view: &mut View, id: TopicId, changed: Vec<ViewPartition>) -> Result<(), MetadataError> {
-    let topic = Arc::clone(view.topic_by_id(id).ok_or(MetadataError::UnknownTopic(id))?);
-    let mut partitions = Vec::clone(&topic.partitions);
+    let topic = view.names.get(&id).and_then(|name| view.topics.get_mut(name));
+    let topic = Arc::make_mut(topic.ok_or(MetadataError::UnknownTopic(id))?);
+    let partitions = Arc::make_mut(&mut topic.partitions);
     for partition in changed {
         match partitions.binary_search_by_key(&partition.index, |known| known.index) {
             Ok(at) => partitions[at] = partition,
             Err(at) => partitions.insert(at, partition),
         }
     }
-    let next = Topic { partitions: Arc::new(partitions), ..Topic::clone(&topic) };
-    view.topics.insert(Arc::clone(&topic.name), Arc::new(next));
     Ok(())
 }
 
@@ -228,6 +227,19 @@ mod tests {
         assert_eq!((epoch(&first), epoch(&second)), (LeaderEpoch(0), LeaderEpoch(7)));
         let older = part(1, true, true, vec![]);
         assert_eq!(builder.apply(older).unwrap_err(), MetadataError::Older { applied: 2, offered: 1 });
+    }
+
+    #[test]
+    fn the_changes_of_one_delta_copy_a_topic_once() {
+        let mut builder = ViewBuilder::new("c".into(), View::default());
+        builder.apply(part(1, true, true, vec![topic(1, "a", 100)])).unwrap();
+        let mut place_after_change = |index| {
+            let change = ViewChange::Partitions { topic: TopicId(Uuid(1)), partitions: vec![partition(index, 7)] };
+            builder.apply(part(2, false, false, vec![change])).unwrap();
+            let (pending, _) = builder.pending.as_ref().expect("the last part has not come");
+            pending.topic("a").unwrap().partitions.as_ptr()
+        };
+        assert_eq!(place_after_change(0), place_after_change(1));
     }
 
     #[test]

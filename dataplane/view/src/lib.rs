@@ -8,6 +8,7 @@
 
 mod builder;
 mod deleted_topics;
+mod save_schedule;
 mod saved;
 mod shared_map;
 mod snapshot;

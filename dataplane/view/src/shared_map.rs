@@ -45,6 +45,16 @@ impl<K: Hash + Eq + Clone, V: Clone, S: BuildHasher + Clone> SharedMap<K, V, S> 
         self.buckets[self.bucket(key)].get(key)
     }
 
+    /// Copies the value's hash map if another version shares it.
+    pub fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: std::borrow::Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        let bucket = self.bucket(key);
+        Arc::make_mut(&mut self.buckets[bucket]).get_mut(key)
+    }
+
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let bucket = self.bucket(&key);
         let old = Arc::make_mut(&mut self.buckets[bucket]).insert(key, value);

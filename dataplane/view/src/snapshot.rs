@@ -43,7 +43,7 @@ pub struct View {
     pub(crate) names: SharedMap<TopicId, Arc<str>, IdHasher>,
     /// Not stored, so it has only topics that were deleted during this run.
     pub(crate) deleted: Arc<DeletedTopics>,
-    pub(crate) configs: Arc<BTreeMap<ConfigResource, Arc<Overrides>>>,
+    pub(crate) configs: SharedMap<ConfigResource, Arc<Overrides>>,
     pub(crate) features: Arc<(i64, Vec<(String, i16)>)>,
     pub(crate) controller: Option<NodeId>,
     pub(crate) placements: SharedMap<PartitionId, CoreId, IdHasher>,

@@ -1,9 +1,11 @@
-//! A helper thread makes new views, because copying and encoding a large view would hold core 0 for milliseconds.
+//! A helper thread makes new views, encodes them for the log, and frees old ones. With a large view, each of these would
+//! hold core 0 for milliseconds. A view never changes, so the helper needs no copy of the one that it encodes.
 
 use crate::builder::{MetadataError, ViewBuilder};
+use crate::save_schedule::SaveSchedule;
 use crate::saved::encode_view;
 use crate::snapshot::View;
-use base::{CoreId, PartitionId, Work};
+use base::{CoreId, Monotonic, PartitionId, Work};
 use link::ViewPart;
 use std::any::Any;
 use std::collections::VecDeque;
@@ -29,32 +31,66 @@ pub struct AssignmentSetId {
 /// What became of a `ViewUpdate`.
 #[derive(Debug)]
 pub enum ViewUpdateResult {
-    /// The last part of an image or delta has made this view. If a job makes several views, only the newest one is also
-    /// encoded as bytes, which the log stores.
-    Published(Arc<View>, Option<Vec<u8>>),
+    /// The last part of an image or delta has made this view.
+    Published(Arc<View>),
     Placed(AssignmentSetId, Arc<View>),
     Refused(MetadataError),
+    /// The newest view as bytes, which the log has to store.
+    Encoded {
+        bytes: Vec<u8>,
+        metadata_offset: i64,
+    },
 }
 
 /// Collects changes of the view. One helper thread at a time applies them. Meanwhile, further changes wait here.
 #[derive(Debug)]
 pub struct ViewUpdater {
     published: Arc<View>,
-    /// `None` while a helper thread has it.
-    builder: Option<ViewBuilder>,
+    /// `None` while a helper thread has them.
+    views: Option<Views>,
     waiting: VecDeque<ViewUpdate>,
+    schedule: SaveSchedule,
+    /// A save that does not wait for the schedule.
+    urgent_save: UrgentSave,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum UrgentSave {
+    None,
+    /// The next job encodes the view, if that has changed.
+    Wanted,
+    /// A helper has that job.
+    Running,
+}
+
+/// What passes from one job to the next.
+#[derive(Debug)]
+struct Views {
+    builder: ViewBuilder,
+    /// Earlier views that a core may still use. The last reference to a view frees its topics, so it is kept here.
+    replaced: Vec<Arc<View>>,
 }
 
 #[derive(Debug)]
 struct ViewWork {
-    builder: ViewBuilder,
+    views: Views,
     updates: VecDeque<ViewUpdate>,
+    /// The view is encoded after the updates, if it has changed.
+    saves: bool,
+    /// The view has changed since it was last encoded.
+    has_changed: bool,
     done: Vec<ViewUpdateResult>,
 }
 
 impl ViewUpdater {
     pub fn new(builder: ViewBuilder) -> ViewUpdater {
-        ViewUpdater { published: Arc::clone(builder.published()), builder: Some(builder), waiting: VecDeque::new() }
+        ViewUpdater {
+            published: Arc::clone(builder.published()),
+            views: Some(Views { builder, replaced: Vec::new() }),
+            waiting: VecDeque::new(),
+            schedule: SaveSchedule::default(),
+            urgent_save: UrgentSave::None,
+        }
     }
 
     /// The current view.
@@ -66,53 +102,89 @@ impl ViewUpdater {
         self.waiting.push_back(update);
     }
 
-    /// A job with all waiting changes. None if there are none, or a helper still has the last job.
-    pub fn next_work(&mut self) -> Option<Box<dyn Work>> {
-        if self.waiting.is_empty() {
+    /// Has the view encoded without delay, with all updates that were pushed so far.
+    pub fn save_now(&mut self) {
+        if self.schedule.has_changed() || self.views.is_none() || !self.waiting.is_empty() {
+            self.urgent_save = UrgentSave::Wanted;
+        }
+    }
+
+    /// Whether `on_work` has yet to return what `save_now` has asked for.
+    pub fn is_saving_now(&self) -> bool {
+        self.urgent_save != UrgentSave::None
+    }
+
+    /// When `next_work` has a job without a further update.
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.schedule.due_at().filter(|_| self.views.is_some())
+    }
+
+    /// A job with all waiting changes, and with a save if one is due. None if there is nothing to do, or a helper still
+    /// has the last job.
+    pub fn next_work(&mut self, now: Monotonic) -> Option<Box<dyn Work>> {
+        let saves = self.urgent_save == UrgentSave::Wanted || self.schedule.due_at().is_some_and(|at| at <= now);
+        if self.waiting.is_empty() && !saves {
             return None;
         }
-        let builder = self.builder.take()?;
+        let views = self.views.take()?;
+        let has_changed = self.schedule.has_changed();
+        if self.urgent_save == UrgentSave::Wanted {
+            self.urgent_save = UrgentSave::Running;
+        } else if saves {
+            self.schedule.on_save_begun(now);
+        }
         let updates = std::mem::take(&mut self.waiting);
-        Some(Box::new(ViewWork { builder, updates, done: Vec::new() }))
+        Some(Box::new(ViewWork { views, updates, saves, has_changed, done: Vec::new() }))
     }
 
     /// Takes the results of a finished job.
     pub fn on_work(&mut self, work: Box<dyn Work>) -> Vec<ViewUpdateResult> {
         let work = (work as Box<dyn Any>).downcast::<ViewWork>().expect("only jobs of `next_work` come back");
-        self.published = Arc::clone(work.builder.published());
-        self.builder = Some(work.builder);
+        debug_assert!(self.views.is_none(), "there is one job at a time");
+        debug_assert!(work.views.builder.published().metadata_offset() >= self.published.metadata_offset());
+        self.published = Arc::clone(work.views.builder.published());
+        self.views = Some(work.views);
+        self.schedule.set_changed(work.has_changed);
+        if self.urgent_save == UrgentSave::Running {
+            self.urgent_save = UrgentSave::None;
+        }
         work.done
+    }
+}
+
+impl Views {
+    fn apply(&mut self, update: ViewUpdate) -> Option<ViewUpdateResult> {
+        let before = Arc::clone(self.builder.published());
+        let result = match update {
+            ViewUpdate::Part(part) => match self.builder.apply(*part) {
+                Ok(view) => ViewUpdateResult::Published(view?),
+                Err(error) => {
+                    self.builder.on_disconnected();
+                    return Some(ViewUpdateResult::Refused(error));
+                }
+            },
+            ViewUpdate::Place(assignments, placed) => ViewUpdateResult::Placed(assignments, self.builder.place(placed)),
+            ViewUpdate::Disconnected => {
+                self.builder.on_disconnected();
+                return None;
+            }
+        };
+        self.replaced.push(before);
+        Some(result)
     }
 }
 
 impl Work for ViewWork {
     fn run(&mut self) {
-        for update in self.updates.drain(..) {
-            let done = match update {
-                ViewUpdate::Part(part) => match self.builder.apply(*part) {
-                    Ok(None) => continue,
-                    Ok(Some(view)) => ViewUpdateResult::Published(view, None),
-                    Err(error) => {
-                        self.builder.on_disconnected();
-                        ViewUpdateResult::Refused(error)
-                    }
-                },
-                ViewUpdate::Place(assignments, placed) => {
-                    ViewUpdateResult::Placed(assignments, self.builder.place(placed))
-                }
-                ViewUpdate::Disconnected => {
-                    self.builder.on_disconnected();
-                    continue;
-                }
-            };
-            self.done.push(done);
-        }
-        let newest = self.done.iter_mut().rev().find_map(|done| match done {
-            ViewUpdateResult::Published(view, bytes) => Some((view, bytes)),
-            ViewUpdateResult::Placed(..) | ViewUpdateResult::Refused(_) => None,
-        });
-        if let Some((view, bytes)) = newest {
-            *bytes = encode_view(view);
+        self.views.replaced.retain(|view| Arc::strong_count(view) > 1);
+        self.done.extend(self.updates.drain(..).filter_map(|update| self.views.apply(update)));
+        // The cores of partitions are not saved, so a placement is no change.
+        self.has_changed |= self.done.iter().any(|done| matches!(done, ViewUpdateResult::Published(_)));
+        if self.saves && std::mem::take(&mut self.has_changed) {
+            let view = self.views.builder.published();
+            let saved = encode_view(view).zip(view.metadata_offset());
+            let (bytes, metadata_offset) = saved.expect("a published view has a metadata offset");
+            self.done.push(ViewUpdateResult::Encoded { bytes, metadata_offset });
         }
     }
 }
@@ -122,6 +194,7 @@ mod tests {
     use super::*;
     use base::{NodeId, PartitionIndex, TopicId, Uuid};
     use link::{Provenance, ViewChange};
+    use std::time::Duration;
 
     fn part(offset: i64, image: bool, controller: i32) -> ViewUpdate {
         let provenance =
@@ -133,27 +206,28 @@ mod tests {
     #[test]
     fn one_helper_at_a_time_applies_the_changes_in_order() {
         let mut updater = ViewUpdater::new(ViewBuilder::new("c".into(), View::default()));
-        assert!(updater.next_work().is_none());
+        assert!(updater.next_work(Monotonic::ZERO).is_none());
         updater.push(part(1, true, 1));
-        let mut first = updater.next_work().expect("there is an update");
+        let mut first = updater.next_work(Monotonic::ZERO).expect("there is an update");
         let partition = PartitionId { topic: TopicId(Uuid(1)), index: PartitionIndex(0) };
         updater.push(part(2, false, 2));
         let assignments = AssignmentSetId { number: 0, metadata_offset: 2 };
         updater.push(ViewUpdate::Place(assignments, vec![(partition, Some(CoreId(3)))]));
         updater.push(part(3, false, 3));
         updater.push(part(1, false, 9));
-        assert!(updater.next_work().is_none(), "a helper has the builder");
+        assert!(updater.next_work(Monotonic::ZERO).is_none(), "a helper has the builder");
         assert_eq!(updater.published().metadata_offset(), None);
         first.run();
-        assert!(matches!(updater.on_work(first).as_slice(), [ViewUpdateResult::Published(_, Some(_))]));
-        let mut second = updater.next_work().expect("there are more updates");
+        assert!(matches!(updater.on_work(first).as_slice(), [ViewUpdateResult::Published(_)]));
+        let mut second = updater.next_work(Monotonic::ZERO).expect("there are more updates");
         second.run();
         match updater.on_work(second).as_slice() {
             [
-                ViewUpdateResult::Published(old, None),
+                ViewUpdateResult::Published(old),
                 ViewUpdateResult::Placed(AssignmentSetId { metadata_offset: 2, .. }, placed),
-                ViewUpdateResult::Published(new, Some(bytes)),
+                ViewUpdateResult::Published(new),
                 ViewUpdateResult::Refused(MetadataError::Older { applied: 3, offered: 1 }),
+                ViewUpdateResult::Encoded { bytes, metadata_offset: 3 },
             ] => {
                 assert_eq!((old.controller(), new.controller()), (Some(NodeId(2)), Some(NodeId(3))));
                 assert_eq!((old.core_of(partition), placed.core_of(partition)), (None, Some(CoreId(3))));
@@ -162,5 +236,76 @@ mod tests {
             }
             other => panic!("{other:?}"),
         }
+    }
+
+    fn at(millis: u64) -> Monotonic {
+        Monotonic::ZERO + Duration::from_millis(millis)
+    }
+
+    fn updater_with_image() -> ViewUpdater {
+        let mut updater = ViewUpdater::new(ViewBuilder::new("c".into(), View::default()));
+        updater.push(part(0, true, 1));
+        assert_eq!(run(&mut updater, at(0)), [0], "the first change is saved at once");
+        updater
+    }
+
+    /// Runs all jobs. Returns the metadata offsets of the views that they have encoded.
+    fn run(updater: &mut ViewUpdater, now: Monotonic) -> Vec<i64> {
+        let mut saved = Vec::new();
+        while let Some(mut work) = updater.next_work(now) {
+            work.run();
+            for done in updater.on_work(work) {
+                if let ViewUpdateResult::Encoded { metadata_offset, .. } = done {
+                    saved.push(metadata_offset);
+                }
+            }
+        }
+        saved
+    }
+
+    #[test]
+    fn a_view_that_keeps_changing_is_saved_every_ten_seconds() {
+        let mut updater = updater_with_image();
+        let mut saved = Vec::new();
+        for offset in 1..=250 {
+            updater.push(part(offset, false, 1));
+            saved.extend(run(&mut updater, at(100 * offset as u64)));
+        }
+        assert_eq!(saved, [100, 200]);
+        assert_eq!(updater.next_deadline(), Some(at(30_000)));
+        assert_eq!(run(&mut updater, at(30_000)), [250], "the last change needs no further one to be saved");
+        updater.push(ViewUpdate::Place(AssignmentSetId { number: 0, metadata_offset: 250 }, Vec::new()));
+        assert_eq!(run(&mut updater, at(90_000)), []);
+        assert_eq!(updater.next_deadline(), None);
+    }
+
+    #[test]
+    fn an_urgent_save_includes_the_updates_that_a_helper_has_and_those_that_wait() {
+        let mut updater = updater_with_image();
+        updater.save_now();
+        assert!(!updater.is_saving_now(), "nothing has changed");
+        updater.push(part(1, false, 1));
+        let mut running = updater.next_work(at(1)).expect("there is an update");
+        updater.push(part(2, false, 1));
+        updater.save_now();
+        running.run();
+        updater.on_work(running);
+        assert!(updater.is_saving_now());
+        assert_eq!(run(&mut updater, at(2)), [2]);
+        assert!(!updater.is_saving_now());
+        assert_eq!(updater.next_deadline(), None);
+    }
+
+    #[test]
+    fn a_helper_frees_a_view_that_the_cores_have_dropped() {
+        let mut updater = updater_with_image();
+        let of_a_core = Arc::clone(updater.published());
+        let old = Arc::downgrade(&of_a_core);
+        updater.push(part(1, true, 2));
+        run(&mut updater, at(1));
+        drop(of_a_core);
+        assert!(old.upgrade().is_some(), "the core has not freed it");
+        run(&mut updater, at(10_000));
+        assert!(old.upgrade().is_none());
     }
 }

@@ -106,8 +106,8 @@ fn one(address: SocketAddr, number: u64, count: usize) -> Result<()> {
         let answer = connection.call(5, &delete)?;
         all(answer.responses.iter().map(|topic| topic.error_code), ErrorCode::UnknownTopicOrPartition)
     })?;
-    // A data plane that restarts without its control plane answers from its saved view, which may be old for a
-    // moment.
+    // A data plane that restarts without its control plane answers from its saved view, which may be 10 s old. The
+    // control plane corrects that when it is back.
     expect_known(address, &names, ErrorCode::UnknownTopicOrPartition)
 }
 

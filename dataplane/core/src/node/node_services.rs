@@ -12,6 +12,7 @@ use crate::node::connection_quotas::ConnectionLimits;
 use crate::node::control_plane_link::ControlPlaneLink;
 use crate::node::coordinator_requests::{CoordinatorRequests, append_answer, markers_answer, read_refusal};
 use crate::node::effective_settings::EffectiveSettings;
+use crate::node::link_messages::{forward, items, send_verified};
 use crate::node::producer_id_supply::ProducerIdSupply;
 use crate::startup::calibration::{FlushCalibration, Measurement};
 use crate::storage::cleaner_report::log_pass;
@@ -29,7 +30,6 @@ use nvme_log::{PassError, SlabPool, StopReason, SuperblockWriter};
 use nvme_plan::{Completion, Plan, Token};
 use offload::Offload;
 use partition::NamespaceSpace;
-use session::core_of_forward;
 use settings::{BrokerSettings, CleanerSettings};
 use std::sync::Arc;
 use view::{MetadataError, View, ViewBuilder, ViewUpdate, ViewUpdateResult, ViewUpdater};
@@ -39,14 +39,10 @@ pub const LINK_LISTENER: ListenerId = ListenerId(u16::MAX);
 
 /// Messages of the control plane, and items in them, that core 0 handles in one turn.
 const LINK_ITEMS_A_TURN: usize = 64;
-/// Copying this many bytes of a long message counts as one item.
-const ITEM_BYTES: usize = 8 << 10;
-/// Finding the cores of this many transaction markers counts as one item.
-const MARKERS_AN_ITEM: usize = 16;
 
 /// What core 0's services start with.
 pub struct NodeServicesOptions {
-    /// The first message of each link. `NodeServices` sets its offsets and its number of producer ids.
+    /// The first message of each link. `NodeServices` sets its number of producer ids, and raises its offsets.
     pub hello: DataplaneHello,
     /// The settings of the configuration file.
     pub settings: BrokerSettings,
@@ -81,11 +77,13 @@ pub struct NodeServices {
     without_space: RepeatedEvents<PartitionId>,
     /// Something has happened since the last `poll` that may lead to requests to the device or to the cores.
     may_have_requests: bool,
-    /// The earlier deadline of the slab pool and the cleaner. Every turn asks for it, and few change it.
+    /// The earliest deadline of the slab pool, the cleaner and the view. Every turn asks for it, and few change it.
     next_poll: Option<Monotonic>,
     memory: Arena,
     /// The number of cores that have not stopped. `None` until a stop is asked for.
     stopping: Option<usize>,
+    /// The cores get the order to stop when the view is encoded, because a store that stops saves no view.
+    stop_awaits_view: bool,
 }
 
 impl NodeServices {
@@ -114,6 +112,7 @@ impl NodeServices {
             next_poll: None,
             memory: options.memory,
             stopping: None,
+            stop_awaits_view: false,
             hello,
         }
     }
@@ -175,7 +174,7 @@ impl NodeServices {
         self.link.on_opened(&mut core.net, stream);
         self.link.stage(&ToControlPlane::Hello(Box::new(DataplaneHello {
             assignments_offset: self.assignments.applied(),
-            view_offset: self.view().metadata_offset(),
+            view_offset: self.view().metadata_offset().max(self.hello.view_offset),
             producer_ids_in_hand: self.producer_ids.count(),
             ..self.hello.clone()
         })));
@@ -193,6 +192,9 @@ impl NodeServices {
     fn on_link_closed(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         self.link.on_closed();
         self.drop_link_state(core);
+        // If this process ends too, the next one may have to answer from the saved view.
+        self.view.save_now();
+        self.update_view(core);
         core.counters.set(Counter::LinkUp, 0);
         if self.view().is_confirmed() {
             tracing::warn!(
@@ -388,25 +390,27 @@ impl NodeServices {
         }
     }
 
-    /// Lets a helper make the next snapshot of the view, if there is something new.
+    /// Lets a helper make the next snapshot of the view if there is something new, and encode it if a save is due.
     fn update_view(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
-        if let Some(work) = self.view.next_work() {
+        if let Some(work) = self.view.next_work(core.now.monotonic) {
             core.jobs.submit(core.now.monotonic, JobOwner::View, work);
         }
+        self.plan_next_poll();
     }
 
     /// A helper has made the next snapshots of the view.
     pub(crate) fn on_view_job(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, work: Box<dyn Work>) {
         for done in self.view.on_work(work) {
             match done {
-                ViewUpdateResult::Published(view, bytes) => {
+                ViewUpdateResult::Published(view) => {
                     let metadata_offset = view.metadata_offset().expect("a published view has a metadata offset");
                     self.publish_view(core, &view);
-                    if let Some(bytes) = bytes {
-                        let message = StorageMessage::SaveView { bytes, metadata_offset };
-                        core.mesh.send(core.id, CoreMessage::Storage(message));
-                    }
                     self.link.stage(&ToControlPlane::ViewApplied { metadata_offset });
+                }
+                // The order to stop has gone out already.
+                ViewUpdateResult::Encoded { .. } if self.stopping.is_some() && !self.stop_awaits_view => {}
+                ViewUpdateResult::Encoded { bytes, metadata_offset } => {
+                    core.mesh.send(core.id, CoreMessage::Storage(StorageMessage::SaveView { bytes, metadata_offset }));
                 }
                 ViewUpdateResult::Placed(set, view) => {
                     core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::View(Arc::clone(&view))));
@@ -423,6 +427,7 @@ impl NodeServices {
         }
         self.send_assignments(core);
         self.update_view(core);
+        self.stop_cores_if_saved(core);
     }
 
     /// Sends every core the view, and the settings if the view has changed them.
@@ -479,11 +484,12 @@ impl NodeServices {
         for (to, order) in self.cleaner.take_orders().filter(|_| self.stopping.is_none()) {
             core.mesh.send(to, CoreMessage::Storage(StorageMessage::Cleaner(order)));
         }
-        self.plan_next_poll();
+        self.update_view(core);
     }
 
     fn plan_next_poll(&mut self) {
-        self.next_poll = Monotonic::earliest([self.slab_pool.next_deadline(), self.cleaner.next_deadline()]);
+        let deadlines = [self.slab_pool.next_deadline(), self.cleaner.next_deadline(), self.view.next_deadline()];
+        self.next_poll = Monotonic::earliest(deadlines);
     }
 
     /// The file system may have space for a growth that it refused. Called from time to time.
@@ -521,9 +527,18 @@ impl NodeServices {
     pub(crate) fn stop(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         if self.stopping.is_none() {
             self.stopping = Some(core.mesh.cores());
-            core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::Stop));
+            self.stop_awaits_view = true;
+            self.view.save_now();
+            self.update_view(core);
+            self.stop_cores_if_saved(core);
         } else {
             self.report_stop(core.now);
+        }
+    }
+
+    fn stop_cores_if_saved(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        if !self.view.is_saving_now() && std::mem::take(&mut self.stop_awaits_view) {
+            core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::Stop));
         }
     }
 
@@ -558,28 +573,5 @@ impl NodeServices {
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         Monotonic::earliest([self.next_poll, self.acceptor.next_deadline(), self.link.next_deadline()])
-    }
-}
-
-/// Sends what the control plane says about a forwarded request to the core of the client.
-fn forward(core: &mut CoreContext<impl Streams, impl Offload>, id: u64, message: ClientsMessage) {
-    core.mesh.send(core_of_forward(id), CoreMessage::Clients(message));
-}
-
-/// Sends the answer about a transaction to the core that has asked.
-fn send_verified(core: &mut CoreContext<impl Streams, impl Offload>, id: u64, error_codes: Vec<i16>) {
-    core.mesh.send(core_of_forward(id), CoreMessage::Storage(StorageMessage::TransactionVerified { id, error_codes }));
-}
-
-/// How much a message takes of a turn's budget, in addition to one for itself.
-fn items(message: &ToDataplane) -> usize {
-    match message {
-        ToDataplane::Assignments(part) => part.assignments.len() + part.removals.len(),
-        ToDataplane::View(part) => part.changes.len(),
-        ToDataplane::WriteMarkers(markers) => markers.partitions.len() / MARKERS_AN_ITEM,
-        ToDataplane::AnswerPart { bytes, .. } | ToDataplane::InternalAppendPart { bytes, .. } => {
-            bytes.len() / ITEM_BYTES
-        }
-        _ => 0,
     }
 }

@@ -24,6 +24,7 @@ use offload::ThreadedOffload;
 use partition::{PartitionOptions, Partitions};
 use session::Sessions;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// What a thread needs to build its core.
 pub(crate) struct CoreSeed {
@@ -75,6 +76,8 @@ pub(crate) fn build(
     let store_random = Random::from_seed(random.next_u64());
     // The log is loaded before a listener is bound, so that nobody waits for it.
     let store = Store::from_seed(seed.store, shared.store_options(), store_arena.clone(), store_random);
+    let newest_creation = store.slots().map(|(slot, _)| store.partition(slot).created_at()).max();
+    shared.newest_creation.fetch_max(newest_creation.unwrap_or(-1), Ordering::AcqRel);
     let counters = CoreCounters::new(Arc::clone(&shared.words), id);
     let settings = shared.options.config.broker.clone();
     let partition_options =
@@ -132,7 +135,8 @@ pub(crate) fn build_services(
         damaged: may_have_lost(&opened.report),
         durability_cache: options.config.data.durability == Durability::Cache,
         assignments_offset: None,
-        view_offset: None,
+        // After a crash, the saved view may be older than the partitions (controlplane/README.md rule 2).
+        view_offset: Some(shared.newest_creation.load(Ordering::Acquire)).filter(|offset| *offset >= 0),
         listeners,
         producer_ids_in_hand: 0,
         cores: shared.cores(),

@@ -19,7 +19,7 @@ use nvme_plan::{Completion, Namespace, Plan};
 use session::NodeFacts;
 use settings::SyncMethod;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::time::Duration;
 
 /// Shared by all cores.
@@ -37,6 +37,8 @@ pub(crate) struct Shared {
     /// Registers the memory of the log with the cards and with the device. `None` if the device alone decides.
     pub(crate) log_dma: Option<Arc<dyn Dma>>,
     pub(crate) terminate: Arc<AtomicBool>,
+    /// The metadata offset that created the newest stored partition, once all cores are built. Negative without one.
+    pub(crate) newest_creation: AtomicI64,
 }
 
 pub(crate) const MIB: usize = 1 << 20;
@@ -74,6 +76,7 @@ impl Shared {
             prefers_durable_writes,
             log_dma: None,
             terminate: Arc::default(),
+            newest_creation: AtomicI64::new(-1),
             plan,
             lanes,
             options,

@@ -1,0 +1,36 @@
+//! Messages of the control plane on core 0: what each takes of a turn, and how an answer reaches the core that waits.
+
+use crate::context::CoreContext;
+use crate::mesh::message::{ClientsMessage, CoreMessage, StorageMessage};
+use link::ToDataplane;
+use net::Streams;
+use offload::Offload;
+use session::core_of_forward;
+
+/// Copying this many bytes of a long message counts as one item.
+const ITEM_BYTES: usize = 8 << 10;
+/// Finding the cores of this many transaction markers counts as one item.
+const MARKERS_AN_ITEM: usize = 16;
+
+/// Sends what the control plane says about a forwarded request to the core of the client.
+pub(crate) fn forward(core: &mut CoreContext<impl Streams, impl Offload>, id: u64, message: ClientsMessage) {
+    core.mesh.send(core_of_forward(id), CoreMessage::Clients(message));
+}
+
+/// Sends the answer about a transaction to the core that has asked.
+pub(crate) fn send_verified(core: &mut CoreContext<impl Streams, impl Offload>, id: u64, error_codes: Vec<i16>) {
+    core.mesh.send(core_of_forward(id), CoreMessage::Storage(StorageMessage::TransactionVerified { id, error_codes }));
+}
+
+/// How much a message takes of a turn's budget, in addition to one for itself.
+pub(crate) fn items(message: &ToDataplane) -> usize {
+    match message {
+        ToDataplane::Assignments(part) => part.assignments.len() + part.removals.len(),
+        ToDataplane::View(part) => part.changes.len(),
+        ToDataplane::WriteMarkers(markers) => markers.partitions.len() / MARKERS_AN_ITEM,
+        ToDataplane::AnswerPart { bytes, .. } | ToDataplane::InternalAppendPart { bytes, .. } => {
+            bytes.len() / ITEM_BYTES
+        }
+        _ => 0,
+    }
+}
