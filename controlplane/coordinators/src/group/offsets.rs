@@ -13,11 +13,13 @@ pub(crate) type GroupOffsets<V = Commit> = BTreeMap<KafkaString, TopicOffsets<V>
 #[derive(Clone, Debug, PartialEq)]
 struct OffsetTable<V = Commit> {
     groups: BTreeMap<KafkaString, GroupOffsets<V>>,
+    /// Each topic with each group that has values for it, so that deleting a topic does not visit all groups.
+    groups_by_topic: BTreeSet<(KafkaString, KafkaString)>,
 }
 
 impl<V> Default for OffsetTable<V> {
     fn default() -> Self {
-        OffsetTable { groups: BTreeMap::new() }
+        OffsetTable { groups: BTreeMap::new(), groups_by_topic: BTreeSet::new() }
     }
 }
 
@@ -31,8 +33,16 @@ impl<V> OffsetTable<V> {
     }
 
     pub fn put(&mut self, key: &CommitKey, value: V) -> Option<V> {
+        self.partitions_for(key).insert(key.partition, value)
+    }
+
+    /// The caller has to add a value, because no map may stay empty.
+    fn partitions_for(&mut self, key: &CommitKey) -> &mut TopicOffsets<V> {
         let topics = self.groups.entry(key.group.clone()).or_default();
-        topics.entry(key.topic.clone()).or_default().insert(key.partition, value)
+        topics.entry(key.topic.clone()).or_insert_with(|| {
+            self.groups_by_topic.insert((key.topic.clone(), key.group.clone()));
+            TopicOffsets::new()
+        })
     }
 
     pub fn remove(&mut self, key: &CommitKey) -> Option<V> {
@@ -41,6 +51,8 @@ impl<V> OffsetTable<V> {
         let removed = partitions.remove(&key.partition);
         if partitions.is_empty() {
             topics.remove(&key.topic);
+            let was_listed = self.groups_by_topic.remove(&(key.topic.clone(), key.group.clone()));
+            debug_assert!(was_listed, "`partitions_for` lists each topic of a group");
         }
         if topics.is_empty() {
             self.groups.remove(&key.group);
@@ -50,6 +62,14 @@ impl<V> OffsetTable<V> {
 
     pub fn iter(&self) -> impl Iterator<Item = (CommitKey, &V)> {
         self.groups.iter().flat_map(|(group, topics)| entries_of(group, topics))
+    }
+
+    fn of_topic<'a>(&'a self, topic: &'a KafkaString) -> impl Iterator<Item = (CommitKey, &'a V)> {
+        let from_topic = self.groups_by_topic.range((topic.clone(), KafkaString::default())..);
+        from_topic.take_while(move |(listed, _)| listed == topic).flat_map(move |(_, group)| {
+            let key = move |partition| CommitKey { group: group.clone(), topic: topic.clone(), partition };
+            self.groups[group][topic].iter().map(move |(partition, value)| (key(*partition), value))
+        })
     }
 
     pub fn keys_of(&self, group: &str) -> impl Iterator<Item = CommitKey> {
@@ -69,8 +89,7 @@ fn entries_of<'a, V>(group: &'a KafkaString, topics: &'a GroupOffsets<V>) -> imp
 /// The producers whose open transactions will commit an offset for a partition. No set is empty.
 impl OffsetTable<BTreeSet<ProducerId>> {
     fn add_producer(&mut self, key: &CommitKey, producer: ProducerId) {
-        let topics = self.groups.entry(key.group.clone()).or_default();
-        topics.entry(key.topic.clone()).or_default().entry(key.partition).or_default().insert(producer);
+        self.partitions_for(key).entry(key.partition).or_default().insert(producer);
     }
 
     fn remove_producer(&mut self, key: &CommitKey, producer: ProducerId) {
@@ -245,9 +264,9 @@ impl CommittedOffsets {
     }
 
     /// The partitions of a topic for which any group has an offset that `filter` selects.
-    pub fn keys_of_topic(&self, topic: &str, filter: impl Fn(&Commit) -> bool) -> Vec<CommitKey> {
+    pub fn keys_of_topic(&self, topic: &KafkaString, filter: impl Fn(&Commit) -> bool) -> Vec<CommitKey> {
         let tables = std::iter::once(&self.committed).chain(self.pending.values());
-        let found = tables.flat_map(OffsetTable::iter).filter(|(key, commit)| key.topic == *topic && filter(commit));
+        let found = tables.flat_map(|table| table.of_topic(topic)).filter(|(_, commit)| filter(commit));
         let keys: BTreeSet<CommitKey> = found.map(|(key, _)| key).collect();
         keys.into_iter().collect()
     }
@@ -322,5 +341,17 @@ mod tests {
             offsets.end_transaction(ProducerId(7), true);
             assert_eq!((committed(&offsets), offsets.has_open_transaction("g")), (Some(expected), false));
         }
+    }
+
+    #[test]
+    fn the_offsets_of_a_topic_are_found_in_all_groups_and_transactions() {
+        let of = |group: &str, topic: &str| CommitKey { group: group.into(), topic: topic.into(), ..key(0) };
+        let mut offsets = CommittedOffsets::default();
+        for key in [of("", "t"), of("a", "s"), of("a", "t"), of("b", "t"), of("b", "tt")] {
+            offsets.apply(key, Some(commit(1)));
+        }
+        offsets.put_pending(ProducerIdentity::new(7, 0), of("c", "t"), commit(2));
+        offsets.apply(of("a", "t"), None);
+        assert_eq!(offsets.keys_of_topic(&"t".into(), |_| true), [of("", "t"), of("b", "t"), of("c", "t")]);
     }
 }
