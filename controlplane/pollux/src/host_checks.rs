@@ -11,10 +11,13 @@ const HARMLESS_DRIVERS: [&str; 4] = [VFIO, "pci-stub", "pcieport", "shpchp"];
 const HUGEPAGE: u64 = 2 << 20;
 /// The folder with the counts of these pages, below that of the host or of a NUMA node.
 const HUGEPAGE_COUNTS: &str = "hugepages/hugepages-2048kB";
-/// Hugepages that a node needs besides its budgets, and that each core needs besides its largest request
+/// Hugepages that a node needs besides its budgets, and that each core needs besides its two reserves
 /// (nvme/SPDK.md).
 const NODE_BYTES: u64 = 64 << 20;
-const CORE_BYTES: u64 = 100 << 20;
+const CORE_BYTES: u64 = 36 << 20;
+/// One reserve holds the largest request. That of the log is so much larger, and has a least size.
+const LOG_RESERVE_EXTRA: u64 = 2 << 20;
+const LOG_RESERVE_MIN: u64 = 64 << 20;
 /// The queue pair of a card has so many frame buffers. Each has at least 2 KiB, and DPDK's header.
 const QUEUE_BUFFERS: u64 = 4096;
 const BUFFER_MIN: u64 = 2048;
@@ -119,7 +122,9 @@ impl HostChecks<'_> {
         let (network, ports) = (&self.config.network, &self.config.ports);
         let buffers = ports.iter().map(|port| QUEUE_BUFFERS * (BUFFER_MIN.max(port.mtu.into()) + BUFFER_HEADER));
         let request = self.config.broker.value("socket.request.max.bytes").and_then(settings::Value::as_integer);
-        let of_core = CORE_BYTES + request.map_or(0, i64::unsigned_abs) + buffers.sum::<u64>();
+        let request = request.map_or(0, i64::unsigned_abs);
+        let reserves = request + (request + LOG_RESERVE_EXTRA).max(LOG_RESERVE_MIN);
+        let of_core = CORE_BYTES + reserves + buffers.sum::<u64>();
         let sent = if ports.is_empty() { 0 } else { network.unacknowledged_budget };
         let budgets = [network.receive_budget, network.copy_out_window, network.tail_cache, network.read_cache, sent];
         budgets.into_iter().fold(NODE_BYTES + of_core * cores as u64, u64::saturating_add).div_ceil(HUGEPAGE)
@@ -351,7 +356,7 @@ mod tests {
     fn each_fault_of_the_host_gets_one_finding_with_its_remedy() {
         let governor = "sys/devices/system/cpu/cpu6/cpufreq/scaling_governor";
         for (file, start, remedy) in [
-            ((PAGES, "52"), "PROBLEM hugepages", "vm.nr_hugepages=1278"),
+            ((PAGES, "52"), "PROBLEM hugepages", "vm.nr_hugepages=1316"),
             (("sys/class/iommu/dmar0", "-"), "PROBLEM IOMMU", "intel_iommu=on"),
             (("CARD/class", "-"), "PROBLEM vfio", "lspci -D"),
             (("CARD/driver", ">../ice"), "PROBLEM vfio", "driverctl set-override 0000:3b:00.0 vfio-pci"),

@@ -7,6 +7,7 @@
 use crate::pages::{PageMap, Place};
 use crate::region::Region;
 use crate::returns::{Returns, Taken};
+use crate::spent_regions::SpentRegions;
 use base::BLOCK_SIZE;
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -46,8 +47,11 @@ struct State {
     pages: PageMap,
     slots: Vec<Rc<Slot>>,
     vacant: Vec<u32>,
-    /// Length of the one oversized buffer, zero while there is none.
+    /// Bytes of all oversized buffers.
     oversized: usize,
+    /// A further oversized buffer is given only if all together have at most so many bytes.
+    oversized_total_max: usize,
+    spent: SpentRegions,
     /// Bytes of all buffers that `allocate_beside` made.
     beside: usize,
     taken: Taken,
@@ -77,8 +81,9 @@ pub(crate) struct Reference(Rc<Slot>);
 #[derive(Debug)]
 enum Source {
     Place(Place),
-    /// `None` for the reserve.
-    Oversized(Option<Box<Region>>),
+    /// The one oversized buffer of an arena with registered memory.
+    Reserve,
+    Oversized(Box<Region>),
     Beside(Box<Region>),
     OtherCore(SentReference),
 }
@@ -90,6 +95,8 @@ impl Allocations {
             slots: Vec::new(),
             vacant: Vec::new(),
             oversized: 0,
+            oversized_total_max: 0,
+            spent: SpentRegions::default(),
             beside: 0,
             taken: Taken::nothing(),
             cannot_populate: false,
@@ -106,17 +113,28 @@ impl Allocations {
         Some((self.shared.region.at(offset), state.occupy(self, Source::Place(place))))
     }
 
-    /// Memory outside the region for one frame that is longer than the region allows. None while the last one is in
-    /// use.
+    /// Memory outside the region for a frame or a batch that is longer than the region allows.
     pub(crate) fn allocate_oversized(self: &Rc<Self>, len: usize) -> Option<(NonNull<u8>, Reference)> {
-        self.make_room(|state| state.oversized == 0)?;
-        let (start, own) = match &self.shared.reserve {
-            Some(reserve) => (len <= reserve.len()).then(|| (reserve.at(0), None))?,
-            None => self.shared.region.another(len).map(|region| (region.at(0), Some(Box::new(region)))).ok()?,
+        let bytes = len.checked_next_multiple_of(BLOCK_SIZE)?;
+        let fits = |state: &State| state.oversized.saturating_add(bytes) <= state.oversized_total_max;
+        self.make_room(|state| state.oversized == 0 || (self.shared.reserve.is_none() && fits(state)))?;
+        let (start, source) = match &self.shared.reserve {
+            Some(reserve) => (len <= reserve.len()).then(|| (reserve.at(0), Source::Reserve))?,
+            None => {
+                let region = self.shared.region.another(len).ok()?;
+                debug_assert_eq!(region.len(), bytes, "`vacate` subtracts the length of the region");
+                (region.at(0), Source::Oversized(Box::new(region)))
+            }
         };
         let mut state = self.state.borrow_mut();
-        state.oversized = len.next_multiple_of(BLOCK_SIZE);
-        Some((start, state.occupy(self, Source::Oversized(own))))
+        state.oversized += bytes;
+        Some((start, state.occupy(self, source)))
+    }
+
+    /// Allows several oversized buffers at a time, if they have at most `total_max` bytes together. An arena with
+    /// registered memory still gives one at a time, because it has one reserve.
+    pub fn allow_oversized_together(&self, total_max: usize) {
+        self.state.borrow_mut().oversized_total_max = total_max;
     }
 
     /// Memory outside the region, `total_max` bytes for all such buffers together. A single one may have any length.
@@ -188,7 +206,7 @@ impl Allocations {
         self.capacity() - self.free_bytes()
     }
 
-    /// Bytes of the buffer of `allocate_oversized` that is in use.
+    /// Bytes of the buffers of `allocate_oversized` that are in use.
     pub fn oversized_bytes(&self) -> usize {
         self.state.borrow().oversized
     }
@@ -231,6 +249,17 @@ impl Allocations {
         }
     }
 
+    /// Whether oversized buffers have ended whose memory `release_spent` has yet to give back.
+    #[inline]
+    pub fn has_spent(&self) -> bool {
+        !self.state.borrow().spent.is_empty()
+    }
+
+    /// Gives about `budget` bytes of oversized buffers that have ended back to the system.
+    pub fn release_spent(&self, budget: usize) {
+        self.state.borrow_mut().spent.release(budget);
+    }
+
     /// Whether `release_idle` has finished a pass.
     pub fn is_swept(&self) -> bool {
         self.state.borrow_mut().pages.touched().is_swept()
@@ -266,9 +295,10 @@ impl State {
     fn vacate(&mut self, slot: &Slot) {
         match slot.source.take().expect("an occupied slot has a source") {
             Source::Place(place) => self.pages.give_back(place),
+            Source::Reserve => self.oversized = 0,
             Source::Oversized(region) => {
-                drop(region);
-                self.oversized = 0;
+                self.oversized -= region.len();
+                self.spent.push(*region);
             }
             Source::Beside(region) => self.beside -= region.len(),
             Source::OtherCore(sent) => drop(sent),

@@ -15,7 +15,8 @@ use std::sync::Arc;
 pub struct ArenaSize {
     /// The budget.
     pub bytes: usize,
-    /// Bytes of the longest buffer that `Arena::allocate_oversized` must be able to give.
+    /// Bytes of the longest buffer that `Arena::allocate_oversized` must be able to give. Only an arena with registered
+    /// memory sets them aside, and gives no longer one.
     pub oversized_max: usize,
 }
 
@@ -67,8 +68,9 @@ impl Arena {
         Some(buffer.freeze())
     }
 
-    /// A buffer outside the budget, for a frame that is longer than the core's share. There is one at a time: none is
-    /// given while the last one is in use, if the system refuses the memory, or if the reserve is too short.
+    /// A buffer outside the budget, for a frame or a batch that is longer than the core's share. There is one at a time,
+    /// unless `allow_oversized_together` was called. None is given while the others leave no room, if the system refuses
+    /// the memory, or if the reserve is too short.
     pub fn allocate_oversized(&self, len: usize) -> Option<Buffer> {
         assert!(len > 0, "an empty buffer needs no arena");
         let (bytes, reference) = self.allocations.allocate_oversized(len)?;

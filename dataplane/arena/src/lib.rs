@@ -17,6 +17,7 @@ mod pages;
 mod region;
 mod returns;
 mod shared_pages;
+mod spent_regions;
 mod touched_pages;
 
 pub use arena::{Arena, ArenaSize};

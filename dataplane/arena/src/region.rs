@@ -143,6 +143,10 @@ impl Region {
         assert!(end == self.len || (end < self.len && end.is_multiple_of(self.page_size)), "byte {end} ends no page");
     }
 
+    pub(crate) fn is_mapped(&self) -> bool {
+        matches!(self.backing, Backing::Mapped(..))
+    }
+
     pub(crate) fn is_registered(&self) -> bool {
         self.dma.is_some()
     }

@@ -152,6 +152,19 @@ fn there_is_one_oversized_buffer_at_a_time() {
 }
 
 #[test]
+fn oversized_buffers_may_share_a_limit_that_a_single_one_may_exceed() {
+    let arena = arena(0, BLOCK_SIZE);
+    arena.allow_oversized_together(5 * BLOCK_SIZE);
+    let first = arena.allocate_oversized(3 * BLOCK_SIZE).unwrap();
+    assert!(arena.allocate_oversized(2 * BLOCK_SIZE + 1).is_none());
+    let second = arena.allocate_oversized(2 * BLOCK_SIZE).unwrap();
+    drop(first);
+    assert_eq!(arena.oversized_bytes(), 2 * BLOCK_SIZE);
+    drop(second);
+    assert!(arena.allocate_oversized(9 * BLOCK_SIZE).is_some());
+}
+
+#[test]
 fn buffers_beside_the_region_share_a_limit_that_a_single_one_may_exceed() {
     let arena = arena(0, BLOCK_SIZE);
     let alone = arena.allocate_beside(10 * BLOCK_SIZE, 4 * BLOCK_SIZE).unwrap();

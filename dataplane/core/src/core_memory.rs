@@ -35,6 +35,11 @@ impl CoreMemory {
         for arena in &self.arenas {
             arena.poll_returns(returns);
         }
+        if let Some(arena) = self.with_spent().filter(|_| now.monotonic >= self.next_slice) {
+            arena.release_spent(SLICE_BYTES);
+            self.next_slice = now.monotonic + SLICE_INTERVAL;
+            return true;
+        }
         if self.left == 0 {
             if now.monotonic < self.next_pass || !self.has_idle_memory() {
                 return false;
@@ -59,10 +64,15 @@ impl CoreMemory {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
-        if self.left > 0 {
+        if self.left > 0 || self.with_spent().is_some() {
             return Some(self.next_slice);
         }
         self.has_idle_memory().then_some(self.next_pass)
+    }
+
+    /// An arena in which an oversized buffer has ended. Its memory goes back without a pass.
+    fn with_spent(&self) -> Option<&Arena> {
+        self.arenas.iter().find(|arena| arena.has_spent())
     }
 
     fn has_idle_memory(&self) -> bool {
@@ -122,5 +132,16 @@ mod tests {
             assert_eq!(arena.touched_bytes(), 64 << 10);
             now = now + Duration::from_secs(1);
         }
+    }
+
+    #[test]
+    fn the_memory_of_an_oversized_buffer_goes_back_although_the_loop_is_idle() {
+        let arenas = [0, 1].map(|_| Arena::new(CoreId(0), Region::anonymous(1 << 20).unwrap()));
+        let mut memory = CoreMemory::new(arenas.clone());
+        drop(arenas[1].allocate_oversized(20 * SLICE_BYTES).unwrap());
+        assert!(arenas[1].has_spent());
+        let ended = run(&mut memory, Monotonic::ZERO, Monotonic::ZERO + PASS_INTERVAL);
+        assert_eq!(ended, Monotonic::ZERO + 19 * SLICE_INTERVAL);
+        assert!(!arenas[1].has_spent());
     }
 }

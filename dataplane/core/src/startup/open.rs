@@ -44,6 +44,10 @@ pub(crate) struct Shared {
 pub(crate) const MIB: usize = 1 << 20;
 /// Memory of the log in addition to its caches, for commits, checkpoints and reads in flight.
 const STAGING_BYTES: usize = 32 * MIB;
+/// So many of the longest buffers may exist at a time on one core: for example for an append, a read and the cleaner.
+const OVERSIZED_BUFFERS: usize = 3;
+/// Room for the headers and the padding that the log writes with the largest batch.
+const LARGEST_BATCH_FRAMING: usize = 2 * MIB;
 /// Memory for the recovery. It reads and writes checkpoints, and copies records from the journal to extents.
 const OPENING_BYTES: usize = 128 * MIB;
 /// Size of a namespace that exists only in memory. Only its written blocks take memory.
@@ -122,9 +126,17 @@ impl Shared {
     pub(crate) fn store_arena(&self, queue: &mut DeviceQueue, core: CoreId) -> Result<Arena, DataplaneError> {
         let options = self.store_options();
         let bytes = options.copy_out_window + options.tail_cache + options.read_cache + STAGING_BYTES;
-        let (dma, size) =
-            (self.log_dma.clone().or_else(|| queue.dma()), ArenaSize { bytes, oversized_max: OVERSIZED_MAX });
-        Ok(nvme_device::arena_registered_with(dma, queue, &mut clock::now, core, size)?)
+        let dma = self.log_dma.clone().or_else(|| queue.dma());
+        let size = ArenaSize { bytes, oversized_max: self.oversized_max() };
+        let arena = nvme_device::arena_registered_with(dma, queue, &mut clock::now, core, size)?;
+        arena.allow_oversized_together(size.oversized_max.saturating_mul(OVERSIZED_BUFFERS));
+        Ok(arena)
+    }
+
+    /// Bytes of the longest buffer of the log: for a batch that fills a request, or for a part of a checkpoint.
+    fn oversized_max(&self) -> usize {
+        let request_max = self.options.config.broker.typed().socket_request_max_bytes.max(0) as usize;
+        (request_max + LARGEST_BATCH_FRAMING).max(OVERSIZED_MAX)
     }
 
     /// Creates a core's queue of the device. The queue wakes the core when a request completes.
@@ -317,7 +329,8 @@ pub(crate) fn open_namespace(shared: &Shared, queue: &mut DeviceQueue) -> Result
     let Shared { options, device, .. } = shared;
     let boot = boot_uuid(&boot_id());
     let open = OpenOptions { cores: shared.cores(), store: shared.store_options(), boot, accept_loss: false };
-    let arena = map_memory(queue, CoreId(0), ArenaSize { bytes: OPENING_BYTES, oversized_max: OVERSIZED_MAX })?;
+    let arena =
+        map_memory(queue, CoreId(0), ArenaSize { bytes: OPENING_BYTES, oversized_max: shared.oversized_max() })?;
     let generation = Generation(random_bits()?);
     let recover = |queue: &mut DeviceQueue| {
         let mut opening = Opening::with_generation(open.clone(), &device.geometry(), arena.clone(), generation);
