@@ -4,6 +4,7 @@
 use crate::connection::admission::Admission;
 use crate::connection::end_reason::EndReason;
 use crate::connection::frame_assembler::FrameAssembler;
+use crate::connection::frame_assembler::FrameMemory;
 use crate::connection::paused_connections::PausedConnections;
 use crate::connection::response_queue::{ResponseNumber, ResponseSlot};
 use crate::connection::window_read::RecordsToRead;
@@ -350,24 +351,30 @@ impl Connections {
     pub fn end_slow_frame<S: Streams>(&mut self, context: &mut Context<'_, S>) {
         let (now, arena, net) = (context.now, context.arena, &*context.net);
         let reserve = arena.capacity() / 100 * base::limits::RECEIVE_RESERVE_PERCENT;
-        let is_short = arena.free_bytes() < reserve || !self.awaiting_memory.is_empty();
-        let large_is_short = !self.awaiting_large_memory.is_empty();
-        if !is_short && !large_is_short || now < self.next_look_for_slow {
+        let is_below_reserve = arena.free_bytes() < reserve;
+        if !is_below_reserve && !self.is_awaiting_any_memory() || now < self.next_look_for_slow {
             return;
         }
         self.next_look_for_slow = now + SLOW_CLIENT_INTERVAL;
+        // A wait for the oversized buffer says nothing about the receive memory.
+        let mut waiting =
+            self.awaiting_memory.iter().filter_map(|stream| self.connections.get(stream)?.incomplete_frame());
+        let is_short = is_below_reserve || waiting.any(|(_, memory)| memory != FrameMemory::AwaitsOversized);
         let slow = self.connections.iter().filter_map(|(stream, connection)| {
-            let (since, large_size) = connection.incomplete_frame()?;
-            let (is_short, time_max) = match large_size {
-                Some(size) => (large_is_short, time_for_part(net.filled(*stream), size)),
-                None => (is_short, FRAME_TIME_SHORT_MEMORY),
+            let (since, memory) = connection.incomplete_frame()?;
+            let paced = |size| time_for_part(net.filled(*stream), size);
+            let (others_wait, time_max) = match memory {
+                FrameMemory::Large { size } => (!self.awaiting_large_memory.is_empty(), paced(size)),
+                FrameMemory::Oversized { size } => (!self.awaiting_memory.is_empty(), paced(size)),
+                FrameMemory::Shared | FrameMemory::AwaitsOversized => (is_short, FRAME_TIME_SHORT_MEMORY),
             };
-            (is_short && now.since(since) >= time_max).then_some((since, *stream, large_size.is_some()))
+            (others_wait && now.since(since) >= time_max).then_some((since, *stream, memory))
         });
-        if let Some((_, stream, is_large)) = slow.min() {
-            let reason = match is_large {
-                true => EndReason::SlowRequestWhileOthersWait,
-                false => EndReason::SlowRequestWhileMemoryIsShort,
+        if let Some((_, stream, memory)) = slow.min_by_key(|(since, stream, _)| (*since, *stream)) {
+            let reason = match memory {
+                FrameMemory::Large { .. } => EndReason::SlowRequestWhileOthersWait,
+                FrameMemory::Oversized { .. } => EndReason::SlowOversizedRequest,
+                FrameMemory::Shared | FrameMemory::AwaitsOversized => EndReason::SlowRequestWhileMemoryIsShort,
             };
             self.end(context, stream, reason);
         }

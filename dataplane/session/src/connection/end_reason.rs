@@ -30,6 +30,12 @@ pub enum EndReason {
         FRAME_TIME_MAX.as_secs()
     )]
     SlowRequestWhileOthersWait,
+    #[error(
+        "the client sent a request that does not fit into [network] receive_budget so slowly that it would take more \
+         than {} s, while other clients waited for memory",
+        FRAME_TIME_MAX.as_secs()
+    )]
+    SlowOversizedRequest,
     #[error("the client sent and received nothing for connections.max.idle.ms ({max_ms} ms)")]
     Idle { max_ms: i64 },
     #[error(

@@ -39,6 +39,19 @@ pub enum ReceiveStep {
     Incomplete,
 }
 
+/// The memory of a frame that has arrived in part. `size` is that of the whole frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FrameMemory {
+    /// The receive memory, which all connections share.
+    Shared,
+    /// The memory for large requests to the control plane.
+    Large { size: usize },
+    /// The frame is too large for the receive memory, and has the core's one oversized buffer.
+    Oversized { size: usize },
+    /// Such a frame waits for that buffer.
+    AwaitsOversized,
+}
+
 #[derive(Debug)]
 pub struct FrameAssembler {
     frame_bytes_max: usize,
@@ -151,13 +164,18 @@ impl FrameAssembler {
         self.others_wait = others_wait;
     }
 
-    /// The size of the frame, if it is a large request to the control plane.
-    pub fn large_size(&self) -> Option<usize> {
+    /// Which memory the current frame has or needs.
+    pub fn memory(&self) -> FrameMemory {
         match self.state {
-            State::Body { size } | State::Filling { size } | State::Growing { size, .. } => {
-                self.is_large.then_some(size)
+            State::Size => FrameMemory::Shared,
+            State::Body { size } | State::Filling { size } | State::Growing { size, .. } if self.is_large => {
+                FrameMemory::Large { size }
             }
-            State::Size => None,
+            State::Body { size } if size > self.share_bytes => FrameMemory::AwaitsOversized,
+            State::Filling { size } | State::Growing { size, .. } if size > self.share_bytes => {
+                FrameMemory::Oversized { size }
+            }
+            State::Body { .. } | State::Filling { .. } | State::Growing { .. } => FrameMemory::Shared,
         }
     }
 

@@ -16,7 +16,7 @@ pub(crate) mod window_read;
 use crate::connection::admission::Admission;
 use crate::connection::affinity::Affinity;
 use crate::connection::end_reason::EndReason;
-use crate::connection::frame_assembler::{FrameAssembler, ReceiveStep};
+use crate::connection::frame_assembler::{FrameAssembler, FrameMemory, ReceiveStep};
 use crate::connection::moving_connection::MovingConnection;
 use crate::connection::response_queue::{ResponseNumber, ResponseQueue, SendStep};
 use crate::connection::window_read::RecordsToRead;
@@ -273,6 +273,10 @@ impl Connection {
                 {
                     context.effects.outputs.arriving.push((self.stream, batch));
                 }
+                // The client could not send while it waited for the one oversized buffer.
+                if matches!(self.assembler.memory(), FrameMemory::Oversized { .. }) {
+                    self.stop_frame_time();
+                }
                 self.note_frame_part(context.now, &mut context.effects.timers);
                 self.frame_bytes = filled;
                 context.net.set_target(self.stream, buffer, filled);
@@ -450,11 +454,10 @@ impl Connection {
         }
     }
 
-    /// Since when the current frame is incomplete, and the size of the frame if it is a large request to the control
-    /// plane.
-    pub fn incomplete_frame(&self) -> Option<(Monotonic, Option<usize>)> {
+    /// Since when the current frame is incomplete, and which memory it has or needs.
+    pub fn incomplete_frame(&self) -> Option<(Monotonic, FrameMemory)> {
         let since = self.frame_since.filter(|_| !self.is_closing)?;
-        Some((since, self.assembler.large_size()))
+        Some((since, self.assembler.memory()))
     }
 
     /// Makes the timer fire at this time at the latest.
