@@ -10,8 +10,9 @@ const KIB: usize = 1 << 10;
 /// these (dataplane/README.md rule 5).
 pub const RESPONSE_WINDOW: usize = 256 * KIB;
 
-/// Largest size of a compressed batch after decompression, for a produce request and for the log cleaner.
-pub const INFLATE_BYTES_MAX: usize = 256 * KIB * KIB;
+/// Largest size of a compressed batch after decompression, for a produce request and for all that read stored batches.
+/// No uncompressed batch can be larger. A topic with a small `max.message.bytes` accepts less from producers.
+pub const INFLATE_BYTES_MAX: usize = i32::MAX as usize;
 
 /// Bytes that one receive call takes from a client's socket when the length of the request is not known yet.
 pub const RECEIVE_CHUNK: usize = 64 * KIB;

@@ -15,6 +15,7 @@ use crate::header::{BatchError, BatchHeader, BatchView, NO_TIMESTAMP, restamp_ti
 use crate::record::RecordError;
 use crate::record_summary::walk_record_summaries;
 use crate::stream::{InflateLimits, StreamError, Walk, walk_records};
+use base::limits::INFLATE_BYTES_MAX;
 use base::{Offset, ProducerId, Sequence, TimestampType, WallMillis};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +49,22 @@ pub struct AppendRules {
     pub compression: Option<Compression>,
     /// False for versions of Produce below 7.
     pub zstd_allowed: bool,
+}
+
+/// A batch may inflate to this many times `max.message.bytes`, and always to `INFLATED_BYTES_ALLOWED`. Kafka has no limit,
+/// but a small batch must not occupy a helper thread for long, nor the cleaner's memory.
+const INFLATE_RATIO_MAX: usize = 256;
+const INFLATED_BYTES_ALLOWED: usize = 256 << 20;
+
+/// A refusal names so many records, and the next one with a wrong timestamp. A large batch may have millions.
+const NAMED_RECORDS_MAX: usize = 4096;
+
+impl AppendRules {
+    /// The limits for a batch that is to be appended. `inflate` also covers batches that earlier settings have let in.
+    fn inflate_on_append(&self) -> InflateLimits {
+        let of_topic = (self.batch_bytes_max as usize).saturating_mul(INFLATE_RATIO_MAX).max(INFLATED_BYTES_ALLOWED);
+        InflateLimits { batch_bytes_max: self.inflate.batch_bytes_max.min(of_topic), ..self.inflate }
+    }
 }
 
 /// What the leader writes into the timestamp fields of the header.
@@ -171,7 +188,7 @@ pub enum BatchRefusal {
     #[error(transparent)]
     Invalid(InvalidBatch),
     /// INVALID_TIMESTAMP if any of these records has a wrong timestamp, else INVALID_RECORD.
-    #[error("{} records are invalid, the first one because: {}", .0.len(), .0[0].reason)]
+    #[error("{} records are invalid, the first one because: {}", count_of(.0), .0[0].reason)]
     Records(Vec<RecordRefusal>),
     /// MESSAGE_TOO_LARGE.
     #[error("the batch has {size} bytes, more than the limit of {most}")]
@@ -339,16 +356,16 @@ fn check_records(
     let mut max_timestamp = NO_TIMESTAMP;
     let mut refused = Vec::new();
     let mut misnumbered = None;
-    walk_record_summaries(view, rules.inflate, |index, record| {
+    walk_record_summaries(view, rules.inflate_on_append(), |index, record| {
         if i64::from(record.offset_delta) != i64::from(index) {
             misnumbered = Some(InvalidBatch::OffsetDelta { index, offset_delta: record.offset_delta });
             return Walk::Stop;
         }
         let timestamp = header.timestamp_at(record.timestamp_delta);
         if rules.compacted && !record.has_key {
-            refused.push(RecordRefusal { index, reason: RecordReason::NoKey });
+            name_record(&mut refused, RecordRefusal { index, reason: RecordReason::NoKey });
         } else if let Some(reason) = refuse_timestamp(timestamp, header.attributes.timestamp_type(), rules, now) {
-            refused.push(RecordRefusal { index, reason });
+            name_record(&mut refused, RecordRefusal { index, reason });
         }
         max_timestamp = max_timestamp.max(timestamp);
         Walk::Continue
@@ -357,6 +374,19 @@ fn check_records(
         return Err(BatchRefusal::Invalid(misnumbered));
     }
     if refused.is_empty() { Ok(max_timestamp) } else { Err(BatchRefusal::Records(refused)) }
+}
+
+/// A wrong timestamp decides the error code, so the first one is named wherever it is.
+#[cold]
+fn name_record(refused: &mut Vec<RecordRefusal>, record: RecordRefusal) {
+    let may_decide_code = refused.len() == NAMED_RECORDS_MAX && record.reason.is_timestamp();
+    if refused.len() < NAMED_RECORDS_MAX || may_decide_code {
+        refused.push(record);
+    }
+}
+
+fn count_of(refused: &[RecordRefusal]) -> String {
+    format!("{}{}", if refused.len() < NAMED_RECORDS_MAX { "" } else { "at least " }, refused.len())
 }
 
 /// Checks a timestamp against the limits of the topic. A record without a timestamp (-1) always passes. As in Kafka, a
@@ -453,10 +483,16 @@ pub fn rebuild(
         let base_sequence = Some(producer.base_sequence);
         builder.producer(BatchProducer { id: producer.id, epoch: producer.epoch, base_sequence });
     }
-    walk_records(batch, rules.inflate, |_, record| {
+    let limits = rules.inflate_on_append();
+    // The records may grow, because their timestamps get another base.
+    let is_too_large = |builder: &BatchBuilder| builder.size() > INFLATE_BYTES_MAX;
+    walk_records(batch, limits, |_, record| {
         builder.append_view(header.timestamp_at(record.timestamp_delta), record);
-        Walk::Continue
+        if is_too_large(&builder) { Walk::Stop } else { Walk::Continue }
     })?;
+    if is_too_large(&builder) {
+        return Err(BatchRefusal::InflatesTooFar { most: INFLATE_BYTES_MAX });
+    }
     let bytes = builder.build();
     check_stored_size(bytes.len(), rules)?;
     let timestamp = match checked.timestamp {

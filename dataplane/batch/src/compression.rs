@@ -242,7 +242,11 @@ pub(crate) fn grow(buffer: &mut Vec<u8>, cap: usize) {
     let spare = buffer.capacity() - buffer.len();
     let step = if spare >= CHUNK { CHUNK } else { buffer.len().clamp(CHUNK, 1 << 20) };
     let target = (buffer.len() + step).min(most);
-    buffer.reserve_exact(target - buffer.len());
+    if target > buffer.capacity() {
+        // An allocator may copy the bytes, so a long buffer grows by a share of its length.
+        let capacity = target.max(buffer.len() + buffer.len() / 4).min(most);
+        buffer.reserve_exact(capacity - buffer.len());
+    }
     buffer.resize(target, 0);
 }
 

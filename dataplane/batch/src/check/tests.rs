@@ -304,3 +304,24 @@ fn a_helper_returns_the_error_of_a_refused_batch() {
     let refused = check_and_rebuild(&long_batch(Codec::Gzip)[..60], None, &rules(), WallMillis(0));
     assert!(matches!(refused, Err(BatchRefusal::Invalid(_))), "{refused:?}");
 }
+
+#[test]
+fn a_topic_for_large_batches_lets_them_inflate_further() {
+    let mut builder = BatchBuilder::new();
+    let value = vec![0; 1 << 20];
+    (0..257).for_each(|_| _ = builder.append(NOW, None, Some(&value), &[]));
+    let bytes = builder.compression(Codec::Zstd.into()).build();
+    let inflate = InflateLimits { batch_bytes_max: INFLATE_BYTES_MAX, ..rules().inflate };
+    let usual = AppendRules { inflate, ..rules() };
+    assert!(matches!(check_batch(&bytes, &usual, NOW), Err(BatchRefusal::InflatesTooFar { .. })));
+    assert!(check_batch(&bytes, &AppendRules { batch_bytes_max: 2 << 20, ..usual }, NOW).is_ok());
+}
+
+#[test]
+fn a_refusal_names_a_limited_number_of_records_and_keeps_its_error_code() {
+    let mut builder = BatchBuilder::new();
+    (0..3 * NAMED_RECORDS_MAX).for_each(|_| _ = builder.append(NOW, None, None, &[]));
+    builder.append(WallMillis(NOW.0 + 7_200_000), Some(b"key"), None, &[]);
+    let refusal = check_batch(&builder.build(), &AppendRules { compacted: true, ..rules() }, NOW).unwrap_err();
+    assert!(refusal.is_timestamp() && refusal.to_string().starts_with("at least 4097 records"), "{refusal}");
+}
