@@ -7,6 +7,7 @@ mod devices;
 mod doctor;
 mod file_size_limit;
 mod first_start;
+mod large_records;
 mod life;
 mod metrics;
 mod namespace_tools;

@@ -86,7 +86,10 @@ impl Running {
         if !set.iter().any(|setting| setting.starts_with("listen=")) {
             command.arg("--listen").arg(format!("127.0.0.1:{port}"));
         }
-        command.args(["--set", "size=\"256MiB\"", "--set", "lane_ring=\"8MiB\""]);
+        if !set.iter().any(|setting| setting.starts_with("size=")) {
+            command.args(["--set", "size=\"256MiB\""]);
+        }
+        command.args(["--set", "lane_ring=\"8MiB\""]);
         if metrics != DEFAULT_METRICS_PORT {
             command.args(["--set", &format!("metrics=\"127.0.0.1:{metrics}\"")]);
         }

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use handoff::{Acks, DirectRequestId, EntryIndex};
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::rc::Rc;
 
 /// The request that a batch belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +54,8 @@ pub(crate) enum BatchBytes {
     Received(Parcel),
     /// The same, as a part of a request that this core has received.
     InFrame(BufferRef, Range<usize>),
-    /// One of several batches that were received together.
-    Part(Rc<Parcel>, Range<usize>),
+    /// As received, and shared with a helper thread or with other batches that were received together.
+    Shared(Bytes),
     /// As a helper thread has written it.
     Rebuilt(Vec<u8>),
 }
@@ -66,7 +65,7 @@ impl BatchBytes {
         match self {
             BatchBytes::Received(parcel) => parcel,
             BatchBytes::InFrame(frame, range) => &frame[range.clone()],
-            BatchBytes::Part(parcel, range) => &parcel[range.clone()],
+            BatchBytes::Shared(bytes) => bytes,
             BatchBytes::Rebuilt(bytes) => bytes,
         }
     }
@@ -76,18 +75,18 @@ impl BatchBytes {
         BatchView::parse(self.as_slice()).ok()?.0.producer()
     }
 
-    /// The bytes for a helper thread. Only one of several batches is copied.
+    /// The bytes for a helper thread. They are not copied.
     fn into_shared(self) -> Bytes {
         match self {
             BatchBytes::Received(parcel) => Bytes::from_owner(SharedParcel(parcel)),
             BatchBytes::InFrame(frame, range) => Bytes::from_owner(SharedParcel(frame.slice(range).into_parcel())),
+            BatchBytes::Shared(bytes) => bytes,
             BatchBytes::Rebuilt(bytes) => bytes.into(),
-            part @ BatchBytes::Part(..) => Bytes::copy_from_slice(part.as_slice()),
         }
     }
 }
 
-struct SharedParcel(Parcel);
+pub(crate) struct SharedParcel(pub Parcel);
 
 impl AsRef<[u8]> for SharedParcel {
     fn as_ref(&self) -> &[u8] {
@@ -97,7 +96,7 @@ impl AsRef<[u8]> for SharedParcel {
 
 #[derive(Debug)]
 pub(crate) enum BatchState {
-    /// A helper thread checks the batch. A batch in a request of this core also stays here, so that it needs no copy.
+    /// A helper thread checks the batch. It also stays here, so that it needs no copy if it is stored unchanged.
     Checking {
         kept: Option<BatchBytes>,
         producer: Option<ProducerStamp>,
@@ -105,7 +104,7 @@ pub(crate) enum BatchState {
     Ready(BatchBytes, ValidationResult),
 }
 
-/// The result of a helper thread. The bytes are `None` if the queue has kept the batch and it is stored unchanged.
+/// The result of a helper thread. The bytes are `None` if the batch is stored unchanged.
 type CheckOutcome = Result<(Option<Vec<u8>>, ValidationResult), BatchRefusal>;
 
 #[derive(Debug)]
@@ -154,10 +153,12 @@ impl AppendQueue {
                     _ => None,
                 };
                 let producer = bytes.producer();
-                let (bytes, rules, is_kept) = (bytes.into_shared(), *rules, kept.is_some());
+                let bytes = bytes.into_shared();
+                let kept = kept.or_else(|| Some(BatchBytes::Shared(bytes.clone())));
+                let rules = *rules;
                 let job = Call::boxed(move || -> CheckOutcome {
                     let checked = checked.map_or_else(|| check_batch(&bytes, &rules, now), Ok)?;
-                    if is_kept && checked.is_stored_as_sent() {
+                    if checked.is_stored_as_sent() {
                         return Ok((None, checked));
                     }
                     check_and_rebuild(&bytes, Some(checked), &rules, now).map(|(batch, checked)| (Some(batch), checked))

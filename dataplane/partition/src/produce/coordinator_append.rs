@@ -3,15 +3,15 @@
 use crate::effects::{Context, JobOwner};
 use crate::partition_table::PartitionTable;
 use crate::produce::append::Appender;
-use crate::produce::append_queue::{AppendOwner, BatchBytes};
+use crate::produce::append_queue::{AppendOwner, BatchBytes, SharedParcel};
 use crate::refusals::of_validation;
 use crate::tokens::PartitionToken;
 use base::{LeaderEpoch, PartitionId, WallMillis};
 use batch::check::check_inline;
 use batch::{AppendOrigin, AppendRules, Batches, ValidationResult};
+use bytes::Bytes;
 use handoff::{InternalAppend, InternalAppendError, Outcome, PartitionError, ProduceError};
 use std::ops::Range;
-use std::rc::Rc;
 
 pub(crate) fn on_coordinator_append(
     context: &mut Context<'_>,
@@ -31,9 +31,9 @@ pub(crate) fn on_coordinator_append(
     };
     let partition = table.get_mut(token).expect("it was just checked");
     let request = appender.requests.begin_coordinator(id, token, checked.len());
-    let batches = Rc::new(batches);
+    let batches = Bytes::from_owner(SharedParcel(batches));
     for (range, checked) in checked {
-        let (owner, bytes) = (AppendOwner::Coordinator { request }, BatchBytes::Part(batches.clone(), range));
+        let (owner, bytes) = (AppendOwner::Coordinator { request }, BatchBytes::Shared(batches.slice(range)));
         if let Some((number, job)) = partition.append_queue.push(now, owner, bytes, &rules, checked) {
             context.effects.send_job(JobOwner::CheckBatch { partition: token, number }, job);
         }

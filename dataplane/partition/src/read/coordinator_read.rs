@@ -36,7 +36,7 @@ fn read_slice(
                 Located::OutOfRange => return Err(FetchError::OutOfRange),
                 Located::Nothing => read.read_parts(context, Vec::new()),
                 Located::NeedsRead(plan) => read.read_index(context, plan),
-                Located::Found(parts, ..) => read.read_parts(context, parts),
+                Located::Found(parts, ..) => read.read_batches(context, parts),
             }
         }
         let Some((bytes, failure)) = read.take() else { return Ok(None) };

@@ -6,12 +6,13 @@ use crate::partition_table::PartitionTable;
 use crate::read::log_read::{LogRead, Progress};
 use crate::read::pieces::total;
 use crate::refusals;
-use arena::BufferRef;
+use arena::{BufferRef, Parcel};
 use base::{Call, LeaderEpoch, Offset, PartitionId, WallMillis, Work};
 use batch::{BatchView, Codec, FoundTime, InflateLimits, NO_TIMESTAMP, TimeQuery, find_time};
 use bytes::Bytes;
 use handoff::*;
 use nvme_log::{Located, LogSlot, ReadError, Store};
+use std::ops::Deref;
 
 /// Bytes that are searched at a time, or one batch if it is larger. No stretch of the store's index is longer.
 const STRETCH_BYTES: usize = 64 * 1024;
@@ -19,6 +20,8 @@ const STRETCH_BYTES: usize = 64 * 1024;
 const STRETCHES_PER_TURN: usize = 3;
 /// A batch with more records is searched by a helper thread.
 const INLINE_RECORDS_MAX: i32 = 4096;
+/// More bytes are copied together and searched by a helper thread.
+const INLINE_BYTES_MAX: usize = 256 * 1024;
 
 const NOT_FOUND: ListedOffset = ListedOffset { offset: None, timestamp: None, epoch: None };
 
@@ -35,7 +38,7 @@ enum State {
 }
 
 /// A search for a record by its time.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Search {
     partition: PartitionId,
     epoch: Option<LeaderEpoch>,
@@ -95,7 +98,8 @@ impl OffsetLookup {
     pub(crate) fn on_job(&mut self, entry: usize, job: Box<dyn Work>) {
         let state = &mut self.entries[entry].1;
         let State::Searching(search) = state else { unreachable!("the entry has waited for this job") };
-        let found: Result<Option<FoundTime>, ListOffsetsError> = Call::result(job);
+        let Searched { found, cursor } = Call::result(job);
+        search.cursor = cursor;
         if let Some(found) = found.transpose() {
             *state = State::Done(found.and_then(|found| search.result(Some(found))));
         }
@@ -187,7 +191,11 @@ impl Search {
                     }
                     let Some((pieces, failure)) = read.take() else { return Ok(None) };
                     match failure {
-                        None => join(pieces),
+                        None if total(&pieces) > INLINE_BYTES_MAX => {
+                            self.send_to_helper(context, read, pieces);
+                            return Ok(None);
+                        }
+                        None => join(&pieces),
                         Some(ReadError::Gone) => continue,
                         Some(error) => return Err(of_read(error)),
                     }
@@ -202,10 +210,8 @@ impl Search {
                 Found::LongBatch(batch) => {
                     let query = self.time_query(context.store.partition(self.log).log_start());
                     let limits = self.limits;
-                    let job = Call::boxed(move || {
-                        let (view, _) = BatchView::parse(&batch).expect("stored bytes were verified when read");
-                        find_time(&view, query, limits).map_err(|_| ListOffsetsError::Corrupt)
-                    });
+                    let cursor = self.cursor;
+                    let job = Call::boxed(move || Searched { found: search_batch(&batch, query, limits), cursor });
                     context.effects.send_job(JobOwner::FindTime(read.owner()), job);
                     return Ok(None);
                 }
@@ -213,6 +219,37 @@ impl Search {
         }
         context.effects.set_timer_for_next_turn(context.now, Timer::ContinueSearch(read.owner()));
         Ok(None)
+    }
+
+    /// Lets a helper thread search all batches in the pieces.
+    fn send_to_helper(&self, context: &mut Context<'_>, read: &LogRead, pieces: Vec<BufferRef>) {
+        let pieces: Vec<Parcel> = pieces.into_iter().map(BufferRef::into_parcel).collect();
+        let query = self.time_query(context.store.partition(self.log).log_start());
+        let mut search = self.clone();
+        let job = Call::boxed(move || {
+            let found = search.search_all(join(&pieces), query);
+            Searched { found, cursor: search.cursor }
+        });
+        context.effects.send_job(JobOwner::FindTime(read.owner()), job);
+    }
+
+    /// Searches long batches too, so only a helper thread may call this.
+    fn search_all(&mut self, mut batches: Bytes, query: TimeQuery) -> Result<Option<FoundTime>, ListOffsetsError> {
+        loop {
+            let found = match self.search(&batches)? {
+                Found::Record(found) => Some(found),
+                Found::LongBatch(batch) => search_batch(&batch, query, self.limits)?,
+                Found::Nothing => {
+                    // As in `advance`, the index is asked again for the largest timestamp.
+                    self.cursor = self.cursor.filter(|_| matches!(self.target, Target::AtOrAfter(_)));
+                    return Ok(None);
+                }
+            };
+            if found.is_some() {
+                return Ok(found);
+            }
+            batches = self.unsearched.take().expect("`search` keeps what follows a long batch");
+        }
     }
 
     /// Which record of a batch is searched for. Records before `from` do not count if a time is searched for.
@@ -271,7 +308,7 @@ impl Search {
             Located::Nothing | Located::OutOfRange if matches!(self.target, Target::Largest(_)) => self.cursor = None,
             Located::Nothing | Located::OutOfRange => return false,
             Located::NeedsRead(plan) => read.read_index(context, plan),
-            Located::Found(parts, ..) => read.read_parts(context, parts),
+            Located::Found(parts, ..) => read.read_batches(context, parts),
         }
         true
     }
@@ -312,6 +349,18 @@ enum Found {
     LongBatch(Bytes),
 }
 
+/// The result of a helper thread.
+struct Searched {
+    found: Result<Option<FoundTime>, ListOffsetsError>,
+    /// Where the search goes on if nothing was found.
+    cursor: Option<Offset>,
+}
+
+fn search_batch(batch: &[u8], query: TimeQuery, limits: InflateLimits) -> Result<Option<FoundTime>, ListOffsetsError> {
+    let (view, _) = BatchView::parse(batch).expect("stored bytes were verified when read");
+    find_time(&view, query, limits).map_err(|_| ListOffsetsError::Corrupt)
+}
+
 fn of_read(error: ReadError) -> ListOffsetsError {
     match refusals::of_read(error) {
         FetchError::Partition(error) => ListOffsetsError::Partition(error),
@@ -320,10 +369,10 @@ fn of_read(error: ReadError) -> ListOffsetsError {
 }
 
 /// Copies the pieces into one, of which a helper thread may take a part.
-fn join(pieces: Vec<BufferRef>) -> Bytes {
-    let mut bytes = Vec::with_capacity(total(&pieces));
+fn join(pieces: &[impl Deref<Target = [u8]>]) -> Bytes {
+    let mut bytes = Vec::with_capacity(pieces.iter().map(|piece| piece.len()).sum());
     for piece in pieces {
-        bytes.extend_from_slice(&piece);
+        bytes.extend_from_slice(piece);
     }
     bytes.into()
 }

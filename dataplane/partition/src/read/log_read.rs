@@ -4,11 +4,18 @@
 use crate::effects::{Context, ReadOwner};
 use arena::BufferRef;
 use handoff::{FetchError, PartitionError};
-use nvme_log::{Part, ReadError, ReadPlan};
+use nvme_log::{Part, ReadError, ReadPlan, Stretch};
+use std::collections::VecDeque;
 
 /// How often records are located before their request is refused. The store may have to read several indexes, and may
 /// move records while they are being read.
 const LOCATES_MAX: u32 = 16;
+
+/// Whole batches are read in steps if more of their bytes are on the device. All of them at once might not fit into the
+/// store's memory. A coordinator's usual read is shorter.
+const AT_ONCE_BYTES_MAX: usize = 6 << 20;
+/// Bytes of one such step.
+const STEP_BYTES: usize = 512 << 10;
 
 /// What a request gets from its reads. None while it waits for them.
 pub(crate) type Progress<T, E = FetchError> = Result<Option<T>, E>;
@@ -20,6 +27,17 @@ pub(crate) struct LogRead {
     state: State,
     /// Counted for requests that have a limit.
     locates: u32,
+    /// Set while the located pieces are read in steps.
+    steps: Option<Steps>,
+}
+
+/// Each piece of a read in steps is copied out of the store's memory when it arrives.
+#[derive(Debug)]
+struct Steps {
+    /// The stretches of later steps, each with the number of its piece.
+    unread: VecDeque<(usize, Stretch)>,
+    /// Reads of the present step that the device has not completed.
+    in_flight: usize,
 }
 
 #[derive(Debug, Default)]
@@ -34,7 +52,7 @@ enum State {
 
 impl LogRead {
     pub(crate) fn new(owner: ReadOwner) -> LogRead {
-        LogRead { owner, state: State::ToLocate, locates: 0 }
+        LogRead { owner, state: State::ToLocate, locates: 0, steps: None }
     }
 
     pub(crate) fn owner(&self) -> ReadOwner {
@@ -69,12 +87,51 @@ impl LogRead {
         self.state = State::Located(parts.into_iter().enumerate().map(piece).collect());
     }
 
+    /// As `read_parts`, for a reader that needs whole batches of any size at once.
+    pub(crate) fn read_batches(&mut self, context: &mut Context<'_>, parts: Vec<Part>) {
+        let on_device: usize = parts.iter().filter(|part| matches!(part, Part::Device(_))).map(Part::len).sum();
+        if on_device <= AT_ONCE_BYTES_MAX {
+            return self.read_parts(context, parts);
+        }
+        let mut unread = VecDeque::new();
+        let piece = |(number, part)| match part {
+            Part::Memory(bytes) => Some(Ok(bytes)),
+            Part::Device(stretch) => {
+                unread.push_back((number, stretch));
+                None
+            }
+        };
+        self.state = State::Located(parts.into_iter().enumerate().map(piece).collect());
+        self.steps = Some(Steps { unread, in_flight: 0 });
+        self.read_next_step(context);
+    }
+
+    /// Begins the next step of a read in steps. Returns false if there is none, so that the request can go on.
+    pub(crate) fn read_next_step(&mut self, context: &mut Context<'_>) -> bool {
+        let Some(steps) = &mut self.steps else { return false };
+        debug_assert_eq!(steps.in_flight, 0, "a step begins when the one before is complete");
+        let mut bytes = 0;
+        while bytes < STEP_BYTES
+            && let Some((number, stretch)) = steps.unread.pop_front()
+        {
+            bytes += stretch.len();
+            steps.in_flight += 1;
+            context.effects.await_read(context.store.read_leased(stretch), self.owner, Some(number));
+        }
+        self.steps.take_if(|steps| steps.in_flight == 0).is_none()
+    }
+
     /// The device has read a piece, or the index if `piece` is none. Returns true if the request can go on.
     pub(crate) fn on_read(&mut self, piece: Option<usize>, result: Result<BufferRef, ReadError>) -> bool {
         match (&mut self.state, piece, result) {
             (State::Located(pieces), Some(piece), result) => {
-                let earlier = pieces[piece].replace(result);
+                let keep = |bytes: BufferRef| if self.steps.is_some() { bytes.to_vec().into() } else { bytes };
+                let earlier = pieces[piece].replace(result.map(keep));
                 assert!(earlier.is_none(), "each piece is read once");
+                if let Some(steps) = &mut self.steps {
+                    steps.in_flight -= 1;
+                    return steps.in_flight == 0;
+                }
             }
             (State::ReadingIndex, None, Ok(_) | Err(ReadError::Gone)) => self.state = State::ToLocate,
             (State::ReadingIndex, None, Err(error)) => self.state = State::Located(vec![Some(Err(error))]),

@@ -100,6 +100,9 @@ impl ReadRequests {
     ) -> Option<FetchToWait> {
         let Reading { request, reads, unfinished } = self.requests.get_mut(token)?;
         for read in &mut reads[entries] {
+            if read.read_next_step(context) {
+                continue;
+            }
             let is_done = match request {
                 ReadRequest::Fetch(fetch) => fetch.advance(context, table, read),
                 ReadRequest::Window(window) => window.advance(context, table, read),
