@@ -74,15 +74,29 @@ fn produce(client: &mut Connection, offset: i64, codec: Codec, records: &[(&str,
 }
 
 fn offset_at(client: &mut Connection, timestamp: i64) -> i64 {
-    let partition = ListOffsetsPartition { timestamp, ..Default::default() };
-    let topic = ListOffsetsTopic { name: TOPIC.into(), partitions: vec![partition], ..Default::default() };
-    let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
     let answer = until("a final response to ListOffsets", || {
-        let answer = client.call(7, &request).expect("answered").topics.remove(0).partitions.remove(0);
+        let answer = client.call(7, &list_offsets(timestamp)).expect("answered").topics.remove(0).partitions.remove(0);
         is_final_response(answer.error_code).then_some(answer)
     });
     assert_eq!(answer.error_code, 0);
     answer.offset
+}
+
+fn list_offsets(timestamp: i64) -> ListOffsetsRequest {
+    let partition = ListOffsetsPartition { timestamp, ..Default::default() };
+    let topic = ListOffsetsTopic { name: TOPIC.into(), partitions: vec![partition], ..Default::default() };
+    ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() }
+}
+
+/// Several clients search the large batch at the same time.
+fn assert_searches_take_turns(node: &Running) {
+    let mut clients: Vec<Connection> = (0..3).map(|_| node.client()).collect();
+    let send = |client: &mut Connection| client.send(7, &list_offsets(FIRST_TIME)).expect("the socket takes it");
+    let sent: Vec<_> = clients.iter_mut().map(send).collect();
+    for (client, sent) in clients.iter_mut().zip(sent) {
+        let answer = client.receive::<ListOffsetsRequest>(7, sent).expect("answered");
+        assert_eq!(answer.topics[0].partitions[0].offset, 2);
+    }
 }
 
 fn assert_compacted_log(client: &mut Connection, large: &[u8]) {
@@ -114,6 +128,7 @@ fn store_compact_and_read_back(bytes: usize) {
 
     let mut node = Running::start(&data, SETTINGS).ready();
     assert_compacted_log(&mut node.client(), &large);
+    assert_searches_take_turns(&node);
     assert!(node.stop().success());
 }
 

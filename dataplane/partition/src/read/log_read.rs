@@ -103,13 +103,21 @@ impl LogRead {
         };
         self.state = State::Located(parts.into_iter().enumerate().map(piece).collect());
         self.steps = Some(Steps { unread, in_flight: 0 });
-        self.read_next_step(context);
     }
 
-    /// Begins the next step of a read in steps. Returns false if there is none, so that the request can go on.
-    pub(crate) fn read_next_step(&mut self, context: &mut Context<'_>) -> bool {
-        let Some(steps) = &mut self.steps else { return false };
-        debug_assert_eq!(steps.in_flight, 0, "a step begins when the one before is complete");
+    /// Whether the pieces are read in steps, each of which `read_next_step` has to begin.
+    pub(crate) fn has_steps(&self) -> bool {
+        self.steps.is_some()
+    }
+
+    /// Returns true if the last step is complete, so that the request can go on.
+    pub(crate) fn end_steps(&mut self) -> bool {
+        self.steps.take_if(|steps| steps.in_flight == 0 && steps.unread.is_empty()).is_some()
+    }
+
+    /// Begins the next step, unless the device still works on one.
+    pub(crate) fn read_next_step(&mut self, context: &mut Context<'_>) {
+        let Some(steps) = self.steps.as_mut().filter(|steps| steps.in_flight == 0) else { return };
         let mut bytes = 0;
         while bytes < STEP_BYTES
             && let Some((number, stretch)) = steps.unread.pop_front()
@@ -118,7 +126,6 @@ impl LogRead {
             steps.in_flight += 1;
             context.effects.await_read(context.store.read_leased(stretch), self.owner, Some(number));
         }
-        self.steps.take_if(|steps| steps.in_flight == 0).is_none()
     }
 
     /// The device has read a piece, or the index if `piece` is none. Returns true if the request can go on.

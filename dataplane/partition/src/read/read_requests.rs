@@ -14,6 +14,7 @@ use arena::BufferRef;
 use base::{IdMap, Slots, Work};
 use handoff::{InternalRead, PendingRequestId};
 use nvme_log::ReadError;
+use std::collections::VecDeque;
 use std::ops::Range;
 
 #[derive(Debug)]
@@ -37,6 +38,8 @@ struct Reading {
 pub(crate) struct ReadRequests {
     requests: Slots<Reading>,
     fetches: IdMap<PendingRequestId, RequestToken>,
+    /// Entries that read a large batch in steps. Only the first one reads, because each needs memory for all its batch.
+    in_steps: VecDeque<ReadOwner>,
 }
 
 impl ReadRequests {
@@ -98,10 +101,29 @@ impl ReadRequests {
         token: RequestToken,
         entries: Range<usize>,
     ) -> Option<FetchToWait> {
+        let to_wait = self.advance_entries(context, table, token, entries);
+        if let Some(first) = self.in_steps.front() {
+            let reading = self.requests.get_mut(first.request).expect("a request stays until its entries are done");
+            reading.reads[first.entry].read_next_step(context);
+        }
+        to_wait
+    }
+
+    fn advance_entries(
+        &mut self,
+        context: &mut Context<'_>,
+        table: &PartitionTable,
+        token: RequestToken,
+        entries: Range<usize>,
+    ) -> Option<FetchToWait> {
         let Reading { request, reads, unfinished } = self.requests.get_mut(token)?;
         for read in &mut reads[entries] {
-            if read.read_next_step(context) {
-                continue;
+            if read.has_steps() {
+                if !read.end_steps() {
+                    continue;
+                }
+                let first = self.in_steps.pop_front().expect("an entry with steps is listed");
+                debug_assert_eq!((first.request, first.entry), (token, read.owner().entry));
             }
             let is_done = match request {
                 ReadRequest::Fetch(fetch) => fetch.advance(context, table, read),
@@ -110,6 +132,10 @@ impl ReadRequests {
                 ReadRequest::Coordinator(command) => advance_coordinator_read(context, table, command, read),
             };
             *unfinished -= usize::from(is_done);
+            if read.has_steps() {
+                debug_assert!(!is_done, "an entry waits for its steps");
+                self.in_steps.push_back(read.owner());
+            }
         }
         if *unfinished > 0 {
             return None;
