@@ -136,3 +136,9 @@ fn store_compact_and_read_back(bytes: usize) {
 fn a_record_that_is_larger_than_the_caches_is_stored_compacted_and_read_back() {
     store_compact_and_read_back(7 << 20);
 }
+
+/// The record is larger than an extent, and nearly fills the largest request.
+#[test]
+fn a_record_of_90_mib_is_stored_compacted_and_read_back() {
+    store_compact_and_read_back(90 << 20);
+}
