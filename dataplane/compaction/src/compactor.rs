@@ -154,11 +154,14 @@ impl Compactor {
         };
     }
 
-    /// Ends the rewrite, and frees the map. Returns the counts, and the markers of the aborted transactions of which an
-    /// empty batch remains.
-    pub fn finish(self) -> (CompactionCounts, Vec<Offset>) {
-        let (prefixes, map_bytes) = (self.deduplication.ranges(), self.deduplication.bytes());
-        (CompactionCounts { prefixes, map_bytes, ..self.counts }, self.transactions.aborted_kept())
+    pub fn counts(&self) -> CompactionCounts {
+        CompactionCounts { prefixes: self.deduplication.ranges(), map_bytes: self.deduplication.bytes(), ..self.counts }
+    }
+
+    /// The rewrite has passed this offset. Returns the markers below it of those aborted transactions of which an empty
+    /// batch remains. It returns each marker once.
+    pub fn take_aborted_kept(&mut self, until: Offset) -> Vec<Offset> {
+        self.transactions.take_aborted_kept(until)
     }
 
     /// Appends what remains of a batch to `out`. Returns the number of its records.

@@ -49,7 +49,8 @@ impl TransactionTracker {
         self.aborted_kept.insert(marker);
     }
 
-    pub(crate) fn aborted_kept(&self) -> Vec<Offset> {
-        self.aborted_kept.iter().copied().collect()
+    pub(crate) fn take_aborted_kept(&mut self, until: Offset) -> Vec<Offset> {
+        let later = self.aborted_kept.split_off(&until);
+        std::mem::replace(&mut self.aborted_kept, later).into_iter().collect()
     }
 }

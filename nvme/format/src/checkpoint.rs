@@ -116,11 +116,11 @@ impl CheckpointReader {
         self.wanted.iter().filter_map(|wanted| wanted.copies.last())
     }
 
-    /// Takes the contents of the blocks of `next_reads`. `read` gets the index of each in that list, and its place.
-    pub fn take(&mut self, mut read: impl FnMut(usize, &BlobPlace) -> Vec<u8>) {
-        for (index, wanted) in self.wanted.iter_mut().filter(|wanted| !wanted.copies.is_empty()).enumerate() {
-            let place = wanted.copies.pop().expect("the filter has seen it");
-            wanted.bytes = place.find_in(&read(index, &place)).map(<[u8]>::to_vec);
+    /// Takes the contents of the blocks of `next_reads`. `read` returns them for one of these places.
+    pub fn take(&mut self, mut read: impl FnMut(&BlobPlace) -> Vec<u8>) {
+        for wanted in &mut self.wanted {
+            let Some(place) = wanted.copies.pop() else { continue };
+            wanted.bytes = place.find_in(&read(&place)).map(<[u8]>::to_vec);
             if wanted.bytes.is_some() {
                 wanted.copies.clear();
             }
@@ -136,7 +136,8 @@ impl CheckpointReader {
 
     /// A copy in an impossible place counts as damaged.
     fn want(&self, copies: &[BlobPlace]) -> Wanted {
-        let is_possible = |copy: &&BlobPlace| copy.blocks.ranges().all(|range| self.map.is_for_data(range, self.blocks));
+        let is_possible =
+            |copy: &&BlobPlace| copy.blocks.ranges().all(|range| self.map.is_for_data(range, self.blocks));
         Wanted { copies: copies.iter().rev().filter(is_possible).cloned().collect(), bytes: None }
     }
 

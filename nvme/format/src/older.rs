@@ -138,8 +138,9 @@ pub(crate) fn blob(layout: u16, reader: &mut FieldReader<'_>) -> Result<Partitio
     let cleaned = has_cleaned.then(|| cleaned_log(reader)).transpose()?;
     let begun: Vec<(Offset, WallMillis)> = if layout == BLOB_BEGUN { reader.read()? } else { Vec::new() };
     let begun: BTreeMap<Offset, WallMillis> = begun.into_iter().collect();
-    let stored = |state: ProducerState| {
-        StoredProducer { began: state.transaction.and_then(|first| begun.get(&first).copied()), state }
+    let stored = |state: ProducerState| StoredProducer {
+        began: state.transaction.and_then(|first| begun.get(&first).copied()),
+        state,
     };
     let history_from = complete_from(&snapshots, &segments).unwrap_or(end);
     let is_in_segment = |mark: &HistoryMark| segments.binary_search_by_key(&mark.offset, |it| it.base).is_err();

@@ -32,7 +32,9 @@ impl BlobPlace {
 
     fn is_sound(&self) -> bool {
         let end = u64::from(self.at) + u64::from(self.len);
-        usize::from(self.at) < BLOCK_SIZE && self.len > 0 && end.next_multiple_of(BLOCK_SIZE as u64) == self.blocks.bytes()
+        usize::from(self.at) < BLOCK_SIZE
+            && self.len > 0
+            && end.next_multiple_of(BLOCK_SIZE as u64) == self.blocks.bytes()
     }
 }
 

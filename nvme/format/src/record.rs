@@ -3,8 +3,8 @@
 //! Each change gives a partition a new version, and its record contains the versions before and after. So a replay
 //! notices a missing change, and skips changes that a newer checkpoint contains.
 
-pub use crate::blob::Version;
 pub use crate::blob::BATCH_HEADER;
+pub use crate::blob::Version;
 use crate::blob::{AbortedRange, CleanedLog, GivenUp, ProducerState};
 use crate::block_map::BlockMap;
 use crate::codec::{FieldReader, Length, Malformed, Sink, Stored, encode_count, stored};

@@ -154,6 +154,11 @@ impl RegionMap {
         (self.ring_blocks * u64::from(self.lanes)).min(journal_blocks_max(self.blocks_max))
     }
 
+    /// The first block after the rings.
+    pub fn rings_end(&self) -> Block {
+        Block(self.rings.0 + self.ring_blocks * u64::from(self.lanes))
+    }
+
     /// The numbers of the blocks that cannot hold data, while the first `lanes` rings are needed.
     pub fn regions(&self, lanes: u16) -> [std::ops::Range<u64>; 4] {
         [

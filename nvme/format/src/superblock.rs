@@ -120,7 +120,11 @@ impl Superblock {
     }
 
     fn is_sound(&self) -> bool {
-        self.cluster.len() <= CLUSTER_ID_MAX && self.cores <= self.map.lanes && self.shards() <= self.map.shards && self.blocks < BLOCKS_MAX && self.ring_blocks_max < BLOCKS_MAX
+        self.cluster.len() <= CLUSTER_ID_MAX
+            && self.cores <= self.map.lanes
+            && self.shards() <= self.map.shards
+            && self.blocks < BLOCKS_MAX
+            && self.ring_blocks_max < BLOCKS_MAX
     }
 }
 

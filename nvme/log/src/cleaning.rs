@@ -37,7 +37,7 @@ pub enum PassPhase {
     Mapping,
     /// The keys did not fit into the map. The pass looks for the clean records that a part of them supersedes.
     Marking,
-    /// The pass writes what remains to new extents.
+    /// A step writes what remains of its records to new extents.
     Rewriting,
     /// The new extents are written, and have to be flushed before the journal may name them.
     Flushing,
@@ -61,6 +61,8 @@ pub struct PassReport {
     pub prefixes: u32,
     /// The memory that it took for keys.
     pub map_bytes: usize,
+    /// The steps in which it has replaced the segments.
+    pub steps: u32,
     /// Bytes that it has read and written.
     pub io_bytes: u64,
     pub took: Duration,
@@ -69,13 +71,13 @@ pub struct PassReport {
 const REMOVE_SEGMENT: &str = "copy the topic without this batch, or add `delete` to cleanup.policy and let retention or \
                               kafka-delete-records.sh remove its segment and all older ones";
 
-/// Why a pass has left the log as it was. After each error but `Interrupted`, the log counts as uncleanable.
+/// Why a pass has ended early. Its finished steps stay. After each error but `Interrupted`, the log counts as uncleanable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PassError {
     #[error("the log was changed or deleted meanwhile, or the node stops")]
     Interrupted,
     #[error(
-        "the namespace has no space for a copy of the records that remain; delete topics, lower retention, or enlarge \
+        "the namespace has no space for one step of the cleaner; delete topics, lower retention, or enlarge \
          data.size or the file system"
     )]
     NoSpace,
@@ -89,6 +91,9 @@ pub enum PassError {
     InvalidBatch { offset: Offset, error: CompactionError },
     #[error("the batch at offset {offset} would grow to more than {limit} bytes; {REMOVE_SEGMENT}")]
     BatchTooLarge { offset: Offset, limit: u64 },
-    #[error("the list of its {segments} segments does not fit into the journal; raise segment.bytes")]
-    TooManySegments { segments: usize },
+    #[error(
+        "one step has {segments} segments and {transactions} aborted transactions of producers that have not expired, and \
+         their list does not fit into the journal; raise segment.bytes, or lower producer.id.expiration.ms"
+    )]
+    StepTooLong { segments: usize, transactions: usize },
 }

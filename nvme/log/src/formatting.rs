@@ -22,6 +22,8 @@ pub struct FormatOptions {
     pub bytes_max: u64,
     /// Largest size of a lane's ring in bytes.
     pub ring_bytes: u64,
+    /// `None` derives the size of a slab from that of the namespace.
+    pub slab_bytes: Option<u64>,
     /// First overwrite the places of superblocks, and those where other software keeps its signatures.
     pub erases: bool,
 }
@@ -35,6 +37,7 @@ impl FormatOptions {
             cpus,
             bytes_max: 0,
             ring_bytes: RING_DEFAULT,
+            slab_bytes: None,
             erases: false,
         }
     }
@@ -88,19 +91,20 @@ impl Formatting {
         if options.cluster.len() > CLUSTER_ID_MAX {
             return Err(FormatError::ClusterId);
         }
-        let map = RegionMap::compute(FormatPlan {
+        let plan = FormatPlan {
             blocks: geometry.blocks,
             blocks_max: if geometry.grows { options.bytes_max / base::BLOCK_SIZE as u64 } else { 0 },
             cpus: options.cpus.max(1),
             ring_bytes: options.ring_bytes,
-        })?;
+            slab_bytes: options.slab_bytes,
+        };
         let superblock = Superblock {
             sequence: 1,
             namespace,
             directory: options.directory,
             cluster: options.cluster,
             node: options.node,
-            map,
+            map: RegionMap::compute(plan)?,
             blocks: geometry.blocks,
             generation: Generation::default(),
             first_sequence: 1,
@@ -108,6 +112,7 @@ impl Formatting {
             boot: Uuid::ZERO,
             flush: FlushMethod::Unknown,
             lanes_written: 0,
+            ring_blocks_max: plan.ring_blocks_max(),
         };
         let mut io = IoBatch::new(arena, geometry);
         if options.erases {

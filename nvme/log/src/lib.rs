@@ -9,7 +9,7 @@
 //! Invariants: after a recovery, the state is the result of all durable commits (nvme/README.md rule 2). Nothing is
 //! acknowledged before it and everything before it is durable (nvme/README.md rule 1).
 //!
-//! Read first: `store.rs`, then `write/append.rs`, `journal/mod.rs` and `partition/mod.rs`. Tests: `tests/simulation.rs` compares
+//! Read first: `store/mod.rs`, then `write/append.rs`, `journal/mod.rs` and `partition/mod.rs`. Tests: `tests/simulation.rs` compares
 //! the log with a model and crashes it at any step.
 #![forbid(unsafe_code)]
 

@@ -38,10 +38,6 @@ impl PartitionTable {
         self.iter_from(None)
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (LogSlot, &mut Partition)> {
-        self.partitions.iter_mut().map(|(token, partition)| (LogSlot(token), &mut **partition))
-    }
-
     pub fn insert(&mut self, partition: Partition) -> LogSlot {
         let id = partition.id();
         let token = self.partitions.insert(Box::new(partition));

@@ -5,15 +5,15 @@ use crate::api::{LogEvent, LogSlot};
 use crate::device::device_requests::DeviceRequests;
 use crate::journal::Journal;
 use crate::memory::Memory;
+use crate::numbers::Numbers;
 use crate::partition_table::{PartitionQueue, PartitionTable};
 use crate::read::page_cache::PageCache;
 use crate::read::read_cache::ReadCache;
-use crate::space::replaced_extents::ReplacedExtents;
 use crate::space::core_space::CoreSpace;
-use crate::numbers::Numbers;
+use crate::space::replaced_extents::ReplacedExtents;
+use crate::write::backpressure::Backpressure;
 use base::ShardId;
 use nvme_format::directory::ScrubPlace;
-use crate::write::backpressure::Backpressure;
 
 pub struct Resources {
     pub partitions: PartitionTable,

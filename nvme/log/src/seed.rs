@@ -56,6 +56,8 @@ pub(crate) struct ShardSeed {
     /// Each blob has the items of its pages.
     pub partitions: Vec<(PartitionBlob, StoredState)>,
     pub free: FreeBlocks,
+    /// The number of blocks to which the partitions and the checkpoint refer.
+    pub used: u64,
 }
 
 impl StoreSeed {
@@ -78,7 +80,7 @@ pub struct LoadedStore {
 
 /// Makes the components for a running core, or for an opening. Takes the shard out of the seed.
 pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> LoadedStore {
-    let ShardSeed { numbers, newest, directory, view, scrub, partitions, free } = std::mem::take(&mut seed.shard);
+    let ShardSeed { numbers, newest, directory, view, scrub, partitions, free, used } = std::mem::take(&mut seed.shard);
     let (shard, map) = (ShardId(seed.core.0), seed.map);
     let policy = CommitPolicy::new(options.durability, &seed.geometry, options.durable_writes);
     let ring = (map.ring(seed.journal.lane), map.ring_blocks);
@@ -104,6 +106,7 @@ pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> Loade
         checkpointer: Checkpointer::new(seed.namespace, map, shard, newest, ViewPages::new(view)),
         tail_cache: TailCache::new(options.tail_cache, options.copy_out_window),
     };
+    store.resources.space.add_used(used);
     directory.into_iter().for_each(|place| store.checkpointer.storage_mut().add_to_directory(place));
     for (blob, stored) in partitions {
         let partition = Partition::from_blob(blob, shard, stored.copies[0].len);

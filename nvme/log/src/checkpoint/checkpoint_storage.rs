@@ -56,7 +56,8 @@ fn split_ends(place: &BlobPlace) -> (impl Iterator<Item = Block>, Vec<BlockRange
     const BLOCK: u64 = base::BLOCK_SIZE as u64;
     let count = place.blocks.count();
     let last = (count > 1).then(|| place.blocks.range_at(count - 1, 1).start);
-    let inner = if count > 2 { place.blocks.holding(BLOCK..place.blocks.bytes() - BLOCK).ranges().collect() } else { vec![] };
+    let inner =
+        if count > 2 { place.blocks.holding(BLOCK..place.blocks.bytes() - BLOCK).ranges().collect() } else { vec![] };
     (std::iter::once(place.blocks.start()).chain(last), inner)
 }
 
@@ -103,9 +104,11 @@ impl CheckpointStorage {
     pub fn set_blobs(&mut self, blobs: Vec<(LogSlot, PartitionId, BlobPlace)>, may_share: bool) {
         blobs.iter().for_each(|(.., place)| self.hold(place));
         for (slot, id, place) in blobs {
-            let is_apart = |other: &BlobPlace| other.blocks.ranges().all(|it| place.blocks.ranges().all(|own| !own.overlaps(it)));
+            let is_apart =
+                |other: &BlobPlace| other.blocks.ranges().all(|it| place.blocks.ranges().all(|own| !own.overlaps(it)));
             let mut older = std::mem::take(&mut self.state_mut(slot, id).copies);
-            let kept = older.pop_if(|other| may_share && (other.len, other.crc) == (place.len, place.crc) && is_apart(other));
+            let kept =
+                older.pop_if(|other| may_share && (other.len, other.crc) == (place.len, place.crc) && is_apart(other));
             older.iter().for_each(|copy| self.retire(copy));
             self.state_mut(slot, id).copies = std::iter::once(place).chain(kept).collect();
         }
@@ -148,7 +151,7 @@ impl CheckpointStorage {
         let before = self.retired_now.blocks;
         inner.into_iter().for_each(|range| self.retired_now.add(range));
         for block in ends {
-            let Entry::Occupied(mut users) = self.ends.entry(block) else { panic!("block {block} is retired twice") };
+            let Entry::Occupied(mut users) = self.ends.entry(block) else { panic!("{block:?} is retired twice") };
             *users.get_mut() -= 1;
             if *users.get() == 0 {
                 users.remove();

@@ -129,6 +129,17 @@ impl Checkpointer {
         }
     }
 
+    /// The opening is complete. It has found the blocks of the last run's checkpoints free.
+    pub fn forget_older_run(&mut self, resources: &mut Resources) {
+        self.storage.publish();
+        self.tell_reserves(resources);
+    }
+
+    /// Returns whether a checkpoint is being written.
+    pub fn is_running(&self) -> bool {
+        self.round.is_some()
+    }
+
     /// Returns whether a checkpoint is wanted or being written.
     pub fn is_busy(&self) -> bool {
         self.wanted > 0 || self.round.is_some() || self.is_tidying()
@@ -163,7 +174,8 @@ impl Checkpointer {
         let Some(mut round) = self.round.take() else { return };
         let progress = round.advance(now, Stored { storage: &mut self.storage, view: &mut self.view }, resources);
         resources.space.set_checkpoint_stuck(progress == Progress::Stuck);
-        self.resumes_at = Some(if progress == Progress::Continues { now.monotonic } else { now.monotonic + SPACE_RETRY });
+        self.resumes_at =
+            Some(if progress == Progress::Continues { now.monotonic } else { now.monotonic + SPACE_RETRY });
         match progress {
             Progress::Done => self.publish(round, resources),
             _ => self.round = Some(round),

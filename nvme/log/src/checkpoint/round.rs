@@ -185,9 +185,16 @@ impl Round {
     }
 
     /// Returns an error if the turn ends here.
-    fn step(&mut self, now: Now, budget: &mut usize, stored: &mut Stored<'_>, resources: &mut Resources) -> Result<(), Progress> {
+    fn step(
+        &mut self,
+        now: Now,
+        budget: &mut usize,
+        stored: &mut Stored<'_>,
+        resources: &mut Resources,
+    ) -> Result<(), Progress> {
         let is_journaled = resources.journal.commits().durable() + 1 >= self.start.next_sequence;
-        self.phase = match self.phase {
+        let phase = self.phase;
+        self.phase = match phase {
             Phase::Blobs if self.write_blob(now, budget, stored.storage, resources)? => Phase::Extents,
             Phase::Extents if self.extents_are_written(resources)? => {
                 stored.view.begin();
@@ -199,7 +206,7 @@ impl Round {
                 Phase::Directory
             }
             Phase::Directory if self.write_directory(now, budget, stored.storage, resources)? => Phase::Body,
-            phase @ (Phase::Blobs | Phase::Extents | Phase::View | Phase::Directory) => phase,
+            Phase::Blobs | Phase::Extents | Phase::View | Phase::Directory => phase,
             _ if !self.writer.is_idle() || !is_journaled => return Err(Progress::Waits),
             Phase::Body => {
                 self.writer.flush(now, resources);
@@ -282,7 +289,12 @@ impl Round {
         bytes.extend_from_slice(blob);
     }
 
-    fn write_chunk(&mut self, now: Now, storage: &mut CheckpointStorage, resources: &mut Resources) -> Result<(), NoSpace> {
+    fn write_chunk(
+        &mut self,
+        now: Now,
+        storage: &mut CheckpointStorage,
+        resources: &mut Resources,
+    ) -> Result<(), NoSpace> {
         let Chunk { bytes, blobs } = &mut self.chunk;
         if blobs.is_empty() {
             return Ok(());
@@ -305,8 +317,9 @@ impl Round {
         let mut written = Vec::new();
         for (slot, waits) in self.waits.iter().take(WAITS_A_TURN) {
             let log = resources.partitions.get(*slot).map(|partition| partition.bytes());
-            let is_missing =
-                |(tenancy, until): &(Tenancy, u64)| log.and_then(|log| log.extent(*tenancy)).is_some_and(|it| it.written() < *until);
+            let is_missing = |(tenancy, until): &(Tenancy, u64)| {
+                log.and_then(|log| log.extent(*tenancy)).is_some_and(|it| it.written() < *until)
+            };
             if waits.iter().any(is_missing) { resources.copy_outs.push(*slot) } else { written.push(*slot) }
         }
         written.iter().for_each(|slot| _ = self.waits.remove(slot));

@@ -67,7 +67,7 @@ impl Visit {
         let Some(partition) = partitions.get_mut(self.slot) else { return VisitStep::Gone };
         let (id, before) = (partition.id(), partition.state_size());
         // The reserve has room for the pages of producers. Other pages must leave it alone.
-        let claimant = if self.snapshot.is_some() { Claimant::Checkpoint } else { Claimant::Cleaner };
+        let claimant = if self.snapshot.is_some() { Claimant::Pages } else { Claimant::Cleaner };
         let mut refusal = None;
         let mut sink = |bytes: Vec<u8>| {
             *budget = budget.saturating_sub(bytes.len() * ENCODING_WEIGHT);

@@ -40,7 +40,13 @@ impl Writer {
     }
 
     /// Queues both copies of a page.
-    pub fn page(&mut self, now: Now, bytes: Vec<u8>, claimant: Claimant, space: &mut CoreSpace) -> Result<PagePlace, NoSpace> {
+    pub fn page(
+        &mut self,
+        now: Now,
+        bytes: Vec<u8>,
+        claimant: Claimant,
+        space: &mut CoreSpace,
+    ) -> Result<PagePlace, NoSpace> {
         let count = blocks_for(&bytes);
         space.ensure(now, claimant, 2 * count)?;
         let (len, crc) = (bytes.len() as u32, crc::crc32c(&bytes));

@@ -2,12 +2,14 @@
 //! then for a pass over one of them.
 //!
 //! Read first: `pass.rs`. It moves batches from `source.rs` through `worker.rs` to `output.rs`, as fast as `pacer.rs`
-//! allows. `swap.rs` ends the pass.
+//! allows. `steps.rs` divides the rewrite, and `swap.rs` ends each step.
 
 mod output;
 mod pacer;
 mod pass;
+mod planning;
 mod source;
+mod steps;
 mod survey;
 mod swap;
 mod worker;
@@ -15,12 +17,14 @@ mod worker;
 use crate::api::{LogEvent, LogSlot};
 use crate::cleaning::{PassError, PassOptions, PassPhase};
 use crate::deletion::truncations::Truncations;
+use crate::device::device_requests::CleanerRead;
 use crate::read::read_scheduler::ReadScheduler;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, DeletionClock, Monotonic, Now, Random, Work};
 use nvme_format::region::RegionMap;
 use nvme_plan::Completion;
-use pass::{Pass, PassStart};
+use pass::Pass;
+use planning::PassStart;
 use std::time::Duration;
 use survey::Surveyor;
 
@@ -29,7 +33,6 @@ use survey::Surveyor;
 const REPLACED_DIVISOR: u64 = 16;
 
 pub struct Cleaner {
-    map: RegionMap,
     /// A read that takes longer has failed.
     read_deadline: Duration,
     /// For the keys of the hash function.
@@ -45,7 +48,7 @@ impl Cleaner {
     pub fn new(map: RegionMap, cores: u16, random: Random, read_deadline: Duration) -> Cleaner {
         let replaced_max = map.blocks_max * BLOCK_SIZE as u64 / REPLACED_DIVISOR / u64::from(cores);
         let (clock, surveyor) = (DeletionClock::default(), Surveyor::new(replaced_max));
-        Cleaner { map, read_deadline, random, clock, surveyor, pass: None, is_stopping: false }
+        Cleaner { read_deadline, random, clock, surveyor, pass: None, is_stopping: false }
     }
 
     pub fn survey(&mut self, resources: &mut Resources) {
@@ -66,10 +69,9 @@ impl Cleaner {
             deletion_time: self.clock.look(now),
             options,
             secret: (self.random.next_u64(), self.random.next_u64()),
-            map: self.map,
             read_deadline: self.read_deadline,
         };
-        self.pass = Pass::new(slot, partition, &start).map(Box::new);
+        self.pass = Pass::new(slot, partition, &start, resources.space.limits()).map(Box::new);
         self.pass.is_some()
     }
 
@@ -97,7 +99,7 @@ impl Cleaner {
         if self.surveyor.is_running() {
             // The clock finds a step by comparing with its last look, so it has to look between passes, too.
             self.clock.look(now);
-            let survey = self.surveyor.poll(now, resources, self.slot());
+            let survey = self.surveyor.poll(now, resources, self.slot(), truncations);
             resources.events.extend(survey.map(LogEvent::Surveyed));
         }
         let Some(pass) = &mut self.pass else { return false };
@@ -131,9 +133,9 @@ impl Cleaner {
         }
     }
 
-    pub fn on_read(&mut self, number: u64, completion: Completion) {
+    pub fn on_read(&mut self, read: CleanerRead, completion: Completion) {
         if let Some(pass) = &mut self.pass {
-            pass.on_read(number, completion);
+            pass.on_read(read, completion);
         }
     }
 

@@ -1,28 +1,30 @@
-//! Writes the batches that remain to new extents, each with its index. Nothing on the device refers to these extents
+//! Writes the batches that remain of a step to new extents, each with its index. Nothing on the device refers to these extents
 //! before the swap, so a crash leaves them free.
 
 use super::worker::{BatchRun, CleanedBatches};
-use crate::api::AppendError;
 use crate::cleaning::PassError;
 use crate::device::device_requests::Purpose;
 use crate::journal::commit_effects::FreedExtent;
-use crate::partition::extent::{Extent, STRETCH_TARGET};
+use crate::partition::extent::{Extent, STRETCH_TARGET, blocks_for};
 use crate::read::read_scheduler::LEFT_TO_APPENDS;
 use crate::resources::Resources;
+use crate::space::core_space::{CoreSpace, NoSpace};
+use crate::space::limits::EXTENT_MAX;
+use crate::space::reserves::Claimant;
 use arena::Buffer;
-use base::{BLOCK_SIZE, Block, Now, PartitionId, Position, ShardId};
+use base::{BLOCK_SIZE, Now, PartitionId, Position};
 use mistakes::Mistake;
 use nvme_format::blob::{ExtentState, IndexPlace};
 use nvme_format::index::{IndexEntry, encode_blocks, index_blocks};
 use nvme_format::record::ExtentTaken;
-use nvme_format::{ExtentOrder, crc};
+use nvme_format::{BlockMap, crc};
 use nvme_plan::Class;
 use std::collections::VecDeque;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
 /// Most index entries of an extent, twice as many as the largest one usually has. A job of which little remains makes a
 /// short stretch, and the loop has to encode the whole index in one turn.
-const ENTRIES_MAX: usize = 2 * (ExtentOrder::LARGEST.bytes() / STRETCH_TARGET) as usize;
+const ENTRIES_MAX: usize = 2 * (EXTENT_MAX / STRETCH_TARGET) as usize;
 
 /// The result of an attempt to write on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,18 +33,16 @@ pub enum WriteStep {
     Began(usize),
     /// More batches have to come first, or everything is written.
     Nothing,
-    /// Memory, a slab or room in the page cache has to come first.
+    /// Memory, blocks or room in the page cache has to come first.
     Waits,
 }
 
 pub struct Output {
     partition: PartitionId,
-    shard: ShardId,
-    largest_extent: ExtentOrder,
     /// The position of the first byte, and of the next run.
     start: u64,
     position: u64,
-    /// Bytes of the segments that the pass replaces. It writes about as many at most.
+    /// Bytes that the step replaces. It writes about as many at most.
     expected: u64,
     /// The extents so far. The last one is not sealed while it takes runs.
     extents: Vec<ExtentState>,
@@ -55,34 +55,28 @@ pub struct Output {
     buffer: Option<(Buffer, usize)>,
     /// No more batches will come.
     is_closed: bool,
-    /// The shard had no space for the next extent.
-    was_refused: bool,
+    /// The blocks of all extents.
+    blocks: u64,
     in_flight: usize,
 }
 
 impl Output {
-    /// The output begins at the position `start`, which is where the previous cleaned part of the log ends.
-    pub fn new((partition, shard): (PartitionId, ShardId), largest_extent: ExtentOrder, start: u64) -> Output {
+    /// The output begins at the position `start`, and replaces `expected` bytes.
+    pub fn new(partition: PartitionId, start: u64, expected: u64) -> Output {
         Output {
             partition,
-            shard,
-            largest_extent,
             start,
             position: start,
-            expected: 0,
+            expected,
             extents: Vec::new(),
             queue: VecDeque::new(),
             copied: 0,
             indexed: (0, 0),
             buffer: None,
             is_closed: false,
-            was_refused: false,
+            blocks: 0,
             in_flight: 0,
         }
-    }
-
-    pub fn expect(&mut self, bytes: u64) {
-        self.expected = bytes;
     }
 
     pub fn add(&mut self, batches: CleanedBatches) {
@@ -135,11 +129,23 @@ impl Output {
     /// Gives the extents back after the pass has failed. They wait until their writes have ended.
     pub fn discard(&mut self, resources: &mut Resources) {
         let freed = |extent: ExtentState| FreedExtent {
-            address: extent.address,
-            tenancy: extent.tenancy,
+            blocks: extent.blocks,
+            tenancy: Some(extent.tenancy),
             leases: Default::default(),
         };
-        resources.shards.free_later(self.shard, 0, self.extents.drain(..).map(freed).collect());
+        resources.space.quarantine_mut().add(0, self.extents.drain(..).map(freed).collect());
+        self.count_blocks(0, &mut resources.space);
+    }
+
+    /// The extents belong to the log now.
+    pub fn hand_over(&mut self, space: &mut CoreSpace) {
+        self.extents.clear();
+        self.count_blocks(0, space);
+    }
+
+    fn count_blocks(&mut self, blocks: u64, space: &mut CoreSpace) {
+        self.blocks = blocks;
+        space.reserves_mut().set_step_blocks(blocks);
     }
 
     fn open_extent(&self) -> Option<&ExtentState> {
@@ -149,9 +155,7 @@ impl Output {
     /// Gives the device the next write: `len` bytes of batches, the last ones of an extent, or its index.
     pub fn write_next(&mut self, now: Now, len: usize, resources: &mut Resources) -> Result<WriteStep, PassError> {
         loop {
-            if let Some(extent) = self.open_extent()
-                && (!resources.shards.is_writable(self.shard, extent.address) || resources.page_cache.is_full())
-            {
+            if self.open_extent().is_some() && resources.page_cache.is_full() {
                 return Ok(WriteStep::Waits);
             }
             if self.copied < self.indexed.1 {
@@ -163,12 +167,17 @@ impl Output {
             }
             let run = self.queue.front().map(|batches| &batches.runs[self.indexed.0]);
             match (self.open_extent(), run) {
-                (Some(extent), Some(run)) if fits(extent, run) => self.index_run(),
+                (Some(extent), Some(run)) if takes(extent, run, resources.space.limits().extent_bytes()) => {
+                    if !self.find_blocks(now, resources)? {
+                        return Ok(WriteStep::Waits);
+                    }
+                    self.index_run();
+                }
                 (Some(_), None) if !self.is_closed => return Ok(WriteStep::Nothing),
                 (Some(_), _) if self.buffer.is_some() => return Ok(self.write_buffer(now, resources)),
                 (Some(_), _) => return Ok(self.write_index(now, resources)),
                 (None, Some(_)) => {
-                    if !self.take_extent(now, resources)? {
+                    if !self.find_blocks(now, resources)? {
                         return Ok(WriteStep::Waits);
                     }
                 }
@@ -177,34 +186,43 @@ impl Output {
         }
     }
 
-    /// Takes an extent for the next run. The size of the output is not known in advance, so each new extent is twice as
-    /// large as the one before. Returns false if the shard has to get a slab first.
-    fn take_extent(&mut self, now: Now, resources: &mut Resources) -> Result<bool, PassError> {
+    /// Gives the open extent the blocks for the next run, or takes a new extent with them. It takes as many as the rest of
+    /// the step may need. Returns false if they have to come first.
+    fn find_blocks(&mut self, now: Now, resources: &mut Resources) -> Result<bool, PassError> {
+        let Resources { space, numbers, shard, .. } = resources;
         let run = &self.queue[0].runs[self.indexed.0];
-        let holding = |bytes| ExtentOrder::holding(Extent::needed_for(bytes)).unwrap_or(ExtentOrder::LARGEST);
-        let doubled = self.extents.last().map_or(ExtentOrder::SMALLEST, |last| last.address.order.next());
-        let rest = holding((self.start + self.expected).saturating_sub(self.position));
-        let least = holding(run.len as u64);
-        let wanted = doubled.min(rest).min(self.largest_extent).max(least);
-        let address = match resources.shards.allocate_data(now, self.shard, wanted, least) {
-            Ok(address) => address,
-            Err(AppendError::Pressure) => return Ok(false),
-            // The refusal may be an old one. The shard has just asked again.
-            Err(_) if !std::mem::replace(&mut self.was_refused, true) => return Ok(false),
-            Err(_) => return Err(PassError::NoSpace),
-        };
-        self.was_refused = false;
-        let (tenancy, position) = (resources.shards.take_tenancy(self.shard), Position(self.position));
-        let taken = ExtentTaken { extent: address, tenancy, position, base_offset: run.offsets.start, job: None };
-        self.extents.push(Extent::new(self.partition, &taken).state().clone());
-        assert!(self.open_extent().is_some_and(|extent| fits(extent, run)), "a run fits an empty extent");
+        let open = self.open_extent();
+        let (len, entries, has) = open.map_or((0, 0, 0), |it| (it.len, it.entries.len(), it.blocks.count().into()));
+        let needed = blocks_for(len + run.len as u64, entries + run.sums.len()).saturating_sub(has);
+        if needed == 0 {
+            return Ok(true);
+        }
+        match space.ensure(now, Claimant::Cleaner, needed) {
+            Ok(()) => {}
+            Err(NoSpace::Yet) => return Ok(false),
+            Err(NoSpace::Full) => return Err(PassError::NoSpace),
+        }
+        let rest = (self.start + self.expected).saturating_sub(self.position).min(space.limits().extent_bytes());
+        let wanted = blocks_for(rest, (rest / STRETCH_TARGET) as usize).min(space.spare(Claimant::Cleaner));
+        let next_to = open.and_then(|extent| extent.blocks.ranges().next_back()).map(|last| last.end());
+        let blocks: BlockMap = space.take(wanted.max(needed), next_to);
+        let base_offset = run.offsets.start;
+        self.count_blocks(self.blocks + u64::from(blocks.count()), space);
+        match self.extents.last_mut().filter(|extent| !extent.sealed) {
+            Some(extent) => blocks.ranges().for_each(|range| extent.blocks.push(range)),
+            None => {
+                let (tenancy, position) = (numbers.take_tenancy(*shard), Position(self.position));
+                let taken = ExtentTaken { blocks, tenancy, position, base_offset };
+                self.extents.push(Extent::new(self.partition, &taken).state().clone());
+            }
+        }
         Ok(true)
     }
 
     /// Adds the next run to the index of the open extent. Its bytes follow.
     fn index_run(&mut self) {
         let (extent, run) = (self.extents.last_mut().expect("it is open"), &self.queue[0].runs[self.indexed.0]);
-        let seed = crc::stretch_seed(self.partition, extent.address.start, extent.tenancy);
+        let seed = crc::stretch_seed(self.partition, extent.blocks.start(), extent.tenancy);
         if run.largest.0.0 > extent.largest_timestamp {
             (extent.largest_timestamp, extent.offset_of_largest) = (run.largest.0.0, run.largest.1);
         }
@@ -251,31 +269,35 @@ impl Output {
     fn write_index(&mut self, now: Now, resources: &mut Resources) -> WriteStep {
         let extent = self.extents.last_mut().expect("it is open");
         let len = index_blocks(extent.entries.len()) as usize * BLOCK_SIZE;
-        let Some(mut buffer) = resources.memory.allocate(len) else { return WriteStep::Waits };
+        let Some(mut buffer) = resources.memory.allocate_large(len, len) else { return WriteStep::Waits };
+        let unused = extent.blocks.split_off(((extent.submitted + len as u64) / BLOCK) as u32);
+        unused.ranges().for_each(|range| resources.space.free(range));
         let entries = std::mem::take(&mut extent.entries);
-        encode_blocks(extent.address.start, extent.tenancy, &entries, &mut buffer);
+        encode_blocks(extent.blocks.start(), extent.tenancy, &entries, &mut buffer);
         extent.index = Some(IndexPlace { block: (extent.submitted / BLOCK) as u32, entries: entries.len() as u32 });
         extent.sealed = true;
+        self.count_blocks(self.blocks - u64::from(unused.count()), &mut resources.space);
         self.write(now, buffer, resources)
     }
 
     /// Writes whole blocks behind those that the last extent has.
-    fn write(&mut self, now: Now, buffer: Buffer, resources: &mut Resources) -> WriteStep {
+    fn write(&mut self, now: Now, mut buffer: Buffer, resources: &mut Resources) -> WriteStep {
         let (extent, len) = (self.extents.last_mut().expect("an extent was taken"), buffer.len());
-        let start: Block = extent.address.range(extent.submitted, extent.submitted + len as u64).start;
+        let blocks = extent.blocks.holding(extent.submitted..extent.submitted + len as u64);
         extent.submitted += len as u64;
         let (promise, purpose) = (resources.page_cache.promise(len), Purpose::CleanerWrite(extent.tenancy));
-        let writes =
-            resources.requests.write(now, Class::Background, start, &buffer.freeze(), promise, |_| purpose.clone());
-        self.in_flight += writes as usize;
+        for range in blocks.ranges() {
+            let bytes = buffer.split_to(range.bytes() as usize).freeze();
+            let writes =
+                resources.requests.write(now, Class::Background, range.start, &bytes, promise, |_| purpose.clone());
+            self.in_flight += writes as usize;
+        }
         WriteStep::Began(len)
     }
 }
 
-/// Returns whether the run fits, together with the index blocks that the extent will then need.
-fn fits(extent: &ExtentState, run: &BatchRun) -> bool {
-    let entries = extent.entries.len() + run.sums.len();
-    entries <= ENTRIES_MAX
-        && (extent.len + run.len as u64).div_ceil(BLOCK) + index_blocks(entries) <= extent.address.order.blocks()
-        && u32::try_from(run.offsets.end.0 - extent.base_offset.0).is_ok()
+/// Returns whether the run may follow in the extent, which is to have at most `len_max` bytes.
+fn takes(extent: &ExtentState, run: &BatchRun, len_max: u64) -> bool {
+    let has_room = extent.entries.len() + run.sums.len() <= ENTRIES_MAX && extent.len + run.len as u64 <= len_max;
+    extent.len == 0 || (has_room && u32::try_from(run.offsets.end.0 - extent.base_offset.0).is_ok())
 }

@@ -1,22 +1,27 @@
-//! One pass over a log: the scans that its worker asks for, the flush of the new extents, and the swap.
+//! One pass over a log: the scans that its worker asks for, and for each step of the rewrite the flush of the new extents
+//! and the swap.
 
 use super::output::{Output, WriteStep};
 use super::pacer::{JournalLoad, Pacer, Pause};
-use super::source::{ReadStep, Source};
-use super::swap::Replacement;
+use super::planning::{PassStart, Planning, PlanningStep};
+use super::source::{ReadStep, Source, bytes_of};
+use super::steps::{Step, Steps};
+use super::swap::{record, swap};
 use super::worker::{Afterwards, Rewritten, Worker};
-use crate::api::LogSlot;
-use crate::cleaning::{PassError, PassOptions, PassPhase, PassReport};
+use crate::api::{LogSlot, SpaceLevel};
+use crate::cleaning::{PassError, PassPhase, PassReport};
+use crate::device::device_requests::CleanerRead;
 use crate::partition::Partition;
 use crate::read::read_scheduler::ReadScheduler;
+use crate::read::wanted_read::Reader;
 use crate::resources::Resources;
-use base::{Monotonic, Now, Offset, PartitionId, WallMillis, Work};
-use compaction::{AbortedTransaction, CompactionPlan, KeyBudget, LastOfProducer, Scan};
-use nvme_format::blob::ProducerState;
-use nvme_format::region::RegionMap;
+use crate::space::limits::SpaceLimits;
+use crate::space::reserves::Claimant;
+use base::{BLOCK_SIZE, Monotonic, Now, Offset, PartitionId, Work};
+use compaction::Scan;
+use nvme_format::place::PagePlace;
 use nvme_plan::Completion;
 use std::any::Any;
-use std::ops::Range;
 use std::time::Duration;
 
 /// A job gets at least so many bytes, unless it is the last of its scan. Each job wakes a thread, and then the loop.
@@ -25,26 +30,13 @@ const JOB_MIN: usize = 256 << 10;
 const WAITING_MAX: usize = 1 << 20;
 /// A turn begins no further request after so many bytes (dataplane/README.md rule 1).
 const BYTES_A_TURN: usize = 256 << 10;
-/// The pass keeps 1/16 of its memory budget for read and write buffers, and 8 MiB at most. The keys get the rest.
-const BUFFERS_DIVISOR: usize = 16;
-const BUFFERS_MAX: usize = 8 * WAITING_MAX;
-/// Time until the next attempt of a step that found no memory, no slab, or no room in the journal.
+/// Time until the next attempt of a step that found no memory, no blocks, or no room in the journal.
 const RETRY: Duration = Duration::from_millis(1);
-
-/// What a pass needs to know beside its log.
-pub struct PassStart {
-    pub now: Now,
-    /// Delete horizons up to this time have passed.
-    pub deletion_time: WallMillis,
-    pub options: PassOptions,
-    /// The key of the hash function.
-    pub secret: (u64, u64),
-    pub map: RegionMap,
-    pub read_deadline: Duration,
-}
 
 /// Where the worker is.
 enum WorkerPlace {
+    /// There is none yet. The pass may wait for a page.
+    Planning(Box<Planning>, Option<PagePlace>),
     Here(Box<Worker>),
     /// It waits for `take_job`.
     Leaving(Box<Worker>),
@@ -70,9 +62,13 @@ pub struct Pass {
     is_scan_handed_over: bool,
     output: Output,
     pacer: Pacer,
+    batch_max: u64,
+    /// The position of the first byte that the pass writes.
+    start: u64,
     /// Set when the rewrite begins.
-    replacement: Option<Replacement>,
-    /// Set when the rewrite ends.
+    steps: Option<(Steps, Step)>,
+    steps_done: u32,
+    /// Set when the worker has ended the present step.
     rewritten: Option<Rewritten>,
     /// The first error. The pass ends when its requests and its worker have.
     error: Option<PassError>,
@@ -81,15 +77,12 @@ pub struct Pass {
 
 impl Pass {
     /// Returns `None` if the log has nothing to clean.
-    pub fn new(slot: LogSlot, partition: &Partition, start: &PassStart) -> Option<Pass> {
+    pub fn new(slot: LogSlot, partition: &Partition, start: &PassStart, limits: SpaceLimits) -> Option<Pass> {
         let range = partition.cleanable(start.now.wall).filter(|range| range.dirty_bytes > 0)?;
         let dirty = range.first_dirty..range.first_uncleanable;
         let mut source = Source::new(slot);
         source.begin(partition, dirty.clone());
-        // A rewritten batch can be larger than the original: it may get a delete horizon, or compress less well. The
-        // limit leaves room for that, and such a batch still fits into one extent.
-        let worker = Worker::new(plan(partition, dirty, start)?, start.map.batch_max() * 3 / 2);
-        let position = partition.parts().cleaned().map_or(0, |cleaned| cleaned.bytes().end());
+        let position = partition.parts().cleaned_end();
         Some(Pass {
             slot,
             partition: partition.id(),
@@ -98,12 +91,15 @@ impl Pass {
             read_deadline: start.read_deadline,
             first_dirty: range.first_dirty,
             phase: PassPhase::Mapping,
-            worker: WorkerPlace::Here(Box::new(worker)),
+            worker: WorkerPlace::Planning(Box::new(Planning::new(partition, dirty, start)?), None),
             source,
             is_scan_handed_over: false,
-            output: Output::new((partition.id(), partition.shard()), start.map.largest_extent(), position),
+            output: Output::new(partition.id(), position, 0),
             pacer: Pacer::new(start.now.monotonic, start.options.bytes_per_second),
-            replacement: None,
+            batch_max: limits.batch_bytes(),
+            start: position,
+            steps: None,
+            steps_done: 0,
             rewritten: None,
             error: None,
             deadline: Some(Monotonic::ZERO),
@@ -153,8 +149,8 @@ impl Pass {
         self.wake_at(Monotonic::ZERO);
     }
 
-    pub fn on_read(&mut self, number: u64, completion: Completion) {
-        if let Err(error) = self.source.on_read(number, completion) {
+    pub fn on_read(&mut self, read: CleanerRead, completion: Completion) {
+        if let Err(error) = self.source.on_read(read, completion) {
             self.error.get_or_insert(error);
         }
         self.wake_at(Monotonic::ZERO);
@@ -165,8 +161,8 @@ impl Pass {
         self.wake_at(Monotonic::ZERO);
     }
 
-    /// Does a turn's share of the work. Returns the result when the pass has ended. `must_end`: the pass is to leave
-    /// the log as it is, if it still can.
+    /// Does a turn's share of the work. Returns the result when the pass has ended. `must_end`: the pass is to make
+    /// no further step.
     pub fn poll(
         &mut self,
         now: Now,
@@ -176,31 +172,60 @@ impl Pass {
     ) -> Option<Result<PassReport, PassError>> {
         self.deadline = None;
         let partition = resources.partitions.get(self.slot);
-        if self.phase == PassPhase::Swapping {
-            let Some(cleaned) = partition.and_then(|log| log.parts().cleaned()) else {
-                return Some(Err(PassError::Interrupted));
-            };
-            return cleaned.is_durable().then(|| Ok(self.report(now.monotonic)));
+        if self.phase == PassPhase::Swapping
+            && let Some(log) = partition
+        {
+            if log.parts().is_step_pending() {
+                return None;
+            }
+            if self.steps.as_ref().is_some_and(|(steps, _)| steps.is_finished()) {
+                return Some(Ok(self.report(now.monotonic)));
+            }
         }
         let is_unchanged =
             |log: &Partition| log.parts().revision() == self.revision && log.config().compaction.is_some();
         if must_end || !partition.is_some_and(is_unchanged) {
             self.error.get_or_insert(PassError::Interrupted);
         }
-        let result = self.source.poll_index(reads).and_then(|()| match self.error {
-            None => self.advance(now, resources, reads),
-            Some(_) => Ok(()),
+        let result = self.plan(resources, reads).and_then(|is_planned| match is_planned {
+            true => self.source.poll_index(reads).and_then(|()| self.advance(now, resources, reads)),
+            false => Ok(()),
         });
         self.error = self.error.take().or(result.err());
         let error = self.error.clone()?;
         self.abandon(resources).then_some(Err(error))
     }
 
+    /// Goes on with the plan. Returns whether there is a worker.
+    fn plan(&mut self, resources: &Resources, reads: &mut ReadScheduler) -> Result<bool, PassError> {
+        let WorkerPlace::Planning(planning, awaited) = &mut self.worker else { return Ok(true) };
+        let mut page = None;
+        if awaited.is_some() {
+            let Some(result) = reads.take_for_cleaner() else { return Ok(false) };
+            page = awaited.take().zip(bytes_of(result, self.first_dirty)?);
+        }
+        let Some(partition) = resources.partitions.get(self.slot).filter(|_| self.error.is_none()) else {
+            return Ok(false);
+        };
+        match planning.step(partition, page)? {
+            PlanningStep::Continues => {}
+            PlanningStep::Reads(place) => reads.request_page(awaited.insert(place), Reader::Cleaner),
+            PlanningStep::Done => {
+                if let WorkerPlace::Planning(planning, _) = std::mem::replace(&mut self.worker, WorkerPlace::Gone) {
+                    self.worker = WorkerPlace::Here(Box::new(Worker::new(planning, self.batch_max, self.start)));
+                }
+                return Ok(true);
+            }
+        }
+        self.wake_at(Monotonic::ZERO);
+        Ok(false)
+    }
+
     /// Returns true when the failed pass has given back all that it had.
     fn abandon(&mut self, resources: &mut Resources) -> bool {
         self.output.discard(resources);
         self.worker = match std::mem::replace(&mut self.worker, WorkerPlace::Gone) {
-            WorkerPlace::Away => WorkerPlace::Away,
+            waiting @ (WorkerPlace::Away | WorkerPlace::Planning(_, Some(_))) => waiting,
             WorkerPlace::Here(mut worker) | WorkerPlace::Leaving(mut worker) | WorkerPlace::Returned(mut worker)
                 if worker.scan().is_some() =>
             {
@@ -213,7 +238,14 @@ impl Pass {
     }
 
     fn advance(&mut self, now: Now, resources: &mut Resources, reads: &mut ReadScheduler) -> Result<(), PassError> {
-        self.take_result(resources.partitions.get(self.slot).expect("the log is unchanged"))?;
+        if self.error.is_some() {
+            return Ok(());
+        }
+        if self.phase == PassPhase::Swapping {
+            let (steps, _) = self.steps.take().expect("a step has ended");
+            self.begin_step(steps, resources);
+        }
+        self.take_result(resources)?;
         if self.phase != PassPhase::Flushing {
             self.begin_requests(now, resources, reads)?;
             self.begin_job();
@@ -231,9 +263,11 @@ impl Pass {
             self.wake_at(at);
             return Ok(());
         }
-        let (replacement, rewritten) =
-            self.replacement.as_ref().zip(self.rewritten.as_ref()).expect("the rewrite has ended");
-        if replacement.swap((now.monotonic, self.slot), (&self.output, rewritten), resources)? {
+        let ((steps, step), rewritten) = self.steps.as_mut().zip(self.rewritten.as_ref()).expect("the step has ended");
+        if swap(now.monotonic, self.slot, step, record(step, steps.dirty().end, &self.output, rewritten), resources)? {
+            steps.on_written(&rewritten.segments);
+            self.output.hand_over(&mut resources.space);
+            self.steps_done += 1;
             self.phase = PassPhase::Swapping;
             self.wake_at(Monotonic::ZERO);
         } else {
@@ -243,7 +277,7 @@ impl Pass {
     }
 
     /// Looks at a job that has come back, and begins the next scan if the worker has ended one.
-    fn take_result(&mut self, partition: &Partition) -> Result<(), PassError> {
+    fn take_result(&mut self, resources: &Resources) -> Result<(), PassError> {
         let mut worker = match std::mem::replace(&mut self.worker, WorkerPlace::Gone) {
             WorkerPlace::Returned(worker) => worker,
             other => {
@@ -253,29 +287,49 @@ impl Pass {
         };
         self.rewritten = worker.take_result()?;
         self.output.add(worker.take_batches());
-        let Some((scan, until)) = worker.scan() else {
+        if self.rewritten.is_some() {
             self.output.close();
-            return Ok(());
-        };
+        }
+        let Some((scan, until)) = worker.scan() else { return Ok(()) };
         if worker.has_enough() {
             self.source.skip_rest();
         }
-        if self.is_scan_handed_over && !worker.is_unfinished() {
+        let has_ended_scan = self.is_scan_handed_over && !worker.is_unfinished() && self.rewritten.is_none();
+        self.worker = WorkerPlace::Here(worker);
+        if has_ended_scan {
+            let partition = resources.partitions.get(self.slot).expect("the log is unchanged");
             let (phase, offsets) = match scan {
                 Scan::Dirty => (PassPhase::Mapping, self.first_dirty..until),
                 Scan::Clean => (PassPhase::Marking, partition.parts().first_kept()..self.first_dirty),
                 Scan::Rewrite => {
-                    let (replacement, segments) = Replacement::new(partition, self.first_dirty..until);
-                    worker.set_segments(segments);
-                    self.output.expect(replacement.bytes());
-                    (PassPhase::Rewriting, partition.parts().first_kept()..self.replacement.insert(replacement).end())
+                    self.begin_step(Steps::new(partition, self.first_dirty..until), resources);
+                    return Ok(());
                 }
             };
             self.source.begin(partition, offsets);
-            (self.phase, self.is_scan_handed_over) = (phase, false);
+            self.phase = phase;
+            self.is_scan_handed_over = false;
         }
-        self.worker = WorkerPlace::Here(worker);
         Ok(())
+    }
+
+    /// In an exhausted namespace, a step takes no more than is free.
+    fn begin_step(&mut self, mut steps: Steps, resources: &Resources) {
+        let WorkerPlace::Here(worker) = &mut self.worker else { unreachable!("the worker waits between two steps") };
+        let Resources { partitions, space, .. } = resources;
+        let free = match space.level() {
+            SpaceLevel::Exhausted => space.spare(Claimant::Cleaner) * BLOCK_SIZE as u64 / 8 * 7,
+            SpaceLevel::Short | SpaceLevel::Plenty => u64::MAX,
+        };
+        let partition = partitions.get(self.slot).expect("the log is unchanged");
+        let (step, segments) = steps.plan(partition, space.limits().step_bytes().min(free));
+        worker.begin_step(step.end, steps.is_finished(), segments);
+        self.source.begin_at(step.positions.iter().cloned());
+        self.output = Output::new(self.partition, self.output.positions().end, step.bytes());
+        self.steps = Some((steps, step));
+        self.rewritten = None;
+        self.phase = PassPhase::Rewriting;
+        self.is_scan_handed_over = false;
     }
 
     /// Gives the device as many requests as the pacer and the turn allow. Writes go first, because they free memory.
@@ -327,7 +381,7 @@ impl Pass {
         let WorkerPlace::Here(worker) = &mut self.worker else { return };
         let is_last = self.source.is_all_ready();
         let has_work = worker.is_unfinished() || is_last || self.source.has_ready(JOB_MIN);
-        if !has_work || self.output.bytes_queued() >= WAITING_MAX {
+        if !has_work || self.rewritten.is_some() || self.output.bytes_queued() >= WAITING_MAX {
             return;
         }
         if !worker.is_unfinished() {
@@ -343,13 +397,13 @@ impl Pass {
     }
 
     fn report(&self, now: Monotonic) -> PassReport {
-        let (replacement, rewritten) =
-            self.replacement.as_ref().zip(self.rewritten.as_ref()).expect("the rewrite has ended");
+        let ((steps, _), rewritten) = self.steps.as_ref().zip(self.rewritten.as_ref()).expect("the rewrite has ended");
         let (positions, counts) = (self.output.positions(), rewritten.counts);
         PassReport {
-            dirty: replacement.dirty(),
-            bytes_before: replacement.bytes(),
-            bytes_after: positions.end - positions.start,
+            dirty: steps.dirty(),
+            bytes_before: steps.bytes(),
+            bytes_after: positions.end - self.start,
+            steps: self.steps_done,
             records_before: counts.records_before,
             records_after: counts.records_after,
             without_key: counts.without_key,
@@ -359,39 +413,4 @@ impl Pass {
             took: self.took(now),
         }
     }
-}
-
-/// Collects what the `Compactor` has to know about the log.
-fn plan(partition: &Partition, dirty: Range<Offset>, start: &PassStart) -> Option<CompactionPlan> {
-    let count = |offsets: Range<Offset>| (offsets.end.0 - offsets.start.0).max(0) as u64;
-    // The cleaned part knows the number of its records. In the appended part, each offset may have one.
-    let (boundary, cleaned) =
-        (partition.parts().appended_from(), partition.parts().cleaned().map_or(0, |cleaned| cleaned.records()));
-    let records_max = |offsets: Range<Offset>| {
-        count(offsets.start..offsets.end.min(boundary)).min(cleaned) + count(offsets.start.max(boundary)..offsets.end)
-    };
-    let last_of = |state: &ProducerState| match state.batches.last() {
-        Some(batch) => (state.id, LastOfProducer::Batch(batch.last_offset)),
-        None => (state.id, LastOfProducer::Markers(state.epoch)),
-    };
-    let aborted = partition.transactions().aborted(Offset::ZERO, dirty.end);
-    Some(CompactionPlan {
-        high_watermark: partition.high_watermark(),
-        now: start.now.wall,
-        deletion_time: start.deletion_time,
-        delete_retention: partition.config().compaction?.delete_retention,
-        producers: partition.producers().iter().map(last_of).collect(),
-        aborted: aborted
-            .map(|range| AbortedTransaction { producer: range.producer, first: range.first, marker: range.last })
-            .collect(),
-        inflate_max: start.options.inflate_max,
-        keys: KeyBudget {
-            bytes: start.options.map_bytes - (start.options.map_bytes / BUFFERS_DIVISOR).min(BUFFERS_MAX),
-            load_factor: start.options.load_factor,
-            clean_records: records_max(partition.parts().first_kept()..dirty.start),
-            dirty_records: records_max(dirty.clone()),
-            secret: start.secret,
-        },
-        dirty,
-    })
 }

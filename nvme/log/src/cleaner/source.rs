@@ -2,17 +2,21 @@
 //! device. It reads several stretches at once, and past the cache for consumers.
 
 use super::worker::{ReadChunk, StretchCheck};
-use crate::api::{LogPart, LogSlot, ReadError, ReadPlan};
+use crate::api::{LogPart, LogSlot, ReadError};
 use crate::cleaning::PassError;
-use crate::device::device_requests::Purpose;
+use crate::device::device_requests::{CleanerRead, Purpose};
 use crate::partition::Partition;
 use crate::partition::extent::Extent;
 use crate::partition::log_bytes::LogBytes;
+use crate::partition::part::PlacedPart;
 use crate::read::read_cache::ReadCache;
-use crate::read::read_scheduler::{LEFT_TO_APPENDS, ReadScheduler, Reader};
+use crate::read::read_scheduler::{LEFT_TO_APPENDS, ReadScheduler};
+use crate::read::wanted_read::Reader;
 use crate::resources::Resources;
 use arena::{BufferRef, Parcel};
-use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset, Tenancy};
+use base::{BLOCK_SIZE, Monotonic, Offset, Tenancy};
+use nvme_format::BlockMap;
+use nvme_format::index::IndexEntry;
 use nvme_plan::{Class, Completion, DeviceError, Operation};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -33,8 +37,9 @@ pub struct Source {
     slot: LogSlot,
     /// The positions that were not asked for yet.
     unread: VecDeque<(LogPart, Range<u64>)>,
-    /// The chunks that the worker has not got, in order. The bytes are `None` while the device reads them.
-    chunks: VecDeque<(Option<Parcel>, ReadChunk)>,
+    /// The chunks that the worker has not got, in order. Each has a piece for each range of its blocks, which is `None`
+    /// while the device reads it.
+    chunks: VecDeque<(Vec<Option<Parcel>>, ReadChunk)>,
     /// Number of the first of `chunks`.
     first_number: u64,
     /// Reads of chunks that the device has not answered.
@@ -65,20 +70,17 @@ impl Source {
 
     /// Begins a scan of the segments that have some of these offsets.
     pub fn begin(&mut self, partition: &Partition, offsets: Range<Offset>) {
+        let positions = |placed: PlacedPart<'_>| {
+            let start = placed.part.segments().containing(offsets.start).position.0;
+            (placed.kind, start..placed.part.position_of(offsets.end))
+        };
+        self.begin_at(partition.parts().iter_from(offsets.start).map(positions));
+    }
+
+    /// Begins a scan of the bytes at these positions.
+    pub fn begin_at(&mut self, positions: impl Iterator<Item = (LogPart, Range<u64>)>) {
         assert!(self.is_all_ready() && self.chunks.is_empty(), "the scan before has ended");
-        let next_bases = partition.segments().skip(1).map(|(next, _)| next.base);
-        for ((segment, bytes), next) in partition.segments().zip(next_bases) {
-            if segment.base >= offsets.end || next <= offsets.start {
-                continue;
-            }
-            let part =
-                if segment.base < partition.parts().appended_from() { LogPart::Cleaned } else { LogPart::Appended };
-            match self.unread.back_mut().filter(|(last, _)| *last == part) {
-                Some((_, positions)) => positions.end += bytes,
-                None => self.unread.push_back((part, segment.position.0..segment.position.0 + bytes)),
-            }
-        }
-        self.unread.retain(|(_, positions)| !positions.is_empty());
+        self.unread.extend(positions.filter(|(_, positions)| !positions.is_empty()));
     }
 
     /// Asks for nothing more in this scan.
@@ -103,14 +105,19 @@ impl Source {
 
     /// Returns whether `take_ready` has `wanted` bytes, or has some whose memory the next read waits for.
     pub fn has_ready(&self, wanted: usize) -> bool {
-        let ready = self.chunks.iter().take_while(|(bytes, _)| bytes.is_some());
+        let ready = self.chunks.iter().take_while(|(pieces, _)| pieces.iter().all(Option::is_some));
         ready.map(|(_, chunk)| chunk.wanted.len()).sum::<usize>() >= if self.lacks_memory { 1 } else { wanted }
     }
 
     pub fn take_ready(&mut self) -> Option<(Parcel, ReadChunk)> {
-        let (bytes, chunk) = self.chunks.pop_front_if(|(bytes, _)| bytes.is_some())?;
+        let (pieces, chunk) = self.chunks.pop_front_if(|(pieces, _)| pieces.iter().all(Option::is_some))?;
         self.first_number += 1;
-        Some((bytes?, chunk))
+        let mut pieces: Vec<Parcel> = pieces.into_iter().flatten().collect();
+        if pieces.len() > 1 {
+            let joined = pieces.iter().map(|piece| &piece[..]).collect::<Vec<_>>().concat();
+            pieces = vec![BufferRef::from_vec(joined).into_parcel()];
+        }
+        Some((pieces.pop()?, chunk))
     }
 
     /// Asks for the next chunk. It has at most `len_max` bytes, or else one stretch.
@@ -124,8 +131,10 @@ impl Source {
             return ReadStep::Nothing;
         };
         let Resources { partitions, read_cache, memory, requests, .. } = resources;
-        let log =
-            partitions.get(self.slot).and_then(|partition| partition.parts().part(part)).expect("the log is unchanged");
+        let log = partitions
+            .get(self.slot)
+            .and_then(|partition| partition.parts().bytes_at(part, positions.start))
+            .expect("the log is unchanged");
         let extent = log.extent_at(positions.start).expect("an extent holds each byte of a segment");
         if let Some(lost) = extent.given_up_at(positions.start - extent.position()) {
             self.advance_to(extent.position() + u64::from(lost.to));
@@ -137,36 +146,35 @@ impl Source {
         let (bytes, chunk, read) = match from_memory(log, positions.start..end.min(positions.start + len_max as u64)) {
             Some(bytes) => {
                 let (len, from) = (bytes.len(), extent.state().base_offset);
-                (Some(bytes), ReadChunk { wanted: 0..len, from, seed: 0, checks: Vec::new() }, len)
+                (vec![Some(bytes)], ReadChunk { wanted: 0..len, from, seed: 0, checks: Vec::new() }, len)
             }
             None => {
-                let (blocks, chunk) = match on_device(self.slot, extent, positions.start..end, len_max, read_cache) {
-                    Ok(found) => found,
-                    Err(index) => {
-                        self.awaited_index = Some(extent.state().base_offset);
-                        self.own_index
-                            .replace(index.tenancy())
-                            .into_iter()
-                            .for_each(|old| read_cache.remove_index(old));
-                        reads.request(index, Reader::Cleaner);
-                        return ReadStep::Began(index.range().bytes() as usize);
-                    }
+                let Some((blocks, chunk)) = on_device(extent, positions.start..end, len_max, read_cache) else {
+                    return self.read_index(extent, read_cache, reads);
                 };
                 let into = memory.allocate_for_read(blocks.bytes() as usize, LEFT_TO_APPENDS);
                 self.lacks_memory = into.is_none();
-                let Some(into) = into else {
-                    return ReadStep::NoMemory;
-                };
-                let purpose =
-                    Purpose::CleanerRead(extent.state().tenancy, self.first_number + self.chunks.len() as u64);
-                requests.read(Class::Background, Some(deadline), purpose, blocks, into);
-                self.in_flight += 1;
-                (None, chunk, blocks.bytes() as usize)
+                let Some(mut into) = into else { return ReadStep::NoMemory };
+                let number = self.first_number + self.chunks.len() as u64;
+                for (index, range) in blocks.ranges().enumerate() {
+                    let piece = CleanerRead { tenancy: extent.state().tenancy, chunk: number, piece: index };
+                    let into = into.split_to(range.bytes() as usize);
+                    requests.read(Class::Background, Some(deadline), Purpose::CleanerRead(piece), range, into);
+                    self.in_flight += 1;
+                }
+                (blocks.ranges().map(|_| None).collect(), chunk, blocks.bytes() as usize)
             }
         };
         self.advance_to(positions.start + chunk.wanted.len() as u64);
         self.chunks.push_back((bytes, chunk));
         ReadStep::Began(read)
+    }
+
+    fn read_index(&mut self, extent: &Extent, cache: &mut ReadCache, reads: &mut ReadScheduler) -> ReadStep {
+        self.awaited_index = Some(extent.state().base_offset);
+        self.own_index.replace(extent.state().tenancy).into_iter().for_each(|old| cache.remove_index(old));
+        reads.request(extent.index_read(self.slot), Reader::Cleaner);
+        ReadStep::Began(extent.state().index.map_or(0, |place| place.entries as usize * size_of::<IndexEntry>()))
     }
 
     fn advance_to(&mut self, position: u64) {
@@ -176,12 +184,12 @@ impl Source {
         self.unread.pop_front_if(|(_, positions)| positions.is_empty());
     }
 
-    /// The device has answered the read of the chunk with this number.
-    pub fn on_read(&mut self, number: u64, completion: Completion) -> Result<(), PassError> {
+    /// The device has answered a read.
+    pub fn on_read(&mut self, read: CleanerRead, completion: Completion) -> Result<(), PassError> {
         self.in_flight -= 1;
-        let (bytes, chunk) = &mut self.chunks[(number - self.first_number) as usize];
+        let (pieces, chunk) = &mut self.chunks[(read.chunk - self.first_number) as usize];
         match (completion.result, completion.operation) {
-            (Ok(()), Some(Operation::Read { into, .. })) => *bytes = Some(into.freeze().into_parcel()),
+            (Ok(()), Some(Operation::Read { into, .. })) => pieces[read.piece] = Some(into.freeze().into_parcel()),
             (result, _) => {
                 return Err(PassError::Unreadable {
                     from: chunk.from,
@@ -196,13 +204,19 @@ impl Source {
     pub fn poll_index(&mut self, reads: &mut ReadScheduler) -> Result<(), PassError> {
         let Some(result) = reads.take_for_cleaner() else { return Ok(()) };
         let from = self.awaited_index.take().expect("the pass has asked for the index");
-        match result {
-            // Without memory, the next step asks again.
-            Ok(()) | Err(ReadError::NoMemory) => Ok(()),
-            Err(ReadError::Gone | ReadError::Stopped) => Err(PassError::Interrupted),
-            Err(ReadError::Corrupt) => Err(PassError::Unreadable { from, error: None }),
-            Err(ReadError::Device(error)) => Err(PassError::Unreadable { from, error: Some(error) }),
-        }
+        bytes_of(result, from).map(drop)
+    }
+}
+
+/// Returns the bytes of a read for the records from about this offset on. Without memory there are none, and the next
+/// step asks again.
+pub fn bytes_of(result: Result<BufferRef, ReadError>, from: Offset) -> Result<Option<BufferRef>, PassError> {
+    match result {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(ReadError::NoMemory) => Ok(None),
+        Err(ReadError::Gone | ReadError::Stopped) => Err(PassError::Interrupted),
+        Err(ReadError::Corrupt) => Err(PassError::Unreadable { from, error: None }),
+        Err(ReadError::Device(error)) => Err(PassError::Unreadable { from, error: Some(error) }),
     }
 }
 
@@ -220,15 +234,14 @@ fn from_memory(log: &LogBytes, positions: Range<u64>) -> Option<Parcel> {
     (!copy.is_empty()).then(|| BufferRef::from_vec(copy).into_parcel())
 }
 
-/// Returns the blocks with the first stretches of these bytes, or the read of the index that has to come first.
+/// Returns the blocks with the first stretches of these bytes, or `None` if the index has to be read first.
 fn on_device(
-    slot: LogSlot,
     extent: &Extent,
     positions: Range<u64>,
     len_max: usize,
     cache: &ReadCache,
-) -> Result<(BlockRange, ReadChunk), ReadPlan> {
-    let entries = extent.entries(cache).ok_or_else(|| extent.index_read(slot))?;
+) -> Option<(BlockMap, ReadChunk)> {
+    let entries = extent.entries(cache)?;
     let wanted = positions.start - extent.position()..positions.end - extent.position();
     let index = entries.partition_point(|entry| entry.end() <= wanted.start);
     let first = entries.get(index).filter(|first| first.end() <= extent.written());
@@ -246,5 +259,5 @@ fn on_device(
     }
     let wanted = (wanted.start - start) as usize..(wanted.end.min(end) - start) as usize;
     let chunk = ReadChunk { wanted, from: extent.offset_at(first.offset), seed: extent.seed(), checks };
-    Ok((extent.state().address.range(start, end.next_multiple_of(BLOCK)), chunk))
+    Some((extent.state().blocks.holding(start..end), chunk))
 }

@@ -1,15 +1,22 @@
 //! Looks for the log that is to be cleaned next, and remembers the logs that could not be cleaned.
 
-use crate::api::LogSlot;
+use crate::api::{LogSlot, SpaceLevel};
 use crate::cleaning::{LogSurvey, PassError};
+use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
+use crate::partition::cleanable::{RATIO_WHEN_SHORT, WORTHWHILE_BYTES};
 use crate::resources::Resources;
+use crate::space::reserves::CompactedBytes;
+use crate::write::changes::change;
 use base::{Monotonic, Now};
+use nvme_format::record::JournalChange;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A turn looks at no further log after so many logs and segments (dataplane/README.md rule 1).
 const STEPS_A_TURN: usize = 2048;
+/// What a compacted log counts for.
+const LOG_STEPS: usize = 8;
 /// Time until a pass is tried again that has failed. It doubles with each failure. Kafka tries only after a restart.
 const RETRY_FIRST: Duration = Duration::from_secs(60);
 const RETRY_MAX: Duration = Duration::from_secs(3600);
@@ -31,6 +38,7 @@ struct Progress {
     /// The next log to look at. `None` stands for the first.
     next: Option<LogSlot>,
     found: LogSurvey,
+    compacted: CompactedBytes,
 }
 
 #[derive(Clone, Copy)]
@@ -59,38 +67,63 @@ impl Surveyor {
     }
 
     /// Looks at some logs, and returns the result after the last one. A pass over `in_pass` is under way.
-    pub fn poll(&mut self, now: Now, resources: &Resources, in_pass: Option<LogSlot>) -> Option<LogSurvey> {
-        let Progress { next, mut found } = self.running.take()?;
-        let Resources { partitions, replaced, .. } = resources;
+    pub fn poll(
+        &mut self,
+        now: Now,
+        resources: &mut Resources,
+        in_pass: Option<LogSlot>,
+        truncations: &Truncations,
+    ) -> Option<LogSurvey> {
+        let mut progress = self.running.take()?;
         let mut steps = 0;
-        for (slot, partition) in partitions.iter_from(next) {
-            if steps >= STEPS_A_TURN {
-                self.running = Some(Progress { next: Some(slot), found });
-                return None;
+        loop {
+            let mut partitions = resources.partitions.iter_from(progress.next).map(|(slot, _)| slot);
+            let (Some(slot), next) = (partitions.next(), partitions.next()) else { break };
+            drop(partitions);
+            steps += self.look_at(
+                now,
+                slot,
+                in_pass == Some(slot) || truncations.is_running(slot),
+                &mut progress,
+                resources,
+            );
+            progress.next = next;
+            if next.is_none() {
+                break;
             }
-            steps += 1;
-            if partition.config().compaction.is_some() {
-                steps += partition.parts().segment_count();
-                let has_to_wait =
-                    in_pass == Some(slot) || (replaced.bytes() > self.replaced_max && replaced.has_copy_of(slot));
-                self.look_at(now, (slot, partition), has_to_wait, &mut found);
+            if steps >= STEPS_A_TURN {
+                self.running = Some(progress);
+                return None;
             }
         }
         let is_compacted = |partition: &Partition| partition.config().compaction.is_some();
-        self.uncleanable.retain(|slot, _| partitions.get(*slot).is_some_and(is_compacted));
-        Some(found)
+        self.uncleanable.retain(|slot, _| resources.partitions.get(*slot).is_some_and(is_compacted));
+        *resources.space.reserves_mut().compacted_mut() = progress.compacted;
+        Some(progress.found)
     }
 
+    /// `is_busy`: a pass or a truncation works on the log. Returns the steps that the log counts for.
     fn look_at(
         &mut self,
         now: Now,
-        (slot, partition): (LogSlot, &Partition),
-        has_to_wait: bool,
-        found: &mut LogSurvey,
-    ) {
-        let (Some(range), Some(config)) = (partition.cleanable(now.wall), &partition.config().compaction) else {
-            return;
-        };
+        slot: LogSlot,
+        is_busy: bool,
+        progress: &mut Progress,
+        resources: &mut Resources,
+    ) -> usize {
+        let level = resources.space.level();
+        let partition = resources.partitions.get(slot).expect("the survey has found it");
+        let Some(config) = partition.config().compaction else { return 1 };
+        if !is_busy && needs_roll(partition, level) {
+            // Without room in the journal, the next survey tries again.
+            let _ = change(resources, slot, JournalChange::Rolled);
+        }
+        let Resources { partitions, replaced, .. } = &*resources;
+        let partition = partitions.get(slot).expect("the survey has found it");
+        let Progress { found, compacted, .. } = progress;
+        compacted.add(CompactedBytes { all: partition.size(), largest_extent: partition.largest_extent() });
+        let Some(range) = partition.cleanable(now.wall) else { return 1 };
+        let has_to_wait = is_busy || (replaced.bytes() > self.replaced_max && replaced.has_copy_of(slot));
         if range.dirty_bytes == 0 {
             // Retention or an operator has deleted whatever made a pass fail.
             self.uncleanable.remove(&slot);
@@ -102,10 +135,12 @@ impl Surveyor {
         } else {
             found.max_dirty_ratio = found.max_dirty_ratio.max(ratio);
         }
-        let is_due = range.is_due(config) && !has_to_wait && retry.is_none_or(|retry| retry.at <= now.monotonic);
+        let is_due =
+            range.is_due(&config, level) && !has_to_wait && retry.is_none_or(|retry| retry.at <= now.monotonic);
         if is_due && found.dirtiest.is_none_or(|(_, highest)| ratio > highest) {
             found.dirtiest = Some((partition.id(), ratio));
         }
+        LOG_STEPS + range.steps
     }
 
     pub fn on_cleaned(&mut self, slot: LogSlot) {
@@ -121,5 +156,17 @@ impl Surveyor {
             (_, None) => RETRY_FIRST,
         };
         self.uncleanable.insert(slot, Retry { at: now + delay, delay });
+    }
+}
+
+/// The cleaner leaves the active segment alone, and `segment.bytes` may be larger than the namespace. So a namespace that
+/// is short of space ends that segment early.
+fn needs_roll(partition: &Partition, level: SpaceLevel) -> bool {
+    let active = partition.bytes().end() - partition.parts().appended_segments().active().position.0;
+    let is_worthwhile = active > 0 && partition.size() >= WORTHWHILE_BYTES && partition.suspect_from().is_none();
+    match level {
+        SpaceLevel::Plenty => false,
+        SpaceLevel::Short => is_worthwhile && active as f64 > partition.size() as f64 * RATIO_WHEN_SHORT,
+        SpaceLevel::Exhausted => is_worthwhile,
     }
 }

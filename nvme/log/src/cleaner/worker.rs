@@ -1,6 +1,8 @@
 //! The part of a pass that runs on a helper thread: it checks the bytes that were read, cuts them into batches for the
 //! `Compactor`, and prepares the index of what remains. The worker is the job itself, and travels with all its state.
 
+use super::planning::Planning;
+use super::steps::StepSegments;
 use crate::cleaning::PassError;
 use crate::partition::extent::{STRETCH_MAX, STRETCH_TARGET};
 use crate::partition::segments::note_in_segment;
@@ -8,8 +10,8 @@ use crate::write::sum::Sum;
 use arena::Parcel;
 use base::{Offset, WallMillis, Work, give_way};
 use batch::{BATCH_HEADER_SIZE, BatchError, BatchHeader, BatchView, NO_TIMESTAMP};
-use compaction::{CompactionCounts, CompactionPlan, Compactor, Scan};
-use nvme_format::blob::Segment;
+use compaction::{CompactionCounts, Compactor, Scan};
+use nvme_format::blob::{AbortedRange, Segment};
 use nvme_format::crc;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -52,17 +54,19 @@ pub struct BatchRun {
     pub sums: Vec<Sum>,
 }
 
-/// What the rewrite has found out.
+/// What a step of the rewrite has found out.
 pub struct Rewritten {
+    /// Of all steps so far.
     pub counts: CompactionCounts,
-    /// Their positions count from the first byte that remains.
+    /// The records that remain of this step.
+    pub records: u64,
     pub segments: Vec<Segment>,
-    pub aborted_kept: Vec<Offset>,
+    pub aborted_kept: Vec<AbortedRange>,
 }
 
 /// The map of keys is large, so the helper thread allocates it and frees it.
 enum State {
-    Planned(CompactionPlan),
+    Planned(Box<Planning>),
     Running(Box<Compactor>),
     Ended,
 }
@@ -71,6 +75,7 @@ enum State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Afterwards {
     Continue,
+    /// In the rewrite, only the step ends.
     EndScan,
     /// The pass has failed. The worker drops its input, too.
     Abandon,
@@ -86,21 +91,32 @@ pub struct Worker {
     next: Offset,
     /// The job ends when `Compactor::bytes_seen` reaches this.
     job_end: u64,
+    /// The end of the present step, and whether it is the last one.
+    step_end: Offset,
+    is_last_step: bool,
+    /// The records that remain of the earlier steps.
+    records: u64,
+    /// In the order of their markers.
+    aborted: Vec<AbortedRange>,
     output: OutputIndex,
     result: Result<Option<Rewritten>, PassError>,
 }
 
 impl Worker {
-    /// No batch that remains may be larger than `batch_max`.
-    pub fn new(plan: CompactionPlan, batch_max: u64) -> Worker {
+    /// No batch that remains may be larger than `batch_max`. The first one gets this position.
+    pub fn new(planning: Box<Planning>, batch_max: u64, position: u64) -> Worker {
         Worker {
-            state: State::Planned(plan),
+            state: State::Planned(planning),
+            step_end: Offset::ZERO,
+            is_last_step: false,
+            records: 0,
+            aborted: Vec::new(),
             input: VecDeque::new(),
             afterwards: Afterwards::Continue,
             partial: Vec::new(),
             next: Offset::ZERO,
             job_end: 0,
-            output: OutputIndex { batch_max, ..OutputIndex::default() },
+            output: OutputIndex { batch_max, position, ..OutputIndex::default() },
             result: Ok(None),
         }
     }
@@ -126,9 +142,12 @@ impl Worker {
         self.afterwards = afterwards;
     }
 
-    /// The rewrite sorts its batches into these empty segments.
-    pub fn set_segments(&mut self, segments: Vec<Segment>) {
-        self.output.segments = segments;
+    /// The next step of the rewrite ends at this offset, and sorts its batches into these segments.
+    pub fn begin_step(&mut self, end: Offset, is_last: bool, segments: StepSegments) {
+        self.step_end = end;
+        self.is_last_step = is_last;
+        self.output.begun = usize::from(segments.is_continued);
+        self.output.segments = segments.segments;
     }
 
     /// Takes the output of the last job.
@@ -136,7 +155,7 @@ impl Worker {
         std::mem::take(&mut self.output.batches)
     }
 
-    /// Returns the result of the rewrite after its last job.
+    /// Returns the result of a step after its last job.
     pub fn take_result(&mut self) -> Result<Option<Rewritten>, PassError> {
         std::mem::replace(&mut self.result, Ok(None))
     }
@@ -144,7 +163,11 @@ impl Worker {
     fn process(&mut self) -> Result<Option<Rewritten>, PassError> {
         let mut compactor = match std::mem::replace(&mut self.state, State::Ended) {
             _ if self.afterwards == Afterwards::Abandon => return Err(PassError::Interrupted),
-            State::Planned(plan) => Box::new(Compactor::new(plan)),
+            State::Planned(planning) => {
+                let (plan, aborted) = planning.finish();
+                self.aborted = aborted;
+                Box::new(Compactor::new(plan))
+            }
             State::Running(compactor) => compactor,
             State::Ended => panic!("a worker that has ended gets no job"),
         };
@@ -167,14 +190,28 @@ impl Worker {
                 return Err(PassError::Unreadable { from: self.next, error: None });
             }
             if compactor.scan() == Scan::Rewrite {
-                let (counts, aborted_kept) = compactor.finish();
-                return Ok(Some(Rewritten { counts, segments: self.output.finish(), aborted_kept }));
+                return Ok(Some(self.end_step(compactor)));
             }
             compactor.end_scan();
             self.next = Offset::ZERO;
         }
         self.state = State::Running(compactor);
         Ok(None)
+    }
+
+    /// The last step frees the map and the aborted transactions.
+    fn end_step(&mut self, mut compactor: Box<Compactor>) -> Rewritten {
+        let counts = compactor.counts();
+        let records = counts.records_after - std::mem::replace(&mut self.records, counts.records_after);
+        let markers = compactor.take_aborted_kept(self.step_end.min(compactor.cleaned_until()));
+        let range_of = |marker| self.aborted[self.aborted.partition_point(|range| range.last < marker)];
+        let aborted_kept = markers.into_iter().map(range_of).collect();
+        if self.is_last_step {
+            self.aborted = Vec::new();
+        } else {
+            self.state = State::Running(compactor);
+        }
+        Rewritten { counts, records, segments: self.output.finish(), aborted_kept }
     }
 
     /// Hands the batches in these bytes to the compactor, until the job has done enough. Returns the bytes that it
@@ -228,6 +265,7 @@ impl Work for Worker {
         self.result = self.process();
         if self.result.is_err() {
             self.input.clear();
+            self.aborted = Vec::new();
         }
     }
 }
@@ -251,7 +289,7 @@ struct OutputIndex {
     segments: Vec<Segment>,
     /// Segments whose first offset was reached.
     begun: usize,
-    /// Bytes of all batches so far.
+    /// The position of the next batch.
     position: u64,
 }
 

@@ -1,16 +1,16 @@
 //! Deletes old records: moves the log start of each partition as its retention settings demand.
 
-use crate::api::LogSlot;
+use crate::api::{LogSlot, SpaceLevel};
 use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
-use crate::partition::segments::retained_from;
+use crate::partition::segments::{DELETED_AT_ONCE, LogEnd, retained_from};
 use crate::resources::Resources;
 use crate::write::changes::change;
 use base::{DeletionClock, Monotonic, Now, WallMillis};
 use nvme_format::record::JournalChange;
 use std::time::Duration;
 
-/// Partitions that one turn looks at. One takes up to 200 ns, and nothing may keep a loop for more than 200 us.
+/// Partitions and segments that one turn looks at. One takes up to 200 ns, and nothing may keep a loop for more than 200 us.
 const BATCH: usize = 512;
 /// Time until the next round when the namespace is full: producers can only go on if something is deleted.
 const DELAY_WHEN_FULL: Duration = Duration::from_secs(1);
@@ -45,49 +45,57 @@ impl Retention {
         self.due = self.due.min(now.monotonic + DELAY_WHEN_FULL);
     }
 
-    /// Looks at some partitions when a round is due. Returns whether a round has begun. `in_pass` is the partition that
+    /// Looks at some partitions when a round is due. `in_pass` is the partition that
     /// the cleaner works on. It waits for the end of the pass as in Kafka, unless the namespace is full.
-    pub fn poll(
-        &mut self,
-        now: Now,
-        resources: &mut Resources,
-        truncations: &Truncations,
-        in_pass: Option<LogSlot>,
-    ) -> bool {
+    pub fn poll(&mut self, now: Now, resources: &mut Resources, truncations: &Truncations, in_pass: Option<LogSlot>) {
         if now.monotonic < self.due {
-            return false;
+            return;
         }
-        let begins = self.queue.is_empty();
-        if begins {
+        if self.queue.is_empty() {
             self.queue.extend(resources.partitions.iter().map(|(slot, _)| slot));
         }
         let wall = self.clock.look(now);
-        for slot in self.queue.drain(self.queue.len().saturating_sub(BATCH)..) {
-            if in_pass == Some(slot) && !resources.shards.is_full() {
+        let mut steps = 0;
+        while steps < BATCH
+            && let Some(slot) = self.queue.pop()
+        {
+            steps += 1;
+            if in_pass == Some(slot) && resources.space.level() != SpaceLevel::Exhausted {
                 self.postponed = Some(slot);
             } else {
-                delete_old(slot, wall, resources, truncations);
+                steps += self.delete_old(slot, wall, resources, truncations);
             }
         }
         self.due = now.monotonic + if self.queue.is_empty() { self.interval } else { Duration::ZERO };
-        begins
     }
 
     /// The cleaner has ended a pass.
     pub fn on_pass_ended(&mut self, now: Now, resources: &mut Resources, truncations: &Truncations) {
         if let Some(slot) = self.postponed.take() {
-            delete_old(slot, self.clock.look(now), resources, truncations);
+            let wall = self.clock.look(now);
+            self.delete_old(slot, wall, resources, truncations);
+            self.due = if self.queue.is_empty() { self.due } else { now.monotonic };
         }
     }
-}
 
-fn delete_old(slot: LogSlot, now: WallMillis, resources: &mut Resources, truncations: &Truncations) {
-    let may_delete = |log: &&Partition| log.config().deletes && log.suspect_from().is_none();
-    let Some(log) = resources.partitions.get(slot).filter(may_delete) else { return };
-    let wanted = retained_from(log.segments(), log.config(), now, (log.end(), log.high_watermark()));
-    let log_start = wanted.map(|to| to.min(log.durable_end())).filter(|to| *to > log.log_start());
-    if let Some(to) = log_start.filter(|_| !truncations.is_running(slot)) {
+    /// Returns the number of deleted segments. A log that may have more to delete stays in the round.
+    fn delete_old(
+        &mut self,
+        slot: LogSlot,
+        now: WallMillis,
+        resources: &mut Resources,
+        truncations: &Truncations,
+    ) -> usize {
+        let may_delete = |log: &&Partition| log.config().deletes && log.suspect_from().is_none();
+        let Some(log) = resources.partitions.get(slot).filter(may_delete) else { return 0 };
+        let end = LogEnd { size: log.size(), end: log.end(), high_watermark: log.high_watermark() };
+        let Some((wanted, count)) = retained_from(log.segments(), log.config(), now, end) else { return 0 };
+        let to = wanted.min(log.durable_end());
         // Without room in the journal, the next round tries again.
-        let _ = change(resources, slot, JournalChange::LogStartMoved { to });
+        let is_due = to > log.log_start() && !truncations.is_running(slot);
+        if is_due && change(resources, slot, JournalChange::LogStartMoved { to }).is_ok() && count == DELETED_AT_ONCE {
+            self.queue.push(slot);
+        }
+        count
     }
 }

@@ -1,6 +1,6 @@
 //! Finds out what a truncation has to record (nvme/README.md rule 11): the position of the cut, the index of the extent
 //! that is cut in two, and what each producer had written up to there. For that it looks at batch headers, beginning at
-//! the nearest producer snapshot or at the stretch that is cut, whichever comes first.
+//! the nearest boundary of the history or at the stretch that is cut, whichever comes first.
 
 use crate::api::ReadPlan;
 use crate::partition::Partition;
@@ -8,8 +8,10 @@ use crate::partition::producers::{ProducerTable, transaction_ended};
 use crate::read::locate::SearchedLog;
 use base::{Offset, Position, WallMillis};
 use batch::{BatchHeader, BatchView, EndTransaction, NO_TIMESTAMP};
+use nvme_format::blob::ProducerState;
 use nvme_format::crc;
 use nvme_format::index::IndexEntry;
+use nvme_format::place::PagePlace;
 use nvme_format::record::Truncated;
 
 pub struct TruncationSearch {
@@ -18,9 +20,13 @@ pub struct TruncationSearch {
     /// The first batch that was not looked at: its offset and position.
     next: Offset,
     position: u64,
-    /// What the producers had written before `next`. The snapshot already contains the batches below `producers_from`.
+    /// What the producers had written before `next`. The history already contains the batches below `producers_from`.
     producers: ProducerTable,
     producers_from: Offset,
+    /// The history has the states at `producers_from` among its items from this key on. So many of the sections with
+    /// those items were looked at.
+    history_from: Offset,
+    history_done: usize,
     /// Largest timestamps in the segment and in the extent, up to `next`.
     segment_largest: (WallMillis, Offset),
     extent_largest: (WallMillis, Offset),
@@ -54,18 +60,19 @@ impl TruncationSearch {
             position,
             producers: ProducerTable::default(),
             producers_from: next,
+            history_from: Offset(i64::MIN),
+            history_done: 0,
             segment_largest: nothing,
             extent_largest: nothing,
             stretch: None,
             last_whole: None,
         };
-        if let Some(snapshot) = partition.snapshots().rev().find(|snapshot| snapshot.offset <= to) {
-            if snapshot.position.0 >= position {
-                (search.next, search.position) = (snapshot.offset, snapshot.position.0);
-                search.producers_from = snapshot.offset;
-            }
-            search.producers = ProducerTable::from_states(snapshot.producers.iter().cloned());
-            search.segment_largest = (snapshot.largest_timestamp, snapshot.offset_of_largest);
+        if let Some(boundary) = partition.history().boundary_at(to, partition.parts().appended_segments()) {
+            search.next = boundary.offset;
+            search.position = boundary.position.0;
+            search.producers_from = boundary.offset;
+            search.history_from = boundary.offset;
+            search.segment_largest = (boundary.largest_timestamp, boundary.offset_of_largest);
         }
         let Some(extent) = log.index_of(to).and_then(|index| log.extents().get(index)) else { return Ok(search) };
         let entries = source.entries(extent)?;
@@ -97,6 +104,30 @@ impl TruncationSearch {
         Ok(search)
     }
 
+    /// Takes the earlier states from the next section of the history. `page` has its bytes if it was read. Returns whether
+    /// there was a section, or the page that has to be read.
+    pub fn add_history<'a>(&mut self, partition: &'a Partition, page: Option<&[u8]>) -> Result<bool, &'a PagePlace> {
+        let mut sections = partition.history().states().sections_from(self.history_from);
+        let Some(section) = sections.nth(self.history_done) else { return Ok(false) };
+        let decoded;
+        let items = match (section.items(), page.and_then(|page| section.decode(page).ok())) {
+            _ if section.keys().lowest >= self.producers_from => &[],
+            (Ok(items), _) => items,
+            (Err(place), None) => return Err(place),
+            (Err(_), Some(items)) => {
+                decoded = items;
+                &decoded
+            }
+        };
+        let is_changed =
+            |state: &ProducerState| partition.producers().get(state.id).is_some_and(|now| now.last_offset >= self.to);
+        let earlier =
+            items.iter().filter(|it| it.replaced_at >= self.history_from && it.state.last_offset < self.producers_from);
+        earlier.filter(|it| is_changed(&it.state)).for_each(|it| self.producers.insert(it.state.clone()));
+        self.history_done += 1;
+        Ok(true)
+    }
+
     /// Returns the offset of the next batch that `add` needs, or `None` if the cut is found.
     pub fn next(&mut self, partition: &Partition) -> Option<Offset> {
         while self.next < self.to && self.skip_given_up(partition) {}
@@ -117,7 +148,8 @@ impl TruncationSearch {
         if let Some((end, largest)) = self.last_whole.filter(|(end, _)| *end <= self.position) {
             (self.position, self.extent_largest) = (end, largest);
         }
-        if let Some((segment, _)) = partition.segments().filter(|(segment, _)| skipped.contains(&segment.base)).last() {
+        let segment = partition.parts().segment_at(Offset(skipped.end.0 - 1));
+        if skipped.contains(&segment.base) {
             self.segment_largest = (NO_TIMESTAMP, segment.base);
         }
         true
@@ -142,7 +174,7 @@ impl TruncationSearch {
             if header.last_offset() >= self.next {
                 // The cleaner may have removed the first batches of a segment.
                 let bases = self.next.min(header.base_offset)..=header.base_offset;
-                let starts_segment = partition.segments().any(|(segment, _)| bases.contains(&segment.base));
+                let starts_segment = bases.contains(&partition.parts().segment_at(header.base_offset).base);
                 self.add_batch(&header, BatchView::parse(&bytes[at..]).ok().map(|(view, _)| view), starts_segment);
             }
             at += header.size as usize;
@@ -170,9 +202,9 @@ impl TruncationSearch {
             if time.0 > self.segment_largest.0 {
                 self.segment_largest = time;
             }
-            self.producers.note(header);
+            self.producers.note(header, |_| ());
             if let Some(Ok(Some(marker))) = view.map(|view| EndTransaction::from_batch(&view)) {
-                self.producers.end_transaction(&transaction_ended(header, &marker));
+                self.producers.end_transaction(&transaction_ended(header, &marker), |_| ());
             }
         }
         self.position += u64::from(header.size);
@@ -182,7 +214,7 @@ impl TruncationSearch {
     /// Returns the journal record of the truncation, or a read if the index of the extent that is cut in two has to be
     /// read first.
     pub fn finish(&self, source: SearchedLog<'_>) -> Result<Truncated, ReadPlan> {
-        let changed = source.partition().producers().iter().filter(|state| state.last_offset >= self.to);
+        let changed = source.partition().producers().pages().written_from(self.to);
         let producers = changed.filter_map(|state| self.producers.get(state.id)).cloned().collect();
         let mut entries = Vec::new();
         if let Some(extent) = source.partition().bytes().extent_cut_at(self.position) {

@@ -3,14 +3,20 @@
 
 use crate::api::{ChangeError, LogEvent, LogSlot, Part, ReadError, ReadPlan, TruncateOutcome};
 use crate::deletion::truncation_search::TruncationSearch;
+use crate::partition::Partition;
+use crate::partition::state_size::PRODUCER_BYTES;
 use crate::read::locate::SearchedLog;
-use crate::read::read_scheduler::{ReadScheduler, Reader};
+use crate::read::read_scheduler::ReadScheduler;
+use crate::read::wanted_read::Reader;
 use crate::resources::Resources;
 use crate::write::changes::change;
 use arena::BufferRef;
-use base::Offset;
+use base::{Monotonic, Offset};
 use nvme_format::record::JournalChange;
 use std::collections::BTreeMap;
+
+/// Steps of one truncation in a turn. A step looks at a stretch, or at a section of the history.
+const STEPS_A_TURN: usize = 16;
 
 #[derive(Default)]
 pub struct Truncations {
@@ -21,8 +27,11 @@ struct Truncation {
     to: Offset,
     /// `None` until the index is in memory in which the search begins.
     search: Option<TruncationSearch>,
+    /// The offset at which the search cuts the log. A truncation may take several cuts.
+    cut: Offset,
+    progress: Progress,
     is_reading: bool,
-    /// Batches that the search has not looked at.
+    /// Batches, or a page of the history, that the search has not looked at.
     input: Option<BufferRef>,
 }
 
@@ -43,6 +52,11 @@ impl Truncations {
 
     pub fn is_empty(&self) -> bool {
         self.running.is_empty()
+    }
+
+    /// When `poll` has something to do though no request completes.
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.running.values().any(|truncation| truncation.progress == Progress::Continues).then_some(Monotonic::ZERO)
     }
 
     /// The partition was deleted.
@@ -73,7 +87,8 @@ impl Truncations {
             resources.backpressure.on_refused();
             return Err(ChangeError::Pressure);
         }
-        let mut truncation = Truncation { to, search: None, is_reading: false, input: None };
+        let mut truncation =
+            Truncation { to, search: None, cut: to, progress: Progress::Continues, is_reading: false, input: None };
         if truncation.run(slot, resources, reads) {
             return Ok(TruncateOutcome::Done);
         }
@@ -111,15 +126,15 @@ impl Truncations {
 }
 
 impl Truncation {
-    /// Goes on as far as possible. Returns whether the log is truncated.
+    /// Does a turn's share of the work. Returns whether the log is truncated.
     fn run(&mut self, slot: LogSlot, resources: &mut Resources, reads: &mut ReadScheduler) -> bool {
-        loop {
-            match self.step(slot, resources, reads) {
-                Progress::Continues => {}
-                Progress::Waits => return false,
-                Progress::Done => return true,
+        for _ in 0..STEPS_A_TURN {
+            self.progress = self.step(slot, resources, reads);
+            if self.progress != Progress::Continues {
+                break;
             }
         }
+        self.progress == Progress::Done
     }
 
     fn step(&mut self, slot: LogSlot, resources: &mut Resources, reads: &mut ReadScheduler) -> Progress {
@@ -131,12 +146,25 @@ impl Truncation {
             return change(resources, slot, JournalChange::Rejoined).map_or(Progress::Waits, |()| Progress::Continues);
         }
         let Some(search) = &mut self.search else {
-            match TruncationSearch::start(log, to) {
+            self.cut = next_cut(log.partition(), to, resources.journal.record_max() / 2 / PRODUCER_BYTES as usize);
+            match TruncationSearch::start(log, self.cut) {
                 Ok(search) => self.search = Some(search),
                 Err(read) => return self.read(slot, read, resources, reads),
             }
             return Progress::Continues;
         };
+        match search.add_history(log.partition(), self.input.as_deref()) {
+            Ok(false) => {}
+            Ok(true) => {
+                self.input = None;
+                return Progress::Continues;
+            }
+            Err(page) => {
+                self.is_reading = true;
+                reads.request_page(page, Reader::Truncation(slot));
+                return Progress::Waits;
+            }
+        }
         if let Some(bytes) = self.input.take() {
             search.add(&bytes, log.partition());
             return Progress::Continues;
@@ -162,7 +190,7 @@ impl Truncation {
         match search.finish(log) {
             Err(read) => self.read(slot, read, resources, reads),
             Ok(truncated) => match change(resources, slot, JournalChange::Truncated(truncated)) {
-                Ok(()) if to == self.to => Progress::Done,
+                Ok(()) if self.cut == self.to => Progress::Done,
                 Ok(()) => {
                     self.search = None;
                     Progress::Continues
@@ -182,5 +210,16 @@ impl Truncation {
         self.is_reading = true;
         reads.request(plan, Reader::Truncation(slot));
         Progress::Waits
+    }
+}
+
+/// The record of a cut has the earlier state of each producer that the cut changes. Returns the lowest offset from `to` on
+/// at which these are at most `producers_max`.
+fn next_cut(partition: &Partition, to: Offset, producers_max: usize) -> Offset {
+    let mut lasts: Vec<Offset> =
+        partition.producers().pages().written_from(to).map(|state| state.last_offset).collect();
+    match lasts.len().checked_sub(producers_max + 1) {
+        Some(index) => lasts.select_nth_unstable(index).1.plus(1),
+        None => to,
     }
 }

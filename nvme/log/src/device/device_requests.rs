@@ -15,21 +15,26 @@ pub const READ_BLOCKS: u32 = 32;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// A part of the commit with this sequence.
-    Commit { sequence: u64 },
+    Commit {
+        sequence: u64,
+    },
     /// Makes the commit with this sequence durable, if it has several parts.
-    CommitFlush { sequence: u64 },
+    CommitFlush {
+        sequence: u64,
+    },
     /// Overwrites a commit whose flush has failed.
     Withdrawal,
     /// Makes all commits up to this sequence durable, under `Durability::Cache`.
-    PeriodicFlush { sequence: u64 },
+    PeriodicFlush {
+        sequence: u64,
+    },
     /// A part of the direct write that belongs to the record with this version.
     DirectWrite(ExtentWrite, Version),
     /// A part of a copy-out, or the index blocks of an extent.
     CopyOut(ExtentWrite, Option<IndexPlace>),
     /// A part of a read.
-    Read(ReadPlan),
-    /// The read of the cleaner with this number.
-    CleanerRead(Tenancy, u64),
+    Read(ReadTarget),
+    CleanerRead(CleanerRead),
     /// A write to an extent that the cleaner fills.
     CleanerWrite(Tenancy),
     /// Makes all writes of the cleaner durable.
@@ -42,6 +47,22 @@ pub enum Purpose {
     Eviction,
     /// A trim of freed extents.
     Trim,
+}
+
+/// A read of the cleaner: a piece of the chunk with this number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CleanerRead {
+    pub tenancy: Tenancy,
+    pub chunk: u64,
+    pub piece: usize,
+}
+
+/// What a read is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ReadTarget {
+    Plan(ReadPlan),
+    /// The page of a checkpoint whose first copy begins at this block.
+    Page(Block),
 }
 
 /// A write of whole blocks to an extent. The bytes are counted from the start of the extent.
@@ -57,8 +78,9 @@ impl Purpose {
     fn tenancy(&self) -> Option<Tenancy> {
         match self {
             Purpose::DirectWrite(write, _) | Purpose::CopyOut(write, _) => Some(write.tenancy),
-            Purpose::Read(plan) => Some(plan.tenancy()),
-            Purpose::CleanerRead(tenancy, _) | Purpose::CleanerWrite(tenancy) => Some(*tenancy),
+            Purpose::Read(ReadTarget::Plan(ReadPlan::Stretch(stretch))) => Some(stretch.tenancy),
+            Purpose::Read(ReadTarget::Plan(ReadPlan::Index(index))) => Some(index.tenancy),
+            Purpose::CleanerRead(CleanerRead { tenancy, .. }) | Purpose::CleanerWrite(tenancy) => Some(*tenancy),
             _ => None,
         }
     }

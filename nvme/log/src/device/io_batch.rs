@@ -62,14 +62,19 @@ impl IoBatch {
         self.add_read(range, false)
     }
 
-    /// Reads one of several copies of a block. If the read fails, the result looks like a damaged block, and
-    /// `copy_error` tells why. The batch fails only if the device is gone.
-    pub fn read_copy(&mut self, block: Block) -> usize {
-        self.add_read(BlockRange::new(block, 1), true)
+    /// Reads something of which there is another copy. A block that cannot be read looks like a damaged one in the result,
+    /// and `copy_error` tells why. The batch fails only if the device is gone.
+    pub fn read_copy(&mut self, range: BlockRange) -> usize {
+        self.add_read(range, true)
     }
 
     pub fn copy_error(&self) -> Option<DeviceError> {
         self.copy_error
+    }
+
+    /// The next `copy_error` is about later reads.
+    pub fn forget_copy_error(&mut self) {
+        self.copy_error = None;
     }
 
     fn add_read(&mut self, range: BlockRange, is_copy: bool) -> usize {
@@ -138,9 +143,15 @@ impl IoBatch {
             (Job::Read { result, at, .. }, Ok(()), Some(Operation::Read { into, .. })) => {
                 self.results[result][at..at + into.len()].copy_from_slice(&into);
             }
-            (Job::Read { result, is_copy: true, .. }, Err(error), _) if error != DeviceError::Gone => {
-                self.results[result].fill(DAMAGED);
-                self.copy_error.get_or_insert(error);
+            (Job::Read { range, result, at, is_copy: true }, Err(error), _) if error != DeviceError::Gone => {
+                if range.count == 1 {
+                    self.results[result][at..at + BLOCK_SIZE].fill(DAMAGED);
+                    self.copy_error.get_or_insert(error);
+                    return;
+                }
+                for (range, at) in cut(range.start, range.count.into(), 1).zip((at..).step_by(BLOCK_SIZE)) {
+                    self.jobs.push_front(Job::Read { range, result, at, is_copy: true });
+                }
             }
             (_, Err(error), _) => _ = self.error.get_or_insert(error),
             (_, Ok(()), _) => {}

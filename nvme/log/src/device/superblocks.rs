@@ -40,7 +40,7 @@ impl SuperblockSearch {
 
     fn read_places(&mut self, places: Vec<CopyBlocks>, io: &mut IoBatch) {
         for copies in places {
-            self.read.push((copies, copies.map(|block| io.read_copy(block))));
+            self.read.push((copies, copies.map(|block| io.read_copy(BlockRange::new(block, 1)))));
         }
     }
 

@@ -3,8 +3,8 @@
 
 use crate::api::{LogEvent, LogSlot};
 use base::{Monotonic, Offset, Tenancy};
-use nvme_format::record::Version;
 use nvme_format::BlockMap;
+use nvme_format::record::Version;
 
 #[derive(Debug)]
 pub enum CommitEffect {

@@ -4,14 +4,15 @@
 //! damage are in `nvme_format::decisions`. An opening may crash at any point and start again: nothing that it needs is
 //! overwritten before the superblock names the new generation.
 
+mod block_reads;
 mod checkpoints;
 mod import_guard;
 mod journal_scan;
+mod placement;
 mod publishing;
 mod recovered_shard;
 mod report;
 mod root_check;
-mod slab_owners;
 mod write_check;
 
 pub use import_guard::ImportGuard;
@@ -23,9 +24,10 @@ use crate::device::io_batch::IoBatch;
 use crate::device::superblocks::{SuperblockSearch, write_superblock};
 use crate::journal::ring_zeroes::{FirstZeroes, was_written};
 use arena::Arena;
-use base::{Block, BlockRange, LaneId, Monotonic, Now, Random, ShardId, Uuid};
+use base::{Block, BlockRange, LaneId, Monotonic, Now, Random, Uuid};
 use checkpoints::CheckpointLoader;
 use journal_scan::JournalScan;
+use nvme_format::region::RegionMap;
 use nvme_format::superblock::{MEDIA_FORMAT, SuperblockReading};
 use nvme_format::{Generation, Superblock};
 use nvme_plan::{Completion, Geometry, Plan};
@@ -40,7 +42,7 @@ const SEQUENCES_SKIPPED: u64 = 1 << 16;
 
 #[derive(Clone, Debug)]
 pub struct OpenOptions {
-    /// Number of data cores of this run. It cannot exceed the number of lanes.
+    /// Number of data cores of this run.
     pub cores: u16,
     pub store: StoreOptions,
     /// The host's boot id.
@@ -77,8 +79,7 @@ enum Step {
     /// A killed process may have left writes in the device's cache. They are flushed before anything is based on them.
     FirstFlush,
     Roots,
-    Directories(CheckpointLoader),
-    Partitions(CheckpointLoader),
+    Checkpoints(CheckpointLoader),
     /// For each read, the index of its scan.
     Journal(Vec<(usize, usize)>),
     Replay,
@@ -100,8 +101,7 @@ impl Step {
             Step::Superblocks(_) => "superblocks",
             Step::FirstFlush => "first flush",
             Step::Roots => "roots",
-            Step::Directories(_) => "directories",
-            Step::Partitions(_) => "partitions",
+            Step::Checkpoints(_) => "checkpoints",
             Step::Journal(_) => "journal",
             Step::Replay => "replay",
             Step::WriteCheck(_) => "write check",
@@ -203,14 +203,7 @@ impl Opening {
                 let loader = CheckpointLoader::new(self.superblock(), self.geometry.blocks, self.io.result(0));
                 self.load(loader)?
             }
-            Step::Directories(mut loader) => {
-                loader.take_directories(&self.io);
-                self.load(loader)?
-            }
-            Step::Partitions(mut loader) => {
-                loader.take_partitions(&self.io);
-                self.load(loader)?
-            }
+            Step::Checkpoints(loader) => self.load(loader)?,
             Step::Journal(reads) => {
                 for (scan, result) in reads {
                     self.scans[scan].take(self.io.result(result));
@@ -219,11 +212,7 @@ impl Opening {
             }
             Step::Replay => self.replay()?,
             Step::WriteCheck(check) => self.take_write_check(&check)?,
-            Step::RootCheck(check) => {
-                let map = self.superblock().map;
-                check.write_again(&mut self.shards, &mut self.io, map, self.geometry.blocks);
-                self.publish()?
-            }
+            Step::RootCheck(check) => self.go_on_with_roots(check)?,
             Step::Publishing(next) => self.update_superblock(*next),
             Step::SuperblockUpdate => self.fill_rings(self.first_zeroes(now), now),
             Step::RingZeroes(zeroes) => self.fill_rings(zeroes, now),
@@ -251,12 +240,12 @@ impl Opening {
 
     fn read_roots(&mut self) -> Step {
         self.io.clear();
+        self.io.forget_copy_error();
         let map = self.superblock().map;
         if self.report.first {
-            self.shards = (0..map.shards).map(ShardId).map(|shard| (shard, RecoveredShard::new(shard))).collect();
             return Step::Replay;
         }
-        self.io.read(BlockRange::new(map.roots, u32::from(map.shards) * 2));
+        self.io.read_copy(BlockRange::new(map.roots, u32::from(self.superblock().shards()) * 2));
         for lane in self.uncertain_lanes() {
             self.io.read(BlockRange::new(Block(map.ring(lane).0 + map.ring_blocks - 1), 1));
         }
@@ -278,12 +267,12 @@ impl Opening {
 
     /// Reads what the loader needs next. At the end, takes the shards from it and begins to read the journal.
     fn load(&mut self, mut loader: CheckpointLoader) -> Result<Step, OpenError> {
-        self.io.clear();
-        if loader.read_directories(&mut self.io) {
-            return Ok(Step::Directories(loader));
+        if loader.read_next(&mut self.io) {
+            return Ok(Step::Checkpoints(loader));
         }
-        if loader.read_partitions(&mut self.io) {
-            return Ok(Step::Partitions(loader));
+        // Another attempt may be able to read what this one would give up.
+        if let Some(error) = self.io.copy_error().filter(|_| loader.has_loss() && !self.options.accept_loss) {
+            return Err(OpenError::Device(error));
         }
         self.shards = loader.finish(self.options.accept_loss, &mut self.report)?;
         if !self.scans.is_empty() {
@@ -348,33 +337,47 @@ impl Opening {
     }
 
     fn check_roots(&mut self) -> Result<Step, OpenError> {
-        self.io.clear();
-        let check = RootCheck::new(&self.shards, &mut self.io, &mut self.report.older_checkpoints);
-        if check.is_empty() { self.publish() } else { Ok(Step::RootCheck(check)) }
+        let map = self.superblock().map;
+        let check = RootCheck::new(&self.shards, map, self.geometry.blocks, &mut self.report.older_checkpoints);
+        self.go_on_with_roots(check)
+    }
+
+    fn go_on_with_roots(&mut self, mut check: RootCheck) -> Result<Step, OpenError> {
+        if check.read_next(&mut self.io) {
+            return Ok(Step::RootCheck(check));
+        }
+        let map = self.superblock().map;
+        check.write_again(&mut self.shards, &mut self.io, map);
+        self.publish()
     }
 
     /// Makes the stores of the new run, which write everything under a new generation.
     fn publish(&mut self) -> Result<Step, OpenError> {
         let last = self.scans.iter().map(JournalScan::last_sequence).max().unwrap_or(0);
         let superblock = self.superblock();
-        let next = Superblock {
+        let map = divided(superblock, self.options.cores)?.enlarged_to(self.options.store.bytes_max);
+        let written = u64::from(self.lanes_written) * superblock.map.ring_blocks / map.ring_blocks;
+        let mut next = Superblock {
             sequence: superblock.sequence + 1,
             generation: self.generation,
             first_sequence: last.max(superblock.first_sequence) + SEQUENCES_SKIPPED,
             cores: self.options.cores,
             boot: self.options.boot,
-            lanes_written: self.lanes_written,
-            map: superblock.map.enlarged_to(self.options.store.bytes_max),
+            lanes_written: written.min(map.lanes.into()) as u16,
+            map,
+            ring_blocks_max: superblock.ring_blocks_max.max(superblock.map.ring_blocks),
             ..superblock.clone()
         };
         let mut shards = std::mem::take(&mut self.shards);
         self.report.undone_imports = import_guard::undo_imports(&mut shards, self.superblock());
-        slab_owners::move_out_of_shards_without_slabs(&mut shards);
         let report = &self.report;
         let damaged = [report.damages.len(), report.older_checkpoints.len(), report.unreadable_shards.len()] != [0; 3];
-        let owners = slab_owners::settle(&mut shards, next.map, self.geometry.blocks, damaged)?;
+        let placement = placement::place(shards, self.superblock(), &mut next, self.geometry.blocks, damaged)?;
+        if next.map.roots != map.roots {
+            self.io.zero(next.map.roots, 2 * u64::from(next.map.shards));
+        }
         let (options, arena) = (&self.options.store, &self.arena);
-        let publishing = Publishing::new(&next, &self.geometry, options, shards, &owners, arena);
+        let publishing = Publishing::new(&next, &self.geometry, options, placement, arena);
         self.publishing = Some(publishing);
         Ok(Step::Publishing(Box::new(next)))
     }
@@ -417,14 +420,17 @@ impl Opening {
     }
 }
 
-/// Fails if the device has fewer `blocks` than the superblock records, or if `cores` is 0 or above the number of lanes.
+/// Fails if the device has fewer `blocks` than the superblock records, or if its journal is too small for the `cores`.
 pub fn ensure_fits(superblock: &Superblock, blocks: u64, cores: u16) -> Result<(), OpenError> {
     if blocks < superblock.blocks {
         return Err(OpenError::Shrank { before: superblock.blocks, now: blocks });
     }
-    let lanes = superblock.map.lanes;
-    if cores == 0 || cores > lanes {
-        return Err(OpenError::TooManyCores { cores, lanes });
-    }
-    Ok(())
+    divided(superblock, cores).map(drop)
+}
+
+/// Returns the map in which each core has a ring.
+fn divided(superblock: &Superblock, cores: u16) -> Result<RegionMap, OpenError> {
+    let map = superblock.map;
+    let divided = map.divided(cores, superblock.ring_blocks_max.max(map.ring_blocks));
+    divided.ok_or(OpenError::TooManyCores { cores, most: map.cores_max() })
 }

@@ -1,35 +1,39 @@
 //! Ends a recovery: makes the stores of the new run, and drives them until each has written its data and a checkpoint.
 
-use super::recovered_shard::RecoveredShards;
+use super::placement::{Placement, data_blocks};
 use super::report::{OpenError, Opened, RecoveryReport};
-use crate::api::{LogEvent, SlabPoolReply, StopReason};
+use crate::api::{SlabPoolRequest, StopReason};
+use crate::checkpoint::saved_view::SavedView;
 use crate::config::StoreOptions;
 use crate::device::device_requests::Purpose;
 use crate::journal::JournalMark;
 use crate::journal::ring_zeroes::{NewRing, pace};
-use crate::partition::Partition;
-use crate::resources::Resources;
 use crate::seed::{LoadedStore, ShardSeed, StoreSeed, add_partition, load};
+use crate::space::core_space::CoreSpace;
+use crate::space::file_growth::FileGrowth;
+use crate::space::free_blocks::{FreeBlocks, numbers};
+use crate::space::reserves::Claimant;
 use crate::space::slab_pool::SlabPool;
 use crate::write::copy_out::CopyOut;
 use arena::Arena;
-use base::{CoreId, Durability, LaneId, Now, ShardId};
-use nvme_format::{ExtentAddress, SlabId, Superblock};
+use base::{CoreId, Durability, LaneId, Now};
+use nvme_format::{BlockMap, Superblock};
 use nvme_plan::{Completion, Geometry, Plan, Token};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
+use std::ops::Range;
 
 /// The stores' requests get tokens from here on, so that they differ from the opening's own requests.
 const FIRST_TOKEN: u64 = 1 << 62;
 
 pub struct Publishing {
-    cores: u16,
     stores: Vec<RecoveryStore>,
     slab_pool: SlabPool,
     /// The requests on their way: the store of each, and the token that the store gave it.
     requests: HashMap<u64, (usize, Token)>,
     next_token: u64,
-    /// Extents of previous checkpoints. The next opening needs them if a power cut tears the newest root.
-    previous_storage: Vec<(ShardId, Vec<ExtentAddress>)>,
+    /// See `Placement::held`.
+    held: Vec<Range<u64>>,
+    view: Option<SavedView>,
 }
 
 impl Publishing {
@@ -38,52 +42,62 @@ impl Publishing {
         superblock: &Superblock,
         geometry: &Geometry,
         options: &StoreOptions,
-        shards: RecoveredShards,
-        owners: &BTreeMap<SlabId, ShardId>,
+        placement: Placement,
         arena: &Arena,
-    ) -> Publishing {
+    ) -> Self {
         let (cores, map) = (superblock.cores, superblock.map);
         let zeroes = options.zeroes_ahead(geometry);
         let rings_to_zero = zeroes.then(|| cores.saturating_sub(superblock.lanes_written));
         let every = pace(rings_to_zero.unwrap_or(0) + u16::from(geometry.grows));
-        let mut by_core: Vec<_> = (0..cores).map(|_| (Vec::new(), Vec::new())).collect();
-        let mut previous_storage = Vec::new();
-        for (id, shard) in shards {
-            let (seed, partitions, previous) = shard.into_seed(map);
-            let own = &mut by_core[usize::from(id.0 % cores)];
-            own.0.push(seed);
-            own.1.extend(partitions);
-            if !previous.is_empty() {
-                previous_storage.push((id, previous));
-            }
-        }
         let mut stores = Vec::new();
-        for (core, (shards, partitions)) in (0..cores).zip(by_core) {
-            let seed = StoreSeed {
+        for (core, (shard, partitions)) in (0..cores).zip(placement.cores) {
+            let mut seed = StoreSeed {
                 core: CoreId(core),
                 cores,
                 namespace: superblock.namespace,
                 map,
                 geometry: geometry.clone(),
                 journal: JournalMark::first(LaneId(core), superblock.generation, superblock.first_sequence),
-                shards,
                 new_ring: (zeroes && core >= superblock.lanes_written).then_some(NewRing::new(every)),
+                shard,
             };
-            stores.push(RecoveryStore::new(seed, partitions, options, arena.clone()));
+            let mut loaded = load(&mut seed, options, arena.clone());
+            partitions.into_iter().for_each(|(partition, stored)| add_partition(partition, stored, &mut loaded));
+            loaded.checkpointer.tell_reserves(&mut loaded.resources);
+            stores.push(RecoveryStore { seed, loaded, copy_out: CopyOut::default(), stop_reason: None });
         }
-        // Zeroes in new slabs make flushes faster. Under `Durability::Cache`, no producer waits for a flush.
-        let zeroes_slabs = options.durability == Durability::Flush;
-        let slab_pool = SlabPool::new(map, geometry, cores, owners, rings_to_zero.filter(|_| zeroes_slabs));
-        Publishing { cores, stores, slab_pool, requests: HashMap::new(), next_token: FIRST_TOKEN, previous_storage }
+        let first = &mut stores[0].loaded.checkpointer;
+        if let Some(view) = placement.view.clone().filter(|_| first.view().place().is_none()) {
+            first.save_view(view);
+        }
+        // Zeroes in new space make flushes faster. Under `Durability::Cache`, no producer waits for a flush.
+        let file = FileGrowth::new(map, geometry, rings_to_zero.filter(|_| options.durability == Durability::Flush));
+        let slab_pool = SlabPool::new(placement.free, file, vec![0; stores.len()]);
+        let (held, view) = (placement.held, placement.view);
+        let mut this = Publishing { stores, slab_pool, requests: HashMap::new(), next_token: FIRST_TOKEN, held, view };
+        this.begin_checkpoints(placement.is_new_order);
+        this
+    }
+
+    /// Gives each core the blocks for its blobs, so that no other core takes them for pages that could wait.
+    fn begin_checkpoints(&mut self, is_new_order: bool) {
+        let spaces = || self.stores.iter().map(|store| &store.loaded.resources.space);
+        let wholes: Vec<u64> = spaces().map(|space| space.reserves().whole_checkpoint()).collect();
+        let for_partial: u64 = spaces().map(|space| space.reserves().for_partial_checkpoint()).sum();
+        let is_tight = (wholes.iter().sum()..for_partial).contains(&self.slab_pool.available());
+        for (store, blocks) in self.stores.iter_mut().zip(share_out(self.slab_pool.free_mut(), &wholes)) {
+            blocks.ranges().for_each(|range| store.space().free(range));
+            store.loaded.checkpointer.begin_run(is_new_order || is_tight);
+        }
     }
 
     /// Gives every store a turn. Returns true when all checkpoints are written.
     pub fn poll(&mut self, now: Now, plan: &mut Plan) -> Result<bool, OpenError> {
-        let (mut done, mut full) = (true, false);
+        let mut done = true;
         for index in 0..self.stores.len() {
             let mut requests = Plan::new();
             self.stores[index].poll(now, &mut requests);
-            full |= self.exchange_slabs(index, now);
+            self.exchange_blocks(index, now);
             let store = &self.stores[index];
             if let Some(reason) = store.stop_reason {
                 return Err(OpenError::Stopped(reason));
@@ -96,14 +110,15 @@ impl Publishing {
             }
             done &= !store.loaded.checkpointer.is_busy();
         }
-        if full && self.requests.is_empty() && !self.slab_pool.is_busy() {
-            self.make_room()?;
-            return Ok(false);
+        let is_quiet = self.requests.is_empty() && !self.slab_pool.is_busy();
+        let stuck = self.stores.iter().position(|store| store.loaded.resources.space.is_checkpoint_stuck());
+        if let Some(stuck) = stuck.filter(|_| is_quiet) {
+            self.make_room(stuck)?;
         }
         if self.slab_pool.has_waiting() {
             self.slab_pool.poll(now, plan);
         }
-        Ok(done && self.requests.is_empty() && !self.slab_pool.is_busy())
+        Ok(done && is_quiet && !self.slab_pool.is_busy())
     }
 
     /// Takes a completion, or returns it if it belongs to a request of someone else.
@@ -126,61 +141,77 @@ impl Publishing {
     /// Returns the opened namespace. `superblock` is what the medium holds now. Of each new ring, the first
     /// `ring_written` blocks are filled with zeroes.
     pub fn finish(self, superblock: Superblock, mut report: RecoveryReport, ring_written: u64) -> Opened {
-        let mut seeds: Vec<StoreSeed> = self.stores.iter().map(RecoveryStore::to_seed).collect();
-        for seed in &mut seeds {
+        // Nothing of the last run is needed any more, unless a new checkpoint refers to it.
+        let mut free = data_blocks(superblock.map, superblock.map.lanes, self.slab_pool.blocks());
+        let suspects = self.stores.iter().flat_map(|store| store.loaded.resources.partitions.suspects());
+        report.suspects = suspects.collect();
+        let (mut seeds, mut needs) = (Vec::new(), Vec::new());
+        for store in self.stores {
+            let (mut seed, need) = store.into_seed(&mut free);
             seed.new_ring = seed.new_ring.map(|ring| ring.after_opening(ring_written));
+            seeds.push(seed);
+            needs.push(need);
+        }
+        let mut spare = Vec::new();
+        for ((seed, blocks), need) in seeds.iter_mut().zip(share_out(&mut free, &needs)).zip(&needs) {
+            seed.shard.free.insert_all(&blocks);
+            spare.push(i64::from(blocks.count()) - *need as i64);
         }
         report.partitions = seeds.iter().map(StoreSeed::partitions).sum();
-        report.suspects = self.stores.iter().flat_map(|store| store.loaded.resources.partitions.suspects()).collect();
-        for event in self.stores.iter().flat_map(|store| &store.loaded.resources.events) {
-            if let LogEvent::ProducersLeftOut { partition, count } = event {
-                report.producers_left_out.insert(*partition, *count);
+        let slab_pool = SlabPool::new(free, self.slab_pool.into_file(), spare);
+        Opened { superblock, seeds, slab_pool, report, view: self.view }
+    }
+
+    /// Passes requests and replies between a store and the slab pool. A store gets only what it needs now.
+    fn exchange_blocks(&mut self, index: usize, now: Now) {
+        while let Some(request) = self.stores[index].space().take_request() {
+            if let SlabPoolRequest::Blocks { core, needed, .. } = request {
+                self.slab_pool
+                    .on_request(now, SlabPoolRequest::Blocks { core, for_reserves: 0, needed, wanted: needed });
             }
         }
-        let view = self.stores.iter().find_map(|store| store.loaded.checkpointer.view().saved().cloned());
-        Opened { superblock, seeds, slab_pool: self.slab_pool, report, view }
-    }
-
-    /// Passes requests and replies between a store and the slab pool. Returns whether the namespace is full.
-    fn exchange_slabs(&mut self, index: usize, now: Now) -> bool {
-        let mut full = false;
-        while let Some(request) = self.stores[index].loaded.resources.shards.take_request() {
-            self.slab_pool.on_request(now, request);
-        }
         while let Some((core, reply)) = self.slab_pool.take_reply() {
-            full |= matches!(reply, SlabPoolReply::Full { .. });
-            let resources = &mut self.stores[usize::from(core.0)].loaded.resources;
-            let Resources { shards, journal, memory, partitions, .. } = resources;
-            shards.on_reply(now, reply, journal, memory, partitions);
+            self.stores[usize::from(core.0)].space().on_reply(now, &reply);
         }
-        full
     }
 
-    /// Begins smaller checkpoints. If they cannot be smaller, frees the extents of the previous ones, which nothing
-    /// needs any more: the roots in use have been flushed by now.
-    fn make_room(&mut self) -> Result<(), OpenError> {
-        let mut smaller = false;
-        for LoadedStore { resources, checkpointer, .. } in self.stores.iter_mut().map(|store| &mut store.loaded) {
-            smaller |= checkpointer.restart_smaller(resources);
+    /// Gives a store whose checkpoint is stuck the free blocks of all others. If there are none, it gets the held blocks:
+    /// the roots in use have been flushed by now.
+    fn make_room(&mut self, stuck: usize) -> Result<(), OpenError> {
+        let mut found = std::mem::take(self.slab_pool.free_mut());
+        for (_, store) in self.stores.iter_mut().enumerate().filter(|(index, _)| *index != stuck) {
+            let count = store.space().free_blocks();
+            found.insert_all(&store.space().take(count, None));
         }
-        if smaller {
-            return Ok(());
+        if found.count() == 0 {
+            self.held.drain(..).for_each(|range| found.insert(range));
         }
-        if self.previous_storage.is_empty() {
+        if found.count() == 0 {
             return Err(OpenError::NoRoom);
         }
-        for (shard, storage) in std::mem::take(&mut self.previous_storage) {
-            let shards = &mut self.stores[usize::from(shard.0 % self.cores)].loaded.resources.shards;
-            storage.into_iter().for_each(|extent| shards.free(shard, extent));
-        }
+        *self.slab_pool.free_mut() = found;
+        let count = self.slab_pool.free_mut().count().min(self.stores[stuck].space().reserves().whole_checkpoint());
+        let blocks = self.slab_pool.free_mut().take(count, None);
+        blocks.ranges().for_each(|range| self.stores[stuck].space().free(range));
+        self.stores.iter_mut().for_each(|store| store.space().forget_refusal());
         Ok(())
     }
+}
+
+/// Takes the blocks for each need. If there are too few, each gets the same part of its need.
+fn share_out(free: &mut FreeBlocks, needs: &[u64]) -> Vec<BlockMap> {
+    let all: u64 = needs.iter().sum();
+    let available = free.count().min(all);
+    needs
+        .iter()
+        .map(|need| free.take((u128::from(*need) * u128::from(available) / u128::from(all)) as u64, None))
+        .collect()
 }
 
 /// The log of one core during an opening: it copies out what only the journal held, and writes the checkpoint with
 /// which the new run begins. It commits nothing.
 struct RecoveryStore {
-    /// The seed without its shards.
+    /// The seed without its shard.
     seed: StoreSeed,
     loaded: LoadedStore,
     copy_out: CopyOut,
@@ -189,15 +220,8 @@ struct RecoveryStore {
 }
 
 impl RecoveryStore {
-    /// Makes a store of shards without partitions, and adds the recovered partitions.
-    fn new(seed: StoreSeed, partitions: Vec<Partition>, options: &StoreOptions, arena: Arena) -> RecoveryStore {
-        let without_shards = StoreSeed { shards: Vec::new(), ..seed.clone() };
-        let mut loaded = load(seed, options, arena);
-        for mut partition in partitions {
-            take_extents(&mut partition, &mut loaded.resources);
-            add_partition(partition, &mut loaded);
-        }
-        RecoveryStore { seed: without_shards, loaded, copy_out: CopyOut::default(), stop_reason: None }
+    fn space(&mut self) -> &mut CoreSpace {
+        &mut self.loaded.resources.space
     }
 
     /// Writes the next part of the data and of the checkpoint.
@@ -225,39 +249,32 @@ impl RecoveryStore {
         }
     }
 
-    /// Returns the seed of the core's store, after the checkpoint.
-    fn to_seed(&self) -> StoreSeed {
-        let LoadedStore { resources: Resources { partitions, shards, .. }, checkpointer, .. } = &self.loaded;
-        let mut seed = self.seed.clone();
-        for checkpoints in checkpointer.shards() {
-            let id = checkpoints.shard();
-            let own = partitions.iter().filter(|(_, partition)| partition.shard() == id);
-            let mut blobs: Vec<_> = own.map(|(_, partition)| (partition.to_blob(&[]), partition.blob())).collect();
-            blobs.sort_by_key(|(blob, _)| blob.id);
-            let (next_version, next_tenancy) = shards.next_numbers(id);
-            seed.shards.push(ShardSeed {
-                id,
-                next_version,
-                next_tenancy,
-                slabs: shards.slabs(id),
-                checkpoints: checkpoints.clone(),
-                view: if id == ShardId(0) { checkpointer.view().clone() } else { Default::default() },
-                partitions: blobs,
-                held: Vec::new(),
-            });
+    /// Returns the seed of the core's store after the checkpoint, and the free blocks that its next checkpoints need. Takes
+    /// the blocks that the seed refers to from `free`.
+    fn into_seed(self, free: &mut FreeBlocks) -> (StoreSeed, u64) {
+        let LoadedStore { mut resources, mut checkpointer, .. } = self.loaded;
+        checkpointer.forget_older_run(&mut resources);
+        let storage = checkpointer.storage();
+        let mut shard = ShardSeed {
+            numbers: resources.numbers,
+            newest: checkpointer.newest(),
+            directory: storage.directory().to_vec(),
+            view: checkpointer.view().place().cloned(),
+            scrub: resources.scrub_place,
+            ..ShardSeed::default()
+        };
+        let free_before = free.count();
+        let mut take = |blocks: &BlockMap| blocks.ranges().for_each(|range| free.remove(numbers(range), drop));
+        let view = shard.view.iter().flat_map(|view| &view.pages).flat_map(|page| &page.copies);
+        shard.directory.iter().chain(view).for_each(|place| take(&place.blocks));
+        for (slot, partition) in resources.partitions.iter() {
+            let stored = storage.state(slot).expect("the checkpoint has each partition").clone();
+            let pages = stored.pages.iter().flat_map(|page| &page.copies);
+            stored.copies.iter().chain(pages).for_each(|place| take(&place.blocks));
+            partition.extents().for_each(|extent| take(&extent.state().blocks));
+            shard.partitions.push((partition.to_filled_blob(), stored));
         }
-        seed
-    }
-}
-
-/// Takes the extents of a recovered partition. If one of them has another owner, one of the two is wrong. Then the
-/// partition loses its records.
-fn take_extents(partition: &mut Partition, resources: &mut Resources) {
-    let shard = partition.shard();
-    let extents: Vec<ExtentAddress> = partition.extents().map(|extent| extent.state().address).collect();
-    let taken = extents.iter().take_while(|extent| resources.shards.take(shard, **extent).is_ok()).count();
-    if taken < extents.len() {
-        extents[..taken].iter().for_each(|extent| resources.shards.free(shard, *extent));
-        partition.lose_everything();
+        shard.used = free_before - free.count();
+        (StoreSeed { shard, ..self.seed }, resources.space.floor(Claimant::Cleaner))
     }
 }

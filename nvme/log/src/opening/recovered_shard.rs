@@ -1,27 +1,25 @@
 //! One shard during recovery: first as its checkpoint has it, then with the changes from the journal.
 
 use super::journal_scan::Commit;
-use crate::checkpoint::checkpoint_storage::CheckpointStorage;
+use crate::checkpoint::checkpoint_storage::StoredState;
+use crate::checkpoint::checkpointer::NewestRoot;
+use crate::checkpoint::saved_view::SavedView;
 use crate::journal::commit_effects::FreedExtent;
-use crate::journal::view_snapshot::{SavedView, ViewSnapshot};
+use crate::numbers::Numbers;
 use crate::partition::Partition;
+use crate::partition::extent::Extent;
 use crate::partition::tail::TailBytes;
-use crate::seed::ShardSeed;
 use crate::write::sum::Sum;
 use arena::BufferRef;
-use base::{Offset, PartitionId, ShardId, Tenancy};
+use base::{BlockRange, Offset, PartitionId, ShardId, Tenancy};
 use batch::{BatchHeader, Batches};
-use nvme_format::blob::PartitionBlob;
+use nvme_format::checkpoint::Checkpoint;
 use nvme_format::decisions::*;
-use nvme_format::directory::{BlobPlace, Directory};
+use nvme_format::directory::{ScrubPlace, ViewPlace};
 use nvme_format::record::*;
-use nvme_format::region::RegionMap;
 use nvme_format::root::Root;
-use nvme_format::{ExtentAddress, Malformed, SlabId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-/// Versions and tenancies that an opening leaves out, so that none of a lost commit is used again.
-const NUMBERS_SKIPPED: u64 = 1 << 20;
 /// First version and tenancy of a shard whose root is lost. They are far above any that the shard can have used.
 const NUMBERS_AFTER_LOSS: u64 = 1 << 44;
 
@@ -34,28 +32,45 @@ pub struct RecoveredShard {
     root: Option<Root>,
     /// The root of the checkpoint before it, if that could be used instead.
     previous_root: Option<Root>,
-    next_version: u64,
-    next_tenancy: u64,
-    slabs: BTreeSet<SlabId>,
+    numbers: Numbers,
     partitions: BTreeMap<PartitionId, RecoveredPartition>,
     /// Partitions whose blobs cannot be read, and the highest offset that the journal mentions for each.
     unreadable: BTreeMap<PartitionId, Offset>,
-    /// Extents that the checkpoint takes.
-    storage: BTreeSet<ExtentAddress>,
-    /// Extents of the previous checkpoint, while it may still be needed.
-    previous_storage: Vec<ExtentAddress>,
-    /// Extents that the replayed changes freed. They keep their contents until the opening is complete.
-    freed: Vec<ExtentAddress>,
+    /// The blocks that the checkpoint takes.
+    storage: Vec<BlockRange>,
+    /// Blocks that the replayed changes freed, and those of the previous checkpoint while it may still be needed. They keep
+    /// their contents until the opening is complete.
+    held: Vec<BlockRange>,
     view: Option<SavedView>,
-    view_place: Option<BlobPlace>,
-    /// Parts of a metadata snapshot from the journal, until the last part completes it.
+    /// Where the checkpoint has that view, if the next one can keep it there.
+    view_place: Option<ViewPlace>,
+    /// Parts of a view from the journal of an older format, until the last part completes it.
     view_parts: Option<(i64, Vec<u8>)>,
+    scrub: Option<ScrubPlace>,
     /// The journal confirms that the checkpoint up to this sequence was flushed.
     flushed: Option<u64>,
 }
 
+/// What the new run takes over from a shard. See `RecoveredShard`.
+pub struct Recovered {
+    pub numbers: Numbers,
+    pub newest: NewestRoot,
+    pub partitions: Vec<(Partition, StoredState)>,
+    pub storage: Vec<BlockRange>,
+    pub held: Vec<BlockRange>,
+    pub view: Option<SavedView>,
+    pub view_place: Option<ViewPlace>,
+    pub scrub: Option<ScrubPlace>,
+}
+
+/// The blocks of the checkpoint that a root names.
+pub fn blocks_of(root: &Root, checkpoint: &Checkpoint) -> Vec<BlockRange> {
+    root.directory.iter().chain(checkpoint.places()).flat_map(|place| place.blocks.ranges()).collect()
+}
+
 struct RecoveredPartition {
     partition: Partition,
+    stored: StoredState,
     suspicion: Suspicion,
     /// The journal lacks a change of this partition that a later change needs.
     gap: bool,
@@ -65,51 +80,52 @@ struct RecoveredPartition {
 }
 
 impl RecoveredShard {
-    /// The shard of a namespace that was never opened.
-    pub fn new(id: ShardId) -> RecoveredShard {
-        RecoveredShard { id, ..RecoveredShard::default() }
-    }
-
     /// A shard without a readable checkpoint.
     pub fn after_loss(id: ShardId) -> RecoveredShard {
-        let (next_version, next_tenancy) = (NUMBERS_AFTER_LOSS, NUMBERS_AFTER_LOSS);
-        RecoveredShard { next_version, next_tenancy, ..RecoveredShard::new(id) }
-    }
-
-    /// The shard as a checkpoint has it, without its partitions.
-    pub fn from_checkpoint(root: Root, directory: &Directory) -> RecoveredShard {
         RecoveredShard {
+            id,
+            numbers: Numbers::new(NUMBERS_AFTER_LOSS, NUMBERS_AFTER_LOSS),
+            ..RecoveredShard::default()
+        }
+    }
+
+    /// The shard as a checkpoint has it.
+    pub fn from_checkpoint(root: Root, checkpoint: Checkpoint, is_of_older_format: bool) -> RecoveredShard {
+        let storage = blocks_of(&root, &checkpoint);
+        let Checkpoint { directory, blobs, view } = checkpoint;
+        let view = directory.view.as_ref().zip(view);
+        let mut shard = RecoveredShard {
+            id: root.shard,
+            numbers: Numbers::new(root.next_version, root.next_tenancy),
+            storage,
+            view_place: directory.view.clone().filter(|_| view.is_some() && !is_of_older_format),
+            view: view.map(|(place, bytes)| SavedView { metadata_offset: place.metadata_offset, bytes }),
+            scrub: directory.scrub,
             root: Some(root),
-            next_version: root.next_version,
-            next_tenancy: root.next_tenancy,
-            slabs: directory.slabs.iter().copied().collect(),
-            storage: directory.storage.iter().copied().collect(),
-            ..RecoveredShard::new(root.shard)
+            ..RecoveredShard::default()
+        };
+        for (entry, blob) in directory.entries.into_iter().zip(blobs) {
+            let pages = blob.iter().flat_map(|blob| &blob.pages).map(|page| page.place.clone()).collect();
+            let loaded = blob.ok().and_then(|blob| {
+                let len = if is_of_older_format { blob.encode().len() as u32 } else { entry.copies[0].len };
+                Partition::from_blob(blob, shard.id, len).ok()
+            });
+            let Some(partition) = loaded else {
+                shard.unreadable.insert(entry.id, Offset::ZERO);
+                continue;
+            };
+            let suspicion = if partition.suspect_from().is_some() { Suspicion::Open } else { Suspicion::None };
+            let stored = StoredState { id: entry.id, copies: entry.copies, pages };
+            shard
+                .partitions
+                .insert(entry.id, RecoveredPartition { partition, stored, suspicion, gap: false, bridged: false });
         }
+        shard
     }
 
-    /// Adds a partition of the checkpoint.
-    pub fn load_partition(&mut self, id: PartitionId, blob: &[u8], place: BlobPlace) -> Result<(), Malformed> {
-        let partition = Partition::from_blob(PartitionBlob::decode(blob)?, self.id, Some(place))?;
-        if partition.id() != id {
-            return Err(Malformed);
-        }
-        let suspicion = if partition.suspect_from().is_some() { Suspicion::Open } else { Suspicion::None };
-        self.partitions.insert(id, RecoveredPartition { partition, suspicion, gap: false, bridged: false });
-        Ok(())
-    }
-
-    /// Notes that the checkpoint has this partition, but its blob cannot be read.
-    pub fn note_unreadable(&mut self, id: PartitionId) {
-        self.unreadable.insert(id, Offset::ZERO);
-    }
-
-    /// Adds the metadata snapshot of the checkpoint.
-    pub fn load_view(&mut self, bytes: &[u8], place: BlobPlace) -> Result<(), Malformed> {
-        let (offset, rest) = bytes.split_first_chunk::<8>().ok_or(Malformed)?;
-        self.view = Some(SavedView { metadata_offset: i64::from_le_bytes(*offset), bytes: rest.to_vec() });
-        self.view_place = Some(place);
-        Ok(())
+    /// Returns whether the checkpoint has a partition whose state cannot be read.
+    pub fn has_unreadable(&self) -> bool {
+        !self.unreadable.is_empty()
     }
 
     pub fn root(&self) -> Option<&Root> {
@@ -130,12 +146,7 @@ impl RecoveredShard {
             return;
         }
         match record {
-            JournalRecord::SlabTaken { slab } => {
-                self.slabs.insert(*slab);
-            }
-            JournalRecord::SlabReleased { slab } => {
-                self.slabs.remove(slab);
-            }
+            JournalRecord::SlabTaken { .. } | JournalRecord::SlabReleased { .. } => {}
             JournalRecord::CheckpointPublished { sequence, .. } => self.flushed = self.flushed.max(Some(*sequence)),
             JournalRecord::ViewPart { metadata_offset, total, at, bytes } => {
                 self.add_view_part(*metadata_offset, *total, *at, bytes);
@@ -160,8 +171,7 @@ impl RecoveredShard {
             recovered.partition.note_continuity(continuity);
         }
         for (id, end) in std::mem::take(&mut self.unreadable) {
-            let version = Version(self.next_version);
-            self.next_version += 1;
+            let version = self.numbers.take_version();
             let mut partition = Partition::new(id, self.id, version, 0);
             partition.change(version, &JournalChange::Restarted { at: end });
             partition.note_continuity(judge_partition(PartitionFinding::Unreadable));
@@ -178,9 +188,9 @@ impl RecoveredShard {
         }
     }
 
-    /// Returns whether a partition still has the extent with this tenancy.
-    pub fn has_extent(&self, partition: PartitionId, tenancy: Tenancy) -> bool {
-        self.partitions.get(&partition).is_some_and(|recovered| recovered.partition.bytes().extent(tenancy).is_some())
+    /// Returns the extent with this tenancy, if its partition still has it.
+    pub fn extent(&self, partition: PartitionId, tenancy: Tenancy) -> Option<&Extent> {
+        self.partitions.get(&partition)?.partition.bytes().extent(tenancy)
     }
 
     pub fn partition_ids(&self) -> impl Iterator<Item = PartitionId> {
@@ -194,102 +204,47 @@ impl RecoveredShard {
 
     /// Adds a partition without records in the place of a removed one. It keeps only the newest leader epoch.
     pub fn insert_emptied(&mut self, removed: &Partition) {
-        let mut partition = Partition::new(removed.id(), self.id, Version(self.next_version), removed.created_at());
+        let mut partition = Partition::new(removed.id(), self.id, self.numbers.take_version(), removed.created_at());
         if let Some(newest) = removed.epochs().latest() {
             let started = JournalChange::EpochStarted { epoch: newest.epoch, offset: Offset::ZERO };
-            partition.change(Version(self.next_version + 1), &started);
+            partition.change(self.numbers.take_version(), &started);
         }
-        self.next_version += 2;
         self.insert(partition, false);
     }
 
-    pub fn partition_count(&self) -> usize {
-        self.partitions.len()
+    /// Keeps the blocks of the previous checkpoint until the opening has ended.
+    pub fn hold(&mut self, mut blocks: Vec<BlockRange>) {
+        self.held.append(&mut blocks);
     }
 
-    /// Returns whether the shard has partitions, but neither a slab nor a metadata snapshot.
-    pub fn has_only_partitions(&self) -> bool {
-        self.slabs.is_empty() && self.view.is_none() && !self.partitions.is_empty()
-    }
-
-    /// Gives all partitions to another shard.
-    pub fn move_partitions(&mut self, target: &mut RecoveredShard) {
-        target.next_version = target.next_version.max(self.next_version);
-        for RecoveredPartition { mut partition, .. } in std::mem::take(&mut self.partitions).into_values() {
-            partition.move_to(target.id);
-            target.insert(partition, false);
+    pub fn finish(self) -> Recovered {
+        Recovered {
+            numbers: self.numbers,
+            newest: self
+                .root
+                .map_or(NewestRoot::default(), |root| NewestRoot { checkpoint: root.checkpoint, slot: root.slot }),
+            partitions: self
+                .partitions
+                .into_values()
+                .map(|recovered| (recovered.partition, recovered.stored))
+                .collect(),
+            storage: self.storage,
+            held: self.held,
+            view: self.view,
+            view_place: self.view_place,
+            scrub: self.scrub,
         }
-    }
-
-    pub fn slabs(&self) -> &BTreeSet<SlabId> {
-        &self.slabs
-    }
-
-    pub fn release_slab(&mut self, slab: SlabId) {
-        self.slabs.remove(&slab);
-    }
-
-    pub fn has_data_in(&self, slab: SlabId, map: RegionMap) -> bool {
-        self.extents().any(|extent| map.slab_of(extent.start) == Some(slab))
-    }
-
-    /// Claims the slabs in which the shard has data, in case the record that it took one was lost. Slabs behind the end
-    /// of the namespace do not count.
-    pub fn claim_used_slabs(&mut self, map: RegionMap, blocks: u64) {
-        let used: Vec<SlabId> = self.extents().filter_map(|extent| map.slab_of(extent.start)).collect();
-        self.slabs.extend(used);
-        self.slabs.retain(|slab| slab.0 < map.slabs_within(blocks));
-    }
-
-    /// Keeps the extents of the previous checkpoint until the opening has ended.
-    pub fn keep_previous(&mut self, storage: Vec<ExtentAddress>) {
-        self.previous_storage = storage;
-    }
-
-    /// Returns the shard for its store, the partitions, and the extents that the previous checkpoint alone takes.
-    pub fn into_seed(mut self, map: RegionMap) -> (ShardSeed, Vec<Partition>, Vec<ExtentAddress>) {
-        let mut taken: Vec<ExtentAddress> = self.extents().collect();
-        let mut hold_unused = |extents: Vec<ExtentAddress>| {
-            let mut held: Vec<ExtentAddress> = Vec::new();
-            for extent in extents {
-                let owned = map.slab_of(extent.start).is_some_and(|slab| self.slabs.contains(&slab));
-                if owned && !taken.iter().any(|other| other.whole().overlaps(extent.whole())) {
-                    taken.push(extent);
-                    held.push(extent);
-                }
-            }
-            held
-        };
-        let previous = hold_unused(std::mem::take(&mut self.previous_storage));
-        let freed = hold_unused(std::mem::take(&mut self.freed));
-        let (checkpoint, root_slot) = self.root.map_or((0, 1), |root| (root.checkpoint, root.slot));
-        let seed = ShardSeed {
-            id: self.id,
-            next_version: self.next_version + NUMBERS_SKIPPED,
-            next_tenancy: self.next_tenancy + NUMBERS_SKIPPED,
-            slabs: self.slabs.into_iter().collect(),
-            checkpoints: CheckpointStorage::new(self.id, self.storage, checkpoint, root_slot),
-            view: ViewSnapshot::new(self.view, self.view_place),
-            partitions: Vec::new(),
-            held: [freed, previous.clone()].concat(),
-        };
-        (seed, self.partitions.into_values().map(|recovered| recovered.partition).collect(), previous)
     }
 
     /// First commit that the checkpoint does not contain.
     fn replay_from(&self) -> u64 {
-        self.root.map_or(0, |root| root.next_sequence)
+        self.root.as_ref().map_or(0, |root| root.next_sequence)
     }
 
     fn insert(&mut self, partition: Partition, bridged: bool) {
         let (id, suspicion) = (partition.id(), Suspicion::None);
-        self.partitions.insert(id, RecoveredPartition { partition, suspicion, gap: false, bridged });
-    }
-
-    /// Returns all extents of the partitions and of the checkpoint.
-    fn extents(&self) -> impl Iterator<Item = ExtentAddress> {
-        let extents = self.partitions.values().flat_map(|recovered| recovered.partition.extents());
-        extents.map(|extent| extent.state().address).chain(self.storage.iter().copied())
+        let stored = StoredState { id, copies: Vec::new(), pages: Vec::new() };
+        self.partitions.insert(id, RecoveredPartition { partition, stored, suspicion, gap: false, bridged });
     }
 
     fn add_view_part(&mut self, metadata_offset: i64, total: u32, at: u32, bytes: &[u8]) {
@@ -307,21 +262,19 @@ impl RecoveredShard {
             && self.view.as_ref().is_none_or(|view| view.metadata_offset <= metadata_offset)
         {
             self.view = Some(SavedView { metadata_offset, bytes });
-            self.view_place = None;
         }
     }
 
     fn replay_change(&mut self, link: &Link, change: &JournalChange<'_>, commit: &Commit, behind_damage: bool) {
-        self.next_version = self.next_version.max(link.version.0 + 1);
+        self.numbers.note_version(link.version);
         let newest_tenancy = match change {
             JournalChange::ExtentTaken(taken) => Some(taken.tenancy),
-            JournalChange::Cleaned(cleaned) => cleaned.log.extents.last().map(|extent| extent.tenancy),
+            JournalChange::Cleaned(Cleaned { log, .. }) | JournalChange::CleanerStep(CleanerStep { log, .. }) => {
+                log.extents.last().map(|extent| extent.tenancy)
+            }
             _ => None,
         };
-        if let Some(tenancy) = newest_tenancy {
-            // The upper 16 bits are the shard's number.
-            self.next_tenancy = self.next_tenancy.max((tenancy.0 & ((1 << 48) - 1)) + 1);
-        }
+        newest_tenancy.into_iter().for_each(|tenancy| self.numbers.note_tenancy(tenancy));
         if let Some(end) = self.unreadable.get_mut(&link.partition) {
             *end = (*end).max(end_shown_by(change));
             if matches!(change, JournalChange::Deleted) {
@@ -348,7 +301,7 @@ impl RecoveredShard {
             RecordDecision::Apply => match apply(&mut recovered.partition, link.version, change, commit.bytes()) {
                 None => recovered.gap = true,
                 Some(freed) => {
-                    self.freed.extend(freed.iter().map(|freed| freed.address));
+                    self.held.extend(freed.iter().flat_map(|freed| freed.blocks.ranges()));
                     recovered.bridged |= behind_damage;
                     match change {
                         JournalChange::LossAccepted { .. } => recovered.suspicion = Suspicion::Accepted,
@@ -377,7 +330,7 @@ fn end_shown_by(change: &JournalChange<'_>) -> Offset {
         | JournalChange::EpochStarted { offset, .. }
         | JournalChange::HighWatermark { offset }
         | JournalChange::LossAccepted { end: offset } => *offset,
-        JournalChange::Cleaned(cleaned) => cleaned.log.end,
+        JournalChange::Cleaned(Cleaned { log, .. }) | JournalChange::CleanerStep(CleanerStep { log, .. }) => log.end,
         _ => Offset::ZERO,
     }
 }
@@ -418,7 +371,7 @@ fn apply(
 fn replay_inline(partition: &mut Partition, facts: &AppendFacts, batches: &[u8], commit: &BufferRef) -> bool {
     let whole: usize = Batches::new(batches).map_while(Result::ok).map(|view| view.size()).sum();
     let active = partition.bytes().active_extent();
-    let free = active.map_or(0, |extent| extent.state().address.order.bytes() - extent.state().len);
+    let free = active.map_or(0, |extent| extent.state().blocks.bytes() - extent.state().len);
     if !partition.is_continued_by(facts) || whole != batches.len() || whole as u64 > free {
         return false;
     }

@@ -2,14 +2,13 @@
 
 use super::journal_scan::JournalDamage;
 use crate::api::StopReason;
-use crate::journal::view_snapshot::SavedView;
+use crate::checkpoint::saved_view::SavedView;
 use crate::seed::StoreSeed;
 use crate::space::slab_pool::SlabPool;
-use base::{LaneId, Offset, PartitionId, ShardId, Uuid};
+use base::{BlockRange, LaneId, Offset, PartitionId, ShardId, Uuid};
+use nvme_format::Superblock;
 use nvme_format::superblock::{MEDIA_FORMAT, NewerFormat};
-use nvme_format::{SlabId, Superblock};
 use nvme_plan::DeviceError;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -25,10 +24,15 @@ pub enum OpenError {
     #[error(transparent)]
     Newer(NewerFormat),
     #[error(
-        "{cores} cores are configured, but the namespace was formatted for at most {lanes}: set cores to {lanes} or \
-         fewer"
+        "{cores} cores are configured, but the namespace is too small: its journal has room for {most}; set cores to {most} \
+         or fewer, or format a larger namespace"
     )]
-    TooManyCores { cores: u16, lanes: u16 },
+    TooManyCores { cores: u16, most: u16 },
+    #[error(
+        "the namespace is too full for the checkpoints of {cores} cores, and nothing was changed: start with at most {most} \
+         cores, and delete some records first"
+    )]
+    NoRoomForCores { cores: u16, most: u16 },
     #[error(
         "the namespace had {before} blocks and now has {now}: it shrank, and nothing was changed; restore its size, or \
          restore a copy of it (`pollux check` shows what this one holds)"
@@ -37,11 +41,12 @@ pub enum OpenError {
     #[error("no checkpoint of shard {shard} can be read: `pollux repair` shows which records would be lost")]
     ShardUnreadable { shard: ShardId },
     #[error(
-        "shards {one} and {other} both have data in slab {slab}, and nothing was changed, because one would overwrite \
-         the other: `pollux check` names the partitions; restore a copy of the namespace, or move it away to start \
+        "partition {partition} has records in {blocks}, which have another owner too, and nothing was changed, because one \
+         would overwrite the other: `pollux check` names both; restore a copy of the namespace, or move it away to start \
          with an empty one"
     )]
-    TwoOwners { slab: SlabId, one: ShardId, other: ShardId },
+    TwoOwners { partition: PartitionId, blocks: BlockRange },
+    /// The reserves prevent this, except in a namespace that an older release could not open either.
     #[error(
         "the namespace has no room for the checkpoint with which every start begins: raise data.size, or enlarge the file \
          system or the device"
@@ -60,7 +65,7 @@ pub struct Opened {
     pub seeds: Vec<StoreSeed>,
     pub slab_pool: SlabPool,
     pub report: RecoveryReport,
-    /// The metadata snapshot that was saved last.
+    /// The view of the cluster's metadata that was saved last.
     pub view: Option<SavedView>,
 }
 
@@ -77,8 +82,6 @@ pub struct RecoveryReport {
     pub partitions: usize,
     /// Partitions that may have lost records, and the first offset that may be lost.
     pub suspects: Vec<(PartitionId, Offset)>,
-    /// The number of producers that the new checkpoint left out, by partition (nvme/README.md rule 8).
-    pub producers_left_out: BTreeMap<PartitionId, usize>,
     /// Copies of the superblock that were unreadable, damaged or old. The opening has written them again.
     pub rewritten_superblocks: Vec<usize>,
     pub damages: Vec<JournalDamage>,

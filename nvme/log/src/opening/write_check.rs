@@ -6,9 +6,8 @@
 use super::journal_scan::JournalScan;
 use super::recovered_shard::RecoveredShards;
 use crate::device::io_batch::IoBatch;
-use base::{BLOCK_SIZE, BlockRange};
-use nvme_format::crc;
 use nvme_format::record::{JournalChange, JournalRecord, JournalRecordView};
+use nvme_format::{BlockMap, crc};
 use std::collections::BTreeMap;
 
 pub struct WriteCheck {
@@ -21,7 +20,8 @@ struct DataWrite {
     /// The commit that refers to the write.
     sequence: u64,
     crc: u32,
-    result: usize,
+    /// One for each range of its blocks.
+    results: Vec<usize>,
 }
 
 impl WriteCheck {
@@ -30,9 +30,10 @@ impl WriteCheck {
         let mut writes = Vec::new();
         for (scan, journal) in scans.iter().enumerate() {
             for commit in journal.unconfirmed() {
-                for (range, crc) in commit.records().filter_map(|view| extent_write(&view, shards)) {
-                    if range.count > 0 && range.end().0 <= blocks {
-                        writes.push(DataWrite { scan, sequence: commit.sequence(), crc, result: io.read(range) });
+                for (written, crc) in commit.records().filter_map(|view| extent_write(&view, shards)) {
+                    if written.ranges().all(|range| range.end().0 <= blocks) {
+                        let results = written.ranges().map(|range| io.read(range)).collect();
+                        writes.push(DataWrite { scan, sequence: commit.sequence(), crc, results });
                     }
                 }
             }
@@ -47,7 +48,9 @@ impl WriteCheck {
     /// Returns the first commit whose write was lost, by the index of the lane's scan.
     pub fn lost(&self, io: &IoBatch) -> BTreeMap<usize, u64> {
         let mut lost: BTreeMap<usize, u64> = BTreeMap::new();
-        for write in self.writes.iter().filter(|write| crc::crc32c(io.result(write.result)) != write.crc) {
+        let crc_of =
+            |write: &DataWrite| write.results.iter().fold(0, |crc, result| crc::append_bytes(crc, io.result(*result)));
+        for write in self.writes.iter().filter(|write| crc_of(write) != write.crc) {
             let first = lost.entry(write.scan).or_insert(write.sequence);
             *first = (*first).min(write.sequence);
         }
@@ -56,9 +59,10 @@ impl WriteCheck {
 }
 
 /// Returns the blocks and the CRC of the extent write that a record refers to.
-fn extent_write(view: &JournalRecordView<'_>, shards: &RecoveredShards) -> Option<(BlockRange, u32)> {
+fn extent_write(view: &JournalRecordView<'_>, shards: &RecoveredShards) -> Option<(BlockMap, u32)> {
     let JournalRecord::Partition(link, JournalChange::AppendDirect { facts, done }) = &view.record else { return None };
-    let needed = shards.get(&view.shard)?.has_extent(link.partition, facts.tenancy);
-    let blocks = (done.direct_len / BLOCK_SIZE as u64) as u32;
-    needed.then(|| (BlockRange::new(done.direct_block, blocks), done.direct_crc))
+    let extent = shards.get(&view.shard)?.extent(link.partition, facts.tenancy)?;
+    let from = done.direct_from.0.checked_sub(extent.position())?;
+    let bytes = from..from.checked_add(done.direct_len).filter(|to| *to <= extent.state().blocks.bytes())?;
+    Some((extent.state().blocks.holding(bytes), done.direct_crc))
 }

@@ -130,7 +130,8 @@ impl Partition {
     fn rejoin(&mut self) -> Vec<FreedExtent> {
         let freed = self.parts.rejoin();
         self.history.clear(self.parts.appended_segments());
-        let extents = self.extents().map(|extent| EXTENT_BYTES + extent.state().blocks.ranges().len() as u64 * RANGE_BYTES);
+        let extents =
+            self.extents().map(|extent| EXTENT_BYTES + extent.state().blocks.ranges().len() as u64 * RANGE_BYTES);
         self.blob_size.add(extents.sum::<u64>() + self.parts.appended_segments().len() as u64 * SEGMENT_BYTES);
         freed
     }

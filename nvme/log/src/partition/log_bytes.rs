@@ -10,10 +10,10 @@ use crate::write::sum::Sum;
 use arena::{Arena, BufferRef};
 use base::{BLOCK_SIZE, Offset, PartitionId, Position, Tenancy};
 use batch::BatchHeader;
+use nvme_format::Malformed;
 use nvme_format::blob::{ExtentState, PartitionBlob, TailPart};
 use nvme_format::pages::{StateList, StatePage};
 use nvme_format::record::{AppendDirect, ExtentTaken, Truncated};
-use nvme_format::Malformed;
 use std::ops::Range;
 
 #[derive(Debug, Default)]
@@ -64,7 +64,13 @@ impl LogBytes {
     ) -> LogBytes {
         let extents = ExtentList::from_blob(partition, extents, list, pages);
         let incomplete = extents.iter().find(|extent| !extent.is_complete());
-        LogBytes { partition, complete_below: incomplete.map_or(end, Extent::position), extents, end, tail: Tail::default() }
+        LogBytes {
+            partition,
+            complete_below: incomplete.map_or(end, Extent::position),
+            extents,
+            end,
+            tail: Tail::default(),
+        }
     }
 
     pub fn end(&self) -> u64 {
@@ -377,7 +383,8 @@ impl LogBytes {
 
     /// Takes the appended part's extents and its tail out of a blob that has the items of its pages.
     pub fn from_blob(blob: &mut PartitionBlob) -> Result<LogBytes, Malformed> {
-        let is_followed = |pair: &[ExtentState]| pair[0].sealed && pair[0].position.0 + pair[0].len == pair[1].position.0;
+        let is_followed =
+            |pair: &[ExtentState]| pair[0].sealed && pair[0].position.0 + pair[0].len == pair[1].position.0;
         if !blob.extents.windows(2).all(is_followed) {
             return Err(Malformed);
         }

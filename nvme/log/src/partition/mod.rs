@@ -391,7 +391,8 @@ impl Partition {
     /// Takes the unused blocks from the extents of a recovered partition, without a journal record.
     pub(crate) fn drop_unused_blocks(&mut self) {
         let unused = self.extents().filter(|extent| extent.unused_blocks() > 0);
-        let unused: Vec<_> = unused.map(|it| (it.state().tenancy, it.state().blocks.count() - it.unused_blocks())).collect();
+        let unused: Vec<_> =
+            unused.map(|it| (it.state().tenancy, it.state().blocks.count() - it.unused_blocks())).collect();
         for (tenancy, blocks) in unused {
             self.blob_size.add(self.parts.change_extent(tenancy, |extent| drop(extent.shrink(blocks))));
             self.changed = true;

@@ -77,7 +77,8 @@ impl LogParts {
 
     /// In the order of their offsets.
     pub fn iter(&self) -> impl Iterator<Item = PlacedPart<'_>> + Clone {
-        let cleaned = self.cleaned.iter().map(|it| PlacedPart { part: &it.part, kind: LogPart::Cleaned, end: Some(it.end) });
+        let cleaned =
+            self.cleaned.iter().map(|it| PlacedPart { part: &it.part, kind: LogPart::Cleaned, end: Some(it.end) });
         cleaned.chain([self.appended()])
     }
 

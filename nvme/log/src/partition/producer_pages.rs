@@ -176,7 +176,11 @@ impl ProducerPages {
             Err(at) => at,
         };
         // Most partitions have one producer, or a few.
-        page.states.reserve_exact(if page.states.len() < page.states.capacity() { 0 } else { page.states.len() / 2 + 1 });
+        page.states.reserve_exact(if page.states.len() < page.states.capacity() {
+            0
+        } else {
+            page.states.len() / 2 + 1
+        });
         page.states.insert(at, new());
         let result = change(&mut page.states[at], true);
         self.on_added(index, at);

@@ -56,9 +56,12 @@ impl ProducerTable {
 
     pub(crate) fn insert(&mut self, state: ProducerState) {
         let opened = state.transaction.map(|first| (first, state.id));
-        let replaced = self.pages.change(state.id, state.last_offset, || unknown(state.id, state.epoch), |old, _| {
-            std::mem::replace(old, state.clone())
-        });
+        let replaced = self.pages.change(
+            state.id,
+            state.last_offset,
+            || unknown(state.id, state.epoch),
+            |old, _| std::mem::replace(old, state.clone()),
+        );
         self.close(&replaced);
         self.open.extend(opened);
     }
@@ -120,17 +123,22 @@ impl ProducerTable {
         replaced: impl FnOnce(&ProducerState),
         change: impl FnOnce(&mut ProducerState) -> R,
     ) -> R {
-        self.pages.change(id, last_offset, || unknown(id, epoch), |state, is_new| {
-            if !is_new {
-                replaced(state);
-            }
-            if state.epoch != epoch {
-                state.epoch = epoch;
-                state.batches.clear();
-            }
-            state.last_offset = last_offset;
-            change(state)
-        })
+        self.pages.change(
+            id,
+            last_offset,
+            || unknown(id, epoch),
+            |state, is_new| {
+                if !is_new {
+                    replaced(state);
+                }
+                if state.epoch != epoch {
+                    state.epoch = epoch;
+                    state.batches.clear();
+                }
+                state.last_offset = last_offset;
+                change(state)
+            },
+        )
     }
 
     /// Replaces the producers that wrote at or after the offset `to` by their earlier states.

@@ -142,7 +142,10 @@ impl Partition {
     }
 
     fn stored_producer(&self, state: &ProducerState) -> StoredProducer {
-        StoredProducer { began: state.transaction.and_then(|first| self.transactions.began_at(first)), state: state.clone() }
+        StoredProducer {
+            began: state.transaction.and_then(|first| self.transactions.began_at(first)),
+            state: state.clone(),
+        }
     }
 
     fn add_producers(&self, blob: &mut PartitionBlob, producers: &[Rc<ProducerPage>], listing: Listing) {

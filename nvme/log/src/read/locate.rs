@@ -3,8 +3,10 @@
 
 use crate::api::{FoundSpan, Located, LogPart, LogPosition, LogSlot, Part, ReadPlan, Relocated, Stretch};
 use crate::partition::Partition;
-use crate::partition::extent::{EntryList, Extent};
+use crate::partition::entry_list::EntryList;
+use crate::partition::extent::Extent;
 use crate::partition::log_bytes::LogBytes;
+use crate::partition::part::PlacedPart;
 use crate::partition::tail::TailPiece;
 use crate::read::read_cache::ReadCache;
 use crate::resources::Resources;
@@ -37,7 +39,7 @@ pub fn locate(
     if offsets.is_empty() {
         return Located::Nothing;
     }
-    match log.find_in_either_part(offsets, max_bytes) {
+    match log.find_in_any_part(offsets, max_bytes) {
         Err(read) => Located::NeedsRead(read),
         Ok((parts, ..)) if parts.is_empty() => Located::Nothing,
         Ok((parts, span)) => {
@@ -52,7 +54,9 @@ pub fn locate(
 /// A reader may ask for these bytes by their position until then, also after a pass of the cleaner has replaced them.
 fn note_located(slot: LogSlot, (from, len): (LogPosition, usize), until: Monotonic, resources: &mut Resources) {
     let (part, from) = from.split();
-    if let Some(log) = resources.partitions.get_mut(slot).and_then(|partition| partition.parts_mut().part_mut(part)) {
+    if let Some(log) =
+        resources.partitions.get_mut(slot).and_then(|partition| partition.parts_mut().bytes_at_mut(part, from))
+    {
         log.extents_at_mut(from..from + len as u64).for_each(|extent| extent.note_located(until));
     }
 }
@@ -72,7 +76,7 @@ pub fn give_back_lease(stretch: &Stretch, resources: &mut Resources) {
     let partition = resources.partitions.get_mut(stretch.slot);
     match partition.and_then(|partition| partition.parts_mut().extent_mut(stretch.tenancy)) {
         Some(extent) => extent.leases_mut().give_back(),
-        None => resources.shards.give_back_lease(stretch.tenancy),
+        None => resources.space.quarantine_mut().give_back_lease(stretch.tenancy),
     }
 }
 
@@ -87,8 +91,8 @@ pub fn relocate(
 ) -> Relocated {
     note_located(slot, (from, len), expire, resources);
     let (part, from) = from.split();
-    let Some(log) = SearchedLog::new(slot, resources).and_then(|log| log.part(part)) else { return Relocated::Gone };
-    let found = log.find_bytes(from..from + len as u64, &resources.replaced);
+    let Some(log) = SearchedLog::new(slot, resources) else { return Relocated::Gone };
+    let found = log.find_bytes(part, from..from + len as u64, &resources.replaced);
     if let Relocated::Found(parts) = &found {
         give_leases(parts.iter().map(|(part, _)| part), expire, resources);
     }
@@ -100,8 +104,7 @@ pub fn relocate(
 pub struct SearchedLog<'a> {
     slot: LogSlot,
     partition: &'a Partition,
-    part: LogPart,
-    bytes: &'a LogBytes,
+    placed: PlacedPart<'a>,
     cache: &'a ReadCache,
 }
 
@@ -109,34 +112,35 @@ impl<'a> SearchedLog<'a> {
     /// Returns the appended part.
     pub fn new(slot: LogSlot, resources: &'a Resources) -> Option<SearchedLog<'a>> {
         let (partition, cache) = (resources.partitions.get(slot)?, &resources.read_cache);
-        Some(SearchedLog { slot, partition, part: LogPart::Appended, bytes: partition.bytes(), cache })
+        Some(SearchedLog { slot, partition, placed: partition.parts().appended(), cache })
     }
 
-    fn part(self, part: LogPart) -> Option<SearchedLog<'a>> {
-        Some(SearchedLog { part, bytes: self.partition.parts().part(part)?, ..self })
+    /// The parts that have this offset or higher ones.
+    fn parts_from(self, from: Offset) -> impl Iterator<Item = SearchedLog<'a>> {
+        self.partition.parts().iter_from(from).map(move |placed| SearchedLog { placed, ..self })
+    }
+
+    fn bytes(self) -> &'a LogBytes {
+        self.placed.part.bytes()
     }
 
     /// The offsets of this part's segments. Its first extent may also hold batches below them, which are deleted or
     /// replaced.
     fn offsets(self) -> Range<Offset> {
-        match self.part {
-            LogPart::Cleaned => self.partition.parts().first_kept()..self.partition.parts().appended_from(),
-            LogPart::Appended => self.partition.parts().appended_from()..self.partition.end(),
-        }
+        self.placed.part.base()..self.placed.end.unwrap_or(self.partition.end())
     }
 
     /// As `find_batches`, in the first part that has any of the batches.
-    fn find_in_either_part(self, offsets: Range<Offset>, max_bytes: usize) -> Result<FoundBatches, ReadPlan> {
-        let boundary = self.partition.parts().appended_from();
-        if offsets.start < boundary
-            && let Some(cleaned) = self.part(LogPart::Cleaned)
-        {
-            let found = cleaned.find_batches(offsets.clone(), max_bytes)?;
-            if !found.0.is_empty() || offsets.end <= boundary {
-                return Ok(found);
+    fn find_in_any_part(self, offsets: Range<Offset>, max_bytes: usize) -> Result<FoundBatches, ReadPlan> {
+        let mut from = offsets.start;
+        for part in self.parts_from(from) {
+            let found = part.find_batches(from..offsets.end, max_bytes)?;
+            match part.placed.end.filter(|end| found.0.is_empty() && *end < offsets.end) {
+                Some(end) => from = end,
+                None => return Ok(found),
             }
         }
-        self.find_batches(offsets.start.max(boundary)..offsets.end, max_bytes)
+        unreachable!("the appended part has no end")
     }
 
     pub fn partition(self) -> &'a Partition {
@@ -151,7 +155,7 @@ impl<'a> SearchedLog<'a> {
     /// Finds the batches from the one that contains `offsets.start`, all below `offsets.end`, of at most `max_bytes`.
     /// The first batch is returned whole, however large it is.
     pub fn find_batches(self, offsets: Range<Offset>, max_bytes: usize) -> Result<FoundBatches, ReadPlan> {
-        let (log, from, upper) = (self.bytes, offsets.start, offsets.end);
+        let (log, from, upper) = (self.bytes(), offsets.start, offsets.end);
         let mut search = Search {
             source: self,
             log,
@@ -165,26 +169,27 @@ impl<'a> SearchedLog<'a> {
             next: from,
         };
         search.run()?;
-        let position = LogPosition::new(self.part, search.start.unwrap_or(0));
+        let position = LogPosition::new(self.placed.kind, search.start.unwrap_or(0));
         Ok((search.parts, FoundSpan { position, next: search.next, first_batch_max: search.first_len }))
     }
 
-    fn find_bytes(self, positions: Range<u64>, replaced: &'a ReplacedExtents) -> Relocated {
+    fn find_bytes(self, kind: LogPart, positions: Range<u64>, replaced: &'a ReplacedExtents) -> Relocated {
         let (mut at, end) = (positions.start, positions.end);
-        let log = self.bytes;
-        if end > log.end() {
+        let log = self.partition.parts().bytes_at(kind, at);
+        if kind == LogPart::Appended && end > self.partition.bytes().end() {
             return Relocated::Gone;
         }
         let mut found = Vec::new();
         while at < end {
-            let in_memory = log.tail().at_position(at).and_then(|piece| Some((piece, piece.ready()?)));
+            let in_memory =
+                log.and_then(|log| log.tail().at_position(at)).and_then(|piece| Some((piece, piece.ready()?)));
             if let Some((piece, bytes)) = in_memory {
                 let (from, to) = ((at - piece.position) as usize, (end.min(piece.end()) - piece.position) as usize);
                 found.push((Part::Memory(bytes.clone()), from..to));
                 at = piece.position + to as u64;
                 continue;
             }
-            let extent = log.extent_at(at).or_else(|| replaced.extent_at(self.slot, self.part, at));
+            let extent = log.and_then(|log| log.extent_at(at)).or_else(|| replaced.extent_at(self.slot, kind, at));
             let Some(extent) = extent else { return Relocated::Gone };
             let entries = match self.entries(extent) {
                 Ok(entries) => entries,
@@ -206,12 +211,11 @@ impl<'a> SearchedLog<'a> {
     /// Returns the offset from which a search has to look for the first batch whose largest timestamp is `at` or later.
     /// `None` if all batches are older.
     pub fn locate_time(self, at: WallMillis) -> Result<Option<Offset>, ReadPlan> {
-        let mut parts = LogPart::BOTH.into_iter().filter_map(|part| self.part(part));
-        parts.find_map(|part| part.locate_time_in_part(at).transpose()).transpose()
+        self.parts_from(Offset::ZERO).find_map(|part| part.locate_time_in_part(at).transpose()).transpose()
     }
 
     fn locate_time_in_part(self, at: WallMillis) -> Result<Option<Offset>, ReadPlan> {
-        let (log, log_start) = (self.bytes, self.partition.log_start().max(self.offsets().start));
+        let (log, log_start) = (self.bytes(), self.partition.log_start().max(self.offsets().start));
         let first = log.index_of(log_start).unwrap_or(0);
         for (number, extent) in log.extents().iter().enumerate().skip(first) {
             if extent.largest().0 < at || extent.state().len == 0 {
@@ -235,24 +239,21 @@ impl<'a> SearchedLog<'a> {
 
     /// Returns the largest timestamp of the batches below `upper`, and the base offset of the first batch that has it.
     pub fn largest_timestamp(self, upper: Offset) -> Result<Option<(WallMillis, Offset)>, ReadPlan> {
-        let mut found = Vec::new();
-        let mut segments = self.partition.segments().map(|(segment, _)| segment);
-        let crossing = segments.find(|segment| {
-            found.push((segment.largest_timestamp, segment.offset_of_largest));
-            segment.offset_of_largest >= upper
-        });
-        if let Some(segment) = crossing {
-            // The segment's largest timestamp is not below `upper`, so its extents have to be looked at.
-            let cleaned = self.part(LogPart::Cleaned).filter(|part| part.offsets().contains(&segment.base));
-            found.append(&mut cleaned.unwrap_or(self).largest_in_extents(segment.base, upper)?);
+        let mut segments = self.partition.segments().map(|(segment, _)| segment).peekable();
+        let whole = std::iter::from_fn(|| segments.next_if(|segment| segment.offset_of_largest < upper));
+        let order = |(time, at): &(WallMillis, Offset)| (*time, Reverse(*at));
+        let mut found = Vec::from_iter(whole.map(|it| (it.largest_timestamp, it.offset_of_largest)).max_by_key(order));
+        // The largest timestamp of the next segment is not below `upper`, so its extents have to be looked at.
+        if let Some(segment) = segments.next().filter(|segment| segment.base < upper) {
+            let part = self.parts_from(segment.base).next().expect("a part has the segment");
+            found.append(&mut part.largest_in_extents(segment.base, upper)?);
         }
-        let found = found.into_iter().filter(|(time, at)| time.0 >= 0 && *at < upper);
-        Ok(found.max_by_key(|(time, at)| (*time, Reverse(*at))))
+        Ok(found.into_iter().filter(|(time, at)| time.0 >= 0 && *at < upper).max_by_key(order))
     }
 
     /// Returns timestamps of batches with their base offsets. The largest one between `from` and `upper` is among them.
     fn largest_in_extents(self, from: Offset, upper: Offset) -> Result<Vec<(WallMillis, Offset)>, ReadPlan> {
-        let (log, mut found) = (self.bytes, Vec::new());
+        let (log, mut found) = (self.bytes(), Vec::new());
         let first = log.index_of(from).unwrap_or(0);
         for extent in log.extents().range(first..).take_while(|extent| extent.state().base_offset < upper) {
             if extent.largest().1 < upper {

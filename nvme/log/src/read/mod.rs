@@ -1,7 +1,9 @@
 //! Finds and reads batches, and keeps some of them in memory.
 
+pub(crate) mod aborted_windows;
 pub(crate) mod locate;
 pub(crate) mod page_cache;
 pub(crate) mod read_cache;
 pub(crate) mod read_scheduler;
 pub(crate) mod tail_cache;
+pub(crate) mod wanted_read;

@@ -23,8 +23,8 @@ const EVICT_AFTER_BYTES: u64 = 4 << 20;
 pub struct PageCache {
     /// This core's share of the bytes of one flush. `None` if nothing is written to the page cache.
     flush_max: Option<u64>,
-    /// The first block of the slabs. The rings lie before it. They stay in the page cache, since commits reuse them.
-    slabs: Block,
+    /// The first block after the rings. They stay in the page cache, since commits reuse them.
+    rings_end: Block,
     /// Bytes that were written since the last flush began.
     written: u64,
     /// Bytes that the present flush covers. 0 if there is none.
@@ -36,9 +36,9 @@ pub struct PageCache {
 }
 
 impl PageCache {
-    pub fn new(durability: Durability, cores: u16, slabs: Block) -> PageCache {
+    pub fn new(durability: Durability, cores: u16, rings_end: Block) -> PageCache {
         let flush_max = (durability == Durability::Cache).then(|| UNFLUSHED_MAX / 2 / u64::from(cores.max(1)));
-        PageCache { flush_max, slabs, ..PageCache::default() }
+        PageCache { flush_max, rings_end, ..PageCache::default() }
     }
 
     /// Chooses the promise for a write, and counts its bytes. The caller has to submit it.
@@ -71,7 +71,7 @@ impl PageCache {
         self.flushed += std::mem::take(&mut self.flushing);
         if self.flushed >= EVICT_AFTER_BYTES && !self.is_evicting {
             (self.flushed, self.is_evicting) = (0, true);
-            requests.evict(self.slabs);
+            requests.evict(self.rings_end);
         }
     }
 

@@ -2,6 +2,7 @@
 //! is full, the stretch that was read first goes first, and the index that was used least recently.
 
 use crate::api::Stretch;
+use crate::read::aborted_windows::AbortedWindows;
 use arena::BufferRef;
 use base::{IdMap, Monotonic, Tenancy};
 use nvme_format::index::IndexEntry;
@@ -10,6 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Number of unreadable stretches that are remembered. One more, and all are forgotten and found again.
 const UNREADABLE_MAX: usize = 4096;
+/// Aborted transactions may take this part of what the indexes may take, beside them.
+const ABORTED_PART: usize = 4;
 const ENTRY: usize = size_of::<IndexEntry>();
 
 /// A stretch: the tenancy of its extent, and its position there.
@@ -31,6 +34,7 @@ pub struct ReadCache {
     /// it.
     by_use: BTreeMap<u64, Tenancy>,
     uses: Cell<u64>,
+    aborted: AbortedWindows,
 }
 
 struct CachedIndex {
@@ -43,7 +47,20 @@ struct CachedIndex {
 impl ReadCache {
     /// The budgets are in bytes.
     pub fn new(stretches_max: usize, indexes_max: usize) -> ReadCache {
-        ReadCache { stretches_max, indexes_max, ..ReadCache::default() }
+        ReadCache {
+            stretches_max,
+            indexes_max,
+            aborted: AbortedWindows::new(indexes_max / ABORTED_PART),
+            ..ReadCache::default()
+        }
+    }
+
+    pub fn aborted(&self) -> &AbortedWindows {
+        &self.aborted
+    }
+
+    pub fn aborted_mut(&mut self) -> &mut AbortedWindows {
+        &mut self.aborted
     }
 
     pub fn stretch(&self, stretch: &Stretch) -> Option<&BufferRef> {

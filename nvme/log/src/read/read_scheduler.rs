@@ -1,14 +1,14 @@
-//! Reads from the device (nvme/README.md rule 14). Reads near the end of a log go before others, and few are in flight
-//! while a commit is. Nobody gets bytes whose checksum is wrong.
+//! Gives reads to the device (nvme/README.md rule 14). Reads near the end of a log go before others, and few are in
+//! flight while a commit is. Consecutive stretches share a request, because they share blocks.
 
-use crate::api::{IndexRead, LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
-use crate::device::device_requests::{Purpose, READ_BLOCKS};
+use super::wanted_read::{Outcome, Reader, WantedRead, extent_blocks, numbers_of, report_unreadable, take_stretch};
+use crate::api::{LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
+use crate::device::device_requests::{Purpose, READ_BLOCKS, ReadTarget};
 use crate::journal::COMMIT_MAX;
 use crate::resources::Resources;
-use arena::{Buffer, BufferRef};
-use base::{BLOCK_SIZE, Block, BlockRange, IdMap, Monotonic, Now, Tenancy};
-use nvme_format::crc;
-use nvme_format::index::decode_blocks;
+use arena::BufferRef;
+use base::{BLOCK_SIZE, BlockRange, IdMap, Monotonic, Now};
+use nvme_format::place::PagePlace;
 use nvme_plan::{Class, Completion, DeviceError, Geometry, Operation};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -29,42 +29,21 @@ const MEMORY_RETRY: Duration = Duration::from_millis(1);
 /// the device read the same blocks 2,750 times a second.
 const DAMAGE_RETRY: Duration = Duration::from_millis(50);
 
-/// Who gets the result of a read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reader {
-    /// The owner of the store, by an event.
-    Client(ReadTicket),
-    /// The truncation of this partition.
-    Truncation(LogSlot),
-    /// The pass of the cleaner, which needs an index.
-    Cleaner,
-}
-
-/// Several readers may wait for one read.
-#[derive(Default)]
-struct WantedRead {
-    readers: Vec<Reader>,
-    /// The bytes so far, if it takes several requests.
-    bytes: Vec<u8>,
-    /// The read has failed if it is not complete by then. Known from the first turn on.
-    deadline: Option<Monotonic>,
-}
-
 /// Reads that the device was not given yet.
 #[derive(Default)]
 struct Queues {
-    tail: VecDeque<ReadPlan>,
-    others: VecDeque<ReadPlan>,
+    tail: VecDeque<ReadTarget>,
+    others: VecDeque<ReadTarget>,
     /// Tail reads since the last other read.
     tail_reads: u32,
 }
 
 impl Queues {
-    fn of(&mut self, class: Class) -> &mut VecDeque<ReadPlan> {
+    fn of(&mut self, class: Class) -> &mut VecDeque<ReadTarget> {
         if class == Class::TailRead { &mut self.tail } else { &mut self.others }
     }
 
-    fn next(&self) -> Option<(Class, ReadPlan)> {
+    fn next(&self) -> Option<(Class, ReadTarget)> {
         let tail = self.tail.front().map(|plan| (Class::TailRead, *plan));
         let other = self.others.front().map(|plan| (Class::Backlog, *plan));
         if self.tail_reads < TAIL_READS_MAX { tail.or(other) } else { other.or(tail) }
@@ -81,19 +60,19 @@ pub struct ReadScheduler {
     beside_commits: usize,
     /// Time that a read may take, in a queue and in the device.
     time_max: Duration,
-    wanted: IdMap<ReadPlan, WantedRead>,
+    wanted: IdMap<ReadTarget, WantedRead>,
     /// Reads that were requested since the last turn.
-    new: Vec<ReadPlan>,
+    new: Vec<ReadTarget>,
     queues: Queues,
     /// Damaged stretches, by the time of their next attempt.
-    delayed: BTreeSet<(Monotonic, ReadPlan)>,
+    delayed: BTreeSet<(Monotonic, ReadTarget)>,
     in_flight: usize,
     next_ticket: u64,
     /// The next read found no memory, and tries again at this time.
     memory_retry: Option<Monotonic>,
     /// Results for truncations.
     for_truncations: Vec<(LogSlot, Result<BufferRef, ReadError>)>,
-    for_cleaner: Option<Result<(), ReadError>>,
+    for_cleaner: Option<Result<BufferRef, ReadError>>,
 }
 
 impl ReadScheduler {
@@ -122,11 +101,21 @@ impl ReadScheduler {
 
     /// Requests a read of something that is not in the cache.
     pub fn request(&mut self, plan: ReadPlan, reader: Reader) {
-        let wanted = self.wanted.entry(plan).or_default();
+        self.want(ReadTarget::Plan(plan), reader);
+    }
+
+    /// Requests a read of a page of a checkpoint. The reader gets its bytes.
+    pub fn request_page(&mut self, place: &PagePlace, reader: Reader) {
+        self.want(ReadTarget::Page(place.copies[0].blocks.start()), reader).set_page(place);
+    }
+
+    fn want(&mut self, target: ReadTarget, reader: Reader) -> &mut WantedRead {
+        let wanted = self.wanted.entry(target).or_default();
         if wanted.readers.is_empty() {
-            self.new.push(plan);
+            self.new.push(target);
         }
         wanted.readers.push(reader);
+        wanted
     }
 
     /// The next result for a truncation.
@@ -135,7 +124,7 @@ impl ReadScheduler {
     }
 
     /// The result of the cleaner's read, if it has ended.
-    pub fn take_for_cleaner(&mut self) -> Option<Result<(), ReadError>> {
+    pub fn take_for_cleaner(&mut self) -> Option<Result<BufferRef, ReadError>> {
         self.for_cleaner.take()
     }
 
@@ -167,17 +156,19 @@ impl ReadScheduler {
                 self.memory_retry = None;
                 return;
             };
-            let exists = is_extent_there(&plan, resources);
-            if has_failed || !exists {
-                self.queues.of(class).pop_front();
-                self.finish(&plan, Err(if exists { ReadError::Stopped } else { ReadError::Gone }), resources);
-            } else if !self.submit(now, class, plan, resources) {
-                return;
+            let next = self.wanted.get_mut(&plan).expect("a queued read is wanted").next_blocks(&plan, resources);
+            match next.and_then(|range| if has_failed { Err(Err(ReadError::Stopped)) } else { Ok(range) }) {
+                Ok(range) if self.submit(now, class, range, resources) => {}
+                Ok(_) => return,
+                Err(result) => {
+                    self.queues.of(class).pop_front();
+                    self.finish(&plan, result, resources);
+                }
             }
         }
     }
 
-    fn queue(&mut self, now: Now, plan: ReadPlan, resources: &Resources) {
+    fn queue(&mut self, now: Now, plan: ReadTarget, resources: &Resources) {
         self.queues.of(class_of(&plan, resources)).push_back(plan);
         if let Some(wanted) = self.wanted.get_mut(&plan) {
             wanted.deadline = Some(now.monotonic + self.time_max);
@@ -186,21 +177,51 @@ impl ReadScheduler {
 
     /// Gives the first read of a queue to the device. Returns false if there is no memory. Then it stays the first,
     /// since one complete response is better than the beginnings of many.
-    fn submit(&mut self, now: Now, class: Class, plan: ReadPlan, resources: &mut Resources) -> bool {
-        let wanted = self.wanted.get(&plan).expect("a queued read is wanted");
-        let (done, deadline, whole) = ((wanted.bytes.len() / BLOCK_SIZE) as u32, wanted.deadline, plan.range());
-        let start = Block(whole.start.0 + u64::from(done));
-        let range = BlockRange::new(start, (whole.count - done).min(READ_BLOCKS));
+    fn submit(&mut self, now: Now, class: Class, first: BlockRange, resources: &mut Resources) -> bool {
+        let target = *self.queues.of(class).front().expect("the read is the first of its queue");
+        let (range, followers) = self.with_followers(class, first, resources);
         let buffer = resources.memory.allocate_for_read(range.bytes() as usize, LEFT_TO_APPENDS);
         let Some(into) = buffer else {
             self.memory_retry = Some(now.monotonic + MEMORY_RETRY);
+            // There may be memory for a shorter request.
+            self.wanted.get_mut(&target).expect("a queued read is wanted").is_alone = true;
             return false;
         };
         self.memory_retry = None;
         self.queues.pop(class);
+        self.queues.of(class).drain(..followers.len());
         self.in_flight += 1;
-        resources.requests.read(class, deadline, Purpose::Read(plan), range, into);
+        let wanted = self.wanted.get_mut(&target).expect("a queued read is wanted");
+        wanted.followers = followers;
+        resources.requests.read(class, wanted.deadline, Purpose::Read(target), range, into);
         true
+    }
+
+    /// Returns the blocks of the first read of a queue and of the stretches that follow it, in the queue and on the device.
+    /// Also returns these stretches.
+    fn with_followers(&mut self, class: Class, first: BlockRange, resources: &Resources) -> (BlockRange, Vec<Stretch>) {
+        let may_join = |target: &ReadTarget| match (target, &self.wanted[target]) {
+            (ReadTarget::Plan(ReadPlan::Stretch(stretch)), wanted) if wanted.is_fresh() && !wanted.is_alone => {
+                Some(*stretch)
+            }
+            _ => None,
+        };
+        let mut stretches = self.queues.of(class).iter().map_while(may_join);
+        let (mut range, mut followers) = (first, Vec::new());
+        let Some(mut last) = stretches.next() else { return (range, followers) };
+        let start = numbers_of(last.bytes()).start;
+        let blocks = extent_blocks(last.slot, last.tenancy, resources).expect("the read has found its blocks");
+        let contiguous = blocks.range_at(start, READ_BLOCKS.min(resources.requests.transfer_max()));
+        for next in stretches {
+            let count = numbers_of(next.bytes()).end.saturating_sub(start);
+            if next.tenancy != last.tenancy || next.bytes().start != last.bytes().end || count > contiguous.count {
+                break;
+            }
+            range.count = count;
+            followers.push(next);
+            last = next;
+        }
+        (range, followers)
     }
 
     /// Ends the reads that were not given to the device in time. Each queue is in the order of the deadlines.
@@ -221,44 +242,47 @@ impl ReadScheduler {
         }
     }
 
-    fn finish(&mut self, plan: &ReadPlan, result: Result<BufferRef, ReadError>, resources: &mut Resources) {
+    fn finish(&mut self, plan: &ReadTarget, result: Result<BufferRef, ReadError>, resources: &mut Resources) {
         for reader in self.wanted.remove(plan).unwrap_or_default().readers {
             let result = result.clone();
             match reader {
                 Reader::Client(ticket) => resources.events.push(LogEvent::ReadDone { ticket, result }),
                 Reader::Truncation(slot) => self.for_truncations.push((slot, result)),
-                Reader::Cleaner => self.for_cleaner = Some(result.map(drop)),
+                Reader::Cleaner => self.for_cleaner = Some(result),
             }
         }
     }
 
-    /// A part of a read is complete.
-    pub fn on_read(&mut self, now: Now, plan: ReadPlan, completion: Completion, resources: &mut Resources) {
+    /// A request is complete.
+    pub fn on_read(&mut self, now: Now, target: ReadTarget, completion: Completion, resources: &mut Resources) {
         self.in_flight -= 1;
-        let verified = match (completion.result, completion.operation) {
-            (Err(error), _) => Err(ReadError::Device(error)),
-            (Ok(()), Some(Operation::Read { into, .. })) => match &plan {
-                ReadPlan::Stretch(stretch) => take_stretch(stretch, into, resources),
-                ReadPlan::Index(index) => {
-                    let wanted = self.wanted.get_mut(&plan).expect("a read in flight is wanted");
-                    wanted.bytes.extend_from_slice(&into);
-                    if (wanted.bytes.len() as u64) < plan.range().bytes() {
-                        self.queues.of(class_of(&plan, resources)).push_front(plan);
-                        return;
-                    }
-                    take_index(index, &std::mem::take(&mut wanted.bytes), resources)
-                }
-            },
-            (Ok(()), _) => Err(ReadError::Device(DeviceError::Gone)),
+        let read = match (completion.result, completion.operation) {
+            (Ok(()), Some(Operation::Read { into, .. })) => Ok(into.freeze()),
+            (result, _) => Err(result.err().unwrap_or(DeviceError::Gone)),
         };
-        if let (ReadPlan::Stretch(stretch), Err(error @ (ReadError::Device(_) | ReadError::Corrupt))) =
-            (&plan, &verified)
-            && *error != ReadError::Device(DeviceError::Gone)
-            && resources.read_cache.note_unreadable(now.monotonic, stretch)
-        {
-            report_unreadable(stretch, *error, resources);
+        let wanted = self.wanted.get_mut(&target).expect("a read in flight is wanted");
+        let followers = std::mem::take(&mut wanted.followers);
+        let (ReadTarget::Plan(ReadPlan::Stretch(first)), false) = (target, followers.is_empty()) else {
+            let outcome = wanted.on_read(&target, read, resources);
+            return self.go_on(now, target, outcome, resources);
+        };
+        let start = numbers_of(first.bytes()).start;
+        for stretch in std::iter::once(first).chain(followers) {
+            let target = ReadTarget::Plan(ReadPlan::Stretch(stretch));
+            let skipped = (numbers_of(stretch.bytes()).start - start) as usize * BLOCK_SIZE;
+            let outcome =
+                read.as_ref().ok().map(|all| take_stretch(&stretch, &all.slice(skipped..all.len()), resources));
+            self.wanted.get_mut(&target).expect("a read in flight is wanted").is_alone = true;
+            self.go_on(now, target, outcome, resources);
         }
-        self.finish(&plan, verified, resources);
+    }
+
+    fn go_on(&mut self, now: Now, target: ReadTarget, outcome: Outcome, resources: &mut Resources) {
+        let Some(result) = outcome else { return self.queues.of(class_of(&target, resources)).push_front(target) };
+        if let (ReadTarget::Plan(ReadPlan::Stretch(stretch)), Err(error)) = (&target, &result) {
+            report_unreadable(now.monotonic, stretch, *error, resources);
+        }
+        self.finish(&target, result, resources);
     }
 
     /// When `poll` has something to do though no request completes. A read that found no memory waits for the end of
@@ -269,64 +293,21 @@ impl ReadScheduler {
     }
 }
 
-fn class_of(plan: &ReadPlan, resources: &Resources) -> Class {
-    let Some(partition) = resources.partitions.get(plan.slot()) else { return Class::Backlog };
-    let end = partition.bytes().extent(plan.tenancy()).map(|extent| match plan {
-        ReadPlan::Stretch(stretch) => extent.position() + u64::from(stretch.position) + u64::from(stretch.length),
-        ReadPlan::Index(_) => extent.end(),
-    });
-    let is_tail = end.is_some_and(|end| end + TAIL_BYTES >= partition.bytes().end());
-    if is_tail { Class::TailRead } else { Class::Backlog }
-}
-
-/// Returns whether the extent still holds the bytes. It does until it leaves the quarantine.
-fn is_extent_there(plan: &ReadPlan, resources: &Resources) -> bool {
-    is_searchable(plan.slot(), plan.tenancy(), resources) || resources.shards.is_quarantined(plan.tenancy())
-}
-
-/// Returns whether readers can find bytes in the extent.
-fn is_searchable(slot: LogSlot, tenancy: Tenancy, resources: &Resources) -> bool {
-    resources.partitions.get(slot).is_some_and(|partition| partition.parts().extent(tenancy).is_some())
-        || resources.replaced.contains(tenancy)
+fn class_of(target: &ReadTarget, resources: &Resources) -> Class {
+    let (slot, tenancy, end) = match target {
+        ReadTarget::Plan(ReadPlan::Stretch(stretch)) => (stretch.slot, stretch.tenancy, Some(stretch.bytes().end)),
+        ReadTarget::Plan(ReadPlan::Index(index)) => (index.slot, index.tenancy, None),
+        ReadTarget::Plan(ReadPlan::Aborted(_)) | ReadTarget::Page(_) => return Class::Backlog,
+    };
+    let Some(log) = resources.partitions.get(slot).map(|partition| partition.bytes()) else { return Class::Backlog };
+    let end = log.extent(tenancy).map(|extent| end.map_or(extent.end(), |end| extent.position() + end));
+    if end.is_some_and(|end| end + TAIL_BYTES >= log.end()) { Class::TailRead } else { Class::Backlog }
 }
 
 /// When a stretch whose last read has failed may be read again.
-fn next_attempt(plan: &ReadPlan, resources: &Resources) -> Option<Monotonic> {
-    let ReadPlan::Stretch(stretch) = plan else { return None };
+fn next_attempt(target: &ReadTarget, resources: &Resources) -> Option<Monotonic> {
+    let ReadTarget::Plan(ReadPlan::Stretch(stretch)) = target else { return None };
     Some(resources.read_cache.failed_at(stretch.tenancy, stretch.position)? + DAMAGE_RETRY)
-}
-
-fn take_stretch(stretch: &Stretch, into: Buffer, resources: &mut Resources) -> Result<BufferRef, ReadError> {
-    let skip = stretch.position as usize % BLOCK_SIZE;
-    let bytes = into.freeze().slice(skip..skip + stretch.len());
-    if crc::append_bytes(stretch.seed, &bytes) != stretch.crc {
-        return Err(ReadError::Corrupt);
-    }
-    resources.read_cache.add_stretch(stretch, bytes.clone());
-    Ok(bytes)
-}
-
-fn take_index(index: &IndexRead, blocks: &[u8], resources: &mut Resources) -> Result<BufferRef, ReadError> {
-    let entries = decode_blocks(index.extent.start, index.tenancy, blocks).map_err(|_| ReadError::Corrupt)?;
-    if entries.len() < index.entries as usize {
-        return Err(ReadError::Corrupt);
-    }
-    if !is_searchable(index.slot, index.tenancy, resources) {
-        return Err(ReadError::Gone);
-    }
-    resources.read_cache.add_index(index.tenancy, entries);
-    Ok(BufferRef::empty())
-}
-
-/// Reports a damaged stretch, once until it can be read again.
-fn report_unreadable(stretch: &Stretch, error: ReadError, resources: &mut Resources) {
-    let Some(partition) = resources.partitions.get(stretch.slot) else { return };
-    let Some(extent) = partition.parts().extent(stretch.tenancy) else { return };
-    let entries = extent.entries(&resources.read_cache);
-    let entry =
-        entries.and_then(|entries| entries.get(entries.partition_point(|entry| entry.position < stretch.position)));
-    let from = extent.offset_at(entry.map_or(0, |entry| entry.offset));
-    resources.events.push(LogEvent::Unreadable { partition: partition.id(), from, error });
 }
 
 #[cfg(test)]

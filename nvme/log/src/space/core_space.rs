@@ -43,6 +43,8 @@ pub struct CoreSpace {
     core: CoreId,
     limits: SpaceLimits,
     free: FreeBlocks,
+    /// All blocks that the core has, free or not.
+    owned: u64,
     reserves: Reserves,
     level: SpaceLevel,
     quarantine: Quarantine,
@@ -67,10 +69,17 @@ pub struct CoreSpace {
 }
 
 impl CoreSpace {
-    pub fn new(core: CoreId, limits: SpaceLimits, free: FreeBlocks, trims: Option<Trims>, lease_time: Duration) -> Self {
+    pub fn new(
+        core: CoreId,
+        limits: SpaceLimits,
+        free: FreeBlocks,
+        trims: Option<Trims>,
+        lease_time: Duration,
+    ) -> Self {
         CoreSpace {
             core,
             limits,
+            owned: free.count(),
             free,
             reserves: Reserves::new(limits),
             level: SpaceLevel::Plenty,
@@ -99,6 +108,15 @@ impl CoreSpace {
 
     pub fn free_blocks(&self) -> u64 {
         self.free.count()
+    }
+
+    pub fn used_blocks(&self) -> u64 {
+        self.owned - self.free.count()
+    }
+
+    /// The core has these blocks in use from its start.
+    pub fn add_used(&mut self, blocks: u64) {
+        self.owned += blocks;
     }
 
     pub fn reserves(&self) -> &Reserves {
@@ -203,6 +221,11 @@ impl CoreSpace {
         }
     }
 
+    /// The namespace has more free blocks than when it last refused some.
+    pub fn forget_refusal(&mut self) {
+        self.refusal = None;
+    }
+
     pub fn set_reclaiming(&mut self, is_reclaiming: bool) {
         self.is_reclaiming = is_reclaiming;
     }
@@ -263,6 +286,7 @@ impl CoreSpace {
         let free = self.free.count();
         if free > kept + 2 * stock {
             let blocks = self.free.take_scraps((free - kept - stock).min(MESSAGE_BLOCKS_MAX), RANGES_MAX);
+            self.owned -= u64::from(blocks.count());
             self.requests.push_back(SlabPoolRequest::Released { core: self.core, blocks });
             self.next_balance = Some(now);
             self.refusal = None;
@@ -281,7 +305,8 @@ impl CoreSpace {
 
     /// When `poll` has something to do.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let quarantine = if self.quarantine.blocks() > 0 { self.quarantine.next_deadline(self.lease_cut()) } else { None };
+        let quarantine =
+            if self.quarantine.blocks() > 0 { self.quarantine.next_deadline(self.lease_cut()) } else { None };
         let trim = self.trims.as_ref().and_then(Trims::next_deadline);
         Monotonic::earliest([quarantine, trim, self.next_balance, self.next_report])
     }
@@ -309,6 +334,7 @@ impl CoreSpace {
             SlabPoolReply::Blocks { blocks, is_refused } => {
                 let target = self.asked_for.take().expect("the slab pool answers a request");
                 self.free.insert_all(blocks);
+                self.owned += u64::from(blocks.count());
                 if *is_refused {
                     self.refusal = Some(Refusal { at: now.monotonic, target });
                     self.awaited = 0;

@@ -51,7 +51,8 @@ impl FreeBlocks {
 
     /// Removes those of the blocks that are free. Calls `removed` for each range of them.
     pub fn remove(&mut self, range: Range<u64>, mut removed: impl FnMut(Range<u64>)) {
-        while let Some((&start, _)) = self.by_start.range(..range.end).next_back().filter(|(_, end)| **end > range.start)
+        while let Some((&start, _)) =
+            self.by_start.range(..range.end).next_back().filter(|(_, end)| **end > range.start)
             && !range.is_empty()
         {
             let whole = self.unlink(start);

@@ -19,6 +19,8 @@ pub enum Claimant {
     /// Internal topics, transaction markers and tombstones.
     Internal,
     Cleaner,
+    /// The changed pages of producers. They leave room for the blobs of the same checkpoint.
+    Pages,
     Checkpoint,
 }
 
@@ -106,6 +108,7 @@ impl Reserves {
         let cleaner = || self.for_cleaner().saturating_sub(self.step_blocks + returning);
         match claimant {
             Claimant::Checkpoint => 0,
+            Claimant::Pages => self.whole_checkpoint().saturating_sub(self.checkpoints.written),
             Claimant::Cleaner => self.for_checkpoints(),
             Claimant::Internal => self.for_checkpoints() + cleaner(),
             Claimant::Data => self.for_checkpoints() + cleaner() + self.limits.internal_blocks(),

@@ -45,11 +45,15 @@ pub fn admit(
     let size = u64::from(header.size);
     let extent_max = space.limits().extent_bytes();
     let active = partition.bytes().active_extent();
-    let active = active.filter(|extent| extent.takes(header, extent_max) && !(rolls && extent.state().len >= EXTENT_MIN));
+    let active =
+        active.filter(|extent| extent.takes(header, extent_max) && !(rolls && extent.state().len >= EXTENT_MIN));
     let needed = active.map_or_else(|| blocks_for(size, entries_for(size)), |extent| extent.blocks_lacking(size));
     let has_pages = header.producer().is_some() && partition.producers().pages().may_need_pages();
     let state = StateSize {
-        blob: STATE_PER_BATCH + size.min(STRETCH_MAX) + entries_for(size) as u64 * INDEX_ENTRY_BYTES + needed * RANGE_BYTES,
+        blob: STATE_PER_BATCH
+            + size.min(STRETCH_MAX)
+            + entries_for(size) as u64 * INDEX_ENTRY_BYTES
+            + needed * RANGE_BYTES,
         pages: if has_pages { CHANGE_BYTES_MAX } else { 0 },
     };
     let all = needed + Reserves::cost_of(state);
@@ -63,7 +67,8 @@ pub fn admit(
         return Ok(Admission { blocks: BlockMap::default(), is_new_extent: false });
     }
     let step = partition.growth().next_step(now.monotonic, space.level(), partition.size());
-    let until_full = (extent_max / BLOCK_SIZE as u64).saturating_sub(active.map_or(0, |it| it.state().blocks.count().into()));
+    let until_full =
+        (extent_max / BLOCK_SIZE as u64).saturating_sub(active.map_or(0, |it| it.state().blocks.count().into()));
     let spare = space.spare(Claimant::Data).saturating_sub(all - needed);
     let next_to = active.and_then(|extent| extent.state().blocks.ranges().next_back()).map(|last| last.end());
     let blocks = space.take(step.min(until_full).min(spare).max(needed), next_to);
@@ -78,7 +83,9 @@ fn may_use_reserve(partition: &Partition, header: &BatchHeader, bytes: &[u8]) ->
 }
 
 fn has_only_tombstones(bytes: &[u8]) -> bool {
-    let Some((batch, _)) = BatchView::parse(bytes).ok().filter(|_| bytes.len() <= TOMBSTONE_BYTES_MAX) else { return false };
+    let Some((batch, _)) = BatchView::parse(bytes).ok().filter(|_| bytes.len() <= TOMBSTONE_BYTES_MAX) else {
+        return false;
+    };
     let body = match batch.codec() {
         Ok(Codec::None) => Some(Cow::Borrowed(batch.body())),
         Ok(codec) => inflate(codec, batch.body(), TOMBSTONE_BYTES_MAX).ok().map(Cow::Owned),

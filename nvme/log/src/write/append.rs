@@ -4,15 +4,15 @@ use crate::api::{AppendError, AppendMode, Appended, LogSlot, SpaceLevel};
 use crate::device::device_requests::{ExtentWrite, Purpose};
 use crate::journal::{NoRoom, RingShare};
 use crate::partition::extent::{Extent, entries_for};
-use crate::space::core_space::NoSpace;
-use crate::write::admission::{Admission, admit};
-use crate::write::extent_bytes::ExtentBytes;
 use crate::partition::pending_records::PendingRecord;
 use crate::partition::producers::transaction_ended;
 use crate::partition::tail::TailBytes;
 use crate::read::tail_cache::TailCache;
 use crate::resources::Resources;
+use crate::space::core_space::NoSpace;
+use crate::write::admission::{Admission, admit};
 use crate::write::changes::change_reserved;
+use crate::write::extent_bytes::ExtentBytes;
 use crate::write::lent_buffers::LentBuffers;
 use crate::write::sum::Sum;
 use arena::{Buffer, BufferRef};
@@ -228,7 +228,8 @@ impl AppendCall<'_> {
         memory.note_use();
         let partition = partitions.get(self.slot).expect("checked before");
         let admitted = admit(self.now, partition, &incoming.header, incoming.source.bytes(), incoming.rolls, space);
-        let admission = admitted.map_err(|why| if why == NoSpace::Full { AppendError::Full } else { AppendError::Pressure })?;
+        let admission =
+            admitted.map_err(|why| if why == NoSpace::Full { AppendError::Full } else { AppendError::Pressure })?;
         let way = match self.prepare(incoming, &admission) {
             Ok(way) => way,
             Err(error) => {
@@ -400,8 +401,10 @@ impl AppendCall<'_> {
         if let JournalRecord::Partition(_, JournalChange::AppendDirect { done, .. }) = record.record {
             self.appender.spare_entries = done.entries;
         }
-        let bytes = ExtentBytes { slot, from: write.range.start, promise: page_cache.promise(direct.len()), bytes: &direct };
-        let writes = bytes.submit(self.now, Class::Commit, extent, requests, |write| Purpose::DirectWrite(write, version));
+        let bytes =
+            ExtentBytes { slot, from: write.range.start, promise: page_cache.promise(direct.len()), bytes: &direct };
+        let writes =
+            bytes.submit(self.now, Class::Commit, extent, requests, |write| Purpose::DirectWrite(write, version));
         self.appender.direct_writes += writes;
         let (record, appended) = (encoded, Some(header.next_offset()));
         let record = PendingRecord { version, record, appended, effects: Vec::new(), writes, needs_flush: true };

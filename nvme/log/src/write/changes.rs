@@ -6,10 +6,10 @@ use crate::journal::{NoRoom, RingShare};
 use crate::partition::Partition;
 use crate::partition::pending_records::PendingRecord;
 use crate::partition::state_size::StateSize;
-use crate::space::core_space::NoSpace;
-use crate::space::reserves::{Claimant, Reserves};
 use crate::partition_table::PartitionTable;
 use crate::resources::Resources;
+use crate::space::core_space::NoSpace;
+use crate::space::reserves::{Claimant, Reserves};
 use base::{Monotonic, Now, Offset, PartitionId};
 use nvme_format::record::{JournalChange, JournalRecord, JournalRecordView, Link, Version};
 use std::collections::VecDeque;
@@ -94,7 +94,9 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
     let (link, extents) = partition.change(version, &change);
     space.on_resized(before, partition.state_size());
     let (changed, effect) = match &change {
-        JournalChange::Truncated(_) => (partition.bytes().extents().back(), Some(CommitEffect::Truncated { slot, version })),
+        JournalChange::Truncated(_) => {
+            (partition.bytes().extents().back(), Some(CommitEffect::Truncated { slot, version }))
+        }
         JournalChange::GivenUp { tenancy, .. } | JournalChange::Reindexed { tenancy, .. } => {
             (partition.parts().extent(*tenancy), None)
         }

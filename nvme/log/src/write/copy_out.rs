@@ -40,8 +40,9 @@ impl CopyOut {
     fn copy_next(&mut self, now: Now, slot: LogSlot, copied: &mut usize, resources: &mut Resources) -> bool {
         let Resources { partitions, memory, requests, page_cache, .. } = resources;
         let Some(partition) = partitions.get_mut(slot) else { return false };
-        let mut due = partition.parts_mut().all_bytes_mut().map(|log| (log.next_copy_out(), log));
-        let Some((step, log)) = due.find(|(step, _)| *step != CopyOutStep::Nothing) else { return false };
+        let is_due = |(step, _): &(CopyOutStep, _)| *step != CopyOutStep::Nothing;
+        let due = partition.parts_mut().all_bytes_mut().map(|log| (log.next_copy_out(), log)).find(is_due);
+        let Some((step, log)) = due else { return false };
         let (tenancy, from, buffer, index) = match step {
             CopyOutStep::Nothing => return false,
             CopyOutStep::Data { tenancy, range } => {

@@ -188,7 +188,8 @@ impl Extent {
     /// Returns whether the batch may follow in this extent, which is to have at most `len_max` bytes.
     pub fn takes(&self, header: &BatchHeader, len_max: u64) -> bool {
         let relative = header.next_offset().0.saturating_sub(self.state.base_offset.0);
-        let has_room = self.state.len + u64::from(header.size) <= len_max && self.state.blocks.ranges().len() < RANGES_MAX;
+        let has_room =
+            self.state.len + u64::from(header.size) <= len_max && self.state.blocks.ranges().len() < RANGES_MAX;
         !self.state.sealed && (self.state.len == 0 || (has_room && u32::try_from(relative).is_ok()))
     }
 

@@ -1,29 +1,33 @@
 //! The log of one core. `Store` composes the components that do the work: it gives each its turn, and hands every
 //! completion to the right one.
 
+mod reading;
+
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
+use crate::checkpoint::saved_view::SavedView;
 use crate::cleaner::Cleaner;
 use crate::cleaning::{PassOptions, PassPhase};
 use crate::config::{LogConfig, StoreOptions};
+use crate::deletion::producer_expiry::ProducerExpiry;
 use crate::deletion::retention::Retention;
 use crate::deletion::truncations::Truncations;
 use crate::device::device_requests::Purpose;
 use crate::journal::ring_zeroes::RingZeroes;
-use crate::journal::view_snapshot::SavedView;
 use crate::partition::Partition;
-use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
 use crate::read::page_cache::PageCache;
 use crate::read::read_scheduler::ReadScheduler;
 use crate::read::tail_cache::TailCache;
 use crate::resources::Resources;
 use crate::seed::{LoadedStore, StoreSeed, load};
+use crate::space::reserves::{Claimant, CompactedBytes};
+use crate::space::unused_blocks::UnusedBlocks;
 use crate::write::acknowledge::Acknowledgements;
 use crate::write::append::{Appender, BatchSource};
 use crate::write::changes::{self, HighWatermarks};
 use crate::write::copy_out::CopyOut;
 use arena::{Arena, Buffer, BufferRef};
-use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, Tenancy, WallMillis, Work};
+use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, ShardId, Tenancy, WallMillis, Work};
 use batch::{BatchHeader, CheckedBatch};
 use nvme_format::blob::GivenUp;
 use nvme_format::record::JournalChange;
@@ -40,6 +44,8 @@ pub struct Store {
     truncations: Truncations,
     checkpointer: Checkpointer,
     retention: Retention,
+    producer_expiry: ProducerExpiry,
+    unused_blocks: UnusedBlocks,
     cleaner: Cleaner,
     high_watermarks: HighWatermarks,
     acknowledgements: Acknowledgements,
@@ -56,21 +62,23 @@ pub struct Store {
 
 impl Store {
     /// Makes the store of a core, on the thread that will run it.
-    pub fn from_seed(seed: StoreSeed, options: StoreOptions, arena: Arena, random: Random) -> Store {
+    pub fn from_seed(mut seed: StoreSeed, options: StoreOptions, arena: Arena, random: Random) -> Store {
         let (cores, map, new_ring, geometry) = (seed.cores, seed.map, seed.new_ring, seed.geometry.clone());
-        let LoadedStore { mut resources, checkpointer, tail_cache } = load(seed, &options, arena);
-        resources.page_cache = PageCache::new(options.durability, cores, map.slabs);
+        let LoadedStore { mut resources, checkpointer, tail_cache } = load(&mut seed, &options, arena);
+        resources.page_cache = PageCache::new(options.durability, cores, map.rings_end());
         let ring_zeroes = RingZeroes::new(new_ring, &mut resources.journal);
         Store {
             resources,
             cleaner: Cleaner::new(map, cores, Random::from_seed(random.clone().next_u64()), options.read_deadline),
-            appender: Appender::new(map, geometry.direct_write_from, random),
+            appender: Appender::new(geometry.direct_write_from, random),
             copy_out: CopyOut::default(),
             tail_cache,
             reads: ReadScheduler::new(cores, &geometry, options.read_deadline),
             truncations: Truncations::default(),
             checkpointer,
             retention: Retention::new(options.retention_interval),
+            producer_expiry: ProducerExpiry::default(),
+            unused_blocks: UnusedBlocks::default(),
             high_watermarks: HighWatermarks::new(options.high_watermark_interval),
             acknowledgements: Acknowledgements::new(options.durability, options.cache_flush_interval),
             ring_zeroes,
@@ -89,22 +97,20 @@ impl Store {
             resources.journal.drop_unused();
             self.appender.poll(resources);
             self.high_watermarks.poll(now, resources);
-            if self.retention.poll(now, resources, truncations, self.cleaner.slot()) && !self.is_stopping {
-                checkpointer.request_for_empty_shards(resources);
-            }
-            checkpointer.view_mut().poll(resources);
+            self.retention.poll(now, resources, truncations, self.cleaner.slot());
             truncations.poll(resources, reads);
             reads.poll(now, resources);
-            if self.is_stopping && !checkpointer.is_busy() && !self.acknowledgements.any_waits() {
+            let is_checkpointed = !checkpointer.is_busy() || resources.space.is_checkpoint_stuck();
+            if self.is_stopping && is_checkpointed && !self.acknowledgements.any_waits() {
                 resources.journal.end(&mut resources.memory, &resources.partitions);
             }
             checkpointer.poll(now, resources);
-            let Resources { partitions, journal, memory, requests, backpressure, events, shards, .. } = resources;
+            let Resources { partitions, journal, memory, requests, backpressure, events, space, .. } = resources;
             journal.poll_marker(now, memory);
             journal.submit(now, requests, partitions);
             // Without space for a checkpoint, a pause of producers would never end. They must get `Full` instead.
             let (used, ring) = journal.ring_use();
-            let soon_freed = if shards.is_without_checkpoint_space() { 0 } else { used };
+            let soon_freed = if space.is_checkpoint_stuck() { 0 } else { used };
             backpressure.end_turn(now, requests.is_idle(), (soon_freed, ring), events);
         } else {
             self.reads.poll(now, &mut self.resources);
@@ -126,15 +132,14 @@ impl Store {
             if self.cleaner.is_busy() && self.cleaner.poll(now, resources, &mut self.reads, &self.truncations) {
                 self.retention.on_pass_ended(now, resources, &self.truncations);
             }
-            resources.replaced.expire(now.monotonic, &mut resources.read_cache);
-            let flushed = resources.journal.commits().flushed();
-            let has_freed = resources.shards.poll_quarantine(now, flushed, &resources.requests);
-            if resources.shards.poll_trims(now, &mut resources.requests) || has_freed {
-                resources.backpressure.on_freed();
+            self.producer_expiry.poll(now, resources);
+            if !self.is_stopping {
+                self.unused_blocks.poll(now, resources);
             }
-            if !self.checkpointer.is_running() {
-                let Resources { shards, journal, memory, partitions, .. } = resources;
-                shards.poll(now, journal, memory, partitions);
+            let Resources { space, replaced, read_cache, journal, requests, backpressure, .. } = resources;
+            replaced.expire(now.monotonic + space.lease_cut(), read_cache);
+            if space.poll(now, journal.commits().flushed(), requests) {
+                backpressure.on_freed();
             }
             self.ring_zeroes.poll(now, self.is_stopping, resources);
         }
@@ -146,8 +151,8 @@ impl Store {
     /// Returns whether the owner must not sleep after `poll_background`, because the next turn has something to do at
     /// once: requests for the slab pool, a record to commit, or callers to tell of room.
     pub fn needs_another_turn(&self) -> bool {
-        let Resources { shards, backpressure, .. } = &self.resources;
-        shards.has_requests() || self.staged_in_background || backpressure.has_room_to_report()
+        let Resources { space, backpressure, .. } = &self.resources;
+        space.has_requests() || self.staged_in_background || backpressure.has_room_to_report()
     }
 
     /// Returns whether `poll` has nothing to do until a request completes, a deadline comes, or the owner calls another
@@ -159,7 +164,6 @@ impl Store {
             && self.reads.is_at_rest()
             && self.truncations.is_empty()
             && !self.checkpointer.is_busy()
-            && !self.checkpointer.view().is_queued()
             && !self.resources.backpressure.anyone_waits()
             && !self.is_stopping
             && self.stop_reason.is_none()
@@ -167,12 +171,16 @@ impl Store {
 
     /// When `poll` has something to do though no request completes.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let Resources { journal, shards, requests, backpressure, .. } = &self.resources;
+        let Resources { journal, space, requests, backpressure, .. } = &self.resources;
         let deadlines = [
             journal.marker_deadline(),
             self.acknowledgements.next_deadline(&self.resources),
             self.high_watermarks.next_deadline(),
-            shards.quarantine_deadline(),
+            space.next_deadline(),
+            self.checkpointer.next_deadline(),
+            self.truncations.next_deadline(),
+            self.producer_expiry.next_deadline(),
+            (!self.is_stopping).then(|| self.unused_blocks.next_deadline()),
             self.ring_zeroes.next_deadline(self.is_stopping, journal),
             self.tail_cache.idle_deadline(&self.resources),
             self.reads.next_deadline(),
@@ -188,10 +196,10 @@ impl Store {
         let is_gone = completion.result == Err(DeviceError::Gone);
         match (purpose, completion.result) {
             (Purpose::Read(plan), _) => self.reads.on_read(now, plan, completion, &mut self.resources),
-            (Purpose::CleanerRead(_, number), _) => self.cleaner.on_read(number, completion),
+            (Purpose::CleanerRead(read), _) => self.cleaner.on_read(read, completion),
             (Purpose::Eviction, _) => self.resources.page_cache.on_evicted(),
             (Purpose::Trim, _) => {
-                self.resources.shards.on_trimmed();
+                self.resources.space.on_trimmed();
                 self.resources.backpressure.on_freed();
             }
             (purpose, Ok(())) => self.on_written(now, purpose),
@@ -269,19 +277,20 @@ impl Store {
 
     /// The next request for the slab pool.
     pub fn take_slab_request(&mut self) -> Option<SlabPoolRequest> {
-        self.resources.shards.take_request()
+        self.resources.space.take_request()
     }
 
     pub fn on_slab_reply(&mut self, now: Now, reply: SlabPoolReply) {
-        let Resources { partitions, shards, journal, memory, backpressure, .. } = &mut self.resources;
-        shards.on_reply(now, reply, journal, memory, partitions);
+        let before = self.resources.space.level();
+        self.resources.space.on_reply(now, &reply);
         match reply {
-            SlabPoolReply::Full { .. } => {
+            SlabPoolReply::Level(level) if level > before => self.unused_blocks.hasten(&mut self.resources),
+            SlabPoolReply::Level(_) => self.resources.backpressure.on_slab(now),
+            SlabPoolReply::Blocks { is_refused: false, .. } => self.resources.backpressure.on_slab(now),
+            SlabPoolReply::Blocks { is_refused: true, .. } => {
                 self.retention.hasten(now);
-                backpressure.on_freed();
+                self.resources.backpressure.on_freed();
             }
-            SlabPoolReply::Slab { .. } => backpressure.on_slab(now),
-            SlabPoolReply::NotNow { .. } => {}
         }
     }
 
@@ -333,7 +342,11 @@ impl Store {
             self.resources.backpressure.on_refused();
             return Err(AppendError::Pressure);
         }
-        self.appender.append_batch(now, slot, batch, &mut self.resources, &mut self.tail_cache)
+        let result = self.appender.append_batch(now, slot, batch, &mut self.resources, &mut self.tail_cache);
+        if result == Err(AppendError::Full) {
+            self.checkpointer.reclaim(now, &self.resources);
+        }
+        result
     }
 
     /// Creates an empty partition. `created_at` is the offset of its creation in the metadata log.
@@ -344,7 +357,8 @@ impl Store {
         created_at: i64,
         config: LogConfig,
     ) -> Result<LogSlot, ChangeError> {
-        let slot = changes::create(&mut self.resources, now, partition, created_at)?;
+        let claimant = if config.is_internal { Claimant::Internal } else { Claimant::Data };
+        let slot = changes::create(&mut self.resources, now, partition, created_at, claimant)?;
         self.configure(slot, config)?;
         Ok(slot)
     }
@@ -358,7 +372,12 @@ impl Store {
 
     pub fn configure(&mut self, slot: LogSlot, config: LogConfig) -> Result<(), ChangeError> {
         self.acknowledgements.limit_flush_interval(config.flush_age);
-        self.resources.partitions.get_mut(slot).ok_or(ChangeError::Unknown)?.configure(config);
+        let partition = self.resources.partitions.get_mut(slot).ok_or(ChangeError::Unknown)?;
+        if config.compaction.is_some() && partition.config().compaction.is_none() {
+            let bytes = CompactedBytes { all: partition.size(), largest_extent: partition.largest_extent() };
+            self.resources.space.reserves_mut().compacted_mut().add(bytes);
+        }
+        partition.configure(config);
         Ok(())
     }
 
@@ -420,9 +439,9 @@ impl Store {
         self.high_watermarks.advance(now, slot, offset, &mut self.resources.partitions);
     }
 
-    /// Forgets producers that wrote nothing since `before`. Returns their number.
-    pub fn expire_producers(&mut self, slot: LogSlot, before: WallMillis) -> usize {
-        self.resources.partitions.get_mut(slot).map_or(0, |partition| partition.expire_producers(before))
+    /// Forgets producers that wrote nothing since `before`. Thousands of them take several turns.
+    pub fn expire_producers(&mut self, now: Now, slot: LogSlot, before: WallMillis) {
+        self.producer_expiry.begin(now, slot, before, &mut self.resources);
     }
 
     /// Ends the suspicion that records are lost: the operator accepts the log as it is.
@@ -442,10 +461,17 @@ impl Store {
         self.change(slot, JournalChange::GivenUp { tenancy, ranges: ranges.to_vec() })
     }
 
-    /// Stores a snapshot of the node's view of the cluster, on the core that owns shard 0. `LogEvent::ViewSaved`
+    /// Stores a snapshot of the node's view of the cluster, on core 0. `LogEvent::ViewSaved`
     /// follows when it is durable.
     pub fn save_view(&mut self, bytes: Vec<u8>, metadata_offset: i64) -> Result<(), ChangeError> {
-        self.checkpointer.view_mut().save(SavedView { metadata_offset, bytes }, &mut self.resources)
+        if self.resources.journal.has_ended() {
+            return Err(ChangeError::Stopped);
+        }
+        if self.resources.shard != ShardId(0) {
+            return Err(ChangeError::Unknown);
+        }
+        self.checkpointer.save_view(SavedView { metadata_offset, bytes });
+        Ok(())
     }
 
     /// Looks for the log that the cleaner should clean next, at some logs in each turn. `LogEvent::Surveyed` follows.
@@ -492,53 +518,6 @@ impl Store {
         self.resources.journal.commits_mut().set_durable_writes(durable);
     }
 
-    /// Returns the batches from the one that contains `from`, all below `upper`, of at most `max_bytes`. The first
-    /// batch is returned whole, however large it is.
-    pub fn locate(&mut self, now: Now, slot: LogSlot, from: Offset, upper: Offset, max_bytes: usize) -> Located {
-        let expires = now.monotonic + self.lease_time;
-        locate(slot, from..upper, max_bytes, Partition::log_start, expires, &mut self.resources)
-    }
-
-    /// As `locate`, also for deleted records that are still there.
-    pub fn locate_all(&mut self, now: Now, slot: LogSlot, from: Offset, upper: Offset, max_bytes: usize) -> Located {
-        let expires = now.monotonic + self.lease_time;
-        locate(slot, from..upper, max_bytes, |partition| partition.parts().first_kept(), expires, &mut self.resources)
-    }
-
-    /// Finds bytes again that were located before. May return only the first of them, if an index has to be read.
-    pub fn relocate(&mut self, now: Now, slot: LogSlot, position: LogPosition, bytes: usize) -> Relocated {
-        relocate(slot, position, bytes, now.monotonic + self.lease_time, &mut self.resources)
-    }
-
-    /// Returns the offset from which a search has to look for the first batch whose largest timestamp is `at` or later.
-    /// `None` if all batches are older.
-    pub fn locate_time(&self, slot: LogSlot, at: WallMillis) -> Result<Option<Offset>, ReadPlan> {
-        SearchedLog::new(slot, &self.resources).map_or(Ok(None), |log| log.locate_time(at))
-    }
-
-    /// Returns the largest timestamp of the batches below `upper`, and the base offset of the first batch that has it.
-    pub fn largest_timestamp(&self, slot: LogSlot, upper: Offset) -> Result<Option<(WallMillis, Offset)>, ReadPlan> {
-        SearchedLog::new(slot, &self.resources).map_or(Ok(None), |log| log.largest_timestamp(upper))
-    }
-
-    /// Reads from the device. `LogEvent::ReadDone` brings the bytes. For an index it brings none, but then `locate`
-    /// finds more.
-    pub fn read(&mut self, plan: ReadPlan) -> ReadTicket {
-        self.reads.read(plan, &mut self.resources)
-    }
-
-    /// Reads a stretch that `locate` has found, and ends its lease.
-    pub fn read_leased(&mut self, stretch: Stretch) -> ReadTicket {
-        let ticket = self.read(ReadPlan::Stretch(stretch));
-        self.release(stretch);
-        ticket
-    }
-
-    /// Ends the lease of a stretch that `locate` has found, and that nobody will read.
-    pub fn release(&mut self, stretch: Stretch) {
-        give_back_lease(&stretch, &mut self.resources);
-    }
-
     pub fn is_open(&self, slot: LogSlot) -> bool {
         self.resources.partitions.get(slot).is_some()
     }
@@ -575,9 +554,14 @@ impl Store {
         self.resources.journal.ring_use()
     }
 
-    /// Returns the free bytes and all bytes of the slabs that this core owns.
-    pub fn space_use(&self) -> (u64, u64) {
-        self.resources.shards.space_use()
+    /// The free bytes that this core has taken from the slab pool, with its reserves.
+    pub fn free_bytes(&self) -> u64 {
+        self.resources.space.free_blocks() * base::BLOCK_SIZE as u64
+    }
+
+    /// The bytes that this core has taken from the slab pool for records and checkpoints.
+    pub fn used_bytes(&self) -> u64 {
+        self.resources.space.used_blocks() * base::BLOCK_SIZE as u64
     }
 
     /// Returns the bytes of records in memory.

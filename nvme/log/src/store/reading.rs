@@ -1,0 +1,74 @@
+//! The functions of `Store` that find and read records.
+
+use super::Store;
+use crate::api::*;
+use crate::partition::Partition;
+use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
+use base::{Now, Offset, WallMillis};
+use nvme_format::blob::AbortedRange;
+use std::ops::Range;
+
+impl Store {
+    /// Returns the batches from the one that contains `from`, all below `upper`, of at most `max_bytes`. The first
+    /// batch is returned whole, however large it is.
+    pub fn locate(&mut self, now: Now, slot: LogSlot, from: Offset, upper: Offset, max_bytes: usize) -> Located {
+        let expires = now.monotonic + self.lease_time;
+        locate(slot, from..upper, max_bytes, Partition::log_start, expires, &mut self.resources)
+    }
+
+    /// As `locate`, also for deleted records that are still there.
+    pub fn locate_all(&mut self, now: Now, slot: LogSlot, from: Offset, upper: Offset, max_bytes: usize) -> Located {
+        let expires = now.monotonic + self.lease_time;
+        locate(slot, from..upper, max_bytes, |partition| partition.parts().first_kept(), expires, &mut self.resources)
+    }
+
+    /// Finds bytes again that were located before. May return only the first of them, if an index has to be read.
+    pub fn relocate(&mut self, now: Now, slot: LogSlot, position: LogPosition, bytes: usize) -> Relocated {
+        relocate(slot, position, bytes, now.monotonic + self.lease_time, &mut self.resources)
+    }
+
+    /// Returns the offset from which a search has to look for the first batch whose largest timestamp is `at` or later.
+    /// `None` if all batches are older.
+    pub fn locate_time(&self, slot: LogSlot, at: WallMillis) -> Result<Option<Offset>, ReadPlan> {
+        SearchedLog::new(slot, &self.resources).map_or(Ok(None), |log| log.locate_time(at))
+    }
+
+    /// Returns the largest timestamp of the batches below `upper`, and the base offset of the first batch that has it.
+    pub fn largest_timestamp(&self, slot: LogSlot, upper: Offset) -> Result<Option<(WallMillis, Offset)>, ReadPlan> {
+        SearchedLog::new(slot, &self.resources).map_or(Ok(None), |log| log.largest_timestamp(upper))
+    }
+
+    /// Reads from the device. `LogEvent::ReadDone` brings the bytes. For an index it brings none, but then `locate`
+    /// finds more.
+    pub fn read(&mut self, plan: ReadPlan) -> ReadTicket {
+        self.reads.read(plan, &mut self.resources)
+    }
+
+    /// Reads a stretch that `locate` has found, and ends its lease.
+    pub fn read_leased(&mut self, stretch: Stretch) -> ReadTicket {
+        let ticket = self.read(ReadPlan::Stretch(stretch));
+        self.release(stretch);
+        ticket
+    }
+
+    /// Ends the lease of a stretch that `locate` has found, and that nobody will read.
+    pub fn release(&mut self, stretch: Stretch) {
+        give_back_lease(&stretch, &mut self.resources);
+    }
+
+    /// Returns up to which of these offsets `aborted` knows the transactions, or the read that has to come first. The result
+    /// lies above the first offset, and no batch reaches across it.
+    pub fn aborted_known_until(&self, slot: LogSlot, offsets: Range<Offset>) -> Result<Offset, ReadPlan> {
+        let Some(partition) = self.resources.partitions.get(slot).filter(|_| !offsets.is_empty()) else {
+            return Ok(offsets.end);
+        };
+        let read = ReadPlan::Aborted(AbortedRead { slot, from: offsets.start });
+        self.resources.read_cache.aborted().known_until(slot, partition.transactions(), offsets).ok_or(read)
+    }
+
+    /// The aborted transactions that overlap these offsets, in the order of their markers. In the same turn,
+    /// `aborted_known_until` must have confirmed that they are known.
+    pub fn aborted(&self, slot: LogSlot, offsets: Range<Offset>) -> Vec<AbortedRange> {
+        self.resources.read_cache.aborted().list(slot, self.partition(slot).transactions(), offsets)
+    }
+}
