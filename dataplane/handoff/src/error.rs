@@ -72,8 +72,6 @@ pub enum ProduceError {
     UnknownProducer(String),
     /// The namespace is full.
     Full,
-    /// The partition begins no transaction until some of its aborted ones are deleted.
-    TooManyTransactions,
 }
 
 /// Why a partition may not begin a transaction.

@@ -29,4 +29,3 @@ pub use changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemova
 pub use changes::stray_search::{DROPPED_PER_TURN, SEARCHED_PER_TURN, StraySearch};
 pub use effects::{JobId, PartitionCounts, PartitionOutputs, TransactionCounts, TransactionGauges};
 pub use partitions::{PartitionOptions, Partitions};
-pub use read::describe::NamespaceSpace;

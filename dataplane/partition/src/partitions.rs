@@ -16,7 +16,7 @@ use crate::produce::append_queue::ProduceId;
 use crate::produce::coordinator_append::on_coordinator_append;
 use crate::produce::{on_direct_append, on_note_refusals, on_produce, on_verified};
 use crate::producers::producer_expiry::ProducerExpiry;
-use crate::read::describe::{NamespaceSpace, on_describe_logs, on_describe_producers, on_epoch_ends};
+use crate::read::describe::{on_describe_logs, on_describe_producers, on_epoch_ends};
 use crate::read::list_offsets::OffsetLookup;
 use crate::read::read_requests::{ReadRequest, ReadRequests};
 use crate::refusals::of_validation;
@@ -28,7 +28,7 @@ use handoff::{
     Command, DirectAnswer, DirectAppend, DirectRequestId, Fetch, Internal, PartitionError, PartitionNotice, ReaderKind,
     RefusedBatch,
 };
-use nvme_log::{ChangeError, LogEvent, LogSlot, Store};
+use nvme_log::{ChangeError, LogEvent, LogSlot, NamespaceSpace, Store};
 use settings::BrokerSettings;
 use std::ops::Range;
 
@@ -193,7 +193,6 @@ impl Partitions {
             | LogEvent::Surveyed(_)
             | LogEvent::Cleaned { .. }
             | LogEvent::Unreadable { .. }
-            | LogEvent::ProducersLeftOut { .. }
             | LogEvent::Committed { .. }
             | LogEvent::ViewSaved { .. }
             | LogEvent::Pressure { .. }

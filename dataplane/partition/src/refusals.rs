@@ -43,7 +43,6 @@ pub(crate) fn of_append(error: AppendError) -> Option<ProduceError> {
     Some(match error {
         AppendError::Pressure => return None,
         AppendError::Full => ProduceError::Full,
-        AppendError::TooManyTransactions => ProduceError::TooManyTransactions,
         AppendError::Stopped | AppendError::Suspect => ProduceError::Partition(PartitionError::Storage),
         AppendError::Unknown => ProduceError::Partition(PartitionError::NotLeader),
         AppendError::TooLarge { .. } => ProduceError::TooLarge(error.to_string()),

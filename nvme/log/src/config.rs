@@ -26,8 +26,6 @@ pub struct LogConfig {
     pub flush_age: Option<Duration>,
     /// `None` if the cleaner must leave the log alone.
     pub compaction: Option<CompactionConfig>,
-    /// The log belongs to a coordinator. It takes appends from a reserve when other logs are refused.
-    pub is_internal: bool,
 }
 
 /// Settings of a compacted log.
@@ -56,7 +54,6 @@ impl Default for LogConfig {
             flush_messages: None,
             flush_age: None,
             compaction: None,
-            is_internal: false,
         }
     }
 }

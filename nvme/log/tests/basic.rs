@@ -229,12 +229,7 @@ fn retention_and_a_new_log_start_free_space() {
     for number in 0..3000 {
         let bytes = batch(&mut random, 1, 60_000, at.wall);
         if let Err(error) = node.append(slot, &bytes, 0) {
-            panic!(
-                "append {number}: {error}; {} unowned; {:?} {:?}",
-                node.slab_pool.unowned(),
-                node.store().space_use(),
-                node.store().partition(slot).size()
-            );
+            panic!("append {number}: {error}; {:?}", node.slab_pool.space());
         }
         let (now, durable) = (node.now, node.cores[0].store.partition(slot).durable_end());
         node.store().record_high_watermark(now, slot, durable);

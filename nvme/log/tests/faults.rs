@@ -522,7 +522,7 @@ fn extents_are_free_when_their_trim_has_ended_late_or_with_an_error() {
         let mut node = node(&disk, &mut random, &options);
         let slot = create(&mut node, 1);
         rounds(&mut node, &[slot], &mut random, 1, 40_000);
-        let used = |node: &mut Node| node.store().space_use().1 - node.store().space_use().0;
+        let used = |node: &mut Node| node.store().used_bytes();
         let trim_late_by = 2 * options.store.write_deadline;
         disk.set_faults(FaultPlan { trim_error, late_trim: PerMillion::ALWAYS, trim_late_by, ..FaultPlan::none() });
         let before = used(&mut node);

@@ -5,6 +5,7 @@ mod cleaning;
 mod common;
 mod cost;
 mod faults;
+mod limits;
 mod model;
 mod reads;
 mod recording;

@@ -7,10 +7,16 @@ use base::limits::INFLATE_BYTES_MAX;
 use base::{CoreId, Monotonic, PartitionId};
 use nvme_log::PassOptions;
 use settings::CleanerSettings;
+use std::time::Duration;
+
+/// The longest pause between two surveys while the namespace is short of space.
+const URGENT_BACKOFF: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 pub(crate) struct CleanerSchedule {
     settings: CleanerSettings,
+    /// The namespace is short of space.
+    is_urgent: bool,
     state: State,
     /// For each core that runs a pass, the memory that the pass may use.
     passes: Vec<Option<usize>>,
@@ -39,7 +45,7 @@ struct Survey {
 impl CleanerSchedule {
     pub(crate) fn new(cores: u16, settings: CleanerSettings) -> CleanerSchedule {
         let passes = vec![None; usize::from(cores)];
-        CleanerSchedule { settings, state: State::NotStarted, passes, orders: Vec::new() }
+        CleanerSchedule { settings, is_urgent: false, state: State::NotStarted, passes, orders: Vec::new() }
     }
 
     /// The settings of the broker are known for certain. The first survey follows after one pause, in which the cores
@@ -57,10 +63,15 @@ impl CleanerSchedule {
         self.share_rate(before);
     }
 
+    pub(crate) fn set_urgent(&mut self, is_urgent: bool) {
+        self.is_urgent = is_urgent;
+    }
+
     /// When `on_time` has something to do.
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
+        let backoff = if self.is_urgent { self.settings.backoff.min(URGENT_BACKOFF) } else { self.settings.backoff };
         match self.state {
-            State::Pausing(since) if self.settings.enabled => Some(since + self.settings.backoff),
+            State::Pausing(since) if self.settings.enabled => Some(since + backoff),
             _ => None,
         }
     }

@@ -26,10 +26,9 @@ use link::{
     DataplaneHello, InternalAppendRefusal, InternalReadRefusal, InternalSliceMessage, ToControlPlane, ToDataplane,
 };
 use net::{Close, StreamEvent, StreamId, Streams};
-use nvme_log::{PassError, SlabPool, StopReason, SuperblockWriter};
+use nvme_log::{NamespaceSpace, PassError, SlabPool, SpaceLevel, StopReason, SuperblockWriter};
 use nvme_plan::{Completion, Plan, Token};
 use offload::Offload;
-use partition::NamespaceSpace;
 use settings::{BrokerSettings, CleanerSettings};
 use std::sync::Arc;
 use view::{MetadataError, View, ViewBuilder, ViewUpdate, ViewUpdateResult, ViewUpdater};
@@ -464,7 +463,7 @@ impl NodeServices {
 
     /// The namespace's space, of which the storage of each core knows only its own part.
     pub(crate) fn space(&self) -> NamespaceSpace {
-        NamespaceSpace { total: self.slab_pool.pool_bytes(), unowned: self.slab_pool.unowned_bytes() }
+        self.slab_pool.space()
     }
 
     /// Puts requests of the superblock and of the slab pool into the plan, and sends the orders of the cleaner.
@@ -497,11 +496,15 @@ impl NodeServices {
         self.may_have_requests = true;
     }
 
-    /// Sends the cores the slabs that they have asked for.
+    /// Sends the cores the slabs that they have asked for, and tells the cleaner and the gauges what is left.
     fn send_slabs(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         while let Some((to, reply)) = self.slab_pool.take_reply() {
             core.mesh.send(to, CoreMessage::Storage(StorageMessage::Slabs(reply)));
         }
+        self.cleaner.set_urgent(self.slab_pool.level() != SpaceLevel::Plenty);
+        let NamespaceSpace { capacity, free, .. } = self.slab_pool.space();
+        core.counters.set(Counter::NamespaceCapacity, capacity);
+        core.counters.set(Counter::NamespaceTaken, capacity.saturating_sub(free));
     }
 
     /// Returns whether the superblock writer or the slab pool sent the request with this token.

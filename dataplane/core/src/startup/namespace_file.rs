@@ -23,9 +23,9 @@ pub(crate) fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> R
 
 /// The size of a new file: its fixed regions and its first slabs. If `bytes_max` is too small for them, the file
 /// gets all of it, and formatting reports the error.
-pub(crate) fn first_size(bytes_max: u64, lanes: u16, ring_bytes: u64) -> u64 {
+pub(crate) fn first_size(bytes_max: u64, lanes: u16, ring_bytes: u64, slab_bytes: Option<u64>) -> u64 {
     let blocks_max = bytes_max / BLOCK_SIZE as u64;
-    let plan = FormatPlan { blocks: 0, blocks_max, cpus: lanes, ring_bytes };
+    let plan = FormatPlan { blocks: 0, blocks_max, cpus: lanes, ring_bytes, slab_bytes };
     initial_blocks(plan).unwrap_or(blocks_max) * BLOCK_SIZE as u64
 }
 

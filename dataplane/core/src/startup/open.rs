@@ -266,10 +266,10 @@ fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16, access: Acces
         return Err(DataplaneError::Lost(options.namespace.clone()));
     }
     let bytes_max = size_max(options, &file.path, 0)?;
-    let new_size = first_size(bytes_max, lanes, data.lane_ring);
+    let new_size = first_size(bytes_max, lanes, data.lane_ring, data.slab);
     ensure_within_limit(present_size(&file.path).unwrap_or(new_size))?;
     file.create = Some(new_size);
-    file.create_written = Some(first_size(bytes_max, lanes, data.lane_ring.min(WRITTEN_RING_MAX)));
+    file.create_written = Some(first_size(bytes_max, lanes, data.lane_ring.min(WRITTEN_RING_MAX), data.slab));
     Ok(nvme_device::open(&DeviceOpenOptions::File { file, engine })?)
 }
 
@@ -304,6 +304,7 @@ fn format_device(
     let node = NodeId(options.config.node.id);
     let mut format = FormatOptions::new(&options.cluster_id, node, options.directory_id, lanes);
     format.ring_bytes = options.config.data.lane_ring;
+    format.slab_bytes = options.config.data.slab;
     format.erases = erases;
     if device.writes_new_space() {
         format.ring_bytes = format.ring_bytes.min(WRITTEN_RING_MAX);

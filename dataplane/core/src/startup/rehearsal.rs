@@ -87,10 +87,16 @@ fn check_new_file(options: &DataplaneOptions, path: &Path, lanes: u16) -> Result
     }
     let bytes_max = size_max(options, path, 0)?;
     let blocks = bytes_max / BLOCK_SIZE as u64;
-    let plan = FormatPlan { blocks, blocks_max: blocks, cpus: lanes, ring_bytes: options.config.data.lane_ring };
+    let plan = FormatPlan {
+        blocks,
+        blocks_max: blocks,
+        cpus: lanes,
+        ring_bytes: options.config.data.lane_ring,
+        slab_bytes: options.config.data.slab,
+    };
     RegionMap::compute(plan).map_err(FormatError::from)?;
     if is_lost(path) {
-        let bytes = first_size(bytes_max, lanes, plan.ring_bytes);
+        let bytes = first_size(bytes_max, lanes, plan.ring_bytes, plan.slab_bytes);
         ensure_within_limit(bytes)?;
         ensure_room(path, bytes)?;
     }

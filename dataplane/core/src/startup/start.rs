@@ -191,9 +191,6 @@ fn report(opened: &Opened) {
     for shard in &report.older_checkpoints {
         tracing::warn!(shard = shard.0, "cannot use the newest checkpoint; recovered from the one before");
     }
-    for (partition, count) in &report.producers_left_out {
-        crate::storage::warn_of_producers_left_out(*partition, *count);
-    }
     for (partition, from) in &report.suspects {
         tracing::error!(%partition, from = from.0, "records may be lost from this offset on; the partition is offline until it is repaired");
     }

@@ -19,10 +19,10 @@ use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, Uuid, Work};
 use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice, Verification};
 use link::{ToControlPlane, VerificationMessage};
 use net::Streams;
-use nvme_log::{LogEvent, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
+use nvme_log::{LogEvent, NamespaceSpace, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
 use nvme_plan::{Completion, DeviceError, Plan};
 use offload::Offload;
-use partition::{JobId, NamespaceSpace, PartitionOutputs, Partitions, TransactionCounts};
+use partition::{JobId, PartitionOutputs, Partitions, TransactionCounts};
 use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
 use std::sync::Arc;
@@ -48,8 +48,6 @@ pub(crate) struct Storage {
     pressure: PressureLevel,
     /// Keeps a full namespace from filling the log with warnings.
     refused_slabs: RepeatedEvents,
-    /// The same for checkpoints that leave out producers.
-    producers_left_out: RepeatedEvents,
     is_stopping: bool,
     /// When everything was durable after a stop.
     stopped_at: Option<Monotonic>,
@@ -69,7 +67,6 @@ impl Storage {
             report: None,
             pressure: PressureLevel::None,
             refused_slabs: RepeatedEvents::default(),
-            producers_left_out: RepeatedEvents::default(),
             is_stopping: false,
             stopped_at: None,
             failed: None,
@@ -100,7 +97,7 @@ impl Storage {
         self.partitions.direct_answers()
     }
 
-    /// Core 0 knows how much of the namespace no core uses. DescribeLogDirs asks for that.
+    /// Core 0 knows the space of the whole namespace. DescribeLogDirs asks for that.
     pub(crate) fn set_space(&mut self, space: NamespaceSpace) {
         self.partitions.set_space(space);
     }
@@ -118,7 +115,9 @@ impl Storage {
             }
             StorageMessage::ReportPartitions { number } => self.report = Some(PartitionReport::new(number)),
             StorageMessage::Slabs(reply) => {
-                if matches!(reply, SlabPoolReply::Full { .. }) && self.refused_slabs.begins(now.monotonic, ()) {
+                if matches!(reply, SlabPoolReply::Blocks { is_refused: true, .. })
+                    && self.refused_slabs.begins(now.monotonic, ())
+                {
                     tracing::warn!(
                         "the namespace has no free slab, so producers get KAFKA_STORAGE_ERROR when their partitions need \
                          more space; delete topics, lower retention, or enlarge data.size or the file system"
@@ -215,11 +214,6 @@ impl Storage {
                 self.partitions.on_log_event(core.now, &mut self.store, event);
             }
             LogEvent::Pressure { level } => self.pressure = level,
-            LogEvent::ProducersLeftOut { partition, count } => {
-                if self.producers_left_out.begins(core.now.monotonic, ()) {
-                    warn_of_producers_left_out(partition, count);
-                }
-            }
             LogEvent::Surveyed(survey) => {
                 count_survey(&core.counters, &survey);
                 tell_cleaner(core, CleanerNews::Surveyed(survey.dirtiest));
@@ -387,12 +381,11 @@ impl Storage {
     pub(crate) fn set_gauges(&self, counters: &CoreCounters) {
         let block = base::BLOCK_SIZE as u64;
         let (journal_used, journal) = self.store.journal_use();
-        let (free, owned) = self.store.space_use();
         for (gauge, value) in [
             (Counter::JournalUsed, journal_used * block),
             (Counter::JournalCapacity, journal * block),
-            (Counter::NamespaceFree, free),
-            (Counter::NamespaceUsed, owned.saturating_sub(free)),
+            (Counter::NamespaceFree, self.store.free_bytes()),
+            (Counter::NamespaceUsed, self.store.used_bytes()),
             (Counter::Leaders, self.partitions.leader_count() as u64),
             (Counter::Partitions, self.store.partition_count() as u64),
         ] {
@@ -427,13 +420,4 @@ fn count_transactions(counters: &CoreCounters, counts: &TransactionCounts) {
 
 fn tell_cleaner(core: &mut CoreContext<impl Streams, impl Offload>, news: CleanerNews) {
     core.send_to_node(NodeMessage::Cleaner { core: core.id, news });
-}
-
-pub(crate) fn warn_of_producers_left_out(partition: PartitionId, count: usize) {
-    tracing::warn!(
-        %partition,
-        count,
-        "the partition has more producers than a checkpoint can hold, so a restart forgets those that were idle longest; \
-         let clients reuse their producers, or lower producer.id.expiration.ms"
-    );
 }

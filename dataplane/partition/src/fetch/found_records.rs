@@ -25,6 +25,21 @@ pub(crate) struct Wanted {
     pub lists_aborted: bool,
 }
 
+impl Wanted {
+    /// Locates records whose aborted transactions are known, if the reader needs those.
+    pub(crate) fn locate(self, context: &mut Context<'_>, bytes_max: usize) -> Located {
+        let Wanted { log, from, visible_end, lists_aborted } = self;
+        let Context { now, store, .. } = context;
+        let is_in_log = from >= store.partition(log).log_start();
+        let end = if lists_aborted && is_in_log {
+            store.aborted_known_until(log, from..visible_end)
+        } else {
+            Ok(visible_end)
+        };
+        end.map_or_else(Located::NeedsRead, |end| store.locate(*now, log, from, end, bytes_max))
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct FoundRecords {
     wanted: Wanted,
@@ -46,7 +61,7 @@ impl FoundRecords {
         }
         let mut aborted = Vec::new();
         if wanted.lists_aborted {
-            let ranges = store.partition(wanted.log).transactions().aborted(wanted.from, span.next);
+            let ranges = store.aborted(wanted.log, wanted.from..span.next).into_iter();
             aborted.extend(ranges.map(|range| (range.producer, range.first)));
         }
         let bytes = parts.iter().map(Part::len).sum();
@@ -63,10 +78,10 @@ impl FoundRecords {
 
     /// Locates further records until there are `goal` bytes, or no more. Returns a read that has to come first.
     pub(crate) fn extend(&mut self, context: &mut Context<'_>, goal: usize) -> Option<ReadPlan> {
-        let Wanted { log, visible_end, .. } = self.wanted;
+        let visible_end = self.wanted.visible_end;
         while self.bytes < goal && self.span.next < visible_end && self.reads_left > 0 {
             let bytes_max = goal - self.bytes + OVERSHOOT;
-            match context.store.locate(context.now, log, self.span.next, visible_end, bytes_max) {
+            match (Wanted { from: self.span.next, ..self.wanted }).locate(context, bytes_max) {
                 Located::Found(parts, span) if span.position == self.end() => self.add(context.store, parts, span.next),
                 // The cleaned part of a log is not followed by the appended one, and damage leaves holes.
                 Located::Found(parts, _) => {
@@ -107,7 +122,7 @@ impl FoundRecords {
         debug_assert!(from < next);
         if self.wanted.lists_aborted {
             // Transactions that began earlier are listed already.
-            let ranges = store.partition(self.wanted.log).transactions().aborted(from, next);
+            let ranges = store.aborted(self.wanted.log, from..next).into_iter();
             self.aborted.extend(ranges.filter(|range| range.first >= from).map(|range| (range.producer, range.first)));
         }
         self.bytes += parts.iter().map(Part::len).sum::<usize>();

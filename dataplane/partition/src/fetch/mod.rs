@@ -200,7 +200,7 @@ impl FetchRequest {
         let entry = &mut entries[number];
         read.count_locate().map_err(FetchError::Partition)?;
         let FetchEntry { index, partition, current_epoch, offset, bytes_max, .. } = entry.asked;
-        let Context { now, store, .. } = context;
+        let store = &*context.store;
         let (token, replica) = table.leader(partition, current_epoch).map_err(FetchError::Partition)?;
         let (log, visible_end) = (replica.log(), replica.visible_end(store, *reader));
         entry.answer = FetchedRecords {
@@ -218,16 +218,14 @@ impl FetchRequest {
         let limit = bytes_max.unwrap_or(0);
         entry.to_wait =
             Some(EntryToWait { partition: token, index, offset, limit, visible_end, available: 0, reported: 0 });
-        match store.locate(*now, log, offset, visible_end, limits.room(number).min(limit as usize)) {
+        let lists_aborted = *reader == ReaderKind::Consumer(Isolation::ReadCommitted);
+        let wanted = Wanted { log, from: offset, visible_end, lists_aborted };
+        match wanted.locate(context, limits.room(number).min(limit as usize)) {
             Located::OutOfRange => return Err(FetchError::OutOfRange),
             Located::Nothing => read.read_parts(context, Vec::new()),
             _ if bytes_max.is_none() => return Err(FetchError::NegativeSize),
             Located::NeedsRead(plan) => read.read_index(context, plan),
-            Located::Found(parts, span) => {
-                let lists_aborted = *reader == ReaderKind::Consumer(Isolation::ReadCommitted);
-                let wanted = Wanted { log, from: offset, visible_end, lists_aborted };
-                entry.found = Some(FoundRecords::new(store, wanted, parts, span));
-            }
+            Located::Found(parts, span) => entry.found = Some(FoundRecords::new(context.store, wanted, parts, span)),
         }
         Ok(())
     }

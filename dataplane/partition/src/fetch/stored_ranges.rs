@@ -5,8 +5,8 @@ use base::{CoreId, PartitionId};
 use handoff::StoredRange;
 use nvme_log::{LogPosition, Stretch};
 
-/// Marks a range that is named by its position in the log. Its place is the second word, which otherwise holds the
-/// address of an extent. No extent has this address.
+/// Marks a range that is named by its position in the log. Its place is the second word, which otherwise holds a
+/// number of 32 bits.
 const BY_POSITION: u64 = u64::MAX;
 
 #[derive(Clone, Copy, Debug)]

@@ -43,7 +43,7 @@ impl ProducerExpiry {
         let before = WallMillis(self.clock.look(*now).0.saturating_sub(age).saturating_add(1));
         for token in self.unchecked.split_off(self.unchecked.len().saturating_sub(CHECKS_PER_TURN)) {
             if let Some(partition) = table.get(token) {
-                store.expire_producers(partition.replica.log(), before);
+                store.expire_producers(*now, partition.replica.log(), before);
             }
         }
         if self.unchecked.is_empty() {

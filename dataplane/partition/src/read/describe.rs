@@ -8,18 +8,10 @@ use handoff::{
     DescribeLogs, DescribeProducers, EpochEnd, EpochEnds, EpochEndsEntry, LogFacts, Outcome, PartitionError,
     ProducerFacts,
 };
-use nvme_log::{LogSlot, ProducerState, Store};
+use nvme_log::{LogSlot, NamespaceSpace, ProducerState, Store};
 
 /// Stands for the coordinator epoch of a producer that no coordinator has written a marker for.
 const NO_COORDINATOR: i32 = -1;
-
-/// The space of the whole namespace. The store of a core knows only its own slabs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NamespaceSpace {
-    pub total: u64,
-    /// Bytes of slabs that no core owns.
-    pub unowned: u64,
-}
 
 pub(crate) fn on_epoch_ends(context: &mut Context<'_>, table: &PartitionTable, command: EpochEnds) {
     let EpochEnds { request_id, entries } = command;
@@ -58,8 +50,8 @@ pub(crate) fn on_describe_logs(
     let DescribeLogs { request_id, partitions } = command;
     let found = partitions.into_iter().filter_map(|partition| Some((partition, store.find(partition)?)));
     let logs = found.map(|(partition, log)| log_facts(store, table, partition, log)).collect();
-    let (free, owned) = store.space_use();
-    let (total, usable) = space.map_or((owned, free), |space| (space.total, space.unowned + free));
+    // Only core 0 knows the space of the namespace.
+    let NamespaceSpace { capacity: total, usable, .. } = space.unwrap_or_default();
     effects.answer(request_id.core, Outcome::LogsDescribed { request_id, logs, total, usable });
 }
 

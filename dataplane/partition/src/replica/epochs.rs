@@ -3,10 +3,15 @@
 
 use base::{LeaderEpoch, Offset};
 use nvme_log::EpochStart;
+use std::collections::VecDeque;
 
 /// The largest epoch of this log that is not above `asked`, and its end offset. None if `asked` is newer than all
 /// epochs of this log. An epoch that is older than all of them ends where the first one starts.
-pub(crate) fn end_of(starts: &[EpochStart], log_end: Offset, asked: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+pub(crate) fn end_of(
+    starts: &VecDeque<EpochStart>,
+    log_end: Offset,
+    asked: LeaderEpoch,
+) -> Option<(LeaderEpoch, Offset)> {
     let next = starts.partition_point(|start| start.epoch <= asked);
     match (next.checked_sub(1).and_then(|index| starts.get(index)), starts.get(next)) {
         (Some(last), None) => (last.epoch == asked).then_some((asked, log_end)),
@@ -28,7 +33,7 @@ pub(crate) enum Continuity {
 
 /// `last_fetched` is the epoch of the reader's last record, and `offset` the offset after that record.
 pub(crate) fn continuity(
-    starts: &[EpochStart],
+    starts: &VecDeque<EpochStart>,
     log_end: Offset,
     last_fetched: LeaderEpoch,
     offset: Offset,
@@ -44,7 +49,7 @@ pub(crate) fn continuity(
 mod tests {
     use super::*;
 
-    fn starts() -> Vec<EpochStart> {
+    fn starts() -> VecDeque<EpochStart> {
         [(1, 0), (3, 10), (4, 20)]
             .map(|(epoch, offset)| EpochStart { epoch: LeaderEpoch(epoch), offset: Offset(offset) })
             .to_vec()

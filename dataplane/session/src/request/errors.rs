@@ -53,7 +53,7 @@ pub fn produce_error_code(error: &ProduceError) -> ErrorCode {
         },
         ProduceError::CoordinatorFenced(_) => ErrorCode::TransactionCoordinatorFenced,
         ProduceError::UnknownProducer(_) => ErrorCode::UnknownProducerId,
-        ProduceError::Full | ProduceError::TooManyTransactions => ErrorCode::KafkaStorageError,
+        ProduceError::Full => ErrorCode::KafkaStorageError,
     }
 }
 
@@ -111,10 +111,6 @@ pub fn produce_error_message(error: ProduceError, version: i16) -> Option<(Strin
                 _ => return None,
             };
             Some((message, Vec::new()))
-        }
-        ProduceError::TooManyTransactions => {
-            let message = "The partition holds too many aborted transactions: lower its retention or delete records.";
-            Some((message.into(), Vec::new()))
         }
         ProduceError::Full => {
             let message = "The namespace is full: delete topics, lower retention or enlarge data.size.";

@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn an_update_flushes_each_pair_before_it_writes_the_next() {
-        let plan = FormatPlan { blocks: 1 << 14, blocks_max: 1 << 14, cpus: 1, ring_bytes: RING_DEFAULT };
+        let plan =
+            FormatPlan { blocks: 1 << 14, blocks_max: 1 << 14, cpus: 1, ring_bytes: RING_DEFAULT, slab_bytes: None };
         let superblock = Superblock {
             sequence: 7,
             namespace: Uuid(1),
@@ -207,6 +208,7 @@ mod tests {
             boot: Uuid::ZERO,
             flush: FlushMethod::Unknown,
             lanes_written: 0,
+            ring_blocks_max: 256,
         };
         let copies = superblock.map.superblock_copies();
         let arena = Arena::heap(CoreId(0), 1 << 20);

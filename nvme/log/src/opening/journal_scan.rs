@@ -280,7 +280,8 @@ mod tests {
 
     impl Ring {
         fn new() -> Ring {
-            let plan = FormatPlan { blocks: 1 << 13, blocks_max: 1 << 13, cpus: 1, ring_bytes: 1 << 20 };
+            let plan =
+                FormatPlan { blocks: 1 << 13, blocks_max: 1 << 13, cpus: 1, ring_bytes: 1 << 20, slab_bytes: None };
             let superblock = Superblock {
                 sequence: 2,
                 namespace: Uuid(1),
@@ -295,6 +296,7 @@ mod tests {
                 boot: Uuid::ZERO,
                 flush: FlushMethod::Unknown,
                 lanes_written: 0,
+                ring_blocks_max: 256,
             };
             let previous = first_link(superblock.generation);
             Ring { superblock, bytes: vec![0; 1 << 20], sequence: 10, position: 0, previous }
@@ -382,9 +384,7 @@ mod tests {
             previous: ring.previous,
             next_version: 1,
             next_tenancy: 1,
-            directory: Block(0),
-            directory_len: 0,
-            directory_crc: 0,
+            directory: None,
         };
         ring.commit(CommitKind::Records, 50, 10);
         ring.commit(CommitKind::Wrap, 6, 11);

@@ -73,6 +73,8 @@ pub struct Partition {
     /// The partition has changed since its newest blob. A blob is the partition's state in a checkpoint.
     changed: bool,
     blob_size: BlobSize,
+    /// A coordinator writes the log.
+    is_internal: bool,
     growth: ExtentGrowth,
     /// No extent has more bytes of blocks.
     largest_extent: u64,
@@ -222,6 +224,14 @@ impl Partition {
         self.version = version;
         self.changed = true;
         link
+    }
+
+    pub(crate) fn is_internal(&self) -> bool {
+        self.is_internal
+    }
+
+    pub(crate) fn mark_internal(&mut self) {
+        self.is_internal = true;
     }
 
     pub(crate) fn growth(&self) -> &ExtentGrowth {

@@ -76,8 +76,7 @@ impl PendingRecords {
 mod tests {
     use super::*;
     use crate::journal::commit_effects::ReaderLeases;
-    use base::{Block, ShardId, Tenancy};
-    use nvme_format::{ExtentAddress, ExtentOrder};
+    use base::{Block, BlockRange, Tenancy};
 
     #[test]
     fn records_leave_in_order_when_their_writes_are_complete() {
@@ -101,9 +100,9 @@ mod tests {
 
     #[test]
     fn cancelled_records_give_back_the_extents_that_they_would_have_freed() {
-        let address = ExtentAddress { start: Block(0), order: ExtentOrder::SMALLEST };
-        let freed = FreedExtent { address, tenancy: Tenancy(1), leases: ReaderLeases::default() };
-        let effects = vec![CommitEffect::ExtentsFreed { shard: ShardId(0), extents: vec![freed] }];
+        let blocks = BlockRange::new(Block(0), 16).into();
+        let freed = FreedExtent { blocks, tenancy: Some(Tenancy(1)), leases: ReaderLeases::default() };
+        let effects = vec![CommitEffect::ExtentsFreed { extents: vec![freed.clone()] }];
         let (version, record) = (Version(1), BufferRef::empty());
         let mut pending = PendingRecords::default();
         pending.push(PendingRecord { version, record, appended: None, effects, writes: 1, needs_flush: true });

@@ -240,7 +240,7 @@ mod tests {
         let mut segments = Segments::new(Offset(0), 0);
         for number in 0..count {
             if number > 0 {
-                segments.roll(Offset(number * 10), number as u64 * 1000);
+                segments.push(empty_segment(Offset(number * 10), number as u64 * 1000));
             }
             segments.note_batch(&header(number * 10, number * 1000), WallMillis(0));
         }
@@ -254,20 +254,14 @@ mod tests {
         let next = header(1, 500);
         let size = u64::from(next.size);
         (config.segment_bytes, config.segment_age) = (1000 + size, Some(Duration::from_millis(500)));
-        assert!(!segments.rolls(&next, 1000, &config, &Transactions::default()));
-        assert!(segments.rolls(&next, 1001, &config, &Transactions::default()), "one byte more than segment.bytes");
-        assert!(segments.rolls(&header(1, 501), 1000, &config, &Transactions::default()), "older than segment.ms");
+        assert!(!segments.rolls(&next, 1000, &config));
+        assert!(segments.rolls(&next, 1001, &config), "one byte more than segment.bytes");
+        assert!(segments.rolls(&header(1, 501), 1000, &config), "older than segment.ms");
         segments.set_jitter(1);
-        assert!(segments.rolls(&next, 1000, &config, &Transactions::default()), "segment.jitter.ms makes it earlier");
+        assert!(segments.rolls(&next, 1000, &config), "segment.jitter.ms makes it earlier");
         segments.set_jitter(0);
-        assert!(
-            segments.rolls(&header(1 << 31, 0), 1000, &config, &Transactions::default()),
-            "the relative offset has 31 bits"
-        );
-        assert!(
-            !segments.rolls(&header(1 << 31, 0), 0, &config, &Transactions::default()),
-            "an empty segment takes any batch"
-        );
+        assert!(segments.rolls(&header(1 << 31, 0), 1000, &config), "the relative offset has 31 bits");
+        assert!(!segments.rolls(&header(1 << 31, 0), 0, &config), "an empty segment takes any batch");
     }
 
     #[test]
@@ -283,8 +277,9 @@ mod tests {
         let retained = |age: Option<u64>, bytes: Option<u64>, high_watermark: i64| {
             let mut config = LogConfig::default();
             (config.retention_age, config.retention_bytes) = (age.map(Duration::from_millis), bytes);
-            let ends = (Offset(40), Offset(high_watermark));
-            retained_from(segments.with_sizes(4000), &config, WallMillis(4000), ends).map(|offset| offset.0)
+            let end = LogEnd { size: 4000, end: Offset(40), high_watermark: Offset(high_watermark) };
+            retained_from(segments.with_sizes(Offset(0), 4000), &config, WallMillis(4000), end)
+                .map(|(offset, _)| offset.0)
         };
         assert_eq!(retained(None, None, 40), None);
         assert_eq!(retained(Some(2999), None, 40), Some(20), "the first two are 4,000 and 3,000 ms old");

@@ -150,8 +150,7 @@ impl ReadCache {
 mod tests {
     use super::*;
     use crate::api::LogSlot;
-    use base::{Block, SlotToken};
-    use nvme_format::{ExtentAddress, ExtentOrder};
+    use base::SlotToken;
 
     fn entries(count: usize) -> Vec<IndexEntry> {
         let entry =
@@ -181,7 +180,6 @@ mod tests {
     fn the_stretch_that_was_read_first_goes_first() {
         let stretch = |position| Stretch {
             slot: LogSlot(SlotToken::from_bits(0)),
-            extent: ExtentAddress { start: Block(0), order: ExtentOrder::SMALLEST },
             tenancy: Tenancy(1),
             position,
             length: 100,

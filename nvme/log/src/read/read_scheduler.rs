@@ -313,21 +313,10 @@ fn next_attempt(target: &ReadTarget, resources: &Resources) -> Option<Monotonic>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::{SlotToken, Tenancy};
-    use nvme_format::{ExtentAddress, ExtentOrder};
 
     #[test]
     fn tail_reads_go_first_but_others_are_not_delayed_for_ever() {
-        let plan = |tenancy| {
-            let extent = ExtentAddress { start: Block(0), order: ExtentOrder::SMALLEST };
-            ReadPlan::Index(IndexRead {
-                slot: LogSlot(SlotToken::from_bits(0)),
-                extent,
-                tenancy: Tenancy(tenancy),
-                block: 0,
-                entries: 1,
-            })
-        };
+        let plan = |number| ReadTarget::Page(base::Block(number));
         let mut queues = Queues::default();
         (0..12).for_each(|number| queues.tail.push_back(plan(number)));
         (0..2).for_each(|number| queues.others.push_back(plan(number)));

@@ -93,14 +93,13 @@ impl Trims {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nvme_format::ExtentOrder;
 
     const START: Monotonic = Monotonic(1);
 
     /// Trims of one of 16 cores, for extents of 64 MiB with these numbers.
     fn trims(extents: &[u64]) -> Trims {
-        let (mut trims, order) = (Trims::new(16), ExtentOrder::LARGEST);
-        extents.iter().for_each(|at| trims.add(ShardId(0), ExtentAddress { start: Block(at * order.blocks()), order }));
+        let mut trims = Trims::new(16);
+        extents.iter().for_each(|at| trims.add(BlockRange::new(Block(at * 16384), 16384)));
         trims
     }
 
@@ -110,7 +109,7 @@ mod tests {
         while let Some(now) = trims.next_deadline() {
             let range = trims.begin(now).expect("it is due");
             assert_eq!(trims.begin(now + LATE), None, "one is in flight at a time");
-            begun.push((now.millis(), range.start.0 / 16384, range.bytes() >> 20, trims.on_answer().len()));
+            begun.push((now.millis(), range.start.0 / 16384, range.bytes() >> 20, trims.on_answer().count / 16384));
             assert_eq!(trims.begin(now + INTERVAL_MIN), None, "the budget is used up");
         }
         assert_eq!(begun, [(0, 1, 128, 2), (125, 3, 64, 1), (187, 7, 64, 1)]);
@@ -124,7 +123,7 @@ mod tests {
             assert_eq!(trims.next_deadline(), Some(START + LATE));
             assert!(trims.take_untrimmed(START + LATE / 2, false).is_empty());
             assert_eq!(trims.take_untrimmed(now, is_full).len(), 2);
-            assert_eq!((trims.next_deadline(), trims.on_answer().len()), (None, 1));
+            assert_eq!((trims.next_deadline(), trims.on_answer().count / 16384), (None, 1));
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::read::read_scheduler::ReadScheduler;
 use crate::read::tail_cache::TailCache;
 use crate::resources::Resources;
 use crate::seed::{LoadedStore, StoreSeed, load};
-use crate::space::reserves::{Claimant, CompactedBytes};
+use crate::space::reserves::CompactedBytes;
 use crate::space::unused_blocks::UnusedBlocks;
 use crate::write::acknowledge::Acknowledgements;
 use crate::write::append::{Appender, BatchSource};
@@ -357,8 +357,7 @@ impl Store {
         created_at: i64,
         config: LogConfig,
     ) -> Result<LogSlot, ChangeError> {
-        let claimant = if config.is_internal { Claimant::Internal } else { Claimant::Data };
-        let slot = changes::create(&mut self.resources, now, partition, created_at, claimant)?;
+        let slot = changes::create(&mut self.resources, now, partition, created_at)?;
         self.configure(slot, config)?;
         Ok(slot)
     }
@@ -379,6 +378,11 @@ impl Store {
         }
         partition.configure(config);
         Ok(())
+    }
+
+    /// A coordinator writes the log. So its appends may use a reserve when those of other logs are refused.
+    pub fn mark_internal(&mut self, slot: LogSlot) {
+        self.resources.partitions.get_mut(slot).into_iter().for_each(Partition::mark_internal);
     }
 
     /// Makes a change, unless the partition is being truncated.

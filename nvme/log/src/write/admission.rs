@@ -79,7 +79,9 @@ pub fn admit(
 #[cold]
 fn may_use_reserve(partition: &Partition, header: &BatchHeader, bytes: &[u8]) -> bool {
     let config = partition.config();
-    config.is_internal || header.attributes.is_control() || (config.compaction.is_some() && has_only_tombstones(bytes))
+    partition.is_internal()
+        || header.attributes.is_control()
+        || (config.compaction.is_some() && has_only_tombstones(bytes))
 }
 
 fn has_only_tombstones(bytes: &[u8]) -> bool {

@@ -35,13 +35,7 @@ fn reserve(resources: &mut Resources, len: usize) -> Result<(), ChangeError> {
 /// A partition takes space in every later checkpoint, also in that of the next opening. So a new partition is
 /// refused if there is no space for that, or if only the part of the ring is left that deletions need (nvme/README.md
 /// rule 9).
-pub fn create(
-    resources: &mut Resources,
-    now: Now,
-    id: PartitionId,
-    created_at: i64,
-    claimant: Claimant,
-) -> Result<LogSlot, ChangeError> {
+pub fn create(resources: &mut Resources, now: Now, id: PartitionId, created_at: i64) -> Result<LogSlot, ChangeError> {
     let Resources { partitions, space, journal, backpressure, .. } = resources;
     if partitions.find(id).is_some() {
         return Err(ChangeError::Exists);
@@ -51,7 +45,7 @@ pub fn create(
     }
     let partition = Partition::new(id, resources.shard, Version(0), created_at);
     let size = partition.state_size();
-    let room = space.ensure(now, claimant, Reserves::cost_of(size));
+    let room = space.ensure(now, Claimant::Data, Reserves::cost_of(size));
     if room == Err(NoSpace::Full) || space.is_checkpoint_stuck() {
         backpressure.on_refused_for_space(now);
         return Err(ChangeError::Full);

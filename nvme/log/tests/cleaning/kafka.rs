@@ -235,7 +235,9 @@ impl<'a> Case<'a> {
 
     fn expire_producers(&mut self) {
         let before = WallMillis(self.node.now.wall.0 - self.random.below(2000) as i64);
-        self.tally.count_if(self.node.store().expire_producers(self.slot, before) > 0, "producers expired");
+        let (now, count) = (self.node.now, self.log().producers().iter().count());
+        self.node.store().expire_producers(now, self.slot, before);
+        self.tally.count_if(self.log().producers().iter().count() < count, "producers expired");
         self.kafka.tell("expire-producers", &[before.0]);
     }
 
@@ -277,7 +279,7 @@ impl<'a> Case<'a> {
     fn cleanable(&mut self) -> CleanableRange {
         let (now, seed) = (self.node.now.wall, self.seed);
         let range = self.log().cleanable(now).expect("it is compacted");
-        let CleanableRange { first_dirty, first_uncleanable, clean_bytes, dirty_bytes, is_overdue } = range;
+        let CleanableRange { first_dirty, first_uncleanable, clean_bytes, dirty_bytes, is_overdue, .. } = range;
         let mut ours = [first_dirty.0, first_uncleanable.0, clean_bytes as i64, dirty_bytes as i64, is_overdue.into()];
         let kafkas = self.kafka.ask("cleanable", &[now.0]);
         if !self.has_equal_sizes {
@@ -362,7 +364,7 @@ impl<'a> Case<'a> {
         };
         let kafkas = self.kafka.ask("aborted", &[]);
         let kafkas: Vec<[i64; 3]> = kafkas.as_chunks().0.iter().copied().filter(has_batch).collect();
-        let ranges = self.log().transactions().aborted(self.log().log_start(), self.log().end());
+        let ranges = self.node.cores[0].store.aborted(self.slot, self.log().log_start()..self.log().end()).into_iter();
         let ours: Vec<_> =
             ranges.map(|range| [range.producer.0, range.first.0, range.last.0]).filter(has_batch).collect();
         assert_eq!(ours, kafkas, "case {}: the aborted transactions", self.seed);

@@ -4,7 +4,7 @@
 use super::harness::Tally;
 use base::*;
 use batch::{Attributes, BatchHeader, BatchView, Batches, Codec, ControlKind, NO_TIMESTAMP, Records, inflate};
-use pollux_nvme_log::{CleanableRange, Partition};
+use pollux_nvme_log::{CleanableRange, LogSlot, Partition, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -208,12 +208,12 @@ impl ModelLog {
     }
 
     /// Returns a batch about whose transaction the store would tell consumers something wrong.
-    pub fn misjudged_transaction(&self, log: &Partition) -> Option<&Rc<Batch>> {
+    pub fn misjudged_transaction(&self, store: &Store, slot: LogSlot) -> Option<&Rc<Batch>> {
         let aborted = self.aborted(self.start);
         let mut data = self.visible().iter().filter(|batch| batch.is_transactional_data() && !batch.records.is_empty());
         data.find(|batch| {
             let header = &batch.header;
-            let mut ranges = log.transactions().aborted(header.base_offset, header.next_offset());
+            let mut ranges = store.aborted(slot, header.base_offset..header.next_offset()).into_iter();
             ranges.any(|range| range.producer == header.producer_id) != aborted.contains(&header.base_offset)
         })
     }

@@ -169,8 +169,11 @@ pub fn compare_lookups(node: &mut ModelledNode, id: PartitionId, random: &mut Ra
     if [log.log_start(), log.dirty_offset(), log.end()] != model.offsets() {
         violation(format!("{id} does not have the offsets {:?}", model.offsets()));
     }
-    if let Some(batch) = model.misjudged_transaction(log) {
-        violation(format!("{id} has the aborted transactions {:?}, and {batch:?}", log.transactions().all_aborted()));
+    if let Some(batch) = model.misjudged_transaction(store, slot) {
+        violation(format!(
+            "{id} has the aborted transactions {:?}, and {batch:?}",
+            store.aborted(slot, Offset::ZERO..log.end())
+        ));
     }
     let headers: Vec<_> = model.visible().iter().map(|batch| batch.header()).collect();
     let Some(chosen) = headers.get(random.below(headers.len() as u64 + 1) as usize) else { return };

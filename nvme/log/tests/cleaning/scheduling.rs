@@ -250,8 +250,9 @@ fn a_damaged_block_is_not_copied_and_does_not_hold_up_other_logs() {
     let damaged = bench.create(1, Some(EAGER));
     bench.fill(damaged, 40, 1, 50_000);
     bench.log_with(2, (3, 1), EAGER);
-    let first = bench.node.store().partition(damaged).extents().next().expect("it has records").state().address;
-    bench.node.disk.flip_bit(first.range(4096, 8192), &mut Random::from_seed(2)).expect("the block has data");
+    let first =
+        bench.node.store().partition(damaged).extents().next().expect("it has records").state().blocks.range_at(1, 1);
+    bench.node.disk.flip_bit(first, &mut Random::from_seed(2)).expect("the block has data");
     assert_eq!(bench.clean(damaged, UNLIMITED), Err(PassError::Unreadable { from: Offset(0), error: None }));
     let survey = bench.survey();
     assert_eq!((survey.dirtiest, survey.uncleanable_partitions), (Some((partition(2), 0.25)), 1));

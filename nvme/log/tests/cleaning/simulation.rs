@@ -322,10 +322,10 @@ impl Simulation {
     fn expect_no_leak(&mut self) {
         for Core { store, .. } in &self.node.node().cores {
             let logs = || store.slots().map(|(slot, _)| store.partition(slot));
-            let extents = logs().flat_map(Partition::extents).map(|extent| extent.state().address.order.bytes());
-            let ((free, all), in_logs) = (store.space_use(), extents.sum::<u64>());
-            if all - free - in_logs > (LOGS as u64 + 1) * CHECKPOINTS_MAX {
-                violation(format!("{} bytes are in use, but the logs have {in_logs}", all - free));
+            let extents = logs().flat_map(Partition::extents).map(|extent| extent.state().blocks.bytes());
+            let (used, in_logs) = (store.used_bytes(), extents.sum::<u64>());
+            if used - in_logs > (LOGS as u64 + 1) * CHECKPOINTS_MAX {
+                violation(format!("{} bytes are in use, but the logs have {in_logs}", used));
             }
             for log in logs() {
                 // The first extent of each part may begin with batches that have left the log.
@@ -350,7 +350,9 @@ impl Simulation {
             if disk.next_event().is_none() {
                 *now = advance(*now, LEASE_TIME / 4);
             }
-            cores.iter().map(|core| core.store.space_use()).all(|(free, all)| free == all)
+            // Two checkpoints free the state of the deleted logs.
+            cores.iter_mut().filter(|core| core.store.used_bytes() > 0).for_each(|core| core.store.checkpoint());
+            cores.iter().all(|core| core.store.used_bytes() == 0)
         });
     }
 }

@@ -103,7 +103,7 @@ impl State {
                 last_timestamp: WallMillis(0),
                 last_offset: Offset(0),
                 transaction: None,
-                batches: Vec::new(),
+                batches: Default::default(),
             });
             if state.epoch != stamp.epoch {
                 state.batches.clear();
@@ -160,11 +160,9 @@ impl State {
         if store.partition(slot).producers().first_open() != open {
             return Some(format!("the first open transaction is not {open:?}"));
         }
-        if store.partition(slot).transactions().all_aborted() != aborted {
-            return Some(format!(
-                "aborted are {:?}, not {aborted:?}",
-                store.partition(slot).transactions().all_aborted()
-            ));
+        let stored = store.aborted(slot, Offset::ZERO..Offset(i64::MAX));
+        if stored != aborted {
+            return Some(format!("aborted are {stored:?}, not {aborted:?}"));
         }
         if store.partition(slot).high_watermark() > store.partition(slot).end() {
             return Some("the high watermark is beyond the end".to_owned());
