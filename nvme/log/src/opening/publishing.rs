@@ -2,7 +2,7 @@
 
 use super::placement::{Placement, data_blocks};
 use super::report::{OpenError, Opened, RecoveryReport};
-use crate::api::{SlabPoolRequest, StopReason};
+use crate::api::{SlabPoolRequest, SpaceLevel, StopReason};
 use crate::checkpoint::saved_view::SavedView;
 use crate::config::StoreOptions;
 use crate::device::device_requests::Purpose;
@@ -12,6 +12,7 @@ use crate::seed::{LoadedStore, ShardSeed, StoreSeed, add_partition, load};
 use crate::space::core_space::CoreSpace;
 use crate::space::file_growth::FileGrowth;
 use crate::space::free_blocks::{FreeBlocks, numbers};
+use crate::space::limits::SpaceLimits;
 use crate::space::reserves::Claimant;
 use crate::space::slab_pool::SlabPool;
 use crate::write::copy_out::CopyOut;
@@ -24,6 +25,8 @@ use std::ops::Range;
 
 /// The stores' requests get tokens from here on, so that they differ from the opening's own requests.
 const FIRST_TOKEN: u64 = 1 << 62;
+/// The first stocks of all cores take at most this part of the free blocks.
+const STOCK_PART: u64 = 4;
 
 pub struct Publishing {
     stores: Vec<RecoveryStore>,
@@ -152,11 +155,19 @@ impl Publishing {
             seeds.push(seed);
             needs.push(need);
         }
-        let mut spare = Vec::new();
-        for ((seed, blocks), need) in seeds.iter_mut().zip(share_out(&mut free, &needs)).zip(&needs) {
-            seed.shard.free.insert_all(&blocks);
-            spare.push(i64::from(blocks.count()) - *need as i64);
-        }
+        // The reserves of all cores come first. With a slab of stock, the first appends do not wait for core 0.
+        let limits = SpaceLimits::new(superblock.map, superblock.cores);
+        let cores = seeds.len();
+        let stock = limits.stock_blocks(SpaceLevel::Plenty);
+        let mut give = |free: &mut FreeBlocks, needs: &[u64]| {
+            seeds.iter_mut().zip(share_out(free, needs)).for_each(|(seed, blocks)| seed.shard.free.insert_all(&blocks));
+        };
+        give(&mut free, &needs);
+        give(&mut free, &vec![limits.internal_blocks(); cores]);
+        let stock = stock.min(free.count() / cores as u64 / STOCK_PART).max(1);
+        give(&mut free, &vec![stock; cores]);
+        let spare = |(seed, need): (&StoreSeed, u64)| seed.shard.free.count() as i64 - (need + limits.internal_blocks()) as i64;
+        let spare = seeds.iter().zip(needs).map(spare).collect();
         report.partitions = seeds.iter().map(StoreSeed::partitions).sum();
         let slab_pool = SlabPool::new(free, self.slab_pool.into_file(), spare);
         Opened { superblock, seeds, slab_pool, report, view: self.view }
