@@ -4,6 +4,7 @@
 //! two disagree, that is a finding too.
 
 use crate::checkpoint_image::CheckpointImage;
+use crate::copies;
 use crate::error::ToolError;
 use crate::image::{self, CopyState, ShardImage, SlotState, Superblocks};
 use crate::journal_walk::{self, JournalEnd, JournalWalk};
@@ -14,17 +15,15 @@ use crate::report::{CheckReport, CheckStatus, Finding, GivenUpOffsets, LaneRepor
 use crate::source::{BlockSource, DeviceSource};
 use crate::trial;
 use base::{DeviceName, LaneId, Offset, PartitionId};
-use nvme_format::SlabId;
 use nvme_format::blob::PartitionBlob;
 use nvme_format::decisions::CheckpointState;
 use nvme_format::journal::{CommitKind, JournalRecords};
-use nvme_format::region::RegionMap;
 use nvme_format::superblock::{Generation, Superblock};
 use nvme_log::{OpenError, RecoveryReport};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CheckOptions {
-    /// Read only what an opening reads, and not the records.
+    /// Read only the checkpoints and the journal, and not the records.
     pub quick: bool,
 }
 
@@ -53,20 +52,25 @@ pub fn check_source(
     let superblocks = image::superblocks(&mut overlay)?;
     let mut report = new_report(&superblocks.superblock, options);
     check_copies(&superblocks, &mut report.findings);
-    let (superblock, map) = (&superblocks.superblock, superblocks.superblock.map);
+    let superblock = &superblocks.superblock;
     let before = image::shards(&mut overlay, superblock)?;
     let mut walks = Vec::new();
     if superblock.generation != Generation::default() {
         check_roots(&before, &mut report.findings);
+        for image in &before {
+            if let Some(checkpoint) = image.usable().and_then(|(_, checkpoint)| checkpoint.contents().ok()) {
+                copies::check(&mut overlay, image.shard, checkpoint, &mut report.findings);
+            }
+        }
         walks = walk_lanes(&mut overlay, superblock, &before, &mut report);
     }
     match trial::try_open(&mut overlay, false) {
         Ok(opened) => {
-            let (_, after) = image::load(&mut overlay)?;
+            let (next, after) = image::load(&mut overlay)?;
             predict(&opened, &before, &after, &mut report);
             report.findings.extend(opened.undone_imports.iter().map(undone_import));
             compare(&walks, &opened, &mut report.findings);
-            check_state(&mut overlay, map, &after, &mut report, progress);
+            check_state(&mut overlay, &next, &after, &mut report, progress);
         }
         Err(error) => {
             report.prediction.error = Some(error.to_string());
@@ -75,11 +79,11 @@ pub fn check_source(
             overlay.reset();
             match trial::try_open(&mut overlay, true) {
                 Ok(_) => {
-                    let (_, after) = image::load(&mut overlay)?;
-                    check_state(&mut overlay, map, &after, &mut report, progress);
+                    let (next, after) = image::load(&mut overlay)?;
+                    check_state(&mut overlay, &next, &after, &mut report, progress);
                 }
-                Err(ToolError::Refused(OpenError::TwoOwners { slab, .. })) => {
-                    name_owners(slab, map, &before, &mut report.findings);
+                Err(ToolError::Refused(OpenError::TwoOwners { partition, blocks })) => {
+                    report.findings.extend(ownership::name_owners(partition, blocks, &before));
                 }
                 Err(_) => {}
             }
@@ -135,7 +139,7 @@ fn check_roots(shards: &[ShardImage], findings: &mut Vec<Finding>) {
                 SlotState::Unreadable => {
                     findings.push(Finding::new(severity, place(slot), "the root block is damaged"));
                 }
-                SlotState::Current(_, directory) => check_directory(directory, severity, &place(slot), findings),
+                SlotState::Current(_, checkpoint) => check_directory(checkpoint, severity, &place(slot), findings),
                 SlotState::Empty | SlotState::OtherGeneration(_) => {}
             }
         }
@@ -150,18 +154,24 @@ fn check_roots(shards: &[ShardImage], findings: &mut Vec<Finding>) {
 }
 
 fn check_directory(image: &CheckpointImage, severity: Severity, place: &str, findings: &mut Vec<Finding>) {
-    if let Err(why) = &image.directory {
-        findings.push(Finding::new(severity, place, format!("the directory of this checkpoint cannot be used: {why}")));
-    }
-    for (id, blob_place, blob) in &image.blobs {
+    let checkpoint = match image.contents() {
+        Ok(checkpoint) => checkpoint,
+        Err(why) => {
+            let text = format!("the directory of this checkpoint cannot be used: {why}");
+            return findings.push(Finding::new(severity, place, text));
+        }
+    };
+    for (entry, blob) in image.entries() {
         if let Err(why) = blob {
-            let text =
-                format!("the checkpoint of partition {id} in block {} cannot be used: {why}", blob_place.block.0);
-            findings.push(Finding::new(severity, place, text).at(*id, Offset::ZERO));
+            let (id, block) = (entry.id, entry.copies[0].blocks.start());
+            let text = format!("the checkpoint of partition {id} in block {} cannot be used: {why}", block.0);
+            findings.push(Finding::new(severity, place, text).at(id, Offset::ZERO));
         }
     }
-    if let Err(why) = &image.view {
-        findings.push(Finding::new(severity, place, format!("the metadata snapshot cannot be used: {why}")));
+    if checkpoint.directory.view.is_some() && checkpoint.view.is_none() {
+        // The snapshot is only a cache of the metadata log.
+        let text = "the metadata snapshot cannot be used: no copy of one of its pages is intact";
+        findings.push(Finding::new(Severity::Recoverable, place, text));
     }
 }
 
@@ -281,20 +291,10 @@ fn compare(walks: &[JournalWalk], opened: &RecoveryReport, findings: &mut Vec<Fi
     }
 }
 
-/// Names the partitions in a slab that two shards claim.
-fn name_owners(slab: SlabId, map: RegionMap, shards: &[ShardImage], findings: &mut Vec<Finding>) {
-    for blob in image::partitions(shards) {
-        if blob.all_extents().any(|extent| map.slab_of(extent.address.start) == Some(slab)) {
-            let text = format!("partition {} has data in slab {slab}", blob.id);
-            findings.push(Finding::new(Severity::Damage, "two owners", text).at(blob.id, Offset::ZERO));
-        }
-    }
-}
-
 /// Checks the state that an opening leaves: the owners of all space, and every partition.
 fn check_state(
     source: &mut Overlay,
-    map: RegionMap,
+    superblock: &Superblock,
     shards: &[ShardImage],
     report: &mut CheckReport,
     progress: &mut dyn FnMut(Progress),
@@ -304,11 +304,15 @@ fn check_state(
         report.findings.push(Finding::new(Severity::Damage, format!("shard {}", image.shard), text));
     }
     let blocks = source.blocks();
-    ownership::check(map, blocks, shards, &mut report.findings);
+    ownership::check(superblock.map, blocks, shards, &mut report.findings);
     let all_bytes = image::partitions(shards).map(partition_check::bytes_of).sum();
     let mut done_bytes = 0;
     for blob in image::partitions(shards) {
         report.given_up.extend(given_up(blob));
+        for page in copies::lost_pages(source, blob) {
+            let finding = Finding::new(Severity::Damage, format!("partition {}", blob.id), page.text);
+            report.findings.push(finding.at(blob.id, page.from));
+        }
         let faults = if report.quick {
             partition_check::check_blob(blob)
         } else {

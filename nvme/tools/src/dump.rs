@@ -1,7 +1,8 @@
 //! `dump`: prints what a namespace stores, one item per line. Partitions are shown as the next start would find them,
 //! and everything else as it is on the medium.
 
-use crate::dump_line::{DumpLine, cleaned_line, ranges_value, record_line};
+use crate::copies;
+use crate::dump_line::{DumpLine, blocks_line, cleaned_line, ranges_value, record_line};
 use crate::error::ToolError;
 use crate::image::{self, CopyState, ShardImage, SlotState};
 use crate::journal_walk;
@@ -99,7 +100,7 @@ pub fn dump(name: &DeviceName, what: DumpTarget, out: Out<'_>) -> Result<(), Too
         }
         DumpTarget::Partitions => {
             for blob in trial::opened_partitions(&mut source)? {
-                partition(&blob, out)?;
+                partition(&mut source, &blob, out)?;
             }
         }
         DumpTarget::Batches(id) => batches(&mut source, id, out)?,
@@ -121,6 +122,7 @@ fn superblock_line(superblock: &Superblock) -> DumpLine {
         .with("boot", superblock.boot.to_string())
         .with("flush", format!("{:?}", superblock.flush))
         .with("lanes_written", superblock.lanes_written)
+        .with("ring_blocks_max", superblock.ring_blocks_max)
 }
 
 fn regions(superblock: &Superblock, out: Out<'_>) -> std::io::Result<()> {
@@ -135,8 +137,8 @@ fn regions(superblock: &Superblock, out: Out<'_>) -> std::io::Result<()> {
         region(&format!("lane {lane}"), map.ring(lane).0, map.ring_blocks)?;
     }
     region("roots", map.roots.0, u64::from(map.shards) * 2)?;
-    let slabs = map.slabs_within(superblock.blocks);
-    region("slabs", map.slabs.0, u64::from(slabs) * map.slab_blocks)?;
+    let slabs = superblock.blocks.saturating_sub(map.slabs.0) / map.slab_blocks;
+    region("slabs", map.slabs.0, slabs * map.slab_blocks)?;
     let line = DumpLine::new("slabs").with("count", slabs).with("bytes", map.slab_bytes());
     out(line.with("shards", map.shards).with("blocks_max", map.blocks_max))
 }
@@ -148,10 +150,10 @@ fn roots(image: &ShardImage, out: Out<'_>) -> std::io::Result<()> {
             SlotState::Empty => line.with("state", "empty"),
             SlotState::Unreadable => line.with("state", "damaged"),
             SlotState::OtherGeneration(root) => root_line(line.with("state", "of another generation"), root),
-            SlotState::Current(root, directory) => {
-                let complete = directory.state() == CheckpointState::Complete;
+            SlotState::Current(root, checkpoint) => {
+                let complete = checkpoint.state() == CheckpointState::Complete;
                 let state = if complete { "whole" } else { "damaged checkpoint" };
-                root_line(line.with("state", state), root).with("partitions", directory.blobs.len())
+                root_line(line.with("state", state), root).with("partitions", checkpoint.entries().count())
             }
         };
         out(line)?;
@@ -164,8 +166,8 @@ fn root_line(line: DumpLine, root: &Root) -> DumpLine {
         .with("lane", root.lane.0)
         .with("next_sequence", root.next_sequence)
         .with("position", root.position)
-        .with("directory", root.directory.0)
-        .with("directory_bytes", root.directory_len)
+        .with("directory", root.directory.as_ref().map_or(0, |place| place.blocks.start().0))
+        .with("directory_bytes", root.directory.as_ref().map_or(0, |place| place.len))
         .with("next_version", root.next_version)
         .with("next_tenancy", root.next_tenancy)
 }
@@ -198,7 +200,7 @@ fn dump_lane(source: &mut Overlay, superblock: &Superblock, lane: LaneId, out: O
     Ok(())
 }
 
-fn partition(blob: &PartitionBlob, out: Out<'_>) -> std::io::Result<()> {
+fn partition(source: &mut Overlay, blob: &PartitionBlob, out: Out<'_>) -> std::io::Result<()> {
     let id = blob.id.to_string();
     let epochs: Vec<Value> = blob.epochs.iter().map(|start| json!([start.epoch.0, start.offset.0])).collect();
     out(DumpLine::new("partition")
@@ -212,13 +214,13 @@ fn partition(blob: &PartitionBlob, out: Out<'_>) -> std::io::Result<()> {
         .with("version", blob.version.0)
         .with("suspect", blob.suspect.map(|from| from.0))
         .with("epochs", epochs))?;
-    if let Some(cleaned) = &blob.cleaned {
+    for cleaned in &blob.cleaned {
         out(cleaned_line(DumpLine::new("cleaned").with("partition", id.as_str()), cleaned))?;
     }
     for part in parts_of(blob) {
         log_part(&id, part, out)?;
     }
-    for producer in &blob.producers {
+    for producer in blob.producers.iter().map(|stored| &stored.state) {
         out(DumpLine::new("producer")
             .with("partition", id.as_str())
             .with("producer", producer.id.0)
@@ -228,9 +230,13 @@ fn partition(blob: &PartitionBlob, out: Out<'_>) -> std::io::Result<()> {
             .with("last_sequence", producer.batches.last().map(|batch| batch.last_sequence.0))
             .with("transaction", producer.transaction.map(|first| first.0)))?;
     }
-    for range in &blob.aborted {
+    let (aborted, lost) = copies::aborted(source, blob);
+    for range in aborted {
         let line = DumpLine::new("aborted").with("partition", id.as_str()).with("producer", range.producer.0);
         out(line.with("first", range.first.0).with("last", range.last.0))?;
+    }
+    for page in lost {
+        out(DumpLine::new("fault").with("partition", id.as_str()).with("from", page.from.0).with("text", page.text))?;
     }
     Ok(())
 }
@@ -246,11 +252,8 @@ fn log_part(id: &str, part: LogPart<'_>, out: Out<'_>) -> std::io::Result<()> {
             .with("offset_of_largest", segment.offset_of_largest.0))?;
     }
     for extent in part.extents {
-        out(DumpLine::new("extent")
-            .with("partition", id)
-            .with("part", part.name())
-            .with("block", extent.address.start.0)
-            .with("bytes", extent.address.order.bytes())
+        let line = DumpLine::new("extent").with("partition", id).with("part", part.name());
+        out(blocks_line(line, &extent.blocks)
             .with("tenancy", extent.tenancy.0)
             .with("position", extent.position.0)
             .with("base_offset", extent.base_offset.0)

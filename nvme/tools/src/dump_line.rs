@@ -1,5 +1,6 @@
 //! One line of a dump, as text or as JSON.
 
+use nvme_format::BlockMap;
 use nvme_format::blob::{CleanedLog, GivenUp};
 use nvme_format::record::{AppendDirect, AppendFacts, JournalChange, JournalRecord, JournalRecordView};
 use serde_json::{Map, Value, json};
@@ -53,8 +54,8 @@ pub(crate) fn record_line(sequence: u64, view: &JournalRecordView<'_>) -> DumpLi
                 .with("previous", link.previous.0);
             change_line(line, change)
         }
-        JournalRecord::SlabTaken { slab } => line("slab-taken").with("slab", slab.0),
-        JournalRecord::SlabReleased { slab } => line("slab-released").with("slab", slab.0),
+        JournalRecord::SlabTaken { slab } => line("slab-taken").with("slab", *slab),
+        JournalRecord::SlabReleased { slab } => line("slab-released").with("slab", *slab),
         JournalRecord::ViewPart { metadata_offset, total, at, bytes } => line("view-part")
             .with("metadata_offset", *metadata_offset)
             .with("total", *total)
@@ -89,8 +90,14 @@ pub(crate) fn ranges_value(ranges: &[GivenUp]) -> Vec<Value> {
     ranges.iter().map(|range| json!([range.first.0, range.next.0])).collect()
 }
 
+/// Adds the first block of a map, its size, and the first block and the length of each of its ranges.
+pub(crate) fn blocks_line(line: DumpLine, blocks: &BlockMap) -> DumpLine {
+    let ranges: Vec<Value> = blocks.ranges().map(|range| json!([range.start.0, range.count])).collect();
+    line.with("block", blocks.start().0).with("bytes", blocks.bytes()).with("block_ranges", ranges)
+}
+
 pub(crate) fn cleaned_line(line: DumpLine, log: &CleanedLog) -> DumpLine {
-    let extents: Vec<u64> = log.extents.iter().map(|extent| extent.address.start.0).collect();
+    let extents: Vec<u64> = log.extents.iter().map(|extent| extent.blocks.start().0).collect();
     line.with("end", log.end.0)
         .with("end_position", log.end_position.0)
         .with("records", log.records)
@@ -103,21 +110,24 @@ fn change_line(line: DumpLine, change: &JournalChange<'_>) -> DumpLine {
         JournalChange::Cleaned(cleaned) => cleaned_line(line, &cleaned.log)
             .with("dirty_offset", cleaned.dirty_offset.0)
             .with("aborted_kept", cleaned.aborted_kept.len()),
-        JournalChange::Rejoined => line,
+        JournalChange::CleanerStep(step) => cleaned_line(line, &step.log)
+            .with("dirty_offset", step.keys_read_until.0)
+            .with("aborted_kept", step.aborted_kept.len())
+            .with("from", step.from.map(|from| from.0))
+            .with("cut", step.cut.0),
+        JournalChange::Rejoined | JournalChange::Rolled => line,
         JournalChange::AppendInline { facts, batches } => facts_line(line, facts).with("bytes", batches.len()),
         JournalChange::AppendDirect { facts, done } => done_line(facts_line(line, facts), done),
         JournalChange::Created { created_at } => line.with("created_at", *created_at),
         JournalChange::Deleted => line,
-        JournalChange::ExtentTaken(taken) => line
-            .with("block", taken.extent.start.0)
-            .with("bytes", taken.extent.order.bytes())
+        JournalChange::ExtentTaken(taken) => blocks_line(line, &taken.blocks)
             .with("tenancy", taken.tenancy.0)
             .with("position", taken.position.0)
             .with("base_offset", taken.base_offset.0)
-            .with("job", taken.job),
-        JournalChange::ExtentFreed { extent, tenancy } => {
-            line.with("block", extent.start.0).with("bytes", extent.order.bytes()).with("tenancy", tenancy.0)
-        }
+            .with("job", Value::Null),
+        JournalChange::ExtentGrown { tenancy, blocks } => blocks_line(line, blocks).with("tenancy", tenancy.0),
+        JournalChange::ExtentShrunk { tenancy, blocks } => line.with("tenancy", tenancy.0).with("blocks", *blocks),
+        JournalChange::Reindexed { tenancy, entries } => line.with("tenancy", tenancy.0).with("entries", entries.len()),
         JournalChange::Truncated(cut) => line
             .with("to", cut.to.0)
             .with("position", cut.position.0)

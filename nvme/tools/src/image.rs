@@ -1,6 +1,6 @@
 //! The superblock and the checkpoints as they are on the medium, before anything opens the namespace.
 
-use crate::checkpoint_image::{self, CheckpointImage};
+use crate::checkpoint_image::CheckpointImage;
 use crate::error::{BlockReadError, ToolError};
 use crate::overlay::Overlay;
 use base::{BLOCK_SIZE, Block, ShardId};
@@ -68,7 +68,7 @@ pub(crate) enum SlotState {
     Unreadable,
     /// Written by an earlier run, or by an opening that did not end.
     OtherGeneration(Root),
-    Current(Root, CheckpointImage),
+    Current(Root, Box<CheckpointImage>),
 }
 
 pub(crate) struct ShardImage {
@@ -83,7 +83,7 @@ impl ShardImage {
             .slots
             .iter()
             .filter_map(|slot| match slot {
-                SlotState::Current(root, directory) => Some((root, directory)),
+                SlotState::Current(root, checkpoint) => Some((root, &**checkpoint)),
                 _ => None,
             })
             .collect();
@@ -119,8 +119,10 @@ pub(crate) fn partitions(shards: &[ShardImage]) -> impl Iterator<Item = &Partiti
 /// Reads the roots and checkpoints of all shards.
 pub(crate) fn shards(source: &mut Overlay, superblock: &Superblock) -> Result<Vec<ShardImage>, ToolError> {
     let map = superblock.map;
-    let roots = source.read(map.roots, u64::from(map.shards) * 2)?;
-    let mut images = Vec::with_capacity(usize::from(map.shards));
+    // A namespace that was never opened has no shard yet.
+    let count = superblock.shards().max(1);
+    let roots = source.read(map.roots, u64::from(count) * 2)?;
+    let mut images = Vec::with_capacity(usize::from(count));
     for (number, pair) in roots.chunks_exact(2 * BLOCK_SIZE).enumerate() {
         let shard = ShardId(number as u16);
         let mut slot = |slot: u8| {
@@ -131,7 +133,10 @@ pub(crate) fn shards(source: &mut Overlay, superblock: &Superblock) -> Result<Ve
                 RootReading::Present(root) if root.generation != superblock.generation => {
                     SlotState::OtherGeneration(root)
                 }
-                RootReading::Present(root) => SlotState::Current(root, checkpoint_image::load(source, &root)),
+                RootReading::Present(root) => {
+                    let checkpoint = CheckpointImage::load(source, &root, map);
+                    SlotState::Current(root, Box::new(checkpoint))
+                }
             }
         };
         images.push(ShardImage { shard, slots: [slot(0), slot(1)] });

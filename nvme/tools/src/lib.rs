@@ -10,6 +10,7 @@
 mod batch_stream;
 mod check;
 mod checkpoint_image;
+mod copies;
 mod dump;
 mod dump_line;
 mod error;

@@ -4,9 +4,11 @@
 use crate::error::{BlockReadError, ToolError};
 use crate::source::{BlockSource, READ_BLOCKS};
 use base::{BLOCK_SIZE, Block, BlockRange, Monotonic, Now};
+use nvme_format::BlockMap;
 use nvme_log::StopReason;
 use nvme_plan::{Completion, DeviceError, DeviceRequest, Geometry, Namespace, Operation};
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 
 /// The error number for an invalid request.
@@ -71,14 +73,21 @@ impl Overlay {
         Ok(bytes)
     }
 
-    /// Reads `len` bytes that begin `from` bytes behind the start of a block.
-    pub fn read_bytes(&mut self, start: Block, from: u64, len: u64) -> Result<Vec<u8>, BlockReadError> {
-        const BLOCK: u64 = BLOCK_SIZE as u64;
-        let first = from / BLOCK;
-        let blocks = (from.saturating_add(len)).div_ceil(BLOCK) - first;
-        let bytes = self.read(Block(start.0.saturating_add(first)), blocks.max(1))?;
-        let at = (from - first * BLOCK) as usize;
-        Ok(bytes[at..at + len as usize].to_vec())
+    pub fn read_map(&mut self, blocks: &BlockMap) -> Result<Vec<u8>, BlockReadError> {
+        let mut bytes = Vec::new();
+        for range in blocks.ranges() {
+            bytes.append(&mut self.read(range.start, range.count.into())?);
+        }
+        Ok(bytes)
+    }
+
+    /// Reads some of the bytes that a map holds.
+    pub fn read_bytes(&mut self, blocks: &BlockMap, bytes: Range<u64>) -> Result<Vec<u8>, BlockReadError> {
+        if bytes.is_empty() {
+            return Ok(Vec::new());
+        }
+        let read = self.read_map(&blocks.holding(bytes.clone()))?;
+        Ok(read[bytes.start as usize % BLOCK_SIZE..][..(bytes.end - bytes.start) as usize].to_vec())
     }
 
     fn read_blocks(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {

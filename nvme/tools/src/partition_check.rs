@@ -7,7 +7,7 @@ use base::{BLOCK_SIZE, Offset, Tenancy, WallMillis};
 use batch::{BatchView, NO_TIMESTAMP};
 use nvme_format::blob::{ExtentState, GivenUp, PartitionBlob};
 use nvme_format::crc;
-use nvme_format::index::{IndexEntry, decode_blocks, index_blocks};
+use nvme_format::index::{IndexEntry, decode_blocks};
 
 /// Something that is wrong with a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,11 +63,11 @@ pub(crate) fn check_blob(blob: &PartitionBlob) -> Vec<Fault> {
     for part in parts_of(blob) {
         check_part(part, &mut say);
     }
-    if let (Some(cleaned), Some(first)) = (&blob.cleaned, blob.segments.first())
-        && cleaned.end != first.base
-    {
-        let (end, base) = (cleaned.end, first.base);
-        say(end.min(base), format!("its cleaned part ends at offset {end}, but its appended part begins at {base}"));
+    for part in parts_of(blob).skip(1) {
+        if let Some(first) = part.segments.first().filter(|first| first.base != part.live_from) {
+            let (end, base, name) = (part.live_from, first.base, part.name());
+            say(end.min(base), format!("its cleaned part ends at offset {end}, but its {name} part begins at {base}"));
+        }
     }
     if blob.segments.is_empty() {
         say(blob.log_start, "it has no segments".into());
@@ -145,8 +145,8 @@ pub(crate) fn read_all(source: &mut Overlay, blob: &PartitionBlob, visit: VisitL
         }
         reading.finish();
         // Retention and repairs may have removed records since the pass, so there may be fewer.
-        if let Some(cleaned) = blob.cleaned.as_ref().filter(|cleaned| part.is_cleaned && records > cleaned.records) {
-            reading.say(next, format!("its cleaned part has {records} records, but should have {}", cleaned.records));
+        if let Some(most) = part.cleaned_records.filter(|most| records > *most) {
+            reading.say(next, format!("its cleaned part has {records} records, but should have {most}"));
         }
     }
     (counts, faults)
@@ -195,7 +195,7 @@ impl Reading<'_> {
         self.faults.push(Fault { from: range.first, text, unreadable: Some((extent.tenancy, range)) });
     }
 
-    /// Returns whether the cleaned part has replaced all batches before this offset.
+    /// Returns whether a cleaned part has replaced all batches before this offset.
     fn is_dead_before(&self, next: Offset) -> bool {
         self.part.live_from > Offset::ZERO && next <= self.part.live_from
     }
@@ -214,7 +214,7 @@ impl Reading<'_> {
         let entries = match self.entries(extent) {
             Ok(entries) => entries,
             Err(why) => {
-                let text = format!("the index of its extent ({}) cannot be used: {why}", extent.address.whole());
+                let text = format!("the index of its extent ({}) cannot be used: {why}", extent.blocks);
                 // Without the index, no checksum proves the contents of the extent.
                 let whole = GivenUp { from: 0, to: extent.len as u32, first: extent.base_offset, next };
                 if extent.sealed && extent.len > 0 {
@@ -226,13 +226,13 @@ impl Reading<'_> {
                 return;
             }
         };
-        let seed = crc::stretch_seed(self.blob.id, extent.address.start, extent.tenancy);
+        let seed = crc::stretch_seed(self.blob.id, extent.blocks.start(), extent.tenancy);
         let mut progress = Progress { largest: (NO_TIMESTAMP, extent.base_offset), base: extent.base_offset };
         let mut at = 0;
         let next = self.open_base(extent, entries.last().map_or(0, IndexEntry::end)).unwrap_or(next);
         for (number, entry) in entries.iter().enumerate() {
             if u64::from(entry.position) != at || entry.end() > extent.len {
-                let text = format!("the index of its extent ({}) has a gap at position {at}", extent.address.whole());
+                let text = format!("the index of its extent ({}) has a gap at position {at}", extent.blocks);
                 self.say(extent.base_offset, text);
                 self.lost = true;
                 return;
@@ -254,14 +254,11 @@ impl Reading<'_> {
     fn entries(&mut self, extent: &ExtentState) -> Result<Vec<IndexEntry>, String> {
         let mut entries = Vec::new();
         if let Some(place) = extent.index {
-            let blocks = index_blocks(place.entries as usize);
-            if u64::from(place.block) + blocks > extent.address.order.blocks() {
-                return Err("its blocks are outside the extent".into());
-            }
-            if blocks > 0 {
-                let start = base::Block(extent.address.start.0 + u64::from(place.block));
-                let bytes = self.source.read(start, blocks).map_err(|unread| unread.to_string())?;
-                entries = decode_blocks(extent.address.start, extent.tenancy, &bytes)
+            if place.entries > 0 {
+                let block = BLOCK_SIZE as u64;
+                let blocks = extent.blocks.holding(u64::from(place.block) * block..place.end() * block);
+                let bytes = self.source.read_map(&blocks).map_err(|unread| unread.to_string())?;
+                entries = decode_blocks(extent.blocks.start(), extent.tenancy, &bytes)
                     .map_err(|_| "its checksum is wrong".to_owned())?;
             }
             if entries.len() < place.entries as usize {
@@ -281,16 +278,16 @@ impl Reading<'_> {
             let bytes = self.blob.tail_bytes.get(skip as usize..(skip + to - from) as usize);
             return bytes.map(<[u8]>::to_vec).ok_or_else(|| "the bytes are missing in the checkpoint".into());
         }
-        if from.next_multiple_of(BLOCK_SIZE as u64) > extent.address.order.bytes() {
+        if to > extent.blocks.bytes() {
             return Err("the bytes are outside the extent".into());
         }
-        self.source.read_bytes(extent.address.start, from, to - from).map_err(|unread| unread.to_string())
+        self.source.read_bytes(&extent.blocks, from..to).map_err(|unread| unread.to_string())
     }
 
     fn stretch(&mut self, place: Stretch<'_>, seed: u32, progress: &mut Progress, visit: VisitBatch<'_>) {
         let Stretch { extent, entry, .. } = place;
         let base = Offset(extent.base_offset.0.saturating_add(i64::from(entry.offset)));
-        let name = format!("the stretch at position {} of its extent ({})", entry.position, extent.address.whole());
+        let name = format!("the stretch at position {} of its extent ({})", entry.position, extent.blocks);
         let is_given_up = extent.given_up.iter().any(|range| (range.from..range.to).contains(&entry.position));
         if is_given_up || self.is_dead_before(place.group.next) {
             return self.skip(place, progress);
@@ -391,7 +388,7 @@ impl Reading<'_> {
             }
         }
         if let Some(next) = self.part.segments.get(self.segments_met)
-            && self.part.is_cleaned
+            && self.part.is_cleaned()
             && next.base <= batch.base
         {
             let text = format!("the batch at offset {} lies before its segment at offset {}", batch.base, next.base);
@@ -417,8 +414,7 @@ impl Reading<'_> {
             return;
         }
         if extent.sealed {
-            let text =
-                format!("the index of its full extent ({}) ends too early, at position {from}", extent.address.whole());
+            let text = format!("the index of its full extent ({}) ends too early, at position {from}", extent.blocks);
             return self.say(extent.base_offset, text);
         }
         if self.lost {

@@ -154,8 +154,8 @@ fn named_partitions(source: &mut Overlay) -> Result<BTreeSet<(ShardId, Partition
     let (superblock, shards) = image::load(source)?;
     let mut named = BTreeSet::new();
     for image in &shards {
-        let blobs = image.current().into_iter().flat_map(|(_, checkpoint)| &checkpoint.blobs);
-        named.extend(blobs.map(|(id, ..)| (image.shard, *id)));
+        let entries = image.current().into_iter().flat_map(|(_, checkpoint)| checkpoint.entries());
+        named.extend(entries.map(|(entry, _)| (image.shard, entry.id)));
     }
     for lane in (0..superblock.cores).map(LaneId) {
         journal_walk::walk(source, &superblock, lane, &shards, &mut |_, payload| {

@@ -7,7 +7,7 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// The next start repairs it, and nothing is lost.
+    /// Nothing is lost: the next start repairs it, or uses an intact copy.
     Recoverable,
     /// A partition may have lost records. It refuses appends until the operator accepts the loss.
     Suspect,

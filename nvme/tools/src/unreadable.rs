@@ -1,5 +1,6 @@
 //! Finds records that cannot be read any more, and gives them up when the operator accepts their loss.
 
+use crate::copies;
 use crate::error::ToolError;
 use crate::image::{self, ShardImage};
 use crate::overlay::Overlay;
@@ -48,6 +49,9 @@ pub(crate) fn search(source: &mut Overlay, shards: &[ShardImage]) -> Search {
                 Some((last, ranges)) if *last == tenancy => add(ranges, range),
                 _ => extents.push((tenancy, vec![range])),
             }
+        }
+        for page in copies::lost_pages(source, blob) {
+            search.other.push(format!("partition {}: from offset {} on: {}", blob.id, page.from, page.text));
         }
         if !extents.is_empty() {
             let (new_end, end) = (new_end(blob, &extents), blob.end);
