@@ -141,7 +141,9 @@ fn a_shard_survives_one_damaged_checkpoint_but_not_two() {
     let map = superblock(&medium).map;
     let current = roots(&medium, shard);
     for root in &current {
-        for block in [map.root(shard, usize::from(root.slot)), root.directory] {
+        for block in
+            [map.root(shard, usize::from(root.slot)), root.directory.as_ref().expect("a directory").blocks.start()]
+        {
             let mut damaged = medium.clone();
             flip(&mut damaged, block.0, 70);
             let (report, opened) = agreed(&damaged);
@@ -202,7 +204,7 @@ fn a_damaged_stretch_is_reported_and_cannot_be_read() {
     let (_, blob) = blob_of(&medium, partition(0));
     let extent = blob.extents.iter().max_by_key(|extent| extent.len).expect("it has extents");
     let mut damaged = medium.clone();
-    flip(&mut damaged, extent.address.start.0 + 3, 100);
+    flip(&mut damaged, block_in(extent, 3), 100);
     let (report, opened) = agreed(&damaged);
     assert_eq!(report.status, CheckStatus::Damaged, "{report}");
     let named: Vec<_> = report.findings.iter().collect();
@@ -226,7 +228,7 @@ fn a_damaged_index_block_is_reported_and_its_extent_cannot_be_read() {
     let (id, extent) = indexed.expect("some extent is closed and has its index written");
     let place = extent.index.expect("it was looked for");
     let mut damaged = medium.clone();
-    flip(&mut damaged, extent.address.start.0 + u64::from(place.block), 60);
+    flip(&mut damaged, block_in(&extent, u64::from(place.block)), 60);
     let (report, opened) = agreed(&damaged);
     assert_eq!(report.status, CheckStatus::Damaged, "{report}");
     assert_eq!(report.findings.len(), 1, "{report}");
@@ -241,28 +243,35 @@ fn a_damaged_index_block_is_reported_and_its_extent_cannot_be_read() {
 fn space_with_two_owners_is_damage() {
     let medium = history(60, 2).stop();
     let all: Vec<_> = (0..10).map(|number| blob_of(&medium, partition(number))).collect();
-    let order = |blob: &PartitionBlob| blob.extents.first().map(|extent| extent.address);
     // Two partitions of the same shard, then of different shards.
     for same in [true, false] {
         let pair = all.iter().flat_map(|a| all.iter().map(move |b| (a, b))).find(|((a, one), (b, other))| {
-            let fits = order(one).zip(order(other)).is_some_and(|(one, other)| one.order >= other.order);
-            one.id != other.id && (a == b) == same && fits
+            one.id != other.id && (a == b) == same && !one.extents.is_empty() && !other.extents.is_empty()
         });
         let ((_, victim), (shard, thief)) = pair.expect("the history has such a pair");
-        let stolen = order(victim).expect("it was looked for");
+        let steal = |blob: &mut PartitionBlob| share_first_block(&mut blob.extents[0], &victim.extents[0]);
         let mut damaged = medium.clone();
-        forge(&mut damaged, *shard, thief.id, |blob| blob.extents[0].address = stolen);
+        forge(&mut damaged, *shard, thief.id, steal);
         let (report, _) = agreed(&damaged);
-        assert!(report.status >= CheckStatus::Suspect, "{report}");
-        if same {
-            assert!(report.suspects.iter().any(|suspect| suspect.from < suspect.end), "{report}");
-            repaired(&damaged);
-        } else {
-            assert!(report.findings.iter().any(|finding| finding.place == "two owners"), "{report}");
-            assert_eq!(report.status, CheckStatus::Damaged);
-            let refused = plan_repair(damaged, RepairOptions::default());
-            assert!(matches!(refused, Err(ToolError::Refused(OpenError::TwoOwners { .. }))));
+        assert_eq!(report.status, CheckStatus::Damaged, "{report}");
+        for id in [victim.id, thief.id] {
+            let names = |finding: &Finding| finding.place == "two owners" && finding.partition == Some(id.to_string());
+            assert!(report.findings.iter().any(names), "{report}");
         }
+        let refused = plan_repair(damaged, RepairOptions::default());
+        assert!(matches!(refused, Err(ToolError::Refused(OpenError::TwoOwners { .. }))));
+
+        // A suspect partition may have freed the blocks in a commit that is lost. So the other one keeps them.
+        let mut damaged = medium.clone();
+        forge(&mut damaged, *shard, thief.id, |blob| {
+            steal(blob);
+            blob.suspect = Some(blob.end);
+        });
+        let (report, _) = agreed(&damaged);
+        assert_eq!(report.status, CheckStatus::Suspect, "{report}");
+        let [suspect] = &report.suspects[..] else { panic!("{report}") };
+        assert!(suspect.partition == thief.id.to_string() && suspect.from < suspect.end, "{report}");
+        repaired(&damaged);
     }
 }
 
@@ -294,7 +303,7 @@ fn damage_before_a_checkpoint_makes_no_partition_suspect() {
     let medium = history(31, 1).kill();
     let (shard, _) = blob_of(&medium, partition(9));
     let map = superblock(&medium).map;
-    let [newest, older] = roots(&medium, shard)[..] else { panic!("two checkpoints") };
+    let [newest, older] = &roots(&medium, shard)[..] else { panic!("two checkpoints") };
     let mut between = commits(&medium, LaneId(0));
     between.retain(|header| (older.next_sequence..newest.next_sequence).contains(&header.sequence));
     let header = between[between.len() / 2];
@@ -303,7 +312,7 @@ fn damage_before_a_checkpoint_makes_no_partition_suspect() {
     flip(&mut damaged, block_of(&medium, &header), 20);
     let (report, opened) = agreed(&damaged);
     assert_eq!((report.status, report.lanes[0].breaks), (CheckStatus::Suspect, 1), "{report}");
-    let own: Vec<String> = blobs(&medium, &newest).iter().map(|blob| blob.id.to_string()).collect();
+    let own: Vec<String> = blobs(&medium, newest).iter().map(|blob| blob.id.to_string()).collect();
     assert!(report.suspects.iter().all(|suspect| own.contains(&suspect.partition)), "{report}");
     let whole = open(&disk_of(&medium), 1).state();
     let opened = opened.expect("it opens").state();

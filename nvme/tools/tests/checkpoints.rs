@@ -1,4 +1,4 @@
-//! Damage inside checkpoints. An unreadable blob affects only its partition, and a slab with two owners is refused.
+//! Damage inside checkpoints. An unreadable blob affects only its partition, and blocks with two owners are refused.
 
 use crate::common;
 
@@ -6,24 +6,20 @@ use base::*;
 use common::damage::*;
 use common::*;
 use nvme_device::Medium;
+use nvme_format::directory::Directory;
+use nvme_format::place::BlobPlace;
+use nvme_format::root::Root;
 use nvme_log::{AppendError, OpenError};
 use pollux_nvme_tools::*;
 
 /// Damages the blob of a partition in every checkpoint that contains the partition.
 fn damage_blobs(medium: &mut Medium, id: PartitionId) {
     let (shard, _) = blob_of(medium, id);
-    let mut done = Vec::new();
-    for root in roots(medium, shard) {
-        let places = directory(medium, &root).partitions;
-        let Some((_, place)) = places.iter().find(|(other, _)| *other == id) else { continue };
-        let byte = usize::from(place.at) + 40;
-        let place = (place.block.0 + (byte / BLOCK_SIZE) as u64, byte % BLOCK_SIZE);
-        if !done.contains(&place) {
-            flip(medium, place.0, place.1);
-            done.push(place);
-        }
-    }
-    assert!(!done.is_empty(), "{id} is in a checkpoint");
+    let mut copies: Vec<_> = roots(medium, shard).iter().flat_map(|root| copies_of(medium, root, id)).collect();
+    copies.sort_by_key(|copy| (copy.blocks.start(), copy.at));
+    copies.dedup();
+    assert!(copies.len() >= 2, "a blob exists twice");
+    copies.iter().for_each(|copy| flip_in(medium, copy));
 }
 
 #[test]
@@ -63,19 +59,22 @@ fn an_unreadable_blob_affects_only_its_partition() {
 }
 
 #[test]
-fn an_opening_refuses_a_slab_with_two_owners_and_changes_nothing() {
+fn an_opening_refuses_records_in_the_blocks_of_a_checkpoint_and_changes_nothing() {
     let medium = history(81, 2).stop();
-    let shard_of = |number| blob_of(&medium, partition(number)).0;
-    let numbers = (0..10).flat_map(|one| (0..10).map(move |other| (one, other)));
-    let (one, other) = numbers.map(|(a, b)| (shard_of(a), shard_of(b))).find(|(a, b)| a < b).expect("two shards");
-    let slab = directory(&medium, &roots(&medium, one)[0]).slabs[0];
+    let (shard, blob) = blob_of(&medium, partition(9));
+    let (other, _) = blob_of(&medium, partition(8));
+    let blocks = roots(&medium, other).remove(0).directory.expect("a directory").blocks.range_at(0, 1);
     let mut damaged = medium.clone();
-    for root in roots(&medium, other) {
-        forge_directory(&mut damaged, root, |directory| directory.slabs.push(slab));
-    }
+    forge(&mut damaged, shard, blob.id, |blob| {
+        let rest = blob.extents[0].blocks.split_off(1);
+        blob.extents[0].blocks = [blocks].into_iter().chain(rest.ranges()).collect();
+    });
     let (report, opened) = agreed(&damaged);
-    assert_eq!(opened.err(), Some(OpenError::TwoOwners { slab, one, other }));
+    assert_eq!(opened.err(), Some(OpenError::TwoOwners { partition: blob.id, blocks }));
     assert_eq!(report.status, CheckStatus::Damaged, "{report}");
+    for owner in [format!("partition {}", blob.id), format!("the checkpoint of shard {other}")] {
+        assert!(report.to_string().contains(&format!("two owners: {owner} has data")), "{report}");
+    }
     let disk = disk_of(&damaged);
     assert!(try_open(&disk, 2).is_err());
     assert!(disk.seen() == damaged, "a refused namespace is as it was");
@@ -83,27 +82,40 @@ fn an_opening_refuses_a_slab_with_two_owners_and_changes_nothing() {
     assert!(matches!(refused, Err(ToolError::Refused(OpenError::TwoOwners { .. }))));
 }
 
+/// Copies the directory of a checkpoint to other blocks, and lets the root name them.
+fn move_directory(medium: &mut Medium, root: &Root, to: Block) {
+    let place = root.directory.clone().expect("a directory");
+    let bytes: Vec<u8> = place.blocks.ranges().flat_map(|range| medium.read_range(range)).collect();
+    if to.0 < medium.blocks() {
+        medium.write(to, &bytes);
+    }
+    let blocks = BlockRange::new(to, place.blocks.count()).into();
+    write_root(medium, &Root { directory: Some(BlobPlace { blocks, ..place }), ..root.clone() });
+}
+
 #[test]
 fn an_impossible_directory_counts_as_unreadable() {
     let medium = history(82, 1).stop();
     let (shard, _) = blob_of(&medium, partition(9));
-    let map = superblock(&medium).map;
-    type Forgery = fn(&mut nvme_format::directory::Directory, nvme_format::region::RegionMap);
-    let forgeries: [Forgery; 4] = [
-        |directory, _| directory.storage.push(directory.storage[0]),
-        |directory, map| directory.storage[0].start = Block(map.roots.0),
-        |directory, _| directory.storage.clear(),
-        |directory, _| directory.slabs.push(nvme_format::SlabId(1 << 30)),
+    type Forgery = fn(&mut Medium, &Root);
+    let forgeries: [Forgery; 5] = [
+        |medium, root| forge_directory(medium, root, |directory| directory.shard = ShardId(7)),
+        |medium, root| forge_directory(medium, root, |directory| directory.entries[0].copies.clear()),
+        |medium, root| {
+            let blob_as_part = |directory: &mut Directory| directory.parts.push(directory.entries[0].copies[0].clone());
+            forge_directory(medium, root, blob_as_part);
+        },
+        |medium, root| move_directory(medium, root, superblock(medium).map.root(ShardId(8), root.slot.into())),
+        |medium, root| move_directory(medium, root, Block(medium.blocks())),
     ];
-    for forgery in forgeries {
+    for (number, forgery) in forgeries.into_iter().enumerate() {
         let mut damaged = medium.clone();
         let current = roots(&medium, shard);
-        forge_directory(&mut damaged, current[0], |directory| forgery(directory, map));
-        let opened = try_open(&disk_of(&damaged), 1);
-        assert!(opened.is_ok_and(|node| node.report.older_checkpoints == vec![shard]));
-        for root in &current[1..] {
-            forge_directory(&mut damaged, *root, |directory| forgery(directory, map));
-        }
-        assert_eq!(try_open(&disk_of(&damaged), 1).err(), Some(OpenError::ShardUnreadable { shard }));
+        forgery(&mut damaged, &current[0]);
+        let (report, opened) = agreed(&damaged);
+        assert_eq!(report.status, CheckStatus::Recoverable, "{number}: {report}");
+        assert!(opened.is_ok_and(|node| node.report.older_checkpoints == vec![shard]), "{number}");
+        current[1..].iter().for_each(|root| forgery(&mut damaged, root));
+        assert_eq!(agreed(&damaged).1.err(), Some(OpenError::ShardUnreadable { shard }), "{number}");
     }
 }

@@ -48,7 +48,7 @@ fn cleaned_node() -> Node {
 fn stopped() -> (Medium, PartitionBlob, CleanedLog) {
     let medium = cleaned_node().stop();
     let blob = blob_of(&medium, partition(0)).1;
-    let cleaned = blob.cleaned.clone().expect("a cleaned part");
+    let cleaned = blob.cleaned.first().expect("a cleaned part").clone();
     assert!(blob.extents[0].base_offset < cleaned.end, "the appended part begins with dead batches");
     (medium, blob, cleaned)
 }
@@ -94,7 +94,7 @@ fn a_repair_gives_up_unreadable_bytes_of_the_cleaned_part() {
     let blocks = [0, extent.len / 2 / BLOCK_SIZE as u64];
     for block in blocks.into_iter().chain(extent.index.map(|index| index.block.into())) {
         let mut damaged = medium.clone();
-        flip(&mut damaged, extent.address.start.0 + block, 60);
+        flip(&mut damaged, block_in(extent, block), 60);
         gives_up(&medium, &damaged, blob.id, false);
         let file = file_of(&damaged);
         assert!(matches!(export(&name_of(&file), blob.id, ALL, &mut Vec::new()), Err(ToolError::Damaged(_))));
@@ -106,11 +106,11 @@ fn unreadable_dead_batches_are_no_loss() {
     let (medium, blob, cleaned) = stopped();
     let (extent, first_live) = (&blob.extents[0], blob.segments[0].position.0);
     let mut damaged = medium.clone();
-    flip(&mut damaged, extent.address.start.0, 100);
+    flip(&mut damaged, extent.blocks.start().0, 100);
     assert_eq!(checked(&damaged).status, CheckStatus::Clean);
     // This stretch may also have dead batches. The cleaned part has their offsets, so they are not named as lost.
     let at = first_live - extent.position.0;
-    flip(&mut damaged, extent.address.start.0 + at / BLOCK_SIZE as u64, at as usize % BLOCK_SIZE);
+    flip(&mut damaged, block_in(extent, at / BLOCK_SIZE as u64), at as usize % BLOCK_SIZE);
     let plan = plan_repair(damaged.clone(), RepairOptions { extents: true }).expect("a plan");
     assert!(matches!(plan.report.losses[..], [Loss::Offsets { from, .. }] if from == cleaned.end.0), "{plan:?}");
     gives_up(&medium, &damaged, blob.id, false);
@@ -126,11 +126,11 @@ fn parts_that_disagree_are_found() {
         (|cleaned, _| cleaned.records -= 1, "records, but should have"),
         (|cleaned, _| cleaned.segments[1].base.0 -= 40, "lies before its segment"),
         (|cleaned, _| cleaned.segments[1].position.0 += 1, "begins within a batch"),
-        (|cleaned, blob| cleaned.extents[0].address = blob.extents[0].address, "claims its space"),
+        (|cleaned, blob| share_first_block(&mut cleaned.extents[0], &blob.extents[0]), "two owners"),
     ];
     for (forgery, expected) in forgeries {
         let mut forged = medium.clone();
-        forge(&mut forged, shard, blob.id, |changed| forgery(changed.cleaned.as_mut().expect("it is there"), &blob));
+        forge(&mut forged, shard, blob.id, |changed| forgery(&mut changed.cleaned[0], &blob));
         let report = checked(&forged);
         assert!(report.status != CheckStatus::Clean && report.to_string().contains(expected), "{expected}: {report}");
     }
@@ -166,7 +166,7 @@ fn unreadable_records_at_the_end_of_the_cleaned_part_shorten_a_log_that_ends_the
     node.turns(2000);
     let (medium, extent) = (node.stop(), cleaned.extents.last().expect("an extent"));
     let (mut damaged, last) = (medium.clone(), extent.len as usize - 1);
-    flip(&mut damaged, extent.address.start.0 + (last / BLOCK_SIZE) as u64, last % BLOCK_SIZE);
+    flip(&mut damaged, block_in(extent, (last / BLOCK_SIZE) as u64), last % BLOCK_SIZE);
     gives_up(&medium, &damaged, blob.id, true);
 }
 

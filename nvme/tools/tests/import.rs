@@ -139,7 +139,7 @@ fn the_guard_of_an_earlier_run_removes_no_records() {
     let mut node = open(&disk_of(&namespace()), 1);
     let untouched = node.state();
     let guard = ImportGuard::new(partition(NEIGHBOUR), &damage::superblock(&namespace()));
-    node.stores[0].create(node.now, guard.id(), guard.created_at(), LogConfig::default()).expect("created");
+    node.create_at(0, guard.id(), guard.created_at(), LogConfig::default());
     let node = open(&disk_of(&node.stop()), 1);
     assert_eq!(node.state(), untouched);
     assert_eq!(node.report.undone_imports, []);

@@ -4,6 +4,7 @@ mod check;
 mod checkpoints;
 mod cleaned;
 mod common;
+mod copies;
 mod files;
 mod import;
 mod spdk;

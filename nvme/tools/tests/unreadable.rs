@@ -85,7 +85,7 @@ fn an_unreadable_stretch_leaves_a_gap_in_the_log() {
         let chosen = all.iter().filter(|(_, extent)| stretches(extent) > 4 && extent.sealed);
         let (blob, extent) = chosen.max_by_key(|(_, extent)| extent.len).expect("a large extent");
         let mut damaged = medium.clone();
-        flip(&mut damaged, extent.address.start.0 + extent.len / 2 / BLOCK_SIZE as u64, 100);
+        flip(&mut damaged, block_in(extent, extent.len / 2 / BLOCK_SIZE as u64), 100);
         gives_up(&medium, &damaged, blob.id, false);
     }
 }
@@ -100,7 +100,7 @@ fn an_extent_whose_index_cannot_be_read_is_given_up_whole() {
     let (blob, extent) = all.iter().find(indexed).expect("an index that was written");
     let place = extent.index.expect("it was looked for");
     let mut damaged = medium.clone();
-    flip(&mut damaged, extent.address.start.0 + u64::from(place.block), 60);
+    flip(&mut damaged, block_in(extent, u64::from(place.block)), 60);
     gives_up(&medium, &damaged, blob.id, false);
 }
 
@@ -118,7 +118,7 @@ fn unreadable_records_at_the_end_shorten_the_log() {
     });
     let (blob, extent, last) = at_end.expect("a log that ends with a closed stretch");
     let mut damaged = medium.clone();
-    flip(&mut damaged, extent.address.start.0 + u64::from(last.position) / BLOCK_SIZE as u64, BLOCK_SIZE - 1);
+    flip(&mut damaged, block_in(&extent, u64::from(last.position) / BLOCK_SIZE as u64), BLOCK_SIZE - 1);
     gives_up(&medium, &damaged, blob.id, true);
 }
 
@@ -204,7 +204,7 @@ fn repaired(damaged: &Medium) -> (Medium, Vec<Range<i64>>) {
 
 /// The block with the byte at this distance from the end of the extent's data.
 fn block_before_end(extent: &ExtentState, distance: u64) -> u64 {
-    extent.address.start.0 + (extent.len - distance) / BLOCK_SIZE as u64
+    block_in(extent, (extent.len - distance) / BLOCK_SIZE as u64)
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn a_repair_that_shortens_the_log_keeps_the_records_behind_an_earlier_gap() {
     let (medium, blob) = long_log(1 << 30);
     let mut expected = batches(&mut open(&disk_of(&medium), 1), blob.id);
     let mut damaged = medium.clone();
-    flip(&mut damaged, blob.extents[0].address.start.0, 100);
+    flip(&mut damaged, blob.extents[0].blocks.start().0, 100);
     flip(&mut damaged, block_before_end(blob.extents.last().expect("an extent"), 40_000), 100);
     let (medium, lost) = repaired(&damaged);
     assert!(lost.len() == 2 && lost[1].end == blob.end.0, "{lost:?}");
@@ -227,7 +227,7 @@ fn a_log_can_be_truncated_before_in_and_behind_records_that_were_given_up() {
         let (mut damaged, blob) = long_log(segment_bytes);
         let extent = blob.extents.iter().find(|extent| extent.len > 200_000).expect("a large extent");
         match extent.index.filter(|_| loses_extent) {
-            Some(index) => flip(&mut damaged, extent.address.start.0 + u64::from(index.block), 60),
+            Some(index) => flip(&mut damaged, block_in(extent, u64::from(index.block)), 60),
             None => (2..30).for_each(|step| flip(&mut damaged, block_before_end(extent, step * 4096), 100)),
         }
         let (medium, lost) = repaired(&damaged);

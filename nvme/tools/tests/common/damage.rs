@@ -1,9 +1,11 @@
 //! Finds, changes and damages checkpoints and journals, and compares checks, openings and repairs.
 
 use super::*;
-use nvme_format::blob::PartitionBlob;
+use nvme_format::blob::{ExtentState, PartitionBlob};
+use nvme_format::checkpoint::{Checkpoint, CheckpointReader};
 use nvme_format::directory::Directory;
 use nvme_format::journal::CommitHeader;
+use nvme_format::place::BlobPlace;
 use nvme_format::root::{Root, RootReading};
 use nvme_format::superblock::{Superblock, SuperblockReading, read};
 use nvme_format::{crc, region};
@@ -72,31 +74,38 @@ pub fn roots(medium: &Medium, shard: ShardId) -> Vec<Root> {
     roots
 }
 
-pub fn bytes_at(medium: &Medium, block: Block, at: usize, len: usize) -> Vec<u8> {
-    let blocks = (at + len).div_ceil(BLOCK_SIZE) as u32;
-    medium.read_range(BlockRange::new(block, blocks))[at..at + len].to_vec()
-}
-
-pub fn directory(medium: &Medium, root: &Root) -> Directory {
-    if root.directory_len == 0 {
-        return Directory { shard: root.shard, ..Directory::default() };
+pub fn checkpoint_of(medium: &Medium, root: &Root) -> Checkpoint {
+    let mut reader = CheckpointReader::new(root, superblock(medium).map, medium.blocks());
+    while reader.next_reads().next().is_some() {
+        reader.take(|place| place.blocks.ranges().flat_map(|range| medium.read_range(range)).collect());
     }
-    let bytes = bytes_at(medium, root.directory, 0, root.directory_len as usize);
-    Directory::decode(&bytes, root.shard).expect("a directory")
+    reader.finish().expect("a directory")
 }
 
 pub fn blobs(medium: &Medium, root: &Root) -> Vec<PartitionBlob> {
-    let places = directory(medium, root).partitions;
-    let blob = |place: &nvme_format::directory::BlobPlace| {
-        let bytes = bytes_at(medium, place.block, usize::from(place.at), place.len as usize);
-        PartitionBlob::decode(&bytes).expect("a blob")
-    };
-    places.iter().map(|(_, place)| blob(place)).collect()
+    checkpoint_of(medium, root).blobs.into_iter().map(|blob| blob.expect("a blob")).collect()
+}
+
+/// Returns the places of a partition's blob in one checkpoint.
+pub fn copies_of(medium: &Medium, root: &Root, id: PartitionId) -> Vec<BlobPlace> {
+    let entries = checkpoint_of(medium, root).directory.entries;
+    entries.into_iter().filter(|entry| entry.id == id).flat_map(|entry| entry.copies).collect()
+}
+
+/// Flips one bit of a blob, a page or a directory.
+pub fn flip_in(medium: &mut Medium, place: &BlobPlace) {
+    let byte = usize::from(place.at) + place.len as usize / 2;
+    flip(medium, place.blocks.range_at((byte / BLOCK_SIZE) as u32, 1).start.0, byte % BLOCK_SIZE);
+}
+
+/// Returns where the extent's block with this number lies.
+pub fn block_in(extent: &ExtentState, number: u64) -> u64 {
+    extent.blocks.range_at(number as u32, 1).start.0
 }
 
 /// Returns the shard of a partition, and its newest blob.
 pub fn blob_of(medium: &Medium, id: PartitionId) -> (ShardId, PartitionBlob) {
-    let shards = (0..superblock(medium).map.shards).map(ShardId);
+    let shards = (0..superblock(medium).shards()).map(ShardId);
     let found = shards.flat_map(|shard| {
         let root = roots(medium, shard).into_iter().next();
         root.into_iter().flat_map(move |root| blobs(medium, &root)).map(move |blob| (shard, blob))
@@ -161,35 +170,42 @@ pub fn repaired(medium: &Medium) -> (RepairReport, Medium) {
 
 /// Changes one partition in the newest checkpoint of a shard. All checksums are right afterwards.
 pub fn forge(medium: &mut Medium, shard: ShardId, id: PartitionId, change: impl FnOnce(&mut PartitionBlob)) {
-    let root = roots(medium, shard)[0];
-    let mut directory = directory(medium, &root);
-    let entry = directory.partitions.iter_mut().find(|(other, _)| *other == id).expect("it is there");
-    let (at, len) = (usize::from(entry.1.at), entry.1.len as usize);
-    let mut blob = PartitionBlob::decode(&bytes_at(medium, entry.1.block, at, len)).expect("a blob");
+    let root = roots(medium, shard).remove(0);
+    let mut blob = blobs(medium, &root).into_iter().find(|blob| blob.id == id).expect("it is there");
+    // The lists have the items of the other pages.
+    blob.pages.retain(|page| page.list.is_read_on_demand());
     change(&mut blob);
-    let bytes = blob.encode();
-    assert_eq!(bytes.len(), len, "the forged blob takes the same room");
-    entry.1.crc = crc::crc32c(&bytes);
-    let start = entry.1.block;
-    let mut blocks = medium.read_range(BlockRange::new(start, (at + len).div_ceil(BLOCK_SIZE) as u32));
-    blocks[at..at + len].copy_from_slice(&bytes);
-    medium.write(start, &blocks);
-    write_directory(medium, root, &directory);
+    let place = store_forgery(medium, &root, 0, blob.encode());
+    forge_directory(medium, &root, |directory| {
+        directory.entries.iter_mut().find(|entry| entry.id == id).expect("it is there").copies = vec![place];
+    });
 }
 
-/// Changes the directory in the newest checkpoint of a shard. All checksums are right afterwards.
-pub fn forge_directory(medium: &mut Medium, root: Root, change: impl FnOnce(&mut Directory)) {
-    let mut directory = directory(medium, &root);
+/// Changes the directory of a checkpoint. All checksums are right afterwards.
+pub fn forge_directory(medium: &mut Medium, root: &Root, change: impl FnOnce(&mut Directory)) {
+    let mut directory = Directory { parts: Vec::new(), ..checkpoint_of(medium, root).directory };
     change(&mut directory);
-    write_directory(medium, root, &directory);
+    let directory = Some(store_forgery(medium, root, 1, directory.encode()));
+    write_root(medium, &Root { directory, ..root.clone() });
 }
 
-fn write_directory(medium: &mut Medium, mut root: Root, directory: &Directory) {
-    let mut bytes = directory.encode();
-    root.directory_crc = crc::crc32c(&bytes);
-    root.directory_len = bytes.len() as u32;
+pub fn write_root(medium: &mut Medium, root: &Root) {
+    medium.write(superblock(medium).map.root(root.shard, usize::from(root.slot)), &root.encode());
+}
+
+/// Writes the first or the second forgery of a root to unused blocks near the end of the namespace.
+fn store_forgery(medium: &mut Medium, root: &Root, number: u64, mut bytes: Vec<u8>) -> BlobPlace {
+    let (len, crc) = (bytes.len() as u32, crc::crc32c(&bytes));
     bytes.resize(bytes.len().next_multiple_of(BLOCK_SIZE), 0);
-    medium.write(root.directory, &bytes);
-    let place = superblock(medium).map.root(root.shard, usize::from(root.slot));
-    medium.write(place, &root.encode());
+    let number = u64::from(root.shard.0) * 4 + u64::from(root.slot) * 2 + number;
+    let range = BlockRange::new(Block(medium.blocks() - 64 * (number + 1)), (bytes.len() / BLOCK_SIZE) as u32);
+    assert!(medium.read_range(range).iter().all(|byte| *byte == 0), "nothing uses {range}");
+    medium.write(range.start, &bytes);
+    BlobPlace { blocks: range.into(), at: 0, len, crc }
+}
+
+/// Replaces the first block of an extent by that of another.
+pub fn share_first_block(extent: &mut ExtentState, other: &ExtentState) {
+    let rest = extent.blocks.split_off(1);
+    extent.blocks = [other.blocks.range_at(0, 1)].into_iter().chain(rest.ranges()).collect();
 }

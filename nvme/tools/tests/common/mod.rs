@@ -190,8 +190,18 @@ impl Node {
     }
 
     pub fn create(&mut self, core: usize, id: PartitionId, config: LogConfig) -> LogSlot {
-        let now = self.now;
-        self.stores[core].create(now, id, 3, config).expect("created")
+        self.create_at(core, id, 3, config)
+    }
+
+    /// `created_at` is the offset of the creation in the metadata log.
+    pub fn create_at(&mut self, core: usize, id: PartitionId, created_at: i64, config: LogConfig) -> LogSlot {
+        for _ in 0..100_000 {
+            match self.stores[core].create(self.now, id, created_at, config.clone()) {
+                Err(ChangeError::Pressure) => self.turn(),
+                other => return other.expect("created"),
+            }
+        }
+        panic!("the store gets no blocks for the partition");
     }
 
     pub fn append(&mut self, core: usize, slot: LogSlot, batch: &[u8], epoch: i32) -> Result<Appended, AppendError> {
