@@ -45,6 +45,15 @@ pub enum PassPhase {
     Swapping,
 }
 
+/// A step of a pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PassStep {
+    /// The step and those before it replace the records below this offset.
+    pub end: Offset,
+    /// The pass has read the keys of the records below this offset.
+    pub keys_read_until: Offset,
+}
+
 /// What a pass has done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PassReport {

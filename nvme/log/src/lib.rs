@@ -38,7 +38,7 @@ mod write;
 pub use api::*;
 pub use base::Durability;
 pub use checkpoint::saved_view::SavedView;
-pub use cleaning::{LogSurvey, PassError, PassOptions, PassPhase, PassReport};
+pub use cleaning::{LogSurvey, PassError, PassOptions, PassPhase, PassReport, PassStep};
 pub use config::{CompactionConfig, LogConfig, StoreOptions};
 pub use device::superblocks::{SuperblockProbe, SuperblockWriter};
 pub use formatting::{FormatError, FormatOptions, Formatting};

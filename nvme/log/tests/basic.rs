@@ -238,6 +238,8 @@ fn retention_and_a_new_log_start_free_space() {
         }
         moved += node.cores[0].events.drain(..).filter(|e| matches!(e, LogEvent::LogStartMoved { .. })).count();
     }
+    node.settle();
+    node.turns(200);
     assert!(moved > 100);
     assert!(node.store().partition(slot).size() < 3 << 20);
     let start = node.store().partition(slot).log_start();

@@ -386,7 +386,7 @@ fn a_file_grows_ahead_of_need_until_the_file_system_is_full() {
         let slot = create(&mut node, 1);
         let bytes = batch(&mut random, 1, 200_000, now.wall);
         let mut appended = 0;
-        for _ in 0..400 {
+        for _ in 0..700 {
             match node.append(slot, &bytes, 0) {
                 Ok(_) => appended += 1,
                 Err(error) => {
@@ -398,7 +398,7 @@ fn a_file_grows_ahead_of_need_until_the_file_system_is_full() {
         node.settle();
         let end = node.store().partition(slot).end();
         assert_eq!(end, Offset(appended));
-        assert_eq!(appended == 400, !refused, "{appended}");
+        assert_eq!(appended == 700, !refused, "{appended}");
         let (disk, mut now) = node.kill();
         disk.set_faults(FaultPlan::none());
         let mut node = open(&disk, &options, &mut random, &mut now);

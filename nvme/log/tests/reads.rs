@@ -19,9 +19,11 @@ fn filled_through(driver: Driver, partitions: u128, batches: usize, options: &Op
     let (mut random, mut now) = (Random::from_seed(61), START);
     format(&disk, 2, 0, &mut random, &mut now);
     let mut node = open(&disk, options, &mut random, &mut now);
+    // Each segment has an extent of its own.
+    let config = LogConfig { segment_bytes: 300_000, ..LogConfig::default() };
     for number in 0..partitions {
         let at = node.now;
-        let slot = node.store().create(at, partition(number), 0, LogConfig::default()).expect("created");
+        let slot = node.store().create(at, partition(number), 0, config.clone()).expect("created");
         for _ in 0..batches {
             let bytes = batch(&mut random, 1, 8000, at.wall);
             node.append(slot, &bytes, 0).expect("appended");
@@ -44,12 +46,12 @@ fn has_index(node: &mut Node, slot: LogSlot) -> bool {
     !matches!(node.store().locate(now, slot, Offset(0), upper, 1), Located::NeedsRead(ReadPlan::Index(_)))
 }
 
-/// The index cache has room for the indexes of two first extents, each with three or four entries of 32 bytes. A third
+/// The index cache has room for the indexes of two first extents, each with 19 entries of 32 bytes. A third
 /// does not fit, not even the rest of one after a truncation.
 fn room_for_two_indexes() -> OpenOptions {
     let mut options = options(1);
     options.store.tail_cache = 64 << 10;
-    options.store.index_cache = 280;
+    options.store.index_cache = 1240;
     options
 }
 
@@ -60,7 +62,7 @@ fn read_first(node: &mut Node, slot: LogSlot) {
 
 #[test]
 fn the_least_recently_used_index_goes_first() {
-    let (mut node, slots) = filled(3, 30, &room_for_two_indexes());
+    let (mut node, slots) = filled(3, 60, &room_for_two_indexes());
     read_first(&mut node, slots[0]);
     read_first(&mut node, slots[1]);
     assert!(
@@ -74,7 +76,7 @@ fn the_least_recently_used_index_goes_first() {
 
 #[test]
 fn an_index_that_a_truncation_changes_is_counted_once() {
-    let (mut node, slots) = filled(2, 30, &room_for_two_indexes());
+    let (mut node, slots) = filled(2, 60, &room_for_two_indexes());
     slots.iter().for_each(|slot| read_first(&mut node, *slot));
     let now = node.now;
     // The cut is behind the first stretch of the first extent.
@@ -158,7 +160,8 @@ fn many_tail_reads_do_not_stop_other_reads() {
     options.store.tail_cache = 64 << 10;
     let (mut node, slots) = filled(1, 300, &options);
     let backlog = [20, 40].map(|from| stretch(&mut node, slots[0], from));
-    let tail: Vec<Stretch> = (220..250).step_by(2).map(|from| stretch(&mut node, slots[0], from)).collect();
+    let tail: Vec<Stretch> =
+        (180..290).step_by(4).skip(1).take(20).map(|from| stretch(&mut node, slots[0], from)).collect();
     for asked in backlog.into_iter().chain(tail) {
         node.store().read_leased(asked);
     }

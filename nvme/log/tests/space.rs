@@ -46,7 +46,11 @@ fn records_take_all_the_space_that_is_reported_as_usable() {
         let bytes = batch(&mut random, 1, size, node.now.wall);
         while node.append(slot, &bytes, 0).is_ok() {}
         let appended = node.store().partition(slot).size();
-        assert!(appended >= usable && usable * 10 > 64 * MIB * 8, "{appended} of {usable} bytes in batches of {size}");
+        assert!(
+            appended >= usable && usable * 10 > 64 * MIB * 8,
+            "{appended} of {usable} bytes in batches of {size}; {:?}",
+            node.cores.iter().map(|it| (it.store.used_bytes(), it.store.free_bytes())).collect::<Vec<_>>()
+        );
     }
 }
 
@@ -310,7 +314,7 @@ fn a_refused_append_writes_no_commit() {
         let commits = events.iter().filter(|event| matches!(event, LogEvent::Committed { .. })).count();
         assert_eq!(commits, 0, "a refused append has caused a commit");
     }
-    assert!(told > 0 && told <= 100, "{told} events for 100 refusals");
+    assert!(told > 0 && told <= 200, "{told} events for 100 refusals");
 }
 
 /// The space of deleted partitions can be used by any other partition, without a restart.

@@ -15,7 +15,7 @@ mod swap;
 mod worker;
 
 use crate::api::{LogEvent, LogSlot};
-use crate::cleaning::{PassError, PassOptions, PassPhase};
+use crate::cleaning::{PassError, PassOptions, PassPhase, PassStep};
 use crate::deletion::truncations::Truncations;
 use crate::device::device_requests::CleanerRead;
 use crate::read::read_scheduler::ReadScheduler;
@@ -82,6 +82,10 @@ impl Cleaner {
 
     pub fn phase(&self) -> Option<PassPhase> {
         self.pass.as_ref().map(|pass| pass.phase())
+    }
+
+    pub fn step(&self) -> Option<PassStep> {
+        self.pass.as_ref()?.step()
     }
 
     pub fn is_busy(&self) -> bool {

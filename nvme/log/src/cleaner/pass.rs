@@ -9,7 +9,7 @@ use super::steps::{Step, Steps};
 use super::swap::{record, swap};
 use super::worker::{Afterwards, Rewritten, Worker};
 use crate::api::{LogSlot, SpaceLevel};
-use crate::cleaning::{PassError, PassPhase, PassReport};
+use crate::cleaning::{PassError, PassPhase, PassReport, PassStep};
 use crate::device::device_requests::CleanerRead;
 use crate::partition::Partition;
 use crate::read::read_scheduler::ReadScheduler;
@@ -116,6 +116,10 @@ impl Pass {
 
     pub fn phase(&self) -> PassPhase {
         self.phase
+    }
+
+    pub fn step(&self) -> Option<PassStep> {
+        self.steps.as_ref().map(|(steps, step)| PassStep { end: step.end, keys_read_until: steps.dirty().end })
     }
 
     pub fn took(&self, now: Monotonic) -> Duration {

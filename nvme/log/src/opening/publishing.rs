@@ -166,7 +166,8 @@ impl Publishing {
         give(&mut free, &vec![limits.internal_blocks(); cores]);
         let stock = stock.min(free.count() / cores as u64 / STOCK_PART).max(1);
         give(&mut free, &vec![stock; cores]);
-        let spare = |(seed, need): (&StoreSeed, u64)| seed.shard.free.count() as i64 - (need + limits.internal_blocks()) as i64;
+        let spare =
+            |(seed, need): (&StoreSeed, u64)| seed.shard.free.count() as i64 - (need + limits.internal_blocks()) as i64;
         let spare = seeds.iter().zip(needs).map(spare).collect();
         report.partitions = seeds.iter().map(StoreSeed::partitions).sum();
         let slab_pool = SlabPool::new(free, self.slab_pool.into_file(), spare);
@@ -215,7 +216,7 @@ fn share_out(free: &mut FreeBlocks, needs: &[u64]) -> Vec<BlockMap> {
     let available = free.count().min(all);
     needs
         .iter()
-        .map(|need| free.take((u128::from(*need) * u128::from(available) / u128::from(all)) as u64, None))
+        .map(|need| free.take((u128::from(*need) * u128::from(available) / u128::from(all.max(1))) as u64, None))
         .collect()
 }
 

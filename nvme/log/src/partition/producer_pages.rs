@@ -141,6 +141,9 @@ impl ProducerPages {
         let is_paged = self.pages.len() > 1;
         let page = &mut self.pages[index];
         let is_shared = Rc::strong_count(page) > 1;
+        if Mistake::ChangedPageNotWritten.is_made() && !is_shared {
+            return Rc::get_mut(page).expect("it is not shared");
+        }
         if is_paged && (is_shared || page.place.get().is_some()) {
             self.size.pages += unstored_bytes(page.states.len());
         } else if page.place.get().is_some() {
@@ -150,9 +153,7 @@ impl ProducerPages {
             *page = Rc::new(ProducerPage { states: page.states.clone(), newest: page.newest, place: OnceCell::new() });
         }
         let page = Rc::get_mut(page).expect("a shared page was copied");
-        if !Mistake::ChangedPageNotWritten.is_made() {
-            page.place.take();
-        }
+        page.place.take();
         page
     }
 

@@ -89,12 +89,12 @@ impl TailCache {
         let held = self.memory_held(resources);
         let is_short = resources.memory.take_shortage();
         self.shrink_window(is_idle, is_short, resources);
-        self.evict(is_idle, is_short, resources);
+        let waits_for_copy = self.evict(is_idle, is_short, resources);
         if is_idle {
             resources.journal.release_memory();
             resources.read_cache.clear_stretches();
             let freed = self.memory_held(resources) < held;
-            self.idleness.on_pass(freed, self.cached.batches.len());
+            self.idleness.on_pass(freed || waits_for_copy, self.cached.batches.len());
         }
     }
 
@@ -131,7 +131,9 @@ impl TailCache {
         }
     }
 
-    fn evict(&mut self, is_idle: bool, is_short: bool, resources: &mut Resources) {
+    /// Returns whether a batch can be dropped as soon as it is copied out.
+    fn evict(&mut self, is_idle: bool, is_short: bool, resources: &mut Resources) -> bool {
+        let mut waits_for_copy = false;
         let mut budget = if is_idle { 0 } else { self.cached_max };
         if is_short {
             budget = budget.min(self.cached.bytes / 2);
@@ -141,20 +143,24 @@ impl TailCache {
         }
         for _ in 0..EVICTIONS {
             if self.cached.bytes <= budget {
-                return;
+                break;
             }
-            let Some(CachedBatch { slot, position, len }) = self.cached.pop() else { return };
+            let Some(CachedBatch { slot, position, len }) = self.cached.pop() else { break };
             let Some(partition) = resources.partitions.get_mut(slot) else { continue };
             match partition.bytes_mut().evict(position..position + len as u64, resources.memory.arena()) {
                 TailEviction::Dropped => continue,
-                TailEviction::NeedsCopyOut => resources.copy_outs.push(slot),
+                TailEviction::NeedsCopyOut => {
+                    resources.copy_outs.push(slot);
+                    waits_for_copy = true;
+                }
                 TailEviction::Stays => {}
             }
             self.cached.push(slot, position, len);
             if !is_idle {
-                return;
+                break;
             }
         }
+        waits_for_copy
     }
 
     /// When an idle store empties its caches.

@@ -7,7 +7,7 @@ use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::checkpoint::saved_view::SavedView;
 use crate::cleaner::Cleaner;
-use crate::cleaning::{PassOptions, PassPhase};
+use crate::cleaning::{PassOptions, PassPhase, PassStep};
 use crate::config::{LogConfig, StoreOptions};
 use crate::deletion::producer_expiry::ProducerExpiry;
 use crate::deletion::retention::Retention;
@@ -506,6 +506,11 @@ impl Store {
 
     pub fn pass_phase(&self) -> Option<PassPhase> {
         self.cleaner.phase()
+    }
+
+    /// The step that the pass under way is at.
+    pub fn pass_step(&self) -> Option<PassStep> {
+        self.cleaner.step()
     }
 
     /// Asks for a checkpoint now.

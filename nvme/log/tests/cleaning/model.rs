@@ -247,6 +247,15 @@ impl ModelLog {
         assert!(after.table() == self.table(), "a pass keeps the newest value of every key, and brings none back");
         after
     }
+
+    /// A step has replaced the batches below `end` by those that its whole pass leaves.
+    pub fn take_step(&mut self, result: &ModelLog, end: Offset) {
+        let before = self.clone();
+        let replaced = result.batches.iter().take_while(|batch| batch.header.base_offset < end);
+        self.batches = replaced.chain(before.batches_from(end)).cloned().collect();
+        self.dirty = self.dirty.max(result.dirty.min(end));
+        assert!(self.table() == before.table(), "a step keeps the newest value of every key, and brings none back");
+    }
 }
 
 struct Pass<'a> {

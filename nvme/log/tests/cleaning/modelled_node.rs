@@ -22,7 +22,9 @@ struct Pass {
     core: usize,
     inputs: PassInputs,
     range: CleanableRange,
-    is_swapped: bool,
+    /// The log as the whole pass leaves it, and the end of its last step so far.
+    result: Option<ModelLog>,
+    replaced_until: Option<Offset>,
     /// Something has happened that lets the pass fail with `Interrupted`.
     may_be_void: bool,
 }
@@ -192,7 +194,8 @@ impl ModelledNode {
         let inputs = PassInputs::new(log, &range, now.wall, retention);
         if self.store(core).clean(now, slot, options) {
             let may_be_void = self.truncating.contains(&id);
-            self.pass = Some(Pass { partition: id, core, inputs, range, is_swapped: false, may_be_void });
+            self.pass =
+                Some(Pass { partition: id, core, inputs, range, result: None, replaced_until: None, may_be_void });
         }
     }
 
@@ -251,16 +254,22 @@ impl ModelledNode {
     }
 
     fn notice_swap(&mut self, id: PartitionId) {
-        let Some(Pass { inputs, range, is_swapped: false, .. }) = &self.pass else { return };
-        let end = self.log(id).unwrap_or_else(|| violation(format!("the deleted {id} is swapped"))).dirty_offset();
+        let step = self.node.cores.iter().find_map(|core| core.store.pass_step()).expect("a step is swapped");
+        let Some(Pass { inputs, range, result, replaced_until, .. }) = &mut self.pass else { return };
+        if replaced_until.replace(step.end) == Some(step.end) {
+            return;
+        }
         let history = &mut self.logs.get_mut(&id).expect("the model has the partition").history;
-        let start = history.present().expect("it exists").offsets()[0];
+        let (before, end) = (history.present().expect("it exists"), step.keys_read_until);
+        let start = before.offsets()[0];
         if self.truncating.contains(&id) || end <= range.first_dirty || end > range.first_uncleanable.max(start) {
             violation(format!("a pass over {range:?} of {id} ends at {end}. Truncations: {:?}", self.truncating));
         }
-        history.change(Step::Pass, |log| *log = log.cleaned(inputs, end, &mut self.tally));
-        self.tally.count_if(end < range.first_uncleanable, "passes that ended where the map was full");
-        self.pass.as_mut().expect("it is under way").is_swapped = true;
+        self.tally.count_if(result.is_some(), "further steps of a pass");
+        self.tally
+            .count_if(result.is_none() && end < range.first_uncleanable, "passes that ended where the map was full");
+        let result = result.get_or_insert_with(|| before.cleaned(inputs, end, &mut self.tally));
+        history.change(Step::Pass, |log| log.take_step(result, step.end));
     }
 
     fn acknowledge(&mut self, id: PartitionId, matches: impl Fn(Step) -> bool) {
@@ -304,7 +313,7 @@ impl ModelledNode {
         let pass = self.pass.take().filter(|pass| pass.partition == id).expect("a pass has one event");
         let has_read_errors = !self.node.disk.injected().is_empty();
         match result {
-            Ok(report) if pass.is_swapped => {
+            Ok(report) if pass.replaced_until.is_some() => {
                 self.acknowledge(id, |step| step == Step::Pass);
                 self.tally.count("passes");
                 self.tally.count_if(report.prefixes > 1, "passes with hash prefixes");
@@ -312,7 +321,7 @@ impl ModelledNode {
             Err(PassError::Interrupted) if pass.may_be_void => self.tally.count("passes interrupted"),
             Err(PassError::NoSpace) if self.find(BALLAST).is_some() => self.tally.count("passes without space"),
             Err(PassError::Unreadable { .. }) if has_read_errors => self.tally.count("passes ended by a read error"),
-            result => violation(format!("a pass over {id} ends with {result:?}. Swapped: {}", pass.is_swapped)),
+            result => violation(format!("a pass over {id} ends with {result:?}. Swapped: {:?}", pass.replaced_until)),
         }
     }
 

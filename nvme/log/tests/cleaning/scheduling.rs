@@ -210,7 +210,12 @@ fn a_pass_that_found_no_space_is_tried_again_soon_after_space_is_free() {
     bench.fill(slot, 120, 1, 500_000);
     let mut builder = BatchBuilder::new();
     let batch = builder.append(bench.node.now.wall, None, Some(&vec![7; 500_000]), &[]).build();
+    // No space is kept for the cleaner while no log is compacted.
+    let config = LogConfig { segment_bytes: 1, compaction: Some(EAGER), ..LogConfig::default() };
+    bench.node.store().configure(slot, LogConfig::default()).expect("it exists");
+    bench.survey();
     while bench.node.append(ballast, &batch, 0) != Err(AppendError::Full) {}
+    bench.node.store().configure(slot, config).expect("it exists");
     for _ in 0..3 {
         let began = bench.node.now.monotonic;
         assert_eq!(bench.clean(slot, UNLIMITED), Err(PassError::NoSpace));
@@ -372,7 +377,8 @@ fn a_turn_moves_few_bytes_whether_the_log_is_in_memory_or_on_the_device() {
 #[test]
 fn a_survey_of_many_segments_takes_several_turns_and_misses_no_log() {
     let mut bench = Bench::new(1 << 20);
-    let never = CompactionConfig { min_dirty_ratio: 1.0, ..EAGER };
+    // With a lag, the survey looks at each dirty segment.
+    let never = CompactionConfig { min_dirty_ratio: 1.0, max_lag: Some(1000 * MINUTE), ..EAGER };
     for number in 0..20 {
         bench.log_with(number, (0, 300), if number == 19 { EAGER } else { never });
     }

@@ -12,7 +12,7 @@ const SEEDS: u64 = 1000;
 const FAILED_BEFORE: [u64; 2] = [1693, 3081];
 
 /// What must happen in a run, beside a power cut in each phase.
-const KINDS: [&str; 22] = [
+const KINDS: [&str; 23] = [
     "aborted batches removed",
     "appends during a pass",
     "clean stops during a pass",
@@ -22,6 +22,7 @@ const KINDS: [&str; 22] = [
     "log starts moved by retention",
     "log starts moved on request",
     "passes ended by a read error",
+    "further steps of a pass",
     "passes interrupted",
     "passes that ended where the map was full",
     "passes with hash prefixes",
@@ -43,7 +44,7 @@ fn try_seed(seed: u64) -> Result<Tally, String> {
 }
 
 #[test]
-fn a_crash_in_any_phase_leaves_the_log_as_before_or_after_the_pass() {
+fn a_crash_in_any_phase_leaves_the_log_as_before_or_after_a_step() {
     let first = number_from_environment("POLLUX_CLEANER_FIRST_SEED").unwrap_or(1);
     let seeds = number_from_environment("POLLUX_CLEANER_SEEDS").unwrap_or(SEEDS);
     let mut tally = Tally::default();
@@ -70,6 +71,11 @@ fn expect_found(mistake: Mistake) {
 #[test]
 fn the_simulation_finds_extents_that_are_visible_before_they_are_durable() {
     expect_found(Mistake::SwapWithoutFlush);
+}
+
+#[test]
+fn the_simulation_finds_a_step_that_counts_later_records_as_clean() {
+    expect_found(Mistake::StepAheadOfItsRecords);
 }
 
 #[test]

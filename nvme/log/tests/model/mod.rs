@@ -121,6 +121,9 @@ impl State {
                 }
                 continue;
             }
+            if state.batches.is_full() {
+                state.batches.remove(0);
+            }
             state.batches.push(ProducerBatch {
                 first_sequence: stamp.base_sequence,
                 last_sequence: stamp.last_sequence,
@@ -128,9 +131,6 @@ impl State {
                 last_offset: Offset(*last),
                 timestamp: header.max_timestamp,
             });
-            if state.batches.len() > 5 {
-                state.batches.remove(0);
-            }
             if header.attributes.is_transactional() && state.transaction.is_none() {
                 state.transaction = Some(Offset(*base));
             }
