@@ -74,7 +74,19 @@ impl Planning {
             dirty,
         };
         let next_producer = Some(ProducerId(i64::MIN));
-        Some(Planning { plan, producers: Vec::new(), next_producer, aborted: Vec::new(), markers_until: Offset::ZERO })
+        let mut planning =
+            Planning { plan, producers: Vec::new(), next_producer, aborted: Vec::new(), markers_until: Offset::ZERO };
+        // Most logs have few producers. Their pass sees them at the same time as the high watermark.
+        planning.take_producers(partition);
+        Some(planning)
+    }
+
+    /// Looks at a turn's share of the producers that are left.
+    fn take_producers(&mut self, partition: &Partition) {
+        let Some(from) = self.next_producer else { return };
+        let mut states = partition.producers().pages().iter_from(from);
+        self.producers.extend(states.by_ref().take(PRODUCERS_A_TURN).map(last_of));
+        self.next_producer = states.next().map(|state| state.id);
     }
 
     /// Does a turn's share of the work. `page` has the bytes for which the last step has asked.
@@ -83,13 +95,9 @@ impl Planning {
         partition: &Partition,
         page: Option<(PagePlace, BufferRef)>,
     ) -> Result<PlanningStep, PassError> {
-        if let Some(from) = self.next_producer {
-            let mut states = partition.producers().pages().iter_from(from);
-            self.producers.extend(states.by_ref().take(PRODUCERS_A_TURN).map(last_of));
-            self.next_producer = states.next().map(|state| state.id);
-            if self.next_producer.is_some() {
-                return Ok(PlanningStep::Continues);
-            }
+        self.take_producers(partition);
+        if self.next_producer.is_some() {
+            return Ok(PlanningStep::Continues);
         }
         let offsets = Offset::ZERO..self.plan.dirty.end;
         let mut sections = partition.transactions().sections_over(offsets.clone(), self.markers_until);

@@ -97,7 +97,10 @@ impl Store {
             resources.journal.drop_unused();
             self.appender.poll(resources);
             self.high_watermarks.poll(now, resources);
-            self.retention.poll(now, resources, truncations, self.cleaner.slot());
+            // A change behind the last commit would be lost in a clean stop.
+            if !self.is_stopping {
+                self.retention.poll(now, resources, truncations, self.cleaner.slot());
+            }
             truncations.poll(resources, reads);
             reads.poll(now, resources);
             let is_checkpointed = !checkpointer.is_busy() || resources.space.is_checkpoint_stuck();
@@ -129,7 +132,9 @@ impl Store {
             self.acknowledgements.poll(now, resources);
             self.tail_cache.poll(now.monotonic, resources);
             self.copy_out.poll(now, resources);
-            if self.cleaner.is_busy() && self.cleaner.poll(now, resources, &mut self.reads, &self.truncations) {
+            let has_pass_ended =
+                self.cleaner.is_busy() && self.cleaner.poll(now, resources, &mut self.reads, &self.truncations);
+            if has_pass_ended && !self.is_stopping {
                 self.retention.on_pass_ended(now, resources, &self.truncations);
             }
             self.producer_expiry.poll(now, resources);
@@ -186,7 +191,7 @@ impl Store {
             self.reads.next_deadline(),
             self.cleaner.next_deadline(),
             backpressure.next_deadline(requests.is_idle()),
-            Some(self.retention.next_deadline()),
+            (!self.is_stopping).then(|| self.retention.next_deadline()),
         ];
         Monotonic::earliest(deadlines).filter(|_| self.stop_reason.is_none())
     }
