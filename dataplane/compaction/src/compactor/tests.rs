@@ -59,7 +59,7 @@ fn pass(log: &[u8], plan: CompactionPlan) -> (Vec<u8>, i64, CompactionCounts) {
     loop {
         batches(log).for_each(|batch| compactor.add(&batch, &mut out).expect("a valid batch"));
         if compactor.scan() == Scan::Rewrite {
-            return (out, compactor.cleaned_until().0, compactor.finish().0);
+            return (out, compactor.cleaned_until().0, compactor.counts());
         }
         compactor.end_scan();
     }

@@ -52,7 +52,7 @@ mod tests {
     fn starts() -> VecDeque<EpochStart> {
         [(1, 0), (3, 10), (4, 20)]
             .map(|(epoch, offset)| EpochStart { epoch: LeaderEpoch(epoch), offset: Offset(offset) })
-            .to_vec()
+            .into()
     }
 
     #[test]
@@ -62,7 +62,7 @@ mod tests {
             [0, 1, 2, 3, 4, 5].map(end),
             [Some((0, 0)), Some((1, 10)), Some((1, 10)), Some((3, 20)), Some((4, 25)), None]
         );
-        assert_eq!(end_of(&[], Offset(3), LeaderEpoch(0)), None);
+        assert_eq!(end_of(&VecDeque::new(), Offset(3), LeaderEpoch(0)), None);
     }
 
     #[test]

@@ -59,14 +59,21 @@ fn an_open_transaction_does_not_keep_a_full_namespace_from_being_emptied() {
     node.wait_for(|node| node.write_marker(node.marker((7, 0), true)).ok());
 }
 
+/// The number of aborted transactions that the log of partition 1 lists. They must be in memory.
+fn aborted_count(node: &Node) -> usize {
+    let slot = node.store.find(P(1)).expect("its log");
+    let offsets = Offset(0)..node.store.partition(slot).end();
+    assert_eq!(node.store.aborted_known_until(slot, offsets.clone()).ok(), Some(offsets.end));
+    node.store.aborted(slot, offsets).len()
+}
+
 #[test]
-fn a_partition_begins_no_transaction_that_a_checkpoint_could_not_hold() {
+fn a_partition_begins_a_transaction_after_any_number_of_aborts() {
     let mut node = Node::new(32, 1);
     node.lead(P(1), 0, &[]);
     node.stop_verifying();
-    assert_eq!(node.write(VERIFIES, (7, 0), 0), Ok(0));
-    // The slabs of this namespace have 1 MiB.
-    for sequence in 0..8200 {
+    // One slab of this namespace has 1 MiB, which is the state of 8,192 aborts in format 3.
+    for sequence in 0..10_000 {
         node.offer(VERIFIES, (8, 0), sequence);
         node.send(Command::Internal(Internal::WriteMarkers(node.marker((8, 0), false))));
         if sequence % 200 == 199 {
@@ -74,16 +81,7 @@ fn a_partition_begins_no_transaction_that_a_checkpoint_could_not_hold() {
             node.outcomes.clear();
         }
     }
-    let log = node.store.partition(node.store.find(P(1)).expect("its log"));
-    assert_eq!(log.transactions().all_aborted().len(), 8192 - 8, "the open transaction counts as eight");
-    assert_eq!(node.write(VERIFIES, (10, 0), 0), Err(ProduceError::TooManyTransactions));
-    assert!(node.write(VERIFIES, (7, 0), 1).is_ok(), "an open transaction goes on");
-    node.end((7, 0), false);
-    node.store.checkpoint();
-    node.turn();
-    node.wait_for(|node| (!node.store.is_checkpointing()).then_some(()));
-    node.delete_before(Some(1000));
-    assert!(node.write(VERIFIES, (10, 0), 0).is_ok());
+    assert_eq!(node.write(VERIFIES, (10, 0), 0), Ok(20_000));
 }
 
 #[test]
@@ -113,7 +111,7 @@ fn a_coordinator_appends_transactions_without_verification_and_without_sequences
 }
 
 #[test]
-fn the_cleaner_removes_the_aborted_transactions_of_a_compacted_log_before_they_reach_the_limit() {
+fn the_cleaner_removes_the_aborted_transactions_of_a_compacted_log_when_they_are_many() {
     let mut node = Node::new(32, 1);
     // Neither the size of the segment nor the dirty ratio would ever ask for a pass.
     node.lead(P(1), 0, &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "1")]);
@@ -137,6 +135,6 @@ fn the_cleaner_removes_the_aborted_transactions_of_a_compacted_log_before_they_r
         nvme_log::PassOptions { map_bytes: 1 << 20, load_factor: 0.9, bytes_per_second: None, inflate_max: 1 << 20 };
     assert!(node.store.clean(node.now, log, options));
     node.wait_for(|node| node.passes.pop()).expect("the pass succeeds");
-    let left = node.store.partition(log).transactions().all_aborted().len();
+    let left = aborted_count(&node);
     assert!(left <= 5000 - 4096 + 1, "{left} remain");
 }
