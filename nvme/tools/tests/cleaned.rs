@@ -8,38 +8,44 @@ use base::*;
 use batch::{BatchBuilder, BatchProducer, BatchView};
 use nvme_device::Medium;
 use nvme_format::blob::{CleanedLog, PartitionBlob};
-use nvme_log::{CompactionConfig, LogConfig};
+use nvme_log::{CompactionConfig, LogConfig, PassPhase};
 use pollux_nvme_tools::*;
 use std::time::Duration;
 
 const ALL: std::ops::Range<Offset> = Offset(0)..Offset(i64::MAX);
 
 /// Appends batches whose keys repeat. Some records are tombstones.
-fn append_keyed(node: &mut Node, random: &mut Random, count: usize) {
+fn append_keyed(node: &mut Node, random: &mut Random, count: usize, keys: u64) {
     let (core, slot) = node.find(partition(0));
     for _ in 0..count {
         let (mut builder, mut value) = (BatchBuilder::new(), vec![0; 1000]);
         for _ in 0..4 {
             random.fill(&mut value);
             let value = random.chance(9, 10).then_some(&value[..]);
-            builder.append(node.now.wall, Some(&random.below(400).to_be_bytes()), value, &[]);
+            builder.append(node.now.wall, Some(&random.below(keys).to_be_bytes()), value, &[]);
         }
         node.append(core, slot, &builder.build(), 0).expect("appended");
     }
     node.settle();
 }
 
-/// A node whose partition 0 was cleaned twice. The second pass is only in the journal.
-fn cleaned_node() -> Node {
-    let mut random = Random::from_seed(18);
-    let mut node = open(&format(128, 2, &mut random), 1);
+/// A node with a namespace of `mib`, whose partition 0 is compacted and empty.
+fn compacted_node(mib: u64, random: &mut Random) -> Node {
+    let mut node = open(&format(mib, 2, random), 1);
     let (min_lag, delete_retention) = (Duration::ZERO, Duration::from_secs(3600));
     let compaction = Some(CompactionConfig { min_dirty_ratio: 0.0, min_lag, max_lag: None, delete_retention });
     node.create(0, partition(0), LogConfig { segment_bytes: 150_000, compaction, ..LogConfig::default() });
-    append_keyed(&mut node, &mut random, 150);
+    node
+}
+
+/// A node whose partition 0 was cleaned twice. The second pass is only in the journal.
+fn cleaned_node() -> Node {
+    let mut random = Random::from_seed(18);
+    let mut node = compacted_node(128, &mut random);
+    append_keyed(&mut node, &mut random, 150, 400);
     node.clean(partition(0));
     node.checkpoint();
-    append_keyed(&mut node, &mut random, 150);
+    append_keyed(&mut node, &mut random, 150, 400);
     node.clean(partition(0));
     node
 }
@@ -85,6 +91,32 @@ fn check_dump_and_export_see_the_batches_that_a_consumer_gets() {
             assert_eq!((&record["end"], &record["extents"]), (&cleaned["end"], &cleaned["extents"]));
         }
     }
+}
+
+#[test]
+fn the_tools_read_a_log_whose_pass_was_killed_between_two_steps() {
+    let mut random = Random::from_seed(19);
+    // A pass has several steps if the log is large for its namespace.
+    let mut node = compacted_node(32, &mut random);
+    append_keyed(&mut node, &mut random, 700, 10_000);
+    node.clean(partition(0));
+    append_keyed(&mut node, &mut random, 400, 10_000);
+    let (mut media, mut phase) = (Vec::new(), None);
+    node.clean_and_watch(partition(0), |node| {
+        let before = std::mem::replace(&mut phase, node.stores[0].pass_phase());
+        media.extend((phase != before && phase == Some(PassPhase::Flushing)).then(|| node.disk.seen()));
+    });
+    let mut parts_max = 0;
+    for medium in media {
+        let (report, opened) = agreed(&medium);
+        assert_eq!(report.status, CheckStatus::Recoverable, "{report}");
+        let read = batches(&mut opened.expect("it opens"), partition(0));
+        let file = file_of(&medium);
+        assert!(exported(&file, partition(0)).into_iter().eq(read.into_iter().flat_map(|(_, bytes)| bytes)));
+        let parts = lines(&name_of(&file), "partitions").iter().filter(|line| line.kind == "cleaned").count();
+        parts_max = parts_max.max(parts);
+    }
+    assert_eq!(parts_max, 2);
 }
 
 #[test]

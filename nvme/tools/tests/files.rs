@@ -45,9 +45,10 @@ fn only_an_accepted_repair_changes_the_namespace() {
     assert!(repair(&name_of(&file), RepairOptions::default(), true).expect("nothing to do").losses.is_empty());
     assert_eq!(medium_of(&file), medium, "nothing was to be repaired, so nothing is written");
 
-    // The first commit that a recovery still needs.
+    // The first commit with an append that a recovery still needs.
     let lane = lines(&name_of(&file), "lane=0");
-    let first = lane.iter().find(|line| line.kind == "commit").expect("a commit").to_json();
+    let append = lane.iter().position(|line| line.kind == "append-inline").expect("an append");
+    let first = lane[..append].iter().rfind(|line| line.kind == "commit").expect("a commit").to_json();
     let regions = lines(&name_of(&file), "regions");
     let ring = regions.iter().find(|line| line.to_json()["name"] == "lane 0").expect("its ring").to_json();
     let number = |value: &serde_json::Value| value.as_u64().expect("a number");
@@ -102,6 +103,9 @@ fn dumps_name_everything() {
         .collect();
     assert_eq!(ends, state.iter().map(|(_, _, end, _)| end.0).collect::<Vec<_>>());
     assert!(partitions.iter().any(|line| line.kind == "producer") && partitions.iter().any(|l| l.kind == "aborted"));
+    let extents: Vec<_> = partitions.iter().filter(|line| line.kind == "extent").map(DumpLine::to_json).collect();
+    assert!(extents.iter().all(|extent| extent["block"] == extent["block_ranges"][0][0]));
+    assert!(kinds("extent-grown") > 0 && extents.iter().any(|extent| extent["block_ranges"][1].is_array()));
     let batches = lines(&name_of(&file), &partition(9).to_string());
     assert_eq!(batches.len(), batch::Batches::new(&bytes).count());
     assert!("lane=x".parse::<DumpTarget>().is_err() && "nonsense-1".parse::<DumpTarget>().is_err());

@@ -82,7 +82,8 @@ fn an_unreadable_stretch_leaves_a_gap_in_the_log() {
     for seed in [50, 51] {
         let medium = history(seed, 1).stop();
         let all = extents_of(&medium);
-        let chosen = all.iter().filter(|(_, extent)| stretches(extent) > 4 && extent.sealed);
+        let chosen =
+            all.iter().filter(|(blob, extent)| stretches(extent) > 4 && extent.sealed && blob.log_start == Offset(0));
         let (blob, extent) = chosen.max_by_key(|(_, extent)| extent.len).expect("a large extent");
         let mut damaged = medium.clone();
         flip(&mut damaged, block_in(extent, extent.len / 2 / BLOCK_SIZE as u64), 100);
@@ -178,7 +179,8 @@ fn a_repair_gives_up_only_blocks_that_stay_unreadable_while_others_can_be_read()
 /// One partition with 60 batches of three records. Small batches share stretches, and segments begin inside them.
 fn long_log(segment_bytes: u64) -> (Medium, PartitionBlob) {
     let mut random = Random::from_seed(segment_bytes);
-    let mut node = open(&format(128, 2, &mut random), 1);
+    // In a small namespace, the log has several extents.
+    let mut node = open(&format(32, 2, &mut random), 1);
     let slot = node.create(0, partition(0), LogConfig { segment_bytes, ..LogConfig::default() });
     for number in 0..60 {
         let bytes = batch(&mut random, 3, [300, 2000, 10_000, 30_000][number % 4], node.now.wall);
@@ -226,9 +228,10 @@ fn a_log_can_be_truncated_before_in_and_behind_records_that_were_given_up() {
     for (segment_bytes, loses_extent) in [(1 << 30, false), (20_000, false), (1 << 30, true), (20_000, true)] {
         let (mut damaged, blob) = long_log(segment_bytes);
         let extent = blob.extents.iter().find(|extent| extent.len > 200_000).expect("a large extent");
-        match extent.index.filter(|_| loses_extent) {
-            Some(index) => flip(&mut damaged, block_in(extent, u64::from(index.block)), 60),
-            None => (2..30).for_each(|step| flip(&mut damaged, block_before_end(extent, step * 4096), 100)),
+        if loses_extent {
+            flip(&mut damaged, block_in(extent, extent.index.expect("it is full").block.into()), 60);
+        } else {
+            (2..30).for_each(|step| flip(&mut damaged, block_before_end(extent, step * 4096), 100));
         }
         let (medium, lost) = repaired(&damaged);
         let [lost] = &lost[..] else { panic!("{lost:?}") };

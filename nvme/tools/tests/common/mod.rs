@@ -162,6 +162,11 @@ impl Node {
 
     /// Runs one pass of the cleaner over all segments but the active one.
     pub fn clean(&mut self, id: PartitionId) {
+        self.clean_and_watch(id, |_| {});
+    }
+
+    /// As `clean`. Calls `watch` after each turn of the pass.
+    pub fn clean_and_watch(&mut self, id: PartitionId, mut watch: impl FnMut(&Node)) {
         self.settle();
         let ((core, slot), now) = (self.find(id), self.now);
         let end = self.stores[core].partition(slot).end();
@@ -171,6 +176,7 @@ impl Node {
         assert!(self.stores[core].clean(now, slot, options), "there is something to clean");
         for _ in 0..100_000 {
             self.turn();
+            watch(self);
             if let Some(mut job) = self.stores[core].take_cleaner_job() {
                 job.run();
                 self.stores[core].on_cleaner_job(job);
