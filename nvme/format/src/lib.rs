@@ -4,7 +4,7 @@
 //! `nvme/log` and `nvme/tools` call this crate. It does no I/O. `decisions` says which of the stored structures to
 //! believe. Numbers are little endian. Every structure has a magic number or a kind, a version, and a CRC-32C, which
 //! stands in the structure itself or in the one that names it. Decoding never panics, and never allocates more than the
-//! bytes hold. Tests: beside each module, and `tests/garbage.rs`.
+//! bytes hold. Tests: beside each module, and in `tests`.
 #![forbid(unsafe_code)]
 
 pub mod blob;

@@ -289,14 +289,12 @@ mod tests {
     use super::*;
     use crate::codec::{FieldReader, Stored};
 
+    fn plan(bytes: u64, max: u64, cpus: u16) -> FormatPlan {
+        FormatPlan { blocks: bytes / BLOCK, blocks_max: max / BLOCK, cpus, ring_bytes: RING_DEFAULT, slab_bytes: None }
+    }
+
     fn map(bytes: u64, max: u64, cpus: u16) -> RegionMap {
-        RegionMap::compute(FormatPlan {
-            blocks: bytes / BLOCK,
-            blocks_max: max / BLOCK,
-            cpus,
-            ring_bytes: RING_DEFAULT,
-        })
-        .expect("large enough")
+        RegionMap::compute(plan(bytes, max, cpus)).expect("large enough")
     }
 
     #[test]
@@ -306,10 +304,43 @@ mod tests {
         assert_eq!(map(GIB, 100 * GIB, 8).slab_bytes(), 64 * MIB);
         assert_eq!(map(2048 * GIB, 2048 * GIB, 64).slab_bytes(), GIB);
         let small = map(64 * MIB, 64 * MIB, 2);
-        assert_eq!((small.lanes, small.shards, small.ring_blocks * BLOCK), (4, 8, 4 * MIB));
-        assert_eq!(map(2048 * GIB, 2048 * GIB, 300).shards, 1024);
-        assert_eq!(map(GIB, GIB, 2).batch_max(), 8 * MIB);
-        assert_eq!(map(64 * GIB, 64 * GIB, 2).batch_max(), 16 * MIB);
+        assert_eq!((small.lanes, small.shards, small.ring_blocks * BLOCK), (1, 64, 4 * MIB));
+        let large = map(2048 * GIB, 2048 * GIB, 300);
+        assert_eq!((large.lanes, large.shards, large.ring_blocks * BLOCK), (300, 256, RING_DEFAULT));
+    }
+
+    #[test]
+    fn a_slab_has_the_size_that_is_set_if_that_is_possible() {
+        let with = |bytes| RegionMap::compute(FormatPlan { slab_bytes: Some(bytes), ..plan(GIB, GIB, 2) });
+        assert_eq!(with(SLAB_MIN).map(|map| map.slab_bytes()), Ok(SLAB_MIN));
+        for bytes in [0, SLAB_MIN / 2, 3 * MIB, 2 * SLAB_MAX] {
+            assert_eq!(with(bytes), Err(RegionError::Slab { bytes }));
+        }
+        assert!(matches!(with(GIB), Err(RegionError::TooSmall { .. })));
+    }
+
+    #[test]
+    fn the_journal_is_divided_among_any_number_of_cores_up_to_its_limit() {
+        for bytes in [16 * MIB, 100 * MIB, GIB] {
+            let (map, ring_blocks_max) = (map(bytes, bytes, 2), plan(bytes, bytes, 2).ring_blocks_max());
+            for cores in 1..=map.cores_max() {
+                let divided = map.divided(cores, ring_blocks_max).expect("it is within the limit");
+                assert!(divided.is_sound() && divided.lanes >= cores, "{divided:?}");
+                assert!(divided.rings_end() <= map.rings_end(), "{divided:?}");
+            }
+            assert_eq!([0, map.cores_max() + 1].map(|cores| map.divided(cores, ring_blocks_max)), [None, None]);
+        }
+    }
+
+    #[test]
+    fn data_lies_in_no_region_and_inside_the_namespace() {
+        let (map, blocks) = (map(2 * GIB, 2 * GIB, 2), 2 * GIB / BLOCK);
+        let is_for_data = |start: Block, count| map.is_for_data(BlockRange::new(start, count), blocks);
+        let of_regions = [map.ring(LaneId(map.lanes - 1)), map.root(ShardId(map.shards - 1), 1)];
+        assert!(of_regions.into_iter().chain(map.superblock_copies()).all(|block| !is_for_data(block, 1)));
+        assert!(is_for_data(map.slabs, 100) && is_for_data(map.superblocks_end, 1));
+        assert!(!is_for_data(Block(map.superblocks_end.0 - 10), 20));
+        assert!(is_for_data(Block(blocks - 1), 1) && !is_for_data(Block(blocks - 1), 2));
     }
 
     #[test]
@@ -317,12 +348,7 @@ mod tests {
         for mib in [16, 17, 31, 32, 48, 64, 100, 255, 256, 512, 700, 1024, 1500, 4096, 20_000, 300_000] {
             for cpus in [1, 2, 8, 64] {
                 for factor in [1, 3, 40] {
-                    let plan = FormatPlan {
-                        blocks: mib * MIB / BLOCK,
-                        blocks_max: mib * factor * MIB / BLOCK,
-                        cpus,
-                        ring_bytes: RING_DEFAULT,
-                    };
+                    let plan = plan(mib * MIB, mib * factor * MIB, cpus);
                     let Ok(map) = RegionMap::compute(plan) else { continue };
                     assert!(map.is_sound(), "{plan:?} {map:?}");
                     let mut bytes = Vec::new();
@@ -338,18 +364,18 @@ mod tests {
     #[test]
     fn a_growing_file_starts_small() {
         let start = |gib: u64, cpus| {
-            let plan = FormatPlan { blocks: 0, blocks_max: gib * GIB / BLOCK, cpus, ring_bytes: RING_DEFAULT };
+            let plan = plan(0, gib * GIB, cpus);
             initial_blocks(plan).map(|blocks| blocks * BLOCK / MIB)
         };
-        assert_eq!((start(100, 2), start(100, 8), start(1, 2)), (Some(1024), Some(1024), Some(512)));
+        assert_eq!((start(100, 2), start(100, 8), start(1, 2)), (Some(1024), Some(1024), Some(256)));
         // Rings that lie behind the first GiB need only their own size, not the next power of two.
-        let plan = FormatPlan { blocks: 0, blocks_max: 50 * GIB / BLOCK, cpus: 2, ring_bytes: 2 * GIB };
-        assert_eq!(initial_blocks(plan).map(|blocks| blocks * BLOCK / MIB), Some(9728));
+        let plan = FormatPlan { ring_bytes: 2 * GIB, ..plan(0, 50 * GIB, 2) };
+        assert_eq!(initial_blocks(plan).map(|blocks| blocks * BLOCK / MIB), Some(3584));
     }
 
     #[test]
     fn what_is_too_small_is_refused_with_the_size_it_needs() {
-        let plan = FormatPlan { blocks: 100, blocks_max: 100, cpus: 1, ring_bytes: RING_DEFAULT };
+        let plan = plan(100 * BLOCK, 100 * BLOCK, 1);
         assert_eq!(RegionMap::compute(plan), Err(RegionError::TooSmall { bytes: 409_600, least: NAMESPACE_MIN }));
     }
 }

@@ -104,7 +104,7 @@ impl Root {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::BLOCK_SIZE;
+    use base::{BLOCK_SIZE, Block, BlockRange};
 
     #[test]
     fn a_root_is_read_only_where_it_belongs() {
@@ -120,9 +120,7 @@ mod tests {
             previous: 7,
             next_version: 11,
             next_tenancy: 12,
-            directory: Block(8),
-            directory_len: 9,
-            directory_crc: 10,
+            directory: Some(BlobPlace { blocks: BlockRange::new(Block(8), 1).into(), at: 0, len: 9, crc: 10 }),
         };
         let mut block = root.encode();
         assert_eq!(Root::read(&block, Uuid(1), ShardId(2), 1), RootReading::Present(root));

@@ -236,7 +236,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     fn superblock(sequence: u64) -> Superblock {
-        let plan = FormatPlan { blocks: 1 << 16, blocks_max: 1 << 16, cpus: 2, ring_bytes: RING_DEFAULT };
+        let plan =
+            FormatPlan { blocks: 1 << 16, blocks_max: 1 << 16, cpus: 2, ring_bytes: RING_DEFAULT, slab_bytes: None };
         Superblock {
             sequence,
             namespace: Uuid(77),
@@ -247,10 +248,11 @@ mod tests {
             blocks: 1 << 16,
             generation: Generation(u128::from(sequence) << 64),
             first_sequence: 9,
-            cores: 2,
+            cores: 1,
             boot: Uuid(5),
             flush: FlushMethod::WriteThenFlush,
             lanes_written: 1,
+            ring_blocks_max: plan.ring_blocks_max(),
         }
     }
 
@@ -260,8 +262,11 @@ mod tests {
 
     #[test]
     fn an_older_format_is_read_and_a_newer_one_is_refused() {
-        let copies =
-            |version| [0, 1, 2, 3].map(|copy| crc::encode_block(Superblock::head(version, copy), &superblock(1)));
+        let copies = |version| {
+            [0, 1, 2, 3].map(|copy| {
+                crc::encode_block(Superblock::head(version, copy), |sink| Stored::encode(&superblock(1), sink))
+            })
+        };
         assert!(matches!(reading(copies(1)), SuperblockReading::Present { .. }));
         assert_eq!(reading(copies(MEDIA_FORMAT + 1)), SuperblockReading::Newer(NewerFormat(MEDIA_FORMAT + 1)));
         assert_ne!(copies(1)[0], superblock(1).encode(0), "executables without compaction must refuse it");
@@ -269,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_newer_format_is_named_whatever_its_superblock_holds() {
-        let newer = |copy| crc::encode_block(Superblock::head(9, copy), &u128::MAX);
+        let newer = |copy| crc::encode_block(Superblock::head(9, copy), |sink| u128::MAX.encode(sink));
         let old = |copy| superblock(1).encode(copy);
         let garbage = |_| vec![0xA5; BLOCK_SIZE];
         let found_in = |copies: [Vec<u8>; 4]| {
@@ -325,7 +330,8 @@ mod tests {
     #[test]
     fn the_superblock_is_found_after_the_namespace_was_enlarged() {
         let before = Superblock { blocks: 50_000, ..superblock(3) };
-        let plan = FormatPlan { blocks: 50_000, blocks_max: 50_000, cpus: 2, ring_bytes: RING_DEFAULT };
+        let plan =
+            FormatPlan { blocks: 50_000, blocks_max: 50_000, cpus: 2, ring_bytes: RING_DEFAULT, slab_bytes: None };
         let before = Superblock { map: RegionMap::compute(plan).expect("large enough"), ..before };
         for blocks in [50_000, 60_000, 1 << 19] {
             let SuperblockReading::Present { superblock, differing } = found(blocks, &stored(&before, &[0, 1, 2, 3]))
@@ -347,7 +353,8 @@ mod tests {
     #[test]
     fn a_record_that_looks_like_a_superblock_does_not_count() {
         let real = superblock(3);
-        let small = FormatPlan { blocks: 1 << 15, blocks_max: 1 << 15, cpus: 2, ring_bytes: RING_DEFAULT };
+        let small =
+            FormatPlan { blocks: 1 << 15, blocks_max: 1 << 15, cpus: 2, ring_bytes: RING_DEFAULT, slab_bytes: None };
         let forged =
             Superblock { sequence: 99, map: RegionMap::compute(small).expect("large enough"), ..superblock(3) };
         let mut medium = stored(&real, &[0, 1, 2, 3]);

@@ -1,154 +1,105 @@
 //! Decoders never panic on wrong bytes, structures are the same after encoding and decoding, and their layout never
 //! changes.
 
+use crate::older;
+use crate::samples::{self, blob, blocks, directory, full_blob, place, root};
 use base::*;
 use pollux_nvme_format::blob::*;
-use pollux_nvme_format::directory::{BlobPlace, Directory, ViewPlace};
-use pollux_nvme_format::index::{IndexEntry, decode_blocks, encode_blocks};
+use pollux_nvme_format::checkpoint::decode_blob;
+use pollux_nvme_format::directory::{Directory, DirectoryEntry};
+use pollux_nvme_format::index::{decode_blocks, encode_blocks};
 use pollux_nvme_format::journal::{COMMIT_HEADER_SIZE, CommitHeader, CommitKind, JournalRecords};
-use pollux_nvme_format::record::{JournalRecordView, Version};
-use pollux_nvme_format::region::{FormatPlan, RING_DEFAULT, RegionMap};
+use pollux_nvme_format::pages::{decode_page, encode_page};
+use pollux_nvme_format::place::BlobPlace;
+use pollux_nvme_format::record::JournalRecordView;
+use pollux_nvme_format::region::RegionMap;
 use pollux_nvme_format::root::Root;
-use pollux_nvme_format::superblock::{self, FlushMethod, SuperblockReading};
+use pollux_nvme_format::superblock::{self, SuperblockReading};
 use pollux_nvme_format::*;
-
-fn blob() -> PartitionBlob {
-    let producer = ProducerState {
-        id: ProducerId(5),
-        epoch: ProducerEpoch(1),
-        coordinator_epoch: -1,
-        last_timestamp: WallMillis(3),
-        last_offset: Offset(4),
-        transaction: Some(Offset(4)),
-        batches: vec![ProducerBatch {
-            first_sequence: Sequence(1),
-            last_sequence: Sequence(2),
-            base_offset: Offset(3),
-            last_offset: Offset(4),
-            timestamp: WallMillis(5),
-        }],
-    };
-    PartitionBlob {
-        cleaned: None,
-        begun: Vec::new(),
-        id: PartitionId { topic: TopicId(Uuid(3)), index: PartitionIndex(1) },
-        version: Version(7),
-        created_at: 1,
-        log_start: Offset(2),
-        end: Offset(9),
-        end_position: Position(1000),
-        high_watermark: Offset(8),
-        epochs: vec![EpochStart { epoch: LeaderEpoch(0), offset: Offset(2) }],
-        segments: vec![Segment {
-            base: Offset(2),
-            position: Position(0),
-            largest_timestamp: WallMillis(3),
-            offset_of_largest: Offset(4),
-            rolls_from: Some(WallMillis(1)),
-            modified: WallMillis(9),
-        }],
-        extents: vec![ExtentState {
-            address: ExtentAddress { start: Block(64), order: ExtentOrder::SMALLEST },
-            tenancy: Tenancy(4),
-            position: Position(0),
-            base_offset: Offset(2),
-            len: 1000,
-            submitted: 0,
-            sealed: false,
-            largest_timestamp: 3,
-            offset_of_largest: Offset(4),
-            entries: vec![IndexEntry {
-                offset: 0,
-                position: 0,
-                length: 900,
-                crc: 1,
-                largest_timestamp: 3,
-                offset_of_largest: 2,
-            }],
-            index: Some(IndexPlace { block: 3, entries: 1 }),
-            given_up: vec![GivenUp { from: 0, to: 900, first: Offset(2), next: Offset(8) }],
-        }],
-        producers: vec![producer.clone()],
-        snapshots: vec![ProducerSnapshot {
-            offset: Offset(2),
-            position: Position(0),
-            largest_timestamp: WallMillis(1),
-            offset_of_largest: Offset(2),
-            producers: vec![producer],
-        }],
-        aborted: vec![AbortedRange {
-            producer: ProducerId(5),
-            first: Offset(2),
-            last: Offset(3),
-            last_stable: Offset(4),
-        }],
-        ended: vec![EndedTransaction { first: Offset(2), marker: Offset(3) }],
-        dirty_offset: Some(Offset(3)),
-        largest_batch: 100,
-        suspect: Some(Offset(9)),
-        tail: vec![TailPart { position: Position(900), base: Offset(8), last: Offset(8), is_rest: true, len: 100 }],
-        tail_bytes: vec![7; 100],
-    }
-}
-
-fn directory() -> Directory {
-    let place = BlobPlace { block: Block(70), at: 12, len: 400, crc: 5 };
-    Directory {
-        shard: ShardId(3),
-        slabs: vec![SlabId(1), SlabId(4)],
-        storage: vec![ExtentAddress { start: Block(64), order: ExtentOrder::SMALLEST }],
-        partitions: vec![(PartitionId::default(), place)],
-        view: Some(ViewPlace { metadata_offset: 77, place }),
-    }
-}
 
 #[test]
 fn partitions_and_directories_round_trip_and_truncated_ones_are_refused() {
-    let (blob, directory) = (blob(), directory());
+    let (blob, directory) = (full_blob(), directory());
     let bytes = blob.encode();
-    assert_eq!(PartitionBlob::decode(&bytes), Ok(blob));
-    assert!((0..bytes.len()).all(|cut| PartitionBlob::decode(&bytes[..cut]).is_err()));
+    assert_eq!(decode_blob(&bytes), Ok(blob));
+    assert!((0..bytes.len()).all(|cut| decode_blob(&bytes[..cut]).is_err()));
     let bytes = directory.encode();
     assert_eq!(Directory::decode(&bytes, ShardId(3)), Ok(directory));
     assert_eq!(Directory::decode(&bytes, ShardId(2)), Err(Malformed));
     assert!((0..bytes.len()).all(|cut| Directory::decode(&bytes[..cut], ShardId(3)).is_err()));
 }
 
+#[test]
+fn a_page_round_trips_and_one_of_another_length_is_refused() {
+    let extents = [blob().extents, full_blob().extents].concat();
+    let mut bytes = encode_page::<ExtentState>(extents.iter());
+    assert_eq!(decode_page(&bytes), Ok(extents));
+    bytes.push(0);
+    let read = (0..=bytes.len()).filter(|len| decode_page::<ExtentState>(&bytes[..*len]).is_ok());
+    assert!(read.eq([bytes.len() - 1]));
+}
+
+#[test]
+fn the_batches_of_a_tail_are_found_by_their_headers() {
+    let mut blob = blob();
+    for (base, delta, len) in [(9i64, 2i32, 70u32), (12, 0, 61)] {
+        let mut batch = vec![0; len as usize];
+        batch[..8].copy_from_slice(&base.to_be_bytes());
+        batch[8..12].copy_from_slice(&(len - 12).to_be_bytes());
+        batch[23..27].copy_from_slice(&delta.to_be_bytes());
+        let (position, last) = (blob.end_position, Offset(base + i64::from(delta)));
+        blob.tail.push(TailPart { position, base: Offset(base), last, is_rest: false, len });
+        blob.tail_bytes.extend(batch);
+        blob.end_position.0 += u64::from(len);
+    }
+    assert_eq!(decode_blob(&blob.encode()).as_ref(), Ok(&blob));
+    blob.tail_bytes[100 + 70 + 11] += 1;
+    assert_eq!(decode_blob(&blob.encode()), Err(Malformed), "the last batch is longer than the tail");
+}
+
+#[test]
+fn impossible_block_maps_and_places_are_refused() {
+    let decoded = |ranges: &[(u64, u32)]| {
+        let mut bytes = Vec::new();
+        ranges.to_vec().encode(&mut bytes);
+        BlockMap::decode(&mut FieldReader::new(&bytes))
+    };
+    assert_eq!(decoded(&[(9, 2), (3, 1)]), Ok(blocks(&[(9, 2), (3, 1)])));
+    for ranges in [&[][..], &[(9, 0)], &[(9, 2), (11, 1)], &[(1 << 48, 1)], &[(9, 1 << 20), (3, 1)]] {
+        assert_eq!(decoded(ranges), Err(Malformed), "{ranges:?}");
+    }
+    let two_blocks = BlobPlace { blocks: blocks(&[(70, 2)]), ..place() };
+    let places = [
+        BlobPlace { len: 0, ..place() },
+        BlobPlace { len: 4090, ..place() },
+        BlobPlace { at: 4096, ..two_blocks.clone() },
+        two_blocks,
+    ];
+    for copies in places.map(|place| vec![place]).into_iter().chain([Vec::new(), vec![place(); 3]]) {
+        let directory = Directory { entries: vec![DirectoryEntry { id: blob().id, copies }], ..directory() };
+        assert_eq!(Directory::decode(&directory.encode(), ShardId(3)), Err(Malformed), "{:?}", directory.entries);
+    }
+}
+
+#[test]
+fn impossible_blobs_are_refused() {
+    let changes: [fn(&mut PartitionBlob); 5] = [
+        |blob| blob.pages.swap(0, 1),
+        |blob| blob.extents[0].len = blob.extents[0].blocks.bytes() + 1,
+        |blob| blob.extents[0].index = Some(IndexPlace { block: 5, entries: 1 }),
+        |blob| blob.log_start = blob.end.plus(1),
+        |blob| blob.tail[0].position.0 += 1,
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let mut blob = full_blob();
+        change(&mut blob);
+        assert_eq!(decode_blob(&blob.encode()), Err(Malformed), "change {number}");
+    }
+}
+
 /// Namespaces outlive the software that wrote them. If a checksum here changes, existing ones cannot be read any more.
 #[test]
 fn the_layout_of_stored_structures_never_changes() {
-    let plan = FormatPlan { blocks: 1 << 18, blocks_max: 1 << 20, cpus: 2, ring_bytes: RING_DEFAULT };
-    let superblock = Superblock {
-        sequence: 1,
-        namespace: Uuid(77),
-        directory: Uuid(78),
-        cluster: "AAAAAAAAAAAAAAAAAAAAAQ".into(),
-        node: NodeId(3),
-        map: RegionMap::compute(plan).expect("large enough"),
-        blocks: 1 << 16,
-        generation: Generation(5 << 64 | 6),
-        first_sequence: 9,
-        cores: 2,
-        boot: Uuid(5),
-        flush: FlushMethod::WriteThenFlush,
-        lanes_written: 1,
-    };
-    let root = Root {
-        namespace: Uuid(1),
-        shard: ShardId(2),
-        slot: 1,
-        checkpoint: 3,
-        generation: Generation(4),
-        lane: LaneId(5),
-        next_sequence: 6,
-        position: 7,
-        previous: 8,
-        next_version: 9,
-        next_tenancy: 10,
-        directory: Block(11),
-        directory_len: 12,
-        directory_crc: 13,
-    };
     let header = CommitHeader {
         kind: CommitKind::Marker,
         namespace: Uuid(1),
@@ -166,42 +117,27 @@ fn the_layout_of_stored_structures_never_changes() {
     header.encode(&mut commit);
     encode_blocks(Block(5), Tenancy(6), &blob().extents[0].entries, &mut index);
     // The last four bytes of these are a checksum already.
-    let sealed = [superblock.encode(2), root.encode(), commit, index];
+    let sealed = [samples::superblock().encode(2), root().encode(), commit, index];
     assert_eq!(
         sealed.map(|block| crc::crc32c(&block[..block.len() - 4])),
-        [3441566292, 3980632087, 3522807803, 371420051]
+        [1431961381, 3902637628, 3522807803, 371420051]
     );
-    let mut whole = blob();
-    whole.extents[0].given_up.clear();
-    let others = [directory().encode(), blob().encode(), whole.encode()];
-    assert_eq!(others.map(|bytes| crc::crc32c(&bytes)), [3051308514, 826589269, 4197138895]);
+    let others = [directory().encode(), full_blob().encode(), page()];
+    assert_eq!(others.map(|bytes| crc::crc32c(&bytes)), [119289715, 4139312588, 4049291780]);
 }
 
-fn blob_with_transaction() -> PartitionBlob {
-    PartitionBlob { begun: vec![BegunTransaction { first: Offset(4), at: WallMillis(6) }], ..blob() }
-}
-
-#[test]
-fn a_blob_keeps_when_its_transactions_began_with_and_without_a_cleaned_part() {
-    let (segments, extents) = (Vec::new(), Vec::new());
-    let log = CleanedLog { end: Offset(2), end_position: Position(0), records: 0, segments, extents };
-    for cleaned in [None, Some(log)] {
-        let blob = PartitionBlob { cleaned, ..blob_with_transaction() };
-        assert_eq!(PartitionBlob::decode(&blob.encode()), Ok(blob));
-    }
+fn page() -> Vec<u8> {
+    encode_page::<DirectoryEntry>(directory().entries.iter())
 }
 
 /// Decodes random bytes, and valid bytes with a few changes.
 #[test]
 fn garbage_never_panics() {
     let mut random = Random::from_seed(1);
-    let good = [blob().encode(), directory().encode()];
+    let mut good = vec![full_blob().encode(), directory().encode(), page()];
+    good.extend(older::BLOBS.into_iter().chain([older::DIRECTORY, older::RECORDS]).map(<[u8]>::to_vec));
     for round in 0..20_000 {
-        let mut bytes = match round % 3 {
-            0 => good[round / 3 % 2].clone(),
-            1 => good[round / 3 % 2].iter().map(|b| b.wrapping_add(0)).collect(),
-            _ => vec![0; 4096],
-        };
+        let mut bytes = if round % 3 == 2 { vec![0; 4096] } else { good[round / 3 % good.len()].clone() };
         if round % 3 == 2 {
             let used = random.below(4096) as usize;
             random.fill(&mut bytes[..used]);
@@ -210,7 +146,10 @@ fn garbage_never_panics() {
             let at = random.below(bytes.len() as u64) as usize;
             bytes[at] = random.next_u64() as u8;
         }
-        let _ = PartitionBlob::decode(&bytes);
+        if let Ok(mut blob) = decode_blob(&bytes) {
+            let _ = blob.fill_lists(&vec![bytes.clone(); blob.pages_to_read().count()]);
+        }
+        let _ = decode_page::<DirectoryEntry>(&bytes);
         let _ = Directory::decode(&bytes, ShardId(3));
         let _ = CommitHeader::decode(&bytes);
         let _ = RegionMap::decode(&mut FieldReader::new(&bytes));

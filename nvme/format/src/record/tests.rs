@@ -1,6 +1,6 @@
 use super::*;
-use crate::extent::ExtentOrder;
-use base::{PartitionIndex, TopicId};
+use crate::blob::Segment;
+use base::{BlockRange, PartitionIndex, TopicId};
 
 fn link() -> Link {
     let partition = PartitionId { topic: TopicId(Uuid(9)), index: PartitionIndex(4) };
@@ -21,11 +21,44 @@ fn entry() -> IndexEntry {
     IndexEntry { offset: 1, position: 2, length: 3, crc: 4, largest_timestamp: -1, offset_of_largest: 5 }
 }
 
-fn extent() -> ExtentAddress {
-    ExtentAddress { start: Block(64), order: ExtentOrder::SMALLEST }
+fn blocks() -> BlockMap {
+    BlockMap::from_iter([BlockRange::new(Block(64), 3), BlockRange::new(Block(20), 1)])
 }
 
-fn every_change() -> Vec<JournalChange<'static>> {
+fn step() -> CleanerStep {
+    let segment = Segment {
+        base: Offset(1),
+        position: Position(2),
+        largest_timestamp: WallMillis(3),
+        offset_of_largest: Offset(4),
+        rolls_from: None,
+        modified: WallMillis(5),
+    };
+    let (segments, extents) = (vec![segment], Vec::new());
+    let kept = AbortedRange { producer: ProducerId(1), first: Offset(2), last: Offset(3), last_stable: Offset(4) };
+    CleanerStep {
+        from: Some(Offset(1)),
+        log: CleanedLog { end: Offset(6), end_position: Position(2), records: 7, segments, extents },
+        cut: Position(8),
+        keys_read_until: Offset(9),
+        aborted_kept: vec![kept],
+    }
+}
+
+/// The changes that media format 4 has added or laid out anew.
+fn changes_of_format_4() -> Vec<JournalChange<'static>> {
+    let taken = ExtentTaken { blocks: blocks(), tenancy: Tenancy(3), position: Position(4), base_offset: Offset(5) };
+    vec![
+        JournalChange::ExtentTaken(taken),
+        JournalChange::ExtentGrown { tenancy: Tenancy(3), blocks: blocks() },
+        JournalChange::ExtentShrunk { tenancy: Tenancy(3), blocks: 2 },
+        JournalChange::CleanerStep(step()),
+        JournalChange::Reindexed { tenancy: Tenancy(3), entries: vec![entry()] },
+        JournalChange::Rolled,
+    ]
+}
+
+fn older_changes() -> Vec<JournalChange<'static>> {
     let done = AppendDirect {
         direct_block: Block(64),
         direct_from: Position(8192),
@@ -34,13 +67,6 @@ fn every_change() -> Vec<JournalChange<'static>> {
         entries: vec![entry()],
         headers: &[7; 122],
         remainder: &[1, 2, 3],
-    };
-    let taken = ExtentTaken {
-        extent: extent(),
-        tenancy: Tenancy(3),
-        position: Position(4),
-        base_offset: Offset(5),
-        job: Some(6),
     };
     let truncated = Truncated {
         to: Offset(1),
@@ -63,8 +89,6 @@ fn every_change() -> Vec<JournalChange<'static>> {
         JournalChange::AppendDirect { facts: facts(), done },
         JournalChange::Created { created_at: 3 },
         JournalChange::Deleted,
-        JournalChange::ExtentTaken(taken),
-        JournalChange::ExtentFreed { extent: extent(), tenancy: Tenancy(2) },
         JournalChange::Truncated(truncated),
         JournalChange::LogStartMoved { to: Offset(7) },
         JournalChange::Restarted { at: Offset(7) },
@@ -82,14 +106,15 @@ fn every_change() -> Vec<JournalChange<'static>> {
 }
 
 fn every_record() -> Vec<JournalRecord<'static>> {
-    let mut records: Vec<_> =
-        every_change().into_iter().map(|change| JournalRecord::Partition(link(), change)).collect();
+    let record = |change| JournalRecord::Partition(link(), change);
+    let mut records: Vec<_> = older_changes().into_iter().map(record).collect();
     records.extend([
-        JournalRecord::SlabTaken { slab: SlabId(3) },
-        JournalRecord::SlabReleased { slab: SlabId(4) },
+        JournalRecord::SlabTaken { slab: 3 },
+        JournalRecord::SlabReleased { slab: 4 },
         JournalRecord::ViewPart { metadata_offset: 5, total: 6, at: 0, bytes: b"image" },
         JournalRecord::CheckpointPublished { sequence: 6, root: 1 },
     ]);
+    records.extend(changes_of_format_4().into_iter().map(record));
     records
 }
 
@@ -123,11 +148,23 @@ fn the_layout_of_records_never_changes() {
     assert_eq!(
         checksums,
         [
-            861290855, 3273442458, 544839927, 3193750105, 3435393030, 3254745311, 3391540069, 2808802506, 958411058,
-            398346, 4109334723, 722387101, 2250040001, 3472213435, 3864239935, 1384104034, 1456693696, 1585867066,
-            3126824575, 3671250269
+            861290855, 3273442458, 544839927, 3193750105, 3391540069, 2808802506, 958411058, 398346, 4109334723,
+            722387101, 2250040001, 3472213435, 3864239935, 1384104034, 1456693696, 1585867066, 3126824575, 3671250269,
+            3749292909, 760812125, 2290485410, 4229805503, 3242248605, 3500131024
         ]
     );
+}
+
+#[test]
+fn a_step_of_the_cleaner_whose_log_is_impossible_is_refused() {
+    let changes: [fn(&mut CleanedLog); 3] =
+        [|log| log.segments.clear(), |log| log.end = log.segments[0].base, |log| log.end_position = Position(1)];
+    for change in changes {
+        let (mut step, mut bytes) = (step(), Vec::new());
+        change(&mut step.log);
+        step.encode(&mut bytes);
+        assert_eq!(CleanerStep::decode(&mut FieldReader::new(&bytes)), Err(Malformed), "{step:?}");
+    }
 }
 
 #[test]
