@@ -1,2 +1,2 @@
 #![no_main]
-libfuzzer_sys::fuzz_target!(|data: &[u8]| pollux_fuzz_targets::media::partition_blob(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| pollux_fuzz_targets::checkpoints::partition_blob(data));

@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 pub mod batches;
+pub mod checkpoints;
 pub mod cleaning;
 pub mod coordinate;
 pub mod depth;
@@ -64,10 +65,11 @@ targets! {
     media::journal_commit, journal_commit_seeds, 10000;
     media::journal_record, journal_record_seeds, 30000;
     media::root, root_seeds, 5000;
-    media::partition_blob, partition_blob_seeds, 30000;
-    media::directory, directory_seeds, 20000;
     media::index_blocks, index_blocks_seeds, 2000;
     media::region_map, region_map_seeds, 10000;
+    checkpoints::partition_blob, partition_blob_seeds, 30000;
+    checkpoints::directory, directory_seeds, 20000;
+    checkpoints::state_page, state_page_seeds, 10000;
     peers::link_up, link_up_seeds, 20000;
     peers::link_down, link_down_seeds, 15000;
     peers::saved_view, saved_view_seeds, 10000;

@@ -3,21 +3,21 @@
 
 use crate::memory::bounded;
 use base::{
-    BLOCK_SIZE, Block, LaneId, LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, Position, ProducerEpoch,
-    ProducerId, Sequence, ShardId, Tenancy, TopicId, Uuid, WallMillis,
+    BLOCK_SIZE, Block, BlockRange, LaneId, LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, Position,
+    ProducerEpoch, ProducerId, Sequence, ShardId, Tenancy, TopicId, Uuid, WallMillis,
 };
 use nvme_format::blob::*;
-use nvme_format::directory::{BlobPlace, Directory, ViewPlace};
 use nvme_format::index::{ENTRIES_PER_BLOCK, IndexEntry, decode_blocks, encode_blocks, index_blocks as blocks_of};
 use nvme_format::journal::{COMMIT_BLOCKS_MAX, COMMIT_HEADER_SIZE, CommitHeader, CommitKind, JournalRecords};
+use nvme_format::place::BlobPlace;
 use nvme_format::record::*;
 use nvme_format::region::{FormatPlan, RING_DEFAULT, RegionMap, SUPERBLOCK_COPIES, superblock_candidates};
 use nvme_format::root::{Root, RootReading};
-use nvme_format::superblock::{self, FlushMethod, SuperblockReading};
-use nvme_format::{ExtentAddress, ExtentOrder, FieldReader, Generation, SlabId, Stored, Superblock, crc};
+use nvme_format::superblock::{self, FlushMethod, MEDIA_FORMAT, SuperblockReading};
+use nvme_format::{BlockMap, FieldReader, Generation, Stored, Superblock, crc};
 
-const FACTOR: u64 = 64;
-const BASE: u64 = 128 << 10;
+pub(crate) const FACTOR: u64 = 64;
+pub(crate) const BASE: u64 = 128 << 10;
 
 /// A block that begins with `data` and has a correct checksum.
 fn block_of(data: &[u8]) -> Vec<u8> {
@@ -25,6 +25,13 @@ fn block_of(data: &[u8]) -> Vec<u8> {
     block.resize(BLOCK_SIZE, 0);
     crc::seal_block(&mut block);
     block
+}
+
+/// Something of the current format has one form. The first `head` bytes name the version.
+pub(crate) fn assert_same_if_current(again: &[u8], input: &[u8], head: usize) {
+    if again[..head] == input[..head] {
+        assert_eq!(again, &input[..again.len()], "what is read is what is written");
+    }
 }
 
 /// The input says how many copies of the superblock have these bytes, and whether the others are empty or damaged.
@@ -48,7 +55,9 @@ pub fn superblock(data: &[u8]) {
         {
             crate::depth::reached();
             let equal = (0..SUPERBLOCK_COPIES).find(|number| !differing.contains(number)).expect("two copies agree");
-            assert_eq!(superblock.encode(equal), copies[equal], "what is read is what is written");
+            if superblock::media_format(&copies[equal], equal) == Some(MEDIA_FORMAT) {
+                assert_eq!(superblock.encode(equal), copies[equal], "what is read is what is written");
+            }
             ask_map(&superblock.map, superblock.blocks);
             let _ = superblock_candidates(superblock.blocks);
         }
@@ -57,17 +66,20 @@ pub fn superblock(data: &[u8]) {
 
 /// Calls every method of a region map.
 fn ask_map(map: &RegionMap, blocks: u64) {
-    let _ = (map.superblock_copies(), map.end_copies(), map.slab_bytes(), map.largest_extent(), map.batch_max());
-    let _ = (map.slabs_within(blocks), map.reserved_slabs(blocks));
+    let _ = (map.superblock_copies(), map.slab_bytes(), map.rings_end(), map.scratch(), map.enlarged_to(u64::MAX));
     for lane in [0, map.lanes - 1] {
         let _ = map.ring(LaneId(lane));
     }
     for shard in [0, map.shards - 1] {
         let _ = (map.root(ShardId(shard), 0), map.root(ShardId(shard), 1));
     }
-    for slab in [0, 1, u32::MAX] {
-        let start = map.slab_start(SlabId(slab));
-        assert_eq!(map.slab_of(start), Some(SlabId(slab)));
+    for cores in [0, 1, map.cores_max(), u16::MAX] {
+        if let Some(divided) = map.divided(cores, map.ring_blocks) {
+            assert!(divided.lanes >= cores && divided.rings_end() <= map.rings_end());
+        }
+    }
+    for block in [Block(0), map.rings, map.roots, map.superblock_copies()[3]] {
+        assert!(!map.is_for_data(BlockRange::new(block, 1), blocks));
     }
 }
 
@@ -122,7 +134,8 @@ pub fn journal_record(data: &[u8]) {
             let mut again = Vec::new();
             view.encode(&mut again);
             assert_eq!(again.len(), view.encoded_len());
-            assert_eq!(again.len(), used.len());
+            // A record of an older format may be encoded as another kind.
+            assert!(again[0] != used[0] || again.len() == used.len());
             assert_eq!(JournalRecordView::decode(&mut FieldReader::new(&again)).as_ref(), Ok(&view));
             if let JournalRecord::Partition(_, JournalChange::AppendDirect { done, .. }) = &view.record {
                 assert_eq!(done.headers().count() * BATCH_HEADER, done.headers.len());
@@ -137,29 +150,12 @@ pub fn root(data: &[u8]) {
         for (shard, slot) in [(2, 1), (0, 0)] {
             if let RootReading::Present(root) = Root::read(&block, Uuid(1), ShardId(shard), slot) {
                 crate::depth::reached();
-                assert_eq!(root.encode(), block);
+                let again = root.encode();
+                assert_same_if_current(&again, &block, 12);
+                assert_eq!(Root::read(&again, Uuid(1), ShardId(shard), slot), RootReading::Present(root));
             }
         }
         let _ = Root::read(data, Uuid(1), ShardId(2), 1);
-    });
-}
-
-pub fn partition_blob(data: &[u8]) {
-    bounded(data, FACTOR, BASE, || {
-        if let Ok(blob) = PartitionBlob::decode(data) {
-            crate::depth::reached();
-            assert_eq!(blob.encode(), data, "one partition has one form");
-        }
-    });
-}
-
-pub fn directory(data: &[u8]) {
-    bounded(data, FACTOR, BASE, || {
-        if let Ok(directory) = Directory::decode(data, ShardId(3)) {
-            crate::depth::reached();
-            let again = directory.encode();
-            assert_eq!(again, data[..again.len()]);
-        }
     });
 }
 
@@ -180,9 +176,25 @@ pub fn index_blocks(data: &[u8]) {
     });
 }
 
-fn extent() -> ExtentAddress {
-    ExtentAddress { start: Block(64), order: ExtentOrder::SMALLEST }
+fn blocks() -> BlockMap {
+    BlockMap::from_iter([BlockRange::new(Block(64), 3), BlockRange::new(Block(20), 2)])
 }
+
+pub(crate) fn place() -> BlobPlace {
+    BlobPlace { blocks: blocks(), at: 12, len: 20_000, crc: 5 }
+}
+
+pub(crate) fn aborted() -> AbortedRange {
+    AbortedRange { producer: ProducerId(5), first: Offset(2), last: Offset(3), last_stable: Offset(4) }
+}
+
+/// Structures of media format 3 and older, which this code cannot write.
+macro_rules! older {
+    ($name:literal) => {
+        include_bytes!(concat!("../../../../nvme/format/tests/older_formats/", $name)).to_vec()
+    };
+}
+pub(crate) use older;
 
 fn entry(number: u32) -> IndexEntry {
     IndexEntry {
@@ -195,7 +207,7 @@ fn entry(number: u32) -> IndexEntry {
     }
 }
 
-fn producer() -> ProducerState {
+pub(crate) fn producer() -> ProducerState {
     ProducerState {
         id: ProducerId(5),
         epoch: ProducerEpoch(1),
@@ -203,22 +215,24 @@ fn producer() -> ProducerState {
         last_timestamp: WallMillis(3),
         last_offset: Offset(4),
         transaction: Some(Offset(4)),
-        batches: vec![ProducerBatch {
+        batches: [ProducerBatch {
             first_sequence: Sequence(1),
             last_sequence: Sequence(2),
             base_offset: Offset(3),
             last_offset: Offset(4),
             timestamp: WallMillis(5),
-        }],
+        }]
+        .into_iter()
+        .collect(),
     }
 }
 
-fn partition() -> PartitionId {
+pub(crate) fn partition() -> PartitionId {
     PartitionId { topic: TopicId(Uuid(3)), index: PartitionIndex(1) }
 }
 
 pub fn superblock_seeds() -> Vec<Vec<u8>> {
-    let plan = FormatPlan { blocks: 1 << 16, blocks_max: 1 << 17, cpus: 2, ring_bytes: RING_DEFAULT };
+    let plan = FormatPlan { blocks: 1 << 16, blocks_max: 1 << 17, cpus: 2, ring_bytes: RING_DEFAULT, slab_bytes: None };
     let superblock = Superblock {
         sequence: 7,
         namespace: Uuid(77),
@@ -229,20 +243,23 @@ pub fn superblock_seeds() -> Vec<Vec<u8>> {
         blocks: 1 << 16,
         generation: Generation(1 << 64),
         first_sequence: 9,
-        cores: 2,
+        cores: 1,
         boot: Uuid(5),
         flush: FlushMethod::WriteThenFlush,
         lanes_written: 1,
+        ring_blocks_max: plan.ring_blocks_max(),
     };
     let used = superblock.encode(0);
     let used = &used[..250];
-    [0x0F, 0x03, 0x09, 0x01, 0xF0, 0x00].into_iter().map(|choice| [&[choice], used].concat()).collect()
+    let seeds = [0x0F, 0x03, 0x09, 0x01, 0xF0, 0x00].into_iter().map(|choice| [&[choice], used].concat());
+    seeds.chain([[&[0x0F], &older!("superblock")[..250]].concat()]).collect()
 }
 
 pub fn region_map_seeds() -> Vec<Vec<u8>> {
     let map = |blocks, blocks_max, cpus| {
-        let map = RegionMap::compute(FormatPlan { blocks, blocks_max, cpus, ring_bytes: RING_DEFAULT })
-            .expect("large enough");
+        let map =
+            RegionMap::compute(FormatPlan { blocks, blocks_max, cpus, ring_bytes: RING_DEFAULT, slab_bytes: None })
+                .expect("large enough");
         let mut bytes = Vec::new();
         map.encode(&mut bytes);
         bytes
@@ -279,6 +296,17 @@ pub fn journal_commit_seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
+fn step() -> CleanerStep {
+    let aborted_kept = vec![aborted()];
+    CleanerStep {
+        from: Some(Offset(2)),
+        log: cleaned_log(),
+        cut: Position(7),
+        keys_read_until: Offset(8),
+        aborted_kept,
+    }
+}
+
 fn changes() -> Vec<JournalChange<'static>> {
     let facts = AppendFacts {
         rolls: true,
@@ -312,20 +340,17 @@ fn changes() -> Vec<JournalChange<'static>> {
         aborted: true,
         timestamp: WallMillis(5),
     };
-    let taken = ExtentTaken {
-        extent: extent(),
-        tenancy: Tenancy(3),
-        position: Position(4),
-        base_offset: Offset(5),
-        job: Some(6),
-    };
+    let taken = ExtentTaken { blocks: blocks(), tenancy: Tenancy(3), position: Position(4), base_offset: Offset(5) };
     vec![
         JournalChange::AppendInline { facts, batches: &[5; 70] },
         JournalChange::AppendDirect { facts, done },
         JournalChange::Created { created_at: 3 },
         JournalChange::Deleted,
         JournalChange::ExtentTaken(taken),
-        JournalChange::ExtentFreed { extent: extent(), tenancy: Tenancy(2) },
+        JournalChange::ExtentGrown { tenancy: Tenancy(2), blocks: blocks() },
+        JournalChange::ExtentShrunk { tenancy: Tenancy(2), blocks: 3 },
+        JournalChange::Reindexed { tenancy: Tenancy(2), entries: vec![entry(0)] },
+        JournalChange::Rolled,
         JournalChange::Truncated(truncated),
         JournalChange::LogStartMoved { to: Offset(7) },
         JournalChange::Restarted { at: Offset(7) },
@@ -336,7 +361,7 @@ fn changes() -> Vec<JournalChange<'static>> {
         JournalChange::Moved { namespace: Uuid(2), state: MoveState::Current },
         JournalChange::LossAccepted { end: Offset(2) },
         JournalChange::GivenUp { tenancy: Tenancy(4), ranges: extent_state().given_up },
-        JournalChange::Cleaned(Cleaned { log: cleaned_log(), dirty_offset: Offset(8), aborted_kept: vec![Offset(3)] }),
+        JournalChange::CleanerStep(step()),
         JournalChange::Rejoined,
     ]
 }
@@ -347,8 +372,8 @@ pub fn journal_record_seeds() -> Vec<Vec<u8>> {
     let mut records: Vec<JournalRecord<'_>> =
         changes().into_iter().map(|change| JournalRecord::Partition(link, change)).collect();
     records.extend([
-        JournalRecord::SlabTaken { slab: SlabId(3) },
-        JournalRecord::SlabReleased { slab: SlabId(4) },
+        JournalRecord::SlabTaken { slab: 3 },
+        JournalRecord::SlabReleased { slab: 4 },
         JournalRecord::ViewPart { metadata_offset: 5, total: 6, at: 0, bytes: b"image" },
         JournalRecord::CheckpointPublished { sequence: 6, root: 1 },
     ]);
@@ -357,7 +382,7 @@ pub fn journal_record_seeds() -> Vec<Vec<u8>> {
         JournalRecordView { shard: ShardId(2), record }.encode(&mut bytes);
         bytes
     };
-    records.into_iter().map(encoded).collect()
+    records.into_iter().map(encoded).chain([older!("records")]).collect()
 }
 
 pub fn root_seeds() -> Vec<Vec<u8>> {
@@ -373,16 +398,14 @@ pub fn root_seeds() -> Vec<Vec<u8>> {
         previous: 7,
         next_version: 11,
         next_tenancy: 12,
-        directory: Block(8),
-        directory_len: 9,
-        directory_crc: 10,
+        directory: Some(place()),
     };
-    let elsewhere = Root { shard: ShardId(0), slot: 0, ..root };
-    let used = |root: Root| root.encode()[..160].to_vec();
-    vec![used(root), used(elsewhere), Vec::new()]
+    let elsewhere = Root { shard: ShardId(0), slot: 0, ..root.clone() };
+    let used = |root: Root| root.encode()[..200].to_vec();
+    vec![used(root), used(elsewhere), older!("root")[..160].to_vec(), Vec::new()]
 }
 
-fn segment() -> Segment {
+pub(crate) fn segment() -> Segment {
     Segment {
         base: Offset(2),
         position: Position(0),
@@ -393,9 +416,9 @@ fn segment() -> Segment {
     }
 }
 
-fn extent_state() -> ExtentState {
+pub(crate) fn extent_state() -> ExtentState {
     ExtentState {
-        address: extent(),
+        blocks: blocks(),
         tenancy: Tenancy(4),
         position: Position(0),
         base_offset: Offset(2),
@@ -411,79 +434,11 @@ fn extent_state() -> ExtentState {
 }
 
 /// Two extents, and two segments of which the second is empty.
-fn cleaned_log() -> CleanedLog {
+pub(crate) fn cleaned_log() -> CleanedLog {
     let first = ExtentState { sealed: true, ..extent_state() };
     let second = ExtentState { position: Position(1000), base_offset: Offset(8), given_up: vec![], ..first.clone() };
     let segments = vec![segment(), Segment { base: Offset(10), position: Position(2000), ..segment() }];
     CleanedLog { end: Offset(12), end_position: Position(2000), records: 5, segments, extents: vec![first, second] }
-}
-
-/// Blobs in each of the three layouts.
-pub fn partition_blob_seeds() -> Vec<Vec<u8>> {
-    let snapshot = ProducerSnapshot {
-        offset: Offset(2),
-        position: Position(0),
-        largest_timestamp: WallMillis(1),
-        offset_of_largest: Offset(2),
-        producers: vec![producer()],
-    };
-    let range = AbortedRange { producer: ProducerId(5), first: Offset(2), last: Offset(3), last_stable: Offset(4) };
-    let full = PartitionBlob {
-        id: partition(),
-        version: Version(7),
-        created_at: 1,
-        log_start: Offset(2),
-        end: Offset(9),
-        end_position: Position(1000),
-        high_watermark: Offset(8),
-        epochs: vec![EpochStart { epoch: LeaderEpoch(0), offset: Offset(2) }],
-        segments: vec![segment()],
-        extents: vec![extent_state()],
-        producers: vec![producer()],
-        snapshots: vec![snapshot],
-        aborted: vec![range],
-        begun: vec![],
-        ended: vec![EndedTransaction { first: Offset(2), marker: Offset(3) }],
-        dirty_offset: Some(Offset(3)),
-        cleaned: None,
-        largest_batch: 100,
-        suspect: Some(Offset(9)),
-        tail: vec![TailPart { position: Position(900), base: Offset(8), last: Offset(8), is_rest: true, len: 100 }],
-        tail_bytes: vec![7; 100],
-    };
-    let bare = PartitionBlob {
-        epochs: vec![],
-        segments: vec![],
-        extents: vec![],
-        producers: vec![],
-        snapshots: vec![],
-        aborted: vec![],
-        ended: vec![],
-        dirty_offset: None,
-        cleaned: None,
-        suspect: None,
-        tail: vec![],
-        tail_bytes: vec![],
-        ..full.clone()
-    };
-    let cleaned = PartitionBlob { cleaned: Some(cleaned_log()), ..full.clone() };
-    let emptied = CleanedLog { segments: vec![], extents: vec![], ..cleaned_log() };
-    let begun =
-        PartitionBlob { begun: vec![BegunTransaction { first: Offset(2), at: WallMillis(3) }], ..cleaned.clone() };
-    let emptied = PartitionBlob { cleaned: Some(emptied), ..bare.clone() };
-    [full, bare, cleaned, emptied, begun].iter().map(PartitionBlob::encode).collect()
-}
-
-pub fn directory_seeds() -> Vec<Vec<u8>> {
-    let place = BlobPlace { block: Block(70), at: 12, len: 400, crc: 5 };
-    let full = Directory {
-        shard: ShardId(3),
-        slabs: vec![SlabId(1), SlabId(4)],
-        storage: vec![extent()],
-        partitions: vec![(PartitionId::default(), place), (partition(), place)],
-        view: Some(ViewPlace { metadata_offset: 77, place }),
-    };
-    vec![full.encode(), Directory { shard: ShardId(3), ..Directory::default() }.encode()]
 }
 
 pub fn index_blocks_seeds() -> Vec<Vec<u8>> {
