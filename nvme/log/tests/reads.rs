@@ -75,17 +75,16 @@ fn the_least_recently_used_index_goes_first() {
 }
 
 #[test]
-fn an_index_that_a_truncation_changes_is_counted_once() {
-    let (mut node, slots) = filled(2, 60, &room_for_two_indexes());
-    slots.iter().for_each(|slot| read_first(&mut node, *slot));
+fn an_index_that_a_truncation_changes_leaves_the_cache() {
+    let (mut node, slots) = filled(3, 60, &room_for_two_indexes());
+    slots[..2].iter().for_each(|slot| read_first(&mut node, *slot));
     let now = node.now;
     // The cut is behind the first stretch of the first extent.
     assert_eq!(node.store().truncate(now, slots[1], Offset(3)), Ok(TruncateOutcome::Reading));
     node.settle();
     node.turns(200);
-    let described = format!("{:?}", node.store().partition(slots[1]).bytes());
-    assert!(described.contains("entries: [], index: Some(IndexPlace"), "{described}");
-    assert!(has_index(&mut node, slots[0]) && has_index(&mut node, slots[1]), "both still fit");
+    read_first(&mut node, slots[2]);
+    assert!(slots.iter().all(|slot| has_index(&mut node, *slot)), "the least recently used index still fits");
 }
 
 /// The log may grow during the search, and batches may leave the memory (simulator seed 1796700162).

@@ -46,11 +46,8 @@ fn records_take_all_the_space_that_is_reported_as_usable() {
         let bytes = batch(&mut random, 1, size, node.now.wall);
         while node.append(slot, &bytes, 0).is_ok() {}
         let appended = node.store().partition(slot).size();
-        assert!(
-            appended >= usable && usable * 10 > 64 * MIB * 8,
-            "{appended} of {usable} bytes in batches of {size}; {:?}",
-            node.cores.iter().map(|it| (it.store.used_bytes(), it.store.free_bytes())).collect::<Vec<_>>()
-        );
+        assert!(appended >= usable, "{appended} of {usable} bytes in batches of {size}");
+        assert!(usable * 10 > 64 * MIB * 8, "only {usable} bytes are reported");
     }
 }
 

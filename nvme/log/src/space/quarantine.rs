@@ -19,6 +19,8 @@ pub struct Quarantine {
     queue: VecDeque<(u64, Tenancy)>,
     /// The same for blocks that were never written. They only wait for that commit.
     unwritten: VecDeque<(u64, BlockMap)>,
+    /// Ranges of that kind whose commit has not completed yet.
+    announced: usize,
     blocks: u64,
     next_check: Monotonic,
 }
@@ -30,13 +32,21 @@ pub enum Released {
 }
 
 impl Quarantine {
+    /// A record that frees these extents was staged. `add` follows when its commit has completed.
+    pub fn announce(&mut self, extents: &[FreedExtent]) {
+        self.announced += extents.iter().filter(|freed| freed.tenancy.is_none()).count();
+    }
+
     /// The extents wait until no request and no reader uses them, and the commit with this sequence is flushed. Until
     /// then, a power cut would give them back to their partition.
     pub fn add(&mut self, sequence: u64, extents: Vec<FreedExtent>) {
         for freed in extents {
             self.blocks += u64::from(freed.blocks.count());
             match freed.tenancy {
-                None => self.unwritten.push_back((sequence, freed.blocks)),
+                None => {
+                    self.announced = self.announced.checked_sub(1).expect("unwritten blocks are announced");
+                    self.unwritten.push_back((sequence, freed.blocks));
+                }
                 Some(tenancy) => {
                     self.queue.push_back((sequence, tenancy));
                     let earlier = self.extents.insert(tenancy, freed);
@@ -52,7 +62,7 @@ impl Quarantine {
 
     /// Returns whether blocks will be free as soon as a commit is flushed.
     pub fn has_unwritten(&self) -> bool {
-        !self.unwritten.is_empty()
+        self.announced > 0 || !self.unwritten.is_empty()
     }
 
     pub fn extent(&self, tenancy: Tenancy) -> Option<&BlockMap> {
@@ -94,7 +104,7 @@ impl Quarantine {
 
     /// When `poll` has something to do.
     pub fn next_deadline(&self, sooner: Duration) -> Option<Monotonic> {
-        if self.has_unwritten() || self.queue.len() > BATCH {
+        if !self.unwritten.is_empty() || self.queue.len() > BATCH {
             return Some(self.next_check);
         }
         let due = |(_, tenancy): &(u64, Tenancy)| {
