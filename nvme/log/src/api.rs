@@ -2,7 +2,7 @@
 
 use crate::cleaning::{LogSurvey, PassError, PassReport};
 use arena::BufferRef;
-use base::{CoreId, LeaderEpoch, Offset, PartitionId, SlotToken, Tenancy};
+use base::{CoreId, LeaderEpoch, Offset, PartitionId, SlotToken, Tenancy, WallMillis};
 use nvme_format::BlockMap;
 use nvme_format::blob::IndexPlace;
 use nvme_plan::DeviceError;
@@ -280,6 +280,17 @@ impl StopReason {
     }
 }
 
+/// What a block holds, if not records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum BlockClass {
+    Superblock,
+    Root,
+    Directory,
+    Blob,
+    Page,
+    Index,
+}
+
 #[derive(Debug)]
 pub enum LogEvent {
     /// All records below the offset are durable.
@@ -292,6 +303,16 @@ pub enum LogEvent {
     ReadDone { ticket: ReadTicket, result: Result<BufferRef, ReadError> },
     /// Batches from about this offset on cannot be read. Reported once, until a read of them succeeds.
     Unreadable { partition: PartitionId, from: Offset, error: ReadError },
+    /// The scrub has found that the batches with these offsets cannot be read. Each cycle reports them again.
+    Damaged { partition: PartitionId, offsets: std::ops::Range<Offset> },
+    /// The scrub has found damaged blocks, and their contents are stored again.
+    Repaired { class: BlockClass },
+    /// The scrub has found damaged blocks that it cannot repair.
+    Unrepaired { class: BlockClass },
+    /// The scrub has read so many more bytes. For metrics.
+    Scrubbed { bytes: u64 },
+    /// The scrub has read all that this core had stored when the cycle began.
+    ScrubEnded { began: WallMillis },
     /// The log start was moved, by retention or by `Store::set_log_start`, and that is durable.
     LogStartMoved { slot: LogSlot, to: Offset },
     /// The end of a truncation for which `Store::truncate` returned `Reading`.

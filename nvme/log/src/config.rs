@@ -91,6 +91,10 @@ pub struct StoreOptions {
     pub zero_ahead: bool,
     /// The size to which the namespace's file may grow. If the superblock has a higher limit, that limit stays.
     pub bytes_max: u64,
+    /// The scrub reads all stored bytes within this time, if its budget allows that.
+    pub scrub_interval: Duration,
+    /// The budget of this core's scrub.
+    pub scrub_bytes_per_second: u64,
 }
 
 impl StoreOptions {
@@ -118,6 +122,8 @@ impl Default for StoreOptions {
             high_watermark_interval: Duration::from_secs(5),
             zero_ahead: true,
             bytes_max: 0,
+            scrub_interval: Duration::from_secs(14 * 24 * 3600),
+            scrub_bytes_per_second: 32 * MIB as u64,
         }
     }
 }

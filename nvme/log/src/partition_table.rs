@@ -3,12 +3,14 @@
 use crate::api::LogSlot;
 use crate::partition::Partition;
 use base::{IdMap, Offset, PartitionId, Slots};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Bound;
 
 #[derive(Default)]
 pub struct PartitionTable {
     partitions: Slots<Box<Partition>>,
     by_id: IdMap<PartitionId, LogSlot>,
+    ordered: BTreeSet<PartitionId>,
 }
 
 impl PartitionTable {
@@ -18,6 +20,11 @@ impl PartitionTable {
 
     pub fn find(&self, id: PartitionId) -> Option<LogSlot> {
         self.by_id.get(&id).copied()
+    }
+
+    /// The lowest id that is higher than this one.
+    pub fn id_after(&self, id: PartitionId) -> Option<PartitionId> {
+        self.ordered.range((Bound::Excluded(id), Bound::Unbounded)).next().copied()
     }
 
     pub fn get(&self, slot: LogSlot) -> Option<&Partition> {
@@ -42,12 +49,14 @@ impl PartitionTable {
         let id = partition.id();
         let token = self.partitions.insert(Box::new(partition));
         self.by_id.insert(id, LogSlot(token));
+        self.ordered.insert(id);
         LogSlot(token)
     }
 
     pub fn remove(&mut self, slot: LogSlot) -> Option<Box<Partition>> {
         let partition = self.partitions.remove(slot.0)?;
         self.by_id.remove(&partition.id());
+        self.ordered.remove(&partition.id());
         Some(partition)
     }
 

@@ -3,7 +3,7 @@
 use super::checkpoint_storage::CheckpointStorage;
 use super::round::{Progress, Round, Scope, Stored};
 use super::saved_view::{SavedView, ViewPages};
-use crate::api::{LogEvent, LogSlot, PressureLevel};
+use crate::api::{BlockClass, LogEvent, LogSlot, PressureLevel};
 use crate::journal::RingShare;
 use crate::resources::Resources;
 use crate::space::core_space::SPACE_RETRY;
@@ -13,6 +13,7 @@ use base::{BlockRange, Monotonic, Now, ShardId, Uuid};
 use nvme_format::record::{JournalRecord, JournalRecordView};
 use nvme_format::region::RegionMap;
 use nvme_format::root::Root;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A round begins when this part of the ring was written since the last one.
@@ -62,6 +63,11 @@ pub struct Checkpointer {
     /// The end of the journal when rounds were last begun to free space, and when the next ones may begin.
     reclaimed_at: u64,
     next_reclaim: Monotonic,
+    /// No round begins, because the scrub reads or repairs a place of the checkpoint.
+    is_held_off: bool,
+    /// What the scrub has found damaged, and the rounds with all blobs that have to end until it is replaced.
+    damaged: BTreeSet<BlockClass>,
+    rewrites: u8,
 }
 
 impl Checkpointer {
@@ -83,6 +89,9 @@ impl Checkpointer {
             paged: Vec::new(),
             reclaimed_at: 0,
             next_reclaim: Monotonic::ZERO,
+            is_held_off: false,
+            damaged: BTreeSet::new(),
+            rewrites: 0,
         }
     }
 
@@ -111,6 +120,18 @@ impl Checkpointer {
     /// Asks for a checkpoint, however little was written to the ring.
     pub fn request(&mut self) {
         self.wanted = self.wanted.max(1);
+    }
+
+    /// A round that has begun goes on.
+    pub fn hold_off_rounds(&mut self, is_held_off: bool) {
+        self.is_held_off = is_held_off;
+    }
+
+    /// Replaces all blobs, both directories and both roots, as soon as there is space. `LogEvent::Repaired` follows.
+    pub fn rewrite_all(&mut self, damaged: BlockClass) {
+        self.damaged.insert(damaged);
+        self.rewrites = 2;
+        self.wanted = 2;
     }
 
     /// An opening chooses which blobs its checkpoint writes.
@@ -151,7 +172,8 @@ impl Checkpointer {
 
     /// When `poll` has something to do though no request completes.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        if self.round.is_some() { self.resumes_at } else { self.is_busy().then_some(Monotonic::ZERO) }
+        let may_go_on = self.is_tidying() || (self.wanted > 0 && !self.is_held_off);
+        if self.round.is_some() { self.resumes_at } else { may_go_on.then_some(Monotonic::ZERO) }
     }
 
     pub fn poll(&mut self, now: Now, resources: &mut Resources) {
@@ -166,7 +188,7 @@ impl Checkpointer {
             // What was written during a slow checkpoint is freed only by the second one after it. Producers may be
             // stopped by then, so that their appends never ask for that checkpoint.
             let is_pressed = level_of(used, ring) > PressureLevel::None;
-            if self.wanted == 0 && !is_pressed && (written - self.last_start) * RING_PART < ring {
+            if self.is_held_off || (self.wanted == 0 && !is_pressed && (written - self.last_start) * RING_PART < ring) {
                 return;
             }
             self.round = Some(self.begin_round(resources));
@@ -222,7 +244,10 @@ impl Checkpointer {
         let (free, reserves) = (resources.space.free_blocks(), resources.space.reserves());
         if free < reserves.whole_checkpoint() {
             Scope::Changed
-        } else if free < reserves.for_partial_checkpoint() || of_blocks > SPARSE_FROM.max(bytes * SPARSE) {
+        } else if self.rewrites > 0
+            || free < reserves.for_partial_checkpoint()
+            || of_blocks > SPARSE_FROM.max(bytes * SPARSE)
+        {
             Scope::All
         } else {
             Scope::ChangedAndShared
@@ -239,6 +264,12 @@ impl Checkpointer {
         let start = round.start();
         self.newest = NewestRoot { checkpoint: self.newest.checkpoint + 1, slot: 1 - self.newest.slot };
         self.unused = self.storage.publish();
+        self.rewrites = self.rewrites.saturating_sub(u8::from(round.scope() == Scope::All));
+        if self.rewrites == 0 {
+            resources
+                .events
+                .extend(std::mem::take(&mut self.damaged).into_iter().map(|class| LogEvent::Repaired { class }));
+        }
         self.paged = round.into_paged();
         self.tidy(resources);
         resources.journal.trim(self.last_start);

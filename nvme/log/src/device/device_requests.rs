@@ -41,6 +41,10 @@ pub enum Purpose {
     CleanerFlush,
     /// A write or flush of a checkpoint.
     Checkpoint,
+    /// A read of the scrub, perhaps from an extent.
+    ScrubRead(Option<Tenancy>),
+    /// A write or flush that replaces a damaged copy.
+    ScrubRepair,
     /// Zeroes for the ring, ahead of its first use.
     RingZeroes,
     /// Drops flushed data from the page cache.
@@ -81,6 +85,7 @@ impl Purpose {
             Purpose::Read(ReadTarget::Plan(ReadPlan::Stretch(stretch))) => Some(stretch.tenancy),
             Purpose::Read(ReadTarget::Plan(ReadPlan::Index(index))) => Some(index.tenancy),
             Purpose::CleanerRead(CleanerRead { tenancy, .. }) | Purpose::CleanerWrite(tenancy) => Some(*tenancy),
+            Purpose::ScrubRead(tenancy) => *tenancy,
             _ => None,
         }
     }
@@ -97,6 +102,7 @@ impl Purpose {
             Purpose::CleanerFlush | Purpose::CommitFlush { .. } | Purpose::PeriodicFlush { .. } => {
                 StopReason::Flush(error)
             }
+            Purpose::ScrubRead(_) | Purpose::ScrubRepair => StopReason::Data(error),
             Purpose::Checkpoint => StopReason::Checkpoint(error),
             Purpose::Withdrawal | Purpose::Eviction | Purpose::Trim => return None,
         })

@@ -19,6 +19,7 @@ use crate::read::page_cache::PageCache;
 use crate::read::read_scheduler::ReadScheduler;
 use crate::read::tail_cache::TailCache;
 use crate::resources::Resources;
+use crate::scrub::Scrub;
 use crate::seed::{LoadedStore, StoreSeed, load};
 use crate::space::reserves::CompactedBytes;
 use crate::space::unused_blocks::UnusedBlocks;
@@ -47,6 +48,7 @@ pub struct Store {
     producer_expiry: ProducerExpiry,
     unused_blocks: UnusedBlocks,
     cleaner: Cleaner,
+    scrub: Scrub,
     high_watermarks: HighWatermarks,
     acknowledgements: Acknowledgements,
     ring_zeroes: RingZeroes,
@@ -70,6 +72,7 @@ impl Store {
         Store {
             resources,
             cleaner: Cleaner::new(map, cores, Random::from_seed(random.clone().next_u64()), options.read_deadline),
+            scrub: Scrub::new(seed.namespace, map, &options),
             appender: Appender::new(geometry.direct_write_from, random),
             copy_out: CopyOut::default(),
             tail_cache,
@@ -141,6 +144,9 @@ impl Store {
             if !self.is_stopping {
                 self.unused_blocks.poll(now, resources);
             }
+            if self.scrub.is_due(now.monotonic) {
+                self.scrub.poll(now, self.is_stopping, &mut self.checkpointer, &self.truncations, resources);
+            }
             let Resources { space, replaced, read_cache, journal, requests, backpressure, .. } = resources;
             replaced.expire(now.monotonic + space.lease_cut(), read_cache);
             if space.poll(now, journal.commits().flushed(), requests) {
@@ -190,6 +196,7 @@ impl Store {
             self.tail_cache.idle_deadline(&self.resources),
             self.reads.next_deadline(),
             self.cleaner.next_deadline(),
+            self.scrub.next_deadline(),
             backpressure.next_deadline(requests.is_idle()),
             (!self.is_stopping).then(|| self.retention.next_deadline()),
         ];
@@ -200,7 +207,12 @@ impl Store {
         let Some(purpose) = self.resources.requests.on_completion(completion.token) else { return };
         let is_gone = completion.result == Err(DeviceError::Gone);
         match (purpose, completion.result) {
-            (Purpose::Read(plan), _) => self.reads.on_read(now, plan, completion, &mut self.resources),
+            (Purpose::Read(target), _) => {
+                let earlier = self.resources.events.len();
+                self.reads.on_read(now, target, completion, &mut self.resources);
+                self.scrub.on_reader_served(now, target, &self.resources.events[earlier..], &self.resources);
+            }
+            (Purpose::ScrubRead(_), _) => self.scrub.on_read(now, completion, &mut self.checkpointer),
             (Purpose::CleanerRead(read), _) => self.cleaner.on_read(read, completion),
             (Purpose::Eviction, _) => self.resources.page_cache.on_evicted(),
             (Purpose::Trim, _) => {
@@ -243,8 +255,9 @@ impl Store {
             Purpose::Checkpoint => self.checkpointer.on_written(),
             Purpose::RingZeroes => self.ring_zeroes.on_written(resources),
             Purpose::CleanerWrite(_) | Purpose::CleanerFlush => self.cleaner.on_written(),
+            Purpose::ScrubRepair => self.scrub.on_written(now),
             Purpose::Withdrawal => {}
-            Purpose::Read(_) | Purpose::CleanerRead(..) | Purpose::Eviction | Purpose::Trim => {
+            Purpose::Read(_) | Purpose::CleanerRead(..) | Purpose::ScrubRead(_) | Purpose::Eviction | Purpose::Trim => {
                 unreachable!("the caller handles what writes nothing")
             }
         }

@@ -1,0 +1,323 @@
+//! The scrub of a core finds decay before a reader does. In each cycle it reads the superblock and the checkpoint, and then
+//! the state and the records of each partition, in the order of their ids. It repairs what has a second source, and reports
+//! damaged records.
+//!
+//! A cycle begins every half `StoreOptions::scrub_interval` and aims to end before the next. So no byte stays unread for a
+//! whole interval, wherever two cycles find it. A turn does one step, which checks one read.
+
+mod extent_check;
+mod pace;
+pub mod rebuild;
+pub mod split;
+mod state_check;
+mod transfer;
+
+use crate::api::{LogEvent, LogSlot, ReadError, ReadPlan};
+use crate::checkpoint::checkpointer::Checkpointer;
+use crate::config::StoreOptions;
+use crate::deletion::truncations::Truncations;
+use crate::device::device_requests::ReadTarget;
+use crate::resources::Resources;
+use base::{BLOCK_SIZE, Monotonic, Now, Offset, PartitionId, Tenancy, Uuid};
+use extent_check::{ExtentCheck, PlacedExtent};
+use nvme_format::directory::ScrubPlace;
+use nvme_format::region::RegionMap;
+use nvme_plan::Completion;
+use pace::Pace;
+use state_check::{StateCheck, StatePlace};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+use transfer::{Step, Transfer};
+
+/// The scrub leaves the device to others for so long after a start.
+const START_DELAY: Duration = Duration::from_secs(300);
+/// A cycle asks for at most about so many checkpoints that store its progress.
+const SAVES_A_CYCLE: u32 = 128;
+/// Time until the next attempt of a step that lacks memory, space, or the end of a round or of a truncation.
+const RETRY: Duration = Duration::from_millis(10);
+/// Pause after a read that the device has not answered in time.
+const TIMEOUT_PAUSE: Duration = Duration::from_secs(10);
+/// For so long, readers cause no further attempt at an index that could not be replaced.
+const LOST_INDEX_PAUSE: Duration = Duration::from_secs(600);
+/// Most checks that readers have caused and that wait. The cycle finds further damage.
+const URGENT_MAX: usize = 64;
+
+enum Check {
+    State(StateCheck),
+    Extent(ExtentCheck),
+    /// A reader has met damage. This check does not wait for the budget.
+    Urgent(ExtentCheck),
+}
+
+/// The partition that the cycle is at.
+struct Visit {
+    id: PartitionId,
+    /// Its end when the visit began. Later records wait for the next cycle.
+    until: Offset,
+}
+
+pub struct Scrub {
+    namespace: Uuid,
+    map: RegionMap,
+    cycle_time: Duration,
+    read_deadline: Duration,
+    pace: Pace,
+    /// When `poll` has something to do. `None` while a request is in flight.
+    wakes_at: Option<Monotonic>,
+    /// The next request waits for the end of a commit, until `wakes_at`.
+    is_yielding: bool,
+    /// When the cycle may go on after the start. Known from the first turn on.
+    starts_at: Option<Monotonic>,
+    next_save: Monotonic,
+    /// This run has listed the places of the core for the cycle.
+    is_in_cycle: bool,
+    places: Vec<StatePlace>,
+    visit: Option<Visit>,
+    check: Option<Check>,
+    transfer: Option<Transfer>,
+    urgent: VecDeque<ExtentCheck>,
+    /// Extents whose indexes could not be replaced, and when readers may cause the next attempt.
+    lost_indexes: BTreeMap<Tenancy, Monotonic>,
+}
+
+impl Scrub {
+    pub fn new(namespace: Uuid, map: RegionMap, options: &StoreOptions) -> Scrub {
+        Scrub {
+            namespace,
+            map,
+            cycle_time: options.scrub_interval / 2,
+            read_deadline: options.read_deadline,
+            pace: Pace::new(options.scrub_bytes_per_second),
+            wakes_at: Some(Monotonic::ZERO),
+            is_yielding: false,
+            starts_at: None,
+            next_save: Monotonic::ZERO,
+            is_in_cycle: false,
+            places: Vec::new(),
+            visit: None,
+            check: None,
+            transfer: None,
+            urgent: VecDeque::new(),
+            lost_indexes: BTreeMap::new(),
+        }
+    }
+
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.wakes_at
+    }
+
+    pub fn is_due(&self, now: Monotonic) -> bool {
+        self.is_yielding || self.wakes_at.is_some_and(|at| at <= now)
+    }
+
+    /// Does one step. When the store stops, only the check of a state goes on, because the last round waits for it.
+    pub fn poll(
+        &mut self,
+        now: Now,
+        is_stopping: bool,
+        checkpointer: &mut Checkpointer,
+        truncations: &Truncations,
+        resources: &mut Resources,
+    ) {
+        self.is_yielding = false;
+        if is_stopping && !matches!(self.check, Some(Check::State(_))) {
+            self.wakes_at = None;
+            return;
+        }
+        if !self.urgent.is_empty() && matches!(self.check, None | Some(Check::Extent(_))) {
+            // The cycle goes on at `Resources::scrub_place` afterwards.
+            self.transfer = None;
+            self.check = self.urgent.pop_front().map(Check::Urgent);
+        }
+        let starts_at = *self.starts_at.get_or_insert(now.monotonic + START_DELAY.min(self.cycle_time / 64));
+        let resumes_at = self.pace.resumes_at().max(starts_at);
+        // The check of a state holds off rounds, so it pays for its bytes afterwards.
+        let is_paced = matches!(self.check, None | Some(Check::Extent(_)));
+        self.wakes_at = if is_paced && now.monotonic < resumes_at {
+            Some(resumes_at)
+        } else if self.check.is_none() {
+            Some(self.begin_check(now, checkpointer, resources))
+        } else if self.transfer.as_ref().is_some_and(|transfer| !transfer.is_complete()) {
+            self.submit(now, resources)
+        } else {
+            Some(self.step(now, checkpointer, truncations, resources))
+        };
+        checkpointer.hold_off_rounds(matches!(self.check, Some(Check::State(_))));
+        if self.pace.is_burst_over() && !is_stopping {
+            self.end_burst(now, checkpointer, resources);
+        }
+    }
+
+    /// Returns when to go on, or `None` if the device has got a request.
+    fn submit(&mut self, now: Now, resources: &mut Resources) -> Option<Monotonic> {
+        if matches!(&self.check, Some(Check::Extent(check) | Check::Urgent(check)) if !check.is_needed(resources)) {
+            self.transfer = None;
+            return Some(now.monotonic);
+        }
+        // A write to the page cache waits for a read in flight, and that read may wait for a flush.
+        let is_committing = resources.journal.commits().any_in_flight() || resources.page_cache.is_flushing();
+        if let Some(until) = self.pace.yields_until(now.monotonic, is_committing) {
+            self.is_yielding = true;
+            return Some(until);
+        }
+        let transfer = self.transfer.as_mut().expect("it is not complete");
+        let Some(bytes) = transfer.submit(now, now.monotonic + self.read_deadline, resources) else {
+            return Some(now.monotonic + RETRY);
+        };
+        if !matches!(self.check, Some(Check::Urgent(_))) {
+            self.pace.charge(now.monotonic, bytes);
+        }
+        None
+    }
+
+    /// Returns when to go on.
+    fn step(
+        &mut self,
+        now: Now,
+        checkpointer: &mut Checkpointer,
+        truncations: &Truncations,
+        resources: &mut Resources,
+    ) -> Monotonic {
+        let step = match self.check.as_mut().expect("a check has begun") {
+            // A round without space may never end, and the records must not wait for it.
+            Check::State(_) if checkpointer.is_running() && resources.space.is_checkpoint_stuck() => Step::Done,
+            Check::State(_) if checkpointer.is_running() => Step::Wait,
+            Check::State(check) => check.step(self.transfer.take(), checkpointer, resources),
+            Check::Extent(check) | Check::Urgent(check) if truncations.is_running(check.slot()) => Step::Wait,
+            Check::Extent(check) | Check::Urgent(check) => check.step(now, self.transfer.take(), resources),
+        };
+        if let (Some(Check::Extent(check)), Some(ScrubPlace { next: Some((_, offset)), .. })) =
+            (&self.check, &mut resources.scrub_place)
+        {
+            *offset = if matches!(step, Step::Done) { check.offsets().end } else { check.offsets().start };
+        }
+        match step {
+            Step::Transfer(transfer) => self.transfer = Some(transfer),
+            Step::Continue => {}
+            Step::Wait => return now.monotonic + RETRY,
+            Step::Done => {
+                if let Some(Check::Extent(check) | Check::Urgent(check)) = self.check.take()
+                    && check.is_index_lost()
+                {
+                    self.lost_indexes.retain(|_, until| *until > now.monotonic);
+                    self.lost_indexes.insert(check.tenancy(), now.monotonic + LOST_INDEX_PAUSE);
+                }
+            }
+        }
+        now.monotonic
+    }
+
+    /// Moves the cycle on, to its next check if there is one. Returns when to go on.
+    fn begin_check(&mut self, now: Now, checkpointer: &mut Checkpointer, resources: &mut Resources) -> Monotonic {
+        let Some(ScrubPlace { cycle_began, next: Some((id, offset)) }) = resources.scrub_place else {
+            let left = self.time_left(now, resources);
+            if left.is_zero() {
+                let next = Some((PartitionId::default(), Offset::ZERO));
+                resources.scrub_place = Some(ScrubPlace { cycle_began: now.wall, next });
+            }
+            return now.monotonic + left;
+        };
+        if !std::mem::replace(&mut self.is_in_cycle, true) {
+            self.places = StatePlace::of_core(resources.shard, checkpointer);
+        }
+        if let Some(place) = self.places.pop() {
+            self.check = Some(Check::State(StateCheck::new(self.namespace, self.map, place)));
+            return now.monotonic;
+        }
+        let found = resources.partitions.find(id).and_then(|slot| Some((slot, resources.partitions.get(slot)?)));
+        match (found, self.visit.as_ref().filter(|visit| visit.id == id)) {
+            (Some((slot, partition)), None) => {
+                self.visit = Some(Visit { id, until: partition.end() });
+                self.places = StatePlace::of_partition(slot, checkpointer);
+                return now.monotonic;
+            }
+            (Some((slot, partition)), Some(visit)) => {
+                let from = offset.max(partition.log_start());
+                if let Some(placed) = PlacedExtent::from_offset(partition, from).filter(|_| from < visit.until) {
+                    let check = ExtentCheck::new(slot, placed.extent.state().tenancy, from..placed.end);
+                    self.check = Some(Check::Extent(check));
+                    return now.monotonic;
+                }
+            }
+            (None, _) => {}
+        }
+        let next = resources.partitions.id_after(id).map(|id| (id, Offset::ZERO));
+        resources.scrub_place = Some(ScrubPlace { cycle_began, next });
+        self.visit = None;
+        if next.is_none() {
+            self.is_in_cycle = false;
+            self.next_save = now.monotonic;
+            self.end_burst(now, checkpointer, resources);
+            resources.events.push(LogEvent::ScrubEnded { began: cycle_began });
+        }
+        now.monotonic
+    }
+
+    /// The time until the next cycle is due. A clock that was set back does not delay it.
+    fn time_left(&self, now: Now, resources: &Resources) -> Duration {
+        let passed =
+            resources.scrub_place.and_then(|it| u64::try_from(now.wall.0.saturating_sub(it.cycle_began.0)).ok());
+        passed.map_or(Duration::ZERO, |passed| self.cycle_time.saturating_sub(Duration::from_millis(passed)))
+    }
+
+    fn end_burst(&mut self, now: Now, checkpointer: &mut Checkpointer, resources: &mut Resources) {
+        // A cycle that is late, for example because the node was off, makes no pauses.
+        let is_spread = self.is_in_cycle && !self.time_left(now, resources).is_zero();
+        let stored = resources.space.used_blocks() * BLOCK_SIZE as u64;
+        let bytes = self.pace.end_burst(stored, if is_spread { self.cycle_time } else { Duration::ZERO });
+        resources.events.push(LogEvent::Scrubbed { bytes });
+        if now.monotonic >= self.next_save {
+            self.next_save = now.monotonic + self.cycle_time / SAVES_A_CYCLE;
+            checkpointer.request();
+        }
+    }
+
+    pub fn on_read(&mut self, now: Now, completion: Completion, checkpointer: &mut Checkpointer) {
+        self.wakes_at = Some(now.monotonic);
+        if self.transfer.as_mut().expect("it has a request in flight").on_read(completion).is_ok() {
+            return;
+        }
+        self.transfer = None;
+        self.wakes_at = Some(now.monotonic + TIMEOUT_PAUSE);
+        if let Some(Check::State(check)) = self.check.take_if(|check| matches!(check, Check::State(_))) {
+            self.places.push(check.into_place());
+            checkpointer.hold_off_rounds(false);
+        }
+    }
+
+    pub fn on_written(&mut self, now: Now) {
+        self.wakes_at = Some(now.monotonic);
+        self.transfer.as_mut().expect("it has a request in flight").on_written();
+    }
+
+    /// A request for a reader is complete, and has caused these events. Damage that it has met is checked at once.
+    pub fn on_reader_served(&mut self, now: Now, target: ReadTarget, events: &[LogEvent], resources: &Resources) {
+        for event in events {
+            match (event, target) {
+                (LogEvent::Unreadable { from, .. }, ReadTarget::Plan(ReadPlan::Stretch(stretch))) => {
+                    self.check_soon(now, stretch.slot, stretch.tenancy, Some(*from), resources);
+                }
+                (
+                    LogEvent::ReadDone { result: Err(ReadError::Corrupt | ReadError::Device(_)), .. },
+                    ReadTarget::Plan(ReadPlan::Index(index)),
+                ) => self.check_soon(now, index.slot, index.tenancy, None, resources),
+                _ => {}
+            }
+        }
+    }
+
+    /// Queues a check of an extent's index, and of the stretch that begins with `offset`.
+    #[cold]
+    fn check_soon(&mut self, now: Now, slot: LogSlot, tenancy: Tenancy, offset: Option<Offset>, resources: &Resources) {
+        let offsets = offset.map_or(Offset::ZERO..Offset::ZERO, |offset| offset..offset.plus(1));
+        let check = ExtentCheck::new(slot, tenancy, offsets);
+        let running = if let Some(Check::Urgent(check)) = &self.check { Some(check) } else { None };
+        let is_same = |other: &ExtentCheck| other.tenancy() == tenancy && other.offsets() == check.offsets();
+        let is_lost = self.lost_indexes.get(&tenancy).is_some_and(|until| now.monotonic < *until);
+        let is_known = is_lost || self.urgent.iter().chain(running).any(is_same);
+        if !is_known && self.urgent.len() < URGENT_MAX && check.is_needed(resources) {
+            self.urgent.push_back(check);
+            self.wakes_at = self.wakes_at.map(|_| now.monotonic);
+        }
+    }
+}
