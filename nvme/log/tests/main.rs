@@ -9,6 +9,7 @@ mod limits;
 mod model;
 mod reads;
 mod recording;
+mod scrub;
 mod seeds;
 mod settings;
 mod simulation;
