@@ -303,7 +303,8 @@ pub enum LogEvent {
     ReadDone { ticket: ReadTicket, result: Result<BufferRef, ReadError> },
     /// Batches from about this offset on cannot be read. Reported once, until a read of them succeeds.
     Unreadable { partition: PartitionId, from: Offset, error: ReadError },
-    /// The scrub has found that the batches with these offsets cannot be read. Each cycle reports them again.
+    /// The scrub has found that the batches with these offsets cannot be read. Each cycle reports them again, and a
+    /// failed read may.
     Damaged { partition: PartitionId, offsets: std::ops::Range<Offset> },
     /// The scrub has found damaged blocks, and their contents are stored again.
     Repaired { class: BlockClass },

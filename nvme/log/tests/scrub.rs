@@ -3,7 +3,7 @@
 use crate::common::*;
 use base::*;
 use batch::{BatchBuilder, HeaderView};
-use nvme_device::sim::{FaultPlan, SimDisk, SimOptions};
+use nvme_device::sim::{FaultPlan, PerMillion, SimDisk, SimOptions};
 use nvme_format::blob::{ExtentState, PartitionBlob};
 use nvme_format::checkpoint::decode_blob;
 use nvme_format::crc;
@@ -355,6 +355,15 @@ fn a_new_index_does_not_make_a_damaged_batch_readable() {
     fixture.flip(index);
     assert_eq!(fixture.scrub(), Findings { damaged: vec![100], ..repaired(BlockClass::Index) });
     assert_eq!(fixture.lost(), [100]);
+}
+
+#[test]
+fn reads_that_fail_now_and_then_are_no_damage() {
+    let mut fixture = Fixture::with_records();
+    fixture.node.disk.set_faults(FaultPlan { read_error: PerMillion(100_000), ..FaultPlan::none() });
+    while fixture.node.disk.injected().len() < 20 {
+        assert_eq!(fixture.scrub(), Findings::default());
+    }
 }
 
 /// A log of 14 MB, which takes several bursts.

@@ -10,6 +10,8 @@ use std::ops::Range;
 
 /// Stands for the bytes of a block that cannot be read. Zeroes would look like a block that was never written.
 const UNREADABLE: u8 = 0xFF;
+/// A block counts as unreadable when so many requests for it alone have failed.
+const ATTEMPTS: u8 = 3;
 
 /// What a check needs next.
 pub enum Step {
@@ -31,6 +33,8 @@ pub struct Transfer {
     requested: u32,
     /// A request has failed, so each block below this number gets a request of its own.
     singly_until: u32,
+    /// Failed requests for the next block alone.
+    failures: u8,
     /// The numbers of the blocks that the device cannot read.
     unreadable: Vec<u32>,
 }
@@ -57,7 +61,16 @@ impl Transfer {
     }
 
     fn new(blocks: BlockMap, direction: Direction, bytes: Vec<u8>) -> Transfer {
-        Transfer { blocks, direction, bytes, done: 0, requested: 0, singly_until: 0, unreadable: Vec::new() }
+        Transfer {
+            blocks,
+            direction,
+            bytes,
+            done: 0,
+            requested: 0,
+            singly_until: 0,
+            failures: 0,
+            unreadable: Vec::new(),
+        }
     }
 
     pub fn bytes(&self) -> &[u8] {
@@ -114,11 +127,16 @@ impl Transfer {
             (Ok(()), _) => return Err(DeviceError::Gone),
             (Err(error @ (DeviceError::TimedOut | DeviceError::Gone)), _) => return Err(error),
             (Err(_), _) if self.done >= self.singly_until => self.singly_until = self.done + self.requested,
+            (Err(_), _) if self.failures + 1 < ATTEMPTS => {
+                self.failures += 1;
+                return Ok(());
+            }
             (Err(_), _) => {
                 self.unreadable.push(self.done);
                 self.bytes.resize(self.bytes.len() + BLOCK_SIZE, UNREADABLE);
             }
         }
+        self.failures = 0;
         self.done = (self.bytes.len() / BLOCK_SIZE) as u32;
         Ok(())
     }
