@@ -301,8 +301,11 @@ fn a_damaged_blob_in_both_checkpoints_affects_only_its_partition() {
         }
         let shard = ShardId(number(root, "shard") as u16);
         let directory = Directory::decode(&site.bytes(number(root, "directory"), len), shard).expect("a directory");
-        let of_victim = directory.partitions.iter().find(|(id, _)| id.to_string() == victim);
-        places.extend(of_victim.map(|(_, place)| (place.block.0, usize::from(place.at))));
+        let of_victim = directory.entries.iter().filter(|entry| entry.id.to_string() == victim);
+        for copy in of_victim.flat_map(|entry| &entry.copies) {
+            let first = copy.blocks.ranges().next().expect("a blob has a block");
+            places.insert((first.start.0, usize::from(copy.at)));
+        }
     }
     assert!(!places.is_empty(), "a checkpoint has it");
     places.iter().for_each(|(block, at)| site.flip(*block, at + 40));

@@ -201,6 +201,10 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             count += 1;
             match event {
                 LogEvent::Unreadable { partition, from, error } => self.warn_of_unreadable(partition, from, error),
+                LogEvent::Damaged { partition, offsets } => {
+                    let topic = self.clients.view().topic_by_id(partition.topic).map(|topic| &*topic.name);
+                    self.storage.scrub_report_mut().on_damaged(&self.context.counters, topic, partition, offsets);
+                }
                 event => self.storage.on_event(&mut self.context, event),
             }
         }

@@ -193,6 +193,11 @@ impl Partitions {
             | LogEvent::Surveyed(_)
             | LogEvent::Cleaned { .. }
             | LogEvent::Unreadable { .. }
+            | LogEvent::Damaged { .. }
+            | LogEvent::Repaired { .. }
+            | LogEvent::Unrepaired { .. }
+            | LogEvent::Scrubbed { .. }
+            | LogEvent::ScrubEnded { .. }
             | LogEvent::Committed { .. }
             | LogEvent::ViewSaved { .. }
             | LogEvent::Pressure { .. }

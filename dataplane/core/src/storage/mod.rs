@@ -5,6 +5,7 @@ pub(crate) mod cleaner_report;
 pub(crate) mod device_requests;
 pub(crate) mod log_event_queue;
 pub(crate) mod partition_report;
+pub(crate) mod scrub_report;
 
 use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
@@ -23,6 +24,7 @@ use nvme_log::{LogEvent, NamespaceSpace, PressureLevel, ReadError, SlabPoolReply
 use nvme_plan::{Completion, DeviceError, Plan};
 use offload::Offload;
 use partition::{JobId, PartitionOutputs, Partitions, TransactionCounts};
+use scrub_report::{ScrubReport, report_repaired, report_unrepaired};
 use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
 use std::sync::Arc;
@@ -45,6 +47,7 @@ pub(crate) struct Storage {
     /// Assignments that are not applied and durable yet.
     assignments: Option<AssignmentsInProgress>,
     report: Option<PartitionReport>,
+    scrub_report: ScrubReport,
     pressure: PressureLevel,
     /// Keeps a full namespace from filling the log with warnings.
     refused_slabs: RepeatedEvents,
@@ -65,12 +68,17 @@ impl Storage {
             outputs: PartitionOutputs::default(),
             assignments: None,
             report: None,
+            scrub_report: ScrubReport::default(),
             pressure: PressureLevel::None,
             refused_slabs: RepeatedEvents::default(),
             is_stopping: false,
             stopped_at: None,
             failed: None,
         }
+    }
+
+    pub(crate) fn scrub_report_mut(&mut self) -> &mut ScrubReport {
+        &mut self.scrub_report
     }
 
     /// The outputs are sent with the next `send_outputs`.
@@ -223,6 +231,10 @@ impl Storage {
                 core.counters.set(Counter::CleanerRunningPasses, 0);
                 tell_cleaner(core, CleanerNews::PassEnded { partition, result: Box::new(result) });
             }
+            LogEvent::Scrubbed { bytes } => core.counters.add(Counter::ScrubReadBytes, bytes),
+            LogEvent::ScrubEnded { began } => self.scrub_report.on_cycle_ended(&core.counters, began),
+            LogEvent::Repaired { class } => report_repaired(&core.counters, class),
+            LogEvent::Unrepaired { class } => report_unrepaired(&core.counters, class),
             LogEvent::ViewSaved { .. } => {}
             LogEvent::Stopped => {
                 self.stopped_at = Some(core.now.monotonic);

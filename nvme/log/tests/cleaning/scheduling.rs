@@ -214,6 +214,8 @@ fn a_pass_that_found_no_space_is_tried_again_soon_after_space_is_free() {
     let config = LogConfig { segment_bytes: 1, compaction: Some(EAGER), ..LogConfig::default() };
     bench.node.store().configure(slot, LogConfig::default()).expect("it exists");
     bench.survey();
+    // A small step would fit into the reserve of the internal topics.
+    bench.node.store().mark_internal(ballast);
     while bench.node.append(ballast, &batch, 0) != Err(AppendError::Full) {}
     bench.node.store().configure(slot, config).expect("it exists");
     for _ in 0..3 {
