@@ -232,8 +232,14 @@ fn a_full_namespace_refuses_appends_until_a_partition_is_removed() {
     assert_eq!(node.fetch(P(1), 0, 1).map(|records| records.high_watermark.0), Ok(sizes));
     assert_eq!(node.produce(Acks::All, P(1), batch(1, 100_000)), Err(ProduceError::Full));
     // New partitions are refused too. They do not count as waiting, because a removal may have to come first.
-    let unplaced = (100..1000).find(|number| node.apply(assignment(P(*number), 0, &[])) == Err(AssignmentError::Full));
-    let unplaced = P(unplaced.expect("partitions are never refused"));
+    let unplaced = (100..1000).map(P).find(|partition| {
+        let result = node.apply(assignment(*partition, 0, &[]));
+        assert!(matches!(result, Ok(()) | Err(AssignmentError::Full)), "{result:?}");
+        // The core may first have to ask for blocks.
+        node.wait_for(|node| (node.partitions.waiting_assignments() == 0).then_some(()));
+        node.store.find(*partition).is_none()
+    });
+    let unplaced = unplaced.expect("partitions are never refused");
     assert_eq!((node.store.find(unplaced), node.partitions.waiting_assignments()), (None, 0));
     node.partitions
         .remove(node.now, &mut node.store, ReplicaRemoval { partition: P(1), removed_at: 11 })

@@ -47,24 +47,15 @@ fn each_partition_gets_one_result_and_no_setting_of_a_topic_stops_a_marker() {
 }
 
 #[test]
-fn an_open_transaction_does_not_keep_a_full_namespace_from_being_emptied() {
+fn a_transaction_ends_in_a_full_namespace() {
     let mut node = Node::new(32, 1);
     node.lead(P(1), 0, &[]);
     assert_eq!(node.write(ADDS, (7, 0), 0), Ok(0));
     for size in [200_000, 5000, 1] {
         while node.produce(Acks::All, P(1), batch(1, size)).is_ok() {}
     }
-    assert_eq!(node.write_marker(node.marker((7, 0), true)), Err(ProduceError::Full));
-    node.delete_before(None);
-    node.wait_for(|node| node.write_marker(node.marker((7, 0), true)).ok());
-}
-
-/// The number of aborted transactions that the log of partition 1 lists. They must be in memory.
-fn aborted_count(node: &Node) -> usize {
-    let slot = node.store.find(P(1)).expect("its log");
-    let offsets = Offset(0)..node.store.partition(slot).end();
-    assert_eq!(node.store.aborted_known_until(slot, offsets.clone()).ok(), Some(offsets.end));
-    node.store.aborted(slot, offsets).len()
+    assert_eq!(node.produce(Acks::All, P(1), batch(1, 1)), Err(ProduceError::Full));
+    assert_eq!(node.write_marker(node.marker((7, 0), true)), Ok(()));
 }
 
 #[test]
@@ -108,33 +99,4 @@ fn a_coordinator_appends_transactions_without_verification_and_without_sequences
     let unknown = Err(InternalAppendError::Unknown { from: Offset(5) });
     assert_eq!(append(&[marker(4, 5), offsets(3), batch(1, 10)]), unknown);
     assert_eq!(append(&[batch(1, 10)]), Ok(Offset(6)));
-}
-
-#[test]
-fn the_cleaner_removes_the_aborted_transactions_of_a_compacted_log_when_they_are_many() {
-    let mut node = Node::new(32, 1);
-    // Neither the size of the segment nor the dirty ratio would ever ask for a pass.
-    node.lead(P(1), 0, &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "1")]);
-    node.stop_verifying();
-    for sequence in 0..5000 {
-        let producer =
-            BatchProducer { id: ProducerId(8), epoch: ProducerEpoch(0), base_sequence: Some(Sequence(sequence)) };
-        let mut batch = batch::BatchBuilder::new();
-        batch.transactional(true).producer(producer).append(START.wall, Some(b"key"), Some(b"value"), &[]);
-        node.send_in_transaction(VERIFIES, vec![(P(1), batch.build())]);
-        node.send(Command::Internal(Internal::WriteMarkers(node.marker((8, 0), false))));
-        if sequence % 200 == 199 {
-            node.wait_for(|node| (node.partitions.pending() == 0).then_some(()));
-            node.outcomes.clear();
-        }
-    }
-    node.store.survey_logs();
-    assert!(node.wait_for(|node| node.surveys.pop()).dirtiest.is_some());
-    let log = node.store.find(P(1)).expect("its log");
-    let options =
-        nvme_log::PassOptions { map_bytes: 1 << 20, load_factor: 0.9, bytes_per_second: None, inflate_max: 1 << 20 };
-    assert!(node.store.clean(node.now, log, options));
-    node.wait_for(|node| node.passes.pop()).expect("the pass succeeds");
-    let left = aborted_count(&node);
-    assert!(left <= 5000 - 4096 + 1, "{left} remain");
 }

@@ -125,8 +125,8 @@ fn transactions_and_their_ages_survive_a_crash_with_and_without_a_checkpoint() {
 fn the_gauges_cover_more_partitions_than_one_turn_looks_at() {
     let mut node = Node::new(96, 1);
     node.stop_verifying();
+    (0..256).for_each(|number| node.lead(P(number), 0, &[]));
     for number in 0..256 {
-        node.lead(P(number), 0, &[]);
         node.send_in_transaction(VERIFIES, vec![(P(number), transactional((7, 0), 0))]);
     }
     node.wait_for(|node| (node.partitions.pending() == 0).then_some(()));

@@ -208,15 +208,16 @@ fn a_pass_that_found_no_space_is_tried_again_soon_after_space_is_free() {
     let mut bench = Bench::new(0);
     let (slot, ballast) = (bench.create(1, Some(EAGER)), bench.create(2, None));
     bench.fill(slot, 120, 1, 500_000);
-    let mut builder = BatchBuilder::new();
-    let batch = builder.append(bench.node.now.wall, None, Some(&vec![7; 500_000]), &[]).build();
     // No space is kept for the cleaner while no log is compacted.
     let config = LogConfig { segment_bytes: 1, compaction: Some(EAGER), ..LogConfig::default() };
     bench.node.store().configure(slot, LogConfig::default()).expect("it exists");
     bench.survey();
     // A small step would fit into the reserve of the internal topics.
     bench.node.store().mark_internal(ballast);
-    while bench.node.append(ballast, &batch, 0) != Err(AppendError::Full) {}
+    for len in [500_000, 10_000] {
+        let batch = BatchBuilder::new().append(bench.node.now.wall, None, Some(&vec![7; len]), &[]).build();
+        while bench.node.append(ballast, &batch, 0) != Err(AppendError::Full) {}
+    }
     bench.node.store().configure(slot, config).expect("it exists");
     for _ in 0..3 {
         let began = bench.node.now.monotonic;
