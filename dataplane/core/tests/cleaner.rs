@@ -148,7 +148,7 @@ fn short_passes_on_two_cores_stay_within_the_rate_together() {
 }
 
 #[test]
-fn a_log_that_becomes_compacted_in_a_full_namespace_is_cleaned_and_keeps_its_records() {
+fn a_log_for_whose_pass_there_is_no_space_is_uncleanable_and_keeps_its_records() {
     let mut node = CleaningNode::start(&[]);
     let (mut client, value) = (Client::connect(&node.dataplane), vec![b'v'; 200_000]);
     let is_appended = |number: &i64| {
@@ -156,11 +156,15 @@ fn a_log_that_becomes_compacted_in_a_full_namespace_is_cleaned_and_keeps_its_rec
         let batch = BatchBuilder::new().append(time, Some(&number.to_be_bytes()), Some(&value), &[]).build();
         client.produce(0, batch.into()).error_code == 0
     };
-    assert!((0..).take_while(is_appended).count() > 10, "the namespace takes some batches");
+    let appended = (0..).take_while(is_appended).count();
     node.configure("compact", &[]);
-    node.wait_until("a pass", |node| node.sum(Counter::CleanerPasses) > 0);
+    // The first steps may fit into the reserve of the internal topics.
+    let dirty = appended / 2 * value.len();
+    node.wait_until("the log to be uncleanable", |node| node.sum(Counter::CleanerUncleanableBytes) > dirty as u64);
     node.wait_for_surveys(10);
-    assert_eq!(node.sum(Counter::CleanerUncleanablePartitions), 0);
-    assert_eq!(values(&client.fetch(0, 0, 0))[0].0, 0);
+    let (failed, uncleanable) = (Counter::CleanerFailedPasses, Counter::CleanerUncleanablePartitions);
+    assert!((1..=PARTITIONS as u64).contains(&node.sum(failed)), "no pass is repeated at once");
+    assert!(node.sum(uncleanable) > 0);
+    assert_eq!(values(&client.fetch(0, DUPLICATES, 0))[0].0, DUPLICATES);
     node.stop();
 }

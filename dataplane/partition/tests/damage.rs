@@ -45,7 +45,8 @@ fn damaged_bytes_are_refused_and_never_sent() {
     assert!(refused);
     // The rest of an answer that has begun is refused too, and the session ends the connection.
     assert!(!good.rest.is_empty());
-    let result = node.window(good.rest, 1 << 20).map(|window| window.pieces.len());
+    // One read of the device may cover several stretches, and damage only one of them.
+    let result = node.window(good.rest[..1].to_vec(), 1).map(|window| window.pieces.len());
     assert_eq!(result, Err(FetchError::Corrupt));
     assert_eq!(node.partitions.pending(), 0);
 }

@@ -94,7 +94,11 @@ fn check_new_file(options: &DataplaneOptions, path: &Path, lanes: u16) -> Result
         ring_bytes: options.config.data.lane_ring,
         slab_bytes: options.config.data.slab,
     };
-    RegionMap::compute(plan).map_err(FormatError::from)?;
+    let most = RegionMap::compute(plan).map_err(FormatError::from)?.cores_max();
+    let cores = count_data_cores(&options.config.node.cores)? as u16;
+    if cores > most {
+        return Err(OpenError::TooManyCores { cores, most }.into());
+    }
     if is_lost(path) {
         let bytes = first_size(bytes_max, lanes, plan.ring_bytes, plan.slab_bytes);
         ensure_within_limit(bytes)?;
