@@ -17,6 +17,7 @@ mod placement;
 mod ports;
 mod promises;
 mod restart;
+mod scrub;
 mod stopping;
 mod store_limits;
 mod version;

@@ -289,6 +289,8 @@ mod tests {
         assert!(reason("[network]\ntail_cache = \"5 miles\"\n", &[]).contains("units are KiB"));
         assert!(reason("[data]\nslab = \"5MiB\"\n", &[]).contains("power of two"));
         assert!(reason("[data]\ndurability = \"none\"\n", &[]).contains("one of flush, cache"));
+        assert!(reason("", &["scrub_interval_s=0"]).contains("from 1 to 31536000"));
+        assert!(reason("", &["scrub_rate=1KiB"]).contains("at least 1MiB"));
         assert!(reason("", &["coalesce_us=1001"]).contains("from 0 to 1000"));
         assert!(reason("", &["id=-1"]).starts_with("--set id=-1: id is between"));
         assert!(reason("", &["node.id=1", "id=2"]).contains("contradicts --set node.id=1"));

@@ -38,16 +38,16 @@ fn blocks(node: &Node) -> u64 {
 
 #[test]
 fn records_take_all_the_space_that_is_reported_as_usable() {
-    for size in [1_000, 15_000, 200_000] {
+    for (partitions, size) in [(1, 1_000), (1, 15_000), (1, 200_000), (250, 1_000), (250, 15_000)] {
         let (mut node, mut random) = growing(64, 0, 20, &options(2));
-        let slot = create(&mut node, 1);
+        let slots: Vec<LogSlot> = (0..partitions).map(|number| create(&mut node, number)).collect();
         node.turns(5000);
         let usable = node.slab_pool.space().usable;
         let bytes = batch(&mut random, 1, size, node.now.wall);
-        while node.append(slot, &bytes, 0).is_ok() {}
-        let appended = node.store().partition(slot).size();
-        assert!(appended >= usable, "{appended} of {usable} bytes in batches of {size}");
-        assert!(usable * 10 > 64 * MIB * 8, "only {usable} bytes are reported");
+        let batches = slots.iter().cycle().take_while(|slot| node.append(**slot, &bytes, 0).is_ok()).count();
+        let appended = (batches * bytes.len()) as u64;
+        assert!(appended >= usable, "{partitions} partitions took {appended} of {usable} bytes in batches of {size}");
+        assert!(usable * 4 > 64 * MIB * 3, "only {usable} bytes are reported");
     }
 }
 

@@ -119,6 +119,8 @@ impl Shared {
             index_cache: self.share(network.index_budget),
             retention_interval: Duration::from_millis(retention_interval as u64),
             bytes_max: self.options.config.data.size.filter(|_| self.device.geometry().grows).unwrap_or(0),
+            scrub_interval: self.options.config.data.scrub_interval,
+            scrub_bytes_per_second: self.options.config.data.scrub_rate,
             ..StoreOptions::default()
         }
     }

@@ -63,10 +63,15 @@ pub struct DataOptions {
     pub lane_ring: u64,
     /// None if the size follows from that of the namespace.
     pub slab: Option<u64>,
+    pub scrub_interval: std::time::Duration,
+    /// Bytes in a second, for each core.
+    pub scrub_rate: u64,
     pub io: IoEngine,
     pub sync: SyncMethod,
 }
 
+/// Largest `scrub_interval_s`: one year.
+const SCRUB_SECONDS_MAX: i64 = 365 * 24 * 3600;
 /// Largest `coalesce_us`. Timers have a resolution of 1 ms, and must not be much later than that.
 const COALESCE_MICROS_MAX: i64 = 1000;
 
@@ -205,6 +210,14 @@ impl OwnSettings {
         Ok(slab)
     }
 
+    fn scrub_interval(&self) -> Result<std::time::Duration, Finding> {
+        let item = self.item("scrub_interval_s");
+        match item.value.integer() {
+            Some(seconds @ 1..=SCRUB_SECONDS_MAX) => Ok(std::time::Duration::from_secs(seconds.unsigned_abs())),
+            _ => item.refuse(format!("scrub_interval_s has to be a number from 1 to {SCRUB_SECONDS_MAX}")),
+        }
+    }
+
     /// The inner None means `auto`.
     fn device(&self, host: &HostPaths<'_>, findings: &mut Findings) -> Option<Option<DeviceName>> {
         let item = self.item("device");
@@ -233,6 +246,8 @@ impl OwnSettings {
         let durability = findings.keep(self.choice("durability", &durability));
         let lane_ring = findings.keep(self.size("lane_ring", 4 << 20));
         let slab = findings.keep(self.slab());
+        let scrub_interval = findings.keep(self.scrub_interval());
+        let scrub_rate = findings.keep(self.size("scrub_rate", 1 << 20));
         let io = findings.keep(self.choice("io", &io));
         let sync = findings.keep(self.choice("sync", &sync));
         Some(DataOptions {
@@ -242,6 +257,8 @@ impl OwnSettings {
             durability: durability?,
             lane_ring: lane_ring?,
             slab: slab?,
+            scrub_interval: scrub_interval?,
+            scrub_rate: scrub_rate?,
             io: io?,
             sync: sync?,
         })

@@ -98,7 +98,7 @@ impl Surveyor {
         }
         let is_compacted = |partition: &Partition| partition.config().compaction.is_some();
         self.uncleanable.retain(|slot, _| resources.partitions.get(*slot).is_some_and(is_compacted));
-        *resources.space.reserves_mut().compacted_mut() = progress.compacted;
+        resources.space.reserves_mut().set_compacted(progress.compacted);
         Some(progress.found)
     }
 
@@ -121,7 +121,8 @@ impl Surveyor {
         let Resources { partitions, replaced, .. } = &*resources;
         let partition = partitions.get(slot).expect("the survey has found it");
         let Progress { found, compacted, .. } = progress;
-        compacted.add(CompactedBytes { all: partition.size(), largest_extent: partition.largest_extent() });
+        *compacted =
+            compacted.plus(CompactedBytes { all: partition.size(), largest_extent: partition.largest_extent() });
         let Some(range) = partition.cleanable(now.wall) else { return 1 };
         let has_to_wait = is_busy || (replaced.bytes() > self.replaced_max && replaced.has_copy_of(slot));
         if range.dirty_bytes == 0 {

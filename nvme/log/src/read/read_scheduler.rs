@@ -111,10 +111,9 @@ impl ReadScheduler {
 
     fn want(&mut self, target: ReadTarget, reader: Reader) -> &mut WantedRead {
         let wanted = self.wanted.entry(target).or_default();
-        if wanted.readers.is_empty() {
+        if wanted.add_reader(reader) {
             self.new.push(target);
         }
-        wanted.readers.push(reader);
         wanted
     }
 
@@ -171,7 +170,7 @@ impl ReadScheduler {
     fn queue(&mut self, now: Now, plan: ReadTarget, resources: &Resources) {
         self.queues.of(class_of(&plan, resources)).push_back(plan);
         if let Some(wanted) = self.wanted.get_mut(&plan) {
-            wanted.deadline = Some(now.monotonic + self.time_max);
+            wanted.set_deadline(now.monotonic + self.time_max);
         }
     }
 
@@ -184,7 +183,7 @@ impl ReadScheduler {
         let Some(into) = buffer else {
             self.memory_retry = Some(now.monotonic + MEMORY_RETRY);
             // There may be memory for a shorter request.
-            self.wanted.get_mut(&target).expect("a queued read is wanted").is_alone = true;
+            self.wanted.get_mut(&target).expect("a queued read is wanted").keep_alone();
             return false;
         };
         self.memory_retry = None;
@@ -192,8 +191,8 @@ impl ReadScheduler {
         self.queues.of(class).drain(..followers.len());
         self.in_flight += 1;
         let wanted = self.wanted.get_mut(&target).expect("a queued read is wanted");
-        wanted.followers = followers;
-        resources.requests.read(class, wanted.deadline, Purpose::Read(target), range, into);
+        wanted.set_followers(followers);
+        resources.requests.read(class, wanted.deadline(), Purpose::Read(target), range, into);
         true
     }
 
@@ -201,9 +200,7 @@ impl ReadScheduler {
     /// Also returns these stretches.
     fn with_followers(&mut self, class: Class, first: BlockRange, resources: &Resources) -> (BlockRange, Vec<Stretch>) {
         let may_join = |target: &ReadTarget| match (target, &self.wanted[target]) {
-            (ReadTarget::Plan(ReadPlan::Stretch(stretch)), wanted) if wanted.is_fresh() && !wanted.is_alone => {
-                Some(*stretch)
-            }
+            (ReadTarget::Plan(ReadPlan::Stretch(stretch)), wanted) if wanted.may_share_request() => Some(*stretch),
             _ => None,
         };
         let mut stretches = self.queues.of(class).iter().map_while(may_join);
@@ -232,7 +229,7 @@ impl ReadScheduler {
         };
         for class in [Class::TailRead, Class::Backlog] {
             while let Some(plan) = self.queues.of(class).front().copied() {
-                let deadline = self.wanted.get(&plan).and_then(|wanted| wanted.deadline);
+                let deadline = self.wanted.get(&plan).and_then(WantedRead::deadline);
                 if deadline.is_none_or(|deadline| now.monotonic < deadline) {
                     break;
                 }
@@ -243,7 +240,7 @@ impl ReadScheduler {
     }
 
     fn finish(&mut self, plan: &ReadTarget, result: Result<BufferRef, ReadError>, resources: &mut Resources) {
-        for reader in self.wanted.remove(plan).unwrap_or_default().readers {
+        for reader in self.wanted.remove(plan).unwrap_or_default().into_readers() {
             let result = result.clone();
             match reader {
                 Reader::Client(ticket) => resources.events.push(LogEvent::ReadDone { ticket, result }),
@@ -261,7 +258,7 @@ impl ReadScheduler {
             (result, _) => Err(result.err().unwrap_or(DeviceError::Gone)),
         };
         let wanted = self.wanted.get_mut(&target).expect("a read in flight is wanted");
-        let followers = std::mem::take(&mut wanted.followers);
+        let followers = wanted.take_followers();
         let (ReadTarget::Plan(ReadPlan::Stretch(first)), false) = (target, followers.is_empty()) else {
             let outcome = wanted.on_read(&target, read, resources);
             return self.go_on(now, target, outcome, resources);
@@ -272,7 +269,7 @@ impl ReadScheduler {
             let skipped = (numbers_of(stretch.bytes()).start - start) as usize * BLOCK_SIZE;
             let outcome =
                 read.as_ref().ok().map(|all| take_stretch(&stretch, &all.slice(skipped..all.len()), resources));
-            self.wanted.get_mut(&target).expect("a read in flight is wanted").is_alone = true;
+            self.wanted.get_mut(&target).expect("a read in flight is wanted").keep_alone();
             self.go_on(now, target, outcome, resources);
         }
     }

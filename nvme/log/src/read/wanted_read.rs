@@ -28,13 +28,13 @@ pub enum Reader {
 /// Several readers may wait for one read.
 #[derive(Default)]
 pub struct WantedRead {
-    pub readers: Vec<Reader>,
+    readers: Vec<Reader>,
     /// The read has failed if it is not complete by then. Known from the first turn on.
-    pub deadline: Option<Monotonic>,
+    deadline: Option<Monotonic>,
     /// The stretches after this one that the same request reads.
-    pub followers: Vec<Stretch>,
+    followers: Vec<Stretch>,
     /// A request for several stretches has failed. Each gets one of its own, so that only damaged ones fail.
-    pub is_alone: bool,
+    is_alone: bool,
     /// The bytes so far, if it takes several requests.
     bytes: Vec<u8>,
     /// The page that is being read, and which of its copies.
@@ -57,12 +57,47 @@ pub fn extent_blocks(slot: LogSlot, tenancy: Tenancy, resources: &Resources) -> 
 }
 
 impl WantedRead {
+    /// Returns whether the reader is the first one.
+    pub fn add_reader(&mut self, reader: Reader) -> bool {
+        self.readers.push(reader);
+        self.readers.len() == 1
+    }
+
+    pub fn into_readers(self) -> Vec<Reader> {
+        self.readers
+    }
+
+    pub fn deadline(&self) -> Option<Monotonic> {
+        self.deadline
+    }
+
+    pub fn set_deadline(&mut self, deadline: Monotonic) {
+        self.deadline = Some(deadline);
+    }
+
+    pub fn set_followers(&mut self, followers: Vec<Stretch>) {
+        self.followers = followers;
+    }
+
+    pub fn take_followers(&mut self) -> Vec<Stretch> {
+        std::mem::take(&mut self.followers)
+    }
+
+    /// The read shares no further request with others.
+    pub fn keep_alone(&mut self) {
+        self.is_alone = true;
+    }
+
+    pub fn may_share_request(&self) -> bool {
+        self.is_fresh() && !self.is_alone
+    }
+
     pub fn set_page(&mut self, place: &PagePlace) {
         self.page.get_or_insert_with(|| (place.clone(), 0));
     }
 
     /// Returns whether the next request is the first.
-    pub fn is_fresh(&self) -> bool {
+    fn is_fresh(&self) -> bool {
         self.bytes.is_empty()
     }
 

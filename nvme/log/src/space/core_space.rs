@@ -242,7 +242,7 @@ impl CoreSpace {
 
     /// Frees blocks whose quarantine has ended, and balances the free blocks with the slab pool. `flushed` is the newest
     /// flushed commit. Returns whether blocks were freed.
-    pub fn poll(&mut self, now: Now, flushed: u64, requests: &mut DeviceRequests) -> bool {
+    pub fn poll(&mut self, now: Now, flushed: u64, partitions: usize, requests: &mut DeviceRequests) -> bool {
         let before = self.free.count();
         if self.quarantine.blocks() > 0 {
             for released in self.quarantine.poll(now.monotonic, self.lease_cut(), flushed, requests) {
@@ -267,7 +267,7 @@ impl CoreSpace {
         }
         if self.next_report.take_if(|at| *at <= now.monotonic).is_some() {
             let spare = self.free.count() as i64 - self.floor(Claimant::Data) as i64;
-            self.requests.push_back(SlabPoolRequest::Spare { core: self.core, blocks: spare });
+            self.requests.push_back(SlabPoolRequest::Spare { core: self.core, blocks: spare, partitions });
         }
         has_freed
     }

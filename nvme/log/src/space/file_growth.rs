@@ -189,3 +189,81 @@ impl FileGrowth {
 fn emit(plan: &mut Plan, operation: Operation) {
     plan.push_back(DeviceRequest { token: GROWTH_TOKEN, class: Class::Background, deadline: None, operation });
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use nvme_format::region::FormatPlan;
+    use nvme_plan::DeviceError;
+
+    struct GrowingFile {
+        growth: FileGrowth,
+        now: Monotonic,
+    }
+
+    impl GrowingFile {
+        fn new(rings_to_zero: Option<u16>) -> GrowingFile {
+            let blocks = 1 << 17;
+            let plan =
+                FormatPlan { blocks, blocks_max: 1 << 24, cpus: 1, ring_bytes: 1 << 20, slab_bytes: Some(4 << 20) };
+            let map = RegionMap::compute(plan).expect("large enough");
+            let geometry = Geometry { grows: true, transfer_max: 256, ..Geometry::of_file(blocks) };
+            GrowingFile { growth: FileGrowth::new(map, &geometry, rings_to_zero), now: Monotonic::ZERO }
+        }
+
+        fn poll(&mut self, free: u64) -> Option<Operation> {
+            let mut plan = Plan::new();
+            self.growth.poll(self.now, free, false, &mut plan);
+            plan.pop_front().map(|request| request.operation)
+        }
+
+        /// Returns the size of the growth after a pause, in `GROWTH_STEP`.
+        fn begin(&mut self, pause: Duration, result: Result<(), DeviceError>) -> u64 {
+            self.now = self.now + pause;
+            let Some(Operation::Grow { range }) = self.poll(0) else { panic!("no block is free") };
+            self.growth.on_completion(self.now, &Completion { token: GROWTH_TOKEN, operation: None, result });
+            range.bytes() / GROWTH_STEP
+        }
+
+        fn grow(&mut self, pause: Duration, result: Result<(), DeviceError>) -> u64 {
+            let steps = self.begin(pause, result);
+            assert!(self.poll(u64::MAX).is_none());
+            steps
+        }
+    }
+
+    const SOON: Duration = Duration::from_secs(2);
+
+    #[test]
+    fn growths_get_larger_while_they_follow_each_other_soon() {
+        let mut file = GrowingFile::new(None);
+        assert_eq!([SOON; 6].map(|pause| file.grow(pause, Ok(()))), [1, 2, 4, 8, 16, 16]);
+        assert_eq!([GROWS_FAST, GROWS_SLOWLY].map(|pause| file.grow(pause, Ok(()))), [16, 8]);
+        // The file system is nearly full.
+        let results = [Err(DeviceError::NoSpace), Ok(()), Ok(())];
+        assert_eq!(results.map(|result| file.grow(SOON, result)), [16, 1, 1]);
+        assert_eq!([NEARLY_FULL, SOON].map(|pause| file.grow(pause, Ok(()))), [1, 2]);
+    }
+
+    #[test]
+    fn nobody_waits_for_a_file_whose_smallest_growth_was_refused() {
+        let mut file = GrowingFile::new(None);
+        file.grow(SOON, Err(DeviceError::NoSpace));
+        assert!(!file.growth.may_bring(file.now, 1));
+        assert_eq!(file.growth.blocks_to_come(), 0);
+        file.grow(GROWTH_RETRY, Ok(()));
+        assert!(file.growth.blocks_to_come() > 0);
+    }
+
+    #[test]
+    fn a_growth_for_fast_appends_gets_no_zeroes() {
+        for (last_step, gets_zeroes) in [(0, true), (GROWTH_STEP / BLOCK, false)] {
+            let mut file = GrowingFile::new(Some(0));
+            file.growth.last_step = last_step;
+            let before = file.growth.blocks();
+            file.begin(SOON, Ok(()));
+            assert_eq!(matches!(file.poll(u64::MAX), Some(Operation::WriteZeroes { .. })), gets_zeroes);
+            assert_eq!(file.growth.blocks() == before, gets_zeroes);
+        }
+    }
+}

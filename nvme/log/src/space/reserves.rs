@@ -56,9 +56,8 @@ pub struct Reserves {
 }
 
 impl CompactedBytes {
-    pub fn add(&mut self, other: CompactedBytes) {
-        self.all += other.all;
-        self.largest_extent = self.largest_extent.max(other.largest_extent);
+    pub fn plus(self, other: CompactedBytes) -> CompactedBytes {
+        CompactedBytes { all: self.all + other.all, largest_extent: self.largest_extent.max(other.largest_extent) }
     }
 }
 
@@ -85,8 +84,12 @@ impl Reserves {
         self.checkpoints = blocks;
     }
 
-    pub fn compacted_mut(&mut self) -> &mut CompactedBytes {
-        &mut self.compacted
+    pub fn set_compacted(&mut self, bytes: CompactedBytes) {
+        self.compacted = bytes;
+    }
+
+    pub fn add_compacted(&mut self, bytes: CompactedBytes) {
+        self.compacted = self.compacted.plus(bytes);
     }
 
     pub fn set_step_blocks(&mut self, blocks: u64) {
@@ -109,7 +112,8 @@ impl Reserves {
         match claimant {
             Claimant::Checkpoint => 0,
             Claimant::Pages => self.whole_checkpoint().saturating_sub(self.checkpoints.written),
-            Claimant::Cleaner => self.for_checkpoints(),
+            // The cleaner waits for the blocks of its last step. Offset commits would fail if it took theirs instead.
+            Claimant::Cleaner => self.for_checkpoints() + returning.min(self.limits.internal_blocks()),
             Claimant::Internal => self.for_checkpoints() + cleaner(),
             Claimant::Data => self.for_checkpoints() + cleaner() + self.limits.internal_blocks(),
         }
@@ -152,4 +156,24 @@ impl Reserves {
 /// The blocks that so many bytes may take.
 pub fn with_overhead(bytes: u64) -> u64 {
     (bytes + bytes / OVERHEAD_PART).div_ceil(BLOCK)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use nvme_format::region::{FormatPlan, RING_DEFAULT, RegionMap};
+
+    #[test]
+    fn the_next_step_of_the_cleaner_leaves_blocks_for_offset_commits() {
+        let blocks = 1 << 16;
+        let plan = FormatPlan { blocks, blocks_max: blocks, cpus: 1, ring_bytes: RING_DEFAULT, slab_bytes: None };
+        let limits = SpaceLimits::new(RegionMap::compute(plan).expect("large enough"), 1);
+        let mut reserves = Reserves::new(limits);
+        reserves.add_compacted(CompactedBytes { all: 100 << 20, largest_extent: 1 << 20 });
+        let step = reserves.for_cleaner();
+        let for_cleaner =
+            |returning| reserves.floor(Claimant::Data, returning) - reserves.floor(Claimant::Cleaner, returning);
+        assert!(for_cleaner(0) >= step, "the first step fits into a full namespace");
+        assert_eq!(for_cleaner(step), 0, "the second one waits for the blocks of the first");
+    }
 }

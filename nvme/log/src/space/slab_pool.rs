@@ -21,6 +21,8 @@ const EXHAUSTED_FOR: Duration = Duration::from_secs(1);
 const STOCK_PART: u64 = 16;
 /// Records take this part more than their bytes, for their indexes and their state in checkpoints.
 const OVERHEAD_PART: u64 = 16;
+/// A partition takes so many bytes beside that: a partly filled block, an index, and its last bytes in the checkpoints.
+const PARTITION_OVERHEAD: u64 = 3 * BLOCK;
 
 #[derive(Clone, Copy, Debug)]
 struct Wish {
@@ -35,6 +37,8 @@ pub struct SlabPool {
     file: FileGrowth,
     /// For each core, its free blocks beyond its reserves. The number is negative if it lacks reserves.
     spare: Vec<i64>,
+    /// For each core, the number of its partitions.
+    partitions: Vec<u64>,
     level: SpaceLevel,
     refused_at: Option<Monotonic>,
     /// Requests that wait for a growth.
@@ -45,7 +49,8 @@ pub struct SlabPool {
 impl SlabPool {
     pub(crate) fn new(free: FreeBlocks, file: FileGrowth, spare: Vec<i64>) -> SlabPool {
         let (waiting, replies) = (VecDeque::new(), VecDeque::new());
-        SlabPool { free, file, spare, level: SpaceLevel::Plenty, refused_at: None, waiting, replies }
+        let partitions = vec![0; spare.len()];
+        SlabPool { free, file, spare, partitions, level: SpaceLevel::Plenty, refused_at: None, waiting, replies }
     }
 
     pub fn on_request(&mut self, now: Now, request: SlabPoolRequest) {
@@ -54,7 +59,10 @@ impl SlabPool {
                 self.spare[usize::from(core.0)] -= i64::from(blocks.count());
                 self.free.insert_all(&blocks);
             }
-            SlabPoolRequest::Spare { core, blocks } => self.spare[usize::from(core.0)] = blocks,
+            SlabPoolRequest::Spare { core, blocks, partitions } => {
+                self.spare[usize::from(core.0)] = blocks;
+                self.partitions[usize::from(core.0)] = partitions as u64;
+            }
             SlabPoolRequest::RingWritten => self.file.on_ring_written(),
             SlabPoolRequest::Blocks { core, for_reserves, needed, wanted } => {
                 self.waiting.push_back(Wish { core, for_reserves, needed, wanted });
@@ -99,7 +107,9 @@ impl SlabPool {
 
     pub fn space(&self) -> NamespaceSpace {
         let spare = self.available().saturating_add_signed(self.spare.iter().sum()) * BLOCK;
-        NamespaceSpace { capacity: self.capacity() * BLOCK, free: spare, usable: spare - spare / OVERHEAD_PART }
+        let for_partitions = (self.partitions.iter().sum::<u64>() * PARTITION_OVERHEAD).min(spare / 2);
+        let usable = spare - spare / OVERHEAD_PART - for_partitions;
+        NamespaceSpace { capacity: self.capacity() * BLOCK, free: spare, usable }
     }
 
     /// The size of the namespace, without blocks that are still being filled with zeroes.

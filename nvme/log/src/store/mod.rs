@@ -147,9 +147,9 @@ impl Store {
             if self.scrub.is_due(now.monotonic) {
                 self.scrub.poll(now, self.is_stopping, &mut self.checkpointer, &self.truncations, resources);
             }
-            let Resources { space, replaced, read_cache, journal, requests, backpressure, .. } = resources;
+            let Resources { space, replaced, read_cache, journal, requests, backpressure, partitions, .. } = resources;
             replaced.expire(now.monotonic + space.lease_cut(), read_cache);
-            if space.poll(now, journal.commits().flushed(), requests) {
+            if space.poll(now, journal.commits().flushed(), partitions.len(), requests) {
                 backpressure.on_freed();
             }
             self.ring_zeroes.poll(now, self.is_stopping, resources);
@@ -392,7 +392,7 @@ impl Store {
         let partition = self.resources.partitions.get_mut(slot).ok_or(ChangeError::Unknown)?;
         if config.compaction.is_some() && partition.config().compaction.is_none() {
             let bytes = CompactedBytes { all: partition.size(), largest_extent: partition.largest_extent() };
-            self.resources.space.reserves_mut().compacted_mut().add(bytes);
+            self.resources.space.reserves_mut().add_compacted(bytes);
         }
         partition.configure(config);
         Ok(())

@@ -128,7 +128,7 @@ impl Admission {
         if partition.config().compaction.is_some() {
             let before = active.filter(|_| !is_new_extent).map_or(0, |extent| extent.state().blocks.bytes());
             let added = CompactedBytes { all: blocks.bytes(), largest_extent: before + blocks.bytes() };
-            resources.space.reserves_mut().compacted_mut().add(added);
+            resources.space.reserves_mut().add_compacted(added);
         }
         let (shrinkage, change) = match active.filter(|_| !is_new_extent) {
             Some(extent) => (None, JournalChange::ExtentGrown { tenancy: extent.state().tenancy, blocks }),

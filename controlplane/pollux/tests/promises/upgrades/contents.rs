@@ -1,5 +1,6 @@
 //! Describes what a client finds on a node, with one fact on a line.
 
+use super::paged;
 use super::requests::*;
 use super::workload::{OPEN, TRANSACTIONS_FROM};
 use crate::common::until;
@@ -31,7 +32,7 @@ pub fn contents(node: &mut Connection, format: u32) -> Vec<String> {
         lines.extend(settings(node, TOPIC_RESOURCE, name));
         // The coordinators write to their topics at any time. Groups and transactions show what these hold.
         for index in (0..topic.partitions.len() as i32).filter(|_| !topic.is_internal) {
-            lines.extend(partition(node, name, index));
+            lines.extend(if name == paged::TOPIC { paged::summary(node) } else { partition(node, name, index) });
         }
     }
     lines.extend(groups(node));

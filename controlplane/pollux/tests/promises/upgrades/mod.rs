@@ -3,6 +3,7 @@
 
 mod contents;
 mod newer_format;
+mod paged;
 mod requests;
 mod workload;
 

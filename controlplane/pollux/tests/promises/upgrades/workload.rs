@@ -1,7 +1,7 @@
 //! Fills a node with everything that its media format can hold.
 
-use super::contents;
 use super::requests::*;
+use super::{contents, paged};
 use crate::common::until;
 use crate::promises::executable::Node;
 use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
@@ -13,15 +13,16 @@ use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, Al
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::{DeleteRecordsRequest, EndTxnRequest, IncrementalAlterConfigsRequest, OffsetCommitRequest};
 
-/// The first media formats with compacted logs and with transactions.
+/// The first media formats with compacted logs, with transactions, and with state in pages.
 const COMPACTION_FROM: u32 = 2;
 pub const TRANSACTIONS_FROM: u32 = 3;
+const PAGES_FROM: u32 = 4;
 /// The name of a topic and of a transaction that is left open in it.
 pub const OPEN: &str = "left-open";
 /// The topic of the idempotent producer.
 pub const IDEMPOTENT: &str = "idempotent";
 /// The timestamp of the first record.
-const BEGIN: i64 = 1_700_000_000_000;
+pub const BEGIN: i64 = 1_700_000_000_000;
 /// Milliseconds that no test outlives.
 const FOR_EVER: &str = "9000000000000";
 
@@ -50,6 +51,10 @@ impl Workload<'_> {
         workload.send("plain", 1, &[1_200_000]);
         if format >= COMPACTION_FROM {
             workload.compact();
+        }
+        if format >= PAGES_FROM {
+            workload.create(paged::TOPIC, 1, &[("segment.ms", "1")]);
+            paged::write(&mut workload.client);
         }
     }
 
@@ -215,6 +220,6 @@ impl Workload<'_> {
     }
 }
 
-fn stamp(id: i64, epoch: i16, sequence: i32) -> BatchProducer {
+pub fn stamp(id: i64, epoch: i16, sequence: i32) -> BatchProducer {
     BatchProducer { id: ProducerId(id), epoch: ProducerEpoch(epoch), base_sequence: Some(Sequence(sequence)) }
 }
