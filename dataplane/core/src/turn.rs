@@ -483,7 +483,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         self.storage.set_gauges(&core.counters);
         self.clients.set_gauges(&core.counters);
         if let Some(services) = &mut self.services {
-            services.look_for_space();
+            services.look_for_space(self.device.look_for_room(core.now.monotonic));
         }
     }
 

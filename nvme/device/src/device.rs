@@ -325,6 +325,10 @@ impl Namespace for DeviceQueue {
         each!(self, queue => queue.failure())
     }
 
+    fn room_to_grow(&self) -> Option<u64> {
+        each!(self, queue => queue.room_to_grow())
+    }
+
     fn dma(&self) -> Option<Arc<dyn Dma>> {
         each!(self, queue => queue.dma())
     }

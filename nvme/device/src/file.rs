@@ -179,6 +179,12 @@ impl NamespaceFile {
         rustix::fs::fstatvfs(&self.file).map_or(true, |facts| has_room(&facts, bytes + self.space_left))
     }
 
+    /// The most blocks for which `has_room` holds. `None` if the file system has no known limit.
+    pub(crate) fn room_to_grow(&self) -> Option<u64> {
+        let facts = rustix::fs::fstatvfs(&self.file).ok().filter(|facts| facts.f_blocks > 0)?;
+        Some(free(&facts).saturating_sub(self.space_left) / BLOCK_SIZE as u64)
+    }
+
     /// Returns the result of a request that completes at once: a refused one, or a write into the page cache. The
     /// latter is the only call that may block the loop. Returns `None` for all requests that have to be sent to the
     /// system.

@@ -32,6 +32,10 @@ impl<M: Namespace, T: Namespace> Namespace for SeparateTrims<M, T> {
         self.main.geometry()
     }
 
+    fn room_to_grow(&self) -> Option<u64> {
+        self.main.room_to_grow()
+    }
+
     fn submit(&mut self, now: Now, request: DeviceRequest) -> Result<(), DeviceRequest> {
         if is_trim(&request) { self.trims.submit(now, request) } else { self.main.submit(now, request) }
     }

@@ -255,6 +255,10 @@ impl Namespace for ThreadedNamespace {
         &self.geometry
     }
 
+    fn room_to_grow(&self) -> Option<u64> {
+        self.file.room_to_grow()
+    }
+
     fn submit(&mut self, _now: Now, request: DeviceRequest) -> Result<(), DeviceRequest> {
         if self.in_flight.held() + self.ready.len() >= self.geometry.in_flight_max {
             return Err(request);

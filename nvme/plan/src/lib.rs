@@ -243,6 +243,11 @@ pub trait Namespace {
         None
     }
 
+    /// The blocks by which a file could grow now, if its file system limits them. This makes a system call.
+    fn room_to_grow(&self) -> Option<u64> {
+        None
+    }
+
     /// Where the memory of all buffers must be registered. `None` if the device can use any memory.
     fn dma(&self) -> Option<Arc<dyn Dma>> {
         None

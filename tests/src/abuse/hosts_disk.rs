@@ -86,6 +86,11 @@ pub fn run(own: &[String]) -> Result<()> {
     start_on_the_reserve(&mut node, &mounted, &mut topics[0])?;
     // From here on, the namespace gets less space than it was promised.
     let somebody_elses = mounted.crowd("somebody-elses", LEFT)?;
+    let namespace = mounted.path().join("data/namespace");
+    wait::until("the capacity to be the size of the file", PATIENCE, || {
+        let file_bytes = namespace.metadata()?.len() as f64;
+        Ok((node.metric("pollux_namespace_capacity_bytes")? == file_bytes).then_some(()))
+    })?;
     let text = fill(&mut topics)?;
     println!(
         "the host is full after {} and {} records, {} MiB are free: {text:?}",

@@ -491,8 +491,10 @@ impl NodeServices {
         self.next_poll = Monotonic::earliest(deadlines);
     }
 
-    /// The file system may have space for a growth that it refused. Called from time to time.
-    pub(crate) fn look_for_space(&mut self) {
+    /// The file system may have space for a growth that it refused. Called from time to time, and sometimes with the
+    /// blocks for which it has `room`.
+    pub(crate) fn look_for_space(&mut self, room: Option<u64>) {
+        room.into_iter().for_each(|blocks| self.slab_pool.set_room_to_grow(blocks));
         self.may_have_requests = true;
     }
 

@@ -4,9 +4,12 @@
 use base::counters::{CoreCounters, Counter, Histogram};
 use base::{IdMap, Monotonic, Now};
 use nvme_plan::{Completion, DeviceError, Namespace, Operation, Plan, Promise, Token};
+use std::time::Duration;
 
 /// Completions that the core takes from the device at once.
 const COMPLETIONS_AT_ONCE: usize = 64;
+/// Time between two questions to the file system. Some file systems take long to answer.
+const ROOM_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct DeviceRequests<N> {
     namespace: N,
@@ -25,6 +28,7 @@ pub(crate) struct DeviceRequests<N> {
     is_failure_taken: bool,
     /// When each read was submitted.
     reads: IdMap<Token, Monotonic>,
+    next_look_for_room: Monotonic,
 }
 
 impl<N: Namespace> DeviceRequests<N> {
@@ -41,7 +45,17 @@ impl<N: Namespace> DeviceRequests<N> {
             completions: Vec::new(),
             is_sleep_announced: false,
             reads: IdMap::default(),
+            next_look_for_room: Monotonic::ZERO,
         }
+    }
+
+    /// Returns the blocks by which the file could grow, once in each `ROOM_INTERVAL`.
+    pub(crate) fn look_for_room(&mut self, now: Monotonic) -> Option<u64> {
+        if now < self.next_look_for_room || !self.namespace.geometry().grows {
+            return None;
+        }
+        self.next_look_for_room = now + ROOM_INTERVAL;
+        self.namespace.room_to_grow()
     }
 
     /// Where components put the requests for the next `submit`.

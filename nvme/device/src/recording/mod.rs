@@ -82,6 +82,10 @@ impl<N: Namespace> Namespace for Recording<N> {
         self.namespace.geometry()
     }
 
+    fn room_to_grow(&self) -> Option<u64> {
+        self.namespace.room_to_grow()
+    }
+
     fn submit(&mut self, now: Now, request: DeviceRequest) -> Result<(), DeviceRequest> {
         let (token, operation) = (request.token, recorded(&request.operation));
         self.namespace.submit(now, request)?;

@@ -234,6 +234,10 @@ impl Namespace for UringNamespace {
         &self.geometry
     }
 
+    fn room_to_grow(&self) -> Option<u64> {
+        self.file.room_to_grow()
+    }
+
     fn submit(&mut self, _now: Now, request: DeviceRequest) -> Result<(), DeviceRequest> {
         self.take(request)?;
         self.enter();

@@ -39,6 +39,8 @@ pub struct FileGrowth {
     /// Size of the namespace, without blocks that are still being filled with zeroes.
     blocks: u64,
     blocks_max: u64,
+    /// The size for which the file system had room when it was last asked.
+    blocks_reachable: u64,
     slab_blocks: u64,
     transfer_max: u64,
     /// Number of rings that are still being filled with zeroes. They share the write rate with a growth. `None` if
@@ -60,6 +62,7 @@ impl FileGrowth {
         FileGrowth {
             blocks: geometry.blocks,
             blocks_max: if geometry.grows { map.blocks_max.max(geometry.blocks) } else { geometry.blocks },
+            blocks_reachable: u64::MAX,
             slab_blocks: map.slab_blocks,
             transfer_max: u64::from(geometry.transfer_max),
             rings_to_zero,
@@ -77,7 +80,19 @@ impl FileGrowth {
 
     /// The blocks that the file can still get, as far as is known.
     pub fn blocks_to_come(&self) -> u64 {
-        if self.is_refused { 0 } else { self.blocks_max - self.blocks }
+        if self.is_refused { 0 } else { self.blocks_max.min(self.blocks_reachable).saturating_sub(self.blocks) }
+    }
+
+    /// The file system has room for so many further blocks. Only whole growths count.
+    pub fn set_room(&mut self, room: u64) {
+        let allocated = match self.growth {
+            // It is not known whether the room includes this growth.
+            Growth::Growing(_) => return,
+            Growth::Zeroing { until, .. } => until,
+            Growth::Idle | Growth::Refused { .. } => self.blocks,
+        };
+        let is_enough = allocated + room >= self.blocks_max;
+        self.blocks_reachable = allocated + if is_enough { room } else { room - room % self.least_step() };
     }
 
     pub fn on_ring_written(&mut self) {
@@ -130,6 +145,7 @@ impl FileGrowth {
                 let zeroes = self.rings_to_zero.is_some() && u64::from(range.count) <= self.least_step();
                 let done = if zeroes { done } else { until };
                 self.growth = Growth::Zeroing { done, until, in_flight: false, next: now };
+                self.blocks_reachable = self.blocks_reachable.max(until);
                 self.is_refused = false;
             }
             (Growth::Growing(range), Err(_)) if u64::from(range.count) > self.least_step() => {
@@ -253,6 +269,19 @@ mod tests {
         assert_eq!(file.growth.blocks_to_come(), 0);
         file.grow(GROWTH_RETRY, Ok(()));
         assert!(file.growth.blocks_to_come() > 0);
+    }
+
+    #[test]
+    fn the_room_in_the_file_system_limits_the_blocks_to_come() {
+        const STEP: u64 = GROWTH_STEP / BLOCK;
+        let mut file = GrowingFile::new(None);
+        let all = file.growth.blocks_to_come();
+        file.growth.set_room(3 * STEP - 1);
+        assert_eq!(file.growth.blocks_to_come(), 2 * STEP);
+        file.grow(SOON, Ok(()));
+        assert_eq!(file.growth.blocks_to_come(), STEP);
+        file.growth.set_room(all);
+        assert_eq!(file.growth.blocks_to_come(), all - STEP);
     }
 
     #[test]

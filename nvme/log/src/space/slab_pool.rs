@@ -101,6 +101,11 @@ impl SlabPool {
         Monotonic::earliest([self.file.next_deadline(self.has_waiting()), self.refused_at.map(|at| at + EXHAUSTED_FOR)])
     }
 
+    /// The file system has room for so many further blocks.
+    pub fn set_room_to_grow(&mut self, blocks: u64) {
+        self.file.set_room(blocks);
+    }
+
     pub fn level(&self) -> SpaceLevel {
         self.level
     }
