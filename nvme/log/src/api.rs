@@ -364,8 +364,8 @@ pub enum SlabPoolRequest {
     Blocks { core: CoreId, for_reserves: u64, needed: u64, wanted: u64 },
     /// The core does not need these free blocks.
     Released { core: CoreId, blocks: BlockMap },
-    /// The free blocks of the core beyond its reserves, and the number of partitions that share them.
-    Spare { core: CoreId, blocks: i64, partitions: usize },
+    /// The free blocks of the core beyond its reserves, and how many its partitions may yet take beside their records.
+    Spare { core: CoreId, blocks: i64, overhead: u64 },
     /// The ring of this core needs no more zeroes. Its share of the write rate is free.
     RingWritten,
 }

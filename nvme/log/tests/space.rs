@@ -47,7 +47,7 @@ fn records_take_all_the_space_that_is_reported_as_usable() {
         let batches = slots.iter().cycle().take_while(|slot| node.append(**slot, &bytes, 0).is_ok()).count();
         let appended = (batches * bytes.len()) as u64;
         assert!(appended >= usable, "{partitions} partitions took {appended} of {usable} bytes in batches of {size}");
-        assert!(usable * 4 > 64 * MIB * 3, "only {usable} bytes are reported");
+        assert!(usable * 10 > appended * 8, "only {usable} bytes are reported");
     }
 }
 

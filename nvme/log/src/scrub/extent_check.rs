@@ -32,7 +32,8 @@ pub struct PlacedExtent<'a> {
     pub extent: &'a Extent,
     /// Its offsets lie below this one.
     pub end: Offset,
-    has_gaps: bool,
+    /// Offsets may be missing between its batches.
+    pub has_gaps: bool,
 }
 
 impl<'a> PlacedExtent<'a> {

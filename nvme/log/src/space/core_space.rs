@@ -267,7 +267,8 @@ impl CoreSpace {
         }
         if self.next_report.take_if(|at| *at <= now.monotonic).is_some() {
             let spare = self.free.count() as i64 - self.floor(Claimant::Data) as i64;
-            self.requests.push_back(SlabPoolRequest::Spare { core: self.core, blocks: spare, partitions });
+            let overhead = self.reserves.overhead_to_come(partitions as u64);
+            self.requests.push_back(SlabPoolRequest::Spare { core: self.core, blocks: spare, overhead });
         }
         has_freed
     }

@@ -11,6 +11,9 @@ const CHECKPOINT_OVERHEAD: u64 = 8;
 /// A checkpoint takes this part more than its bytes: each write ends with a partly filled block, and the directory
 /// lists each range of blocks. The output of the cleaner may grow as much.
 const OVERHEAD_PART: u64 = 32;
+/// The blocks that a partition with small batches takes beside them: a partly filled block, an index, and its last stretch
+/// in three checkpoints.
+const PARTITION_OVERHEAD: u64 = 11;
 
 /// Who wants blocks. Each may also use the reserves of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,6 +102,11 @@ impl Reserves {
     /// The most blocks of a checkpoint that writes every blob.
     pub fn whole_checkpoint(&self) -> u64 {
         with_overhead(self.state.blob) + CHECKPOINT_OVERHEAD
+    }
+
+    /// The blocks that so many partitions may take beside their records, and that the checkpoints do not have yet.
+    pub fn overhead_to_come(&self, partitions: u64) -> u64 {
+        (partitions * PARTITION_OVERHEAD).saturating_sub(3 * self.whole_checkpoint())
     }
 
     /// The blocks by which the reserve of the checkpoints grows with so much state, at most.

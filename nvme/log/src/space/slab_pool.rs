@@ -21,8 +21,6 @@ const EXHAUSTED_FOR: Duration = Duration::from_secs(1);
 const STOCK_PART: u64 = 16;
 /// Records take this part more than their bytes, for their indexes and their state in checkpoints.
 const OVERHEAD_PART: u64 = 16;
-/// A partition takes so many bytes beside that: a partly filled block, an index, and its last bytes in the checkpoints.
-const PARTITION_OVERHEAD: u64 = 3 * BLOCK;
 
 #[derive(Clone, Copy, Debug)]
 struct Wish {
@@ -37,8 +35,8 @@ pub struct SlabPool {
     file: FileGrowth,
     /// For each core, its free blocks beyond its reserves. The number is negative if it lacks reserves.
     spare: Vec<i64>,
-    /// For each core, the number of its partitions.
-    partitions: Vec<u64>,
+    /// For each core, the blocks that its partitions may yet take beside their records.
+    overhead: Vec<u64>,
     level: SpaceLevel,
     refused_at: Option<Monotonic>,
     /// Requests that wait for a growth.
@@ -49,8 +47,8 @@ pub struct SlabPool {
 impl SlabPool {
     pub(crate) fn new(free: FreeBlocks, file: FileGrowth, spare: Vec<i64>) -> SlabPool {
         let (waiting, replies) = (VecDeque::new(), VecDeque::new());
-        let partitions = vec![0; spare.len()];
-        SlabPool { free, file, spare, partitions, level: SpaceLevel::Plenty, refused_at: None, waiting, replies }
+        let overhead = vec![0; spare.len()];
+        SlabPool { free, file, spare, overhead, level: SpaceLevel::Plenty, refused_at: None, waiting, replies }
     }
 
     pub fn on_request(&mut self, now: Now, request: SlabPoolRequest) {
@@ -59,9 +57,9 @@ impl SlabPool {
                 self.spare[usize::from(core.0)] -= i64::from(blocks.count());
                 self.free.insert_all(&blocks);
             }
-            SlabPoolRequest::Spare { core, blocks, partitions } => {
+            SlabPoolRequest::Spare { core, blocks, overhead } => {
                 self.spare[usize::from(core.0)] = blocks;
-                self.partitions[usize::from(core.0)] = partitions as u64;
+                self.overhead[usize::from(core.0)] = overhead;
             }
             SlabPoolRequest::RingWritten => self.file.on_ring_written(),
             SlabPoolRequest::Blocks { core, for_reserves, needed, wanted } => {
@@ -112,7 +110,7 @@ impl SlabPool {
 
     pub fn space(&self) -> NamespaceSpace {
         let spare = self.available().saturating_add_signed(self.spare.iter().sum()) * BLOCK;
-        let for_partitions = (self.partitions.iter().sum::<u64>() * PARTITION_OVERHEAD).min(spare / 2);
+        let for_partitions = (self.overhead.iter().sum::<u64>() * BLOCK).min(spare / 2);
         let usable = spare - spare / OVERHEAD_PART - for_partitions;
         NamespaceSpace { capacity: self.capacity() * BLOCK, free: spare, usable }
     }

@@ -25,6 +25,7 @@ struct Pass {
     /// The log as the whole pass leaves it, and the end of its last step so far.
     result: Option<ModelLog>,
     replaced_until: Option<Offset>,
+    first_step_end: Option<Offset>,
     /// Something has happened that lets the pass fail with `Interrupted`.
     may_be_void: bool,
 }
@@ -102,6 +103,15 @@ impl ModelledNode {
     /// The partition of the pass under way. Its phase is `None` until the event of its end has come.
     pub fn pass(&self) -> Option<(PartitionId, Option<PassPhase>)> {
         self.pass.as_ref().map(|pass| (pass.partition, self.node.cores[pass.core].store.pass_phase()))
+    }
+
+    /// Returns whether the pass under way has swapped a step, and is at a later one.
+    pub fn is_in_later_step(&self) -> bool {
+        self.pass.as_ref().is_some_and(|pass| {
+            let store = &self.node.cores[pass.core].store;
+            let first = pass.first_step_end;
+            first.is_some() && store.pass_step().is_some_and(|step| Some(step.end) > first)
+        })
     }
 
     fn history(&mut self, id: PartitionId) -> &mut History {
@@ -194,8 +204,16 @@ impl ModelledNode {
         let inputs = PassInputs::new(log, &range, now.wall, retention);
         if self.store(core).clean(now, slot, options) {
             let may_be_void = self.truncating.contains(&id);
-            self.pass =
-                Some(Pass { partition: id, core, inputs, range, result: None, replaced_until: None, may_be_void });
+            self.pass = Some(Pass {
+                partition: id,
+                core,
+                inputs,
+                range,
+                result: None,
+                replaced_until: None,
+                first_step_end: None,
+                may_be_void,
+            });
         }
     }
 
@@ -255,7 +273,8 @@ impl ModelledNode {
 
     fn notice_swap(&mut self, id: PartitionId) {
         let step = self.node.cores.iter().find_map(|core| core.store.pass_step()).expect("a step is swapped");
-        let Some(Pass { inputs, range, result, replaced_until, .. }) = &mut self.pass else { return };
+        let Some(Pass { inputs, range, result, replaced_until, first_step_end, .. }) = &mut self.pass else { return };
+        first_step_end.get_or_insert(step.end);
         if replaced_until.replace(step.end) == Some(step.end) {
             return;
         }
@@ -312,14 +331,16 @@ impl ModelledNode {
     fn on_pass_ended(&mut self, id: PartitionId, result: Result<PassReport, PassError>) {
         let pass = self.pass.take().filter(|pass| pass.partition == id).expect("a pass has one event");
         let has_read_errors = !self.node.disk.injected().is_empty();
+        let has_ballast = self.find(BALLAST).is_some();
         match result {
             Ok(report) if pass.replaced_until.is_some() => {
                 self.acknowledge(id, |step| step == Step::Pass);
                 self.tally.count("passes");
+                self.tally.count_if(has_ballast, "passes in a full namespace");
                 self.tally.count_if(report.prefixes > 1, "passes with hash prefixes");
             }
             Err(PassError::Interrupted) if pass.may_be_void => self.tally.count("passes interrupted"),
-            Err(PassError::NoSpace) if self.find(BALLAST).is_some() => self.tally.count("passes without space"),
+            Err(PassError::NoSpace) if has_ballast => self.tally.count("passes without space"),
             Err(PassError::Unreadable { .. }) if has_read_errors => self.tally.count("passes ended by a read error"),
             result => violation(format!("a pass over {id} ends with {result:?}. Swapped: {:?}", pass.replaced_until)),
         }

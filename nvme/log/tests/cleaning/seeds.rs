@@ -12,7 +12,7 @@ const SEEDS: u64 = 1000;
 const FAILED_BEFORE: [u64; 4] = [28, 40, 1693, 3081];
 
 /// What must happen in a run, beside a power cut in each phase.
-const KINDS: [&str; 23] = [
+const KINDS: [&str; 24] = [
     "aborted batches removed",
     "appends during a pass",
     "clean stops during a pass",
@@ -23,11 +23,12 @@ const KINDS: [&str; 23] = [
     "log starts moved on request",
     "passes ended by a read error",
     "further steps of a pass",
+    "passes in a full namespace",
     "passes interrupted",
     "passes that ended where the map was full",
     "passes with hash prefixes",
-    "passes without space",
     "positions read after a swap",
+    "power cuts in a later step",
     "power cuts with the durability cache",
     "recoveries to the log after the pass",
     "recoveries to the log before the pass",

@@ -41,6 +41,8 @@ struct Simulation {
     cuts_power: bool,
     /// Operations that interrupt a pass are rare, so that long passes reach their end.
     is_calm: bool,
+    /// The logs have more segments than one step replaces, and a crash waits for a later step.
+    has_many_segments: bool,
     /// Gaps in the offsets are multiples of this. With wide gaps, a tiny map has no room for a mark for each offset.
     gap_unit: i64,
     node: ModelledNode,
@@ -104,6 +106,7 @@ impl Simulation {
             faults,
             cuts_power,
             is_calm,
+            has_many_segments: seed % 16 == 4,
             gap_unit,
             node,
             workloads: BTreeMap::new(),
@@ -111,7 +114,7 @@ impl Simulation {
         }
     }
 
-    /// Leaves a little space for the logs, and then often too little for a pass.
+    /// Leaves only a little space for the logs and their passes.
     fn fill_namespace(&mut self) {
         self.create_logs();
         let (now, mut builder) = (self.node.now(), BatchBuilder::new());
@@ -131,7 +134,7 @@ impl Simulation {
             let random = &mut self.random;
             let delete_retention = Duration::from_millis(pick(random, &[0, 20, 200, 86_400_000]));
             let config = LogConfig {
-                segment_bytes: pick(random, &[500, 3000, 20_000]),
+                segment_bytes: if self.has_many_segments { 1 } else { pick(random, &[500, 3000, 20_000]) },
                 deletes: random.chance(1, 4),
                 retention_bytes: pick(random, &[None, Some(10_000)]),
                 retention_age: pick(random, &[None, Some(Duration::from_millis(300))]),
@@ -168,6 +171,8 @@ impl Simulation {
         self.node.clean(id, options);
         let mut lingers = pick(&mut self.random, &[0, 0, 1, 2, 6]);
         for _ in 0..TURNS_MAX {
+            let waits = self.has_many_segments && !matches!(aim, Some(PassPhase::Mapping | PassPhase::Marking));
+            let aim = aim.filter(|_| !waits || self.node.is_in_later_step());
             match self.node.pass() {
                 None => {
                     self.after_pass(id);
@@ -182,7 +187,8 @@ impl Simulation {
     }
 
     fn make_dirty(&mut self, id: PartitionId) {
-        for _ in 0..4 + self.random.below(16) {
+        let least = if self.has_many_segments { 70 } else { 4 };
+        for _ in 0..least + self.random.below(16) {
             self.append(id);
             if self.random.chance(1, 4) {
                 self.step(id);
@@ -283,6 +289,8 @@ impl Simulation {
             self.node.stop();
         } else if self.cuts_power {
             self.node.tally().count(if is_hit { kind } else { "power cuts between passes" });
+            let is_later = self.node.is_in_later_step();
+            self.node.tally().count_if(is_later, "power cuts in a later step");
             let is_cached = self.options.store.durability == Durability::Cache;
             self.node.tally().count_if(is_cached, "power cuts with the durability cache");
         } else {
