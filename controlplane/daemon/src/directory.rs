@@ -1,7 +1,7 @@
-//! Opens the directory with the metadata files, and reads its ids.
+//! Opens the directory with the metadata files, and reads its ids and its topics.
 
 use crate::error::DaemonError;
-use base::{FileError, LockError, Uuid};
+use base::{FileError, LockError, TopicId, Uuid};
 use quorum::{MetaProperties, MetadataDirectory};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -24,6 +24,24 @@ pub fn formatted_ids(directory: &Path) -> Result<Option<(String, Uuid)>, DaemonE
         Ok(meta) => Ok(Some((meta.cluster_id, meta.directory_id))),
         Err(error) => Err(DaemonError::Unreadable { path, reason: error.to_string() }),
     }
+}
+
+/// The topics in the metadata log of a stopped node.
+#[derive(Debug)]
+pub struct LoggedTopics {
+    pub cluster_id: String,
+    /// The offset of the last record.
+    pub metadata_offset: i64,
+    pub topics: Vec<(String, TopicId)>,
+}
+
+/// Reads the metadata log as the next start would, and changes nothing. `None` if the directory is not formatted.
+pub fn logged_topics(directory: &Path) -> Result<Option<LoggedTopics>, DaemonError> {
+    let Some((cluster_id, _)) = formatted_ids(directory)? else { return Ok(None) };
+    let image = node::stored_image(&MetadataDirectory::reader(directory));
+    let image = image.map_err(|error| DaemonError::Load { path: directory.to_owned(), error })?;
+    let topics = image.topics.names().map(|(name, id)| (name.as_str().to_owned(), id)).collect();
+    Ok(Some(LoggedTopics { cluster_id, metadata_offset: image.provenance.offset, topics }))
 }
 
 /// The space that the control plane has kept in the directory, for a start on a full file system.

@@ -19,7 +19,7 @@ mod process;
 mod prometheus;
 
 pub use acceptor::serve_connections;
-pub use directory::{formatted_ids, reserved_bytes};
+pub use directory::{LoggedTopics, formatted_ids, logged_topics, reserved_bytes};
 pub use disk_thread::has_run;
 pub use error::DaemonError;
 pub use metrics::dataplane_metrics;

@@ -23,6 +23,8 @@ pub enum ControlPlaneStartError {
         "the metadata log names the voters {0}, but this version runs a quorum of one voter: this node and directory"
     )]
     OtherVoters(String),
+    #[error(transparent)]
+    Records(image::MetadataLoadError),
 }
 
 /// The steps that format an empty directory for a cluster of one node. `directory_id` is the id of that directory.

@@ -194,9 +194,9 @@ pub fn dump(args: &DumpArgs) -> Result<ExitCode, StartError> {
         DumpSubject::Structure(target @ (DumpTarget::Superblock | DumpTarget::Regions | DumpTarget::Roots)) => {
             (*target, TopicNames::default())
         }
-        DumpSubject::Structure(target) => (*target, TopicNames::read(&device)?),
+        DumpSubject::Structure(target) => (*target, TopicNames::read(&args.data)?),
         DumpSubject::Batches(partition) => {
-            let names = TopicNames::read(&device)?;
+            let names = TopicNames::read(&args.data)?;
             (DumpTarget::Batches(names.resolve(partition)?), names)
         }
     };
@@ -226,7 +226,7 @@ fn partition_of(line: &DumpLine) -> Option<PartitionId> {
 pub fn export(args: &ExportArgs) -> Result<ExitCode, StartError> {
     let PartitionArgs { data, partition, file } = &args.partition;
     let device = named(data)?;
-    let names = TopicNames::read(&device)?;
+    let names = TopicNames::read(data)?;
     let id = names.resolve(partition)?;
     let mut out = BufWriter::new(unfinished_file(file).map_err(FileError::on("creating", file))?);
     let exported = nvme_tools::export(&device, id, Offset(args.from)..Offset(args.to), &mut out);
@@ -252,7 +252,7 @@ fn unfinished_file(file: &Path) -> io::Result<NamedTempFile> {
 pub fn import(args: &PartitionArgs) -> Result<ExitCode, StartError> {
     let mut segment = File::open(&args.file).map_err(FileError::on("opening", &args.file))?;
     let device = named(&args.data)?;
-    let names = TopicNames::read(&device)?;
+    let names = TopicNames::read(&args.data)?;
     let id = names.resolve(&args.partition)?;
     match nvme_tools::import(&device, id, &mut segment) {
         Ok(summary) => print_transfer(summary, id, &names),

@@ -1,10 +1,14 @@
-//! The names of topics, for the tools of a stopped node. The log knows a topic only by its id, but a namespace also
-//! stores the node's last view of the cluster, which has the names. After a crash, it may lack the newest ones.
+//! The names of topics, for the tools of a stopped node. A namespace knows a topic only by its id. The names come from the
+//! metadata log in the data directory. Without that, they come from the namespace's saved view, which may lack the changes
+//! of the last seconds before a crash.
 
+use crate::device::named;
+use crate::directories::controlplane_path;
 use crate::start_error::StartError;
 use base::{DeviceName, PartitionId, PartitionIndex, TopicId};
+use daemon::LoggedTopics;
 use nvme_tools::{StoredTopics, ToolError};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use view::View;
@@ -44,50 +48,89 @@ impl fmt::Display for PartitionName {
 
 #[derive(Default)]
 pub struct TopicNames {
-    view: View,
+    names: BTreeMap<TopicId, String>,
     stored: BTreeSet<PartitionId>,
-    /// Why no names are known.
-    obstacle: Option<String>,
+    source: NameSource,
+}
+
+#[derive(Default)]
+enum NameSource {
+    #[default]
+    MetadataLog,
+    SavedView,
+    /// Says why no names are known.
+    None(String),
 }
 
 impl TopicNames {
-    /// A namespace that cannot be recovered has no names. The tools still work on it with ids.
-    pub fn read(device: &DeviceName) -> Result<TopicNames, StartError> {
-        let without_names = |reason: String| TopicNames { obstacle: Some(reason), ..TopicNames::default() };
-        let StoredTopics { partitions, view } = match nvme_tools::stored_topics(device) {
+    /// `data` is a data directory, or a namespace itself. A namespace that cannot be recovered has no names. The tools still
+    /// work on it with ids.
+    pub fn read(data: &DeviceName) -> Result<TopicNames, StartError> {
+        let StoredTopics { partitions: stored, view } = match nvme_tools::stored_topics(&named(data)?) {
             Ok(stored) => stored,
-            Err(error @ (ToolError::Refused(_) | ToolError::Bug(_))) => return Ok(without_names(error.to_string())),
+            Err(error @ (ToolError::Refused(_) | ToolError::Bug(_))) => {
+                return Ok(TopicNames { source: NameSource::None(error.to_string()), ..TopicNames::default() });
+            }
             Err(error) => return Err(error.into()),
         };
-        Ok(match view.map(|saved| view::decode_view(&saved.bytes)) {
-            Some(Ok(view)) => TopicNames { view, stored: partitions, obstacle: None },
-            Some(Err(error)) => without_names(error.to_string()),
-            None => without_names("the namespace holds no metadata".to_owned()),
-        })
+        let view = match view {
+            Some(saved) => view::decode_view(&saved.bytes).map_err(|error| error.to_string()),
+            None => Err("the namespace holds no metadata".to_owned()),
+        };
+        let (names, source) = match (logged_topics(data, view.as_ref().ok()), view) {
+            (Some(logged), _) => {
+                (logged.topics.into_iter().map(|(name, id)| (id, name)).collect(), NameSource::MetadataLog)
+            }
+            (None, Ok(view)) => {
+                (view.topics().map(|topic| (topic.id, topic.name.to_string())).collect(), NameSource::SavedView)
+            }
+            (None, Err(reason)) => (BTreeMap::new(), NameSource::None(reason)),
+        };
+        Ok(TopicNames { names, stored, source })
     }
 
     /// `None` for a deleted topic, or for a partition that was imported without a topic.
     pub fn topic_of(&self, partition: PartitionId) -> Option<&str> {
-        self.view.topic_by_id(partition.topic).map(|topic| &*topic.name)
+        self.names.get(&partition.topic).map(String::as_str)
     }
 
     /// A name of 22 characters may look like an id. It counts as a name, unless a stored partition has that id.
     pub fn resolve(&self, given: &PartitionName) -> Result<PartitionId, StartError> {
-        let by_name = self.view.topic(&given.topic).map(|topic| PartitionId { topic: topic.id, index: given.index });
         let topic = &given.topic;
-        let reason = match (given.as_id(), by_name, &self.obstacle) {
+        let by_name = self.names.iter().find(|(_, name)| *name == topic);
+        let by_name = by_name.map(|(id, _)| PartitionId { topic: *id, index: given.index });
+        let unknown = format!("the node knows no topic {topic}; before an import, create it and stop the node");
+        let reason = match (given.as_id(), by_name, &self.source) {
             (Some(id), None, _) => return Ok(id),
             (Some(id), ..) if self.stored.contains(&id) => return Ok(id),
             (_, Some(id), _) if self.stored.contains(&id) => return Ok(id),
             (_, Some(_), _) => format!("the node stores no partition {} of the topic {topic}", given.index.0),
-            (None, None, None) => {
-                format!(
-                    "the node knows no topic {topic}; before an import, create it and stop the node. After a crash, \
-                     give a topic that was only seconds old by its id"
-                )
-            }
-            (None, None, Some(obstacle)) => format!("give the id of {topic}, because no names are known: {obstacle}"),
+            (None, None, NameSource::MetadataLog) => unknown,
+            (None, None, NameSource::SavedView) => format!(
+                "{unknown}. After a crash, only the metadata log knows the newest topics: give the data directory, or the \
+                 topic's id"
+            ),
+            (None, None, NameSource::None(why)) => format!("give the id of {topic}, because no names are known: {why}"),
         };
         Err(StartError::Invalid(format!("{reason}; `pollux dump DIR partitions` lists what is stored")))
     }
+}
+
+/// The topics of a data directory, unless its metadata log is missing, damaged, or knows less than the saved view.
+fn logged_topics(data: &DeviceName, saved: Option<&View>) -> Option<LoggedTopics> {
+    let DeviceName::Path(data) = data else { return None };
+    let logged = daemon::logged_topics(&controlplane_path(data)).map_err(|error| error.to_string());
+    let logged = logged.and_then(|logged| match (&logged, saved.and_then(View::provenance)) {
+        (Some(logged), Some(saved)) if saved.cluster_id != logged.cluster_id => {
+            Err("the metadata log belongs to another cluster".to_owned())
+        }
+        (Some(logged), Some(saved)) if saved.metadata_offset > logged.metadata_offset => {
+            Err("the metadata log lacks its newest records".to_owned())
+        }
+        _ => Ok(logged),
+    });
+    logged.unwrap_or_else(|reason| {
+        tracing::warn!("the names of topics come from the namespace, which may lack the newest ones: {reason}");
+        None
+    })
 }

@@ -41,6 +41,7 @@ mod snapshot_file;
 mod snapshot_writer;
 mod space_reserve;
 mod state_files;
+mod stored_records;
 mod voter_history;
 
 pub use append_queue::QuorumAppendError;
@@ -66,3 +67,4 @@ pub use snapshot_file::snapshot_id;
 pub use snapshot_writer::SnapshotError;
 pub use space_reserve::{RESERVE_BYTES, RESERVE_FILE};
 pub use state_files::{MetaProperties, StoredFileError};
+pub use stored_records::{StoredRecords, read_stored_records};

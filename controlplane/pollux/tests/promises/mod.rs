@@ -3,4 +3,5 @@
 mod executable;
 mod stored;
 mod surface;
+mod topic_names;
 mod upgrades;
