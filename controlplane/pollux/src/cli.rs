@@ -43,7 +43,7 @@ pub enum Command {
     Controlplane(ProcessArgs),
     /// Check the data of a stopped node, without changing it.
     #[command(
-        after_help = "Exit codes: 0 clean, 1 the next start repairs it, 2 some partitions may have lost records, 3 damaged, 4 the check failed."
+        after_help = "Exit codes: 0 clean, 1 recoverable (nothing is lost; the next start repairs it or uses an intact copy), 2 some partitions may have lost records, 3 damaged, 4 the check failed."
     )]
     Check(CheckArgs),
     /// List the damaged records that keep a stopped node from serving its partitions. With --accept-loss, delete them.

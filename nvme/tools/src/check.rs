@@ -10,7 +10,7 @@ use crate::image::{self, CopyState, ShardImage, SlotState, Superblocks};
 use crate::journal_walk::{self, JournalEnd, JournalWalk};
 use crate::overlay::Overlay;
 use crate::ownership;
-use crate::partition_check;
+use crate::partition_check::{self, Indexes, LogReading, Remedy};
 use crate::report::{CheckReport, CheckStatus, Finding, GivenUpOffsets, LaneReport, Severity, SuspectPartition};
 use crate::source::{BlockSource, DeviceSource};
 use crate::trial;
@@ -316,7 +316,8 @@ fn check_state(
         let faults = if report.quick {
             partition_check::check_blob(blob)
         } else {
-            let (counts, faults) = partition_check::read_all(source, blob, &mut |_, _, _| {});
+            let LogReading { counts, faults, .. } =
+                partition_check::read_all(source, blob, Indexes::MayChange, &mut |_, _, _| {});
             report.extents += counts.extents;
             report.stretches += counts.stretches;
             report.batches += counts.batches;
@@ -326,7 +327,8 @@ fn check_state(
             faults
         };
         for fault in faults {
-            let finding = Finding::new(Severity::Damage, format!("partition {}", blob.id), fault.text);
+            let severity = if fault.remedy == Remedy::NewIndex { Severity::Recoverable } else { Severity::Damage };
+            let finding = Finding::new(severity, format!("partition {}", blob.id), fault.text);
             report.findings.push(finding.at(blob.id, fault.from));
         }
     }

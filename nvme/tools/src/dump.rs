@@ -8,7 +8,7 @@ use crate::image::{self, CopyState, ShardImage, SlotState};
 use crate::journal_walk;
 use crate::log_part::{LogPart, parts_of};
 use crate::overlay::Overlay;
-use crate::partition_check;
+use crate::partition_check::{self, Indexes};
 use crate::source::DeviceSource;
 use crate::trial;
 use base::{DeviceName, LaneId, PartitionId, PartitionIndex, ProducerId, TopicId};
@@ -269,13 +269,13 @@ fn log_part(id: &str, part: LogPart<'_>, out: Out<'_>) -> std::io::Result<()> {
 fn batches(source: &mut Overlay, id: PartitionId, out: Out<'_>) -> Result<(), ToolError> {
     let blob = trial::opened_partition(source, id)?;
     let mut result = Ok(());
-    let (_, faults) = partition_check::read_all(source, &blob, &mut |part, position, view| {
+    let reading = partition_check::read_all(source, &blob, Indexes::MayChange, &mut |part, position, view| {
         if result.is_ok() {
             result = out(batch_line(part, position, view));
         }
     });
     result?;
-    for fault in faults {
+    for fault in reading.faults {
         out(DumpLine::new("fault").with("from", fault.from.0).with("text", fault.text))?;
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use crate::error::ToolError;
 use crate::overlay::Overlay;
-use crate::partition_check;
+use crate::partition_check::{self, Indexes, Remedy};
 use crate::source::DeviceSource;
 use crate::trial;
 use base::{DeviceName, Offset, PartitionId};
@@ -44,7 +44,7 @@ pub fn export(
     let from = offsets.start.max(blob.log_start);
     let mut done = TransferSummary::default();
     let mut result = Ok(());
-    let (_, faults) = partition_check::read_all(&mut overlay, &blob, &mut |_, _, batch| {
+    let reading = partition_check::read_all(&mut overlay, &blob, Indexes::MayChange, &mut |_, _, batch| {
         if batch.last_offset() >= from && batch.base_offset() < offsets.end && result.is_ok() {
             result = out.write_all(batch.bytes());
             done = done.with(&batch.header());
@@ -52,7 +52,7 @@ pub fn export(
     });
     result?;
     overlay.ensure_readable()?;
-    match faults.into_iter().find(|fault| fault.from < offsets.end) {
+    match reading.faults.into_iter().find(|fault| fault.from < offsets.end && fault.remedy != Remedy::NewIndex) {
         Some(fault) => Err(ToolError::Damaged(format!("from offset {} on: {}", fault.from, fault.text))),
         None => Ok(done),
     }

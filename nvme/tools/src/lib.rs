@@ -20,6 +20,7 @@ mod import;
 mod inspect;
 mod journal_walk;
 mod log_part;
+mod new_index;
 mod overlay;
 mod ownership;
 mod partition_check;

@@ -2,6 +2,7 @@
 
 use crate::batch_stream::{BatchStream, BatchSummary, VisitBatch};
 use crate::log_part::{LogPart, parts_of};
+use crate::new_index::LoggedExtent;
 use crate::overlay::Overlay;
 use base::{BLOCK_SIZE, Offset, Tenancy, WallMillis};
 use batch::{BatchView, NO_TIMESTAMP};
@@ -15,8 +16,33 @@ pub(crate) struct Fault {
     /// The first offset that is concerned.
     pub from: Offset,
     pub text: String,
-    /// Bytes that cannot be read, with the tenancy of their extent. A repair can give them up.
-    pub unreadable: Option<(Tenancy, GivenUp)>,
+    pub remedy: Remedy,
+}
+
+/// What a repair can do about a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Remedy {
+    None,
+    /// The batches of the extent give its index again, so nothing is lost.
+    NewIndex,
+    /// Bytes that cannot be read, with the tenancy of their extent.
+    GiveUp(Tenancy, GivenUp),
+}
+
+/// Whether a reading may make other index entries, to tell intact batches from damaged ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Indexes {
+    MayChange,
+    Stay,
+}
+
+/// The result of reading a whole log.
+#[derive(Default)]
+pub(crate) struct LogReading {
+    pub counts: Counts,
+    pub faults: Vec<Fault>,
+    /// The extents that were read with another index than they have. The ranges of the faults need it.
+    pub new_indexes: Vec<(Tenancy, Vec<IndexEntry>)>,
 }
 
 /// Called for each batch with the name of its part of the log, and its position in that part.
@@ -59,7 +85,7 @@ pub(crate) fn bytes_of(blob: &PartitionBlob) -> u64 {
 /// Checks that the parts of a blob agree, without reading any records.
 pub(crate) fn check_blob(blob: &PartitionBlob) -> Vec<Fault> {
     let mut faults = Vec::new();
-    let mut say = |from: Offset, text: String| faults.push(Fault { from, text, unreadable: None });
+    let mut say = |from: Offset, text: String| faults.push(Fault { from, text, remedy: Remedy::None });
     for part in parts_of(blob) {
         check_part(part, &mut say);
     }
@@ -116,8 +142,13 @@ fn check_part(part: LogPart<'_>, say: &mut impl FnMut(Offset, String)) {
 }
 
 /// Reads the whole log, and calls `visit` for every intact batch that is not dead.
-pub(crate) fn read_all(source: &mut Overlay, blob: &PartitionBlob, visit: VisitLogBatch<'_>) -> (Counts, Vec<Fault>) {
-    let (mut counts, mut faults) = (Counts::default(), check_blob(blob));
+pub(crate) fn read_all(
+    source: &mut Overlay,
+    blob: &PartitionBlob,
+    indexes: Indexes,
+    visit: VisitLogBatch<'_>,
+) -> LogReading {
+    let mut found = LogReading { faults: check_blob(blob), ..LogReading::default() };
     for part in parts_of(blob) {
         let first = part.extents.first();
         let (at, next) = first.map_or((part.end_position, part.end), |extent| (extent.position, extent.base_offset));
@@ -126,8 +157,8 @@ pub(crate) fn read_all(source: &mut Overlay, blob: &PartitionBlob, visit: VisitL
             blob,
             part,
             stream: BatchStream::new(at.0, next),
-            counts: &mut counts,
-            faults: &mut faults,
+            indexes,
+            found: &mut found,
             lost: false,
             segments_met: 0,
             last_end: 0,
@@ -149,7 +180,7 @@ pub(crate) fn read_all(source: &mut Overlay, blob: &PartitionBlob, visit: VisitL
             reading.say(next, format!("its cleaned part has {records} records, but should have {most}"));
         }
     }
-    (counts, faults)
+    found
 }
 
 /// Reads one part of a log.
@@ -158,8 +189,8 @@ struct Reading<'a> {
     blob: &'a PartitionBlob,
     part: LogPart<'a>,
     stream: BatchStream,
-    counts: &'a mut Counts,
-    faults: &'a mut Vec<Fault>,
+    indexes: Indexes,
+    found: &'a mut LogReading,
     /// Something was skipped. Reading continues with the next stretch that begins with a batch.
     lost: bool,
     /// Segments whose start was reached.
@@ -186,13 +217,13 @@ struct Progress {
 
 impl Reading<'_> {
     fn say(&mut self, from: Offset, text: String) {
-        self.faults.push(Fault { from, text, unreadable: None });
+        self.found.faults.push(Fault { from, text, remedy: Remedy::None });
     }
 
     /// Notes a range of an extent that cannot be read. Dead batches in it are no loss.
     fn say_unreadable(&mut self, extent: &ExtentState, range: GivenUp, text: String) {
         let range = GivenUp { first: range.first.max(self.part.live_from), ..range };
-        self.faults.push(Fault { from: range.first, text, unreadable: Some((extent.tenancy, range)) });
+        self.found.faults.push(Fault { from: range.first, text, remedy: Remedy::GiveUp(extent.tenancy, range) });
     }
 
     /// Returns whether a cleaned part has replaced all batches before this offset.
@@ -202,7 +233,7 @@ impl Reading<'_> {
 
     /// `next` is the first offset behind the extent.
     fn extent(&mut self, extent: &ExtentState, next: Offset, visit: VisitBatch<'_>) {
-        self.counts.extents += 1;
+        self.found.counts.extents += 1;
         if !self.lost && !self.stream.is_between_batches() {
             self.say(self.stream.next(), "a batch is cut off at the end of its extent".into());
         }
@@ -211,37 +242,61 @@ impl Reading<'_> {
         if self.lost {
             return;
         }
-        let entries = match self.entries(extent) {
-            Ok(entries) => entries,
-            Err(why) => {
-                let text = format!("the index of its extent ({}) cannot be used: {why}", extent.blocks);
-                // Without the index, no checksum proves the contents of the extent.
-                let whole = GivenUp { from: 0, to: extent.len as u32, first: extent.base_offset, next };
-                if extent.sealed && extent.len > 0 {
-                    self.say_unreadable(extent, whole, text);
-                } else {
-                    self.say(extent.base_offset, text);
-                }
-                self.lost = true;
-                return;
-            }
-        };
         let seed = crc::stretch_seed(self.blob.id, extent.blocks.start(), extent.tenancy);
+        let logged = LoggedExtent { state: extent, seed, has_gaps: !self.blob.cleaned.is_empty() };
+        let stored = self.entries(extent);
+        let mut is_index_new = stored.is_err();
+        let Some(mut entries) = stored.map_or_else(|why| self.replace_index(logged, next, &why), Some) else {
+            self.lost = true;
+            return;
+        };
         let mut progress = Progress { largest: (NO_TIMESTAMP, extent.base_offset), base: extent.base_offset };
-        let mut at = 0;
+        let (mut at, mut number) = (0, 0);
         let next = self.open_base(extent, entries.last().map_or(0, IndexEntry::end)).unwrap_or(next);
-        for (number, entry) in entries.iter().enumerate() {
+        while let Some(entry) = entries.get(number) {
             if u64::from(entry.position) != at || entry.end() > extent.len {
                 let text = format!("the index of its extent ({}) has a gap at position {at}", extent.blocks);
                 self.say(extent.base_offset, text);
                 self.lost = true;
                 return;
             }
+            let stretch = Stretch { extent, entry, group: group_of(extent, &entries, number, next) };
+            if let Err(text) = self.stretch(stretch, seed, &mut progress, visit) {
+                if self.indexes == Indexes::MayChange
+                    && let Some(parts) = logged.split(self.source, &entries, number, stretch.group.next)
+                {
+                    entries.splice(number..=number, parts);
+                    is_index_new = true;
+                    continue;
+                }
+                self.say_unreadable(extent, stretch.group, text);
+                self.skip(stretch, &mut progress);
+            }
             at = entry.end();
-            let group = group_of(extent, &entries, number, next);
-            self.stretch(Stretch { extent, entry, group }, seed, &mut progress, visit);
+            number += 1;
         }
+        self.found.new_indexes.extend(is_index_new.then_some((extent.tenancy, entries)));
         self.open_part(extent, at, visit);
+    }
+
+    /// Reports an index that cannot be used. Returns the one that the batches give, if they do.
+    fn replace_index(&mut self, logged: LoggedExtent<'_>, next: Offset, why: &str) -> Option<Vec<IndexEntry>> {
+        let extent = logged.state;
+        let text = format!("the index of its extent ({}) cannot be used: {why}", extent.blocks);
+        if !extent.sealed || extent.len == 0 {
+            self.say(extent.base_offset, text);
+            return None;
+        }
+        let entries = (self.indexes == Indexes::MayChange).then(|| logged.rebuild_index(self.source, next)).flatten();
+        if entries.is_some() {
+            let text = format!("{text}; a node builds it again from the batches");
+            self.found.faults.push(Fault { from: extent.base_offset, text, remedy: Remedy::NewIndex });
+        } else {
+            // Without an index, nothing tells where the batches of the extent begin.
+            let whole = GivenUp { from: 0, to: extent.len as u32, first: extent.base_offset, next };
+            self.say_unreadable(extent, whole, text);
+        }
+        entries
     }
 
     /// Returns the first offset behind the last index entry, if the extent has such records.
@@ -284,33 +339,34 @@ impl Reading<'_> {
         self.source.read_bytes(&extent.blocks, from..to).map_err(|unread| unread.to_string())
     }
 
-    fn stretch(&mut self, place: Stretch<'_>, seed: u32, progress: &mut Progress, visit: VisitBatch<'_>) {
+    /// Returns an error, and changes nothing, if the stretch cannot be read.
+    fn stretch(
+        &mut self,
+        place: Stretch<'_>,
+        seed: u32,
+        progress: &mut Progress,
+        visit: VisitBatch<'_>,
+    ) -> Result<(), String> {
         let Stretch { extent, entry, .. } = place;
         let base = Offset(extent.base_offset.0.saturating_add(i64::from(entry.offset)));
         let name = format!("the stretch at position {} of its extent ({})", entry.position, extent.blocks);
         let is_given_up = extent.given_up.iter().any(|range| (range.from..range.to).contains(&entry.position));
         if is_given_up || self.is_dead_before(place.group.next) {
-            return self.skip(place, progress);
+            self.skip(place, progress);
+            return Ok(());
         }
-        let unreadable = match self.bytes(extent, u64::from(entry.position), entry.end()) {
-            Ok(bytes) if crc::append_bytes(seed, &bytes) == entry.crc => Ok(bytes),
-            Ok(_) => Err(format!("{name} failed its checksum")),
-            Err(why) => Err(format!("{name}: {why}")),
-        };
-        let bytes = match unreadable {
-            Ok(bytes) => bytes,
-            Err(text) => {
-                self.say_unreadable(extent, place.group, text);
-                return self.skip(place, progress);
-            }
-        };
-        self.counts.stretches += 1;
-        self.counts.bytes += bytes.len() as u64;
+        let bytes =
+            self.bytes(extent, u64::from(entry.position), entry.end()).map_err(|why| format!("{name}: {why}"))?;
+        if crc::append_bytes(seed, &bytes) != entry.crc {
+            return Err(format!("{name} failed its checksum"));
+        }
+        self.found.counts.stretches += 1;
+        self.found.counts.bytes += bytes.len() as u64;
         let begins = self.stream.is_between_batches();
         if self.lost {
             // The stretch continues a batch whose start was skipped.
             if base == progress.base {
-                return;
+                return Ok(());
             }
             self.stream.restart(extent.position.0 + u64::from(entry.position), base);
             self.lost = false;
@@ -325,7 +381,8 @@ impl Reading<'_> {
             Ok(batches) => self.check_batches(&batches, begins.then_some((base, &name)), progress),
             Err(why) => {
                 self.say(base, why);
-                return self.skip(place, progress);
+                self.skip(place, progress);
+                return Ok(());
             }
         }
         let largest = (
@@ -340,6 +397,7 @@ impl Reading<'_> {
             self.say(base, text);
             progress.largest = largest;
         }
+        Ok(())
     }
 
     /// Skips a stretch. Reading continues with the next one that begins with a batch.
@@ -359,7 +417,7 @@ impl Reading<'_> {
         {
             self.say(base, format!("{place} should begin at offset {base}, but begins at offset {}", first.base));
         }
-        self.counts.batches += batches.len() as u64;
+        self.found.counts.batches += batches.len() as u64;
         for batch in batches {
             if batch.largest > progress.largest.0 {
                 progress.largest = (batch.largest, batch.base);
@@ -424,7 +482,7 @@ impl Reading<'_> {
         }
         let mut progress = Progress { largest: (NO_TIMESTAMP, extent.base_offset), base: self.stream.next() };
         let fed = self.bytes(extent, from, extent.len).and_then(|bytes| {
-            self.counts.bytes += bytes.len() as u64;
+            self.found.counts.bytes += bytes.len() as u64;
             self.stream.feed(&bytes, visit)
         });
         match fed {

@@ -9,6 +9,7 @@ use crate::image;
 use crate::inspect::open_for_writing;
 use crate::journal_walk;
 use crate::overlay::Overlay;
+use crate::partition_check::Indexes;
 use crate::report::{Loss, RepairReport};
 use crate::session::{Clock, Session, log_opening, new_generation};
 use crate::source::{BlockSource, DeviceSource, SystemClock};
@@ -43,7 +44,7 @@ pub fn repair(name: &DeviceName, options: RepairOptions, accept_loss: bool) -> R
     }
     let device = open_for_writing(name)?;
     let plan = plan_repair(DeviceSource::on(&device)?, options)?;
-    if plan.report.losses.is_empty() {
+    if plan.report.losses.is_empty() && plan.unreadable.is_empty() {
         return Ok(plan.report);
     }
     let mut queue = device.attach(&QueueOptions::default()).map_err(system("a queue of the device"))?;
@@ -74,21 +75,37 @@ pub fn plan_repair(source: impl BlockSource + 'static, options: RepairOptions) -
             losses.push(Loss::Partition { partition: partition.to_string() });
         }
     }
-    let mut search = Search::default();
-    if options.extents {
-        let (_, shards) = image::load(&mut overlay)?;
-        search = unreadable::search(&mut overlay, &shards);
-    }
-    if !search.unreadable.is_empty() {
-        audit.push("some records could not be read".to_owned());
-        // Make sure that the repair will succeed before anything is changed.
-        overlay.reset();
-        try_giving_up(&mut overlay, &search.unreadable)?;
-        losses.extend(search.unreadable.iter().flat_map(UnreadableRecords::losses));
-    }
+    let search = if options.extents { search_records(&mut overlay, &mut audit)? } else { Search::default() };
+    losses.extend(search.unreadable.iter().flat_map(UnreadableRecords::losses));
     overlay.ensure_readable()?;
     let report = RepairReport { accepted: false, losses, left: search.other, audit };
     Ok(RepairPlan { report, unreadable: search.unreadable })
+}
+
+/// Finds the unreadable records, and makes sure that the repair will succeed before anything is changed. The overlay holds
+/// the namespace as it is after all other losses.
+fn search_records(overlay: &mut Overlay, audit: &mut Vec<String>) -> Result<Search, ToolError> {
+    let (_, shards) = image::load(overlay)?;
+    let search = unreadable::search(overlay, &shards, Indexes::MayChange);
+    if search.unreadable.is_empty() {
+        return Ok(search);
+    }
+    audit.push("some records or indexes could not be read".to_owned());
+    overlay.reset();
+    match try_giving_up(overlay, &search.unreadable) {
+        Err(ToolError::Full) => {}
+        tried => return tried.map(|_| search),
+    }
+    overlay.reset();
+    try_giving_up(overlay, &[])?;
+    let search = unreadable::search(overlay, &shards, Indexes::Stay);
+    tracing::warn!(
+        "the namespace has no space for new indexes, so this repair also gives up intact records; to lose less, first delete \
+         a topic or enlarge the namespace"
+    );
+    audit.push("the namespace had no space for new indexes".to_owned());
+    overlay.reset();
+    try_giving_up(overlay, &search.unreadable).map(|_| search)
 }
 
 /// Carries out a plan: gives up what the plan lists as lost. If the device loses more during the repair, the function

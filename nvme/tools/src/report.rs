@@ -93,7 +93,7 @@ pub struct Prediction {
 pub enum CheckStatus {
     #[default]
     Clean = 0,
-    /// The next start repairs the namespace, and nothing is lost. Most often the last run did not stop cleanly.
+    /// Nothing is lost; the next start repairs it or uses an intact copy. Most often the last run did not stop cleanly.
     Recoverable = 1,
     Suspect = 2,
     Damaged = 3,

@@ -4,11 +4,12 @@ use crate::copies;
 use crate::error::ToolError;
 use crate::image::{self, ShardImage};
 use crate::overlay::Overlay;
-use crate::partition_check;
+use crate::partition_check::{self, Indexes, LogReading, Remedy};
 use crate::report::Loss;
 use crate::session::Session;
 use base::{Offset, PartitionId, Tenancy};
 use nvme_format::blob::{GivenUp, PartitionBlob};
+use nvme_format::index::IndexEntry;
 use nvme_log::{ChangeError, LogEvent, TruncateOutcome};
 use nvme_plan::Namespace;
 
@@ -19,6 +20,8 @@ const RANGES_A_RECORD: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UnreadableRecords {
     partition: PartitionId,
+    /// Extents whose index is damaged, or has stretches with both intact and damaged batches.
+    new_indexes: Vec<(Tenancy, Vec<IndexEntry>)>,
     /// By extent. The tenancy names an extent.
     extents: Vec<(Tenancy, Vec<GivenUp>)>,
     /// Where the log has to end, if no readable record follows the unreadable ones. Otherwise consumers would wait for
@@ -35,27 +38,28 @@ pub(crate) struct Search {
 }
 
 /// Reads all records of all partitions.
-pub(crate) fn search(source: &mut Overlay, shards: &[ShardImage]) -> Search {
+pub(crate) fn search(source: &mut Overlay, shards: &[ShardImage], indexes: Indexes) -> Search {
     let mut search = Search::default();
     for blob in image::partitions(shards) {
-        let (_, faults) = partition_check::read_all(source, blob, &mut |_, _, _| {});
+        let LogReading { faults, new_indexes, .. } =
+            partition_check::read_all(source, blob, indexes, &mut |_, _, _| {});
         let mut extents: Vec<(Tenancy, Vec<GivenUp>)> = Vec::new();
         for fault in faults {
-            let Some((tenancy, range)) = fault.unreadable else {
-                search.other.push(format!("partition {}: from offset {} on: {}", blob.id, fault.from, fault.text));
-                continue;
-            };
-            match extents.last_mut() {
-                Some((last, ranges)) if *last == tenancy => add(ranges, range),
-                _ => extents.push((tenancy, vec![range])),
+            match (fault.remedy, extents.last_mut()) {
+                (Remedy::None, _) => {
+                    search.other.push(format!("partition {}: from offset {} on: {}", blob.id, fault.from, fault.text));
+                }
+                (Remedy::NewIndex, _) => {}
+                (Remedy::GiveUp(tenancy, range), Some((last, ranges))) if *last == tenancy => add(ranges, range),
+                (Remedy::GiveUp(tenancy, range), _) => extents.push((tenancy, vec![range])),
             }
         }
         for page in copies::lost_pages(source, blob) {
             search.other.push(format!("partition {}: from offset {} on: {}", blob.id, page.from, page.text));
         }
-        if !extents.is_empty() {
+        if !extents.is_empty() || !new_indexes.is_empty() {
             let (new_end, end) = (new_end(blob, &extents), blob.end);
-            search.unreadable.push(UnreadableRecords { partition: blob.id, extents, new_end, end });
+            search.unreadable.push(UnreadableRecords { partition: blob.id, new_indexes, extents, new_end, end });
         }
     }
     search
@@ -103,6 +107,11 @@ impl UnreadableRecords {
     pub fn give_up<N: Namespace>(&self, session: &mut Session<'_, N>) -> Result<(), ToolError> {
         let slot = session.store().find(self.partition).ok_or(ToolError::NoPartition(self.partition))?;
         let failed = |error: ChangeError| ToolError::Damaged(format!("partition {}: {error}", self.partition));
+        for (tenancy, entries) in &self.new_indexes {
+            let change =
+                session.change(ChangeError::Pressure, |store, now| store.reindex(now, slot, *tenancy, entries));
+            change?.map_err(|error| if error == ChangeError::Full { ToolError::Full } else { failed(error) })?;
+        }
         for (tenancy, ranges) in &self.extents {
             for ranges in ranges.chunks(RANGES_A_RECORD) {
                 let change = session.change(ChangeError::Pressure, |store, _| store.give_up(slot, *tenancy, ranges));

@@ -218,7 +218,7 @@ fn a_damaged_stretch_is_reported_and_cannot_be_read() {
 }
 
 #[test]
-fn a_damaged_index_block_is_reported_and_its_extent_cannot_be_read() {
+fn a_damaged_index_block_is_reported_and_loses_no_records() {
     let medium = history(51, 1).stop();
     let ids = (0..10).map(partition);
     let indexed = ids.map(|id| blob_of(&medium, id).1).find_map(|blob| {
@@ -230,13 +230,15 @@ fn a_damaged_index_block_is_reported_and_its_extent_cannot_be_read() {
     let mut damaged = medium.clone();
     flip(&mut damaged, block_in(&extent, u64::from(place.block)), 60);
     let (report, opened) = agreed(&damaged);
-    assert_eq!(report.status, CheckStatus::Damaged, "{report}");
+    assert_eq!(report.status, CheckStatus::Recoverable, "{report}");
     assert_eq!(report.findings.len(), 1, "{report}");
     assert!(report.findings[0].text.contains("index"), "{report}");
     let mut node = opened.expect("it opens");
     let (core, slot) = node.find(id);
     let from = node.stores[core].partition(slot).log_start().max(extent.base_offset);
     assert_eq!(node.read(id, from).err(), Some((from, ReadError::Corrupt)));
+    node.turns(1000);
+    assert!(node.read(id, from).is_ok(), "the first reader has made the node build the index again");
 }
 
 #[test]

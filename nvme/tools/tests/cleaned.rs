@@ -123,14 +123,16 @@ fn the_tools_read_a_log_whose_pass_was_killed_between_two_steps() {
 fn a_repair_gives_up_unreadable_bytes_of_the_cleaned_part() {
     let (medium, blob, cleaned) = stopped();
     let extent = cleaned.extents.iter().max_by_key(|extent| extent.len).expect("an extent");
-    let blocks = [0, extent.len / 2 / BLOCK_SIZE as u64];
-    for block in blocks.into_iter().chain(extent.index.map(|index| index.block.into())) {
+    for block in [0, extent.len / 2 / BLOCK_SIZE as u64] {
         let mut damaged = medium.clone();
         flip(&mut damaged, block_in(extent, block), 60);
         gives_up(&medium, &damaged, blob.id, false);
         let file = file_of(&damaged);
         assert!(matches!(export(&name_of(&file), blob.id, ALL, &mut Vec::new()), Err(ToolError::Damaged(_))));
     }
+    let mut damaged = medium.clone();
+    flip(&mut damaged, block_in(extent, extent.index.expect("it is sealed").block.into()), 60);
+    assert!(exported(&file_of(&damaged), blob.id) == exported(&file_of(&medium), blob.id), "an index costs no records");
 }
 
 #[test]

@@ -91,18 +91,66 @@ fn an_unreadable_stretch_leaves_a_gap_in_the_log() {
     }
 }
 
+/// Damages the index of an extent, and the length of its first batch. Then nothing leads to its other batches.
+fn lose_extent(medium: &mut Medium, extent: &ExtentState) {
+    flip(medium, block_in(extent, extent.index.expect("it is full").block.into()), 60);
+    flip(medium, extent.blocks.start().0, 8);
+}
+
 #[test]
-fn an_extent_whose_index_cannot_be_read_is_given_up_whole() {
-    let medium = history(51, 1).stop();
-    let all = extents_of(&medium);
-    let indexed = |(blob, extent): &&(PartitionBlob, ExtentState)| {
-        extent.index.is_some() && blob.extents.len() > 1 && blob.extents.last() != Some(extent)
-    };
-    let (blob, extent) = all.iter().find(indexed).expect("an index that was written");
-    let place = extent.index.expect("it was looked for");
+fn an_extent_without_an_index_and_a_first_batch_is_given_up_whole() {
+    let (medium, blob) = long_log(1 << 30);
     let mut damaged = medium.clone();
-    flip(&mut damaged, block_in(extent, u64::from(place.block)), 60);
-    gives_up(&medium, &damaged, blob.id, false);
+    lose_extent(&mut damaged, &blob.extents[0]);
+    let (_, lost) = repaired(&damaged);
+    assert!(matches!(&lost[..], [lost] if *lost == (0..blob.extents[1].base_offset.0)), "{lost:?}");
+}
+
+/// One partition with small batches, many in each stretch. Its last extent takes appends.
+fn log_of_small_batches() -> (Medium, PartitionBlob) {
+    let mut random = Random::from_seed(7);
+    let mut node = open(&format(16, 2, &mut random), 2);
+    let slot = node.create(1, partition(0), LogConfig::default());
+    for number in 0..300 {
+        let bytes = batch(&mut random, 2, [100, 300, 1500][number % 3], node.now.wall);
+        node.append(1, slot, &bytes, 0).expect("appended");
+    }
+    node.settle();
+    let medium = node.stop();
+    let blob = blob_of(&medium, partition(0)).1;
+    (medium, blob)
+}
+
+#[test]
+fn a_bad_block_costs_only_the_batches_that_overlap_it() {
+    const BLOCK: u64 = BLOCK_SIZE as u64;
+    let (medium, blob) = log_of_small_batches();
+    let whole = batches(&mut open(&disk_of(&medium), 1), blob.id);
+    let [sealed, active] = &blob.extents[..] else { panic!("{:?}", blob.extents) };
+    let index = u64::from(sealed.index.expect("it is written").block);
+    let blocks = [0, 1, 2, 3, 20, index - 1, index].map(|block| (sealed, block));
+    for (extent, block) in blocks.into_iter().chain([(active, 0), (active, 5)]) {
+        let bad = extent.position.0 + block * BLOCK..extent.position.0 + extent.len.min((block + 1) * BLOCK);
+        let mut position = 0;
+        let mut expected = whole.clone();
+        expected.retain(|(_, bytes)| {
+            position += bytes.len() as u64;
+            bad.is_empty() || position <= bad.start || position - bytes.len() as u64 >= bad.end
+        });
+        let range = BlockRange::new(Block(block_in(extent, block)), 1);
+        let mut damaged = medium.clone();
+        damaged.write(range.start, &[0x5A; BLOCK_SIZE]);
+        let (after, lost) = repaired(&damaged);
+        let (report, opened) = agreed(&after);
+        assert_eq!(report.status, CheckStatus::Clean, "block {block}: {report}");
+        assert!(batches(&mut opened.expect("it opens"), blob.id) == expected, "block {block}: {lost:?} are lost");
+        assert_eq!(lost.iter().flat_map(Range::clone).count(), 2 * (whole.len() - expected.len()), "block {block}");
+
+        let status = |_, has_block| if has_block { 0x281 } else { 0 };
+        let unreadable = Failing { medium: medium.clone(), block: range, since: None, status };
+        let losses = |plan: Result<RepairPlan, ToolError>| plan.expect("a plan").report.losses;
+        assert_eq!(losses(plan_repair(unreadable, EXTENTS)), losses(plan_repair(damaged, EXTENTS)), "block {block}");
+    }
 }
 
 #[test]
@@ -229,9 +277,9 @@ fn a_log_can_be_truncated_before_in_and_behind_records_that_were_given_up() {
         let (mut damaged, blob) = long_log(segment_bytes);
         let extent = blob.extents.iter().find(|extent| extent.len > 200_000).expect("a large extent");
         if loses_extent {
-            flip(&mut damaged, block_in(extent, extent.index.expect("it is full").block.into()), 60);
+            lose_extent(&mut damaged, extent);
         } else {
-            (2..30).for_each(|step| flip(&mut damaged, block_before_end(extent, step * 4096), 100));
+            (2..30).for_each(|step| damaged.write(Block(block_before_end(extent, step * 4096)), &[0x5A; BLOCK_SIZE]));
         }
         let (medium, lost) = repaired(&damaged);
         let [lost] = &lost[..] else { panic!("{lost:?}") };

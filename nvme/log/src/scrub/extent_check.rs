@@ -195,7 +195,7 @@ impl ExtentCheck {
                 let index = entries.partition_point(|entry| entry.position < parts[0].position);
                 entries.splice(index..=index, parts.iter().copied());
                 let last = placed.extent.offset_at(parts[parts.len() - 1].offset);
-                match self.stage(now, entries, resources) {
+                match stage_index(now, self.slot, self.tenancy, entries, resources) {
                     Ok(()) => self.offsets.end = self.offsets.end.max(last.plus(1)),
                     Err(NoSpace::Full) => self.may_split = false,
                     Err(NoSpace::Yet) => {
@@ -299,7 +299,7 @@ impl ExtentCheck {
     }
 
     fn replace_index(&mut self, now: Now, entries: Vec<IndexEntry>, resources: &mut Resources) -> Step {
-        match self.stage(now, entries.clone(), resources) {
+        match stage_index(now, self.slot, self.tenancy, entries.clone(), resources) {
             Ok(()) => {
                 self.has_replaced_index = true;
                 resources.events.push(LogEvent::Repaired { class: BlockClass::Index });
@@ -325,29 +325,34 @@ impl ExtentCheck {
         resources.events.push(LogEvent::Unrepaired { class: BlockClass::Index });
         resources.events.push(LogEvent::Damaged { partition: partition.id(), offsets });
     }
+}
 
-    /// Gives the extent another index, and the blocks for it. `NoSpace::Yet` also stands for a full journal.
-    fn stage(&self, now: Now, entries: Vec<IndexEntry>, resources: &mut Resources) -> Result<(), NoSpace> {
-        let (slot, tenancy) = (self.slot, self.tenancy);
-        let extent = resources.partitions.get(slot).and_then(|partition| partition.parts().extent(tenancy));
-        let state = extent.expect("the step has found it").state();
-        debug_assert!(!state.sealed || entries.last().is_some_and(|last| last.end() == state.len));
-        // No block is written twice, so the new index follows the old one. An active extent grows with its next batch.
-        let needed = state.len.max(state.submitted).div_ceil(BLOCK) + index_blocks(entries.len());
-        let lacking = if state.sealed { needed.saturating_sub(state.blocks.count().into()) } else { 0 };
-        let next_to = state.blocks.ranges().next_back().map(|last| last.end());
-        let blob = entries.len() as u64 * INDEX_ENTRY_BYTES + RECORD_BYTES as u64;
-        if !resources.journal.can_hold(blob as usize) {
-            return Err(NoSpace::Full);
-        }
-        resources.space.ensure(now, Claimant::Internal, lacking + Reserves::cost_of(StateSize { blob, pages: 0 }))?;
-        if lacking > 0 {
-            let blocks = resources.space.take(lacking, next_to);
-            if change(resources, slot, JournalChange::ExtentGrown { tenancy, blocks: blocks.clone() }).is_err() {
-                blocks.ranges().for_each(|range| resources.space.free(range));
-                return Err(NoSpace::Yet);
-            }
-        }
-        change(resources, slot, JournalChange::Reindexed { tenancy, entries }).map_err(|_| NoSpace::Yet)
+/// Gives the extent another index, and the blocks for it. `NoSpace::Yet` also stands for a full journal.
+pub fn stage_index(
+    now: Now,
+    slot: LogSlot,
+    tenancy: Tenancy,
+    entries: Vec<IndexEntry>,
+    resources: &mut Resources,
+) -> Result<(), NoSpace> {
+    let extent = resources.partitions.get(slot).and_then(|partition| partition.parts().extent(tenancy));
+    let state = extent.expect("the caller has found it").state();
+    debug_assert!(!state.sealed || entries.last().is_some_and(|last| last.end() == state.len));
+    // No block is written twice, so the new index follows the old one. An active extent grows with its next batch.
+    let needed = state.len.max(state.submitted).div_ceil(BLOCK) + index_blocks(entries.len());
+    let lacking = if state.sealed { needed.saturating_sub(state.blocks.count().into()) } else { 0 };
+    let next_to = state.blocks.ranges().next_back().map(|last| last.end());
+    let blob = entries.len() as u64 * INDEX_ENTRY_BYTES + RECORD_BYTES as u64;
+    if !resources.journal.can_hold(blob as usize) {
+        return Err(NoSpace::Full);
     }
+    resources.space.ensure(now, Claimant::Internal, lacking + Reserves::cost_of(StateSize { blob, pages: 0 }))?;
+    if lacking > 0 {
+        let blocks = resources.space.take(lacking, next_to);
+        if change(resources, slot, JournalChange::ExtentGrown { tenancy, blocks: blocks.clone() }).is_err() {
+            blocks.ranges().for_each(|range| resources.space.free(range));
+            return Err(NoSpace::Yet);
+        }
+    }
+    change(resources, slot, JournalChange::Reindexed { tenancy, entries }).map_err(|_| NoSpace::Yet)
 }

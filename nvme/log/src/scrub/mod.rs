@@ -12,6 +12,8 @@ pub mod split;
 mod state_check;
 mod transfer;
 
+pub use extent_check::stage_index;
+
 use crate::api::{LogEvent, LogSlot, ReadError, ReadPlan};
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::config::StoreOptions;
