@@ -24,7 +24,10 @@ const SETTINGS: [&str; 10] = [
     "group.initial.rebalance.delay.ms=0",
 ];
 
-pub struct Executable(PathBuf);
+pub struct Executable {
+    path: PathBuf,
+    settings: Vec<&'static str>,
+}
 
 /// What a command has printed, and how it has ended.
 pub struct Outcome {
@@ -39,11 +42,19 @@ impl Executable {
     }
 
     pub fn at(path: impl Into<PathBuf>) -> Executable {
-        Executable(path.into())
+        Executable { path: path.into(), settings: SETTINGS.to_vec() }
+    }
+
+    /// Its nodes get these settings too, or in the place of the usual ones.
+    pub fn with(mut self, settings: &[&'static str]) -> Executable {
+        let key = |setting: &'static str| setting.split('=').next();
+        self.settings.retain(|usual| settings.iter().all(|setting| key(setting) != key(usual)));
+        self.settings.extend(settings);
+        self
     }
 
     pub fn command(&self, words: &[impl AsRef<OsStr>]) -> Command {
-        let mut command = Command::new(&self.0);
+        let mut command = Command::new(&self.path);
         command.args(words).env_remove("POLLUX_LOG").stdin(Stdio::null());
         command
     }
@@ -62,7 +73,7 @@ impl Executable {
         let mut command = self.command(words);
         command.arg("--data").arg(data).args(["--listen", &format!("127.0.0.1:{port}")]);
         command.args(["--set", &format!("metrics=\"127.0.0.1:{metrics}\""), "--set", &format!("cores={cores}")]);
-        command.args(SETTINGS.iter().flat_map(|setting| ["--set", setting]));
+        command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
         let file = || output.as_file().try_clone().expect("a descriptor");
         let child = command.stdout(file()).stderr(file()).spawn().expect("it starts");
         Node { child, port, metrics, output }

@@ -1,5 +1,6 @@
 //! The data directories that releases have written (`tests/golden/data/README.md`).
 
+use super::executable::Node;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -11,6 +12,19 @@ use tempfile::TempDir;
 pub enum Ending {
     Stopped,
     Killed,
+    /// It has refused all writes, and was then stopped.
+    FullStopped,
+    FullKilled,
+}
+
+impl Ending {
+    /// Ends a node in this way.
+    pub fn end(self, node: &mut Node) {
+        match self {
+            Ending::Stopped | Ending::FullStopped => assert_eq!(node.stop(), Some(0)),
+            Ending::Killed | Ending::FullKilled => node.kill(),
+        }
+    }
 }
 
 /// An archive with a data directory, and a file that says what a client finds in it.
@@ -26,7 +40,13 @@ pub fn golden_folder() -> PathBuf {
 
 impl StoredDirectory {
     fn path(&self, extension: &str) -> PathBuf {
-        golden_folder().join(format!("data/format-{}-{:?}.{extension}", self.format, self.ending).to_lowercase())
+        let ending = match self.ending {
+            Ending::Stopped => "stopped",
+            Ending::Killed => "killed",
+            Ending::FullStopped => "full-stopped",
+            Ending::FullKilled => "full-killed",
+        };
+        golden_folder().join(format!("data/format-{}-{ending}.{extension}", self.format))
     }
 
     pub fn exists(&self) -> bool {

@@ -42,6 +42,28 @@ pub fn contents(node: &mut Connection, format: u32) -> Vec<String> {
     lines
 }
 
+/// As `contents`, for many records: a line for each partition, and one for all groups.
+pub fn summary(node: &mut Connection) -> Vec<String> {
+    let digest = |lines: Vec<String>| format!("lines={} crc={:08x}", lines.len(), crc32c(lines.concat().as_bytes()));
+    let mut lines = vec![format!("groups {}", digest(groups(node)))];
+    for (topic, index) in partitions(node) {
+        lines.push(format!("partition {topic}-{index} {}", digest(records(node, &topic, index, 0))));
+    }
+    lines
+}
+
+/// All partitions but those of the coordinators.
+pub fn partitions(node: &mut Connection) -> Vec<(String, i32)> {
+    let metadata = node.call(12, &MetadataRequest { topics: None, ..Default::default() }).expect("a response");
+    let mut partitions = Vec::new();
+    for topic in metadata.topics.iter().filter(|topic| !topic.is_internal) {
+        let name: &str = topic.name.as_deref().expect("a name");
+        partitions.extend((0..topic.partitions.len() as i32).map(|index| (name.to_owned(), index)));
+    }
+    partitions.sort();
+    partitions
+}
+
 /// Aborts the open transaction, as its timeout may have done already. The result is the same in both cases.
 pub fn abort_open_transaction(node: &mut Connection) {
     init_producer(node, Some(OPEN));

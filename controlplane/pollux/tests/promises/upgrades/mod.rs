@@ -2,6 +2,8 @@
 //! directories (`tests/golden/data/README.md`).
 
 mod contents;
+mod filling;
+mod full;
 mod newer_format;
 mod paged;
 mod requests;
@@ -103,10 +105,7 @@ fn write_directory(
     let has_setting = |lines: &Vec<String>| lines.iter().any(|line| line.starts_with("setting of 1:"));
     let before =
         until("the broker's setting", || Some(contents::contents(&mut node.client(), format)).filter(has_setting));
-    match ending {
-        Ending::Stopped => assert_eq!(node.stop(), Some(0)),
-        Ending::Killed => node.kill(),
-    }
+    ending.end(&mut node);
     // The release reads a copy, to show what the end of the open transaction changes. It may change nothing else.
     let copy = copy_of(data);
     let mut node = release.start(copy.path(), 1);

@@ -77,6 +77,20 @@ impl Workload<'_> {
         }
     }
 
+    /// Some state of each kind, for a namespace that is filled afterwards.
+    pub fn before_filling(node: &Node, format: u32) {
+        let mut workload = Workload { node, client: node.client(), serial: 0 };
+        workload.create("plain", 3, &[]);
+        workload.commit_offsets("readers", 1);
+        if format >= COMPACTION_FROM {
+            workload.compact();
+        }
+        if format >= TRANSACTIONS_FROM {
+            workload.transaction("payments", &[("plain", 0), ("plain", 1)], Some(true));
+            workload.transaction("refunds", &[("plain", 0), ("plain", 2)], Some(false));
+        }
+    }
+
     fn write_records(&mut self, format: u32) {
         for index in 0..3 {
             self.send("plain", index, &[0, 10, 700, 5000, 40_000, 300]);
