@@ -46,7 +46,9 @@ pub use formatting::{FormatError, FormatOptions, Formatting};
 pub use memory::OVERSIZED_MAX;
 pub use nvme_format::blob::{AbortedRange, EpochStart, ProducerBatch, ProducerState, Segment};
 pub use nvme_format::superblock::FlushMethod;
-pub use opening::{ImportGuard, JournalDamage, OpenError, OpenOptions, Opened, Opening, RecoveryReport, ensure_fits};
+pub use opening::{
+    ImportGuard, JournalDamage, OpenError, OpenOptions, Opened, Opening, PageSubstitute, RecoveryReport, ensure_fits,
+};
 pub use partition::Partition;
 pub use partition::cleanable::CleanableRange;
 pub use partition::epochs::EpochTable;

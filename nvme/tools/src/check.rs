@@ -310,7 +310,8 @@ fn check_state(
     for blob in image::partitions(shards) {
         report.given_up.extend(given_up(blob));
         for page in copies::lost_pages(source, blob) {
-            let finding = Finding::new(Severity::Damage, format!("partition {}", blob.id), page.text);
+            let text = format!("{}; run `pollux repair --extents`", page.text);
+            let finding = Finding::new(Severity::Damage, format!("partition {}", blob.id), text);
             report.findings.push(finding.at(blob.id, page.from));
         }
         let faults = if report.quick {

@@ -16,6 +16,7 @@ pub(crate) struct LostPage {
     /// The first offset that is concerned.
     pub from: Offset,
     pub text: String,
+    pub page: StatePage,
 }
 
 /// Reports each damaged copy whose twin is intact.
@@ -89,7 +90,7 @@ fn items_of<T: for<'a> Stored<'a>>(source: &mut Overlay, page: &StatePage, keys:
             first.blocks,
             second.blocks
         );
-        LostPage { from: keys.lowest, text }
+        LostPage { from: keys.lowest, text, page: page.clone() }
     })
 }
 

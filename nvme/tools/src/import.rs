@@ -4,7 +4,7 @@
 use crate::error::{ToolError, system};
 use crate::export::TransferSummary;
 use crate::inspect::open_for_writing;
-use crate::session::{Clock, Session, log_opening, new_generation};
+use crate::session::{Clock, LostState, Session, log_opening, new_generation};
 use crate::source::SystemClock;
 use base::{DeviceName, LeaderEpoch, Offset, PartitionId};
 use batch::{BatchError, BatchView, CheckedBatch};
@@ -34,7 +34,7 @@ pub fn import_device<N: Namespace>(
     segment: &mut dyn Read,
     [importing, undoing]: [Generation; 2],
 ) -> Result<TransferSummary, ToolError> {
-    let (mut session, opened) = Session::open(queue, &mut *clock, false, importing)?;
+    let (mut session, opened) = Session::open(queue, &mut *clock, LostState::Refuse, importing)?;
     log_opening(&opened);
     let existing = session.store().find(partition).map(|slot| session.store().partition(slot));
     if existing.is_some_and(|log| log.end() > Offset::ZERO || log.suspect_from().is_some()) {
@@ -46,7 +46,8 @@ pub fn import_device<N: Namespace>(
         Err(error) => {
             // Any opening removes the records. This one only leaves the namespace clean. A clean stop before it could
             // wait for ever, because its checkpoint needs space.
-            let undone = session.abandon().and_then(|()| Session::open(queue, clock, false, undoing)?.0.stop());
+            let undone =
+                session.abandon().and_then(|()| Session::open(queue, clock, LostState::Refuse, undoing)?.0.stop());
             if let Err(error) = undone {
                 tracing::warn!(%error, "cannot undo the import now; the next start does");
             }

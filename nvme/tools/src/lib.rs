@@ -23,6 +23,7 @@ mod log_part;
 mod new_index;
 mod overlay;
 mod ownership;
+mod page_substitutes;
 mod partition_check;
 mod repair;
 mod report;

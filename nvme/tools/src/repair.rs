@@ -10,8 +10,8 @@ use crate::inspect::open_for_writing;
 use crate::journal_walk;
 use crate::overlay::Overlay;
 use crate::partition_check::Indexes;
-use crate::report::{Loss, RepairReport};
-use crate::session::{Clock, Session, log_opening, new_generation};
+use crate::report::{Loss, REBUILT, RepairReport};
+use crate::session::{Clock, LostState, Session, log_opening, new_generation};
 use crate::source::{BlockSource, DeviceSource, SystemClock};
 use crate::trial::{self, TRIAL_GENERATION, trial_clock};
 use crate::unreadable::{self, Search, UnreadableRecords};
@@ -34,7 +34,7 @@ pub struct RepairOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepairPlan {
     pub report: RepairReport,
-    pub(crate) unreadable: Vec<UnreadableRecords>,
+    pub(crate) search: Search,
 }
 
 /// Repairs the namespace, or shows what would be lost.
@@ -44,7 +44,7 @@ pub fn repair(name: &DeviceName, options: RepairOptions, accept_loss: bool) -> R
     }
     let device = open_for_writing(name)?;
     let plan = plan_repair(DeviceSource::on(&device)?, options)?;
-    if plan.report.losses.is_empty() && plan.unreadable.is_empty() {
+    if plan.report.losses.is_empty() && plan.search.is_empty() {
         return Ok(plan.report);
     }
     let mut queue = device.attach(&QueueOptions::default()).map_err(system("a queue of the device"))?;
@@ -59,7 +59,7 @@ pub fn plan_repair(source: impl BlockSource + 'static, options: RepairOptions) -
     let named = named_partitions(&mut overlay)?;
     match trial::try_open(&mut overlay, false) {
         Ok(report) if report.suspects.is_empty() && !options.extents => {
-            return Ok(RepairPlan { report: RepairReport::default(), unreadable: Vec::new() });
+            return Ok(RepairPlan { report: RepairReport::default(), search: Search::default() });
         }
         Ok(report) if report.suspects.is_empty() => {}
         Ok(_) => audit.push("some partitions may have lost records".to_owned()),
@@ -69,7 +69,7 @@ pub fn plan_repair(source: impl BlockSource + 'static, options: RepairOptions) -
         Err(error) => return Err(error),
     }
     overlay.reset();
-    let (mut losses, remaining) = try_giving_up(&mut overlay, &[])?;
+    let (mut losses, remaining) = try_giving_up(&mut overlay, &Search::default())?;
     for (shard, partition) in named {
         if losses.contains(&Loss::Shard { shard: shard.0 }) && !remaining.contains(&partition) {
             losses.push(Loss::Partition { partition: partition.to_string() });
@@ -78,8 +78,12 @@ pub fn plan_repair(source: impl BlockSource + 'static, options: RepairOptions) -
     let search = if options.extents { search_records(&mut overlay, &mut audit)? } else { Search::default() };
     losses.extend(search.unreadable.iter().flat_map(UnreadableRecords::losses));
     overlay.ensure_readable()?;
-    let report = RepairReport { accepted: false, losses, left: search.other, audit };
-    Ok(RepairPlan { report, unreadable: search.unreadable })
+    if losses.iter().any(|loss| matches!(loss, Loss::Offsets { .. })) {
+        audit.push("some records could not be read".to_owned());
+    }
+    audit.extend(search.rebuilt.iter().map(|text| format!("{REBUILT}{text}")));
+    let report = RepairReport { accepted: false, losses, left: search.other.clone(), audit };
+    Ok(RepairPlan { report, search })
 }
 
 /// Finds the unreadable records, and makes sure that the repair will succeed before anything is changed. The overlay holds
@@ -87,17 +91,16 @@ pub fn plan_repair(source: impl BlockSource + 'static, options: RepairOptions) -
 fn search_records(overlay: &mut Overlay, audit: &mut Vec<String>) -> Result<Search, ToolError> {
     let (_, shards) = image::load(overlay)?;
     let search = unreadable::search(overlay, &shards, Indexes::MayChange);
-    if search.unreadable.is_empty() {
+    if search.is_empty() {
         return Ok(search);
     }
-    audit.push("some records or indexes could not be read".to_owned());
     overlay.reset();
-    match try_giving_up(overlay, &search.unreadable) {
+    match try_giving_up(overlay, &search) {
         Err(ToolError::Full) => {}
         tried => return tried.map(|_| search),
     }
     overlay.reset();
-    try_giving_up(overlay, &[])?;
+    try_giving_up(overlay, &Search::default())?;
     let search = unreadable::search(overlay, &shards, Indexes::Stay);
     tracing::warn!(
         "the namespace has no space for new indexes, so this repair also gives up intact records; to lose less, first delete \
@@ -105,7 +108,7 @@ fn search_records(overlay: &mut Overlay, audit: &mut Vec<String>) -> Result<Sear
     );
     audit.push("the namespace had no space for new indexes".to_owned());
     overlay.reset();
-    try_giving_up(overlay, &search.unreadable).map(|_| search)
+    try_giving_up(overlay, &search).map(|_| search)
 }
 
 /// Carries out a plan: gives up what the plan lists as lost. If the device loses more during the repair, the function
@@ -116,9 +119,9 @@ pub fn repair_device<N: Namespace>(
     plan: &RepairPlan,
     generation: Generation,
 ) -> Result<RepairReport, ToolError> {
-    let (session, opened) = Session::open(queue, clock, true, generation)?;
+    let (session, opened) = Session::open(queue, clock, LostState::Accept(&plan.search.substitutes), generation)?;
     log_opening(&opened);
-    let (losses, _) = give_up(session, &opened, &plan.unreadable)?;
+    let (losses, _) = give_up(session, &opened, &plan.search.unreadable)?;
     if let Some(other) = losses.iter().find(|loss| !plan.report.losses.contains(loss)) {
         // The namespace was locked since the plan was made, so only a failing device can cause this.
         let text = format!("the device returns other data at each read; this was lost as well: {other}");
@@ -130,14 +133,12 @@ pub fn repair_device<N: Namespace>(
     Ok(report)
 }
 
-fn try_giving_up(
-    overlay: &mut Overlay,
-    unreadable: &[UnreadableRecords],
-) -> Result<(Vec<Loss>, BTreeSet<PartitionId>), ToolError> {
+fn try_giving_up(overlay: &mut Overlay, search: &Search) -> Result<(Vec<Loss>, BTreeSet<PartitionId>), ToolError> {
     trial::catch(|| {
         let mut clock = trial_clock();
-        let (session, opened) = Session::open(overlay, &mut clock, true, TRIAL_GENERATION)?;
-        give_up(session, &opened, unreadable)
+        let (session, opened) =
+            Session::open(overlay, &mut clock, LostState::Accept(&search.substitutes), TRIAL_GENERATION)?;
+        give_up(session, &opened, &search.unreadable)
     })
 }
 

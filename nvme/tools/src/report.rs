@@ -228,6 +228,9 @@ impl fmt::Display for Loss {
     }
 }
 
+/// Begins a line of the audit about damage that a repair removes without a loss.
+pub(crate) const REBUILT: &str = "replaced without a loss: ";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RepairReport {
     /// The losses were accepted. Otherwise they are what `--accept-loss` would give up.
@@ -244,8 +247,17 @@ impl fmt::Display for RepairReport {
         for left in &self.left {
             writeln!(f, "this damage cannot be repaired: {left}")?;
         }
+        let rebuilt: Vec<&str> = self.audit.iter().filter_map(|line| line.strip_prefix(REBUILT)).collect();
+        for text in &rebuilt {
+            writeln!(
+                f,
+                "{}{text}",
+                if self.accepted { REBUILT } else { "--accept-loss would replace without a loss: " }
+            )?;
+        }
         if self.losses.is_empty() {
-            return writeln!(f, "nothing has to be given up: start the node");
+            let next = if self.accepted || rebuilt.is_empty() { "start the node" } else { "nothing was changed" };
+            return writeln!(f, "nothing has to be given up: {next}");
         }
         writeln!(f, "{}", if self.accepted { "given up:" } else { "--accept-loss would give up:" })?;
         for loss in &self.losses {

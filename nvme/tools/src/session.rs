@@ -4,7 +4,7 @@ use crate::error::{ToolError, system};
 use arena::{Arena, ArenaSize};
 use base::{CoreId, Now, Random, Uuid};
 use nvme_format::{Generation, Superblock};
-use nvme_log::{LogEvent, OpenError, OpenOptions, Opened, Opening, RecoveryReport, SlabPool, Store};
+use nvme_log::{LogEvent, OpenError, OpenOptions, Opened, Opening, PageSubstitute, RecoveryReport, SlabPool, Store};
 use nvme_log::{StoreOptions, StoreSeed};
 use nvme_plan::{Completion, Namespace, Plan};
 
@@ -42,17 +42,30 @@ pub(crate) fn log_opening(report: &RecoveryReport) {
     }
 }
 
+/// What an opening does about state that it cannot read.
+#[derive(Clone, Copy)]
+pub(crate) enum LostState<'a> {
+    Refuse,
+    /// Gives it up. These take the place of lost pages.
+    Accept(&'a [PageSubstitute]),
+}
+
 /// Opens the namespace for a run with this generation.
 pub(crate) fn open<N: Namespace>(
     queue: &mut N,
     clock: Clock<'_>,
-    accept_loss: bool,
+    lost: LostState<'_>,
     generation: Generation,
 ) -> Result<Opened, ToolError> {
     let geometry = queue.geometry().clone();
+    let (accept_loss, substitutes) = match lost {
+        LostState::Refuse => (false, Vec::new()),
+        LostState::Accept(substitutes) => (true, substitutes.to_vec()),
+    };
     // Without a boot id, the next start knows that another process has written to the namespace.
     let options = OpenOptions { cores: 1, store: store_options(), boot: Uuid::ZERO, accept_loss };
-    let mut opening = Opening::with_generation(options, &geometry, arena(queue, clock)?, generation);
+    let mut opening =
+        Opening::with_generation(options, &geometry, arena(queue, clock)?, generation).with_substitutes(substitutes);
     let mut plan = Plan::new();
     let mut completions: Vec<Completion> = Vec::new();
     let mut idle = IdleTurns::default();
@@ -107,10 +120,10 @@ impl<'a, N: Namespace> Session<'a, N> {
     pub fn open(
         queue: &'a mut N,
         clock: Clock<'a>,
-        accept_loss: bool,
+        lost: LostState<'_>,
         generation: Generation,
     ) -> Result<(Session<'a, N>, RecoveryReport), ToolError> {
-        let Opened { seeds, slab_pool, report, superblock, .. } = open(queue, &mut *clock, accept_loss, generation)?;
+        let Opened { seeds, slab_pool, report, superblock, .. } = open(queue, &mut *clock, lost, generation)?;
         let [store_seed]: [StoreSeed; 1] = seeds.try_into().expect("an opening for one core makes one store");
         let random = Random::from_seed(generation.0 as u64);
         let store = Store::from_seed(store_seed, store_options(), arena(queue, clock)?, random);

@@ -3,7 +3,7 @@
 use crate::error::ToolError;
 use crate::image;
 use crate::overlay::Overlay;
-use crate::session;
+use crate::session::{self, LostState};
 use base::{Monotonic, Now, PartitionId, WallMillis};
 use nvme_format::Generation;
 use nvme_format::blob::PartitionBlob;
@@ -32,7 +32,8 @@ pub(crate) fn try_open(overlay: &mut Overlay, accept_loss: bool) -> Result<Recov
 
 /// As `try_open`, with everything that the opening has found.
 pub(crate) fn opened(overlay: &mut Overlay, accept_loss: bool) -> Result<Opened, ToolError> {
-    catch(|| session::open(overlay, &mut trial_clock(), accept_loss, TRIAL_GENERATION))
+    let lost = if accept_loss { LostState::Accept(&[]) } else { LostState::Refuse };
+    catch(|| session::open(overlay, &mut trial_clock(), lost, TRIAL_GENERATION))
 }
 
 /// Returns all partitions as the next start would find them.

@@ -4,13 +4,14 @@ use crate::copies;
 use crate::error::ToolError;
 use crate::image::{self, ShardImage};
 use crate::overlay::Overlay;
+use crate::page_substitutes::AbortedSearch;
 use crate::partition_check::{self, Indexes, LogReading, Remedy};
 use crate::report::Loss;
 use crate::session::Session;
 use base::{Offset, PartitionId, Tenancy};
 use nvme_format::blob::{GivenUp, PartitionBlob};
 use nvme_format::index::IndexEntry;
-use nvme_log::{ChangeError, LogEvent, TruncateOutcome};
+use nvme_log::{ChangeError, LogEvent, PageSubstitute, TruncateOutcome};
 use nvme_plan::Namespace;
 
 /// Ranges in one journal record. With this many, a record fits into the smallest commit.
@@ -33,29 +34,57 @@ pub(crate) struct UnreadableRecords {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Search {
     pub unreadable: Vec<UnreadableRecords>,
+    pub substitutes: Vec<PageSubstitute>,
+    /// Says what the repair makes anew without a loss.
+    pub rebuilt: Vec<String>,
     /// Other damage, which giving up records does not remove.
     pub other: Vec<String>,
+}
+
+impl Search {
+    /// Returns whether a repair has nothing to do.
+    pub fn is_empty(&self) -> bool {
+        self.unreadable.is_empty() && self.substitutes.is_empty()
+    }
 }
 
 /// Reads all records of all partitions.
 pub(crate) fn search(source: &mut Overlay, shards: &[ShardImage], indexes: Indexes) -> Search {
     let mut search = Search::default();
     for blob in image::partitions(shards) {
+        let (lost_pages, mut aborted) = (copies::lost_pages(source, blob), AbortedSearch::default());
         let LogReading { faults, new_indexes, .. } =
-            partition_check::read_all(source, blob, indexes, &mut |_, _, _| {});
+            partition_check::read_all(source, blob, indexes, &mut |_, _, batch| {
+                if !lost_pages.is_empty() {
+                    aborted.on_batch(batch);
+                }
+            });
+        let damaged = faults.iter().filter(|fault| fault.remedy != Remedy::NewIndex).map(|fault| fault.from);
+        let given_up = blob.all_extents().flat_map(|extent| &extent.given_up).map(|range| range.first);
+        let first_gap = damaged.chain(given_up).min();
         let mut extents: Vec<(Tenancy, Vec<GivenUp>)> = Vec::new();
         for fault in faults {
             match (fault.remedy, extents.last_mut()) {
                 (Remedy::None, _) => {
                     search.other.push(format!("partition {}: from offset {} on: {}", blob.id, fault.from, fault.text));
                 }
-                (Remedy::NewIndex, _) => {}
+                (Remedy::NewIndex, _) => search.rebuilt.push(format!("partition {}: {}", blob.id, fault.text)),
                 (Remedy::GiveUp(tenancy, range), Some((last, ranges))) if *last == tenancy => add(ranges, range),
                 (Remedy::GiveUp(tenancy, range), _) => extents.push((tenancy, vec![range])),
             }
         }
-        for page in copies::lost_pages(source, blob) {
-            search.other.push(format!("partition {}: from offset {} on: {}", blob.id, page.from, page.text));
+        for page in lost_pages {
+            let text = format!("partition {}: from offset {} on: {}", blob.id, page.from, page.text);
+            match aborted.substitute(&page, first_gap) {
+                Some(substitute) => {
+                    search.substitutes.push(substitute);
+                    search.rebuilt.push(text);
+                }
+                None => search.other.push(format!(
+                    "{text}; records are missing too, so the page cannot be made again. Consumers with read_committed go on \
+                     when the records up to its last offset are deleted"
+                )),
+            }
         }
         if !extents.is_empty() || !new_indexes.is_empty() {
             let (new_end, end) = (new_end(blob, &extents), blob.end);

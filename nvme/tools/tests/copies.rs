@@ -87,9 +87,47 @@ fn a_page_without_an_intact_copy_is_reported() {
         let report = check_source(without(list), CheckOptions { quick: true }, &mut |_| {}).expect("checked");
         assert_eq!(report.status, CheckStatus::Damaged, "{report}");
         assert!(matches!(&report.findings[..], [finding] if finding.text.contains(name)), "{report}");
-        let plan = plan_repair(without(list), RepairOptions { extents: true }).expect("a plan");
-        assert!(matches!(&plan.report.left[..], [left] if left.contains(name)), "{plan:?}");
     }
+}
+
+/// Repairs a copy with `extents`.
+fn repaired_copy(damaged: &Medium) -> (RepairReport, Medium) {
+    let (plan, disk) =
+        (plan_repair(damaged.clone(), RepairOptions { extents: true }).expect("a plan"), disk_of(damaged));
+    let done = repair_device(&mut disk.open(), &mut passing_time(), &plan, nvme_format::Generation(99));
+    (done.expect("repaired"), disk.seen())
+}
+
+#[test]
+fn a_repair_replaces_pages_without_an_intact_copy() {
+    let (medium, blob) = with_pages();
+    let aborted = |medium: &Medium| {
+        let lines = lines(&name_of(&file_of(medium)), "partitions").into_iter();
+        lines.filter(|line| line.kind == "aborted").map(|line| line.to_json()).collect::<Vec<_>>()
+    };
+    let lost = [StateList::Aborted, StateList::History].map(|list| page_of(&blob, list));
+    let mut damaged = damaged(&medium, lost.iter().flat_map(|page| &page.place.copies));
+    let (done, after) = repaired_copy(&damaged);
+    assert!(done.losses.is_empty() && done.left.is_empty(), "{done}");
+    assert_eq!(done.to_string().matches("replaced without a loss").count(), 2, "{done}");
+    let (report, opened) = agreed(&after);
+    assert_eq!(report.status, CheckStatus::Clean, "{report}");
+    assert!(aborted(&after) == aborted(&medium));
+    // This cut lies in a transaction that the lost part of the history was about.
+    let mut node = opened.expect("it opens");
+    let ((core, slot), now) = (node.find(blob.id), node.now);
+    node.stores[core].truncate(now, slot, Offset(32)).expect("it is in the log");
+    node.turns(5000);
+    let log = node.stores[core].partition(slot);
+    assert_eq!(log.end(), Offset(32));
+    assert_eq!(log.producers().get(ProducerId(1)).and_then(|state| state.transaction), Some(Offset(30)));
+
+    flip(&mut damaged, blob.extents[0].blocks.start().0, 100);
+    let (done, _) = repaired_copy(&damaged);
+    assert!(
+        matches!(&done.left[..], [left] if left.contains("aborted transactions")),
+        "a marker may be missing: {done}"
+    );
 }
 
 #[test]

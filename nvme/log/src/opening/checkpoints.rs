@@ -2,6 +2,7 @@
 //! not complete.
 
 use super::block_reads::BlockReads;
+use super::lost_pages::PageSubstitute;
 use super::recovered_shard::{RecoveredShard, RecoveredShards};
 use super::report::{OpenError, RecoveryReport};
 use crate::device::io_batch::IoBatch;
@@ -57,14 +58,15 @@ impl CheckpointLoader {
     }
 
     /// Takes the results of the last reads, and asks for the next ones. Returns false if there are none.
-    pub fn read_next(&mut self, io: &mut IoBatch) -> bool {
+    pub fn read_next(&mut self, io: &mut IoBatch, substitutes: &[PageSubstitute]) -> bool {
         for shard in &mut self.shards {
             if let Some(reader) =
                 shard.next_to_read().and_then(|it| it.reader.as_mut()).filter(|_| !self.reads.is_empty())
             {
                 reader.take(|place| self.reads.blocks_of(place, io));
             }
-            while shard.next_to_read().is_some_and(|checkpoint| checkpoint.load(self.is_of_older_format)) {}
+            while shard.next_to_read().is_some_and(|checkpoint| checkpoint.load(self.is_of_older_format, substitutes)) {
+            }
         }
         io.clear();
         let readers = self.shards.iter_mut().filter_map(|shard| shard.next_to_read()?.reader.as_ref());
@@ -130,11 +132,12 @@ impl ShardCheckpoints {
 
 impl Checkpoint {
     /// Makes the shard if the reader has all that it needs. Returns whether it has.
-    fn load(&mut self, is_of_older_format: bool) -> bool {
+    fn load(&mut self, is_of_older_format: bool, substitutes: &[PageSubstitute]) -> bool {
         let Some(reader) = self.reader.take_if(|reader| reader.next_reads().next().is_none()) else { return false };
         let read = reader.finish().ok().zip(self.root.clone());
-        self.loaded =
-            read.map(|(checkpoint, root)| RecoveredShard::from_checkpoint(root, checkpoint, is_of_older_format));
+        self.loaded = read.map(|(checkpoint, root)| {
+            RecoveredShard::from_checkpoint(root, checkpoint, is_of_older_format, substitutes)
+        });
         self.state = match &self.loaded {
             None => CheckpointState::Unreadable,
             Some(shard) if shard.has_unreadable() => CheckpointState::Partial,

@@ -8,6 +8,7 @@ mod block_reads;
 mod checkpoints;
 mod import_guard;
 mod journal_scan;
+mod lost_pages;
 mod placement;
 mod publishing;
 mod recovered_shard;
@@ -17,6 +18,7 @@ mod write_check;
 
 pub use import_guard::ImportGuard;
 pub use journal_scan::JournalDamage;
+pub use lost_pages::PageSubstitute;
 pub use report::{OpenError, Opened, RecoveryReport};
 
 use crate::config::StoreOptions;
@@ -70,6 +72,7 @@ pub struct Opening {
     scans: Vec<JournalScan>,
     publishing: Option<Publishing>,
     report: RecoveryReport,
+    substitutes: Vec<PageSubstitute>,
 }
 
 /// What the opening waits for, with the state that only this step needs.
@@ -138,7 +141,13 @@ impl Opening {
             scans: Vec::new(),
             publishing: None,
             report: RecoveryReport::default(),
+            substitutes: Vec::new(),
         }
+    }
+
+    /// For a repair: the new run has these in the place of lost pages.
+    pub fn with_substitutes(self, substitutes: Vec<PageSubstitute>) -> Opening {
+        Opening { substitutes, ..self }
     }
 
     /// Continues as far as possible without waiting for the device. Returns the result at the end.
@@ -267,7 +276,7 @@ impl Opening {
 
     /// Reads what the loader needs next. At the end, takes the shards from it and begins to read the journal.
     fn load(&mut self, mut loader: CheckpointLoader) -> Result<Step, OpenError> {
-        if loader.read_next(&mut self.io) {
+        if loader.read_next(&mut self.io, &self.substitutes) {
             return Ok(Step::Checkpoints(loader));
         }
         // Another attempt may be able to read what this one would give up.

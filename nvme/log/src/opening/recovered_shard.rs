@@ -1,6 +1,7 @@
 //! One shard during recovery: first as its checkpoint has it, then with the changes from the journal.
 
 use super::journal_scan::Commit;
+use super::lost_pages::PageSubstitute;
 use crate::checkpoint::checkpoint_storage::StoredState;
 use crate::checkpoint::checkpointer::NewestRoot;
 use crate::checkpoint::saved_view::SavedView;
@@ -90,7 +91,12 @@ impl RecoveredShard {
     }
 
     /// The shard as a checkpoint has it.
-    pub fn from_checkpoint(root: Root, checkpoint: Checkpoint, is_of_older_format: bool) -> RecoveredShard {
+    pub fn from_checkpoint(
+        root: Root,
+        checkpoint: Checkpoint,
+        is_of_older_format: bool,
+        substitutes: &[PageSubstitute],
+    ) -> RecoveredShard {
         let storage = blocks_of(&root, &checkpoint);
         let Checkpoint { directory, blobs, view } = checkpoint;
         let view = directory.view.as_ref().zip(view);
@@ -104,10 +110,18 @@ impl RecoveredShard {
             root: Some(root),
             ..RecoveredShard::default()
         };
-        for (entry, blob) in directory.entries.into_iter().zip(blobs) {
+        for (mut entry, mut blob) in directory.entries.into_iter().zip(blobs) {
+            let mut is_outdated = is_of_older_format;
+            for substitute in substitutes {
+                is_outdated |= blob.as_mut().is_ok_and(|blob| substitute.apply(blob));
+            }
+            if is_outdated {
+                // So the opening writes the blob again.
+                entry.copies.clear();
+            }
             let pages = blob.iter().flat_map(|blob| &blob.pages).map(|page| page.place.clone()).collect();
             let loaded = blob.ok().and_then(|blob| {
-                let len = if is_of_older_format { blob.encode().len() as u32 } else { entry.copies[0].len };
+                let len = if is_outdated { blob.encode().len() as u32 } else { entry.copies[0].len };
                 Partition::from_blob(blob, shard.id, len).ok()
             });
             let Some(partition) = loaded else {
