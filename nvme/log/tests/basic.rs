@@ -325,6 +325,22 @@ fn the_saved_view_survives() {
 }
 
 #[test]
+fn a_large_view_is_saved_in_slices() {
+    const VIEW_BYTES: usize = 4 << 20;
+    let (disk, mut random, mut now) = (disk(64, 11), Random::from_seed(12), START);
+    format(&disk, 1, 0, &mut random, &mut now);
+    let mut node = open(&disk, &options(1), &mut random, &mut now);
+    node.store().save_view(vec![7; VIEW_BYTES], 5).expect("taken");
+    let is_saved = (0..10_000).any(|_| {
+        let before = node.background_bytes;
+        node.turn();
+        assert!(node.background_bytes - before <= 512 << 10, "a turn wrote {} bytes", node.background_bytes - before);
+        node.cores[0].events.iter().any(|event| matches!(event, LogEvent::ViewSaved { .. }))
+    });
+    assert!(is_saved && node.background_bytes >= 2 * VIEW_BYTES as u64);
+}
+
+#[test]
 fn no_commit_meets_a_block_that_was_never_written() {
     for (load, is_slow) in [(false, false), (true, false), (false, true), (true, true)] {
         let (disk, mut random, mut now) = (disk(64, 21), Random::from_seed(22), START);
