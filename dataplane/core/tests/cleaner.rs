@@ -148,23 +148,27 @@ fn short_passes_on_two_cores_stay_within_the_rate_together() {
 }
 
 #[test]
-fn a_log_for_whose_pass_there_is_no_space_is_uncleanable_and_keeps_its_records() {
+fn a_log_that_becomes_compacted_without_room_for_a_step_is_uncleanable_and_keeps_its_records() {
+    const LARGE: usize = 1_000_000;
     let mut node = CleaningNode::start(&[]);
-    let (mut client, value) = (Client::connect(&node.dataplane), vec![b'v'; 200_000]);
-    let is_appended = |number: &i64| {
-        let time = WallMillis(1_700_000_000_000 + 2000 * (number + 2));
-        let batch = BatchBuilder::new().append(time, Some(&number.to_be_bytes()), Some(&value), &[]).build();
-        client.produce(0, batch.into()).error_code == 0
-    };
-    let appended = (0..).take_while(is_appended).count();
+    let (mut client, mut number) = (Client::connect(&node.dataplane), 0_i64);
+    // The small batches take what the large ones have left. No reserve has room for a large one.
+    for value in [vec![b'v'; LARGE], vec![b'v'; VALUE_BYTES]] {
+        loop {
+            number += 1;
+            let time = WallMillis(1_700_000_000_000 + 2000 * (number + 1));
+            let batch = BatchBuilder::new().append(time, Some(&number.to_be_bytes()), Some(&value), &[]).build();
+            if client.produce(0, batch.into()).error_code != 0 {
+                break;
+            }
+        }
+    }
     node.configure("compact", &[]);
-    // The first steps may fit into the reserve of the internal topics.
-    let dirty = appended / 2 * value.len();
-    node.wait_until("the log to be uncleanable", |node| node.sum(Counter::CleanerUncleanableBytes) > dirty as u64);
+    node.wait_until("the log to be uncleanable", |node| node.sum(Counter::CleanerUncleanableBytes) > LARGE as u64);
     node.wait_for_surveys(10);
     let (failed, uncleanable) = (Counter::CleanerFailedPasses, Counter::CleanerUncleanablePartitions);
-    assert!((1..=PARTITIONS as u64).contains(&node.sum(failed)), "no pass is repeated at once");
+    assert!((1..10).contains(&node.sum(failed)), "no pass is repeated at once");
     assert!(node.sum(uncleanable) > 0);
-    assert_eq!(values(&client.fetch(0, DUPLICATES, 0))[0].0, DUPLICATES);
+    assert_eq!(values(&client.fetch(0, DUPLICATES + 1, 0))[0].0, DUPLICATES + 1);
     node.stop();
 }
