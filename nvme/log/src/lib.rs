@@ -59,3 +59,4 @@ pub use scrub::split::{DamagedStretch, SplitStretch, split_stretch};
 pub use seed::StoreSeed;
 pub use space::slab_pool::SlabPool;
 pub use store::Store;
+pub use store::reindexing::reindex_extent;

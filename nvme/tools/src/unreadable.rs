@@ -11,7 +11,7 @@ use crate::session::Session;
 use base::{Offset, PartitionId, Tenancy};
 use nvme_format::blob::{GivenUp, PartitionBlob};
 use nvme_format::index::IndexEntry;
-use nvme_log::{ChangeError, LogEvent, PageSubstitute, TruncateOutcome};
+use nvme_log::{ChangeError, LogEvent, PageSubstitute, TruncateOutcome, reindex_extent};
 use nvme_plan::Namespace;
 
 /// Ranges in one journal record. With this many, a record fits into the smallest commit.
@@ -138,7 +138,7 @@ impl UnreadableRecords {
         let failed = |error: ChangeError| ToolError::Damaged(format!("partition {}: {error}", self.partition));
         for (tenancy, entries) in &self.new_indexes {
             let change =
-                session.change(ChangeError::Pressure, |store, now| store.reindex(now, slot, *tenancy, entries));
+                session.change(ChangeError::Pressure, |store, now| reindex_extent(store, now, slot, *tenancy, entries));
             change?.map_err(|error| if error == ChangeError::Full { ToolError::Full } else { failed(error) })?;
         }
         for (tenancy, ranges) in &self.extents {

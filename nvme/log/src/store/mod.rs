@@ -2,7 +2,7 @@
 //! completion to the right one.
 
 mod reading;
-mod reindexing;
+pub mod reindexing;
 
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
