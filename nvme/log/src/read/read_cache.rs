@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, VecDeque};
 const UNREADABLE_MAX: usize = 4096;
 /// Aborted transactions may take this part of what the indexes may take, beside them.
 const ABORTED_PART: usize = 4;
+/// So many indexes stay, whatever the budget is. A search that begins in a gap needs those of two extents at once.
+const INDEXES_MIN: usize = 2;
 const ENTRY: usize = size_of::<IndexEntry>();
 
 /// A stretch: the tenancy of its extent, and its position there.
@@ -133,7 +135,7 @@ impl ReadCache {
     }
 
     fn evict_indexes(&mut self) {
-        while self.index_bytes > self.indexes_max && self.indexes.len() > 1 {
+        while self.index_bytes > self.indexes_max && self.indexes.len() > INDEXES_MIN {
             let Some((ordered, tenancy)) = self.by_use.pop_first() else { return };
             let index = self.indexes.get_mut(&tenancy).expect("an index in the order is cached");
             if index.last_use.get() > ordered {
@@ -173,7 +175,7 @@ mod tests {
         assert_eq!(cached(&cache), [3, 4]);
         cache.remove_index(Tenancy(3));
         cache.add_index(Tenancy(5), entries(50));
-        assert_eq!((cached(&cache), cache.index_bytes), (vec![], 50 * ENTRY), "the newest one stays, however large");
+        assert_eq!((cached(&cache), cache.index_bytes), (vec![4], 60 * ENTRY), "two stay, however large");
     }
 
     #[test]

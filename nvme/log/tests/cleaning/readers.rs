@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// The lease time of the stores.
 pub const LEASE_TIME: Duration = Duration::from_secs(2);
+/// Most reads before a fetch has found its batches.
+const READS_MAX: usize = 1000;
 
 pub struct Fetch {
     partition: PartitionId,
@@ -51,7 +53,7 @@ fn release(store: &mut Store, parts: impl IntoIterator<Item = Part>) {
 impl Fetch {
     /// Finds at most `max` bytes from an offset on. Returns `None` if there are none.
     pub fn locate(node: &mut ModelledNode, partition: PartitionId, from: Offset, max: usize) -> Option<Fetch> {
-        loop {
+        for _ in 0..READS_MAX {
             let ((core, slot), (model, cuts), now) = (node.find(partition)?, node.model(partition)?, node.now());
             let upper = node.store(core).partition(slot).durable_end();
             let [start, _, end] = model.offsets();
@@ -73,6 +75,7 @@ impl Fetch {
                 }
             }
         }
+        violation(format!("a fetch at {from} of {partition} needs ever more reads"))
     }
 
     /// Ends the leases, and keeps only the position.
