@@ -13,6 +13,7 @@ use crate::memory::Memory;
 use crate::numbers::Numbers;
 use crate::partition::Partition;
 use crate::partition::state_size::StateSize;
+use crate::partition::stored::from_blob;
 use crate::partition_table::{PartitionQueue, PartitionTable};
 use crate::read::read_cache::ReadCache;
 use crate::read::tail_cache::TailCache;
@@ -109,7 +110,7 @@ pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> Loade
     store.resources.space.add_used(used);
     directory.into_iter().for_each(|place| store.checkpointer.storage_mut().add_to_directory(place));
     for (blob, stored) in partitions {
-        let partition = Partition::from_blob(blob, shard, stored.copies[0].len);
+        let partition = from_blob(blob, shard, stored.copies[0].len);
         add_partition(partition.expect("a blob that was made from a partition"), stored, &mut store);
     }
     store.checkpointer.tell_reserves(&mut store.resources);

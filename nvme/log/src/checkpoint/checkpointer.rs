@@ -5,6 +5,7 @@ use super::round::{Progress, Round, Scope, Stored};
 use super::saved_view::{SavedView, ViewPages};
 use crate::api::{BlockClass, LogEvent, LogSlot, PressureLevel};
 use crate::journal::RingShare;
+use crate::partition::stored::release_pages;
 use crate::resources::Resources;
 use crate::space::core_space::SPACE_RETRY;
 use crate::space::reserves::CheckpointBlocks;
@@ -288,7 +289,7 @@ impl Checkpointer {
         ranges.for_each(|range| resources.space.free(range));
         for _ in 0..FREED_A_TURN / 8 {
             let partition = self.paged.last().and_then(|slot| resources.partitions.get_mut(*slot));
-            if partition.is_some_and(|partition| partition.release_pages()) || self.paged.pop().is_none() {
+            if partition.is_some_and(release_pages) || self.paged.pop().is_none() {
                 break;
             }
         }

@@ -5,7 +5,7 @@ use super::checkpoint_storage::CheckpointStorage;
 use super::writer::Writer;
 use crate::api::LogSlot;
 use crate::lists::Paging;
-use crate::partition::stored::StateSnapshot;
+use crate::partition::stored::{self, StateSnapshot};
 use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
 use crate::space::reserves::Claimant;
@@ -76,8 +76,8 @@ impl Visit {
             Some(page)
         };
         let paging = match &mut self.snapshot {
-            None => partition.store_next_page(&mut sink),
-            Some(snapshot) => partition.store_producers(snapshot, &mut sink),
+            None => stored::store_next_page(partition, &mut sink),
+            Some(snapshot) => stored::store_producers(partition, snapshot, &mut sink),
         };
         let step = match (paging, &mut self.snapshot) {
             (Paging::Stored, _) => VisitStep::Continues,
@@ -87,13 +87,13 @@ impl Visit {
                 VisitStep::Continues
             }
             (Paging::Refused | Paging::NothingDue, None) => {
-                self.snapshot = Some(partition.snapshot(journal.staged()));
+                self.snapshot = Some(stored::snapshot(partition, journal.staged()));
                 self.waits = partition.bytes().writes_wanted();
                 copy_outs.push(self.slot);
                 VisitStep::Continues
             }
             (Paging::NothingDue, snapshot @ Some(_)) => {
-                let (bytes, pages) = partition.end_snapshot(snapshot.take().expect("it is there"));
+                let (bytes, pages) = stored::end_snapshot(partition, snapshot.take().expect("it is there"));
                 storage.set_pages(self.slot, id, pages.into_iter().map(|page| page.place).collect());
                 VisitStep::Done(bytes)
             }

@@ -8,6 +8,7 @@ use crate::config::StoreOptions;
 use crate::device::device_requests::Purpose;
 use crate::journal::JournalMark;
 use crate::journal::ring_zeroes::{NewRing, pace};
+use crate::partition::stored::to_filled_blob;
 use crate::seed::{LoadedStore, ShardSeed, StoreSeed, add_partition, load};
 use crate::space::core_space::CoreSpace;
 use crate::space::file_growth::FileGrowth;
@@ -284,7 +285,7 @@ impl RecoveryStore {
             let pages = stored.pages.iter().flat_map(|page| &page.copies);
             stored.copies.iter().chain(pages).for_each(|place| take(&place.blocks));
             partition.extents().for_each(|extent| take(&extent.state().blocks));
-            shard.partitions.push((partition.to_filled_blob(), stored));
+            shard.partitions.push((to_filled_blob(partition), stored));
         }
         shard.used = free_before - free.count();
         (StoreSeed { shard, ..self.seed }, resources.space.floor(Claimant::Cleaner))

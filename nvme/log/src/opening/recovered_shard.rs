@@ -7,9 +7,10 @@ use crate::checkpoint::checkpointer::NewestRoot;
 use crate::checkpoint::saved_view::SavedView;
 use crate::journal::commit_effects::FreedExtent;
 use crate::numbers::Numbers;
-use crate::partition::Partition;
 use crate::partition::extent::Extent;
+use crate::partition::stored::from_blob;
 use crate::partition::tail::TailBytes;
+use crate::partition::{Partition, changes};
 use crate::write::sum::Sum;
 use arena::BufferRef;
 use base::{BlockRange, Offset, PartitionId, ShardId, Tenancy};
@@ -122,7 +123,7 @@ impl RecoveredShard {
             let pages = blob.iter().flat_map(|blob| &blob.pages).map(|page| page.place.clone()).collect();
             let loaded = blob.ok().and_then(|blob| {
                 let len = if is_outdated { blob.encode().len() as u32 } else { entry.copies[0].len };
-                Partition::from_blob(blob, shard.id, len).ok()
+                from_blob(blob, shard.id, len).ok()
             });
             let Some(partition) = loaded else {
                 shard.unreadable.insert(entry.id, Offset::ZERO);
@@ -187,7 +188,7 @@ impl RecoveredShard {
         for (id, end) in std::mem::take(&mut self.unreadable) {
             let version = self.numbers.take_version();
             let mut partition = Partition::new(id, self.id, version, 0);
-            partition.change(version, &JournalChange::Restarted { at: end });
+            changes::make(&mut partition, version, &JournalChange::Restarted { at: end });
             partition.note_continuity(judge_partition(PartitionFinding::Unreadable));
             self.insert(partition, false);
         }
@@ -221,7 +222,7 @@ impl RecoveredShard {
         let mut partition = Partition::new(removed.id(), self.id, self.numbers.take_version(), removed.created_at());
         if let Some(newest) = removed.epochs().latest() {
             let started = JournalChange::EpochStarted { epoch: newest.epoch, offset: Offset::ZERO };
-            partition.change(self.numbers.take_version(), &started);
+            changes::make(&mut partition, self.numbers.take_version(), &started);
         }
         self.insert(partition, false);
     }
@@ -304,7 +305,7 @@ impl RecoveredShard {
         let Some(recovered) = self.partitions.get_mut(&link.partition) else {
             if judge_record(RecordOrder::NoPartition, kind) == RecordDecision::Apply {
                 let mut partition = Partition::new(link.partition, self.id, link.version, 0);
-                partition.change(link.version, change);
+                changes::make(&mut partition, link.version, change);
                 self.insert(partition, behind_damage);
             }
             return;
@@ -373,7 +374,7 @@ fn apply(
             (replay_inline(partition, facts, batches, commit), Vec::new())
         }
         JournalChange::AppendDirect { facts, done } => (replay_direct(partition, facts, done, commit), Vec::new()),
-        other => (true, partition.change(version, other).1),
+        other => (true, changes::make(partition, version, other).1),
     };
     if !continues {
         return None;

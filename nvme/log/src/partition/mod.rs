@@ -1,6 +1,7 @@
 //! One partition's log. Its state is the result of all its journal records in order (nvme/README.md rule 2): `append`
-//! and `apply` run when a record is staged, and again when a recovery replays the record.
+//! and `changes::make` run when a record is staged, and again when a recovery replays the record.
 
+pub mod changes;
 pub mod cleanable;
 pub mod entry_list;
 pub mod epochs;
@@ -19,10 +20,10 @@ pub mod stored;
 pub mod tail;
 pub mod transactions;
 
-mod changes;
 mod durable_end;
 
 use crate::config::LogConfig;
+use crate::journal::commit_effects::FreedExtent;
 use crate::space::growth::ExtentGrowth;
 use crate::write::sum::Sum;
 use arena::BufferRef;
@@ -41,7 +42,7 @@ use parts::LogParts;
 use pending_records::PendingRecords;
 use producers::ProducerTable;
 use segments::empty_segment;
-use state_size::{BlobSize, EPOCH_BYTES, SEGMENT_BYTES};
+use state_size::{BlobSize, EPOCH_BYTES, SEGMENT_BYTES, StateSize};
 use tail::TailBytes;
 use transactions::Transactions;
 
@@ -452,6 +453,37 @@ impl Partition {
             Continuity::SuspectFromStart => Offset::ZERO,
         };
         (self.suspect, self.changed) = (Some(suspect), true);
+    }
+
+    /// Removes all records, also those that wait for a direct write. The log goes on at an offset.
+    fn restart(&mut self, at: Offset) -> Vec<FreedExtent> {
+        let mut freed = self.pending.cancel();
+        self.epochs = EpochTable::default();
+        self.producers = ProducerTable::default();
+        self.transactions.truncate(Offset(i64::MIN));
+        self.log_start = at;
+        self.end = at;
+        self.high_watermark = at;
+        self.durable.reset(at);
+        self.staged = None;
+        self.dirty_offset = None;
+        freed.append(&mut self.parts.restart(at));
+        self.history.clear(self.parts.appended_segments());
+        freed
+    }
+
+    /// The most bytes that the next checkpoint needs for this partition.
+    pub(crate) fn state_size(&self) -> StateSize {
+        StateSize { blob: self.blob_size.bytes(), pages: self.producers.pages().unstored_bytes() }
+    }
+
+    /// Returns whether the partition changed since its last blob.
+    pub(crate) fn is_changed(&self) -> bool {
+        self.changed
+    }
+
+    fn tail_len(&self) -> u64 {
+        self.bytes().active_extent().map_or(0, Extent::tail_len)
     }
 
     /// Gives up all records, because none of them can be trusted.

@@ -3,9 +3,9 @@
 use crate::api::{ChangeError, LogEvent, LogSlot};
 use crate::journal::commit_effects::CommitEffect;
 use crate::journal::{NoRoom, RingShare};
-use crate::partition::Partition;
 use crate::partition::pending_records::PendingRecord;
 use crate::partition::state_size::StateSize;
+use crate::partition::{Partition, changes};
 use crate::partition_table::PartitionTable;
 use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
@@ -85,7 +85,7 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
     let Resources { partitions, space, numbers, journal, read_cache, copy_outs, stale_blobs, .. } = resources;
     let partition = partitions.get_mut(slot).expect("the caller has looked for it");
     let (shard, version, before) = (partition.shard(), numbers.take_version(), partition.state_size());
-    let (link, extents) = partition.change(version, &change);
+    let (link, extents) = changes::make(partition, version, &change);
     space.on_resized(before, partition.state_size());
     space.quarantine_mut().announce(&extents);
     let (changed, effect) = match &change {
