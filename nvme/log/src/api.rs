@@ -237,10 +237,22 @@ pub enum ReadError {
     Stopped,
 }
 
+/// Why a truncation has not reached its offset. The log is valid, and may be shorter than before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TruncateError {
+    #[error(transparent)]
+    Read(ReadError),
+    /// `LogEvent::Room` tells when to try again.
+    #[error(
+        "the namespace has no room for the state that the truncation changes; delete records, or enlarge data.size"
+    )]
+    Full,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TruncateOutcome {
     Done,
-    /// Something has to be read first. `LogEvent::Truncated` follows. Until then, the partition refuses appends.
+    /// It takes several turns. `LogEvent::Truncated` follows. Until then, the partition refuses appends.
     Reading,
 }
 
@@ -317,7 +329,7 @@ pub enum LogEvent {
     /// The log start was moved, by retention or by `Store::set_log_start`, and that is durable.
     LogStartMoved { slot: LogSlot, to: Offset },
     /// The end of a truncation for which `Store::truncate` returned `Reading`.
-    Truncated { slot: LogSlot, result: Result<Offset, ReadError> },
+    Truncated { slot: LogSlot, result: Result<Offset, TruncateError> },
     /// The end of `Store::survey_logs`.
     Surveyed(LogSurvey),
     /// The end of a pass that `Store::clean` began. With `Ok`, the cleaned log is durable.

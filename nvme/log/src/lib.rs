@@ -38,6 +38,7 @@ mod write;
 
 pub use api::*;
 pub use base::Durability;
+pub use checkpoint::phase::CheckpointPhase;
 pub use checkpoint::saved_view::SavedView;
 pub use cleaning::{LogSurvey, PassError, PassOptions, PassPhase, PassReport, PassStep};
 pub use config::{CompactionConfig, LogConfig, StoreOptions};

@@ -2,9 +2,11 @@
 
 use crate::common::*;
 use base::*;
+use batch::BatchBuilder;
 use mistakes::Mistake;
 use nvme_device::sim::{SimDisk, SimOptions};
 use pollux_nvme_log::*;
+use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
 
@@ -44,9 +46,54 @@ impl Bench {
 
     fn checkpoint(&mut self) {
         self.node.store().checkpoint();
-        while self.node.store().is_checkpointing() {
+        self.until("a checkpoint", |node| (!node.store().is_checkpointing()).then_some(()));
+    }
+
+    fn until<R>(&mut self, what: &str, mut result: impl FnMut(&mut Node) -> Option<R>) -> R {
+        let found = (0..200_000).find_map(|_| {
             self.node.turn();
+            result(&mut self.node)
+        });
+        found.unwrap_or_else(|| panic!("{what} does not end"))
+    }
+
+    /// Returns whether the log was truncated.
+    fn truncate(&mut self, slot: LogSlot, to: Offset) -> bool {
+        let now = self.node.now;
+        self.node.store().truncate(now, slot, to).expect("begun") == TruncateOutcome::Done
+            || self.until("a truncation", |node| {
+                node.cores[0].events.drain(..).find_map(|event| match event {
+                    LogEvent::Truncated { result, .. } => Some(result.is_ok()),
+                    _ => None,
+                })
+            })
+    }
+
+    /// Fills the namespace with partition 2, also the space that checkpoints give back.
+    fn fill(&mut self) {
+        let slot = self.create(2, LogConfig::default());
+        let bytes = batch(&mut self.random, 1, 20_000, START.wall);
+        for _ in 0..3 {
+            self.checkpoint();
+            self.checkpoint();
+            while self.node.append(slot, &bytes, 0).is_ok() {}
         }
+    }
+
+    /// Truncates partition 1 in a full namespace, which has to write checkpoints and to open afterwards. The truncation
+    /// succeeds at the latest when there is space again.
+    fn truncate_when_full(mut self, slot: LogSlot, to: Offset) -> (Bench, LogSlot) {
+        self.fill();
+        self.truncate(slot, to);
+        (0..3).for_each(|_| self.checkpoint());
+        let (mut bench, slot) = self.crash();
+        let filler = bench.node.store().find(partition(2)).expect("recovered");
+        bench.node.store().delete(filler).expect("deleted");
+        bench.node.turns(3000);
+        assert!(bench.truncate(slot, to), "there is space");
+        let (mut bench, slot) = bench.crash();
+        assert_eq!(bench.node.store().partition(slot).end(), to);
+        (bench, slot)
     }
 
     fn try_crash(mut self, cores: u16) -> Result<Bench, OpenError> {
@@ -63,26 +110,6 @@ impl Bench {
         let mut bench = self.try_crash(1).expect("it opens");
         let slot = bench.node.store().find(partition(1)).expect("recovered");
         (bench, slot)
-    }
-
-    fn aborted(&mut self, slot: LogSlot, mut offsets: std::ops::Range<Offset>) -> Vec<AbortedRange> {
-        let mut found: Vec<AbortedRange> = Vec::new();
-        while !offsets.is_empty() {
-            match self.node.store().aborted_known_until(slot, offsets.clone()) {
-                Ok(end) => {
-                    let is_first = found.is_empty();
-                    let ranges = self.node.store().aborted(slot, offsets.start..end);
-                    found.extend(ranges.into_iter().filter(|range| is_first || range.first >= offsets.start));
-                    offsets.start = end;
-                }
-                Err(plan) => {
-                    let ticket = self.node.store().read(plan);
-                    self.node.wait_read(0, ticket).expect("the pages can be read");
-                }
-            }
-        }
-        found.sort_by_key(|range| range.first);
-        found
     }
 }
 
@@ -121,14 +148,33 @@ fn a_truncation_restores_any_number_of_producers_from_the_history() {
     }
     bench.checkpoint();
     let (mut bench, slot) = bench.crash();
-    let (now, to) = (bench.node.now, Offset(PRODUCERS + 100));
-    bench.node.store().truncate(now, slot, to).expect("begun");
-    while bench.node.store().partition(slot).end() != to {
-        bench.node.turn();
-    }
+    assert!(bench.truncate(slot, Offset(PRODUCERS + 100)));
+    let (mut bench, slot) = bench.crash();
     let table = bench.node.store().partition(slot).producers();
     let batches: Vec<usize> = table.iter().map(|state| state.batches.len()).collect();
     assert_eq!(batches, (0..PRODUCERS).map(|id| if id < 100 { 2 } else { 1 }).collect::<Vec<_>>());
+}
+
+#[test]
+fn each_of_the_two_checkpoints_has_the_producers_of_a_large_truncation() {
+    const PRODUCERS: i64 = 1_000;
+    let mut bench = Bench::new(64);
+    let slot = bench.create(1, LogConfig::default());
+    for sequence in 0..2 {
+        (0..PRODUCERS).for_each(|id| _ = bench.produce(slot, id, sequence, false).expect("appended"));
+    }
+    assert!(bench.truncate(slot, Offset(PRODUCERS)));
+    bench.produce(slot, PRODUCERS, 0, false).expect("appended");
+    bench.node.settle();
+    for lost in 0..2 {
+        let mut medium = bench.node.disk.durable();
+        medium.write(bench.node.superblock.map.root(ShardId(0), lost), &[0; BLOCK_SIZE]);
+        let disk = SimDisk::from_medium(SimOptions::new(medium.blocks()), medium, Random::from_seed(1));
+        let mut node = open(&disk, &options(1), &mut bench.random, &mut bench.node.now);
+        let slot = node.store().find(partition(1)).expect("recovered");
+        let log = node.store().partition(slot);
+        assert!(log.producers().iter().map(|state| state.last_offset.0).eq(0..=PRODUCERS), "without root {lost}");
+    }
 }
 
 #[test]
@@ -151,12 +197,10 @@ fn aborted_transactions_are_read_from_their_pages() {
     let (mut bench, slot) = bench.crash();
     let end = bench.node.store().partition(slot).end();
     assert!(bench.node.store().aborted_known_until(slot, Offset(0)..end).is_err(), "the pages are not in memory");
-    let mut firsts = |offsets| bench.aborted(slot, offsets).iter().map(|range| range.first.0).collect::<Vec<_>>();
-    assert_eq!(
-        firsts(Offset(0)..end),
-        [0].into_iter().chain((0..ABORTS).map(|number| 1 + 2 * number)).collect::<Vec<_>>()
-    );
-    assert_eq!(firsts(Offset(30_001)..Offset(30_005)), [0, 30_001, 30_003]);
+    let mut firsts =
+        |offsets| bench.node.aborted(0, slot, offsets).iter().map(|range| range.first.0).collect::<Vec<_>>();
+    assert_eq!(firsts(Offset(0)..end), (0..ABORTS).map(|number| 1 + 2 * number).chain([0]).collect::<Vec<_>>());
+    assert_eq!(firsts(Offset(30_001)..Offset(30_005)), [30_001, 30_003, 0]);
 }
 
 #[test]
@@ -213,6 +257,55 @@ fn a_namespace_that_ran_always_opens() {
 fn a_missing_reserve_for_checkpoints_is_found() {
     Mistake::NoReserveForCheckpoints.make_on_this_thread();
     assert_eq!(open_after_producers_have_filled_the_namespace(), Err(OpenError::NoRoom));
+}
+
+#[test]
+fn a_truncation_that_changes_all_pages_of_producers_leaves_room_for_checkpoints() {
+    const PRODUCERS: i64 = 20_000;
+    let mut bench = Bench::new(32);
+    let slot = bench.create(1, LogConfig::default());
+    (0..PRODUCERS).for_each(|id| _ = bench.produce(slot, id, 0, false).expect("appended"));
+    bench.checkpoint();
+    (0..PRODUCERS).step_by(500).for_each(|id| _ = bench.produce(slot, id, 1, false).expect("appended"));
+    let (mut bench, slot) = bench.truncate_when_full(slot, Offset(PRODUCERS));
+    let table = bench.node.store().partition(slot).producers();
+    assert!(table.iter().map(|state| state.last_offset.0).eq(0..PRODUCERS));
+}
+
+#[test]
+fn a_truncation_into_many_cleaned_segments_leaves_room_for_checkpoints() {
+    const SEGMENTS: i64 = 40_000;
+    let mut bench = Bench::new(24);
+    let compaction = CompactionConfig {
+        min_dirty_ratio: 0.0,
+        min_lag: Duration::ZERO,
+        max_lag: None,
+        delete_retention: Duration::ZERO,
+    };
+    let slot = bench.create(1, LogConfig { segment_bytes: 1, compaction: Some(compaction), ..LogConfig::default() });
+    for key in 0..SEGMENTS {
+        let mut builder = BatchBuilder::new();
+        builder.append(START.wall, Some(&key.to_le_bytes()), Some(b"v"), &[]);
+        bench.node.append(slot, &builder.build(), 0).expect("appended");
+    }
+    bench.node.settle();
+    let now = bench.node.now;
+    bench.node.store().record_high_watermark(now, slot, Offset(SEGMENTS));
+    let pass = PassOptions { map_bytes: 4 << 20, load_factor: 0.9, bytes_per_second: None, inflate_max: 1 << 20 };
+    assert!(bench.node.store().clean(now, slot, pass));
+    let result = bench.until("the pass", |node| {
+        if let Some(mut job) = node.store().take_cleaner_job() {
+            job.run();
+            node.store().on_cleaner_job(job);
+        }
+        node.cores[0].events.drain(..).find_map(|event| match event {
+            LogEvent::Cleaned { result, .. } => Some(result),
+            _ => None,
+        })
+    });
+    result.expect("cleaned");
+    let (mut bench, slot) = bench.truncate_when_full(slot, Offset(SEGMENTS - 10));
+    assert!(bench.node.store().partition(slot).segments().map(|(it, _)| it.base.0).eq(0..SEGMENTS - 10));
 }
 
 #[test]

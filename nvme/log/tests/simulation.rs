@@ -125,9 +125,7 @@ impl Simulation {
     }
 
     fn find(&mut self, id: PartitionId) -> Option<(usize, LogSlot)> {
-        let node = self.node();
-        let find = |(index, core): (usize, &Core)| core.store.find(id).map(|slot| (index, slot));
-        node.cores.iter().enumerate().find_map(find)
+        self.node().find(id)
     }
 
     fn some_partition(&mut self) -> Option<(PartitionId, usize, LogSlot)> {

@@ -1,6 +1,7 @@
 //! Decides when a core writes a checkpoint, and frees what the older ones took (nvme/CHECKPOINTS.md).
 
 use super::checkpoint_storage::CheckpointStorage;
+use super::phase::CheckpointPhase;
 use super::round::{Progress, Round, Scope, Stored};
 use super::saved_view::{SavedView, ViewPages};
 use crate::api::{BlockClass, LogEvent, LogSlot, PressureLevel};
@@ -160,6 +161,10 @@ impl Checkpointer {
     /// Returns whether a checkpoint is being written.
     pub fn is_running(&self) -> bool {
         self.round.is_some()
+    }
+
+    pub fn phase(&self) -> Option<CheckpointPhase> {
+        self.round.as_ref().map(Round::phase)
     }
 
     /// Returns whether a checkpoint is wanted or being written.

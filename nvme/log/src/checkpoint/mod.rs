@@ -2,6 +2,7 @@
 
 pub(crate) mod checkpoint_storage;
 pub(crate) mod checkpointer;
+pub(crate) mod phase;
 pub(crate) mod saved_view;
 
 mod round;

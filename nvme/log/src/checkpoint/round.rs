@@ -5,6 +5,7 @@
 //! and when everything is flushed, the root.
 
 use super::checkpoint_storage::CheckpointStorage;
+use super::phase::CheckpointPhase;
 use super::saved_view::ViewPages;
 use super::visit::{Visit, VisitStep};
 use super::writer::{SLICE, Writer};
@@ -138,6 +139,21 @@ impl Round {
 
     pub fn scope(&self) -> Scope {
         self.scope
+    }
+
+    pub fn phase(&self) -> CheckpointPhase {
+        match (self.phase, self.visit.as_ref().map(Visit::has_snapshot)) {
+            (Phase::Blobs, Some(false)) => CheckpointPhase::ListPages,
+            (Phase::Blobs, Some(true)) => CheckpointPhase::ProducerPages,
+            (Phase::Blobs, None) => CheckpointPhase::Blobs,
+            (Phase::Extents, _) => CheckpointPhase::Extents,
+            (Phase::View, _) => CheckpointPhase::View,
+            (Phase::Directory, _) => CheckpointPhase::Directory,
+            (Phase::Body, _) => CheckpointPhase::Body,
+            (Phase::BodyFlush, _) => CheckpointPhase::BodyFlush,
+            (Phase::RootWrite, _) => CheckpointPhase::RootWrite,
+            (Phase::RootFlush, _) => CheckpointPhase::RootFlush,
+        }
     }
 
     pub fn start(&self) -> JournalMark {

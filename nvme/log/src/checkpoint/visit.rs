@@ -44,6 +44,10 @@ impl Visit {
         self.slot
     }
 
+    pub fn has_snapshot(&self) -> bool {
+        self.snapshot.is_some()
+    }
+
     pub fn on_stale(&mut self) {
         self.is_stale = !self.waits.is_empty();
     }
@@ -83,7 +87,7 @@ impl Visit {
             (Paging::Stored, _) => VisitStep::Continues,
             (Paging::Refused, _) if refusal == Some(NoSpace::Yet) => VisitStep::Waits,
             (Paging::Refused, Some(snapshot)) => {
-                snapshot.skip_page();
+                snapshot.pass_page(partition);
                 VisitStep::Continues
             }
             (Paging::Refused | Paging::NothingDue, None) => {

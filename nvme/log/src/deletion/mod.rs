@@ -2,5 +2,6 @@
 
 pub(crate) mod producer_expiry;
 pub(crate) mod retention;
+pub(crate) mod truncation;
 pub(crate) mod truncation_search;
 pub(crate) mod truncations;

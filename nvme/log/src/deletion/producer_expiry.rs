@@ -1,6 +1,7 @@
 //! Forgets idle producers. A partition with many of them takes several turns.
 
 use crate::api::LogSlot;
+use crate::deletion::truncations::Truncations;
 use crate::partition::producer_pages::REMOVAL_BYTES_MAX;
 use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
@@ -15,15 +16,25 @@ pub struct ProducerExpiry {
 }
 
 impl ProducerExpiry {
-    /// Forgets the producers of a partition that wrote nothing since `before`. A small table is done at once.
-    pub fn begin(&mut self, now: Now, slot: LogSlot, before: WallMillis, resources: &mut Resources) {
-        if !self.running.contains_key(&slot) {
+    /// Forgets the producers of a partition that wrote nothing since `before`. A small table is done at once. A
+    /// truncation needs the table unchanged, so it leaves the producers to the next call.
+    pub fn begin(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        before: WallMillis,
+        truncations: &Truncations,
+        resources: &mut Resources,
+    ) {
+        if !self.running.contains_key(&slot) && !truncations.is_running(slot) {
             self.step(now, slot, before, ProducerId(i64::MIN), resources);
         }
     }
 
-    pub fn poll(&mut self, now: Now, resources: &mut Resources) {
-        if let Some((slot, (before, from))) = self.running.pop_first() {
+    pub fn poll(&mut self, now: Now, truncations: &Truncations, resources: &mut Resources) {
+        if let Some((slot, (before, from))) =
+            self.running.pop_first().filter(|(slot, _)| !truncations.is_running(*slot))
+        {
             self.step(now, slot, before, from, resources);
         }
     }

@@ -4,11 +4,11 @@
 
 use crate::api::ReadPlan;
 use crate::partition::Partition;
-use crate::partition::producers::{ProducerTable, transaction_ended};
+use crate::partition::producers::{note_batch, note_marker, transaction_ended, unknown};
+use crate::partition::rollback::EarlierStates;
 use crate::read::locate::SearchedLog;
-use base::{Offset, Position, WallMillis};
+use base::{Offset, Position, ProducerId, WallMillis};
 use batch::{BatchHeader, BatchView, EndTransaction, NO_TIMESTAMP};
-use nvme_format::blob::ProducerState;
 use nvme_format::crc;
 use nvme_format::index::IndexEntry;
 use nvme_format::place::PagePlace;
@@ -20,8 +20,9 @@ pub struct TruncationSearch {
     /// The first batch that was not looked at: its offset and position.
     next: Offset,
     position: u64,
-    /// What the producers had written before `next`. The history already contains the batches below `producers_from`.
-    producers: ProducerTable,
+    /// What the producers that the cut changes had written before `next`. The history already contains the batches below
+    /// `producers_from`.
+    producers: EarlierStates,
     producers_from: Offset,
     /// The history has the states at `producers_from` among its items from this key on. So many of the sections with
     /// those items were looked at.
@@ -45,6 +46,10 @@ struct CutStretch {
     crc: u32,
 }
 
+fn is_changed(partition: &Partition, producer: ProducerId, to: Offset) -> bool {
+    partition.producers().get(producer).is_some_and(|state| state.last_offset >= to)
+}
+
 impl TruncationSearch {
     /// Begins a search. Returns a read if the index of the extent has to be read first.
     pub fn start(source: SearchedLog<'_>, to: Offset) -> Result<TruncationSearch, ReadPlan> {
@@ -58,7 +63,7 @@ impl TruncationSearch {
             to,
             next,
             position,
-            producers: ProducerTable::default(),
+            producers: EarlierStates::new(),
             producers_from: next,
             history_from: Offset(i64::MIN),
             history_done: 0,
@@ -104,11 +109,15 @@ impl TruncationSearch {
         Ok(search)
     }
 
-    /// Takes the earlier states from the next section of the history. `page` has its bytes if it was read. Returns whether
-    /// there was a section, or the page that has to be read.
-    pub fn add_history<'a>(&mut self, partition: &'a Partition, page: Option<&[u8]>) -> Result<bool, &'a PagePlace> {
+    /// Takes the earlier states from the next section of the history. `page` has its bytes if it was read. Returns the
+    /// number of its states, `None` if there is no section, or the page that has to be read.
+    pub fn add_history<'a>(
+        &mut self,
+        partition: &'a Partition,
+        page: Option<&[u8]>,
+    ) -> Result<Option<usize>, &'a PagePlace> {
         let mut sections = partition.history().states().sections_from(self.history_from);
-        let Some(section) = sections.nth(self.history_done) else { return Ok(false) };
+        let Some(section) = sections.nth(self.history_done) else { return Ok(None) };
         let decoded;
         let items = match (section.items(), page.and_then(|page| section.decode(page).ok())) {
             _ if section.keys().lowest >= self.producers_from => &[],
@@ -119,13 +128,12 @@ impl TruncationSearch {
                 &decoded
             }
         };
-        let is_changed =
-            |state: &ProducerState| partition.producers().get(state.id).is_some_and(|now| now.last_offset >= self.to);
         let earlier =
             items.iter().filter(|it| it.replaced_at >= self.history_from && it.state.last_offset < self.producers_from);
-        earlier.filter(|it| is_changed(&it.state)).for_each(|it| self.producers.insert(it.state.clone()));
+        let changed = earlier.filter(|it| is_changed(partition, it.state.id, self.to));
+        self.producers.extend(changed.map(|it| (it.state.id, it.state.clone())));
         self.history_done += 1;
-        Ok(true)
+        Ok(Some(items.len()))
     }
 
     /// Returns the offset of the next batch that `add` needs, or `None` if the cut is found.
@@ -162,9 +170,10 @@ impl TruncationSearch {
     }
 
     /// Looks at the batches in `bytes`, which contain the batch `next`. Of a batch in several stretches, `bytes` has
-    /// only the first.
-    pub fn add(&mut self, bytes: &[u8], partition: &Partition) {
+    /// only the first. Returns the number of batches.
+    pub fn add(&mut self, bytes: &[u8], partition: &Partition) -> usize {
         let mut at = 0;
+        let mut count = 0;
         while at < bytes.len() && self.next < self.to {
             let Some(chunk) = bytes[at..].first_chunk() else { break };
             let Ok(header) = BatchHeader::from_bytes(chunk) else { break };
@@ -175,14 +184,36 @@ impl TruncationSearch {
                 // The cleaner may have removed the first batches of a segment.
                 let bases = self.next.min(header.base_offset)..=header.base_offset;
                 let starts_segment = bases.contains(&partition.parts().segment_at(header.base_offset).base);
-                self.add_batch(&header, BatchView::parse(&bytes[at..]).ok().map(|(view, _)| view), starts_segment);
+                let view = BatchView::parse(&bytes[at..]).ok().map(|(view, _)| view);
+                self.add_batch(&header, view, starts_segment);
+                self.add_producer(&header, view, partition);
             }
             at += header.size as usize;
+            count += 1;
         }
         if at == 0 {
             // The batch at the cut reaches beyond it, so the log ends before this batch.
             self.next = self.to;
         }
+        count
+    }
+
+    fn add_producer(&mut self, header: &BatchHeader, view: Option<BatchView<'_>>, partition: &Partition) {
+        let Some(stamp) = header.producer().filter(|_| header.base_offset >= self.producers_from) else { return };
+        if !is_changed(partition, stamp.id, self.to) {
+            return;
+        }
+        let state = self.producers.entry(stamp.id);
+        if !header.attributes.is_control() {
+            note_batch(state.or_insert_with(|| unknown(stamp.id)), header, stamp);
+        } else if let Some(Ok(Some(marker))) = view.map(|view| EndTransaction::from_batch(&view)) {
+            note_marker(state.or_insert_with(|| unknown(stamp.id)), &transaction_ended(header, &marker));
+        }
+    }
+
+    /// The earlier states of the producers that the cut changes. They are complete when `next` has found the cut.
+    pub fn take_producers(&mut self) -> EarlierStates {
+        std::mem::take(&mut self.producers)
     }
 
     fn add_batch(&mut self, header: &BatchHeader, view: Option<BatchView<'_>>, starts_segment: bool) {
@@ -202,20 +233,14 @@ impl TruncationSearch {
             if time.0 > self.segment_largest.0 {
                 self.segment_largest = time;
             }
-            self.producers.note(header, |_| ());
-            if let Some(Ok(Some(marker))) = view.map(|view| EndTransaction::from_batch(&view)) {
-                self.producers.end_transaction(&transaction_ended(header, &marker), |_| ());
-            }
         }
         self.position += u64::from(header.size);
         self.next = header.next_offset();
     }
 
-    /// Returns the journal record of the truncation, or a read if the index of the extent that is cut in two has to be
-    /// read first.
+    /// Returns the journal record of the truncation without its producers, or a read if the index of the extent that is
+    /// cut in two has to be read first.
     pub fn finish(&self, source: SearchedLog<'_>) -> Result<Truncated, ReadPlan> {
-        let changed = source.partition().producers().pages().written_from(self.to);
-        let producers = changed.filter_map(|state| self.producers.get(state.id)).cloned().collect();
         let mut entries = Vec::new();
         if let Some(extent) = source.partition().bytes().extent_cut_at(self.position) {
             let len = self.position - extent.position();
@@ -241,7 +266,7 @@ impl TruncationSearch {
             entries,
             extent_largest: self.extent_largest,
             segment_largest: self.segment_largest,
-            producers,
+            producers: Vec::new(),
         })
     }
 }

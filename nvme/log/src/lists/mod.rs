@@ -2,6 +2,7 @@
 //! (nvme/CHECKPOINTS.md).
 
 pub(crate) mod archived_list;
+pub(crate) mod chunked_list;
 pub(crate) mod paged_list;
 
 use nvme_format::place::PagePlace;

@@ -1,11 +1,13 @@
 //! Applies the changes of a partition that are not appends.
 
 use super::Partition;
+use super::extent::Extent;
 use super::segments::empty_segment;
 use super::state_size::{EPOCH_BYTES, EXTENT_BYTES, INDEX_ENTRY_BYTES, SEGMENT_BYTES};
 use crate::journal::commit_effects::FreedExtent;
 use base::Offset;
 use mistakes::Mistake;
+use nvme_format::blob::ExtentState;
 use nvme_format::block_map::RANGE_BYTES;
 use nvme_format::record::{Cleaned, CleanerStep, JournalChange, Link, TransactionEnded, Truncated, Version};
 
@@ -17,8 +19,9 @@ const LIST_ENDS_BYTES: u64 = EPOCH_BYTES + 2 * (SEGMENT_BYTES + EXTENT_BYTES + 1
 /// Makes a change that is not an append. Returns the link for its record, and the extents that it freed.
 pub fn make(partition: &mut Partition, version: Version, change: &JournalChange<'_>) -> (Link, Vec<FreedExtent>) {
     let link = partition.link(version);
+    let growth = growth_by(change) + growth_of_lists(partition, change);
     let freed = apply(partition, change);
-    partition.blob_size.add(growth_by(change) + partition.producers.pages_mut().take_blob_growth());
+    partition.blob_size.add(growth + partition.producers.pages_mut().take_blob_growth());
     partition.note_active_extent();
     partition.check_invariants();
     (link, freed)
@@ -126,13 +129,9 @@ fn swap(partition: &mut Partition, step: &CleanerStep) -> Vec<FreedExtent> {
     freed
 }
 
-/// No page holds the segments and extents of the former cleaned parts.
 fn rejoin(partition: &mut Partition) -> Vec<FreedExtent> {
     let freed = partition.parts.rejoin();
     partition.history.clear(partition.parts.appended_segments());
-    let extents =
-        partition.extents().map(|extent| EXTENT_BYTES + extent.state().blocks.ranges().len() as u64 * RANGE_BYTES);
-    partition.blob_size.add(extents.sum::<u64>() + partition.parts.appended_segments().len() as u64 * SEGMENT_BYTES);
     freed
 }
 
@@ -166,7 +165,31 @@ fn truncate(partition: &mut Partition, truncated: &Truncated) -> Vec<FreedExtent
     freed
 }
 
-/// The most bytes by which a change lets a blob grow, beside those that its own code counts.
+/// The bytes of the index entries, extents and segments that a truncation or a rejoin would bring into the blob.
+pub fn growth_of_lists(partition: &Partition, change: &JournalChange<'_>) -> u64 {
+    let entries_bytes = |count: usize| count as u64 * INDEX_ENTRY_BYTES;
+    let extent_bytes = |extent: &Extent| {
+        let ExtentState { blocks, entries, given_up, .. } = extent.state();
+        let ranges = blocks.ranges().len() as u64 * RANGE_BYTES;
+        EXTENT_BYTES + ranges + entries_bytes(entries.len()) + size_of_val(given_up.as_slice()) as u64
+    };
+    match change {
+        JournalChange::Truncated(Truncated { position, entries, .. }) => {
+            let Some(last) = position.0.checked_sub(1).and_then(|at| partition.bytes().extent_at(at)) else { return 0 };
+            // An extent that becomes the last one leaves its page.
+            let unpaged = if last.end() < partition.bytes().end() { extent_bytes(last) } else { 0 };
+            unpaged + entries_bytes(entries.len().saturating_sub(last.state().entries.len()))
+        }
+        // Their positions change, so no page holds them any more.
+        JournalChange::Rejoined => {
+            let segments: usize = partition.parts.iter().map(|placed| placed.part.segments().len()).sum();
+            partition.extents().map(extent_bytes).sum::<u64>() + segments as u64 * SEGMENT_BYTES
+        }
+        _ => 0,
+    }
+}
+
+/// The most bytes by which a change lets a blob grow, beside those that its own code and `growth_of_lists` count.
 fn growth_by(change: &JournalChange<'_>) -> u64 {
     let len = || change.encoded_len() as u64;
     match change {
@@ -174,6 +197,7 @@ fn growth_by(change: &JournalChange<'_>) -> u64 {
         JournalChange::ExtentShrunk { .. } | JournalChange::Created { .. } | JournalChange::Deleted => 0,
         JournalChange::TransactionEnded(_) => ENDED_BYTES,
         JournalChange::ExtentGrown { .. } => len(),
+        JournalChange::Truncated(_) => INDEX_ENTRY_BYTES + LIST_ENDS_BYTES,
         // A seal closes a stretch.
         JournalChange::ExtentTaken(_) => len() + EXTENT_BYTES + INDEX_ENTRY_BYTES,
         JournalChange::Rolled => SEGMENT_BYTES + INDEX_ENTRY_BYTES,

@@ -11,7 +11,7 @@ const EPOCHS_PER_PAGE: u64 = 2048;
 
 #[derive(Clone, Debug, Default)]
 pub struct EpochTable {
-    starts: PagedList<EpochStart>,
+    starts: PagedList<VecDeque<EpochStart>>,
 }
 
 impl EpochTable {
@@ -60,7 +60,7 @@ impl EpochTable {
     }
 
     pub(crate) fn store_next(&mut self, sink: PageSink<'_>) -> Paging {
-        self.starts.store_next(EPOCHS_PER_PAGE, |items| Some(encode_page::<EpochStart>(items)), sink)
+        self.starts.store_next(EPOCHS_PER_PAGE, |items, at| Some(encode_page::<EpochStart>(items.range(at))), sink)
     }
 
     pub(crate) fn to_blob(&self, listing: Listing, pages: &mut Vec<StatePage>) -> Vec<EpochStart> {

@@ -13,7 +13,7 @@ const EXTENTS_PER_PAGE: u64 = 256;
 
 #[derive(Debug, Default)]
 pub struct ExtentList {
-    extents: PagedList<Extent>,
+    extents: PagedList<VecDeque<Extent>>,
     /// The number in `extents` of each extent but the last, which most searches ask for.
     numbers: BTreeMap<Tenancy, u64>,
 }
@@ -30,7 +30,7 @@ impl ExtentList {
     /// `pages` are all pages of the blob.
     pub fn from_blob(partition: PartitionId, states: Vec<ExtentState>, list: StateList, pages: &[StatePage]) -> Self {
         let extents = states.into_iter().map(|state| Extent::from_state(partition, state));
-        let extents = PagedList::from_blob(extents, list, pages);
+        let extents: PagedList<VecDeque<Extent>> = PagedList::from_blob(extents, list, pages);
         let tenancies = extents.iter().map(|extent| extent.state().tenancy).take(extents.len().saturating_sub(1));
         ExtentList { numbers: tenancies.zip(extents.first_number()..).collect(), extents }
     }
@@ -85,7 +85,8 @@ impl ExtentList {
     }
 
     pub fn store_next(&mut self, sink: PageSink<'_>) -> Paging {
-        let encode = |extents: vec_deque::Iter<'_, Extent>| {
+        let encode = |all: &VecDeque<Extent>, indexes: Range<usize>| {
+            let extents = all.range(indexes);
             extents.clone().all(Extent::is_complete).then(|| encode_page::<ExtentState>(extents.map(Extent::to_state)))
         };
         self.extents.store_next(EXTENTS_PER_PAGE, encode, sink)

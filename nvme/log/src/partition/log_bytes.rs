@@ -347,6 +347,14 @@ impl LogBytes {
         }
     }
 
+    /// Drops the oldest of very many small batches from memory, as far as they can be read from the device.
+    pub fn limit_tail(&mut self) {
+        if let Some(until) = self.tail.surplus_until() {
+            let readable = self.first_unreadable().map_or(until, |extent| extent.position() + extent.readable());
+            self.tail.drop_below(until.min(readable));
+        }
+    }
+
     /// The first extent with bytes that only the tail holds. Later extents may be readable before it, since direct
     /// writes do not wait for copy-outs.
     fn first_unreadable(&self) -> Option<&Extent> {

@@ -14,6 +14,7 @@ pub mod parts;
 pub mod pending_records;
 pub mod producer_pages;
 pub mod producers;
+pub mod rollback;
 pub mod segments;
 pub mod state_size;
 pub mod stored;
@@ -40,9 +41,12 @@ use nvme_format::decisions::Continuity;
 use nvme_format::record::{AppendDirect, AppendFacts, Link, Version};
 use parts::LogParts;
 use pending_records::PendingRecords;
+use producer_pages::ProducerPage;
 use producers::ProducerTable;
+use rollback::Rollback;
 use segments::empty_segment;
 use state_size::{BlobSize, EPOCH_BYTES, SEGMENT_BYTES, StateSize};
+use std::rc::Rc;
 use tail::TailBytes;
 use transactions::Transactions;
 
@@ -392,6 +396,13 @@ impl Partition {
         self.changed |= expiry.has_removed;
         self.blob_size.add(self.producers.pages_mut().take_blob_growth());
         expiry.next
+    }
+
+    /// Takes the producers of a complete rollback, and returns the former pages. Its truncation follows at once.
+    pub(crate) fn roll_back_producers(&mut self, rollback: Rollback) -> Vec<Rc<ProducerPage>> {
+        let former = self.producers.roll_back(rollback);
+        self.blob_size.add(self.producers.pages_mut().take_blob_growth());
+        former
     }
 
     /// Gives the recovered partition to a shard.

@@ -1,5 +1,5 @@
 //! Journal records of a partition that wait until its direct writes are complete (nvme/README.md#write-once-blocks).
-//! They keep their order.
+//! They keep their order. Those of a large truncation wait for checkpoints (nvme/CHECKPOINTS.md#truncations).
 
 use crate::journal::commit_effects::{CommitEffect, FreedExtent};
 use arena::BufferRef;
@@ -33,6 +33,24 @@ impl PendingRecords {
 
     pub fn push(&mut self, record: PendingRecord) {
         self.queue.push_back((record, false));
+    }
+
+    /// The records from now on wait for `release`.
+    pub fn hold(&mut self) {
+        assert!(self.is_empty(), "no record waits for a direct write");
+        let (version, record) = (Version(0), BufferRef::empty());
+        self.push(PendingRecord {
+            version,
+            record,
+            appended: None,
+            effects: Vec::new(),
+            writes: 1,
+            needs_flush: false,
+        });
+    }
+
+    pub fn release(&mut self) {
+        self.queue.pop_front_if(|(first, _)| first.record.is_empty());
     }
 
     /// The last record has to be in the same commit as the one before it. Does nothing if no records wait.

@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// Most producers of a page.
-const PAGE_STATES: usize = 512;
+pub const PAGE_STATES: usize = 512;
 /// Pages that one call of `remove_some` looks at.
 const PAGES_A_CALL: usize = 4;
 /// The most that the change of one producer adds to the pages that have to be written: it may split its page.
@@ -55,13 +55,18 @@ pub struct Removal {
 }
 
 impl ProducerPage {
-    fn new(states: Vec<ProducerState>) -> ProducerPage {
+    pub fn new(states: Vec<ProducerState>) -> ProducerPage {
         let newest = states.iter().map(|state| state.last_offset).max().unwrap_or_default();
         ProducerPage { states, newest, place: OnceCell::new() }
     }
 
     pub fn states(&self) -> &[ProducerState] {
         &self.states
+    }
+
+    /// Returns whether one of its producers has written at this offset or after it.
+    pub fn is_written_from(&self, offset: Offset) -> bool {
+        self.newest >= offset
     }
 
     pub fn place(&self) -> Option<&Arc<PagePlace>> {
@@ -130,10 +135,34 @@ impl ProducerPages {
         pages.flat_map(|page| &page.states).skip_while(move |state| state.id < id)
     }
 
-    /// The producers that have written at this offset or after it.
-    pub fn written_from(&self, offset: Offset) -> impl Iterator<Item = &ProducerState> {
-        let pages = self.pages.iter().filter(move |page| page.newest >= offset);
-        pages.flat_map(|page| &page.states).filter(move |state| state.last_offset >= offset)
+    /// The pages with producers that have written at this offset or after it.
+    pub fn written_from(&self, offset: Offset) -> impl Iterator<Item = &Rc<ProducerPage>> + Clone {
+        self.pages.iter().filter(move |page| page.is_written_from(offset))
+    }
+
+    /// The most by which the next checkpoint grows if the pages of `written_from` are replaced by ones that are not longer.
+    pub fn growth_by_rollback(&self, to: Offset) -> StateSize {
+        let changed = self.written_from(to);
+        if self.pages.len() <= 1 {
+            let stored = changed.filter(|page| page.place().is_some());
+            return StateSize { blob: stored.map(|page| page.states.len() as u64 * PRODUCER_BYTES).sum(), pages: 0 };
+        }
+        let may_leave_one = changed.clone().count() + 1 >= self.pages.len();
+        let uncounted = changed.filter(|page| page.place().is_some() || Rc::strong_count(page) > 1);
+        StateSize {
+            blob: if may_leave_one { PAGE_STATES as u64 * PRODUCER_BYTES } else { 0 },
+            pages: uncounted.map(|page| unstored_bytes(page.states.len())).sum(),
+        }
+    }
+
+    /// Takes the pages of a rollback to this offset, and returns the former ones.
+    pub fn replace(&mut self, to: Offset, pages: Vec<Rc<ProducerPage>>) -> Vec<Rc<ProducerPage>> {
+        let growth = self.growth_by_rollback(to);
+        self.size.blob += growth.blob;
+        self.size.pages += growth.pages;
+        self.bounds = pages.iter().skip(1).map(|page| page.states[0].id).collect();
+        debug_assert!(self.bounds.is_sorted() && !pages.iter().any(|page| page.is_written_from(to)));
+        std::mem::replace(&mut self.pages, pages)
     }
 
     /// Returns a page for a change. The next checkpoint has to write it.
@@ -204,17 +233,6 @@ impl ProducerPages {
         self.pages.insert(index + 1, Rc::new(ProducerPage::new(rest)));
         self.size.pages += unstored_bytes(0) + if was_paged { 0 } else { unstored_bytes(PAGE_STATES + 1) };
         self.size.blob += 2 * PAGE_ENTRY_BYTES;
-    }
-
-    /// Removes and returns the producers that have written at this offset or after it.
-    pub fn remove_from(&mut self, offset: Offset) -> Vec<ProducerState> {
-        let removed = self.written_from(offset).cloned().collect();
-        for index in (0..self.pages.len()).rev() {
-            if self.pages[index].newest >= offset {
-                self.remove_in(index, |state| state.last_offset >= offset);
-            }
-        }
-        removed
     }
 
     /// Removes the producers that `is_removed` in some pages from the id `from` on.

@@ -1,11 +1,14 @@
 //! The producers of a partition: their epochs, the last five batches of each, and their open transactions.
 
-use super::producer_pages::{ProducerPages, Removal};
+use super::producer_pages::{ProducerPage, ProducerPages, Removal};
+use super::rollback::Rollback;
 use base::{Offset, ProducerEpoch, ProducerId, WallMillis};
+use batch::header::ProducerStamp;
 use batch::{BatchHeader, EndTransaction, NO_TIMESTAMP};
 use nvme_format::blob::{ProducerBatch, ProducerState};
 use nvme_format::record::TransactionEnded;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 /// Coordinator epoch of a producer without any transaction marker, as in Kafka.
 pub const NO_COORDINATOR: i32 = -1;
@@ -54,45 +57,11 @@ impl ProducerTable {
         self.open.len()
     }
 
-    pub(crate) fn insert(&mut self, state: ProducerState) {
-        let opened = state.transaction.map(|first| (first, state.id));
-        let replaced = self.pages.change(
-            state.id,
-            state.last_offset,
-            || unknown(state.id, state.epoch),
-            |old, _| std::mem::replace(old, state.clone()),
-        );
-        self.close(&replaced);
-        self.open.extend(opened);
-    }
-
-    fn close(&mut self, state: &ProducerState) {
-        if let Some(first) = state.transaction {
-            let was_open = self.open.remove(&(first, state.id));
-            debug_assert!(was_open, "each open transaction is listed");
-        }
-    }
-
     /// Notes an appended batch, and returns whether it begins a transaction. `replaced` gets the producer's state from
     /// before, if it has one. For transaction markers, the caller uses `end_transaction`.
     pub(crate) fn note(&mut self, header: &BatchHeader, replaced: impl FnOnce(&ProducerState)) -> bool {
         let Some(stamp) = header.producer().filter(|_| !header.attributes.is_control()) else { return false };
-        let begins = self.write(stamp.id, stamp.epoch, header.last_offset(), replaced, |state| {
-            if state.batches.is_full() {
-                state.batches.remove(0);
-            }
-            state.batches.push(ProducerBatch {
-                first_sequence: stamp.base_sequence,
-                last_sequence: stamp.last_sequence,
-                base_offset: header.base_offset,
-                last_offset: header.last_offset(),
-                timestamp: header.max_timestamp,
-            });
-            state.last_timestamp = header.max_timestamp;
-            let begins = header.attributes.is_transactional() && state.transaction.is_none();
-            state.transaction = state.transaction.or(begins.then_some(header.base_offset));
-            begins
-        });
+        let begins = self.write(stamp.id, header.last_offset(), replaced, |state| note_batch(state, header, stamp));
         if begins {
             self.open.insert((header.base_offset, stamp.id));
         }
@@ -105,20 +74,16 @@ impl ProducerTable {
         ended: &TransactionEnded,
         replaced: impl FnOnce(&ProducerState),
     ) -> Option<Offset> {
-        let first = self.write(ended.producer, ended.epoch, ended.marker, replaced, |state| {
-            state.coordinator_epoch = ended.coordinator_epoch;
-            state.last_timestamp = ended.timestamp;
-            state.transaction.take()
-        })?;
-        self.open.remove(&(first, ended.producer));
+        let first = self.write(ended.producer, ended.marker, replaced, |state| note_marker(state, ended))?;
+        let was_open = self.open.remove(&(first, ended.producer));
+        debug_assert!(was_open, "each open transaction is listed");
         Some(first)
     }
 
-    /// Changes the state of a producer that has written up to `last_offset`. A new epoch begins without batches.
+    /// Changes the state of a producer that has written up to `last_offset`.
     fn write<R>(
         &mut self,
         id: ProducerId,
-        epoch: ProducerEpoch,
         last_offset: Offset,
         replaced: impl FnOnce(&ProducerState),
         change: impl FnOnce(&mut ProducerState) -> R,
@@ -126,16 +91,11 @@ impl ProducerTable {
         self.pages.change(
             id,
             last_offset,
-            || unknown(id, epoch),
+            || unknown(id),
             |state, is_new| {
                 if !is_new {
                     replaced(state);
                 }
-                if state.epoch != epoch {
-                    state.epoch = epoch;
-                    state.batches.clear();
-                }
-                state.last_offset = last_offset;
                 change(state)
             },
         )
@@ -143,13 +103,23 @@ impl ProducerTable {
 
     /// Replaces the producers that wrote at or after the offset `to` by their earlier states.
     pub(crate) fn truncate(&mut self, to: Offset, replacements: &[ProducerState]) {
-        for state in self.pages.remove_from(to) {
-            self.close(&state);
+        if replacements.is_empty() && self.pages.written_from(to).next().is_none() {
+            return;
         }
-        for state in replacements {
-            debug_assert!(state.last_offset < to);
-            self.insert(state.clone());
+        let mut rollback = Rollback::new(to, replacements.iter().map(|state| (state.id, state.clone())).collect());
+        while rollback.step(&self.pages) {}
+        // A checkpoint of an older media format may have left producers out.
+        let unknown_states = rollback.take_unknown();
+        self.roll_back(rollback);
+        for (id, earlier) in unknown_states {
+            self.open.extend(earlier.transaction.map(|first| (first, id)));
+            self.write(id, earlier.last_offset, |_| (), |state| *state = earlier);
         }
+    }
+
+    /// Takes the producers of a complete rollback, and returns the former pages.
+    pub(crate) fn roll_back(&mut self, rollback: Rollback) -> Vec<Rc<ProducerPage>> {
+        rollback.finish(&mut self.pages, &mut self.open)
     }
 
     /// Forgets producers that wrote nothing since `before` and have no open transaction, in some pages from the id
@@ -159,10 +129,46 @@ impl ProducerTable {
     }
 }
 
-fn unknown(id: ProducerId, epoch: ProducerEpoch) -> ProducerState {
+/// Notes a batch that is no transaction marker. Returns whether it begins a transaction.
+pub fn note_batch(state: &mut ProducerState, header: &BatchHeader, stamp: ProducerStamp) -> bool {
+    note_write(state, stamp.epoch, header.last_offset(), header.max_timestamp);
+    if state.batches.is_full() {
+        state.batches.remove(0);
+    }
+    state.batches.push(ProducerBatch {
+        first_sequence: stamp.base_sequence,
+        last_sequence: stamp.last_sequence,
+        base_offset: header.base_offset,
+        last_offset: header.last_offset(),
+        timestamp: header.max_timestamp,
+    });
+    let begins = header.attributes.is_transactional() && state.transaction.is_none();
+    state.transaction = state.transaction.or(begins.then_some(header.base_offset));
+    begins
+}
+
+/// Ends the producer's transaction. Returns its first offset, if one was open.
+pub fn note_marker(state: &mut ProducerState, ended: &TransactionEnded) -> Option<Offset> {
+    note_write(state, ended.epoch, ended.marker, ended.timestamp);
+    state.coordinator_epoch = ended.coordinator_epoch;
+    state.transaction.take()
+}
+
+/// A new epoch begins without batches.
+fn note_write(state: &mut ProducerState, epoch: ProducerEpoch, last_offset: Offset, timestamp: WallMillis) {
+    if state.epoch != epoch {
+        state.epoch = epoch;
+        state.batches.clear();
+    }
+    state.last_offset = last_offset;
+    state.last_timestamp = timestamp;
+}
+
+/// A producer that has written nothing.
+pub fn unknown(id: ProducerId) -> ProducerState {
     ProducerState {
         id,
-        epoch,
+        epoch: ProducerEpoch(0),
         coordinator_epoch: NO_COORDINATOR,
         last_timestamp: NO_TIMESTAMP,
         last_offset: Offset::ZERO,

@@ -2,24 +2,44 @@
 //! segment, which is the last one, or rolls a new one. Retention deletes whole segments.
 
 use crate::config::LogConfig;
+use crate::lists::chunked_list::ChunkedList;
 use crate::lists::paged_list::PagedList;
 use crate::lists::{Listing, PageSink, Paging};
 use base::{Offset, Position, WallMillis};
 use batch::{BatchHeader, NO_TIMESTAMP};
 use nvme_format::blob::Segment;
 use nvme_format::pages::{StateList, StatePage, encode_page};
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 const SEGMENTS_PER_PAGE: u64 = 2048;
+const SEGMENTS_PER_PEAK: u64 = 1024;
 /// Most segments that retention deletes from a log at once (dataplane/README.md rule 1).
 pub const DELETED_AT_ONCE: usize = 1024;
 
 /// There is always at least one segment.
 #[derive(Clone, Debug)]
 pub struct Segments {
-    segments: PagedList<Segment>,
+    segments: PagedList<ChunkedList<Segment>>,
+    /// They follow each other without gaps. None has the first or the active segment, because these two may change.
+    peaks: VecDeque<Peak>,
     /// The active segment reaches its age limit this many milliseconds earlier.
     jitter: i64,
+}
+
+/// The largest timestamp of consecutive segments, so that a search need not look at each of them.
+#[derive(Clone, Debug)]
+struct Peak {
+    /// The numbers of the segments in their list.
+    numbers: Range<u64>,
+    largest: (WallMillis, Offset),
+}
+
+/// Returns the largest of some timestamps, with the lowest offset that has it.
+pub fn largest_of(times: impl Iterator<Item = (WallMillis, Offset)>) -> Option<(WallMillis, Offset)> {
+    times.max_by_key(|(time, at)| (*time, Reverse(*at)))
 }
 
 pub fn empty_segment(base: Offset, position: u64) -> Segment {
@@ -46,12 +66,16 @@ impl Default for Segments {
 impl Segments {
     /// Makes a log with one empty segment.
     pub fn new(base: Offset, position: u64) -> Segments {
-        Segments { segments: PagedList::from_iter([empty_segment(base, position)]), jitter: 0 }
+        Segments { segments: PagedList::new([empty_segment(base, position)]), peaks: VecDeque::new(), jitter: 0 }
     }
 
     /// Returns `None` for an empty list. `pages` are all pages of the blob.
     pub fn from_blob(segments: Vec<Segment>, list: StateList, pages: &[StatePage]) -> Option<Segments> {
-        (!segments.is_empty()).then(|| Segments { segments: PagedList::from_blob(segments, list, pages), jitter: 0 })
+        segments.first()?;
+        let mut this =
+            Segments { segments: PagedList::from_blob(segments, list, pages), peaks: VecDeque::new(), jitter: 0 };
+        this.update_peaks();
+        Some(this)
     }
 
     pub fn len(&self) -> usize {
@@ -91,8 +115,40 @@ impl Segments {
     /// position `end`.
     pub fn with_sizes(&self, from: Offset, end: u64) -> impl Iterator<Item = (&Segment, u64)> + Clone {
         let first = self.index_of(from);
-        let ends = self.segments.range(first + 1..).map(|next| next.position.0).chain([end]);
-        self.segments.range(first..).zip(ends).map(|(segment, end)| (segment, end - segment.position.0))
+        let ends = self.segments.range(first + 1..self.len()).map(|next| next.position.0).chain([end]);
+        self.segments.range(first..self.len()).zip(ends).map(|(segment, end)| (segment, end - segment.position.0))
+    }
+
+    /// Looks at the first segments whose largest timestamps lie below the offset `upper`. Returns the largest of these
+    /// timestamps with its offset, and the next segment.
+    pub fn largest_below(&self, upper: Offset) -> (Option<(WallMillis, Offset)>, Option<&Segment>) {
+        let count = self.segments.partition_point(|segment| segment.offset_of_largest < upper);
+        let first = self.segments.first_number();
+        let end = first + count as u64;
+        let peaks = self.peaks.range(..self.peaks.partition_point(|peak| peak.numbers.end <= end));
+        let peaks_from = peaks.clone().next().map_or(end, |peak| peak.numbers.start);
+        let peaks_until = peaks.clone().next_back().map_or(end, |peak| peak.numbers.end);
+        let others = self.times(first..peaks_from).chain(self.times(peaks_until..end));
+        (largest_of(peaks.map(|peak| peak.largest).chain(others)), self.segments.get(count))
+    }
+
+    /// The largest timestamps of the segments with these numbers.
+    fn times(&self, numbers: Range<u64>) -> impl Iterator<Item = (WallMillis, Offset)> {
+        self.segments.range(self.segments.indexes_of(numbers)).map(|it| (it.largest_timestamp, it.offset_of_largest))
+    }
+
+    /// Segments were added or removed.
+    fn update_peaks(&mut self) {
+        let inner = self.segments.inner();
+        while self.peaks.pop_front_if(|peak| peak.numbers.start < inner.start).is_some() {}
+        while self.peaks.pop_back_if(|peak| peak.numbers.end > inner.end).is_some() {}
+        let mut start = self.peaks.back().map_or(inner.start, |last| last.numbers.end);
+        while start + SEGMENTS_PER_PEAK <= inner.end {
+            let numbers = start..start + SEGMENTS_PER_PEAK;
+            let largest = largest_of(self.times(numbers.clone())).expect("a peak has segments");
+            start = numbers.end;
+            self.peaks.push_back(Peak { numbers, largest });
+        }
     }
 
     /// Returns whether a batch at position `end` needs a new segment, by Kafka's rules.
@@ -117,7 +173,12 @@ impl Segments {
     pub fn push(&mut self, segment: Segment) {
         let last = self.active_mut();
         assert!(last.base <= segment.base && last.position <= segment.position, "{segment:?} follows {last:?}");
-        if last.base == segment.base { *last = segment } else { self.segments.push_back(segment) }
+        if last.base == segment.base {
+            *last = segment
+        } else {
+            self.segments.push_back(segment)
+        }
+        self.update_peaks();
     }
 
     /// Sets how many milliseconds earlier than its age limit the active segment rolls.
@@ -134,6 +195,7 @@ impl Segments {
     /// Drops the segments that end at or below the new log start. The last segment always stays.
     pub fn delete_before(&mut self, log_start: Offset) {
         self.segments.drop_front(self.index_of(log_start));
+        self.update_peaks();
     }
 
     /// The first segment loses its first batches. It begins at this offset and position now. `largest` is at least the
@@ -154,6 +216,7 @@ impl Segments {
         let kept = self.segments.partition_point(|segment| segment.base < to).max(1);
         let is_at_base = self.segments.get(kept).is_some_and(|removed| removed.base == to);
         self.segments.truncate(kept);
+        self.update_peaks();
         let segment = self.active_mut();
         if to <= segment.base {
             *segment = empty_segment(segment.base, segment.position.0);
@@ -164,7 +227,7 @@ impl Segments {
     }
 
     pub fn store_next(&mut self, sink: PageSink<'_>) -> Paging {
-        self.segments.store_next(SEGMENTS_PER_PAGE, |items| Some(encode_page::<Segment>(items)), sink)
+        self.segments.store_next(SEGMENTS_PER_PAGE, |items, at| Some(encode_page::<Segment>(items.range(at))), sink)
     }
 
     pub fn to_blob(&self, list: StateList, listing: Listing, pages: &mut Vec<StatePage>) -> Vec<Segment> {
@@ -269,6 +332,28 @@ mod tests {
         let mut segments = segments(3);
         segments.truncate(Offset(20), (NO_TIMESTAMP, Offset(20)));
         assert_eq!((segments.active().base, segments.active().largest_timestamp), (Offset(10), WallMillis(1000)));
+    }
+
+    #[test]
+    fn the_largest_timestamp_is_that_of_the_segments_that_are_left() {
+        let mut random = base::Random::from_seed(1);
+        let mut segments = Segments::new(Offset(0), 0);
+        let mut end = 0;
+        for _ in 0..40 {
+            for _ in 0..random.below(3 * SEGMENTS_PER_PEAK) + 1 {
+                segments.push(empty_segment(Offset(end), 0));
+                segments.note_batch(&header(end, random.below(5000) as i64), WallMillis(0));
+                end += 1;
+            }
+            let mut some = |from: i64, end: i64| from + 1 + random.below((end - from) as u64) as i64;
+            segments.delete_before(Offset(some(segments.first().base.0, end) / 2));
+            end = some(segments.first().base.0, end);
+            segments.truncate(Offset(end), (WallMillis(0), Offset(end - 1)));
+            let upper = Offset(some(segments.first().base.0, end));
+            let below = segments.with_sizes(Offset(0), 0).filter(|(it, _)| it.base < upper);
+            let wanted = largest_of(below.map(|(it, _)| (it.largest_timestamp, it.offset_of_largest)));
+            assert_eq!(segments.largest_below(upper), (wanted, segments.at_or_after(upper)));
+        }
     }
 
     #[test]

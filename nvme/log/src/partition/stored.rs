@@ -12,8 +12,9 @@ use crate::lists::archived_list::ArchivedList;
 use crate::lists::{Listing, PageSink, Paging};
 use base::{Position, ShardId};
 use nvme_format::Malformed;
-use nvme_format::blob::{PartitionBlob, ProducerState, StoredProducer};
+use nvme_format::blob::{PartitionBlob, StoredProducer};
 use nvme_format::pages::{PageItems, StateList, StatePage, encode_page};
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// Pages of each list that one call of `release_pages` drops from memory.
@@ -21,19 +22,27 @@ const RELEASED_AT_ONCE: usize = 256;
 
 /// The state of a partition at one moment, while a checkpoint writes the pages of its producers.
 pub struct StateSnapshot {
-    /// It has no producers yet.
+    /// It has the producers that stay in the blob, as far as the checkpoint has come.
     blob: PartitionBlob,
-    producers: Vec<Rc<ProducerPage>>,
-    /// The first of these pages that the checkpoint has not looked at.
-    next: usize,
+    /// The pages of producers that the blob names so far.
+    stored: Vec<StatePage>,
+    /// The pages that the checkpoint has not come to. The table has to copy one of these before it changes it.
+    waiting: VecDeque<Rc<ProducerPage>>,
+    /// A single page stays in the blob.
+    is_paged: bool,
     /// The size that the blob was thought to have.
     estimated: u64,
 }
 
 impl StateSnapshot {
-    /// The next page of producers stays in the blob.
-    pub fn skip_page(&mut self) {
-        self.next += 1;
+    /// The blob gets the place of the next page of producers, or else its states.
+    pub fn pass_page(&mut self, partition: &Partition) {
+        let page = self.waiting.pop_front().expect("a page waits");
+        let inline_before = self.blob.producers.len() as u32;
+        match stored_page(&page, inline_before) {
+            Some(stored) => self.stored.push(stored),
+            None => self.blob.producers.extend(stored_producers(partition, &page)),
+        }
     }
 }
 
@@ -73,7 +82,16 @@ pub fn from_blob(mut blob: PartitionBlob, shard: ShardId, stored_len: u32) -> Re
 /// Returns the blob for the seed of a store, which has the items of its pages.
 pub fn to_filled_blob(partition: &Partition) -> PartitionBlob {
     let mut blob = blob_without_producers(partition, &[], Listing::Filled);
-    add_producers(partition, &mut blob, partition.producers.pages().all(), Listing::Filled);
+    blob.producers.reserve_exact(partition.producers.pages().all().iter().map(|page| page.states().len()).sum());
+    let mut inline_before = 0;
+    for page in partition.producers.pages().all() {
+        match stored_page(page, inline_before) {
+            Some(stored) => blob.pages.push(stored),
+            None => inline_before += page.states().len() as u32,
+        }
+        blob.producers.extend(stored_producers(partition, page));
+    }
+    blob.pages.sort_by_key(|page| page.list);
     blob
 }
 
@@ -90,28 +108,32 @@ pub fn snapshot(partition: &mut Partition, staged: &[u8]) -> StateSnapshot {
     partition.changed = false;
     StateSnapshot {
         blob: blob_without_producers(partition, staged, Listing::Inline),
-        producers: partition.producers.pages().all().to_vec(),
-        next: 0,
+        stored: Vec::new(),
+        waiting: partition.producers.pages().all().iter().cloned().collect(),
+        is_paged: partition.producers.pages().all().len() > 1,
         estimated: partition.blob_size.begin_blob(partition.tail_len()),
     }
 }
 
-/// Stores the next changed page of the snapshot's producers. A single page stays in the blob.
+/// Stores the next changed page of the snapshot's producers.
 pub fn store_producers(partition: &mut Partition, snapshot: &mut StateSnapshot, sink: PageSink<'_>) -> Paging {
-    let StateSnapshot { producers, next, .. } = snapshot;
-    *next += producers[*next..].iter().take_while(|page| page.place().is_some()).count();
-    let Some(page) = producers.get(*next).filter(|_| producers.len() > 1) else { return Paging::NothingDue };
-    let bytes = encode_page::<StoredProducer>(page.states().iter().map(|state| stored_producer(partition, state)));
-    let Some(place) = sink(bytes) else { return Paging::Refused };
+    while snapshot.waiting.front().is_some_and(|page| page.place().is_some() || !snapshot.is_paged) {
+        snapshot.pass_page(partition);
+    }
+    let Some(page) = snapshot.waiting.front() else { return Paging::NothingDue };
+    let Some(place) = sink(encode_page::<StoredProducer>(stored_producers(partition, page))) else {
+        return Paging::Refused;
+    };
     partition.producers.pages_mut().on_stored(page, place);
     Paging::Stored
 }
 
 /// Returns the encoded blob of the snapshot, and its pages.
 pub fn end_snapshot(partition: &mut Partition, snapshot: StateSnapshot) -> (Vec<u8>, Vec<StatePage>) {
-    let StateSnapshot { mut blob, producers, estimated, .. } = snapshot;
-    add_producers(partition, &mut blob, &producers, Listing::Inline);
-    drop(producers);
+    let StateSnapshot { mut blob, stored, waiting, estimated, .. } = snapshot;
+    assert!(waiting.is_empty(), "the blob has all producers");
+    let at = blob.pages.partition_point(|page| page.list < StateList::Producers);
+    blob.pages.splice(at..at, stored);
     partition.producers.pages_mut().count_unstored();
     let bytes = blob.encode();
     debug_assert!(bytes.len() as u64 <= estimated || !blob.pages.is_empty(), "{} > {estimated}", bytes.len());
@@ -126,31 +148,17 @@ pub fn release_pages(partition: &mut Partition) -> bool {
         | partition.history.states_mut().release(RELEASED_AT_ONCE)
 }
 
-fn stored_producer(partition: &Partition, state: &ProducerState) -> StoredProducer {
-    StoredProducer {
+fn stored_producers(partition: &Partition, page: &ProducerPage) -> impl ExactSizeIterator<Item = StoredProducer> {
+    page.states().iter().map(|state| StoredProducer {
         began: state.transaction.and_then(|first| partition.transactions.began_at(first)),
         state: state.clone(),
-    }
+    })
 }
 
-fn add_producers(partition: &Partition, blob: &mut PartitionBlob, producers: &[Rc<ProducerPage>], listing: Listing) {
-    let mut pages = Vec::new();
-    let mut inline_before = 0;
-    for page in producers {
-        let count = page.states().len() as u32;
-        match page.place().cloned() {
-            None => inline_before += count,
-            Some(place) => {
-                let items = PageItems::Counted { skipped: 0, count };
-                pages.push(StatePage { list: StateList::Producers, inline_before, items, place });
-            }
-        }
-        if page.place().is_none() || listing == Listing::Filled {
-            blob.producers.extend(page.states().iter().map(|state| stored_producer(partition, state)));
-        }
-    }
-    let at = blob.pages.partition_point(|page| page.list < StateList::Producers);
-    blob.pages.splice(at..at, pages);
+/// Returns the entry of a page in a blob, if the page is stored.
+fn stored_page(page: &ProducerPage, inline_before: u32) -> Option<StatePage> {
+    let items = PageItems::Counted { skipped: 0, count: page.states().len() as u32 };
+    Some(StatePage { list: StateList::Producers, inline_before, items, place: page.place()?.clone() })
 }
 
 fn blob_without_producers(partition: &Partition, staged: &[u8], listing: Listing) -> PartitionBlob {

@@ -5,6 +5,9 @@ use arena::{Arena, BufferRef};
 use base::Offset;
 use std::collections::VecDeque;
 
+/// A partition keeps so many batches that the device has too. Retention or a truncation may drop them all in one turn.
+const PIECES_MAX: usize = 64 * 1024;
+
 #[derive(Clone, Debug)]
 pub enum TailBytes {
     /// In the buffer of the commit that is being built, from this index on.
@@ -144,6 +147,11 @@ impl Tail {
         while let Some(piece) = self.pieces.pop_front_if(|piece| piece.end() <= position) {
             self.staged -= usize::from(piece.ready().is_none());
         }
+    }
+
+    /// The position of the first piece that is worth keeping, if there are too many.
+    pub fn surplus_until(&self) -> Option<u64> {
+        self.pieces.len().checked_sub(PIECES_MAX).map(|first| self.pieces[first].position)
     }
 
     /// Drops the bytes below `position` of the first piece, if there is memory to copy the others.

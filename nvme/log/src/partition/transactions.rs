@@ -9,7 +9,7 @@ use mistakes::Mistake;
 use nvme_format::blob::{AbortedRange, EndedTransaction, StoredProducer};
 use nvme_format::pages::{PageKeys, StateList, StatePage, encode_page};
 use nvme_format::record::TransactionEnded;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 const ENDED_PER_PAGE: u64 = 4096;
@@ -30,7 +30,7 @@ pub struct Transactions {
     aborted: ArchivedList<AbortedRange>,
     /// Those whose marker is not below the high watermark. One that lies within a later one is left out, so both their
     /// first offsets and their markers rise.
-    ended: PagedList<EndedTransaction>,
+    ended: PagedList<VecDeque<EndedTransaction>>,
     /// When the open ones began, by their first offsets. One that a truncation has opened again is missing.
     begun: BTreeMap<Offset, WallMillis>,
 }
@@ -145,7 +145,11 @@ impl Transactions {
     }
 
     pub(crate) fn store_next(&mut self, sink: PageSink<'_>) -> Paging {
-        let ended = self.ended.store_next(ENDED_PER_PAGE, |items| Some(encode_page::<EndedTransaction>(items)), sink);
+        let ended = self.ended.store_next(
+            ENDED_PER_PAGE,
+            |items, at| Some(encode_page::<EndedTransaction>(items.range(at))),
+            sink,
+        );
         ended.or_else(|| self.aborted.store_next(sink))
     }
 

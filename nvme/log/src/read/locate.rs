@@ -7,6 +7,7 @@ use crate::partition::entry_list::EntryList;
 use crate::partition::extent::Extent;
 use crate::partition::log_bytes::LogBytes;
 use crate::partition::part::PlacedPart;
+use crate::partition::segments::largest_of;
 use crate::partition::tail::TailPiece;
 use crate::read::read_cache::ReadCache;
 use crate::resources::Resources;
@@ -15,7 +16,6 @@ use arena::BufferRef;
 use base::{Monotonic, Offset, WallMillis};
 use batch::{BatchHeader, BatchView, Batches};
 use nvme_format::index::IndexEntry;
-use std::cmp::Reverse;
 use std::ops::Range;
 
 /// The parts that hold consecutive batches, and where these lie in the log.
@@ -239,16 +239,18 @@ impl<'a> SearchedLog<'a> {
 
     /// Returns the largest timestamp of the batches below `upper`, and the base offset of the first batch that has it.
     pub fn largest_timestamp(self, upper: Offset) -> Result<Option<(WallMillis, Offset)>, ReadPlan> {
-        let mut segments = self.partition.segments().map(|(segment, _)| segment).peekable();
-        let whole = std::iter::from_fn(|| segments.next_if(|segment| segment.offset_of_largest < upper));
-        let order = |(time, at): &(WallMillis, Offset)| (*time, Reverse(*at));
-        let mut found = Vec::from_iter(whole.map(|it| (it.largest_timestamp, it.offset_of_largest)).max_by_key(order));
-        // The largest timestamp of the next segment is not below `upper`, so its extents have to be looked at.
-        if let Some(segment) = segments.next().filter(|segment| segment.base < upper) {
-            let part = self.parts_from(segment.base).next().expect("a part has the segment");
-            found.append(&mut part.largest_in_extents(segment.base, upper)?);
+        let mut found = Vec::new();
+        for part in self.parts_from(Offset(i64::MIN)) {
+            let (largest, next) = part.placed.part.segments().largest_below(upper);
+            found.extend(largest);
+            let Some(next) = next else { continue };
+            // The largest timestamp of this segment is not below `upper`, so its extents have to be looked at.
+            if next.base < upper {
+                found.append(&mut part.largest_in_extents(next.base, upper)?);
+            }
+            break;
         }
-        Ok(found.into_iter().filter(|(time, at)| time.0 >= 0 && *at < upper).max_by_key(order))
+        Ok(largest_of(found.into_iter().filter(|(time, at)| time.0 >= 0 && *at < upper)))
     }
 
     /// Returns timestamps of batches with their base offsets. The largest one between `from` and `upper` is among them.

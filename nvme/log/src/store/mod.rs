@@ -12,6 +12,7 @@ use crate::cleaning::{PassOptions, PassPhase, PassStep};
 use crate::config::{LogConfig, StoreOptions};
 use crate::deletion::producer_expiry::ProducerExpiry;
 use crate::deletion::retention::Retention;
+use crate::deletion::truncation::TruncationTurn;
 use crate::deletion::truncations::Truncations;
 use crate::device::device_requests::Purpose;
 use crate::journal::ring_zeroes::RingZeroes;
@@ -105,7 +106,7 @@ impl Store {
             if !self.is_stopping {
                 self.retention.poll(now, resources, truncations, self.cleaner.slot());
             }
-            truncations.poll(resources, reads);
+            truncations.poll(TruncationTurn::new(now, resources, reads, checkpointer));
             reads.poll(now, resources);
             let is_checkpointed = !checkpointer.is_busy() || resources.space.is_checkpoint_stuck();
             if self.is_stopping && is_checkpointed && !self.acknowledgements.any_waits() {
@@ -141,7 +142,7 @@ impl Store {
             if has_pass_ended && !self.is_stopping {
                 self.retention.on_pass_ended(now, resources, &self.truncations);
             }
-            self.producer_expiry.poll(now, resources);
+            self.producer_expiry.poll(now, &self.truncations, resources);
             if !self.is_stopping {
                 self.unused_blocks.poll(now, resources);
             }
@@ -451,8 +452,8 @@ impl Store {
 
     /// Removes the records from an offset on, and the batch that contains it.
     pub fn truncate(&mut self, now: Now, slot: LogSlot, to: Offset) -> Result<TruncateOutcome, ChangeError> {
-        let Store { resources, reads, truncations, .. } = self;
-        let outcome = truncations.start(slot, to, resources, reads);
+        let Store { resources, reads, truncations, checkpointer, .. } = self;
+        let outcome = truncations.start(slot, to, TruncationTurn::new(now, resources, reads, checkpointer));
         reads.poll(now, resources);
         outcome
     }
@@ -464,7 +465,7 @@ impl Store {
 
     /// Forgets producers that wrote nothing since `before`. Thousands of them take several turns.
     pub fn expire_producers(&mut self, now: Now, slot: LogSlot, before: WallMillis) {
-        self.producer_expiry.begin(now, slot, before, &mut self.resources);
+        self.producer_expiry.begin(now, slot, before, &self.truncations, &mut self.resources);
     }
 
     /// Ends the suspicion that records are lost: the operator accepts the log as it is.

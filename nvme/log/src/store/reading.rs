@@ -1,7 +1,8 @@
-//! The functions of `Store` that find and read records.
+//! The functions of `Store` that find and read records, or look at a checkpoint.
 
 use super::Store;
 use crate::api::*;
+use crate::checkpoint::phase::CheckpointPhase;
 use crate::partition::Partition;
 use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
 use base::{Now, Offset, WallMillis};
@@ -70,5 +71,9 @@ impl Store {
     /// `aborted_known_until` must have confirmed that they are known.
     pub fn aborted(&self, slot: LogSlot, offsets: Range<Offset>) -> Vec<AbortedRange> {
         self.resources.read_cache.aborted().list(slot, self.partition(slot).transactions(), offsets)
+    }
+
+    pub fn checkpoint_phase(&self) -> Option<CheckpointPhase> {
+        self.checkpointer.phase()
     }
 }

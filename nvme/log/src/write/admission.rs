@@ -1,5 +1,5 @@
 //! Finds the space for an append: blocks in an extent, and room in the next checkpoints for the state that the batch adds
-//! (nvme/SPACE.md#reserves).
+//! (nvme/SPACE.md#reserves). A truncation needs such room too.
 
 use crate::api::LogSlot;
 use crate::partition::Partition;
@@ -73,6 +73,16 @@ pub fn admit(
     let next_to = active.and_then(|extent| extent.state().blocks.ranges().next_back()).map(|last| last.end());
     let blocks = space.take(step.min(until_full).min(spare).max(needed), next_to);
     Ok(Admission { blocks, is_new_extent: active.is_none() })
+}
+
+/// Succeeds if the next checkpoints have room for the state that a truncation adds. A follower cannot go on without its
+/// truncation, and two checkpoints later most of that state is gone. So it may use the other reserves.
+pub fn admit_truncation(now: Now, growth: StateSize, space: &mut CoreSpace) -> Result<(), NoSpace> {
+    if growth == StateSize::default() {
+        Ok(())
+    } else {
+        space.ensure(now, Claimant::Cleaner, Reserves::cost_of(growth))
+    }
 }
 
 /// Consumers have to commit offsets, transactions have to end, and keys have to be deleted, also in a full namespace.

@@ -70,10 +70,9 @@ impl CopyOut {
         self.in_flight -= 1;
         resources.backpressure.on_freed();
         // An extent that was freed meanwhile needs nothing more.
-        let partition = resources.partitions.get_mut(write.slot);
-        let Some(extent) = partition.and_then(|partition| partition.parts_mut().extent_mut(write.tenancy)) else {
-            return;
-        };
+        let Some(partition) = resources.partitions.get_mut(write.slot) else { return };
+        partition.bytes_mut().limit_tail();
+        let Some(extent) = partition.parts_mut().extent_mut(write.tenancy) else { return };
         extent.on_written(write.from, write.to);
         let Some(place) = index else { return };
         match extent.on_index_written(place) {

@@ -316,7 +316,9 @@ impl ModelledNode {
                 self.truncating.remove(&id);
                 match result {
                     Ok(_) => {}
-                    Err(ReadError::Device(_)) => self.history(id).end_truncation_at(end),
+                    Err(TruncateError::Read(ReadError::Device(_)) | TruncateError::Full) => {
+                        self.history(id).end_truncation_at(end)
+                    }
                     Err(error) => violation(format!("a truncation of {id} has failed: {error}")),
                 }
             }

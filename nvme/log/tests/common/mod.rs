@@ -26,11 +26,11 @@ pub fn tick(now: &mut Now, disk: &SimDisk) {
     now.wall = WallMillis(now.wall.0 + (now.monotonic.millis() - before) as i64);
 }
 
-fn arena(queue: &dyn Namespace, core: CoreId, bytes: usize) -> Arena {
+pub fn arena(queue: &dyn Namespace, core: CoreId, bytes: usize) -> Arena {
     Arena::for_device(core, ArenaSize { bytes, oversized_max: OVERSIZED_MAX }, queue.dma()).expect("memory")
 }
 
-fn submit(queue: &mut dyn Namespace, now: Now, plan: &mut Plan) -> bool {
+pub fn submit(queue: &mut dyn Namespace, now: Now, plan: &mut Plan) -> bool {
     while let Some(request) = plan.pop_front() {
         if let Err(request) = queue.submit(now, request) {
             plan.push_front(request);
@@ -219,6 +219,11 @@ impl Node {
         &mut self.cores[0].store
     }
 
+    /// Returns the core that has a partition, and its slot there.
+    pub fn find(&self, id: PartitionId) -> Option<(usize, LogSlot)> {
+        self.cores.iter().enumerate().find_map(|(index, core)| Some((index, core.store.find(id)?)))
+    }
+
     /// Gives every core and the device one turn.
     pub fn turn(&mut self) {
         self.submit_requests();
@@ -359,6 +364,29 @@ impl Node {
             assert!(!bytes.is_empty());
             return Some(bytes);
         }
+    }
+
+    /// Returns the aborted transactions that overlap these offsets, in the order of their markers.
+    pub fn aborted(&mut self, core: usize, slot: LogSlot, mut offsets: std::ops::Range<Offset>) -> Vec<AbortedRange> {
+        let mut found: Vec<AbortedRange> = Vec::new();
+        let start = offsets.start;
+        while !offsets.is_empty() {
+            match self.cores[core].store.aborted_known_until(slot, offsets.clone()) {
+                Ok(end) => {
+                    let ranges = self.cores[core].store.aborted(slot, offsets.start..end);
+                    found.extend(
+                        ranges.into_iter().filter(|range| offsets.start == start || range.first >= offsets.start),
+                    );
+                    offsets.start = end;
+                }
+                Err(plan) => {
+                    let ticket = self.cores[core].store.read(plan);
+                    self.wait_read(core, ticket).expect("the pages can be read");
+                }
+            }
+        }
+        found.sort_by_key(|range| range.last);
+        found
     }
 
     pub fn wait_read(&mut self, core: usize, ticket: ReadTicket) -> Result<Vec<u8>, ReadError> {
