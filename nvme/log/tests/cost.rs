@@ -1,4 +1,5 @@
-//! Measures the processor time of an append and of an opening: `cargo test --release -p pollux-nvme-log -- --ignored`.
+//! Measures the processor time of an append and of an opening:
+//! `cargo test --release -p pollux-nvme-log cost:: -- --ignored`.
 
 use crate::common;
 

@@ -9,6 +9,7 @@ mod limits;
 mod model;
 mod reads;
 mod recording;
+mod scale;
 mod scrub;
 mod seeds;
 mod settings;
