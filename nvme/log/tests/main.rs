@@ -4,6 +4,7 @@ mod basic;
 mod cleaning;
 mod common;
 mod cost;
+mod cuts;
 mod faults;
 mod limits;
 mod model;

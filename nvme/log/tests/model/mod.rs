@@ -3,7 +3,7 @@
 use base::*;
 use batch::{BatchView, EndTransaction};
 use pollux_nvme_log::{AbortedRange, ProducerBatch, ProducerState, Store};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 #[derive(Clone)]
@@ -87,9 +87,10 @@ impl State {
     }
 
     /// Producers and aborted ranges.
-    fn producers(&self) -> (BTreeMap<i64, ProducerState>, Vec<AbortedRange>) {
+    pub fn producers(&self) -> (BTreeMap<i64, ProducerState>, Vec<AbortedRange>) {
         let mut producers: BTreeMap<i64, ProducerState> = BTreeMap::new();
         let mut aborted = Vec::new();
+        let mut open = BTreeSet::new();
         for entry in &self.entries {
             let Entry { base, last, bytes } = entry;
             let view = BatchView::parse(bytes).expect("good").0;
@@ -114,9 +115,9 @@ impl State {
             if let Some(marker) = marker {
                 state.coordinator_epoch = marker.coordinator_epoch;
                 let first = state.transaction.take();
-                let open = producers.values().filter_map(|state| state.transaction).min();
+                first.iter().for_each(|first| _ = open.remove(first));
                 if let Some(first) = first.filter(|_| !marker.committed) {
-                    let last_stable = open.unwrap_or(Offset(base + 1));
+                    let last_stable = open.first().copied().unwrap_or(Offset(base + 1));
                     aborted.push(AbortedRange { producer: stamp.id, first, last: Offset(*base), last_stable });
                 }
                 continue;
@@ -133,6 +134,7 @@ impl State {
             });
             if header.attributes.is_transactional() && state.transaction.is_none() {
                 state.transaction = Some(Offset(*base));
+                open.insert(Offset(*base));
             }
         }
         aborted.retain(|range| range.last.0 >= self.log_start);
