@@ -2,7 +2,7 @@
 //! that a recovery needs to know about the partition, so recovery does not read extents.
 
 use crate::block_map::BlockMap;
-use crate::codec::{FieldReader, Malformed, Sink, Stored, stored};
+use crate::codec::{FieldReader, Malformed, Sink, Stored, encode_count, stored};
 use crate::index::IndexEntry;
 use crate::pages::{StateList, StatePage, fill};
 use arrayvec::ArrayVec;
@@ -281,7 +281,14 @@ impl PartitionBlob {
 
     /// Encodes a blob whose lists have only the items that are in none of its pages.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(512 + self.tail_bytes.len() + 96 * self.pages.len());
+        let mut entries = Vec::new();
+        self.pages.iter().for_each(|page| page.encode(&mut entries));
+        self.encode_with(&entries)
+    }
+
+    /// As `encode`, if the caller has encoded each of the `pages` into `entries`.
+    pub fn encode_with(&self, entries: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(512 + self.tail_bytes.len() + entries.len());
         (MAGIC, VERSION).encode(&mut bytes);
         self.id.encode(&mut bytes);
         self.version.encode(&mut bytes);
@@ -303,7 +310,8 @@ impl PartitionBlob {
         self.cleaned.encode(&mut bytes);
         self.cleaned_end.encode(&mut bytes);
         self.suspect.encode(&mut bytes);
-        self.pages.encode(&mut bytes);
+        encode_count(self.pages.len(), &mut bytes);
+        bytes.put(entries);
         self.tail.first().copied().filter(|first| first.is_rest).encode(&mut bytes);
         self.tail_bytes.as_slice().encode(&mut bytes);
         bytes

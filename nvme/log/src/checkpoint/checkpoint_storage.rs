@@ -37,6 +37,8 @@ pub struct CheckpointStorage {
     /// The blocks and the bytes of those blobs and directories.
     blocks: u64,
     bytes: u64,
+    /// The pages of replaced blobs, until `retire_replaced` has come to them.
+    replaced: Vec<Arc<PagePlace>>,
     retired_now: Retired,
     retired_before: Retired,
 }
@@ -92,11 +94,17 @@ impl CheckpointStorage {
         self.state_mut(slot, id).pages.push(page);
     }
 
-    /// The partition's next blob has these pages. Retires those that nothing refers to any more.
+    /// The partition's next blob has these pages. `retire_replaced` follows for those of its last one.
     pub fn set_pages(&mut self, slot: LogSlot, id: PartitionId, pages: Vec<Arc<PagePlace>>) {
-        for page in std::mem::replace(&mut self.state_mut(slot, id).pages, pages) {
-            Arc::into_inner(page).iter().for_each(|page| self.retire_page(page));
-        }
+        let mut replaced = std::mem::replace(&mut self.state_mut(slot, id).pages, pages);
+        self.replaced.append(&mut replaced);
+    }
+
+    /// Looks at a page of a replaced blob, and retires it if nothing refers to it any more. Returns whether there was one.
+    pub fn retire_replaced(&mut self) -> bool {
+        let Some(page) = self.replaced.pop() else { return false };
+        Arc::into_inner(page).iter().for_each(|page| self.retire_page(page));
+        true
     }
 
     /// Partitions have new blobs, which may share blocks. With `may_share`, an equal blob stays as the second copy, unless
@@ -118,7 +126,7 @@ impl CheckpointStorage {
     pub fn remove(&mut self, slot: LogSlot) {
         let Some(StoredState { copies, pages, .. }) = self.states.remove(&slot) else { return };
         copies.iter().for_each(|copy| self.retire(copy));
-        pages.into_iter().filter_map(Arc::into_inner).for_each(|page| self.retire_page(&page));
+        self.replaced.extend(pages);
     }
 
     /// The next checkpoint has another directory.
@@ -164,6 +172,7 @@ impl CheckpointStorage {
 
     /// The root of a new checkpoint is durable. Returns the blocks that neither it nor the one before needs.
     pub fn publish(&mut self) -> Vec<BlockRange> {
+        assert!(self.replaced.is_empty(), "a round retires all pages that it replaces");
         std::mem::replace(&mut self.retired_before, std::mem::take(&mut self.retired_now)).ranges
     }
 

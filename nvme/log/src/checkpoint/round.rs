@@ -23,9 +23,10 @@ use nvme_format::root::Root;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-/// What a look at a partition, and a blob, count for in the budget of a turn beside their bytes.
+/// What a look at a partition, a blob and a replaced page count for in the budget of a turn beside their bytes.
 const LOOK_WEIGHT: usize = 64;
 const BLOB_WEIGHT: usize = 1024;
+const REPLACED_PAGE_WEIGHT: usize = 256;
 /// Entries in one part of a directory.
 const PART_ENTRIES: usize = 1024;
 /// Partitions whose extents one turn looks at.
@@ -208,6 +209,10 @@ impl Round {
         stored: &mut Stored<'_>,
         resources: &mut Resources,
     ) -> Result<(), Progress> {
+        if stored.storage.retire_replaced() {
+            *budget = budget.saturating_sub(REPLACED_PAGE_WEIGHT);
+            return Ok(());
+        }
         let is_journaled = resources.journal.commits().durable() + 1 >= self.start.next_sequence;
         let phase = self.phase;
         self.phase = match phase {

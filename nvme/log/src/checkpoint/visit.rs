@@ -2,7 +2,7 @@
 //! have grown. Then a snapshot follows, with the changed pages of its producers. The blob names all pages.
 
 use super::checkpoint_storage::CheckpointStorage;
-use super::writer::Writer;
+use super::writer::{SLICE, Writer};
 use crate::api::LogSlot;
 use crate::lists::Paging;
 use crate::partition::stored::{self, StateSnapshot};
@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// A turn stores no further page after so many bytes. To encode a byte takes longer than to write it.
 const ENCODING_WEIGHT: usize = 2;
+/// The entries of so many pages in a blob take a whole turn.
+const ENTRIES_A_TURN: usize = 1024;
 
 pub struct Visit {
     slot: LogSlot,
@@ -96,11 +98,17 @@ impl Visit {
                 copy_outs.push(self.slot);
                 VisitStep::Continues
             }
-            (Paging::NothingDue, snapshot @ Some(_)) => {
-                let (bytes, pages) = stored::end_snapshot(partition, snapshot.take().expect("it is there"));
-                storage.set_pages(self.slot, id, pages.into_iter().map(|page| page.place).collect());
-                VisitStep::Done(bytes)
-            }
+            (Paging::NothingDue, Some(snapshot)) => match snapshot.encode_entries(ENTRIES_A_TURN) {
+                0 => {
+                    let (bytes, pages) = stored::end_snapshot(partition, self.snapshot.take().expect("it is there"));
+                    storage.set_pages(self.slot, id, pages.into_iter().map(|page| page.place).collect());
+                    VisitStep::Done(bytes)
+                }
+                count => {
+                    *budget = budget.saturating_sub(count * (SLICE / ENTRIES_A_TURN));
+                    VisitStep::Continues
+                }
+            },
         };
         space.on_resized(before, partition.state_size());
         step

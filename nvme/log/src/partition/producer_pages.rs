@@ -155,14 +155,17 @@ impl ProducerPages {
         }
     }
 
-    /// Takes the pages of a rollback to this offset, and returns the former ones.
+    /// Takes the pages of a rollback to this offset, and returns the former ones that nothing else has. Those have no
+    /// place, because the blocks of a page are freed only if a checkpoint is the last to have its place.
     pub fn replace(&mut self, to: Offset, pages: Vec<Rc<ProducerPage>>) -> Vec<Rc<ProducerPage>> {
         let growth = self.growth_by_rollback(to);
         self.size.blob += growth.blob;
         self.size.pages += growth.pages;
         self.bounds = pages.iter().skip(1).map(|page| page.states[0].id).collect();
         debug_assert!(self.bounds.is_sorted() && !pages.iter().any(|page| page.is_written_from(to)));
-        std::mem::replace(&mut self.pages, pages)
+        let mut former = std::mem::replace(&mut self.pages, pages);
+        former.retain_mut(|page| Rc::get_mut(page).map(|page| page.place.take()).is_some());
+        former
     }
 
     /// Returns a page for a change. The next checkpoint has to write it.

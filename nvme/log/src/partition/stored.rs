@@ -11,9 +11,9 @@ use super::transactions::Transactions;
 use crate::lists::archived_list::ArchivedList;
 use crate::lists::{Listing, PageSink, Paging};
 use base::{Position, ShardId};
-use nvme_format::Malformed;
 use nvme_format::blob::{PartitionBlob, StoredProducer};
 use nvme_format::pages::{PageItems, StateList, StatePage, encode_page};
+use nvme_format::{Malformed, Stored};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -30,6 +30,9 @@ pub struct StateSnapshot {
     waiting: VecDeque<Rc<ProducerPage>>,
     /// A single page stays in the blob.
     is_paged: bool,
+    /// The encoded entries of the blob's first pages, and their number.
+    entries: Vec<u8>,
+    entry_count: usize,
     /// The size that the blob was thought to have.
     estimated: u64,
 }
@@ -43,6 +46,18 @@ impl StateSnapshot {
             Some(stored) => self.stored.push(stored),
             None => self.blob.producers.extend(stored_producers(partition, &page)),
         }
+    }
+
+    /// No page of producers waits. Encodes the blob's entries for at most `count` further pages, and returns their number.
+    pub fn encode_entries(&mut self, count: usize) -> usize {
+        assert!(self.waiting.is_empty(), "the blob has all producers");
+        let pages = &mut self.blob.pages;
+        let at = pages.partition_point(|page| page.list < StateList::Producers);
+        pages.splice(at..at, self.stored.drain(..));
+        let next = &pages[self.entry_count..pages.len().min(self.entry_count + count)];
+        next.iter().for_each(|page| page.encode(&mut self.entries));
+        self.entry_count += next.len();
+        next.len()
     }
 }
 
@@ -109,6 +124,8 @@ pub fn snapshot(partition: &mut Partition, staged: &[u8]) -> StateSnapshot {
     StateSnapshot {
         blob: blob_without_producers(partition, staged, Listing::Inline),
         stored: Vec::new(),
+        entries: Vec::new(),
+        entry_count: 0,
         waiting: partition.producers.pages().all().iter().cloned().collect(),
         is_paged: partition.producers.pages().all().len() > 1,
         estimated: partition.blob_size.begin_blob(partition.tail_len()),
@@ -130,12 +147,10 @@ pub fn store_producers(partition: &mut Partition, snapshot: &mut StateSnapshot, 
 
 /// Returns the encoded blob of the snapshot, and its pages.
 pub fn end_snapshot(partition: &mut Partition, snapshot: StateSnapshot) -> (Vec<u8>, Vec<StatePage>) {
-    let StateSnapshot { mut blob, stored, waiting, estimated, .. } = snapshot;
-    assert!(waiting.is_empty(), "the blob has all producers");
-    let at = blob.pages.partition_point(|page| page.list < StateList::Producers);
-    blob.pages.splice(at..at, stored);
+    let StateSnapshot { blob, entries, entry_count, estimated, .. } = snapshot;
+    assert_eq!(entry_count, blob.pages.len(), "all entries are encoded");
     partition.producers.pages_mut().count_unstored();
-    let bytes = blob.encode();
+    let bytes = blob.encode_with(&entries);
     debug_assert!(bytes.len() as u64 <= estimated || !blob.pages.is_empty(), "{} > {estimated}", bytes.len());
     let inline = blob.producers.iter().map(room_to_grow).sum::<u64>();
     partition.blob_size.end_blob(estimated, bytes.len() as u64 + inline);
