@@ -62,6 +62,8 @@ struct Simulation<'a> {
     sequence: i32,
     /// A truncation of partition 0 that may not be durable yet.
     truncation: Option<i64>,
+    /// The event of a later record will tell that it is.
+    is_truncation_followed: bool,
     /// The views that the store was given. Those up to `saved_view` are durable.
     views: Vec<Vec<u8>>,
     saved_view: Option<i64>,
@@ -99,6 +101,7 @@ impl Simulation<'_> {
             idle_logs,
             sequence: 0,
             truncation: None,
+            is_truncation_followed: false,
             views,
             saved_view: None,
         }
@@ -173,11 +176,12 @@ impl Simulation<'_> {
         let to = self.logs[0].model.end - 1 - self.random.below(2000) as i64;
         if self.node.cores[core].store.truncate(self.node.now, slot, Offset(to)).is_ok() {
             self.truncation = Some(to);
+            self.is_truncation_followed = false;
         }
     }
 
     fn take_events(&mut self) {
-        let Simulation { node, logs, saved_view, .. } = self;
+        let Simulation { node, logs, saved_view, truncation, .. } = self;
         for Core { store, events, .. } in &mut node.cores {
             for event in events.drain(..) {
                 match event {
@@ -187,14 +191,20 @@ impl Simulation<'_> {
                     }
                     LogEvent::ViewSaved { metadata_offset } => *saved_view = Some(metadata_offset),
                     LogEvent::Truncated { result, .. } => _ = result.expect("truncated"),
+                    LogEvent::LogStartMoved { .. } => {
+                        if let Some(to) = truncation.take() {
+                            logs[0].model.apply(&Op::Truncate(to));
+                            logs[0].durable = logs[0].durable.min(to);
+                        }
+                    }
                     _ => {}
                 }
             }
         }
-        let (core, _) = self.find(0);
-        if let Some(to) = self.truncation.take_if(|_| self.node.cores[core].store.is_at_rest()) {
-            self.logs[0].model.apply(&Op::Truncate(to));
-            self.logs[0].durable = self.logs[0].durable.min(to);
+        let (core, slot) = self.find(0);
+        let store = &mut self.node.cores[core].store;
+        if self.truncation.is_some() && !self.is_truncation_followed && store.is_at_rest() {
+            self.is_truncation_followed = store.set_log_start(slot, Offset::ZERO).is_ok();
         }
     }
 
@@ -277,7 +287,8 @@ impl Simulation<'_> {
         let (producers, aborted) = model.producers();
         let log = self.node.cores[core].store.partition(slot);
         if !log.producers().iter().eq(producers.values()) {
-            return Err("the producers differ".to_owned());
+            let first = log.producers().iter().zip(producers.values()).find(|(found, wanted)| found != wanted);
+            return Err(format!("the producers differ at {end}, after a truncation to {truncation:?}: {first:?}"));
         }
         if log.producers().first_open() != producers.values().filter_map(|state| state.transaction).min() {
             return Err("the open transactions of the producers differ".to_owned());
