@@ -69,8 +69,11 @@ impl Visit {
         storage: &mut CheckpointStorage,
         resources: &mut Resources,
     ) -> VisitStep {
-        let Resources { partitions, space, journal, copy_outs, .. } = resources;
+        let Resources { partitions, space, journal, copy_outs, backpressure, .. } = resources;
         let Some(partition) = partitions.get_mut(self.slot) else { return VisitStep::Gone };
+        if stored::allow_copies(partition) {
+            backpressure.on_freed();
+        }
         let (id, before) = (partition.id(), partition.state_size());
         // The reserve has room for the pages of producers. Other pages must leave it alone.
         let claimant = if self.snapshot.is_some() { Claimant::Pages } else { Claimant::Cleaner };

@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 /// Most producers of a page.
 pub const PAGE_STATES: usize = 512;
+/// Appends may copy so many pages between two steps of the checkpoint that shares them. Further ones wait.
+const COPIES_A_STEP: u32 = 16;
 /// Pages that one call of `remove_some` looks at.
 const PAGES_A_CALL: usize = 4;
 /// The most that the change of one producer adds to the pages that have to be written: it may split its page.
@@ -45,6 +47,8 @@ pub struct ProducerPages {
     bounds: Vec<ProducerId>,
     /// By how much the blob has grown since `take_blob_growth`, and the bytes of the pages that have to be written.
     size: StateSize,
+    /// Pages that were copied since `allow_copies`.
+    copies: u32,
 }
 
 /// The result of `ProducerPages::remove_some`.
@@ -116,6 +120,16 @@ impl ProducerPages {
         self.pages.len() > 1 || self.pages.first().is_some_and(|only| only.states.len() >= PAGE_STATES)
     }
 
+    /// Returns whether a change of this producer has to wait, because it would copy one page too many for a turn.
+    pub fn has_to_wait(&self, id: ProducerId) -> bool {
+        self.copies >= COPIES_A_STEP && self.pages.get(self.index_of(id)).is_some_and(|page| Rc::strong_count(page) > 1)
+    }
+
+    /// The checkpoint takes its next step. Returns whether changes may have waited for that.
+    pub fn allow_copies(&mut self) -> bool {
+        std::mem::take(&mut self.copies) >= COPIES_A_STEP
+    }
+
     fn index_of(&self, id: ProducerId) -> usize {
         self.bounds.partition_point(|bound| *bound <= id)
     }
@@ -182,6 +196,7 @@ impl ProducerPages {
             self.size.blob += page.states.len() as u64 * PRODUCER_BYTES;
         }
         if is_shared {
+            self.copies += 1;
             *page = Rc::new(ProducerPage { states: page.states.clone(), newest: page.newest, place: OnceCell::new() });
         }
         let page = Rc::get_mut(page).expect("a shared page was copied");

@@ -132,6 +132,11 @@ pub fn snapshot(partition: &mut Partition, staged: &[u8]) -> StateSnapshot {
     }
 }
 
+/// See `ProducerPages::allow_copies`.
+pub fn allow_copies(partition: &mut Partition) -> bool {
+    partition.producers.pages_mut().allow_copies()
+}
+
 /// Stores the next changed page of the snapshot's producers.
 pub fn store_producers(partition: &mut Partition, snapshot: &mut StateSnapshot, sink: PageSink<'_>) -> Paging {
     while snapshot.waiting.front().is_some_and(|page| page.place().is_some() || !snapshot.is_paged) {

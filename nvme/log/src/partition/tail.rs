@@ -6,7 +6,7 @@ use base::Offset;
 use std::collections::VecDeque;
 
 /// A partition keeps so many batches that the device has too. Retention or a truncation may drop them all in one turn.
-const PIECES_MAX: usize = 64 * 1024;
+const PIECES_MAX: usize = 32 * 1024;
 
 #[derive(Clone, Debug)]
 pub enum TailBytes {

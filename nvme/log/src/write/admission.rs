@@ -49,6 +49,9 @@ pub fn admit(
         active.filter(|extent| extent.takes(header, extent_max) && !(rolls && extent.state().len >= EXTENT_MIN));
     let needed = active.map_or_else(|| blocks_for(size, entries_for(size)), |extent| extent.blocks_lacking(size));
     let has_pages = header.producer().is_some() && partition.producers().pages().may_need_pages();
+    if has_pages && partition.producers().pages().has_to_wait(header.producer_id) {
+        return Err(NoSpace::Yet);
+    }
     let state = StateSize {
         blob: STATE_PER_BATCH
             + size.min(STRETCH_MAX)
