@@ -15,6 +15,8 @@ pub const TOPIC: &str = "paged";
 const PRODUCERS: i64 = 1100;
 /// A page has 2,048.
 const ABORTS: usize = 2100;
+/// The transactional ids take turns, so that none waits for the marker of its last transaction.
+const TRANSACTIONAL_IDS: usize = 10;
 /// No coordinator has given out such an id.
 const FIRST_PRODUCER: i64 = 1 << 40;
 
@@ -24,12 +26,14 @@ pub fn write(node: &mut Connection) {
         let batch = record(BEGIN + 10 * number).producer(producer).build();
         produce(node, TOPIC, 0, &batch, None);
     }
-    let mut epoch = init_producer(node, Some(TOPIC));
-    for _ in 0..ABORTS {
+    let names: Vec<_> = (0..TRANSACTIONAL_IDS).map(|number| format!("{TOPIC}-{number}")).collect();
+    let mut epochs: Vec<_> = names.iter().map(|name| init_producer(node, Some(name))).collect();
+    for turn in (0..TRANSACTIONAL_IDS).cycle().take(ABORTS) {
+        let (name, epoch) = (names[turn].as_str(), &mut epochs[turn]);
         let producer = stamp(epoch.producer_id, epoch.producer_epoch, 0);
-        produce(node, TOPIC, 0, &record(BEGIN).producer(producer).transactional(true).build(), Some(TOPIC));
+        produce(node, TOPIC, 0, &record(BEGIN).producer(producer).transactional(true).build(), Some(name));
         let request = EndTxnRequest {
-            transactional_id: TOPIC.into(),
+            transactional_id: name.into(),
             producer_id: epoch.producer_id,
             producer_epoch: epoch.producer_epoch,
             committed: false,
@@ -37,7 +41,7 @@ pub fn write(node: &mut Connection) {
         };
         epoch.producer_epoch = insist(node, 5, &request, |it| it.error_code).producer_epoch;
     }
-    contents::wait_for_transaction(node, TOPIC);
+    names.iter().for_each(|name| contents::wait_for_transaction(node, name));
 }
 
 fn record(time: i64) -> BatchBuilder {
