@@ -59,7 +59,7 @@ impl FormatPlan {
 pub enum RegionError {
     #[error("a namespace of {bytes} bytes is too small: at least {least} bytes are needed")]
     TooSmall { bytes: u64, least: u64 },
-    #[error("a slab cannot have {bytes} bytes: set data.slab to a power of two from 64KiB to 1GiB, or to auto")]
+    #[error("a slab cannot have {bytes} bytes: set data.slab to a power of two from 4MiB to 1GiB, or to auto")]
     Slab { bytes: u64 },
 }
 
@@ -139,10 +139,14 @@ impl RegionMap {
     /// Returns the map in which the journal has a ring for each core, of at most `ring_blocks_max`. `None` if the journal
     /// is too small for that. A journal that an older format has made larger than its part of the namespace shrinks.
     pub fn divided(self, cores: u16, ring_blocks_max: u64) -> Option<RegionMap> {
-        let journal = self.journal_blocks();
-        let ring_blocks = journal.checked_div(cores.into())?.min(ring_blocks_max) / ALIGNMENT * ALIGNMENT;
-        let lanes = u16::try_from(journal.checked_div(ring_blocks)?).unwrap_or(u16::MAX);
-        (ring_blocks * BLOCK >= RING_MIN).then_some(RegionMap { lanes, ring_blocks, ..self })
+        let units = self.journal_blocks() / ALIGNMENT;
+        let lanes_max = self.cores_max();
+        let needed = u16::try_from(units.div_ceil((ring_blocks_max / ALIGNMENT).max(1))).unwrap_or(u16::MAX);
+        let lanes_min = cores.max(needed.min(lanes_max)).max(1);
+        // What a division leaves over becomes data for good. So it takes up to twice the lanes, if that leaves less.
+        let choices = lanes_min..=lanes_min.saturating_mul(2).min(lanes_max);
+        let lanes = choices.min_by_key(|lanes| units % u64::from(*lanes)).filter(|_| cores > 0)?;
+        Some(RegionMap { lanes, ring_blocks: units / u64::from(lanes) * ALIGNMENT, ..self })
     }
 
     /// The most cores among which the journal can be divided.
@@ -329,6 +333,16 @@ mod tests {
                 assert!(divided.rings_end() <= map.rings_end(), "{divided:?}");
             }
             assert_eq!([0, map.cores_max() + 1].map(|cores| map.divided(cores, ring_blocks_max)), [None, None]);
+        }
+    }
+
+    #[test]
+    fn the_journal_keeps_its_size_when_the_number_of_cores_changes() {
+        for bytes in [64 * MIB, 100 * MIB, GIB, 128 * GIB] {
+            let (first, ring_blocks_max) = (map(bytes, bytes, 2), plan(bytes, bytes, 2).ring_blocks_max());
+            let divide = |map: RegionMap, cores| map.divided(cores, ring_blocks_max).expect("it is within the limit");
+            let last = [5, 2, 7, 3, 13, 1, 16, 11, 2].into_iter().fold(first, divide);
+            assert_eq!(last.rings_end(), first.rings_end(), "{last:?}");
         }
     }
 
