@@ -3,8 +3,8 @@
 use base::{LeaderEpoch, Offset, WallMillis};
 use batch::{BatchError, BatchView};
 
-/// Longest possible batch: half of the largest slab.
-const BATCH_MAX: usize = 512 << 20;
+/// The longest batch that a request can carry.
+const BATCH_MAX: usize = i32::MAX as usize;
 
 /// A checked batch.
 #[derive(Clone, Copy, Debug)]

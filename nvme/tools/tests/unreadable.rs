@@ -305,7 +305,7 @@ fn a_log_can_be_truncated_before_in_and_behind_records_that_were_given_up() {
 #[test]
 fn without_space_for_new_indexes_a_repair_gives_up_more() {
     let mut random = Random::from_seed(8);
-    let mut node = open(&format(16, 2, &mut random), 2);
+    let mut node = open(&format(16, 2, &mut random), 1);
     let (slot, wall) = (node.create(0, partition(0), LogConfig::default()), node.now.wall);
     // Markers may take the blocks that records must leave.
     for bytes in [batch(&mut random, 1, 100_000, wall), batch(&mut random, 1, 4000, wall), marker(1, true, wall)] {
