@@ -263,7 +263,9 @@ impl Truncation {
             RECORDED_PRODUCERS_MAX.min(turn.resources.journal.record_max() / 2 / PRODUCER_BYTES as usize);
         let pages = log.partition().producers().pages().written_from(record.to).count();
         self.stage = match earlier.len() <= producers_max && pages <= RECORDED_PAGES_MAX {
-            true => Stage::Record(Truncated { producers: earlier.into_values().collect(), ..record }),
+            true => {
+                Stage::Record(Truncated { producers: earlier.into_values().map(|state| *state).collect(), ..record })
+            }
             false => {
                 let rollback = Rollback::new(record.to, earlier);
                 Stage::Rollback(record, rollback)

@@ -131,7 +131,7 @@ impl TruncationSearch {
         let earlier =
             items.iter().filter(|it| it.replaced_at >= self.history_from && it.state.last_offset < self.producers_from);
         let changed = earlier.filter(|it| is_changed(partition, it.state.id, self.to));
-        self.producers.extend(changed.map(|it| (it.state.id, it.state.clone())));
+        self.producers.extend(changed.map(|it| (it.state.id, Box::new(it.state.clone()))));
         self.history_done += 1;
         Ok(Some(items.len()))
     }
@@ -205,9 +205,9 @@ impl TruncationSearch {
         }
         let state = self.producers.entry(stamp.id);
         if !header.attributes.is_control() {
-            note_batch(state.or_insert_with(|| unknown(stamp.id)), header, stamp);
+            note_batch(state.or_insert_with(|| Box::new(unknown(stamp.id))), header, stamp);
         } else if let Some(Ok(Some(marker))) = view.map(|view| EndTransaction::from_batch(&view)) {
-            note_marker(state.or_insert_with(|| unknown(stamp.id)), &transaction_ended(header, &marker));
+            note_marker(state.or_insert_with(|| Box::new(unknown(stamp.id))), &transaction_ended(header, &marker));
         }
     }
 

@@ -33,6 +33,8 @@ const fn unstored_bytes(states: usize) -> u64 {
 #[derive(Debug, Default)]
 pub struct ProducerPage {
     states: Vec<ProducerState>,
+    /// The ids of `states`. A search among them meets far fewer cache lines.
+    ids: Vec<ProducerId>,
     /// No producer of the page has written after this offset.
     newest: Offset,
     /// Where these states are stored.
@@ -61,7 +63,8 @@ pub struct Removal {
 impl ProducerPage {
     pub fn new(states: Vec<ProducerState>) -> ProducerPage {
         let newest = states.iter().map(|state| state.last_offset).max().unwrap_or_default();
-        ProducerPage { states, newest, place: OnceCell::new() }
+        let ids = states.iter().map(|state| state.id).collect();
+        ProducerPage { states, ids, newest, place: OnceCell::new() }
     }
 
     pub fn states(&self) -> &[ProducerState] {
@@ -135,8 +138,8 @@ impl ProducerPages {
     }
 
     pub fn get(&self, id: ProducerId) -> Option<&ProducerState> {
-        let states = &self.pages.get(self.index_of(id))?.states;
-        states.binary_search_by_key(&id, |state| state.id).ok().map(|at| &states[at])
+        let page = self.pages.get(self.index_of(id))?;
+        page.ids.binary_search(&id).ok().map(|at| &page.states[at])
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &ProducerState> {
@@ -197,9 +200,16 @@ impl ProducerPages {
         }
         if is_shared {
             self.copies += 1;
-            *page = Rc::new(ProducerPage { states: page.states.clone(), newest: page.newest, place: OnceCell::new() });
+            let ProducerPage { states, ids, newest, .. } = &**page;
+            *page = Rc::new(ProducerPage {
+                states: states.clone(),
+                ids: ids.clone(),
+                newest: *newest,
+                place: OnceCell::new(),
+            });
         }
         let page = Rc::get_mut(page).expect("a shared page was copied");
+        debug_assert_eq!(page.ids.len(), page.states.len());
         page.place.take();
         page
     }
@@ -219,7 +229,7 @@ impl ProducerPages {
         let index = self.index_of(id);
         let page = self.page_mut(index);
         page.newest = page.newest.max(last_offset);
-        let at = match page.states.binary_search_by_key(&id, |state| state.id) {
+        let at = match page.ids.binary_search(&id) {
             Ok(at) => return change(&mut page.states[at], false),
             Err(at) => at,
         };
@@ -230,6 +240,7 @@ impl ProducerPages {
             page.states.len() / 2 + 1
         });
         page.states.insert(at, new());
+        page.ids.insert(at, id);
         let result = change(&mut page.states[at], true);
         self.on_added(index, at);
         result
@@ -247,6 +258,8 @@ impl ProducerPages {
         // New producers have rising ids, so a page that grows at its end stays full.
         let rest = page.states.split_off(if at == PAGE_STATES { at } else { PAGE_STATES / 2 });
         page.states.shrink_to_fit();
+        page.ids.truncate(page.states.len());
+        page.ids.shrink_to_fit();
         self.bounds.insert(index, rest[0].id);
         self.pages.insert(index + 1, Rc::new(ProducerPage::new(rest)));
         self.size.pages += unstored_bytes(0) + if was_paged { 0 } else { unstored_bytes(PAGE_STATES + 1) };
@@ -281,6 +294,7 @@ impl ProducerPages {
             self.bounds.remove(index - 1);
             let before = self.page_mut(index - 1);
             before.states.extend_from_slice(&page.states);
+            before.ids.extend_from_slice(&page.ids);
             before.newest = before.newest.max(page.newest);
         }
         debug_assert_eq!(self.bounds.len(), self.pages.len().saturating_sub(1));

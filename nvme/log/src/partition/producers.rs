@@ -106,14 +106,15 @@ impl ProducerTable {
         if replacements.is_empty() && self.pages.written_from(to).next().is_none() {
             return;
         }
-        let mut rollback = Rollback::new(to, replacements.iter().map(|state| (state.id, state.clone())).collect());
+        let mut rollback =
+            Rollback::new(to, replacements.iter().map(|state| (state.id, Box::new(state.clone()))).collect());
         while rollback.step(&self.pages) {}
         // A checkpoint of an older media format may have left producers out.
         let unknown_states = rollback.take_unknown();
         self.roll_back(rollback);
         for (id, earlier) in unknown_states {
             self.open.extend(earlier.transaction.map(|first| (first, id)));
-            self.write(id, earlier.last_offset, |_| (), |state| *state = earlier);
+            self.write(id, earlier.last_offset, |_| (), |state| *state = *earlier);
         }
     }
 

@@ -7,8 +7,9 @@ use nvme_format::blob::ProducerState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// What the producers that a truncation changes had written before it. One that had written nothing is missing.
-pub type EarlierStates = BTreeMap<ProducerId, ProducerState>;
+/// What the producers that a truncation changes had written before it. One that had written nothing is missing. The
+/// boxes keep the nodes of the map small, which makes millions of insertions in any order much faster.
+pub type EarlierStates = BTreeMap<ProducerId, Box<ProducerState>>;
 
 pub struct Rollback {
     to: Offset,
@@ -52,7 +53,7 @@ impl Rollback {
             if let Some(earlier) = self.earlier.remove(&state.id) {
                 debug_assert!(earlier.last_offset < self.to);
                 open_after.extend(earlier.transaction.map(|first| (first, earlier.id)));
-                states.push(earlier);
+                states.push(*earlier);
             }
         }
         // Two small pages become one, if the table has neither.

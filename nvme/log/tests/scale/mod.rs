@@ -3,6 +3,7 @@
 //!
 //! `POLLUX_SCALE_ONLY` names a single workload for the campaigns.
 
+mod alone;
 mod callgrind;
 mod driver;
 mod meter;
@@ -16,6 +17,8 @@ use std::time::Duration;
 const MB: i64 = 1_000_000;
 /// Time and memory may be so many times those at a tenth of the size.
 const GROWTH_MAX: f64 = 12.0;
+/// The median of so many comparisons counts.
+const ROUNDS: usize = 3;
 const TURN_INSTRUCTIONS_MAX: u64 = 4_000_000;
 /// Callgrind counts so many of the longest turns of each phase.
 const COUNTED_TURNS: usize = 24;
@@ -55,21 +58,27 @@ fn long_lists_survive_crashes_truncations_and_retention() {
 #[test]
 #[ignore = "a campaign of some minutes"]
 fn time_and_memory_follow_the_size() {
+    if let Some(size) = alone::size_to_measure() {
+        return alone::report(&chosen()[0].measure(size, None));
+    }
     let mut missed = Vec::new();
     for workload in chosen() {
-        // Ten small runs take as long as the large one. Around it, they see the same load of other processes.
-        let five_tenths = || (0..5).map(|_| workload.measure(workload.size / 10, None)).collect::<Vec<_>>();
-        let mut tenths = five_tenths();
-        let whole = workload.measure(workload.size, None);
-        tenths.extend(five_tenths());
-        let tenth_time = tenths.iter().map(Meter::time).sum::<Duration>() / 10;
-        let tenth_bytes = tenths[0].peak_bytes();
-        println!("{} {}: {tenth_time:.2?}, {} MB\n{}", workload.size / 10, workload.name, tenth_bytes / MB, tenths[4]);
-        println!("{} {}: {:.2?}, {} MB\n{whole}", workload.size, workload.name, whole.time(), whole.peak_bytes() / MB);
-        let time = whole.time().div_duration_f64(tenth_time);
-        let memory = whole.peak_bytes() as f64 / tenth_bytes as f64;
-        println!("{}: {time:.1} times the time, {memory:.1} times the memory\n", workload.name);
-        missed.extend((time > GROWTH_MAX || memory > GROWTH_MAX).then_some(workload.name));
+        let run = |size| alone::measure("scale::time_and_memory_follow_the_size", workload.name, size);
+        let (mut times, mut memory) = (Vec::new(), 0.0);
+        for _ in 0..ROUNDS {
+            // Ten small runs take as long as the large one. Around it, they see the same load of other processes.
+            let five_tenths = || (0..5).map(|_| run(workload.size / 10)).collect::<Vec<_>>();
+            let mut tenths = five_tenths();
+            let whole = run(workload.size);
+            tenths.extend(five_tenths());
+            let tenth_time = tenths.iter().map(|run| run.time).sum::<Duration>() / 10;
+            println!("{} {}: {:.2?}, {} MB", workload.size, workload.name, whole.time, whole.peak_bytes / MB);
+            times.push(whole.time.div_duration_f64(tenth_time));
+            memory = whole.peak_bytes as f64 / tenths[0].peak_bytes as f64;
+        }
+        times.sort_by(f64::total_cmp);
+        println!("{}: {times:.1?} times the time, {memory:.1} times the memory\n", workload.name);
+        missed.extend((times[ROUNDS / 2] > GROWTH_MAX || memory > GROWTH_MAX).then_some(workload.name));
     }
     assert!(missed.is_empty(), "{missed:?} grow more than {GROWTH_MAX} times");
 }
