@@ -203,6 +203,28 @@ fn aborted_transactions_are_read_from_their_pages() {
     assert_eq!(firsts(Offset(30_001)..Offset(30_005)), [30_001, 30_003, 0]);
 }
 
+/// A window that reached to the end of the log would keep all transactions that its reader ever meets.
+#[test]
+fn a_window_of_aborted_transactions_does_not_grow_with_the_log() {
+    let abort = |bench: &mut Bench, slot, numbers: std::ops::Range<i32>| {
+        for number in numbers {
+            bench.produce(slot, 2, number, true).expect("appended");
+            bench.node.append(slot, &marker(2, 0, false, START.wall), 0).expect("appended");
+        }
+        bench.checkpoint();
+    };
+    let mut bench = Bench::new(64);
+    let slot = bench.create(1, LogConfig::default());
+    abort(&mut bench, slot, 0..3000);
+    let (mut bench, slot) = bench.crash();
+    assert!(bench.node.store().aborted_known_until(slot, Offset(0)..Offset(10)).is_err(), "a page has to be read");
+    assert_eq!(bench.node.aborted(0, slot, Offset(0)..Offset(10)).len(), 5);
+    abort(&mut bench, slot, 3000..30_000);
+    assert_eq!(bench.node.aborted(0, slot, Offset(30_000)..Offset(30_010)).len(), 5);
+    let passed = Offset(15_000)..Offset(15_010);
+    assert!(bench.node.store().aborted_known_until(slot, passed).is_err(), "nobody has asked for this page");
+}
+
 #[test]
 fn a_checkpoint_writes_only_the_newest_of_many_segments() {
     const SEGMENTS: usize = 100_000;
@@ -235,7 +257,8 @@ fn many_partitions_fill_most_of_the_namespace_and_it_opens_with_more_cores() {
 }
 
 /// New producers take more space in a checkpoint than in their log.
-fn open_after_producers_have_filled_the_namespace() -> Result<(), OpenError> {
+#[test]
+fn a_namespace_that_producers_have_filled_opens() {
     let mut bench = Bench::new(16);
     let slots: Vec<LogSlot> = (0..60).map(|number| bench.create(number, LogConfig::default())).collect();
     let large = batch(&mut bench.random, 1, 100_000, START.wall);
@@ -245,18 +268,30 @@ fn open_after_producers_have_filled_the_namespace() -> Result<(), OpenError> {
             break;
         }
     }
+    assert_eq!(bench.try_crash(2).map(drop), Ok(()));
+}
+
+/// The next checkpoint needs room for the last bytes of each partition. Large batches take all blocks that they can get.
+fn open_after_many_partitions_have_begun_a_stretch() -> Result<(), OpenError> {
+    let mut bench = Bench::new(256);
+    let slots: Vec<LogSlot> = (0..2500).map(|number| bench.create(number, LogConfig::default())).collect();
+    let [small, large] = [3000, 1_000_000].map(|size| batch(&mut bench.random, 1, size, START.wall));
+    (0..150).for_each(|_| _ = bench.node.append(slots[0], &large, 0).expect("appended"));
+    bench.checkpoint();
+    slots.iter().for_each(|slot| _ = bench.node.append(*slot, &small, 0).expect("appended"));
+    while bench.node.append(slots[0], &large, 0).is_ok() {}
     bench.try_crash(2).map(drop)
 }
 
 #[test]
 fn a_namespace_that_ran_always_opens() {
-    assert_eq!(open_after_producers_have_filled_the_namespace(), Ok(()));
+    assert_eq!(open_after_many_partitions_have_begun_a_stretch(), Ok(()));
 }
 
 #[test]
 fn a_missing_reserve_for_checkpoints_is_found() {
     Mistake::NoReserveForCheckpoints.make_on_this_thread();
-    assert_eq!(open_after_producers_have_filled_the_namespace(), Err(OpenError::NoRoom));
+    assert_eq!(open_after_many_partitions_have_begun_a_stretch(), Err(OpenError::NoRoom));
 }
 
 #[test]

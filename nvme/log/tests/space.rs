@@ -28,8 +28,14 @@ fn opened_with(faults: FaultPlan, mib: u64, max: u64, seed: u64, options: &OpenO
 }
 
 fn create(node: &mut Node, number: u128) -> LogSlot {
-    let now = node.now;
-    node.store().create(now, partition(number), 0, LogConfig::default()).expect("created")
+    for _ in 0..10_000 {
+        let now = node.now;
+        match node.store().create(now, partition(number), 0, LogConfig::default()) {
+            Err(ChangeError::Pressure) => node.turn(),
+            other => return other.expect("created"),
+        }
+    }
+    panic!("the pressure does not end");
 }
 
 fn blocks(node: &Node) -> u64 {
@@ -87,8 +93,8 @@ fn the_file_grows_one_step_ahead_of_its_use() {
     node.settle();
     let grown = (blocks(&node) - first) * BLOCK_SIZE as u64;
     assert!(grown > 0, "the file grew");
-    // Extents of 64 MiB may be half empty, eight shards have a slab each, and 256 MiB are taken at a time.
-    let slack = node.superblock.map.slab_bytes() * 8 + 2 * 256 * MIB;
+    // An extent may have unused blocks, the core has up to two slabs in stock, and 256 MiB are taken at a time.
+    let slack = node.superblock.map.slab_bytes() * 3 + 2 * 256 * MIB;
     assert!(first * BLOCK_SIZE as u64 + grown <= used + slack + 512 * MIB, "{grown} for {used}");
     assert_eq!(grown % (256 * MIB), 0);
 }
@@ -262,6 +268,48 @@ fn retention_runs_early_when_the_namespace_is_full() {
     }
 }
 
+#[test]
+fn retention_runs_early_on_an_idle_core_when_another_one_is_refused() {
+    let (mut node, mut random) = growing(64, 0, 91, &options(2));
+    node.turns(2000);
+    let config = LogConfig { deletes: true, retention_age: Some(Duration::from_secs(20)), ..LogConfig::default() };
+    let now = node.now;
+    let idle = node.cores[1].store.create(now, partition(1), 0, config).expect("created");
+    let bytes = batch(&mut random, 1, 100_000, now.wall);
+    while node.cores[1].store.partition(idle).size() < 20 * MIB {
+        let (now, mode) = (node.now, AppendMode::Leader { epoch: LeaderEpoch(0) });
+        let appended = node.cores[1].store.append_batch(now, idle, &checked(&bytes), mode);
+        assert!(matches!(appended, Ok(_) | Err(AppendError::Pressure)), "{appended:?}");
+        node.turn();
+    }
+    node.settle();
+    let (now, end) = (node.now, node.cores[1].store.partition(idle).end());
+    node.cores[1].store.record_high_watermark(now, idle, end);
+    let hog = fill(&mut node, &mut random);
+    let is_taken = (0..60).any(|_| {
+        node.now = advance(node.now, Duration::from_secs(1));
+        node.turns(50);
+        node.append(hog, &bytes, 0).is_ok() && node.cores[1].store.partition(idle).size() == 0
+    });
+    assert!(is_taken, "the expired records are still there after a minute");
+}
+
+/// The record that frees the unused blocks of an extent may wait for a direct write, and the deletion cancels it.
+#[test]
+fn a_full_namespace_refuses_after_a_deletion_during_direct_writes() {
+    let (mut node, mut random) = growing(64, 0, 92, &options(1));
+    node.turns(2000);
+    let bytes = batch(&mut random, 1, 100_000, node.now.wall);
+    for batches in 1..40 {
+        let slot = create(&mut node, batches);
+        (0..batches).for_each(|_| _ = node.append(slot, &bytes, 0).expect("appended"));
+        node.store().delete(slot).expect("deleted");
+        node.turns(500);
+    }
+    let hog = fill(&mut node, &mut random);
+    assert_eq!(node.append(hog, &batch(&mut random, 1, 1_000_000, START.wall), 0).err(), Some(AppendError::Full));
+}
+
 /// Empty partitions also need space in checkpoints. New ones are refused while there is still enough for the next
 /// opening.
 #[test]
@@ -363,11 +411,13 @@ fn a_slab_that_one_core_frees_goes_to_another_that_was_refused() {
         let now = node.now;
         node.cores[1].store.create(now, partition(number), 0, LogConfig::default()).err()
     };
-    for number in 3000.. {
-        match make(&mut node, number) {
-            Some(ChangeError::Full) => break,
-            _ => node.turn(),
-        }
+    // Checkpoints give some space back after the first refusals.
+    for number in 3000..9000 {
+        make(&mut node, number);
+        node.turn();
+    }
+    while make(&mut node, 2001) == Some(ChangeError::Pressure) {
+        node.turn();
     }
     assert_eq!(make(&mut node, 2001), Some(ChangeError::Full));
     // `Room` must not come in every turn. Otherwise the loop is never idle, and a stop never ends.

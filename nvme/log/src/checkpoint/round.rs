@@ -50,7 +50,7 @@ enum Phase {
 /// Which blobs a round writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Those of changed partitions, for an opening. The first round of the run adds what is missing.
+    /// Those of changed partitions, for an opening or a core without room for more. A later round adds what is missing.
     Changed,
     /// Also a second copy of each blob that the checkpoint before has too.
     ChangedAndShared,

@@ -58,7 +58,7 @@ impl ViewPages {
     ) -> Result<bool, NoSpace> {
         let Some((view, pages)) = &mut self.writing else { return Ok(true) };
         let stored = view.bytes.chunks(PAGE_BYTES).nth(pages.len());
-        let stored = stored.map(|bytes| writer.page(now, bytes.to_vec(), Claimant::Internal, space)).transpose();
+        let stored = stored.map(|bytes| writer.page(now, bytes.to_vec(), Claimant::Upkeep, space)).transpose();
         match stored {
             Ok(Some(page)) => {
                 pages.push(page);

@@ -110,7 +110,7 @@ impl Cleaner {
         let must_end = self.is_stopping || truncations.is_running(pass.slot());
         let Some(result) = pass.poll(now, must_end, resources, reads) else { return false };
         match &result {
-            Ok(_) => self.surveyor.on_cleaned(pass.slot()),
+            Ok(report) => self.surveyor.on_cleaned(now.monotonic, pass.slot(), report),
             Err(error) => self.surveyor.on_failed(now.monotonic, pass.slot(), error, pass.took(now.monotonic)),
         }
         resources.events.push(LogEvent::Cleaned { partition: pass.partition(), result });

@@ -1,7 +1,7 @@
 //! Looks for the log that is to be cleaned next, and remembers the logs that could not be cleaned.
 
 use crate::api::{LogSlot, SpaceLevel};
-use crate::cleaning::{LogSurvey, PassError};
+use crate::cleaning::{LogSurvey, PassError, PassReport};
 use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
 use crate::partition::cleanable::{RATIO_WHEN_SHORT, WORTHWHILE_BYTES};
@@ -24,6 +24,10 @@ const RETRY_MAX: Duration = Duration::from_secs(3600);
 /// second, or after so many times the time that it took.
 const RETRY_FOR_SPACE: Duration = Duration::from_secs(1);
 const RETRY_FOR_SPACE_FACTOR: u32 = 10;
+/// A pass that has freed less than this part of its log was in vain. The log then rests for so many times the time that
+/// the pass took. Meanwhile it is not due in an exhausted namespace just because it has a dirty byte.
+const FREED_PART_MIN: u64 = 64;
+const REST_FACTOR: u32 = 3;
 
 pub struct Surveyor {
     /// Most bytes of replaced extents that wait for readers. With more, no log gets a further copy that may have to
@@ -31,6 +35,8 @@ pub struct Surveyor {
     replaced_max: u64,
     running: Option<Progress>,
     uncleanable: BTreeMap<LogSlot, Retry>,
+    /// The logs that rest, and until when.
+    resting: BTreeMap<LogSlot, Monotonic>,
 }
 
 #[derive(Default)]
@@ -49,7 +55,7 @@ struct Retry {
 
 impl Surveyor {
     pub fn new(replaced_max: u64) -> Surveyor {
-        Surveyor { replaced_max, running: None, uncleanable: BTreeMap::new() }
+        Surveyor { replaced_max, running: None, uncleanable: BTreeMap::new(), resting: BTreeMap::new() }
     }
 
     /// Ends the survey without a result. Returns whether one was under way.
@@ -98,6 +104,7 @@ impl Surveyor {
         }
         let is_compacted = |partition: &Partition| partition.config().compaction.is_some();
         self.uncleanable.retain(|slot, _| resources.partitions.get(*slot).is_some_and(is_compacted));
+        self.resting.retain(|_, until| *until > now.monotonic);
         resources.space.reserves_mut().set_compacted(progress.compacted);
         Some(progress.found)
     }
@@ -111,7 +118,8 @@ impl Surveyor {
         progress: &mut Progress,
         resources: &mut Resources,
     ) -> usize {
-        let level = resources.space.level();
+        let rests = self.resting.get(&slot).is_some_and(|until| *until > now.monotonic);
+        let level = resources.space.level().min(if rests { SpaceLevel::Short } else { SpaceLevel::Exhausted });
         let partition = resources.partitions.get(slot).expect("the survey has found it");
         let Some(config) = partition.config().compaction else { return 1 };
         if !is_busy && needs_roll(partition, level) {
@@ -122,7 +130,7 @@ impl Surveyor {
         let partition = partitions.get(slot).expect("the survey has found it");
         let Progress { found, compacted, .. } = progress;
         *compacted =
-            compacted.plus(CompactedBytes { all: partition.size(), largest_extent: partition.largest_extent() });
+            compacted.max(CompactedBytes { largest_log: partition.size(), largest_extent: partition.largest_extent() });
         let Some(range) = partition.cleanable(now.wall) else { return 1 };
         let has_to_wait = is_busy || (replaced.bytes() > self.replaced_max && replaced.has_copy_of(slot));
         if range.dirty_bytes == 0 {
@@ -144,8 +152,11 @@ impl Surveyor {
         LOG_STEPS + range.steps
     }
 
-    pub fn on_cleaned(&mut self, slot: LogSlot) {
+    pub fn on_cleaned(&mut self, now: Monotonic, slot: LogSlot, report: &PassReport) {
         self.uncleanable.remove(&slot);
+        if report.bytes_before.saturating_sub(report.bytes_after) < report.bytes_before / FREED_PART_MIN {
+            self.resting.insert(slot, now + report.took * REST_FACTOR);
+        }
     }
 
     /// A pass has failed after it had run for the time `took`.

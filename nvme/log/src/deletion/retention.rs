@@ -40,7 +40,7 @@ impl Retention {
         self.due
     }
 
-    /// The namespace has no space left.
+    /// The namespace has no space left. What this core deletes helps all cores.
     pub fn hasten(&mut self, now: Now) {
         self.due = self.due.min(now.monotonic + DELAY_WHEN_FULL);
     }
@@ -67,6 +67,9 @@ impl Retention {
             }
         }
         self.due = now.monotonic + if self.queue.is_empty() { self.interval } else { Duration::ZERO };
+        if resources.space.level() == SpaceLevel::Exhausted {
+            self.hasten(now);
+        }
     }
 
     /// The cleaner has ended a pass.

@@ -12,8 +12,9 @@ use std::ops::Range;
 const TIMED_SEGMENTS_MAX: usize = 32 * 1024;
 /// While the namespace is short of space, a pass is due from this dirty share on.
 pub const RATIO_WHEN_SHORT: f64 = 1.0 / 16.0;
-/// A smaller log has nothing to give to a namespace that is short of space.
-pub const WORTHWHILE_BYTES: u64 = 32 * 1024;
+/// A smaller log has nothing to give to a namespace that is short of space. One of this size takes four times as much,
+/// because three checkpoints need room for its last stretch.
+pub const WORTHWHILE_BYTES: u64 = 8 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanableRange {

@@ -136,9 +136,8 @@ impl AbortedWindows {
         let useless: Vec<Key> = own.filter(|entry| is_useless(entry)).map(|(key, _)| *key).collect();
         self.order.retain(|key| useless.binary_search(key).is_err());
         useless.into_iter().for_each(|key| self.remove(key));
-        let mut sections = transactions.aborted().sections_from(from).skip(WINDOW_SECTIONS - 1);
-        let end = sections.next().filter(|_| sections.next().is_some()).map_or(i64::MAX, |last| last.keys().last.0 + 1);
-        let key = (slot, Offset(end), from);
+        let last = transactions.aborted().sections_from(from).take(WINDOW_SECTIONS).next_back();
+        let key = (slot, last.map_or(from, |last| last.keys().last).plus(1), from);
         self.windows.insert(key, Window { revision, ranges: Vec::new(), markers_until: Offset::ZERO });
         self.order.push_back(key);
         self.bytes += WINDOW_BYTES;

@@ -346,7 +346,7 @@ pub fn stage_index(
     if !resources.journal.can_hold(blob as usize) {
         return Err(NoSpace::Full);
     }
-    resources.space.ensure(now, Claimant::Internal, lacking + Reserves::cost_of(StateSize { blob, pages: 0 }))?;
+    resources.space.ensure(now, Claimant::Upkeep, lacking + Reserves::cost_of(StateSize { blob, pages: 0 }))?;
     if lacking > 0 {
         let blocks = resources.space.take(lacking, next_to);
         if change(resources, slot, JournalChange::ExtentGrown { tenancy, blocks: blocks.clone() }).is_err() {

@@ -15,6 +15,9 @@ pub const EXTENT_MIN: u64 = 256 * 1024;
 const STEP_PART: u64 = 32;
 /// All cores together keep this part of the namespace for internal topics, markers and tombstones.
 const INTERNAL_PART: u64 = 128;
+/// So much lets the 50 partitions of the offsets topic go on. A namespace of less than 128 MiB keeps 1/32 instead.
+const INTERNAL_MIN: u64 = 4 * MIB;
+const INTERNAL_PART_MIN: u64 = 32;
 const INTERNAL_MAX: u64 = 8 * MIB;
 /// The journal record of a batch has 32 bytes for each 64 KiB of it, and may take an eighth of the ring.
 const BATCH_PER_RING_BYTE: u64 = 2048 / 8;
@@ -59,7 +62,8 @@ impl SpaceLimits {
     }
 
     pub fn internal_blocks(&self) -> u64 {
-        self.share(INTERNAL_PART).min(INTERNAL_MAX) / BLOCK
+        let least = (INTERNAL_MIN / self.cores).min(self.share(INTERNAL_PART_MIN));
+        self.share(INTERNAL_PART).clamp(least, INTERNAL_MAX) / BLOCK
     }
 
     /// The free blocks that a core takes beyond its needs, so that appends do not wait for core 0.

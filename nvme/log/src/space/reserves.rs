@@ -19,7 +19,9 @@ const PARTITION_OVERHEAD: u64 = 11;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Claimant {
     Data,
-    /// Internal topics, transaction markers and tombstones.
+    /// What may use half of the internal reserve: tombstones, the saved view, and new indexes of the scrub.
+    Upkeep,
+    /// Internal topics, transaction markers, and the expiry of producers.
     Internal,
     Cleaner,
     /// The changed pages of producers. They leave room for the blobs of the same checkpoint.
@@ -40,10 +42,10 @@ pub struct CheckpointBlocks {
     pub is_partial: bool,
 }
 
-/// What the compacted logs of a core take, in bytes.
+/// The bytes of the largest compacted log of a core, and of the largest extent among those logs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CompactedBytes {
-    pub all: u64,
+    pub largest_log: u64,
     pub largest_extent: u64,
 }
 
@@ -59,8 +61,11 @@ pub struct Reserves {
 }
 
 impl CompactedBytes {
-    pub fn plus(self, other: CompactedBytes) -> CompactedBytes {
-        CompactedBytes { all: self.all + other.all, largest_extent: self.largest_extent.max(other.largest_extent) }
+    pub fn max(self, other: CompactedBytes) -> CompactedBytes {
+        CompactedBytes {
+            largest_log: self.largest_log.max(other.largest_log),
+            largest_extent: self.largest_extent.max(other.largest_extent),
+        }
     }
 }
 
@@ -92,7 +97,7 @@ impl Reserves {
     }
 
     pub fn add_compacted(&mut self, bytes: CompactedBytes) {
-        self.compacted = self.compacted.plus(bytes);
+        self.compacted = self.compacted.max(bytes);
     }
 
     pub fn set_step_blocks(&mut self, blocks: u64) {
@@ -123,6 +128,7 @@ impl Reserves {
             // The cleaner waits for the blocks of its last step. Offset commits would fail if it took theirs instead.
             Claimant::Cleaner => self.for_checkpoints() + returning.min(self.limits.internal_blocks()),
             Claimant::Internal => self.for_checkpoints() + cleaner(),
+            Claimant::Upkeep => self.for_checkpoints() + cleaner() + self.limits.internal_blocks() / 2,
             Claimant::Data => self.for_checkpoints() + cleaner() + self.limits.internal_blocks(),
         }
     }
@@ -153,11 +159,11 @@ impl Reserves {
 
     /// One step has to fit. It may leave behind a small extent that it shares with the next segment.
     fn for_cleaner(&self) -> u64 {
-        if self.compacted.all == 0 {
+        if self.compacted.largest_log == 0 {
             return 0;
         }
         let step = self.limits.step_bytes().max(self.compacted.largest_extent);
-        with_overhead(step.min(self.compacted.all) + EXTENT_MIN)
+        with_overhead(step.min(self.compacted.largest_log) + EXTENT_MIN)
     }
 }
 
@@ -177,7 +183,7 @@ mod tests {
         let plan = FormatPlan { blocks, blocks_max: blocks, cpus: 1, ring_bytes: RING_DEFAULT, slab_bytes: None };
         let limits = SpaceLimits::new(RegionMap::compute(plan).expect("large enough"), 1);
         let mut reserves = Reserves::new(limits);
-        reserves.add_compacted(CompactedBytes { all: 100 << 20, largest_extent: 1 << 20 });
+        reserves.add_compacted(CompactedBytes { largest_log: 100 << 20, largest_extent: 1 << 20 });
         let step = reserves.for_cleaner();
         let for_cleaner =
             |returning| reserves.floor(Claimant::Data, returning) - reserves.floor(Claimant::Cleaner, returning);

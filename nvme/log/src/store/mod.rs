@@ -303,14 +303,15 @@ impl Store {
     pub fn on_slab_reply(&mut self, now: Now, reply: SlabPoolReply) {
         let before = self.resources.space.level();
         self.resources.space.on_reply(now, &reply);
+        if matches!(reply, SlabPoolReply::Level(SpaceLevel::Exhausted) | SlabPoolReply::Blocks { is_refused: true, .. })
+        {
+            self.retention.hasten(now);
+        }
         match reply {
             SlabPoolReply::Level(level) if level > before => self.unused_blocks.hasten(&mut self.resources),
             SlabPoolReply::Level(_) => self.resources.backpressure.on_slab(now),
             SlabPoolReply::Blocks { is_refused: false, .. } => self.resources.backpressure.on_slab(now),
-            SlabPoolReply::Blocks { is_refused: true, .. } => {
-                self.retention.hasten(now);
-                self.resources.backpressure.on_freed();
-            }
+            SlabPoolReply::Blocks { is_refused: true, .. } => self.resources.backpressure.on_freed(),
         }
     }
 
@@ -393,7 +394,7 @@ impl Store {
         self.acknowledgements.limit_flush_interval(config.flush_age);
         let partition = self.resources.partitions.get_mut(slot).ok_or(ChangeError::Unknown)?;
         if config.compaction.is_some() && partition.config().compaction.is_none() {
-            let bytes = CompactedBytes { all: partition.size(), largest_extent: partition.largest_extent() };
+            let bytes = CompactedBytes { largest_log: partition.size(), largest_extent: partition.largest_extent() };
             self.resources.space.reserves_mut().add_compacted(bytes);
         }
         partition.configure(config);

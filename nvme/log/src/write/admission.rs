@@ -60,11 +60,9 @@ pub fn admit(
         pages: if has_pages { CHANGE_BYTES_MAX } else { 0 },
     };
     let all = needed + Reserves::cost_of(state);
-    let room = space.ensure(now, Claimant::Data, all);
-    if room == Err(NoSpace::Full) && may_use_reserve(partition, header, bytes) {
-        space.ensure(now, Claimant::Internal, all)?;
-    } else {
-        room?;
+    match space.ensure(now, Claimant::Data, all) {
+        Err(NoSpace::Full) => space.ensure(now, claimant_when_full(partition, header, bytes), all)?,
+        room => room?,
     }
     if needed == 0 {
         return Ok(Admission { blocks: BlockMap::default(), is_new_extent: false });
@@ -90,11 +88,14 @@ pub fn admit_truncation(now: Now, growth: StateSize, space: &mut CoreSpace) -> R
 
 /// Consumers have to commit offsets, transactions have to end, and keys have to be deleted, also in a full namespace.
 #[cold]
-fn may_use_reserve(partition: &Partition, header: &BatchHeader, bytes: &[u8]) -> bool {
-    let config = partition.config();
-    partition.is_internal()
-        || header.attributes.is_control()
-        || (config.compaction.is_some() && has_only_tombstones(bytes))
+fn claimant_when_full(partition: &Partition, header: &BatchHeader, bytes: &[u8]) -> Claimant {
+    if partition.is_internal() || header.attributes.is_control() {
+        Claimant::Internal
+    } else if partition.config().compaction.is_some() && has_only_tombstones(bytes) {
+        Claimant::Upkeep
+    } else {
+        Claimant::Data
+    }
 }
 
 fn has_only_tombstones(bytes: &[u8]) -> bool {
@@ -140,7 +141,10 @@ impl Admission {
         let active = partition.bytes().active_extent();
         if partition.config().compaction.is_some() {
             let before = active.filter(|_| !is_new_extent).map_or(0, |extent| extent.state().blocks.bytes());
-            let added = CompactedBytes { all: blocks.bytes(), largest_extent: before + blocks.bytes() };
+            let added = CompactedBytes {
+                largest_log: partition.size() + blocks.bytes(),
+                largest_extent: before + blocks.bytes(),
+            };
             resources.space.reserves_mut().add_compacted(added);
         }
         let (shrinkage, change) = match active.filter(|_| !is_new_extent) {

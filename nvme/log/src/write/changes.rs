@@ -87,7 +87,10 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
     let (shard, version, before) = (partition.shard(), numbers.take_version(), partition.state_size());
     let (link, extents) = changes::make(partition, version, &change);
     space.on_resized(before, partition.state_size());
-    space.quarantine_mut().announce(&extents);
+    // A deletion also frees the blocks of cancelled records, but those were announced when their records were made.
+    if matches!(change, JournalChange::ExtentShrunk { .. }) {
+        space.quarantine_mut().announce(&extents);
+    }
     let (changed, effect) = match &change {
         JournalChange::Truncated(_) => {
             (partition.bytes().extents().back(), Some(CommitEffect::Truncated { slot, version }))

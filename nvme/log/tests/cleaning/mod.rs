@@ -1,6 +1,7 @@
 //! The tests of the cleaner. `kafka.rs` compares it with Apache Kafka's cleaner. `simulation.rs` compares it with the
 //! model of `model.rs` under faults and power cuts. `scheduling.rs` tests the choice of a log and the limits of a pass.
 
+mod full_namespace;
 mod harness;
 mod history;
 mod kafka;
