@@ -256,11 +256,11 @@ impl Model {
         log.largest = log.largest.max(bytes);
     }
 
-    /// The space that the partitions need at most. The first extent has four times the size of the largest batch, and
-    /// each further extent doubles. The cleaner makes a copy of a compacted log.
+    /// The space that the partitions need at most. Extents have unused blocks, and the extents that the cleaner has
+    /// replaced wait for their readers.
     pub fn space_needed(&self) -> usize {
         let of = |log: &Log| (2 * log.bytes + (8 * log.largest).max(64 << 10)) << u8::from(log.rules.compacted);
-        // Each of the sixteen shards has its own slabs.
+        // The journal, the reserves and the stocks of the cores take the rest.
         (64 << 20) + self.logs.values().filter(|log| !log.deleted).map(of).sum::<usize>()
     }
 

@@ -34,7 +34,7 @@ const ROUND_TIME: Duration = Duration::from_secs(30);
 const HEALING_TIME_MAX: Duration = Duration::from_secs(240);
 /// Clients have this long to read the last responses of a node that has stopped.
 pub(crate) const LAST_WORDS_TIME: Duration = Duration::from_secs(1);
-/// A namespace below 64 MiB has slabs of 1 MiB, and a batch may have half of that.
+/// The largest batch in a namespace that is meant to fill up.
 const FULL_BATCH_BYTES_MAX: usize = 500_000;
 
 /// The result of a run. This type is not generic, unlike `World`. So crates that use a result do not compile the code

@@ -46,7 +46,7 @@ pub fn run(plan: &Plan) -> Result<()> {
     if !text.contains("full") {
         return Err("the refusal does not say that the namespace is full".into());
     }
-    let warning = || Ok(node.logged()?.contains("the namespace has no free slab").then_some(()));
+    let warning = || Ok(node.logged()?.contains("the namespace has no free blocks").then_some(()));
     wait::until("the log to say that the namespace is full", PATIENCE, warning)?;
     topics.iter().try_for_each(FilledTopic::verify)?;
     for victim in [ProcessesToKill::Everything, ProcessesToKill::Dataplane, ProcessesToKill::ControlPlane] {

@@ -127,8 +127,8 @@ impl Storage {
                     && self.refused_slabs.begins(now.monotonic, ())
                 {
                     tracing::warn!(
-                        "the namespace has no free slab, so producers get KAFKA_STORAGE_ERROR when their partitions need \
-                         more space; delete topics, lower retention, or enlarge data.size or the file system"
+                        "the namespace has no free blocks, so producers get KAFKA_STORAGE_ERROR when their partitions \
+                         need more space; delete topics, lower retention, or enlarge data.size or the file system"
                     );
                 }
                 self.store.on_slab_reply(now, reply);

@@ -39,7 +39,7 @@ impl ScrubReport {
                 first = offsets.start.0,
                 last = offsets.end.0 - 1,
                 "the scrub has found damaged records; fetches of other records continue. To give them up, stop the node \
-                 and run `pollux repair --extents`"
+                 and run `pollux repair --extents --accept-loss`"
             );
         }
     }
