@@ -122,6 +122,11 @@ impl BufferRef {
         BufferRef { bytes: start(&bytes), len: bytes.len(), hold: Hold::Vec(bytes) }
     }
 
+    /// Whether the view keeps memory of an arena.
+    pub fn is_in_arena(&self) -> bool {
+        matches!(self.hold, Hold::Arena(_))
+    }
+
     /// Removes the first `len` bytes from the view, and returns them as another view.
     #[inline]
     pub fn split_to(&mut self, len: usize) -> BufferRef {

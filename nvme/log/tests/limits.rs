@@ -17,10 +17,14 @@ struct Bench {
 
 impl Bench {
     fn new(mib: u64) -> Bench {
+        Bench::with(mib, &options(1))
+    }
+
+    fn with(mib: u64, options: &OpenOptions) -> Bench {
         let disk = SimDisk::new(SimOptions::new(mib * MIB / BLOCK_SIZE as u64), Random::from_seed(1));
         let (mut random, mut now) = (Random::from_seed(2), START);
         format(&disk, 2, 0, &mut random, &mut now);
-        Bench { node: open(&disk, &options(1), &mut random, &mut now), random }
+        Bench { node: open(&disk, options, &mut random, &mut now), random }
     }
 
     fn create(&mut self, number: u128, config: LogConfig) -> LogSlot {
@@ -358,4 +362,20 @@ fn a_large_batch_fits_into_scattered_free_blocks() {
     let (mut bench, slot) = bench.crash();
     assert!(bench.node.store().partition(slot).extents().any(|extent| extent.state().blocks.ranges().len() > 100));
     assert!(bench.node.read_all(0, slot, Offset(1), 1) == stamped(&large, Offset(0), 0));
+}
+
+/// The newest bytes of each partition cannot be read from the device yet. Here they are more than the arena holds.
+#[test]
+fn many_partitions_with_small_batches_do_not_use_up_the_arena() {
+    let mut options = options(1);
+    (options.store.tail_cache, options.store.copy_out_window) = (4 << 20, 8 << 20);
+    let mut bench = Bench::with(512, &options);
+    let slots: Vec<LogSlot> = (0..5000).map(|number| bench.create(number, LogConfig::default())).collect();
+    let bytes = batch(&mut bench.random, 1, 3000, START.wall);
+    for slot in slots.iter().cycle().take(5 * slots.len()) {
+        bench.node.append(*slot, &bytes, 0).expect("appended");
+    }
+    bench.node.settle();
+    let all: Vec<u8> = (0..5).flat_map(|offset| stamped(&bytes, Offset(offset), 0)).collect();
+    assert!(slots.iter().all(|slot| bench.node.read_all(0, *slot, Offset(5), 1 << 20) == all));
 }

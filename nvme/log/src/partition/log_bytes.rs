@@ -7,7 +7,7 @@ use super::tail::{Tail, TailBytes, TailPiece};
 use crate::journal::commit_effects::FreedExtent;
 use crate::lists::{PageSink, Paging};
 use crate::write::sum::Sum;
-use arena::{Arena, BufferRef};
+use arena::BufferRef;
 use base::{BLOCK_SIZE, Offset, PartitionId, Position, Tenancy};
 use batch::BatchHeader;
 use nvme_format::Malformed;
@@ -41,10 +41,11 @@ pub enum CopyOutStep {
 /// The result of an attempt to drop bytes from memory.
 #[derive(Debug, PartialEq, Eq)]
 pub enum TailEviction {
+    /// The arena does not have them any more.
     Dropped,
     /// The bytes can only be dropped when they have been copied out.
     NeedsCopyOut,
-    /// The bytes fill no whole block, so they stay.
+    /// The bytes are in the commit that is being built.
     Stays,
 }
 
@@ -307,22 +308,16 @@ impl LogBytes {
         self.extent_at(position - 1).is_none_or(|extent| extent.position() + extent.written() >= position)
     }
 
-    /// Moves the last bytes below `end`, which fill no whole block, out of the buffer of their commit. Returns false if
-    /// there are whole blocks to copy out first.
-    pub fn detach_partial_block(&mut self, end: u64, arena: &Arena) -> bool {
+    /// Returns whether only such bytes below `end` are not written that fill no whole block.
+    pub fn has_whole_blocks_written(&self, end: u64) -> bool {
         let Some(extent) = self.extent_at(end - 1) else { return true };
-        let start = extent.position();
         let block = BLOCK_SIZE as u64;
-        let whole = start + (end - start) / block * block;
-        if extent.state().sealed || start + extent.written() < whole {
-            return false;
-        }
-        self.tail.detach_from(whole, arena);
-        true
+        !extent.state().sealed && extent.written() >= (end - extent.position()) / block * block
     }
 
-    /// Drops a batch from memory if it can be read from the device.
-    pub fn evict(&mut self, range: Range<u64>, arena: &Arena) -> TailEviction {
+    /// Drops a batch from memory if it can be read from the device. The last stretch cannot, so it moves to the heap: the
+    /// arena has no room for that of every partition. The eviction of a later batch drops it.
+    pub fn evict(&mut self, range: Range<u64>) -> TailEviction {
         if self.tail.first().is_none_or(|first| first.position > range.start) {
             return TailEviction::Dropped;
         }
@@ -342,8 +337,8 @@ impl LogBytes {
             TailEviction::NeedsCopyOut
         } else {
             // The last stretch stays open: a replay of the journal must build the same index.
-            self.tail.shorten_first(readable, arena);
-            TailEviction::Stays
+            self.tail.start_at(readable);
+            if self.tail.move_to_heap(range.end - 1) { TailEviction::Dropped } else { TailEviction::Stays }
         }
     }
 

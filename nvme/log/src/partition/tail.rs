@@ -1,7 +1,7 @@
 //! The newest bytes of a partition, in memory: those that cannot be read from the device yet, and those that the tail
 //! cache still keeps. Positions count from the start of the log.
 
-use arena::{Arena, BufferRef};
+use arena::BufferRef;
 use base::Offset;
 use std::collections::VecDeque;
 
@@ -154,26 +154,26 @@ impl Tail {
         self.pieces.len().checked_sub(PIECES_MAX).map(|first| self.pieces[first].position)
     }
 
-    /// Drops the bytes below `position` of the first piece, if there is memory to copy the others.
-    pub fn shorten_first(&mut self, position: u64, arena: &Arena) {
-        let Some(piece) = self.pieces.front_mut() else { return };
-        if position <= piece.position || position >= piece.end() {
+    /// Drops all bytes below `position`. The rest of a piece moves to the heap.
+    pub fn start_at(&mut self, position: u64) {
+        self.drop_below(position);
+        let Some(piece) = self.pieces.front_mut().filter(|piece| piece.position < position) else { return };
+        let Some(rest) = piece.ready().map(|bytes| bytes[(position - piece.position) as usize..].to_vec()) else {
             return;
-        }
-        let skip = (position - piece.position) as usize;
-        let Some(rest) = piece.ready().and_then(|bytes| arena.copy(&bytes[skip..])) else { return };
+        };
         (piece.position, piece.len, piece.is_rest) = (position, rest.len() as u32, true);
-        piece.bytes = TailBytes::Ready(rest);
+        piece.bytes = TailBytes::Ready(BufferRef::from_vec(rest));
     }
 
-    /// Copies the pieces from `position` on into buffers of their own, so that they do not keep a whole commit in
-    /// memory.
-    pub fn detach_from(&mut self, position: u64, arena: &Arena) {
-        for piece in self.pieces.iter_mut().rev().take_while(|piece| piece.end() > position) {
-            if let Some(copy) = piece.ready().and_then(|bytes| arena.copy(bytes)) {
-                piece.bytes = TailBytes::Ready(copy);
-            }
+    /// Moves the piece with this position to the heap, so that it keeps no buffer of the arena. Returns false if it is in
+    /// the commit that is being built.
+    pub fn move_to_heap(&mut self, position: u64) -> bool {
+        let Some(index) = self.index_at(position) else { return true };
+        let TailBytes::Ready(bytes) = &mut self.pieces[index].bytes else { return false };
+        if bytes.is_in_arena() {
+            *bytes = BufferRef::from_vec(bytes.to_vec());
         }
+        true
     }
 }
 
@@ -206,8 +206,7 @@ mod tests {
         assert_eq!(tail.index_of(Offset(1)), Some(1));
         tail.truncate(115);
         assert_eq!(tail.pieces.len(), 2);
-        let arena = Arena::heap(base::CoreId(0), 1 << 20);
-        tail.shorten_first(103, &arena);
+        tail.start_at(103);
         let first = tail.first().expect("there is one");
         assert_eq!((first.position, first.end(), first.is_rest), (103, 110, true));
         assert_eq!(first.ready().expect("a copy")[0], 103);

@@ -104,7 +104,7 @@ impl TailCache {
         if !is_idle && !is_short && self.window.bytes <= self.window_max / 4 {
             return;
         }
-        let Resources { partitions, memory, copy_outs, .. } = resources;
+        let Resources { partitions, copy_outs, .. } = resources;
         let mut limit = if is_idle { 0 } else { self.window_max / 4 * 3 };
         if is_short {
             limit = limit.min(self.window.bytes / 2);
@@ -112,14 +112,14 @@ impl TailCache {
         for _ in 0..EVICTIONS {
             let Some(CachedBatch { slot, position, len }) = self.window.batches.front() else { return };
             let end = position + *len as u64;
-            if let Some(partition) = partitions.get_mut(*slot)
+            if let Some(partition) = partitions.get(*slot)
                 && end <= partition.bytes().end()
                 && !partition.bytes().is_written(end)
             {
                 if self.window.bytes <= limit {
                     return;
                 }
-                if !partition.bytes_mut().detach_partial_block(end, memory.arena()) {
+                if !partition.bytes().has_whole_blocks_written(end) {
                     let is_waiting = |partition: &Partition| !partition.bytes().writes_wanted().is_empty();
                     let oldest = self.window.batches.iter().take(COPIES_AHEAD).map(|batch| batch.slot);
                     let waiting = oldest.filter(|slot| partitions.get(*slot).is_some_and(is_waiting));
@@ -147,7 +147,7 @@ impl TailCache {
             }
             let Some(CachedBatch { slot, position, len }) = self.cached.pop() else { break };
             let Some(partition) = resources.partitions.get_mut(slot) else { continue };
-            match partition.bytes_mut().evict(position..position + len as u64, resources.memory.arena()) {
+            match partition.bytes_mut().evict(position..position + len as u64) {
                 TailEviction::Dropped => continue,
                 TailEviction::NeedsCopyOut => {
                     resources.copy_outs.push(slot);
@@ -156,7 +156,7 @@ impl TailCache {
                 TailEviction::Stays => {}
             }
             self.cached.push(slot, position, len);
-            if !is_idle {
+            if !is_idle && !is_short {
                 break;
             }
         }

@@ -46,7 +46,9 @@ impl CopyOut {
         let (tenancy, from, buffer, index) = match step {
             CopyOutStep::Nothing => return false,
             CopyOutStep::Data { tenancy, range } => {
-                let Some(mut buffer) = memory.allocate((range.end - range.start) as usize) else { return true };
+                // A full arena gets its memory back only through copy-outs, so they must not wait for it.
+                let len = (range.end - range.start) as usize;
+                let Some(mut buffer) = memory.allocate_large(len, len) else { return true };
                 log.copy(tenancy, range.start, &mut buffer);
                 (tenancy, range.start, buffer, None)
             }
