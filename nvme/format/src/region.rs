@@ -57,7 +57,9 @@ impl FormatPlan {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegionError {
-    #[error("a namespace of {bytes} bytes is too small: at least {least} bytes are needed")]
+    #[error(
+        "a namespace of {bytes} bytes is too small: at least {least} bytes are needed; enlarge it, or lower data.slab if that is set"
+    )]
     TooSmall { bytes: u64, least: u64 },
     #[error("a slab cannot have {bytes} bytes: set data.slab to a power of two from 4MiB to 1GiB, or to auto")]
     Slab { bytes: u64 },

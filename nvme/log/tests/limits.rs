@@ -366,16 +366,21 @@ fn a_large_batch_fits_into_scattered_free_blocks() {
 
 /// The newest bytes of each partition cannot be read from the device yet. Here they are more than the arena holds.
 #[test]
-fn many_partitions_with_small_batches_do_not_use_up_the_arena() {
+fn the_last_stretches_of_many_partitions_do_not_use_up_the_arena() {
+    append_to_each(5000, 5, 3000);
+    append_to_each(1000, 2, 50_000);
+}
+
+fn append_to_each(partitions: u128, batches: i64, value_len: usize) {
     let mut options = options(1);
     (options.store.tail_cache, options.store.copy_out_window) = (4 << 20, 8 << 20);
     let mut bench = Bench::with(512, &options);
-    let slots: Vec<LogSlot> = (0..5000).map(|number| bench.create(number, LogConfig::default())).collect();
-    let bytes = batch(&mut bench.random, 1, 3000, START.wall);
-    for slot in slots.iter().cycle().take(5 * slots.len()) {
+    let slots: Vec<LogSlot> = (0..partitions).map(|number| bench.create(number, LogConfig::default())).collect();
+    let bytes = batch(&mut bench.random, 1, value_len, START.wall);
+    for slot in slots.iter().cycle().take(batches as usize * slots.len()) {
         bench.node.append(*slot, &bytes, 0).expect("appended");
     }
     bench.node.settle();
-    let all: Vec<u8> = (0..5).flat_map(|offset| stamped(&bytes, Offset(offset), 0)).collect();
-    assert!(slots.iter().all(|slot| bench.node.read_all(0, *slot, Offset(5), 1 << 20) == all));
+    let all: Vec<u8> = (0..batches).flat_map(|offset| stamped(&bytes, Offset(offset), 0)).collect();
+    assert!(slots.iter().all(|slot| bench.node.read_all(0, *slot, Offset(batches), 1 << 20) == all));
 }

@@ -15,6 +15,9 @@ const OVERHEAD_PART: u64 = 32;
 /// in three checkpoints.
 const PARTITION_OVERHEAD: u64 = 11;
 
+/// Blocks of the smallest step of the cleaner beside its bytes: a partly filled block, an index, and the growth of checkpoints.
+const STEP_OVERHEAD: u64 = 8;
+
 /// Who wants blocks. Each may also use the reserves of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Claimant {
@@ -163,7 +166,8 @@ impl Reserves {
             return 0;
         }
         let step = self.limits.step_bytes().max(self.compacted.largest_extent);
-        with_overhead(step.min(self.compacted.largest_log) + EXTENT_MIN)
+        let log = self.compacted.largest_log;
+        with_overhead(step.min(log) + EXTENT_MIN.min(log)) + STEP_OVERHEAD
     }
 }
 
@@ -177,12 +181,23 @@ mod tests {
     use super::*;
     use nvme_format::region::{FormatPlan, RING_DEFAULT, RegionMap};
 
-    #[test]
-    fn the_next_step_of_the_cleaner_leaves_blocks_for_offset_commits() {
+    fn reserves_in_256_mib(cores: u16) -> Reserves {
         let blocks = 1 << 16;
         let plan = FormatPlan { blocks, blocks_max: blocks, cpus: 1, ring_bytes: RING_DEFAULT, slab_bytes: None };
-        let limits = SpaceLimits::new(RegionMap::compute(plan).expect("large enough"), 1);
-        let mut reserves = Reserves::new(limits);
+        Reserves::new(SpaceLimits::new(RegionMap::compute(plan).expect("large enough"), cores))
+    }
+
+    /// After a start with more cores, a full namespace has no other free blocks.
+    #[test]
+    fn the_internal_reserve_of_one_core_lets_sixteen_commit_offsets() {
+        let mut reserves = reserves_in_256_mib(16);
+        reserves.add_compacted(CompactedBytes { largest_log: 2 * BLOCK, largest_extent: 2 * BLOCK });
+        assert!(16 * reserves.floor(Claimant::Internal, 0) < reserves_in_256_mib(1).limits.internal_blocks());
+    }
+
+    #[test]
+    fn the_next_step_of_the_cleaner_leaves_blocks_for_offset_commits() {
+        let mut reserves = reserves_in_256_mib(1);
         reserves.add_compacted(CompactedBytes { largest_log: 100 << 20, largest_extent: 1 << 20 });
         let step = reserves.for_cleaner();
         let for_cleaner =

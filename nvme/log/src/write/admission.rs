@@ -67,12 +67,12 @@ pub fn admit(
     if needed == 0 {
         return Ok(Admission { blocks: BlockMap::default(), is_new_extent: false });
     }
-    let step = partition.growth().next_step(now.monotonic, space.level(), partition.size());
+    let increment = partition.growth().next_increment(now.monotonic, space.level(), partition.size());
     let until_full =
         (extent_max / BLOCK_SIZE as u64).saturating_sub(active.map_or(0, |it| it.state().blocks.count().into()));
     let spare = space.spare(Claimant::Data).saturating_sub(all - needed);
     let next_to = active.and_then(|extent| extent.state().blocks.ranges().next_back()).map(|last| last.end());
-    let blocks = space.take(step.min(until_full).min(spare).max(needed), next_to);
+    let blocks = space.take(increment.min(until_full).min(spare).max(needed), next_to);
     Ok(Admission { blocks, is_new_extent: active.is_none() })
 }
 
