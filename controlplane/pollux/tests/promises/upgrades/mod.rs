@@ -95,10 +95,11 @@ fn write_directory(
     release: &Executable,
     data: &Path,
     StoredDirectory { format, ending }: StoredDirectory,
+    aborts: usize,
 ) -> Vec<String> {
     let cores = std::thread::available_parallelism().map_or(1, |cpus| cpus.get().min(2));
     let mut node = release.start(data, cores);
-    Workload::first_run(&node, format);
+    Workload::first_run(&node, format, aborts);
     assert_eq!(node.stop(), Some(0));
     let mut node = release.start(data, cores);
     Workload::second_run(&node, format);
@@ -125,7 +126,7 @@ fn a_release_reads_the_directory_that_it_has_written() {
     let Some(release) = std::env::var_os("GOLDEN_EXECUTABLE") else {
         let (data, stored) =
             (tempfile::tempdir().expect("a folder"), StoredDirectory { format: MEDIA_FORMAT, ending: Ending::Killed });
-        write_directory(&Executable::current(), data.path(), stored);
+        write_directory(&Executable::current(), data.path(), stored, paged::ABORTS_FOR_A_TRIAL);
         return;
     };
     let format = std::env::var("GOLDEN_FORMAT").ok().and_then(|text| text.parse().ok());
@@ -133,7 +134,7 @@ fn a_release_reads_the_directory_that_it_has_written() {
     for ending in [Ending::Stopped, Ending::Killed] {
         let (data, stored) = (tempfile::tempdir().expect("a folder"), StoredDirectory { format, ending });
         assert!(!stored.exists(), "{stored:?} exists, and the directory of a release is never replaced");
-        let expected = write_directory(&Executable::at(&release), data.path(), stored);
+        let expected = write_directory(&Executable::at(&release), data.path(), stored, paged::ABORTS_FOR_A_PAGE);
         stored.store(data.path(), &expected);
     }
 }

@@ -13,14 +13,16 @@ use wire::messages::{DescribeProducersRequest, EndTxnRequest};
 pub const TOPIC: &str = "paged";
 /// Each writes two batches, and each batch begins a segment. A page has 512 producers or 2,048 segments.
 const PRODUCERS: i64 = 1100;
-/// A page has 2,048.
-const ABORTS: usize = 2100;
 /// The transactional ids take turns, so that none waits for the marker of its last transaction.
 const TRANSACTIONAL_IDS: usize = 10;
 /// No coordinator has given out such an id.
 const FIRST_PRODUCER: i64 = 1 << 40;
 
-pub fn write(node: &mut Connection) {
+/// A page has 2,048 aborted transactions. So many take long, and a directory that is not stored needs fewer.
+pub const ABORTS_FOR_A_PAGE: usize = 2100;
+pub const ABORTS_FOR_A_TRIAL: usize = 50;
+
+pub fn write(node: &mut Connection, aborts: usize) {
     for number in 0..2 * PRODUCERS {
         let producer = stamp(FIRST_PRODUCER + number % PRODUCERS, 0, (number / PRODUCERS) as i32);
         let batch = record(BEGIN + 10 * number).producer(producer).build();
@@ -28,7 +30,7 @@ pub fn write(node: &mut Connection) {
     }
     let names: Vec<_> = (0..TRANSACTIONAL_IDS).map(|number| format!("{TOPIC}-{number}")).collect();
     let mut epochs: Vec<_> = names.iter().map(|name| init_producer(node, Some(name))).collect();
-    for turn in (0..TRANSACTIONAL_IDS).cycle().take(ABORTS) {
+    for turn in (0..TRANSACTIONAL_IDS).cycle().take(aborts) {
         let (name, epoch) = (names[turn].as_str(), &mut epochs[turn]);
         let producer = stamp(epoch.producer_id, epoch.producer_epoch, 0);
         produce(node, TOPIC, 0, &record(BEGIN).producer(producer).transactional(true).build(), Some(name));

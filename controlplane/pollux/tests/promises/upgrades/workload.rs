@@ -35,7 +35,7 @@ pub struct Workload<'a> {
 
 impl Workload<'_> {
     /// The first run of a node. Its records are in checkpoints when the second run begins.
-    pub fn first_run(node: &Node, format: u32) {
+    pub fn first_run(node: &Node, format: u32, aborts: usize) {
         let mut workload = Workload { node, client: node.client(), serial: 0 };
         workload.create("plain", 3, &[("max.message.bytes", "2000000")]);
         workload.create("with.settings_1", 2, &[("segment.ms", "5000"), ("retention.bytes", "123456789")]);
@@ -54,7 +54,7 @@ impl Workload<'_> {
         }
         if format >= PAGES_FROM {
             workload.create(paged::TOPIC, 1, &[("segment.ms", "1")]);
-            paged::write(&mut workload.client);
+            paged::write(&mut workload.client, aborts);
         }
     }
 
