@@ -29,12 +29,23 @@ struct Snapshot {
 
 stored! { Snapshot { mark, producers }; }
 
-pub(crate) fn extent_blocks(reader: &mut FieldReader<'_>) -> Result<BlockMap, Malformed> {
-    let (start, order): (Block, u8) = reader.read()?;
-    if start.0 >= BLOCKS_MAX || order > ORDER_MAX {
-        return Err(Malformed);
+/// An extent of one range, whose size is a power of two.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FixedExtent {
+    start: Block,
+    order: u8,
+}
+
+stored! { FixedExtent { start, order } if |extent| extent.start.0 < BLOCKS_MAX && extent.order <= ORDER_MAX; }
+
+impl FixedExtent {
+    pub fn blocks(self) -> BlockMap {
+        BlockRange::new(self.start, UNIT_BLOCKS << self.order).into()
     }
-    Ok(BlockRange::new(start, UNIT_BLOCKS << order).into())
+}
+
+pub(crate) fn extent_blocks(reader: &mut FieldReader<'_>) -> Result<BlockMap, Malformed> {
+    reader.read().map(FixedExtent::blocks)
 }
 
 pub(crate) fn blob_place(reader: &mut FieldReader<'_>) -> Result<BlobPlace, Malformed> {

@@ -9,7 +9,7 @@ use crate::blob::{AbortedRange, CleanedLog, GivenUp, ProducerState};
 use crate::block_map::BlockMap;
 use crate::codec::{FieldReader, Length, Malformed, Sink, Stored, encode_count, stored};
 use crate::index::IndexEntry;
-use crate::older;
+use crate::older::{self, FixedExtent};
 use base::{
     Block, LeaderEpoch, Offset, PartitionId, Position, ProducerEpoch, ProducerId, ShardId, Tenancy, Uuid, WallMillis,
 };
@@ -174,6 +174,11 @@ pub enum JournalChange<'a> {
     DirtyOffset {
         offset: Offset,
     },
+    /// The formats up to 3 have this record, but no release writes it. A replay keeps the extent.
+    ExtentFreed {
+        extent: FixedExtent,
+        tenancy: Tenancy,
+    },
     Moved {
         namespace: Uuid,
         state: MoveState,
@@ -299,6 +304,7 @@ stored_changes! {
     2 "append-direct" AppendDirect { facts, done };
     3 "created" Created { created_at };
     4 "deleted" Deleted;
+    6 "extent-freed" ExtentFreed { extent, tenancy };
     7 "truncated" Truncated(truncated);
     8 "log-start-moved" LogStartMoved { to };
     9 "restarted" Restarted { at };

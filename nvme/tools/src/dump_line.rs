@@ -125,6 +125,9 @@ fn change_line(line: DumpLine, change: &JournalChange<'_>) -> DumpLine {
             .with("position", taken.position.0)
             .with("base_offset", taken.base_offset.0)
             .with("job", Value::Null),
+        JournalChange::ExtentFreed { extent, tenancy } => {
+            blocks_line(line, &extent.blocks()).with("tenancy", tenancy.0)
+        }
         JournalChange::ExtentGrown { tenancy, blocks } => blocks_line(line, blocks).with("tenancy", tenancy.0),
         JournalChange::ExtentShrunk { tenancy, blocks } => line.with("tenancy", tenancy.0).with("blocks", *blocks),
         JournalChange::Reindexed { tenancy, entries } => line.with("tenancy", tenancy.0).with("entries", entries.len()),

@@ -62,7 +62,7 @@ fn apply(partition: &mut Partition, change: &JournalChange<'_>) -> Vec<FreedExte
         }
         JournalChange::TransactionEnded(ended) => end_transaction(partition, ended),
         JournalChange::DirtyOffset { offset } => partition.dirty_offset = Some(*offset),
-        JournalChange::Moved { .. } => {}
+        JournalChange::Moved { .. } | JournalChange::ExtentFreed { .. } => {}
         JournalChange::LossAccepted { end } => {
             partition.suspect = None;
             partition.high_watermark = partition.high_watermark.min(*end);
