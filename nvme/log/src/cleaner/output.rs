@@ -128,11 +128,7 @@ impl Output {
 
     /// Gives the extents back after the pass has failed. They wait until their writes have ended.
     pub fn discard(&mut self, resources: &mut Resources) {
-        let freed = |extent: ExtentState| FreedExtent {
-            blocks: extent.blocks,
-            tenancy: Some(extent.tenancy),
-            leases: Default::default(),
-        };
+        let freed = |extent: ExtentState| FreedExtent::new(extent.blocks, Some(extent.tenancy), Default::default());
         resources.space.quarantine_mut().add(0, self.extents.drain(..).map(freed).collect());
         self.count_blocks(0, &mut resources.space);
     }

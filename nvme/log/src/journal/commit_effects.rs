@@ -27,6 +27,23 @@ pub struct FreedExtent {
     /// `None` for unused blocks at the end of an extent that stays.
     pub tenancy: Option<Tenancy>,
     pub leases: ReaderLeases,
+    /// The quarantine counts on it already. A deletion frees the extents of the records that it cancels once more.
+    is_announced: bool,
+}
+
+impl FreedExtent {
+    pub fn new(blocks: BlockMap, tenancy: Option<Tenancy>, leases: ReaderLeases) -> FreedExtent {
+        FreedExtent { blocks, tenancy, leases, is_announced: false }
+    }
+
+    pub fn is_announced(&self) -> bool {
+        self.is_announced
+    }
+
+    /// Returns false if it was announced before.
+    pub fn announce(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_announced, true)
+    }
 }
 
 /// Readers that were given the place of bytes in an extent and may still read them. A lease ends when the reader

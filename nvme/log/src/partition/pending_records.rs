@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn cancelled_records_give_back_the_extents_that_they_would_have_freed() {
         let blocks = BlockRange::new(Block(0), 16).into();
-        let freed = FreedExtent { blocks, tenancy: Some(Tenancy(1)), leases: ReaderLeases::default() };
+        let freed = FreedExtent::new(blocks, Some(Tenancy(1)), ReaderLeases::default());
         let effects = vec![CommitEffect::ExtentsFreed { extents: vec![freed.clone()] }];
         let (version, record) = (Version(1), BufferRef::empty());
         let mut pending = PendingRecords::default();

@@ -136,7 +136,7 @@ impl CoreSpace {
     }
 
     pub fn floor(&self, claimant: Claimant) -> u64 {
-        self.reserves.floor(claimant, self.quarantine.blocks())
+        self.reserves.floor(claimant, self.quarantine.returning())
     }
 
     /// The blocks that the claimant can take at once.
@@ -160,7 +160,7 @@ impl CoreSpace {
             return NoSpace::Yet;
         }
         let is_returning = match claimant {
-            Claimant::Cleaner => self.quarantine.blocks() > 0,
+            Claimant::Cleaner => self.quarantine.returning() > 0,
             _ => self.quarantine.has_unwritten(),
         };
         if is_returning || self.is_reclaiming { NoSpace::Yet } else { NoSpace::Full }

@@ -19,8 +19,9 @@ pub struct Quarantine {
     queue: VecDeque<(u64, Tenancy)>,
     /// The same for blocks that were never written. They only wait for that commit.
     unwritten: VecDeque<(u64, BlockMap)>,
-    /// Ranges of that kind whose commit has not completed yet.
-    announced: usize,
+    /// The freed blocks whose commit has not completed yet, and the unwritten ones among them.
+    announced: u64,
+    announced_unwritten: u64,
     blocks: u64,
     next_check: Monotonic,
 }
@@ -33,18 +34,25 @@ pub enum Released {
 
 impl Quarantine {
     /// A record that frees these extents was staged. `add` follows when its commit has completed.
-    pub fn announce(&mut self, extents: &[FreedExtent]) {
-        self.announced += extents.iter().filter(|freed| freed.tenancy.is_none()).count();
+    pub fn announce(&mut self, extents: &mut [FreedExtent]) {
+        for freed in extents {
+            let count = if freed.announce() { u64::from(freed.blocks.count()) } else { 0 };
+            self.announced += count;
+            self.announced_unwritten += if freed.tenancy.is_none() { count } else { 0 };
+        }
     }
 
     /// The extents wait until no request and no reader uses them, and the commit with this sequence is flushed. Until
     /// then, a power cut would give them back to their partition.
     pub fn add(&mut self, sequence: u64, extents: Vec<FreedExtent>) {
         for freed in extents {
-            self.blocks += u64::from(freed.blocks.count());
+            let count = u64::from(freed.blocks.count());
+            self.blocks += count;
+            self.announced -= if freed.is_announced() { count } else { 0 };
             match freed.tenancy {
                 None => {
-                    self.announced = self.announced.checked_sub(1).expect("unwritten blocks are announced");
+                    assert!(freed.is_announced(), "only a journal record frees unwritten blocks");
+                    self.announced_unwritten -= count;
                     self.unwritten.push_back((sequence, freed.blocks));
                 }
                 Some(tenancy) => {
@@ -60,9 +68,14 @@ impl Quarantine {
         self.blocks
     }
 
+    /// The blocks that are here, and those whose commit is under way.
+    pub fn returning(&self) -> u64 {
+        self.blocks + self.announced
+    }
+
     /// Returns whether blocks will be free as soon as a commit is flushed.
     pub fn has_unwritten(&self) -> bool {
-        self.announced > 0 || !self.unwritten.is_empty()
+        self.announced_unwritten > 0 || !self.unwritten.is_empty()
     }
 
     pub fn extent(&self, tenancy: Tenancy) -> Option<&BlockMap> {

@@ -3,6 +3,7 @@
 
 mod reading;
 pub mod reindexing;
+mod usage;
 
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
@@ -577,25 +578,5 @@ impl Store {
 
     pub fn partition_count(&self) -> usize {
         self.resources.partitions.len()
-    }
-
-    /// Returns the blocks of the ring that are in use, and all of them.
-    pub fn journal_use(&self) -> (u64, u64) {
-        self.resources.journal.ring_use()
-    }
-
-    /// The free bytes that this core has taken from the slab pool, with its reserves.
-    pub fn free_bytes(&self) -> u64 {
-        self.resources.space.free_blocks() * base::BLOCK_SIZE as u64
-    }
-
-    /// The bytes that this core has taken from the slab pool for records and checkpoints.
-    pub fn used_bytes(&self) -> u64 {
-        self.resources.space.used_blocks() * base::BLOCK_SIZE as u64
-    }
-
-    /// Returns the bytes of records in memory.
-    pub fn memory_held(&self) -> usize {
-        self.tail_cache.memory_held(&self.resources)
     }
 }

@@ -85,12 +85,9 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
     let Resources { partitions, space, numbers, journal, read_cache, copy_outs, stale_blobs, .. } = resources;
     let partition = partitions.get_mut(slot).expect("the caller has looked for it");
     let (shard, version, before) = (partition.shard(), numbers.take_version(), partition.state_size());
-    let (link, extents) = changes::make(partition, version, &change);
+    let (link, mut extents) = changes::make(partition, version, &change);
     space.on_resized(before, partition.state_size());
-    // A deletion also frees the blocks of cancelled records, but those were announced when their records were made.
-    if matches!(change, JournalChange::ExtentShrunk { .. }) {
-        space.quarantine_mut().announce(&extents);
-    }
+    space.quarantine_mut().announce(&mut extents);
     let (changed, effect) = match &change {
         JournalChange::Truncated(_) => {
             (partition.bytes().extents().back(), Some(CommitEffect::Truncated { slot, version }))

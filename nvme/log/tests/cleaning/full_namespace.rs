@@ -124,3 +124,31 @@ fn a_log_rests_after_a_pass_that_has_freed_nothing() {
     bench.fill(filler);
     assert_eq!(bench.survey(), Some(table));
 }
+
+/// After a step, its old blocks wait for a commit. Meanwhile the core has no room for another step.
+#[test]
+fn offsets_are_committed_in_every_turn_of_a_pass() {
+    let mut bench = Bench::new(256);
+    let (offsets, table) = (bench.create_internal(1), bench.create(2, Some(COMPACTION)));
+    let filler = bench.create(3, None);
+    let mut keys = (0u32..).map(|number| (number % 1800).to_be_bytes());
+    while bench.append(table, &keys.next().expect("endless"), Some(&[7; 100_000])).is_ok() {}
+    bench.node.turns(100);
+    assert_eq!(bench.survey(), Some(table));
+    let now = bench.node.now;
+    assert!(bench.node.store().clean(now, table, UNLIMITED));
+    let mut builder = BatchBuilder::new();
+    builder.append(now.wall, Some(b"group"), Some(b"offset"), &[]);
+    let (commit, mode) = (builder.build(), AppendMode::Leader { epoch: LeaderEpoch(0) });
+    let other = batch(&mut bench.random, 1, 500_000, now.wall);
+    let report = (0..TURNS_MAX).find_map(|turn| {
+        let now = bench.node.now;
+        // A producer takes whatever the steps free.
+        let _ = bench.node.store().append_batch(now, filler, &checked(&other), mode);
+        let committed = bench.node.store().append_batch(now, offsets, &checked(&commit), mode);
+        assert!(matches!(committed, Ok(_) | Err(AppendError::Pressure)), "{committed:?} in turn {turn}");
+        turn_with_job(&mut bench.node);
+        take_pass_result(&mut bench.node)
+    });
+    assert!(report.expect("the pass ends").expect("cleaned").steps > 20);
+}

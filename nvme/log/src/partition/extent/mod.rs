@@ -135,7 +135,7 @@ impl Extent {
     }
 
     pub fn into_freed(self) -> FreedExtent {
-        FreedExtent { blocks: self.state.blocks, tenancy: Some(self.state.tenancy), leases: self.leases }
+        FreedExtent::new(self.state.blocks, Some(self.state.tenancy), self.leases)
     }
 
     pub fn leases_mut(&mut self) -> &mut ReaderLeases {
@@ -221,7 +221,7 @@ impl Extent {
     pub fn shrink(&mut self, blocks: u32) -> FreedExtent {
         let kept = u64::from(blocks) * BLOCK;
         assert!(blocks > 0 && kept >= self.state.len.max(self.state.submitted), "only unused blocks are given back");
-        FreedExtent { blocks: self.state.blocks.split_off(blocks), tenancy: None, leases: ReaderLeases::default() }
+        FreedExtent::new(self.state.blocks.split_off(blocks), None, ReaderLeases::default())
     }
 
     fn relative(&self, offset: Offset) -> u32 {
