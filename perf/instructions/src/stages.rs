@@ -31,6 +31,7 @@ pub const STAGES: &[Stage] = &[
         places: &[
             "dataplane/partition/",
             "nvme/log/src/write/append.rs",
+            "nvme/log/src/write/admission.rs",
             "nvme/log/src/write/lent_buffers.rs",
             "nvme/log/src/partition/",
             "nvme/log/src/partition_table.rs",

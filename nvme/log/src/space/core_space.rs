@@ -20,6 +20,8 @@ pub const SPACE_RETRY: Duration = Duration::from_millis(100);
 const REPORT_DELAY: Duration = Duration::from_millis(250);
 /// While the namespace is exhausted, a reader keeps a freed extent only for so long.
 const LEASE_WHEN_EXHAUSTED: Duration = Duration::from_secs(3);
+/// The reserve for a sum of sizes may be so many blocks more than the sum of their reserves.
+const ROUNDING_BLOCKS: u64 = 4;
 /// Most ranges and blocks in one message to the slab pool.
 const RANGES_MAX: usize = 256;
 pub const MESSAGE_BLOCKS_MAX: u64 = 1 << 22;
@@ -46,6 +48,8 @@ pub struct CoreSpace {
     /// All blocks that the core has, free or not.
     owned: u64,
     reserves: Reserves,
+    /// Appends can take at least so many blocks. `balance` finds the number, and changes lower it.
+    assured: u64,
     level: SpaceLevel,
     quarantine: Quarantine,
     lease_time: Duration,
@@ -82,6 +86,7 @@ impl CoreSpace {
             owned: free.count(),
             free,
             reserves: Reserves::new(limits),
+            assured: 0,
             level: SpaceLevel::Plenty,
             quarantine: Quarantine::default(),
             lease_time,
@@ -124,15 +129,32 @@ impl CoreSpace {
     }
 
     pub fn reserves_mut(&mut self) -> &mut Reserves {
-        self.next_balance = Some(Monotonic::ZERO);
+        self.on_spare_lowered();
         &mut self.reserves
     }
 
     /// The state of a partition has had the size `before`.
     pub fn on_resized(&mut self, before: StateSize, after: StateSize) {
         if before != after {
+            let growth = StateSize {
+                blob: after.blob.saturating_sub(before.blob),
+                pages: after.pages.saturating_sub(before.pages),
+            };
+            let assured = self.assured.saturating_sub(Reserves::cost_of(growth) + ROUNDING_BLOCKS);
             self.reserves_mut().on_resized(before, after);
+            self.assured = assured;
         }
+    }
+
+    fn on_spare_lowered(&mut self) {
+        self.assured = 0;
+        self.next_balance = Some(Monotonic::ZERO);
+    }
+
+    /// A cheap `ensure` for appends. It may return false though there is room.
+    pub fn has_assured(&self, blocks: u64) -> bool {
+        debug_assert!(self.assured <= self.spare(Claimant::Data), "{} blocks are not there", self.assured);
+        self.assured >= blocks
     }
 
     pub fn floor(&self, claimant: Claimant) -> u64 {
@@ -189,13 +211,13 @@ impl CoreSpace {
 
     /// Takes blocks of which `ensure` or `spare` has told. They begin at `next_to` if possible.
     pub fn take(&mut self, blocks: u64, next_to: Option<Block>) -> BlockMap {
-        self.next_balance = Some(Monotonic::ZERO);
+        self.on_spare_lowered();
         self.free.take(blocks, next_to)
     }
 
     /// As `take`, for the second copy of something.
     pub fn take_apart(&mut self, blocks: u64) -> BlockMap {
-        self.next_balance = Some(Monotonic::ZERO);
+        self.on_spare_lowered();
         self.free.take_last(blocks)
     }
 
@@ -296,6 +318,7 @@ impl CoreSpace {
         } else if free < wanted + stock / 2 {
             self.request(0);
         }
+        self.assured = self.free.count().saturating_sub(self.reserves.floor(Claimant::Data, 0));
     }
 
     /// The trim has ended, with any result.

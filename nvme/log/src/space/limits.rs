@@ -28,17 +28,17 @@ pub struct SpaceLimits {
     namespace: u64,
     cores: u64,
     slab: u64,
-    ring: u64,
+    /// Every append needs these two, so they are computed once.
+    extent_bytes: u64,
+    batch_bytes: u64,
 }
 
 impl SpaceLimits {
     pub fn new(map: RegionMap, cores: u16) -> SpaceLimits {
-        SpaceLimits {
-            namespace: map.blocks_max * BLOCK,
-            cores: cores.into(),
-            slab: map.slab_bytes(),
-            ring: map.ring_blocks * BLOCK,
-        }
+        let (namespace, slab) = (map.blocks_max * BLOCK, map.slab_bytes());
+        let batch_bytes = namespace.min(map.ring_blocks * BLOCK * BATCH_PER_RING_BYTE).min(i32::MAX as u64);
+        let limits = SpaceLimits { namespace, cores: cores.into(), slab, extent_bytes: 0, batch_bytes };
+        SpaceLimits { extent_bytes: (limits.step_bytes() / 2).min(slab).max(EXTENT_MIN), ..limits }
     }
 
     /// One core's share of a part of the namespace, in bytes.
@@ -53,12 +53,12 @@ impl SpaceLimits {
 
     /// Most bytes of an extent, unless one batch has more.
     pub fn extent_bytes(&self) -> u64 {
-        (self.step_bytes() / 2).min(self.slab).max(EXTENT_MIN)
+        self.extent_bytes
     }
 
     /// The largest batch that an empty namespace takes. Kafka's batches have less than 2 GiB.
     pub fn batch_bytes(&self) -> u64 {
-        self.namespace.min(self.ring * BATCH_PER_RING_BYTE).min(i32::MAX as u64)
+        self.batch_bytes
     }
 
     pub fn internal_blocks(&self) -> u64 {

@@ -52,7 +52,9 @@ impl ReplacedExtents {
 
     /// Forgets the extents whose time is over. The quarantine wakes the store then.
     pub fn expire(&mut self, now: Monotonic, cache: &mut ReadCache) {
-        while let Some((_, place)) = self.expiries.first().copied().filter(|(at, _)| *at <= now) {
+        while self.bytes > 0
+            && let Some((_, place)) = self.expiries.first().copied().filter(|(at, _)| *at <= now)
+        {
             self.expiries.pop_first();
             if let Some(extent) = self.extents.remove(&place) {
                 self.places.remove(&extent.state().tenancy);

@@ -118,7 +118,7 @@ impl Reserves {
     }
 
     /// The blocks by which the reserve of the checkpoints grows with so much state, at most.
-    pub fn cost_of(growth: StateSize) -> u64 {
+    pub const fn cost_of(growth: StateSize) -> u64 {
         3 * with_overhead(growth.blob) + with_overhead(growth.pages)
     }
 
@@ -172,7 +172,7 @@ impl Reserves {
 }
 
 /// The blocks that so many bytes may take.
-pub fn with_overhead(bytes: u64) -> u64 {
+pub const fn with_overhead(bytes: u64) -> u64 {
     (bytes + bytes / OVERHEAD_PART).div_ceil(BLOCK)
 }
 

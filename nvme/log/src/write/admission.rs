@@ -21,6 +21,11 @@ use std::borrow::Cow;
 /// The most state that a batch adds beside its tail and its index entries: a segment, an extent, an epoch, a producer
 /// with its earlier state, and an aborted transaction.
 const STATE_PER_BATCH: u64 = 1024;
+/// The most blocks that the checkpoints need for a batch that fits into a stretch and into its extent.
+const SMALL_BATCH_COST: u64 = Reserves::cost_of(StateSize {
+    blob: STATE_PER_BATCH + STRETCH_MAX + entries_for(STRETCH_MAX) as u64 * INDEX_ENTRY_BYTES,
+    pages: CHANGE_BYTES_MAX,
+});
 /// The records that give blocks to an extent or take them from it, without their ranges.
 const RECORDS_LEN: usize = 256;
 /// A larger batch does not count as tombstones, also not after decompression.
@@ -28,6 +33,7 @@ const TOMBSTONE_BYTES_MAX: usize = 1 << 20;
 
 /// The blocks that a batch needs. They are taken from the free ones, and go to an extent or back.
 #[must_use]
+#[derive(Default)]
 pub struct Admission {
     blocks: BlockMap,
     is_new_extent: bool,
@@ -52,6 +58,9 @@ pub fn admit(
     if has_pages && partition.producers().pages().has_to_wait(header.producer_id) {
         return Err(NoSpace::Yet);
     }
+    if needed == 0 && size <= STRETCH_MAX && space.has_assured(SMALL_BATCH_COST) {
+        return Ok(Admission::default());
+    }
     let state = StateSize {
         blob: STATE_PER_BATCH
             + size.min(STRETCH_MAX)
@@ -65,7 +74,7 @@ pub fn admit(
         room => room?,
     }
     if needed == 0 {
-        return Ok(Admission { blocks: BlockMap::default(), is_new_extent: false });
+        return Ok(Admission::default());
     }
     let increment = partition.growth().next_increment(now.monotonic, space.level(), partition.size());
     let until_full =

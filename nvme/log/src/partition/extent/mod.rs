@@ -75,7 +75,7 @@ pub struct DirectWrite {
 }
 
 /// The most index entries that a batch of `len` bytes adds, with the one that a later seal adds.
-pub fn entries_for(len: u64) -> usize {
+pub const fn entries_for(len: u64) -> usize {
     (len / STRETCH_MAX) as usize + 3
 }
 
