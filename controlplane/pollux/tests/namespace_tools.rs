@@ -332,7 +332,7 @@ fn a_damaged_extent_can_be_skipped_after_a_repair() {
     let partitions = site.dump("partitions");
     let extent = |line: &&Value| line["kind"] == "extent" && line["partition"] == victim.as_str();
     let extent = partitions.iter().find(extent).expect("it has extents");
-    site.flip(number(extent, "block") + 2, 100);
+    site.flip(number(extent, "block"), 1000);
 
     let (code, report) = site.check();
     assert_eq!(code, 3, "{report}");

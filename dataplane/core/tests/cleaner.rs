@@ -47,7 +47,7 @@ impl CleaningNode {
     /// Sets the cleanup policy of the topic, and the dynamic settings of the cluster.
     fn configure(&mut self, policy: &str, cluster: &[(&str, &str)]) {
         self.offset += 1;
-        let topic = [("cleanup.policy", policy), ("segment.ms", "1000")];
+        let topic = [("cleanup.policy", policy), ("segment.ms", "1000"), ("max.message.bytes", "4000000")];
         self.plane.state_with(self.offset, 0, PARTITIONS, &topic, cluster);
     }
 
@@ -149,7 +149,7 @@ fn short_passes_on_two_cores_stay_within_the_rate_together() {
 
 #[test]
 fn a_log_that_becomes_compacted_without_room_for_a_step_is_uncleanable_and_keeps_its_records() {
-    const LARGE: usize = 1_000_000;
+    const LARGE: usize = 3_000_000;
     let mut node = CleaningNode::start(&[]);
     let (mut client, mut number) = (Client::connect(&node.dataplane), 0_i64);
     // The small batches take what the large ones have left. No reserve has room for a large one.

@@ -77,23 +77,23 @@ fn a_backlog_on_the_device_is_named_in_a_limited_number_of_ranges() {
 #[test]
 fn a_fetch_reads_as_many_indexes_as_its_minimum_needs() {
     let mut node = tight_node(10);
-    let log = fill(&mut node, 1, 400);
-    let at_once = node.fetch(P(1), 0, 3 << 20).expect("it is read").bytes;
-    assert!(at_once < 2 << 20, "without a minimum, {at_once} bytes end before an index that is not in memory");
-    let command = Fetch { bytes_min: 3 << 20, ..behind(&mut node, 1, 3 << 20) };
+    let log = fill(&mut node, 1, 800);
+    let at_once = node.fetch(P(1), 0, 6 << 20).expect("it is read").bytes;
+    assert!(at_once < 5 << 20, "without a minimum, {at_once} bytes end before an index that is not in memory");
+    let command = Fetch { bytes_min: 6 << 20, ..behind(&mut node, 1, 6 << 20) };
     let records = answers(&mut node, command).remove(0);
-    assert!(records.bytes >= 3 << 20);
+    assert!(records.bytes >= 6 << 20);
     assert!(log.starts_with(&node.whole(records, 1 << 20)));
 }
 
 #[test]
 fn an_index_that_cannot_be_read_ends_the_answer() {
     let mut node = Node::with_store(96, 11, StoreOptions { read_cache: 8 << 20, ..tight() });
-    fill(&mut node, 1, 400);
-    // This leaves the first index and the first records in memory.
-    let cached = node.fetch(P(1), 0, 3 << 20).expect("it is read").bytes;
+    fill(&mut node, 1, 800);
+    // This leaves the first indexes and the first records in memory.
+    let cached = node.fetch(P(1), 0, 6 << 20).expect("it is read").bytes;
     node.disk.set_faults(FaultPlan { read_error: PerMillion::ALWAYS, ..FaultPlan::none() });
-    let command = Fetch { bytes_min: 3 << 20, ..behind(&mut node, 1, 3 << 20) };
+    let command = Fetch { bytes_min: 6 << 20, ..behind(&mut node, 1, 6 << 20) };
     assert_eq!(answers(&mut node, command)[0].bytes, cached);
     assert_eq!(node.partitions.pending(), 0);
 }

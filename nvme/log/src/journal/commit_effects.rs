@@ -28,21 +28,12 @@ pub struct FreedExtent {
     pub tenancy: Option<Tenancy>,
     pub leases: ReaderLeases,
     /// The quarantine counts on it already. A deletion frees the extents of the records that it cancels once more.
-    is_announced: bool,
+    pub is_announced: bool,
 }
 
 impl FreedExtent {
     pub fn new(blocks: BlockMap, tenancy: Option<Tenancy>, leases: ReaderLeases) -> FreedExtent {
         FreedExtent { blocks, tenancy, leases, is_announced: false }
-    }
-
-    pub fn is_announced(&self) -> bool {
-        self.is_announced
-    }
-
-    /// Returns false if it was announced before.
-    pub fn announce(&mut self) -> bool {
-        !std::mem::replace(&mut self.is_announced, true)
     }
 }
 

@@ -35,8 +35,9 @@ pub enum Released {
 impl Quarantine {
     /// A record that frees these extents was staged. `add` follows when its commit has completed.
     pub fn announce(&mut self, extents: &mut [FreedExtent]) {
-        for freed in extents {
-            let count = if freed.announce() { u64::from(freed.blocks.count()) } else { 0 };
+        for freed in extents.iter_mut().filter(|freed| !freed.is_announced) {
+            let count = u64::from(freed.blocks.count());
+            freed.is_announced = true;
             self.announced += count;
             self.announced_unwritten += if freed.tenancy.is_none() { count } else { 0 };
         }
@@ -48,10 +49,10 @@ impl Quarantine {
         for freed in extents {
             let count = u64::from(freed.blocks.count());
             self.blocks += count;
-            self.announced -= if freed.is_announced() { count } else { 0 };
+            self.announced -= if freed.is_announced { count } else { 0 };
             match freed.tenancy {
                 None => {
-                    assert!(freed.is_announced(), "only a journal record frees unwritten blocks");
+                    assert!(freed.is_announced, "only a journal record frees unwritten blocks");
                     self.announced_unwritten -= count;
                     self.unwritten.push_back((sequence, freed.blocks));
                 }

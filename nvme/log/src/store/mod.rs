@@ -3,7 +3,6 @@
 
 mod reading;
 pub mod reindexing;
-mod usage;
 
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
