@@ -1,4 +1,4 @@
-//! What the cleaner and the reserves do for a namespace that other logs have filled.
+//! Tests that offset commits and compaction go on in a full namespace.
 
 use super::harness::*;
 use crate::common::*;
@@ -57,15 +57,8 @@ impl Bench {
         for slot in store.slots().map(|(slot, _)| slot).collect::<Vec<_>>() {
             store.record_high_watermark(now, slot, store.partition(slot).end());
         }
-        store.survey_logs();
-        let survey = (0..TURNS_MAX).find_map(|_| {
-            self.node.turn();
-            self.node.cores[0].events.drain(..).find_map(|event| match event {
-                LogEvent::Surveyed(survey) => Some(survey),
-                _ => None,
-            })
-        });
-        self.node.store().find(survey.expect("the survey ends").dirtiest?.0)
+        let (survey, _) = survey_in_turns(&mut self.node);
+        self.node.store().find(survey.dirtiest?.0)
     }
 
     fn clean(&mut self, slot: LogSlot) -> PassReport {

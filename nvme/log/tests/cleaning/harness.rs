@@ -86,6 +86,19 @@ pub fn take_pass_result(node: &mut Node) -> Option<Result<PassReport, PassError>
     })
 }
 
+/// Surveys the logs of core 0. Returns the result, and the number of turns that it took.
+pub fn survey_in_turns(node: &mut Node) -> (LogSurvey, usize) {
+    node.store().survey_logs();
+    let ended = (1..TURNS_MAX).find_map(|turns| {
+        node.turn();
+        node.cores[0].events.drain(..).find_map(|event| match event {
+            LogEvent::Surveyed(survey) => Some((survey, turns)),
+            _ => None,
+        })
+    });
+    ended.expect("the survey ends")
+}
+
 /// Gives turns until the pass on core 0 ends.
 pub fn finish_pass(node: &mut Node) -> Result<PassReport, PassError> {
     let ended = (0..TURNS_MAX).find_map(|_| {

@@ -59,21 +59,8 @@ impl Bench {
         self.node.now = advance(self.node.now, time);
     }
 
-    /// Returns the result of a survey, and the number of its turns.
-    fn survey_in_turns(&mut self) -> (LogSurvey, usize) {
-        self.node.store().survey_logs();
-        let ended = (1..TURNS_MAX).find_map(|turns| {
-            self.node.turn();
-            self.node.cores[0].events.drain(..).find_map(|event| match event {
-                LogEvent::Surveyed(survey) => Some((survey, turns)),
-                _ => None,
-            })
-        });
-        ended.expect("the survey ends")
-    }
-
     fn survey(&mut self) -> LogSurvey {
-        self.survey_in_turns().0
+        survey_in_turns(&mut self.node).0
     }
 
     fn begin(&mut self, slot: LogSlot, options: PassOptions) -> bool {
@@ -385,6 +372,6 @@ fn a_survey_of_many_segments_takes_several_turns_and_misses_no_log() {
     for number in 0..20 {
         bench.log_with(number, (0, 300), if number == 19 { EAGER } else { never });
     }
-    let (survey, turns) = bench.survey_in_turns();
+    let (survey, turns) = survey_in_turns(&mut bench.node);
     assert!(survey.dirtiest == Some((partition(19), 1.0)) && turns >= 3, "{survey:?} after {turns} turns");
 }
