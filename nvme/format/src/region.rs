@@ -145,7 +145,8 @@ impl RegionMap {
         let lanes_max = self.cores_max();
         let needed = u16::try_from(units.div_ceil((ring_blocks_max / ALIGNMENT).max(1))).unwrap_or(u16::MAX);
         let lanes_min = cores.max(needed.min(lanes_max)).max(1);
-        // What a division leaves over becomes data for good. So it takes up to twice the lanes, if that leaves less.
+        // Blocks that belong to no ring go to the data, and the journal never gets them back. So this chooses the number
+        // of lanes that leaves the fewest such blocks, up to twice the number that is needed.
         let choices = lanes_min..=lanes_min.saturating_mul(2).min(lanes_max);
         let lanes = choices.min_by_key(|lanes| units % u64::from(*lanes)).filter(|_| cores > 0)?;
         Some(RegionMap { lanes, ring_blocks: units / u64::from(lanes) * ALIGNMENT, ..self })
@@ -341,7 +342,8 @@ mod tests {
     #[test]
     fn the_journal_keeps_its_size_when_the_number_of_cores_changes() {
         for bytes in [64 * MIB, 100 * MIB, GIB, 128 * GIB] {
-            let (first, ring_blocks_max) = (map(bytes, bytes, 2), plan(bytes, bytes, 2).ring_blocks_max());
+            let first = map(bytes, bytes, 2);
+            let ring_blocks_max = plan(bytes, bytes, 2).ring_blocks_max();
             let divide = |map: RegionMap, cores| map.divided(cores, ring_blocks_max).expect("it is within the limit");
             let last = [5, 2, 7, 3, 13, 1, 16, 11, 2].into_iter().fold(first, divide);
             assert_eq!(last.rings_end(), first.rings_end(), "{last:?}");

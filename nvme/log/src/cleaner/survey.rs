@@ -24,9 +24,10 @@ const RETRY_MAX: Duration = Duration::from_secs(3600);
 /// second, or after so many times the time that it took.
 const RETRY_FOR_SPACE: Duration = Duration::from_secs(1);
 const RETRY_FOR_SPACE_FACTOR: u32 = 10;
-/// A pass that has freed less than this part of its log was in vain. The log then rests for so many times the time that
-/// the pass took. Meanwhile it is not due in an exhausted namespace just because it has a dirty byte.
+/// A log rests after a pass that has freed less than 1/64 of it. While it rests, it is cleaned only as in a namespace that
+/// is short of space, even if the namespace is exhausted.
 const FREED_PART_MIN: u64 = 64;
+/// The rest lasts this many times as long as the pass.
 const REST_FACTOR: u32 = 3;
 
 pub struct Surveyor {

@@ -40,7 +40,7 @@ impl Retention {
         self.due
     }
 
-    /// The namespace has no space left. What this core deletes helps all cores.
+    /// Begins the next round soon, because the namespace is full. Any core can use the blocks that the round frees.
     pub fn hasten(&mut self, now: Now) {
         self.due = self.due.min(now.monotonic + DELAY_WHEN_FULL);
     }

@@ -27,7 +27,8 @@ pub struct FreedExtent {
     /// `None` for unused blocks at the end of an extent that stays.
     pub tenancy: Option<Tenancy>,
     pub leases: ReaderLeases,
-    /// The quarantine counts on it already. A deletion frees the extents of the records that it cancels once more.
+    /// The quarantine has counted these blocks. It must not count them again when a deletion takes them over from a
+    /// cancelled record.
     pub is_announced: bool,
 }
 

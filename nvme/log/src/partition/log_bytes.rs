@@ -308,15 +308,16 @@ impl LogBytes {
         self.extent_at(position - 1).is_none_or(|extent| extent.position() + extent.written() >= position)
     }
 
-    /// Returns whether only such bytes below `end` are not written that fill no whole block.
+    /// Returns whether all whole blocks below `end` are written, and the partial block after them has to wait for more bytes.
     pub fn has_whole_blocks_written(&self, end: u64) -> bool {
         let Some(extent) = self.extent_at(end - 1) else { return true };
         let block = BLOCK_SIZE as u64;
         !extent.state().sealed && extent.written() >= (end - extent.position()) / block * block
     }
 
-    /// Drops a batch from memory if it can be read from the device. The last stretch cannot, so it moves to the heap: the
-    /// arena has no room for that of every partition. The eviction of a later batch drops it.
+    /// Drops a batch from memory if it can be read from the device. A batch in the last stretch cannot be read from there
+    /// yet. It moves to the heap, because the arena is too small for the last stretches of all partitions. It stays on the
+    /// heap until a later batch is evicted.
     pub fn evict(&mut self, range: Range<u64>) -> TailEviction {
         if self.tail.first().is_none_or(|first| first.position > range.start) {
             return TailEviction::Dropped;

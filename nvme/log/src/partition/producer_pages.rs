@@ -33,7 +33,7 @@ const fn unstored_bytes(states: usize) -> u64 {
 #[derive(Debug, Default)]
 pub struct ProducerPage {
     states: Vec<ProducerState>,
-    /// The ids of `states`. A search among them meets far fewer cache lines.
+    /// The id of each item of `states`. A search in this short list causes fewer cache misses than one in `states`.
     ids: Vec<ProducerId>,
     /// No producer of the page has written after this offset.
     newest: Offset,

@@ -35,7 +35,8 @@ pub struct SpaceLimits {
 
 impl SpaceLimits {
     pub fn new(map: RegionMap, cores: u16) -> SpaceLimits {
-        let (namespace, slab) = (map.blocks_max * BLOCK, map.slab_bytes());
+        let namespace = map.blocks_max * BLOCK;
+        let slab = map.slab_bytes();
         let batch_bytes = namespace.min(map.ring_blocks * BLOCK * BATCH_PER_RING_BYTE).min(i32::MAX as u64);
         let limits = SpaceLimits { namespace, cores: cores.into(), slab, extent_bytes: 0, batch_bytes };
         SpaceLimits { extent_bytes: (limits.step_bytes() / 2).min(slab).max(EXTENT_MIN), ..limits }

@@ -82,7 +82,7 @@ impl Store {
         self.resources.journal.ring_use()
     }
 
-    /// The free bytes that this core has taken from the slab pool, with its reserves.
+    /// The bytes that this core has taken from the slab pool and does not use yet. They include its reserves.
     pub fn free_bytes(&self) -> u64 {
         self.resources.space.free_blocks() * base::BLOCK_SIZE as u64
     }
