@@ -254,10 +254,19 @@ pub struct DeleteRecordsEntry {
     pub before: Option<Offset>,
 }
 
+/// The outcome has at most `PRODUCERS_AN_OUTCOME` producers. A further command asks for the next ones.
 #[derive(Debug)]
 pub struct DescribeProducers {
     pub request_id: PendingRequestId,
-    pub entries: Vec<(EntryIndex, PartitionId)>,
+    pub entries: Vec<DescribeProducersEntry>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct DescribeProducersEntry {
+    pub index: EntryIndex,
+    pub partition: PartitionId,
+    /// The lowest id to describe.
+    pub from: ProducerId,
 }
 
 /// Asks for the sizes of those partitions that this core owns.

@@ -41,7 +41,7 @@ pub enum Outcome {
     },
     ProducersDescribed {
         request_id: PendingRequestId,
-        entries: Vec<(EntryIndex, Result<Vec<ProducerFacts>, PartitionError>)>,
+        entries: Vec<(EntryIndex, Result<DescribedProducers, PartitionError>)>,
     },
     /// Sizes of partitions, the size of the namespace, and the bytes in it that are free for records.
     LogsDescribed {
@@ -146,6 +146,17 @@ pub struct ListedOffset {
 pub struct EpochEnd {
     pub epoch: Option<LeaderEpoch>,
     pub end: Option<Offset>,
+}
+
+/// Most producers in one `Outcome::ProducersDescribed`, so that a partition with millions of them causes no long turn.
+pub const PRODUCERS_AN_OUTCOME: usize = 2048;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribedProducers {
+    /// In the order of their ids.
+    pub producers: Vec<ProducerFacts>,
+    /// The first producer that had no room in the outcome.
+    pub next: Option<ProducerId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

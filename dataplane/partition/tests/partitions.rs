@@ -350,15 +350,50 @@ fn coordinators_append_and_read_under_the_epoch_at_which_they_loaded() {
     assert_eq!(read(0, 3, 1), Err(FetchError::Partition(PartitionError::FencedEpoch)));
 }
 
+/// Asks about each partition from a producer id on.
+fn describe_producers(
+    node: &mut Node,
+    asked: &[(PartitionId, i64)],
+) -> Vec<Result<DescribedProducers, PartitionError>> {
+    let entry = |(index, (partition, from)): (u32, &(PartitionId, i64))| DescribeProducersEntry {
+        index: EntryIndex(index),
+        partition: *partition,
+        from: ProducerId(*from),
+    };
+    let request_id = node.request_id();
+    node.send(Command::DescribeProducers(DescribeProducers {
+        request_id,
+        entries: (0..).zip(asked).map(entry).collect(),
+    }));
+    let Some(Outcome::ProducersDescribed { entries, .. }) = node.outcomes.pop() else { panic!("no answer") };
+    assert!(entries.iter().map(|(index, _)| index.0 as usize).eq(0..asked.len()));
+    entries.into_iter().map(|(_, result)| result).collect()
+}
+
+#[test]
+fn many_producers_are_described_in_slices() {
+    const SLICE: i64 = PRODUCERS_AN_OUTCOME as i64;
+    let mut node = Node::new(64, 10);
+    node.lead(P(1), 0, &[]);
+    for id in 0..SLICE + 100 {
+        node.produce(Acks::All, P(1), producer_batch(1, id, 0, 0)).expect("appended");
+    }
+    let described = describe_producers(&mut node, &[(P(1), SLICE), (P(1), 0), (P(1), 7)]);
+    let wanted = [(SLICE..SLICE + 100, None), (0..SLICE - 100, Some(SLICE - 100)), (0..0, Some(7))];
+    for (result, (ids, next)) in described.into_iter().zip(wanted) {
+        let slice = result.expect("the node leads");
+        assert!(slice.producers.iter().map(|facts| facts.id.0).eq(ids));
+        assert_eq!(slice.next, next.map(ProducerId));
+    }
+}
+
 #[test]
 fn producers_and_sizes_are_described() {
     let mut node = Node::new(64, 10);
     node.lead(P(1), 0, &[]);
     node.produce(Acks::All, P(1), producer_batch(3, 9, 2, 0)).expect("appended");
     let request_id = node.request_id();
-    let entries = vec![(EntryIndex(0), P(1)), (EntryIndex(1), P(5))];
-    node.send(Command::DescribeProducers(DescribeProducers { request_id, entries }));
-    let Some(Outcome::ProducersDescribed { entries, .. }) = node.outcomes.pop() else { panic!("no answer") };
+    let described = describe_producers(&mut node, &[(P(1), 0), (P(5), 0)]);
     let facts = ProducerFacts {
         id: ProducerId(9),
         epoch: ProducerEpoch(2),
@@ -367,7 +402,10 @@ fn producers_and_sizes_are_described() {
         coordinator_epoch: None,
         transaction_start: None,
     };
-    assert_eq!(entries, [(EntryIndex(0), Ok(vec![facts])), (EntryIndex(1), Err(PartitionError::Unknown))]);
+    assert_eq!(
+        described,
+        [Ok(DescribedProducers { producers: vec![facts], next: None }), Err(PartitionError::Unknown)]
+    );
     node.send(Command::DescribeLogs(DescribeLogs { request_id, partitions: vec![P(7), P(1)] }));
     let Some(Outcome::LogsDescribed { logs, .. }) = node.outcomes.pop() else { panic!("no answer") };
     let size = producer_batch(3, 9, 2, 0).len() as u64;

@@ -62,6 +62,9 @@ pub const PRODUCE_COMMANDS_MAX: usize = 16;
 /// handles requests with more.
 pub const ITEMS_ON_THE_LOOP_MAX: usize = 256;
 
+/// Producers in one DescribeProducers response, which then has 300 MB. A request may name a partition many times.
+pub const DESCRIBED_PRODUCERS_MAX: usize = 8_000_000;
+
 /// In a long fetch response, records of a partition are copied if they have at most this many bytes. So the records in
 /// memory that are not copied, at most `RESPONSE_WINDOW` bytes, have no more parts than a loop handles at once.
 pub(crate) const COPIED_RECORDS_MAX: usize = base::limits::RESPONSE_WINDOW / ITEMS_ON_THE_LOOP_MAX;

@@ -9,7 +9,9 @@ use bytes::{Bytes, BytesMut};
 use common::Bench;
 use handoff::*;
 use net::sim::{SimFaults, SimPeer, SimStreams};
-use pollux_session::limits::{ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX, PRODUCE_COMMANDS_MAX, REQUESTS_A_TURN};
+use pollux_session::limits::{
+    DESCRIBED_PRODUCERS_MAX, ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX, PRODUCE_COMMANDS_MAX, REQUESTS_A_TURN,
+};
 use pollux_session::{HelperJob, Sessions, Turn};
 use std::time::Duration;
 use wire::messages::*;
@@ -35,6 +37,27 @@ fn name(number: usize) -> KafkaString {
 
 fn id(number: usize) -> TopicId {
     TopicId(Uuid(1000 + number as u128))
+}
+
+/// Topic 0 has 1,000 producers, and topic 1 has no end of them. Topic 2 is lost after its first slice.
+fn producers_of(entry: &DescribeProducersEntry) -> Result<DescribedProducers, PartitionError> {
+    let (from, topic) = (entry.from.0.max(0), entry.partition.topic);
+    if topic == id(2) && from > 0 {
+        return Err(PartitionError::Unknown);
+    }
+    let end = if topic == id(0) { (from + 300).min(1000) } else { from + PRODUCERS_AN_OUTCOME as i64 };
+    let facts = |id| ProducerFacts {
+        id: ProducerId(id),
+        epoch: ProducerEpoch(0),
+        last_sequence: None,
+        last_timestamp: 5,
+        coordinator_epoch: None,
+        transaction_start: None,
+    };
+    Ok(DescribedProducers {
+        producers: (from..end).map(facts).collect(),
+        next: (end != 1000).then_some(ProducerId(end)),
+    })
 }
 
 impl World {
@@ -142,6 +165,11 @@ impl World {
                 let logs = |partition| LogFacts { partition, size: 5, lag: 0, future: false };
                 let logs = partitions.into_iter().map(logs).collect();
                 Outcome::LogsDescribed { request_id, logs, total: 10, usable: 5 }
+            }
+            Command::DescribeProducers(DescribeProducers { request_id, entries }) => {
+                few(entries.len());
+                let entries = entries.iter().map(|entry| (entry.index, producers_of(entry))).collect();
+                Outcome::ProducersDescribed { request_id, entries }
             }
             Command::Cancel(_) => return None,
             other => panic!("{other:?}"),
@@ -375,4 +403,25 @@ fn a_turn_begins_a_limited_number_of_requests_and_the_next_turn_goes_on() {
         turns += 1;
         assert!(turns < 1000, "{taken} requests began");
     }
+}
+
+#[test]
+fn producers_come_in_slices_and_a_helper_makes_their_response() {
+    let mut world = World::new();
+    let topic = |number| describe_producers_request::TopicRequest {
+        name: name(number),
+        partition_indexes: vec![0],
+        ..Default::default()
+    };
+    world.send(0, &DescribeProducersRequest { topics: (0..3).map(topic).collect(), ..Default::default() });
+    assert_eq!(world.answer_commands(), (DESCRIBED_PRODUCERS_MAX / PRODUCERS_AN_OUTCOME - 1, 1));
+    assert_eq!(world.run_helpers(), 1);
+    let response = world.read::<DescribeProducersRequest>(0, 1);
+    let [whole, endless, lost] = [0, 1, 2].map(|number| &response.topics[number].partitions[0]);
+    assert_eq!(whole.error_code, 0);
+    assert!(whole.active_producers.iter().map(|state| state.producer_id).eq(0..1000));
+    assert_eq!(endless.error_code, wire::ErrorCode::InvalidRequest.code());
+    assert!(endless.error_message.as_ref().is_some_and(|text| text.contains("fewer partitions")));
+    assert_ne!(lost.error_code, 0);
+    assert!(endless.active_producers.is_empty() && lost.active_producers.is_empty());
 }

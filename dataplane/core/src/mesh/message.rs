@@ -222,6 +222,9 @@ pub enum NodeMessage {
     Stopped,
 }
 
+/// To describe the producers of one outcome takes about as long as to serve so many partitions.
+const PRODUCERS_WEIGHT: usize = handoff::PRODUCERS_AN_OUTCOME / 64;
+
 impl<D> CoreMessage<D> {
     /// What the message takes of a turn's budget: one for itself, and one for each partition in it.
     pub fn weight(&self) -> usize {
@@ -244,7 +247,7 @@ fn partitions_asked(command: &Command) -> usize {
         Command::ListOffsets(command) => command.entries.len(),
         Command::EpochEnds(command) => command.entries.len(),
         Command::DeleteRecords(command) => command.entries.len(),
-        Command::DescribeProducers(command) => command.entries.len(),
+        Command::DescribeProducers(command) => command.entries.len() + PRODUCERS_WEIGHT,
         Command::DescribeLogs(command) => command.partitions.len(),
         Command::ReadWindow(command) => command.ranges.len(),
         Command::Internal(Internal::WriteMarkers(command)) => command.partitions.len(),

@@ -5,8 +5,8 @@ use crate::partition_table::PartitionTable;
 use crate::replica::epochs::end_of;
 use base::{LeaderEpoch, PartitionId};
 use handoff::{
-    DescribeLogs, DescribeProducers, EpochEnd, EpochEnds, EpochEndsEntry, LogFacts, Outcome, PartitionError,
-    ProducerFacts,
+    DescribeLogs, DescribeProducers, DescribeProducersEntry, DescribedProducers, EpochEnd, EpochEnds, EpochEndsEntry,
+    LogFacts, Outcome, PRODUCERS_AN_OUTCOME, PartitionError, ProducerFacts,
 };
 use nvme_log::{LogSlot, NamespaceSpace, ProducerState, Store};
 
@@ -31,11 +31,15 @@ fn epoch_end(store: &Store, table: &PartitionTable, entry: &EpochEndsEntry) -> R
 
 pub(crate) fn on_describe_producers(context: &mut Context<'_>, table: &PartitionTable, command: DescribeProducers) {
     let DescribeProducers { request_id, entries } = command;
-    let describe = |partition| {
-        let (_, replica) = table.leader(partition, None)?;
-        Ok(context.store.partition(replica.log()).producers().iter().map(producer_facts).collect())
+    let mut room = PRODUCERS_AN_OUTCOME;
+    let mut describe = |entry: &DescribeProducersEntry| {
+        let (_, replica) = table.leader(entry.partition, None)?;
+        let mut states = context.store.partition(replica.log()).producers().iter_from(entry.from);
+        let producers: Vec<ProducerFacts> = states.by_ref().take(room).map(producer_facts).collect();
+        room -= producers.len();
+        Ok(DescribedProducers { producers, next: states.next().map(|state| state.id) })
     };
-    let entries = entries.into_iter().map(|(index, partition)| (index, describe(partition))).collect();
+    let entries = entries.iter().map(|entry| (entry.index, describe(entry))).collect();
     context.effects.answer(request_id.core, Outcome::ProducersDescribed { request_id, entries });
 }
 

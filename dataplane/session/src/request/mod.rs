@@ -5,6 +5,8 @@ pub(crate) mod errors;
 pub(crate) mod helper_tasks;
 pub(crate) mod partition_request;
 pub(crate) mod pending_requests;
+pub(crate) mod producers_query;
+pub(crate) mod questions;
 pub(crate) mod response;
 
 use crate::connection::end_reason::EndReason;

@@ -1,12 +1,13 @@
 //! Requests that the cores of their partitions answer, other than Fetch. The response is filled as the cores answer.
 
-use crate::api::is_valid_topic_name;
 use crate::cluster::client_view::ClientView;
 use crate::context::NodeContext;
 use crate::produce::PendingProduce;
 use crate::request::RequestInfo;
 use crate::request::entry_queue::{EntryQueue, send_batch};
 use crate::request::errors;
+use crate::request::producers_query::ProducersQuery;
+use crate::request::questions::Questions;
 use crate::request::response::response_bytes;
 use arena::BufferRef;
 use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex};
@@ -18,7 +19,6 @@ use wire::messages::delete_records_response::{DeleteRecordsPartitionResult, Dele
 use wire::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use wire::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use wire::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use wire::messages::*;
@@ -40,18 +40,8 @@ pub enum PartitionRequest {
         deadline: Monotonic,
         questions: Questions<DeleteRecordsPartitionResult, DeleteRecordsEntry>,
     },
-    Producers(Questions<PartitionResponse, (EntryIndex, PartitionId)>),
+    Producers(ProducersQuery),
     LogDirs(LogDirsQuery),
-}
-
-/// One question about each partition of a request, and the answers.
-#[derive(Debug)]
-pub struct Questions<A, E> {
-    /// The answers for all partitions, topic by topic. An `EntryIndex` is a position in this list.
-    answers: Vec<A>,
-    /// The names of the topics, and where the answers of each end.
-    topics: Vec<(KafkaString, usize)>,
-    unsent: EntryQueue<E>,
 }
 
 #[derive(Debug)]
@@ -85,20 +75,22 @@ impl PartitionRequest {
             ApiKey::ListOffsets => list_offsets(cluster, version, &Message::decode(d, version)?),
             ApiKey::OffsetForLeaderEpoch => epoch_ends(cluster, &Message::decode(d, version)?),
             ApiKey::DeleteRecords => delete_records(cluster, began, &Message::decode(d, version)?),
-            ApiKey::DescribeProducers => describe_producers(cluster, &Message::decode(d, version)?),
+            ApiKey::DescribeProducers => {
+                PartitionRequest::Producers(ProducersQuery::new(cluster, &Message::decode(d, version)?))
+            }
             ApiKey::DescribeLogDirs => describe_log_dirs(cluster, node.cores, &Message::decode(d, version)?),
             other => unreachable!("{other:?} is not answered by partitions"),
         })
     }
 
-    /// How many partitions the response has.
-    pub fn partition_count(&self) -> usize {
+    /// How many partitions and producers the response has.
+    pub fn item_count(&self) -> usize {
         match self {
             PartitionRequest::Produce(produce) => produce.partition_count(),
-            PartitionRequest::ListOffsets { questions, .. } => questions.answers.len(),
-            PartitionRequest::EpochEnds(questions) => questions.answers.len(),
-            PartitionRequest::DeleteRecords { questions, .. } => questions.answers.len(),
-            PartitionRequest::Producers(questions) => questions.answers.len(),
+            PartitionRequest::ListOffsets { questions, .. } => questions.partition_count(),
+            PartitionRequest::EpochEnds(questions) => questions.partition_count(),
+            PartitionRequest::DeleteRecords { questions, .. } => questions.partition_count(),
+            PartitionRequest::Producers(query) => query.item_count(),
             PartitionRequest::LogDirs(query) => query.logs.len().max(query.partitions.as_ref().map_or(0, HashSet::len)),
         }
     }
@@ -121,23 +113,20 @@ impl PartitionRequest {
             PartitionRequest::Produce(produce) => produce.send_commands(request_id, outstanding, frame, commands),
             PartitionRequest::ListOffsets { reader, version, questions } => {
                 let (reader, version) = (*reader, *version);
-                send_batch(questions.unsent.next_batch(|entry| entry), commands, |entries| {
+                questions.send(commands, |entries| {
                     Command::ListOffsets(ListOffsets { request_id, reader, version, entries })
                 })
             }
             PartitionRequest::EpochEnds(questions) => {
                 let command = |entries| Command::EpochEnds(EpochEnds { request_id, entries });
-                send_batch(questions.unsent.next_batch(|entry| entry), commands, command)
+                questions.send(commands, command)
             }
             PartitionRequest::DeleteRecords { deadline, questions } => {
                 let deadline = *deadline;
                 let command = |entries| Command::DeleteRecords(DeleteRecords { request_id, deadline, entries });
-                send_batch(questions.unsent.next_batch(|entry| entry), commands, command)
+                questions.send(commands, command)
             }
-            PartitionRequest::Producers(questions) => {
-                let command = |entries| Command::DescribeProducers(DescribeProducers { request_id, entries });
-                send_batch(questions.unsent.next_batch(|entry| entry), commands, command)
-            }
+            PartitionRequest::Producers(query) => query.send_commands(request_id, commands),
             PartitionRequest::LogDirs(query) => {
                 let mut batch = query.unsent.next_batch(|partition| partition);
                 for core in (0..std::mem::take(&mut query.unasked_cores)).map(CoreId) {
@@ -176,11 +165,8 @@ impl PartitionRequest {
                     Err(error) => answer.error_code = errors::of_delete_records(error).code(),
                 });
             }
-            (PartitionRequest::Producers(questions), Outcome::ProducersDescribed { entries, .. }) => {
-                questions.fill(entries, |answer, result| match result {
-                    Ok(producers) => answer.active_producers = producers.into_iter().map(producer_state).collect(),
-                    Err(error) => answer.error_code = errors::of_partition(error).code(),
-                });
+            (PartitionRequest::Producers(query), Outcome::ProducersDescribed { entries, .. }) => {
+                entries.into_iter().for_each(|(index, result)| query.on_described(index, result));
             }
             (PartitionRequest::LogDirs(query), Outcome::LogsDescribed { logs, total, usable, .. }) => {
                 query.logs.extend(logs);
@@ -212,43 +198,10 @@ impl PartitionRequest {
                 let topics = questions.into_topics(topic);
                 response_bytes(info, &DeleteRecordsResponse { topics, ..Default::default() })
             }
-            PartitionRequest::Producers(questions) => {
-                let topic = |name, partitions| TopicResponse { name, partitions, ..Default::default() };
-                let topics = questions.into_topics(topic);
-                response_bytes(info, &DescribeProducersResponse { topics, ..Default::default() })
-            }
+            PartitionRequest::Producers(query) => response_bytes(info, &query.into_response()),
             PartitionRequest::LogDirs(query) => response_bytes(info, &query.response(&node.view, &node.facts.log_dir)),
         };
         (Some(bytes), false)
-    }
-}
-
-impl<A, E> Questions<A, E> {
-    fn new() -> Questions<A, E> {
-        Questions { answers: Vec::new(), topics: Vec::new(), unsent: EntryQueue::default() }
-    }
-
-    /// Asks the core about the partition whose answer is pushed next.
-    fn ask(&mut self, core: CoreId, entry: impl FnOnce(EntryIndex) -> E) {
-        self.unsent.push(core, entry(EntryIndex(self.answers.len() as u32)));
-    }
-
-    /// All partitions of the topic have an answer.
-    fn end_topic(&mut self, name: &KafkaString) {
-        self.topics.push((name.clone(), self.answers.len()));
-    }
-
-    fn fill<T>(&mut self, results: Vec<(EntryIndex, T)>, fill: impl Fn(&mut A, T)) {
-        results.into_iter().for_each(|(index, result)| fill(&mut self.answers[index.0 as usize], result));
-    }
-
-    fn into_topics<T>(self, topic: impl Fn(KafkaString, Vec<A>) -> T) -> Vec<T> {
-        let (mut answers, mut begin) = (self.answers.into_iter(), 0);
-        let topics = self.topics.into_iter().map(|(name, end)| {
-            let count = end - std::mem::replace(&mut begin, end);
-            topic(name, answers.by_ref().take(count).collect())
-        });
-        topics.collect()
     }
 }
 
@@ -297,7 +250,7 @@ fn list_offsets(cluster: ClientView<'_>, version: i16, request: &ListOffsetsRequ
                     questions.ask(core, entry);
                 }
             }
-            questions.answers.push(answer);
+            questions.push(answer);
         }
         questions.end_topic(&topic.name);
     }
@@ -352,7 +305,7 @@ fn epoch_ends(cluster: ClientView<'_>, request: &OffsetForLeaderEpochRequest) ->
                     epoch: LeaderEpoch(partition.leader_epoch),
                 }),
             }
-            questions.answers.push(answer);
+            questions.push(answer);
         }
         questions.end_topic(&topic.topic);
     }
@@ -376,49 +329,12 @@ fn delete_records(cluster: ClientView<'_>, began: Monotonic, request: &DeleteRec
                     questions.ask(core, |index| DeleteRecordsEntry { index, partition: id, before });
                 }
             }
-            questions.answers.push(answer);
+            questions.push(answer);
         }
         questions.end_topic(&topic.name);
     }
     let deadline = began + Duration::from_millis(request.timeout_ms.max(0) as u64);
     PartitionRequest::DeleteRecords { deadline, questions }
-}
-
-fn describe_producers(cluster: ClientView<'_>, request: &DescribeProducersRequest) -> PartitionRequest {
-    let mut questions = Questions::new();
-    for topic in &request.topics {
-        for partition_index in topic.partition_indexes.iter().copied() {
-            let mut answer = PartitionResponse { partition_index, ..Default::default() };
-            match cluster.locate_by_name(&topic.name, partition_index) {
-                _ if !is_valid_topic_name(&topic.name) => {
-                    answer.error_code = ErrorCode::InvalidTopicException.code();
-                    answer.error_message = Some(KafkaString::from_static("The topic's name is not valid."));
-                }
-                Err(error) => {
-                    answer.error_code = error.code();
-                    if cluster.view.topic(&topic.name).is_none() {
-                        answer.error_message = Some(KafkaString::from_static("There is no such topic."));
-                    }
-                }
-                Ok((id, core)) => questions.ask(core, |index| (index, id)),
-            }
-            questions.answers.push(answer);
-        }
-        questions.end_topic(&topic.name);
-    }
-    PartitionRequest::Producers(questions)
-}
-
-fn producer_state(facts: ProducerFacts) -> ProducerState {
-    ProducerState {
-        producer_id: facts.id.0,
-        producer_epoch: i32::from(facts.epoch.0),
-        last_sequence: facts.last_sequence.map_or(-1, |sequence| sequence.0),
-        last_timestamp: facts.last_timestamp,
-        coordinator_epoch: facts.coordinator_epoch.unwrap_or(-1),
-        current_txn_start_offset: facts.transaction_start.map_or(-1, |offset| offset.0),
-        ..Default::default()
-    }
 }
 
 fn describe_log_dirs(cluster: ClientView<'_>, cores: u16, request: &DescribeLogDirsRequest) -> PartitionRequest {

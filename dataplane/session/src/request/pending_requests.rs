@@ -147,7 +147,7 @@ impl PendingRequests {
         for token in tokens {
             let Some(PendingRequest { mut state, .. }) = self.requests.remove(token) else { continue };
             let count = match &mut state {
-                State::Partitions(partitions) => partitions.partition_count(),
+                State::Partitions(partitions) => partitions.item_count(),
                 State::Fetch(fetch) => {
                     fetch.cancel_timer(effects);
                     fetch.cancel_reports(to_id(self.core, token), effects);
@@ -248,7 +248,7 @@ impl PendingRequests {
         if request.outstanding > 0 {
             return None;
         }
-        let is_long = partitions.partition_count() > ITEMS_ON_THE_LOOP_MAX;
+        let is_long = partitions.item_count() > ITEMS_ON_THE_LOOP_MAX;
         let State::Partitions(partitions) = std::mem::replace(&mut request.state, State::Helper) else {
             unreachable!("the request waited for partitions")
         };

@@ -84,7 +84,7 @@ impl Planning {
     /// Looks at a turn's share of the producers that are left.
     fn take_producers(&mut self, partition: &Partition) {
         let Some(from) = self.next_producer else { return };
-        let mut states = partition.producers().pages().iter_from(from);
+        let mut states = partition.producers().iter_from(from);
         self.producers.extend(states.by_ref().take(PRODUCERS_A_TURN).map(last_of));
         self.next_producer = states.next().map(|state| state.id);
     }

@@ -43,6 +43,11 @@ impl ProducerTable {
         self.pages.iter()
     }
 
+    /// The producers from this id on.
+    pub fn iter_from(&self, id: ProducerId) -> impl Iterator<Item = &ProducerState> {
+        self.pages.iter_from(id)
+    }
+
     /// The first offset of the oldest open transaction.
     pub fn first_open(&self) -> Option<Offset> {
         self.open.first().map(|(first, _)| *first)

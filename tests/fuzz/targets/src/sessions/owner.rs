@@ -70,7 +70,7 @@ impl Owner {
                 vec![Outcome::RecordsDeleted { request_id: delete.request_id, entries }]
             }
             Command::DescribeProducers(describe) => {
-                let entries = describe.entries.iter().map(|(index, _)| (*index, producers(random))).collect();
+                let entries = describe.entries.iter().map(|entry| (entry.index, producers(random))).collect();
                 vec![Outcome::ProducersDescribed { request_id: describe.request_id, entries }]
             }
             Command::DescribeLogs(describe) => vec![logs(describe, random)],
@@ -291,7 +291,7 @@ fn deleted(random: &mut Random) -> Result<Offset, DeleteRecordsError> {
     }
 }
 
-fn producers(random: &mut Random) -> Result<Vec<ProducerFacts>, PartitionError> {
+fn producers(random: &mut Random) -> Result<DescribedProducers, PartitionError> {
     if random.chance(1, 4) {
         return Err(partition_error(random));
     }
@@ -303,7 +303,8 @@ fn producers(random: &mut Random) -> Result<Vec<ProducerFacts>, PartitionError> 
         coordinator_epoch: random.chance(1, 2).then_some(6),
         transaction_start: random.chance(1, 2).then_some(Offset(2)),
     };
-    Ok(vec![facts; random.below(3) as usize])
+    let producers = vec![facts; random.below(3) as usize];
+    Ok(DescribedProducers { producers, next: random.chance(1, 4).then_some(ProducerId(5)) })
 }
 
 fn logs(describe: DescribeLogs, random: &mut Random) -> Outcome {
