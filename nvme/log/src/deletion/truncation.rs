@@ -5,8 +5,8 @@ use crate::checkpoint::checkpointer::Checkpointer;
 use crate::deletion::truncation_search::TruncationSearch;
 use crate::partition::Partition;
 use crate::partition::changes::growth_of_lists;
-use crate::partition::producer_pages::{PAGE_STATES, ProducerPage};
-use crate::partition::rollback::Rollback;
+use crate::partition::producer_pages::PAGE_STATES;
+use crate::partition::rollback::{Remains, Rollback};
 use crate::partition::state_size::{PRODUCER_BYTES, StateSize};
 use crate::read::locate::SearchedLog;
 use crate::read::read_scheduler::ReadScheduler;
@@ -18,7 +18,6 @@ use crate::write::changes::{change, change_reserved};
 use arena::BufferRef;
 use base::{Now, Offset};
 use nvme_format::record::{JournalChange, Truncated};
-use std::rc::Rc;
 
 /// A truncation begins no further step in a turn after it has looked at so many batches and producers.
 const ITEMS_A_TURN: usize = 1024;
@@ -57,10 +56,10 @@ enum Stage {
     /// The producers are too many for the record.
     Rollback(Truncated, Rollback),
     /// The log is cut, but the record stays out of the journal until the checkpoint with this number is complete. The
-    /// former pages of producers leave the memory meanwhile.
+    /// former producers leave the memory meanwhile.
     Checkpoints {
         until: u64,
-        former: Vec<Rc<ProducerPage>>,
+        former: Remains,
     },
 }
 
@@ -173,7 +172,7 @@ impl Truncation {
             Stage::Search(_) => return self.search(turn),
             Stage::Record(record) => turn.make(slot, record.to, JournalChange::Truncated(record.clone()))?,
             Stage::Rollback(record, rollback) => {
-                if rollback.step(turn.partition(slot).producers().pages()) {
+                if turn.partition(slot).producers().step_rollback(rollback) {
                     self.spend(PAGE_STATES);
                     return Ok(());
                 }
@@ -185,7 +184,7 @@ impl Truncation {
                 if turn.checkpoints_begun() < *until {
                     turn.checkpointer.request();
                 }
-                if former.pop().is_some() {
+                if former.drop_some() {
                     return Ok(());
                 }
                 if turn.checkpointer.newest().checkpoint < *until {
@@ -261,15 +260,12 @@ impl Truncation {
         let earlier = search.take_producers();
         let producers_max =
             RECORDED_PRODUCERS_MAX.min(turn.resources.journal.record_max() / 2 / PRODUCER_BYTES as usize);
-        let pages = log.partition().producers().pages().written_from(record.to).count();
-        self.stage = match earlier.len() <= producers_max && pages <= RECORDED_PAGES_MAX {
-            true => {
-                Stage::Record(Truncated { producers: earlier.into_values().map(|state| *state).collect(), ..record })
-            }
-            false => {
-                let rollback = Rollback::new(record.to, earlier);
-                Stage::Rollback(record, rollback)
-            }
+        let table = log.partition().producers().pages();
+        let fits = table.written_from(record.to).count() <= RECORDED_PAGES_MAX
+            && earlier.of_changed(table).count() <= producers_max;
+        self.stage = match fits {
+            true => Stage::Record(Truncated { producers: earlier.of_changed(table).cloned().collect(), ..record }),
+            false => Stage::Rollback(record, Rollback::new(earlier)),
         };
         Ok(())
     }

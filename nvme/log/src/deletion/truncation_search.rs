@@ -4,11 +4,12 @@
 
 use crate::api::ReadPlan;
 use crate::partition::Partition;
+use crate::partition::earlier_states::EarlierStates;
 use crate::partition::producers::{note_batch, note_marker, transaction_ended, unknown};
-use crate::partition::rollback::EarlierStates;
 use crate::read::locate::SearchedLog;
-use base::{Offset, Position, ProducerId, WallMillis};
+use base::{Offset, Position, WallMillis};
 use batch::{BatchHeader, BatchView, EndTransaction, NO_TIMESTAMP};
+use nvme_format::blob::EarlierState;
 use nvme_format::crc;
 use nvme_format::index::IndexEntry;
 use nvme_format::place::PagePlace;
@@ -20,8 +21,7 @@ pub struct TruncationSearch {
     /// The first batch that was not looked at: its offset and position.
     next: Offset,
     position: u64,
-    /// What the producers that the cut changes had written before `next`. The history already contains the batches below
-    /// `producers_from`.
+    /// What producers had written before `next`. The history already contains the batches below `producers_from`.
     producers: EarlierStates,
     producers_from: Offset,
     /// The history has the states at `producers_from` among its items from this key on. So many of the sections with
@@ -46,10 +46,6 @@ struct CutStretch {
     crc: u32,
 }
 
-fn is_changed(partition: &Partition, producer: ProducerId, to: Offset) -> bool {
-    partition.producers().get(producer).is_some_and(|state| state.last_offset >= to)
-}
-
 impl TruncationSearch {
     /// Begins a search. Returns a read if the index of the extent has to be read first.
     pub fn start(source: SearchedLog<'_>, to: Offset) -> Result<TruncationSearch, ReadPlan> {
@@ -63,7 +59,7 @@ impl TruncationSearch {
             to,
             next,
             position,
-            producers: EarlierStates::new(),
+            producers: EarlierStates::new(to, partition.producers().pages()),
             producers_from: next,
             history_from: Offset(i64::MIN),
             history_done: 0,
@@ -130,8 +126,11 @@ impl TruncationSearch {
         };
         let earlier =
             items.iter().filter(|it| it.replaced_at >= self.history_from && it.state.last_offset < self.producers_from);
-        let changed = earlier.filter(|it| is_changed(partition, it.state.id, self.to));
-        self.producers.extend(changed.map(|it| (it.state.id, Box::new(it.state.clone()))));
+        for EarlierState { state, .. } in earlier {
+            if let Some(kept) = self.producers.entry(partition.producers().pages(), state.id, || unknown(state.id)) {
+                kept.clone_from(state);
+            }
+        }
         self.history_done += 1;
         Ok(Some(items.len()))
     }
@@ -200,18 +199,21 @@ impl TruncationSearch {
 
     fn add_producer(&mut self, header: &BatchHeader, view: Option<BatchView<'_>>, partition: &Partition) {
         let Some(stamp) = header.producer().filter(|_| header.base_offset >= self.producers_from) else { return };
-        if !is_changed(partition, stamp.id, self.to) {
+        let marker = match view.map(|view| EndTransaction::from_batch(&view)) {
+            _ if !header.attributes.is_control() => None,
+            Some(Ok(Some(marker))) => Some(marker),
+            _ => return,
+        };
+        let Some(state) = self.producers.entry(partition.producers().pages(), stamp.id, || unknown(stamp.id)) else {
             return;
-        }
-        let state = self.producers.entry(stamp.id);
-        if !header.attributes.is_control() {
-            note_batch(state.or_insert_with(|| Box::new(unknown(stamp.id))), header, stamp);
-        } else if let Some(Ok(Some(marker))) = view.map(|view| EndTransaction::from_batch(&view)) {
-            note_marker(state.or_insert_with(|| Box::new(unknown(stamp.id))), &transaction_ended(header, &marker));
+        };
+        match marker {
+            None => _ = note_batch(state, header, stamp),
+            Some(marker) => _ = note_marker(state, &transaction_ended(header, &marker)),
         }
     }
 
-    /// The earlier states of the producers that the cut changes. They are complete when `next` has found the cut.
+    /// The earlier states of producers. They are complete when `next` has found the cut.
     pub fn take_producers(&mut self) -> EarlierStates {
         std::mem::take(&mut self.producers)
     }

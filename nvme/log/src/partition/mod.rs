@@ -3,6 +3,7 @@
 
 pub mod changes;
 pub mod cleanable;
+pub mod earlier_states;
 pub mod entry_list;
 pub mod epochs;
 pub mod extent;
@@ -41,12 +42,10 @@ use nvme_format::decisions::Continuity;
 use nvme_format::record::{AppendDirect, AppendFacts, Link, Version};
 use parts::LogParts;
 use pending_records::PendingRecords;
-use producer_pages::ProducerPage;
 use producers::ProducerTable;
-use rollback::Rollback;
+use rollback::{Remains, Rollback};
 use segments::empty_segment;
 use state_size::{BlobSize, EPOCH_BYTES, SEGMENT_BYTES, StateSize};
-use std::rc::Rc;
 use tail::TailBytes;
 use transactions::Transactions;
 
@@ -398,11 +397,12 @@ impl Partition {
         expiry.next
     }
 
-    /// Takes the producers of a complete rollback, and returns the former pages. Its truncation follows at once.
-    pub(crate) fn roll_back_producers(&mut self, rollback: Rollback) -> Vec<Rc<ProducerPage>> {
-        let former = self.producers.roll_back(rollback);
+    /// Takes the producers of a complete rollback. Its truncation follows at once.
+    pub(crate) fn roll_back_producers(&mut self, rollback: Rollback) -> Remains {
+        let begun = self.transactions.take_begun_from(rollback.to());
+        let remains = self.producers.roll_back(rollback).with_begun(begun);
         self.blob_size.add(self.producers.pages_mut().take_blob_growth());
-        former
+        remains
     }
 
     /// Gives the recovered partition to a shard.

@@ -18,6 +18,8 @@ use std::sync::Arc;
 pub const PAGE_STATES: usize = 512;
 /// Appends may copy so many pages between two steps of the checkpoint that shares them. Further ones wait.
 const COPIES_A_STEP: u32 = 16;
+/// A search in a page first finds a run of so many ids.
+const IDS_A_RUN: usize = 32;
 /// Pages that one call of `remove_some` looks at.
 const PAGES_A_CALL: usize = 4;
 /// The most that the change of one producer adds to the pages that have to be written: it may split its page.
@@ -69,6 +71,18 @@ impl ProducerPage {
 
     pub fn states(&self) -> &[ProducerState] {
         &self.states
+    }
+
+    /// Returns the index of a producer, or the one at which it would be inserted.
+    pub fn find(&self, id: ProducerId) -> Result<usize, usize> {
+        if self.ids.len() <= IDS_A_RUN {
+            return self.ids.binary_search(&id);
+        }
+        // The page may be in no cache of the processor. These loads do not wait for each other, unlike those of a binary
+        // search.
+        let start = self.ids[IDS_A_RUN..].iter().step_by(IDS_A_RUN).filter(|first| **first <= id).count() * IDS_A_RUN;
+        let run = &self.ids[start..self.ids.len().min(start + IDS_A_RUN)];
+        run.binary_search(&id).map(|at| start + at).map_err(|at| start + at)
     }
 
     /// Returns whether one of its producers has written at this offset or after it.
@@ -133,13 +147,14 @@ impl ProducerPages {
         std::mem::take(&mut self.copies) >= COPIES_A_STEP
     }
 
-    fn index_of(&self, id: ProducerId) -> usize {
+    /// The index of the page to which an id belongs.
+    pub fn index_of(&self, id: ProducerId) -> usize {
         self.bounds.partition_point(|bound| *bound <= id)
     }
 
     pub fn get(&self, id: ProducerId) -> Option<&ProducerState> {
         let page = self.pages.get(self.index_of(id))?;
-        page.ids.binary_search(&id).ok().map(|at| &page.states[at])
+        page.find(id).ok().map(|at| &page.states[at])
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &ProducerState> {
@@ -229,7 +244,7 @@ impl ProducerPages {
         let index = self.index_of(id);
         let page = self.page_mut(index);
         page.newest = page.newest.max(last_offset);
-        let at = match page.ids.binary_search(&id) {
+        let at = match page.find(id) {
             Ok(at) => return change(&mut page.states[at], false),
             Err(at) => at,
         };
@@ -324,5 +339,21 @@ impl ProducerPages {
     pub fn count_unstored(&mut self) {
         let unstored = self.pages.iter().filter(|page| self.pages.len() > 1 && page.place.get().is_none());
         self.size.pages = unstored.map(|page| unstored_bytes(page.states.len())).sum();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partition::producers::unknown;
+
+    #[test]
+    fn a_page_of_any_length_finds_each_id_and_each_gap() {
+        for len in 0..=PAGE_STATES as i64 + 1 {
+            let page = ProducerPage::new((0..len).map(|number| unknown(ProducerId(2 * number))).collect());
+            for id in (-1..=2 * len).map(ProducerId) {
+                assert_eq!(page.find(id), page.ids.binary_search(&id), "{id:?} among {len}");
+            }
+        }
     }
 }

@@ -1,14 +1,14 @@
 //! The producers of a partition: their epochs, the last five batches of each, and their open transactions.
 
-use super::producer_pages::{ProducerPage, ProducerPages, Removal};
-use super::rollback::Rollback;
+use super::earlier_states::EarlierStates;
+use super::producer_pages::{ProducerPages, Removal};
+use super::rollback::{OpenTransaction, Remains, Rollback};
 use base::{Offset, ProducerEpoch, ProducerId, WallMillis};
 use batch::header::ProducerStamp;
 use batch::{BatchHeader, EndTransaction, NO_TIMESTAMP};
 use nvme_format::blob::{ProducerBatch, ProducerState};
 use nvme_format::record::TransactionEnded;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 /// Coordinator epoch of a producer without any transaction marker, as in Kafka.
 pub const NO_COORDINATOR: i32 = -1;
@@ -16,8 +16,7 @@ pub const NO_COORDINATOR: i32 = -1;
 #[derive(Debug, Default)]
 pub struct ProducerTable {
     pages: ProducerPages,
-    /// Open transactions by their first offset.
-    open: BTreeSet<(Offset, ProducerId)>,
+    open: BTreeSet<OpenTransaction>,
 }
 
 impl ProducerTable {
@@ -111,20 +110,29 @@ impl ProducerTable {
         if replacements.is_empty() && self.pages.written_from(to).next().is_none() {
             return;
         }
-        let mut rollback =
-            Rollback::new(to, replacements.iter().map(|state| (state.id, Box::new(state.clone()))).collect());
-        while rollback.step(&self.pages) {}
         // A checkpoint of an older media format may have left producers out.
-        let unknown_states = rollback.take_unknown();
+        let is_known = |state: &&ProducerState| self.get(state.id).is_some_and(|today| today.last_offset >= to);
+        let (known, left_out): (Vec<&ProducerState>, Vec<&ProducerState>) = replacements.iter().partition(is_known);
+        let mut earlier = EarlierStates::new(to, &self.pages);
+        for state in known {
+            earlier.entry(&self.pages, state.id, || state.clone()).expect("the cut changes its page");
+        }
+        let mut rollback = Rollback::new(earlier);
+        while self.step_rollback(&mut rollback) {}
         self.roll_back(rollback);
-        for (id, earlier) in unknown_states {
-            self.open.extend(earlier.transaction.map(|first| (first, id)));
-            self.write(id, earlier.last_offset, |_| (), |state| *state = *earlier);
+        for earlier in left_out {
+            self.open.extend(earlier.transaction.map(|first| (first, earlier.id)));
+            self.write(earlier.id, earlier.last_offset, |_| (), |state| state.clone_from(earlier));
         }
     }
 
-    /// Takes the producers of a complete rollback, and returns the former pages.
-    pub(crate) fn roll_back(&mut self, rollback: Rollback) -> Vec<Rc<ProducerPage>> {
+    /// See `Rollback::step`.
+    pub(crate) fn step_rollback(&self, rollback: &mut Rollback) -> bool {
+        rollback.step(&self.pages, &self.open)
+    }
+
+    /// Takes the producers of a complete rollback.
+    pub(crate) fn roll_back(&mut self, rollback: Rollback) -> Remains {
         rollback.finish(&mut self.pages, &mut self.open)
     }
 

@@ -141,7 +141,12 @@ impl Transactions {
     pub(crate) fn truncate(&mut self, to: Offset) {
         self.aborted.truncate(to);
         self.ended.truncate(self.ended_before(to));
-        self.begun.split_off(&to);
+        self.take_begun_from(to);
+    }
+
+    /// Removes and returns when the open transactions from this offset on began.
+    pub(crate) fn take_begun_from(&mut self, from: Offset) -> BTreeMap<Offset, WallMillis> {
+        self.begun.split_off(&from)
     }
 
     pub(crate) fn store_next(&mut self, sink: PageSink<'_>) -> Paging {

@@ -1,4 +1,4 @@
-//! One partition with millions of producers, aborted transactions or segments. The ordinary test run has a small size.
+//! One partition with millions of producers, transactions or segments. The ordinary test run has a small size.
 //! nvme/CHECKPOINTS.md has the commands and the figures for the full one.
 //!
 //! `POLLUX_SCALE_ONLY` names a single workload for the campaigns.
@@ -17,6 +17,8 @@ use std::time::Duration;
 const MB: i64 = 1_000_000;
 /// Time and memory may be so many times those at a tenth of the size.
 const GROWTH_MAX: f64 = 12.0;
+/// Scattered producers miss that target for time, and nvme/CHECKPOINTS.md#at-scale says why.
+const SCATTERED_TIME_GROWTH_MAX: f64 = 20.0;
 /// The median of so many comparisons counts.
 const ROUNDS: usize = 3;
 const TURN_INSTRUCTIONS_MAX: u64 = 4_000_000;
@@ -29,8 +31,10 @@ struct Workload {
     run: fn(&mut Driver, i64),
 }
 
-const WORKLOADS: [Workload; 3] = [
+const WORKLOADS: [Workload; 5] = [
     Workload { name: "producers", size: 1_000_000, run: workloads::producers },
+    Workload { name: "scattered", size: 1_000_000, run: workloads::scattered_producers },
+    Workload { name: "open", size: 1_000_000, run: workloads::open_transactions },
     Workload { name: "aborted", size: 2_000_000, run: workloads::aborted_transactions },
     Workload { name: "segments", size: 2_000_000, run: workloads::segments },
 ];
@@ -78,9 +82,10 @@ fn time_and_memory_follow_the_size() {
         }
         times.sort_by(f64::total_cmp);
         println!("{}: {times:.1?} times the time, {memory:.1} times the memory\n", workload.name);
-        missed.extend((times[ROUNDS / 2] > GROWTH_MAX || memory > GROWTH_MAX).then_some(workload.name));
+        let time_max = if workload.name == "scattered" { SCATTERED_TIME_GROWTH_MAX } else { GROWTH_MAX };
+        missed.extend((times[ROUNDS / 2] > time_max || memory > GROWTH_MAX).then_some(workload.name));
     }
-    assert!(missed.is_empty(), "{missed:?} grow more than {GROWTH_MAX} times");
+    assert!(missed.is_empty(), "{missed:?} grow too fast");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::common::*;
 use base::*;
 use pollux_nvme_log::*;
 
-/// The producers take turns in steps of this prime, so that neighbours in the log are in different pages.
+/// Scattered producers take turns in steps of this prime, so that neighbours in the log are in different pages.
 const STRIDE: i64 = 7919;
 /// The offsets of one fetch of about 1 MiB.
 const FETCH_OFFSETS: i64 = 13_000;
@@ -15,9 +15,18 @@ fn at(millis: i64) -> WallMillis {
     WallMillis(START.wall.0 + millis)
 }
 
-/// Each producer writes twice: first in the order of the ids, then scattered.
+/// Each producer writes twice, in the order of the ids.
 pub fn producers(driver: &mut Driver, count: i64) {
-    let producer_at = move |offset: i64| if offset < count { offset } else { offset * STRIDE % count };
+    producers_in_steps(driver, count, 1);
+}
+
+/// The worst order: the second batches change every page of producers between any two checkpoints.
+pub fn scattered_producers(driver: &mut Driver, count: i64) {
+    producers_in_steps(driver, count, STRIDE);
+}
+
+fn producers_in_steps(driver: &mut Driver, count: i64, stride: i64) {
+    let producer_at = move |offset: i64| if offset < count { offset } else { offset * stride % count };
     let make = |random: &mut Random, offset: i64| {
         producer_batch(random, 1, 10, at(offset), (producer_at(offset), 0, (offset / count) as i32), false)
     };
@@ -50,6 +59,30 @@ pub fn producers(driver: &mut Driver, count: i64) {
     assert_eq!(driver.log().producers().iter().count() as i64, end - count);
     driver.checkpoint();
     driver.retain_nothing();
+}
+
+/// Each producer begins a transaction, and then those with even ids commit. A truncation removes the last quarter of the
+/// transactions, and opens the committed ones again.
+pub fn open_transactions(driver: &mut Driver, count: i64) {
+    let begin = |random: &mut Random, id: i64| producer_batch(random, 1, 10, at(0), (id, 0, 0), true);
+    let commit = |_: &mut Random, id: i64| marker(id, 0, true, at(0));
+    let check = |driver: &Driver, first: i64, open: i64| {
+        let table = driver.log().producers();
+        assert_eq!((table.first_open(), table.open_count() as i64), (Some(Offset(first)), open));
+        assert_eq!(table.iter().filter(|state| state.transaction == Some(Offset(state.id.0))).count() as i64, open);
+    };
+    driver.append(0..count, begin);
+    driver.checkpoint();
+    driver.append(0..count / 2, |random, number| commit(random, 2 * number));
+    driver.crash();
+    check(driver, 1, count / 2);
+    let end = count * 3 / 4;
+    driver.truncate(end);
+    check(driver, 0, end);
+    driver.append(0..2, commit);
+    check(driver, 2, end - 2);
+    driver.crash();
+    check(driver, 2, end - 2);
 }
 
 /// The first transaction ends after all others, so that a reader of any offset needs the last page too.
