@@ -538,3 +538,32 @@ fn extents_are_free_when_their_trim_has_ended_late_or_with_an_error() {
         assert_eq!(node.store().stop_reason(), None);
     }
 }
+
+#[test]
+fn an_unreadable_block_of_the_journal_stops_an_opening_only_in_the_place_of_a_commit() {
+    let mut refused = Vec::new();
+    for number in 0..14 {
+        let (disk, mut random) = (disk(64, 40), Random::from_seed(41));
+        let mut node = node(&disk, &mut random, &options(1));
+        let slot = create(&mut node, 1);
+        rounds(&mut node, &[slot], &mut random, 3, 300);
+        node.store().checkpoint();
+        node.settle();
+        let end = node.store().partition(slot).end().plus(3);
+        rounds(&mut node, &[slot], &mut random, 3, 6000);
+        let block = Block(node.superblock.map.ring(LaneId(0)).0 + number);
+        let (disk, mut now) = node.kill();
+        disk.set_faults(FaultPlan { bad_blocks: vec![block], ..FaultPlan::none() });
+        let opened = try_open(&disk, &options(1), &mut random, &mut now, 100_000).expect("it ends");
+        let mut node = opened.unwrap_or_else(|error| {
+            assert!(matches!(error, OpenError::CommitUnreadable { block: named, .. } if named == block), "{error}");
+            refused.push(number);
+            disk.set_faults(FaultPlan::none());
+            open(&disk, &options(1), &mut random, &mut now)
+        });
+        let slot = node.store().find(partition(1)).expect("it is there");
+        assert_eq!((node.store().partition(slot).end(), &node.report.suspects[..]), (end, &[][..]), "block {number}");
+    }
+    // The checkpoint has the first three commits. Three of two blocks follow it, and then the place of the next one.
+    assert_eq!(refused, Vec::from_iter(3..10));
+}

@@ -198,6 +198,10 @@ fn walk_lanes(
             let text = format!("commit {sequence} contains a malformed record");
             report.findings.push(Finding::new(Severity::Damage, &place, text));
         }
+        // The trial of the opening tells whether such a block matters.
+        report
+            .findings
+            .extend(walk.bad_block.map(|error| Finding::new(Severity::Recoverable, &place, error.to_string())));
         for gap in &walk.gaps {
             let text = format!(
                 "commits {} to {} are damaged, although they were durable (ring position {})",

@@ -23,6 +23,8 @@ pub(crate) struct JournalWalk {
     pub durable: u64,
     pub gaps: Vec<JournalGap>,
     pub end: JournalEnd,
+    /// The first bad block. The walk takes such blocks for damaged ones.
+    pub bad_block: Option<BlockReadError>,
 }
 
 /// Commits that are missing although a later commit says that they were durable.
@@ -88,11 +90,13 @@ pub(crate) fn walk(
         durable: sequence.saturating_sub(1),
         gaps: Vec::new(),
         end: JournalEnd::WholeRing,
+        bad_block: None,
     };
-    let mut ring = Ring { source, superblock, lane, cached_from: 0, cached: Vec::new() };
+    let mut ring = Ring { source, superblock, lane, cached_from: 0, cached: Vec::new(), bad_block: None };
     if let Err(error) = read_commits(&mut ring, &mut walk, previous, visit) {
         walk.end = JournalEnd::Unreadable(error);
     }
+    walk.bad_block = ring.bad_block;
     walk
 }
 
@@ -182,6 +186,7 @@ struct Ring<'a> {
     lane: LaneId,
     cached_from: u64,
     cached: Vec<u8>,
+    bad_block: Option<BlockReadError>,
 }
 
 impl Ring<'_> {
@@ -197,11 +202,27 @@ impl Ring<'_> {
             let place = position % self.blocks();
             let fetch = READ_BLOCKS.max(count).min(self.blocks() - place);
             let start = Block(self.superblock.map.ring(self.lane).0 + place);
-            self.cached = self.source.read(start, fetch)?;
+            self.cached = self.source.read(start, fetch).or_else(|_| self.read_one_by_one(start, fetch))?;
             self.cached_from = position;
         }
         let at = (position - self.cached_from) as usize * BLOCK_SIZE;
         Ok(&self.cached[at..at + count as usize * BLOCK_SIZE])
+    }
+
+    /// A bad block becomes zeroes.
+    fn read_one_by_one(&mut self, start: Block, count: u64) -> Result<Vec<u8>, BlockReadError> {
+        let mut bytes = Vec::new();
+        for block in (start.0..start.0 + count).map(Block) {
+            match self.source.read(block, 1) {
+                Ok(mut read) => bytes.append(&mut read),
+                Err(error @ BlockReadError::Device { .. }) if self.source.ensure_readable().is_ok() => {
+                    self.bad_block.get_or_insert(error);
+                    bytes.extend([0; BLOCK_SIZE]);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(bytes)
     }
 
     /// Returns the header and its CRC if this lane wrote it to this position in this generation.

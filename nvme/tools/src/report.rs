@@ -203,6 +203,10 @@ pub enum Loss {
     Shard {
         shard: u16,
     },
+    /// The device cannot read this block of the journal. It may hold a commit.
+    Commit {
+        block: u64,
+    },
 }
 
 impl fmt::Display for Loss {
@@ -220,6 +224,12 @@ impl fmt::Display for Loss {
                 write!(f, "partition {partition}: records with offsets {from} to {}{then}", to - 1)
             }
             Loss::Partition { partition } => write!(f, "partition {partition}: everything"),
+            Loss::Commit { block } => {
+                write!(
+                    f,
+                    "the commit in block {block}, if there is one: the device cannot read that block of the journal"
+                )
+            }
             Loss::Shard { shard } => write!(
                 f,
                 "shard {shard}: none of its checkpoints can be read; only partitions that the journal describes remain"

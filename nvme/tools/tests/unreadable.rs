@@ -7,8 +7,9 @@ use base::*;
 use common::damage::*;
 use common::*;
 use nvme_device::Medium;
+use nvme_device::sim::FaultPlan;
 use nvme_format::blob::{ExtentState, PartitionBlob};
-use nvme_log::LogConfig;
+use nvme_log::{LogConfig, OpenError};
 use nvme_plan::{DeviceError, Geometry, NvmeStatus};
 use pollux_nvme_tools::*;
 use std::ops::Range;
@@ -222,6 +223,38 @@ fn a_repair_gives_up_only_blocks_that_stay_unreadable_while_others_can_be_read()
     };
     let source = Failing { medium, block: BlockRange::new(Block(0), 1), since: None, status };
     assert!(plan_repair(source, EXTENTS).expect("three copies are enough").report.losses.is_empty());
+}
+
+#[test]
+fn a_repair_gives_up_a_block_of_the_journal_only_in_the_place_of_a_commit() {
+    let mut node = history(50, 1);
+    let (core, slot) = node.find(partition(0));
+    let bytes = batch(&mut Random::from_seed(4), 1, 500, node.now.wall);
+    node.append(core, slot, &bytes, 50).expect("appended");
+    node.settle();
+    node.turns(100);
+    let medium = node.kill();
+    let all = commits(&medium, LaneId(0));
+    let last = block_of(&medium, all.last().expect("a marker"));
+    let records = block_of(&medium, all.iter().rfind(|header| header.payload_len > 500).expect("the append"));
+    let failing = |block| {
+        let status = |_, has_block| if has_block { 0x281 } else { 0 };
+        Failing { medium: medium.clone(), block: BlockRange::new(Block(block), 1), since: None, status }
+    };
+    let plan = |block| plan_repair(failing(block), RepairOptions::default()).expect("a plan");
+    let status = |block| check_source(failing(block), CheckOptions::default(), &mut |_| ()).expect("checked").status;
+    assert_eq!((status(last + 2), status(records)), (CheckStatus::Recoverable, CheckStatus::Damaged));
+    assert_eq!(plan(last + 2).report.losses, []);
+    assert_eq!(plan(last + 1).report.losses, [Loss::Commit { block: last + 1 }]);
+    let planned = plan(records);
+    let is_of_append =
+        |loss: &Loss| matches!(loss, Loss::Records { partition: id, .. } if *id == partition(0).to_string());
+    assert!(planned.report.losses.iter().any(is_of_append), "{planned:?}");
+    let disk = disk_of(&medium);
+    disk.set_faults(FaultPlan { bad_blocks: vec![Block(records)], ..FaultPlan::none() });
+    assert!(matches!(try_open(&disk, 1), Err(OpenError::CommitUnreadable { block, .. }) if block == Block(records)));
+    repair_device(&mut disk.open(), &mut passing_time(), &planned, nvme_format::Generation(99)).expect("repaired");
+    assert!(open(&disk, 1).state().iter().all(|(.., suspect)| suspect.is_none()));
 }
 
 /// One partition with 60 batches of three records. Small batches share stretches, and segments begin inside them.

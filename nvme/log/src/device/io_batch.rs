@@ -35,6 +35,8 @@ pub struct IoBatch {
     error: Option<DeviceError>,
     /// The first error of a `read_copy`.
     copy_error: Option<DeviceError>,
+    /// The blocks that `read_copy` could not read.
+    unread: Vec<Block>,
 }
 
 impl IoBatch {
@@ -49,6 +51,7 @@ impl IoBatch {
             results: Vec::new(),
             error: None,
             copy_error: None,
+            unread: Vec::new(),
         }
     }
 
@@ -62,8 +65,8 @@ impl IoBatch {
         self.add_read(range, false)
     }
 
-    /// Reads something of which there is another copy. A block that cannot be read looks like a damaged one in the result,
-    /// and `copy_error` tells why. The batch fails only if the device is gone.
+    /// Reads something that has another copy, or that may not be needed. A block that cannot be read looks like a damaged
+    /// one in the result, and `copy_error` tells why. The batch fails only if the device is gone.
     pub fn read_copy(&mut self, range: BlockRange) -> usize {
         self.add_read(range, true)
     }
@@ -72,9 +75,15 @@ impl IoBatch {
         self.copy_error
     }
 
+    /// One of these blocks that `read_copy` could not read.
+    pub fn unread_in(&self, range: BlockRange) -> Option<Block> {
+        self.unread.iter().copied().find(|block| (range.start..range.end()).contains(block))
+    }
+
     /// The next `copy_error` is about later reads.
     pub fn forget_copy_error(&mut self) {
         self.copy_error = None;
+        self.unread.clear();
     }
 
     fn add_read(&mut self, range: BlockRange, is_copy: bool) -> usize {
@@ -147,6 +156,7 @@ impl IoBatch {
                 if range.count == 1 {
                     self.results[result][at..at + BLOCK_SIZE].fill(DAMAGED);
                     self.copy_error.get_or_insert(error);
+                    self.unread.push(range.start);
                     return;
                 }
                 for (range, at) in cut(range.start, range.count.into(), 1).zip((at..).step_by(BLOCK_SIZE)) {

@@ -31,6 +31,8 @@ pub struct JournalScan {
     search: Option<u64>,
     commits: Vec<Commit>,
     damages: Vec<JournalDamage>,
+    /// The blocks of each commit that the scan has looked for in vain.
+    missed: Vec<BlockRange>,
     /// Sequence up to which the commits say that the lane was durable.
     durable: u64,
     stopped_cleanly: bool,
@@ -90,6 +92,7 @@ impl JournalScan {
             search: None,
             commits: Vec::new(),
             damages: Vec::new(),
+            missed: Vec::new(),
             durable: next.sequence - 1,
             stopped_cleanly: false,
             done: false,
@@ -128,6 +131,11 @@ impl JournalScan {
 
     pub fn damages(&self) -> &[JournalDamage] {
         &self.damages
+    }
+
+    /// Only these blocks may hold acknowledged records that the scan has not found.
+    pub fn missed(&self) -> &[BlockRange] {
+        &self.missed
     }
 
     pub fn stopped_cleanly(&self) -> bool {
@@ -185,7 +193,11 @@ impl JournalScan {
         };
         match (judge_journal(finding), commit) {
             (JournalDecision::Accept, Some((commit, crc))) => self.accept(commit, crc),
-            (JournalDecision::Search, _) => self.search = Some(position + 1),
+            (JournalDecision::Search, _) => {
+                let count = found.map_or(1, |(header, _)| header.written_blocks() as u32);
+                self.missed.push(BlockRange::new(Block(self.ring.0 + position % self.ring_blocks), count));
+                self.search = Some(position + 1);
+            }
             _ => self.done = true,
         }
         true

@@ -217,6 +217,7 @@ impl Opening {
                 for (scan, result) in reads {
                     self.scans[scan].take(self.io.result(result));
                 }
+                self.ensure_no_commit_is_unread()?;
                 self.read_journal()
             }
             Step::Replay => self.replay()?,
@@ -256,7 +257,7 @@ impl Opening {
         }
         self.io.read_copy(BlockRange::new(map.roots, u32::from(self.superblock().shards()) * 2));
         for lane in self.uncertain_lanes() {
-            self.io.read(BlockRange::new(Block(map.ring(lane).0 + map.ring_blocks - 1), 1));
+            self.io.read_copy(BlockRange::new(Block(map.ring(lane).0 + map.ring_blocks - 1), 1));
         }
         Step::Roots
     }
@@ -291,6 +292,7 @@ impl Opening {
         let roots = || self.shards.values().filter_map(RecoveredShard::root);
         let scan = |lane| JournalScan::new(self.superblock(), LaneId(lane), roots());
         self.scans = (0..self.superblock().cores).map(scan).collect();
+        self.io.forget_copy_error();
         Ok(self.read_journal())
     }
 
@@ -298,9 +300,18 @@ impl Opening {
         self.io.clear();
         let mut reads = Vec::new();
         for (index, scan) in self.scans.iter().enumerate() {
-            reads.extend(scan.next_read().map(|range| (index, self.io.read(range))));
+            reads.extend(scan.next_read().map(|range| (index, self.io.read_copy(range))));
         }
         if reads.is_empty() { Step::Replay } else { Step::Journal(reads) }
+    }
+
+    /// A block that the device cannot read matters only in the place of a commit. Another attempt may be able to read it.
+    fn ensure_no_commit_is_unread(&self) -> Result<(), OpenError> {
+        let unread = self.scans.iter().flat_map(JournalScan::missed).find_map(|blocks| self.io.unread_in(*blocks));
+        match unread.zip(self.io.copy_error()) {
+            Some((block, error)) if !self.options.accept_loss => Err(OpenError::CommitUnreadable { block, error }),
+            _ => Ok(()),
+        }
     }
 
     /// Applies the journal to the shards, then checks extent writes that may have been lost with the power.

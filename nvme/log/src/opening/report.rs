@@ -5,7 +5,7 @@ use crate::api::StopReason;
 use crate::checkpoint::saved_view::SavedView;
 use crate::seed::StoreSeed;
 use crate::space::slab_pool::SlabPool;
-use base::{BlockRange, LaneId, Offset, PartitionId, ShardId, Uuid};
+use base::{Block, BlockRange, LaneId, Offset, PartitionId, ShardId, Uuid};
 use nvme_format::Superblock;
 use nvme_format::superblock::{MEDIA_FORMAT, NewerFormat};
 use nvme_plan::DeviceError;
@@ -52,6 +52,12 @@ pub enum OpenError {
          system or the device"
     )]
     NoRoom,
+    #[error(
+        "cannot read block {} of the namespace, where the journal goes on: {error}; if another start fails too, check the \
+         device and its health; `pollux repair` shows which records would be lost",
+        block.0
+    )]
+    CommitUnreadable { block: Block, error: DeviceError },
     #[error("cannot recover the namespace: {0}; if another start fails too, check the device and its health")]
     Device(DeviceError),
     #[error("{0}")]

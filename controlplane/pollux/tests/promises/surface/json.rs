@@ -139,6 +139,7 @@ pub fn of_rare_reports(facts: &mut Facts) {
         Loss::Offsets { partition: text(), from: 0, to: 0, ends_log: true },
         Loss::Partition { partition: text() },
         Loss::Shard { shard: 0 },
+        Loss::Commit { block: 0 },
     ];
     add("repair ", &json!(RepairReport { accepted: true, losses, left: vec![text()], audit: vec![text()] }), facts);
     for method in [FlushMethod::Unknown, FlushMethod::DurableWrite, FlushMethod::WriteThenFlush] {
