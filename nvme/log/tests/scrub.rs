@@ -358,6 +358,30 @@ fn a_new_index_does_not_make_a_damaged_batch_readable() {
 }
 
 #[test]
+fn the_journal_of_a_quiet_node_may_decay() {
+    /// The store looks for changes so often.
+    const LOOK: Duration = Duration::from_secs(INTERVAL.as_secs() / 8);
+    let mut fixture = Fixture::with_records();
+    let began = fixture.node.now.monotonic;
+    assert_eq!(fixture.scrub(), Findings::default());
+    (0..3).for_each(|_| fixture.append(300));
+    fixture.run_until(|node| node.now.monotonic.since(began) > LOOK * 5 / 2);
+    fixture.run_until(|node| !node.store().is_checkpointing());
+    assert!(!has_ended(&mut fixture.node), "no cycle has asked for a checkpoint");
+    let (map, medium) = (fixture.node.superblock.map, fixture.node.disk.seen());
+    let value_end = fixture.batches[1200].last_chunk::<64>().expect("it is longer");
+    let ring = (0..map.ring_blocks).map(|number| Block(map.ring(LaneId(0)).0 + number));
+    let has_value = |block: &Block| medium.read_range(BlockRange::new(*block, 1)).windows(64).any(|it| it == value_end);
+    let bad_blocks: Vec<Block> = ring.filter(has_value).collect();
+    assert_eq!(bad_blocks.len(), 1);
+    fixture.node.disk.set_faults(FaultPlan { bad_blocks, ..FaultPlan::none() });
+    fixture = fixture.kill();
+    let slot = fixture.slot();
+    assert_eq!(fixture.node.store().partition(slot).suspect_from(), None);
+    assert_eq!(fixture.lost(), [0; 0]);
+}
+
+#[test]
 fn reads_that_fail_now_and_then_are_no_damage() {
     let mut fixture = Fixture::with_records();
     fixture.node.disk.set_faults(FaultPlan { read_error: PerMillion(100_000), ..FaultPlan::none() });

@@ -6,6 +6,7 @@
 //! whole interval, wherever two cycles find it. A turn does one step, which checks one read.
 
 mod extent_check;
+mod journal_renewal;
 mod pace;
 pub mod rebuild;
 pub mod split;
@@ -22,6 +23,7 @@ use crate::device::device_requests::ReadTarget;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, Monotonic, Now, Offset, PartitionId, Tenancy, Uuid};
 use extent_check::{ExtentCheck, PlacedExtent};
+use journal_renewal::JournalRenewal;
 use nvme_format::directory::ScrubPlace;
 use nvme_format::region::RegionMap;
 use nvme_plan::Completion;
@@ -64,6 +66,7 @@ pub struct Scrub {
     cycle_time: Duration,
     read_deadline: Duration,
     pace: Pace,
+    renewal: JournalRenewal,
     /// When `poll` has something to do. `None` while a request is in flight.
     wakes_at: Option<Monotonic>,
     /// The next request waits for the end of a commit, until `wakes_at`.
@@ -90,6 +93,7 @@ impl Scrub {
             cycle_time: options.scrub_interval / 2,
             read_deadline: options.read_deadline,
             pace: Pace::new(options.scrub_bytes_per_second),
+            renewal: JournalRenewal::new(options.scrub_interval / 2),
             wakes_at: Some(Monotonic::ZERO),
             is_yielding: false,
             starts_at: None,
@@ -147,6 +151,10 @@ impl Scrub {
         checkpointer.hold_off_rounds(matches!(self.check, Some(Check::State(_))));
         if self.pace.is_burst_over() && !is_stopping {
             self.end_burst(now, checkpointer, resources);
+        }
+        if !is_stopping {
+            let next_look = self.renewal.poll(now.monotonic, resources.numbers, checkpointer);
+            self.wakes_at = self.wakes_at.map(|at| at.min(next_look));
         }
     }
 
