@@ -27,16 +27,6 @@ impl Bench {
         Bench { node: open(&disk, options, &mut random, &mut now), random }
     }
 
-    fn create(&mut self, number: u128, config: LogConfig) -> LogSlot {
-        loop {
-            let now = self.node.now;
-            match self.node.store().create(now, partition(number), 0, config.clone()) {
-                Err(ChangeError::Pressure) => self.node.turn(),
-                other => return other.expect("created"),
-            }
-        }
-    }
-
     fn produce(
         &mut self,
         slot: LogSlot,
@@ -75,7 +65,7 @@ impl Bench {
 
     /// Fills the namespace with partition 2, also the space that checkpoints give back.
     fn fill(&mut self) {
-        let slot = self.create(2, LogConfig::default());
+        let slot = self.node.create(2, LogConfig::default());
         let bytes = batch(&mut self.random, 1, 20_000, START.wall);
         for _ in 0..3 {
             self.checkpoint();
@@ -120,7 +110,7 @@ impl Bench {
 /// Returns the number of producers whose second batch a crash has lost.
 fn producers_forgotten(producers: i64) -> usize {
     let mut bench = Bench::new(256);
-    let slot = bench.create(1, LogConfig::default());
+    let slot = bench.node.create(1, LogConfig::default());
     for sequence in 0..2 {
         (0..producers)
             .for_each(|id| _ = bench.produce(slot, id * 7919 % producers, sequence, false).expect("appended"));
@@ -146,7 +136,7 @@ fn a_changed_page_that_is_not_written_is_found() {
 fn a_truncation_restores_any_number_of_producers_from_the_history() {
     const PRODUCERS: i64 = 6_000;
     let mut bench = Bench::new(64);
-    let slot = bench.create(1, LogConfig { segment_bytes: 100_000, ..LogConfig::default() });
+    let slot = bench.node.create(1, LogConfig { segment_bytes: 100_000, ..LogConfig::default() });
     for sequence in 0..3 {
         (0..PRODUCERS).for_each(|id| _ = bench.produce(slot, id, sequence, false).expect("appended"));
     }
@@ -163,7 +153,7 @@ fn a_truncation_restores_any_number_of_producers_from_the_history() {
 fn each_of_the_two_checkpoints_has_the_producers_of_a_large_truncation() {
     const PRODUCERS: i64 = 1_000;
     let mut bench = Bench::new(64);
-    let slot = bench.create(1, LogConfig::default());
+    let slot = bench.node.create(1, LogConfig::default());
     for sequence in 0..2 {
         (0..PRODUCERS).for_each(|id| _ = bench.produce(slot, id, sequence, false).expect("appended"));
     }
@@ -185,7 +175,7 @@ fn each_of_the_two_checkpoints_has_the_producers_of_a_large_truncation() {
 fn aborted_transactions_are_read_from_their_pages() {
     const ABORTS: i64 = 40_000;
     let mut bench = Bench::new(64);
-    let slot = bench.create(1, LogConfig::default());
+    let slot = bench.node.create(1, LogConfig::default());
     // The first transaction ends after all others.
     bench.produce(slot, 1, 0, true).expect("appended");
     for number in 0..=ABORTS {
@@ -218,7 +208,7 @@ fn a_window_of_aborted_transactions_does_not_grow_with_the_log() {
         bench.checkpoint();
     };
     let mut bench = Bench::new(64);
-    let slot = bench.create(1, LogConfig::default());
+    let slot = bench.node.create(1, LogConfig::default());
     abort(&mut bench, slot, 0..3000);
     let (mut bench, slot) = bench.crash();
     assert!(bench.node.store().aborted_known_until(slot, Offset(0)..Offset(10)).is_err(), "a page has to be read");
@@ -233,7 +223,7 @@ fn a_window_of_aborted_transactions_does_not_grow_with_the_log() {
 fn a_checkpoint_writes_only_the_newest_of_many_segments() {
     const SEGMENTS: usize = 100_000;
     let mut bench = Bench::new(256);
-    let slot = bench.create(1, LogConfig { segment_bytes: 1, ..LogConfig::default() });
+    let slot = bench.node.create(1, LogConfig { segment_bytes: 1, ..LogConfig::default() });
     let bytes = batch(&mut bench.random, 1, 10, START.wall);
     (0..SEGMENTS).for_each(|_| _ = bench.node.append(slot, &bytes, 0).expect("appended"));
     bench.checkpoint();
@@ -249,7 +239,7 @@ fn a_checkpoint_writes_only_the_newest_of_many_segments() {
 fn many_partitions_fill_most_of_the_namespace_and_it_opens_with_more_cores() {
     for size in [1_000, 7_000, 15_000, 50_000] {
         let mut bench = Bench::new(64);
-        let slots: Vec<LogSlot> = (0..250).map(|number| bench.create(number, LogConfig::default())).collect();
+        let slots: Vec<LogSlot> = (0..250).map(|number| bench.node.create(number, LogConfig::default())).collect();
         let bytes = batch(&mut bench.random, 1, size, START.wall);
         let held =
             slots.iter().cycle().take_while(|slot| bench.node.append(**slot, &bytes, 0).is_ok()).count() * bytes.len();
@@ -264,7 +254,7 @@ fn many_partitions_fill_most_of_the_namespace_and_it_opens_with_more_cores() {
 #[test]
 fn a_namespace_that_producers_have_filled_opens() {
     let mut bench = Bench::new(16);
-    let slots: Vec<LogSlot> = (0..60).map(|number| bench.create(number, LogConfig::default())).collect();
+    let slots: Vec<LogSlot> = (0..60).map(|number| bench.node.create(number, LogConfig::default())).collect();
     let large = batch(&mut bench.random, 1, 100_000, START.wall);
     (0..100).for_each(|_| _ = bench.node.append(slots[0], &large, 0));
     for (number, slot) in (0..).zip(slots.iter().cycle()) {
@@ -278,7 +268,7 @@ fn a_namespace_that_producers_have_filled_opens() {
 /// The next checkpoint needs room for the last bytes of each partition. Large batches take all blocks that they can get.
 fn open_after_many_partitions_have_begun_a_stretch() -> Result<(), OpenError> {
     let mut bench = Bench::new(256);
-    let slots: Vec<LogSlot> = (0..2500).map(|number| bench.create(number, LogConfig::default())).collect();
+    let slots: Vec<LogSlot> = (0..2500).map(|number| bench.node.create(number, LogConfig::default())).collect();
     let [small, large] = [3000, 1_000_000].map(|size| batch(&mut bench.random, 1, size, START.wall));
     (0..150).for_each(|_| _ = bench.node.append(slots[0], &large, 0).expect("appended"));
     bench.checkpoint();
@@ -302,7 +292,7 @@ fn a_missing_reserve_for_checkpoints_is_found() {
 fn a_truncation_that_changes_all_pages_of_producers_leaves_room_for_checkpoints() {
     const PRODUCERS: i64 = 20_000;
     let mut bench = Bench::new(32);
-    let slot = bench.create(1, LogConfig::default());
+    let slot = bench.node.create(1, LogConfig::default());
     (0..PRODUCERS).for_each(|id| _ = bench.produce(slot, id, 0, false).expect("appended"));
     bench.checkpoint();
     (0..PRODUCERS).step_by(500).for_each(|id| _ = bench.produce(slot, id, 1, false).expect("appended"));
@@ -321,7 +311,8 @@ fn a_truncation_into_many_cleaned_segments_leaves_room_for_checkpoints() {
         max_lag: None,
         delete_retention: Duration::ZERO,
     };
-    let slot = bench.create(1, LogConfig { segment_bytes: 1, compaction: Some(compaction), ..LogConfig::default() });
+    let slot =
+        bench.node.create(1, LogConfig { segment_bytes: 1, compaction: Some(compaction), ..LogConfig::default() });
     for key in 0..SEGMENTS {
         let mut builder = BatchBuilder::new();
         builder.append(START.wall, Some(&key.to_le_bytes()), Some(b"v"), &[]);
@@ -350,8 +341,8 @@ fn a_truncation_into_many_cleaned_segments_leaves_room_for_checkpoints() {
 #[test]
 fn a_large_batch_fits_into_scattered_free_blocks() {
     let mut bench = Bench::new(64);
-    let slots: Vec<LogSlot> = (0..200).map(|number| bench.create(100 + number, LogConfig::default())).collect();
-    let slot = bench.create(1, LogConfig::default());
+    let slots: Vec<LogSlot> = (0..200).map(|number| bench.node.create(100 + number, LogConfig::default())).collect();
+    let slot = bench.node.create(1, LogConfig::default());
     let small = batch(&mut bench.random, 1, 20_000, START.wall);
     slots.iter().cycle().take_while(|slot| bench.node.append(**slot, &small, 0).is_ok()).for_each(drop);
     bench.node.settle();
@@ -375,7 +366,7 @@ fn append_to_each(partitions: u128, batches: i64, value_len: usize) {
     let mut options = options(1);
     (options.store.tail_cache, options.store.copy_out_window) = (4 << 20, 8 << 20);
     let mut bench = Bench::with(512, &options);
-    let slots: Vec<LogSlot> = (0..partitions).map(|number| bench.create(number, LogConfig::default())).collect();
+    let slots: Vec<LogSlot> = (0..partitions).map(|number| bench.node.create(number, LogConfig::default())).collect();
     let bytes = batch(&mut bench.random, 1, value_len, START.wall);
     for slot in slots.iter().cycle().take(batches as usize * slots.len()) {
         bench.node.append(*slot, &bytes, 0).expect("appended");

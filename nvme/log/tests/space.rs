@@ -28,14 +28,7 @@ fn opened_with(faults: FaultPlan, mib: u64, max: u64, seed: u64, options: &OpenO
 }
 
 fn create(node: &mut Node, number: u128) -> LogSlot {
-    for _ in 0..10_000 {
-        let now = node.now;
-        match node.store().create(now, partition(number), 0, LogConfig::default()) {
-            Err(ChangeError::Pressure) => node.turn(),
-            other => return other.expect("created"),
-        }
-    }
-    panic!("the pressure does not end");
+    node.create(number, LogConfig::default())
 }
 
 fn blocks(node: &Node) -> u64 {

@@ -309,6 +309,18 @@ impl Node {
         panic!("the store does not settle");
     }
 
+    /// Creates a partition on core 0. Gives turns as long as the store refuses with `Pressure`.
+    pub fn create(&mut self, number: u128, config: LogConfig) -> LogSlot {
+        for _ in 0..100_000 {
+            let now = self.now;
+            match self.store().create(now, partition(number), 0, config.clone()) {
+                Err(ChangeError::Pressure) => self.turn(),
+                other => return other.expect("created"),
+            }
+        }
+        panic!("the pressure does not end");
+    }
+
     /// Appends on core 0. Gives turns as long as the store refuses with `Pressure`.
     pub fn append(&mut self, slot: LogSlot, batch: &[u8], epoch: i32) -> Result<Appended, AppendError> {
         for _ in 0..100_000 {
