@@ -33,6 +33,7 @@ pub const STAGES: &[Stage] = &[
             "nvme/log/src/write/append.rs",
             "nvme/log/src/write/admission.rs",
             "nvme/log/src/write/lent_buffers.rs",
+            "nvme/log/src/lists/",
             "nvme/log/src/partition/",
             "nvme/log/src/partition_table.rs",
         ],

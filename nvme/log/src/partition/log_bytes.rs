@@ -186,7 +186,7 @@ impl LogBytes {
         self.extents.back_mut().expect("an extent was taken for the batch")
     }
 
-    /// Appends a batch with this sum to the active extent. `bytes` and `place` are the same bytes.
+    /// Appends a batch whose end has this sum to the active extent. `bytes` and `place` are the same bytes.
     pub fn append(&mut self, header: &BatchHeader, (bytes, sum): (&[u8], Sum), place: TailBytes) {
         self.last_extent().append(header, bytes, sum);
         self.push_batch(header, place);

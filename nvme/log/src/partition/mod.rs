@@ -274,7 +274,7 @@ impl Partition {
         (self.link(version), facts)
     }
 
-    /// Appends a batch with this sum at the end of the log. `bytes` and `place` are the same bytes.
+    /// Appends a batch whose end has this sum to the log. `bytes` and `place` are the same bytes.
     pub(crate) fn append(&mut self, header: &BatchHeader, summed: (&[u8], Sum), place: TailBytes, facts: &AppendFacts) {
         self.note_batch(header, facts.rolls, facts.appended_at);
         self.bytes_mut().append(header, summed, place);

@@ -265,6 +265,17 @@ impl CoreSpace {
     /// Frees blocks whose quarantine has ended, and balances the free blocks with the slab pool. `flushed` is the newest
     /// flushed commit. Returns whether blocks were freed.
     pub fn poll(&mut self, now: Now, flushed: u64, partitions: usize, requests: &mut DeviceRequests) -> bool {
+        let is_due = |at: Option<Monotonic>| at.is_some_and(|at| at <= now.monotonic);
+        let has_work = self.quarantine.blocks() > 0
+            || self.trims.as_ref().is_some_and(|trims| trims.next_deadline().is_some())
+            || is_due(self.next_balance)
+            || is_due(self.next_report);
+        has_work && self.work(now, flushed, partitions, requests)
+    }
+
+    /// Most turns do not come here.
+    #[inline(never)]
+    fn work(&mut self, now: Now, flushed: u64, partitions: usize, requests: &mut DeviceRequests) -> bool {
         let before = self.free.count();
         if self.quarantine.blocks() > 0 {
             for released in self.quarantine.poll(now.monotonic, self.lease_cut(), flushed, requests) {

@@ -50,9 +50,13 @@ impl ReplacedExtents {
         self.extents.get(self.places.get(&tenancy)?)
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.bytes == 0
+    }
+
     /// Forgets the extents whose time is over. The quarantine wakes the store then.
     pub fn expire(&mut self, now: Monotonic, cache: &mut ReadCache) {
-        while self.bytes > 0
+        while !self.is_empty()
             && let Some((_, place)) = self.expiries.first().copied().filter(|(at, _)| *at <= now)
         {
             self.expiries.pop_first();

@@ -150,7 +150,9 @@ impl Store {
                 self.scrub.poll(now, self.is_stopping, &mut self.checkpointer, &self.truncations, resources);
             }
             let Resources { space, replaced, read_cache, journal, requests, backpressure, partitions, .. } = resources;
-            replaced.expire(now.monotonic + space.lease_cut(), read_cache);
+            if !replaced.is_empty() {
+                replaced.expire(now.monotonic + space.lease_cut(), read_cache);
+            }
             if space.poll(now, journal.commits().flushed(), partitions.len(), requests) {
                 backpressure.on_freed();
             }

@@ -327,14 +327,14 @@ impl AppendCall<'_> {
             incoming.stamp(&mut into[range.clone()]);
         };
         let (version, up_to) = (link.version, header.next_offset());
+        let sum = Sum::of_covered(header);
         match buffer {
             None => {
                 let (at, into) = journal.stage_bytes(len);
                 fill(into);
                 let (at, bytes) = (at + range.start, &into[range]);
-                let sum = Sum::of_batch(bytes, header);
                 partition.append(header, (bytes, sum), TailBytes::Staged { at }, &facts);
-                journal.add_sum(at, sum);
+                journal.add_sum(at + size - sum.len(), sum);
                 if partition.on_append_staged(version, up_to) {
                     journal.add_appender(slot);
                 }
@@ -344,7 +344,6 @@ impl AppendCall<'_> {
                 buffer.truncate(len);
                 let record = buffer.freeze();
                 let bytes = record.slice(range);
-                let sum = Sum::of_batch(&bytes, header);
                 partition.append(header, (&bytes, sum), TailBytes::Ready(bytes.clone()), &facts);
                 let (appended, effects) = (Some(up_to), Vec::new());
                 let record = PendingRecord { version, record, appended, effects, writes: 0, needs_flush: false };

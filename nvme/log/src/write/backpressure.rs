@@ -79,6 +79,14 @@ impl Backpressure {
             self.level = level;
             events.push(LogEvent::Pressure { level });
         }
+        if self.anyone_waits || self.space_retry.is_some() {
+            self.tell_of_room(now, is_idle, events);
+        }
+        self.was_freed = false;
+    }
+
+    #[cold]
+    fn tell_of_room(&mut self, now: Now, is_idle: bool, events: &mut Vec<LogEvent>) {
         let idle_retry = self.idle_deadline(is_idle).is_some_and(|at| at <= now.monotonic);
         if idle_retry {
             self.next_idle_retry = now.monotonic + IDLE_RETRY;
@@ -88,7 +96,6 @@ impl Backpressure {
             (self.anyone_waits, self.space_retry) = (false, None);
             events.push(LogEvent::Room);
         }
-        self.was_freed = false;
     }
 
     fn idle_deadline(&self, is_idle: bool) -> Option<Monotonic> {

@@ -26,10 +26,14 @@ impl Sum {
 
     /// The sum of a batch with this header, whose CRC was checked. Reads only the bytes that this CRC does not cover.
     pub fn of_batch(bytes: &[u8], header: &BatchHeader) -> Sum {
-        let (start, covered) = bytes.split_at(CRC_COVERS_FROM);
-        let sum = Sum::of(start).then(Sum { len: covered.len(), crc: header.crc });
+        let sum = Sum::of(&bytes[..CRC_COVERS_FROM]).then(Sum::of_covered(header));
         debug_assert_eq!(sum, Sum::of(bytes), "only checked batches are appended");
         sum
+    }
+
+    /// The sum of the end of a checked batch that its CRC covers. It costs nothing.
+    pub fn of_covered(header: &BatchHeader) -> Sum {
+        Sum { len: header.size as usize - CRC_COVERS_FROM, crc: header.crc }
     }
 
     /// The sum of these bytes and the next ones.
@@ -51,6 +55,13 @@ impl Sum {
     pub fn crc_behind(self, before: u32) -> u32 {
         crc::append_crc(before, self.crc, self.len)
     }
+
+    /// The CRC of bytes with the CRC `before`, followed by `bytes`, whose end has this sum. Reads only their start.
+    pub fn crc_as_end_of(self, bytes: &[u8], before: u32) -> u32 {
+        let (start, end) = bytes.split_at(bytes.len() - self.len);
+        debug_assert_eq!(self, Sum::of(end), "only checked batches are appended");
+        self.crc_behind(if start.is_empty() { before } else { crc::append_bytes(before, start) })
+    }
 }
 
 #[cfg(test)]
@@ -66,6 +77,9 @@ mod tests {
         let (batch, _) = CheckedBatch::check(&bytes).expect("a good batch");
         let whole = Sum::of_batch(&bytes, batch.header());
         assert_eq!(whole, Sum::of(&bytes));
+        for end in [whole, Sum::of_covered(batch.header())] {
+            assert_eq!(end.crc_as_end_of(&bytes, 77), crc::append_bytes(77, &bytes));
+        }
         let (first, last) = bytes.split_at(1000);
         assert_eq!(Sum::of(first).then(Sum::of(last)), whole);
         assert_eq!(Sum::of(first).then_bytes(last), whole);

@@ -259,11 +259,12 @@ impl Extent {
         }
     }
 
-    /// Adds a batch with this sum to the index. Its bytes are copied out later.
+    /// Adds a batch to the index. `sum` is that of its last bytes, or of all. The bytes are copied out later.
     pub fn append(&mut self, header: &BatchHeader, bytes: &[u8], sum: Sum) {
-        let len = sum.len() as u64;
+        let len = bytes.len() as u64;
         if len > STRETCH_MAX {
-            self.append_in_pieces(header, bytes, sum, u64::MAX);
+            let whole = Sum::of(&bytes[..bytes.len() - sum.len()]).then(sum);
+            self.append_in_pieces(header, bytes, whole, u64::MAX);
             return;
         }
         if self.open.as_ref().is_some_and(|open| self.state.len - open.start + len > STRETCH_MAX) {
@@ -272,7 +273,7 @@ impl Extent {
         self.note_header(header);
         let (start, seed) = (self.state.len, self.seed);
         let open = self.open.get_or_insert(OpenStretch { start, base: header.base_offset, crc: seed });
-        open.crc = sum.crc_behind(open.crc);
+        open.crc = sum.crc_as_end_of(bytes, open.crc);
         let opened = open.start;
         self.state.len += len;
         debug_assert!(self.state.len <= self.state.blocks.bytes(), "the extent has grown for the batch");
