@@ -1,4 +1,4 @@
-//! Turns what the scrub finds into log lines and metrics (nvme/README.md#the-scrub).
+//! Turns what the scrub finds into log lines and metrics (nvme/DECAY.md#the-scrub).
 
 use base::counters::{CoreCounters, Counter};
 use base::{Offset, PartitionId, WallMillis};
