@@ -27,6 +27,7 @@ struct PartitionAnswer {
     response: PartitionResponse,
     /// `None` if no core is asked.
     place: Option<(PartitionId, CoreId)>,
+    /// They stay after an error, so that a helper thread frees them if they are many.
     slices: Vec<Vec<ProducerFacts>>,
 }
 
@@ -68,7 +69,8 @@ impl ProducersQuery {
         };
         if self.described + producers.len() > DESCRIBED_PRODUCERS_MAX {
             let text = format!(
-                "One response describes at most {DESCRIBED_PRODUCERS_MAX} producers. Ask about fewer partitions at once."
+                "The partitions of a request may have at most {DESCRIBED_PRODUCERS_MAX} producers together. Ask about fewer \
+                 partitions, or lower producer.id.expiration.ms."
             );
             return answer.fail(ErrorCode::InvalidRequest, Some(text.into()));
         }
@@ -110,10 +112,12 @@ impl PartitionAnswer {
     fn fail(&mut self, error: ErrorCode, text: Option<KafkaString>) {
         self.response.error_code = error.code();
         self.response.error_message = text;
-        self.slices.clear();
     }
 
     fn into_response(self) -> PartitionResponse {
+        if self.response.error_code != ErrorCode::None.code() {
+            return self.response;
+        }
         let active_producers = self.slices.into_iter().flatten().map(producer_state).collect();
         PartitionResponse { active_producers, ..self.response }
     }
