@@ -564,6 +564,7 @@ fn an_unreadable_block_of_the_journal_stops_an_opening_only_in_the_place_of_a_co
         let slot = node.store().find(partition(1)).expect("it is there");
         assert_eq!((node.store().partition(slot).end(), &node.report.suspects[..]), (end, &[][..]), "block {number}");
     }
-    // The checkpoint has the first three commits. Three of two blocks follow it, and then the place of the next one.
-    assert_eq!(refused, Vec::from_iter(3..10));
+    // The checkpoint has the first three commits. Three of two blocks follow it, and then the places of the next
+    // one and of its marker.
+    assert_eq!(refused, Vec::from_iter(3..11));
 }

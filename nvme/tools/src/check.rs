@@ -213,6 +213,8 @@ fn walk_lanes(
         }
         match walk.end {
             JournalEnd::Stopped | JournalEnd::Quiet | JournalEnd::WholeRing => {}
+            // The commit may be whole, and only unreadable.
+            JournalEnd::InFlight { .. } if walk.bad_block.is_some() => {}
             JournalEnd::InFlight { sequence } => {
                 let text = format!(
                     "commit {sequence} was being written when the last run ended; it had not been acknowledged"

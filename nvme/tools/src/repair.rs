@@ -57,25 +57,19 @@ pub fn plan_repair(source: impl BlockSource + 'static, options: RepairOptions) -
     let mut overlay = Overlay::new(source);
     let mut audit = Vec::new();
     let named = named_partitions(&mut overlay)?;
-    let mut unread_commit = None;
     match trial::try_open(&mut overlay, false) {
         Ok(report) if report.suspects.is_empty() && !options.extents => {
             return Ok(RepairPlan { report: RepairReport::default(), search: Search::default() });
         }
         Ok(report) if report.suspects.is_empty() => {}
         Ok(_) => audit.push("some partitions may have lost records".to_owned()),
-        Err(ToolError::Refused(error @ OpenError::ShardUnreadable { .. })) => {
+        Err(ToolError::Refused(error @ (OpenError::ShardUnreadable { .. } | OpenError::CommitUnreadable { .. }))) => {
             audit.push(format!("the namespace could not be opened: {error}"));
-        }
-        Err(ToolError::Refused(OpenError::CommitUnreadable { block, error })) => {
-            audit.push(format!("block {} of the journal could not be read: {error}", block.0));
-            unread_commit = Some(Loss::Commit { block: block.0 });
         }
         Err(error) => return Err(error),
     }
     overlay.reset();
     let (mut losses, remaining) = try_giving_up(&mut overlay, &Search::default())?;
-    losses.extend(unread_commit);
     for (shard, partition) in named {
         if losses.contains(&Loss::Shard { shard: shard.0 }) && !remaining.contains(&partition) {
             losses.push(Loss::Partition { partition: partition.to_string() });
@@ -156,6 +150,7 @@ fn give_up<N: Namespace>(
     unreadable: &[UnreadableRecords],
 ) -> Result<(Vec<Loss>, BTreeSet<PartitionId>), ToolError> {
     let mut losses: Vec<Loss> = opened.unreadable_shards.iter().map(|shard| Loss::Shard { shard: shard.0 }).collect();
+    losses.extend(opened.unread_commits.iter().map(|block| Loss::Commit { block: block.0 }));
     let mut suspects: Vec<(PartitionId, Offset)> = session.store().suspects();
     suspects.sort();
     for (id, from) in suspects {

@@ -243,8 +243,8 @@ fn a_repair_gives_up_a_block_of_the_journal_only_in_the_place_of_a_commit() {
     };
     let plan = |block| plan_repair(failing(block), RepairOptions::default()).expect("a plan");
     let status = |block| check_source(failing(block), CheckOptions::default(), &mut |_| ()).expect("checked").status;
-    assert_eq!((status(last + 2), status(records)), (CheckStatus::Recoverable, CheckStatus::Damaged));
-    assert_eq!(plan(last + 2).report.losses, []);
+    assert_eq!((status(last + 3), status(records)), (CheckStatus::Recoverable, CheckStatus::Damaged));
+    assert_eq!(plan(last + 3).report.losses, []);
     assert_eq!(plan(last + 1).report.losses, [Loss::Commit { block: last + 1 }]);
     let planned = plan(records);
     let is_of_append =

@@ -188,6 +188,13 @@ fn report(opened: &Opened) {
     for damage in &report.damages {
         tracing::error!(?damage, "found damage in the journal");
     }
+    if let Some(block) = report.unread_unused.first() {
+        tracing::warn!(
+            block = block.0,
+            blocks = report.unread_unused.len(),
+            "the device cannot read blocks of the journal; the start did not need them, but check the health of the device"
+        );
+    }
     for shard in &report.older_checkpoints {
         tracing::warn!(shard = shard.0, "cannot use the newest checkpoint; recovered from the one before");
     }

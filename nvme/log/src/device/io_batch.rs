@@ -35,7 +35,6 @@ pub struct IoBatch {
     error: Option<DeviceError>,
     /// The first error of a `read_copy`.
     copy_error: Option<DeviceError>,
-    /// The blocks that `read_copy` could not read.
     unread: Vec<Block>,
 }
 
@@ -75,9 +74,9 @@ impl IoBatch {
         self.copy_error
     }
 
-    /// One of these blocks that `read_copy` could not read.
-    pub fn unread_in(&self, range: BlockRange) -> Option<Block> {
-        self.unread.iter().copied().find(|block| (range.start..range.end()).contains(block))
+    /// The blocks that `read_copy` could not read.
+    pub fn unread(&self) -> &[Block] {
+        &self.unread
     }
 
     /// The next `copy_error` is about later reads.

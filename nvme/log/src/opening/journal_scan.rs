@@ -8,6 +8,7 @@ use nvme_format::journal::{CommitHeader, CommitKind, JournalRecords, first_link}
 use nvme_format::record::JournalRecordView;
 use nvme_format::root::Root;
 use nvme_format::{Generation, Superblock};
+use std::ops::Range;
 
 /// Blocks of one read. They are enough for several device commands at a time.
 const CHUNK_BLOCKS: u64 = 1024;
@@ -31,8 +32,8 @@ pub struct JournalScan {
     search: Option<u64>,
     commits: Vec<Commit>,
     damages: Vec<JournalDamage>,
-    /// The blocks of each commit that the scan has looked for in vain.
-    missed: Vec<BlockRange>,
+    /// The positions of each commit that the scan has looked for in vain, and of the block that may confirm it.
+    missed: Vec<Range<u64>>,
     /// Sequence up to which the commits say that the lane was durable.
     durable: u64,
     stopped_cleanly: bool,
@@ -133,9 +134,10 @@ impl JournalScan {
         &self.damages
     }
 
-    /// Only these blocks may hold acknowledged records that the scan has not found.
-    pub fn missed(&self) -> &[BlockRange] {
-        &self.missed
+    /// Returns whether the scan has looked at this block in vain for a commit, or for the marker that follows a missing one.
+    pub fn has_missed(&self, block: Block) -> bool {
+        let mut positions = self.missed.iter().cloned().flatten();
+        positions.any(|position| self.ring.0 + position % self.ring_blocks == block.0)
     }
 
     pub fn stopped_cleanly(&self) -> bool {
@@ -194,8 +196,8 @@ impl JournalScan {
         match (judge_journal(finding), commit) {
             (JournalDecision::Accept, Some((commit, crc))) => self.accept(commit, crc),
             (JournalDecision::Search, _) => {
-                let count = found.map_or(1, |(header, _)| header.written_blocks() as u32);
-                self.missed.push(BlockRange::new(Block(self.ring.0 + position % self.ring_blocks), count));
+                let blocks = found.map_or(1, |(header, _)| header.written_blocks());
+                self.missed.push(position..position + blocks + 1);
                 self.search = Some(position + 1);
             }
             _ => self.done = true,

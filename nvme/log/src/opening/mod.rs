@@ -217,7 +217,7 @@ impl Opening {
                 for (scan, result) in reads {
                     self.scans[scan].take(self.io.result(result));
                 }
-                self.ensure_no_commit_is_unread()?;
+                self.judge_unread_blocks()?;
                 self.read_journal()
             }
             Step::Replay => self.replay()?,
@@ -306,12 +306,16 @@ impl Opening {
     }
 
     /// A block that the device cannot read matters only in the place of a commit. Another attempt may be able to read it.
-    fn ensure_no_commit_is_unread(&self) -> Result<(), OpenError> {
-        let unread = self.scans.iter().flat_map(JournalScan::missed).find_map(|blocks| self.io.unread_in(*blocks));
-        match unread.zip(self.io.copy_error()) {
-            Some((block, error)) if !self.options.accept_loss => Err(OpenError::CommitUnreadable { block, error }),
-            _ => Ok(()),
+    fn judge_unread_blocks(&mut self) -> Result<(), OpenError> {
+        let is_missed = |block: &Block| self.scans.iter().any(|scan| scan.has_missed(*block));
+        let (mut needed, unused): (Vec<Block>, Vec<Block>) = self.io.unread().iter().copied().partition(is_missed);
+        needed.sort_unstable();
+        if let Some((&block, error)) = needed.first().zip(self.io.copy_error()).filter(|_| !self.options.accept_loss) {
+            return Err(OpenError::CommitUnreadable { block, error });
         }
+        self.report.unread_commits = needed;
+        self.report.unread_unused = unused;
+        Ok(())
     }
 
     /// Applies the journal to the shards, then checks extent writes that may have been lost with the power.

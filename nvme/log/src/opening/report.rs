@@ -91,6 +91,10 @@ pub struct RecoveryReport {
     /// Copies of the superblock that were unreadable, damaged or old. The opening has written them again.
     pub rewritten_superblocks: Vec<usize>,
     pub damages: Vec<JournalDamage>,
+    /// Unreadable blocks of the journal that may hold commits. Only `OpenOptions::accept_loss` gives them up.
+    pub unread_commits: Vec<Block>,
+    /// Unreadable blocks of the journal that the opening did not need.
+    pub unread_unused: Vec<Block>,
     /// Shards whose newest checkpoint could not be used. They were recovered from the previous one.
     pub older_checkpoints: Vec<ShardId>,
     /// Shards without any readable checkpoint.
