@@ -357,28 +357,52 @@ fn a_new_index_does_not_make_a_damaged_batch_readable() {
     assert_eq!(fixture.lost(), [100]);
 }
 
-#[test]
-fn the_journal_of_a_quiet_node_may_decay() {
-    /// The store looks for changes so often.
-    const LOOK: Duration = Duration::from_secs(INTERVAL.as_secs() / 8);
-    let mut fixture = Fixture::with_records();
+/// A node whose last change is two looks of the store ago. No cycle of the scrub has asked for a checkpoint since.
+fn quiet_node() -> Fixture {
+    let mut fixture = Fixture::new(32 * MIB);
     let began = fixture.node.now.monotonic;
     assert_eq!(fixture.scrub(), Findings::default());
     (0..3).for_each(|_| fixture.append(300));
-    fixture.run_until(|node| node.now.monotonic.since(began) > LOOK * 5 / 2);
+    fixture.run_until(|node| node.now.monotonic.since(began) > INTERVAL / 4 + INTERVAL / 16);
     fixture.run_until(|node| !node.store().is_checkpointing());
-    assert!(!has_ended(&mut fixture.node), "no cycle has asked for a checkpoint");
-    let (map, medium) = (fixture.node.superblock.map, fixture.node.disk.seen());
-    let value_end = fixture.batches[1200].last_chunk::<64>().expect("it is longer");
-    let ring = (0..map.ring_blocks).map(|number| Block(map.ring(LaneId(0)).0 + number));
-    let has_value = |block: &Block| medium.read_range(BlockRange::new(*block, 1)).windows(64).any(|it| it == value_end);
-    let bad_blocks: Vec<Block> = ring.filter(has_value).collect();
-    assert_eq!(bad_blocks.len(), 1);
-    fixture.node.disk.set_faults(FaultPlan { bad_blocks, ..FaultPlan::none() });
-    fixture = fixture.kill();
-    let slot = fixture.slot();
-    assert_eq!(fixture.node.store().partition(slot).suspect_from(), None);
-    assert_eq!(fixture.lost(), [0; 0]);
+    fixture.node.settle();
+    assert!(!has_ended(&mut fixture.node));
+    fixture
+}
+
+#[test]
+fn any_block_of_the_journal_of_a_quiet_node_may_decay() {
+    let (map, medium) = (quiet_node().node.superblock.map, quiet_node().node.disk.seen());
+    let ring = (map.ring(LaneId(0)).0..).map(|block| BlockRange::new(Block(block), 1));
+    let used = ring.take_while(|block| medium.read_range(*block).iter().any(|byte| *byte != 0)).count() as u64;
+    assert!(used >= 4, "{used} blocks");
+    for (number, is_stopped) in (0..used).flat_map(|number| [(number, false), (number, true)]) {
+        let mut fixture = quiet_node();
+        if is_stopped {
+            fixture.node.store().stop();
+            fixture.run_until(|node| node.cores[0].events.iter().any(|event| matches!(event, LogEvent::Stopped)));
+        }
+        // A changed bit in the padding behind the records does no harm.
+        (0..300).for_each(|_| fixture.flip(Block(map.ring(LaneId(0)).0 + number + u64::from(is_stopped))));
+        fixture = fixture.kill();
+        assert_eq!(fixture.node.report.suspects, [], "block {number}, stopped: {is_stopped}");
+        assert_eq!(fixture.lost(), [0; 0]);
+    }
+}
+
+#[test]
+fn both_checkpoints_of_a_quiet_node_have_its_changes() {
+    for slot in [0, 1] {
+        let mut fixture = quiet_node();
+        let (map, medium) = (fixture.node.superblock.map, fixture.node.disk.seen());
+        let value_end = fixture.batches[0].last_chunk::<64>().expect("it is longer");
+        let has_value =
+            |block: &Block| medium.read_range(BlockRange::new(*block, 1)).windows(64).any(|it| it == value_end);
+        let commit = (map.ring(LaneId(0)).0..).map(Block).find(has_value).expect("the journal has the batch");
+        fixture.node.disk.set_faults(FaultPlan { bad_blocks: vec![commit], ..FaultPlan::none() });
+        fixture.flip(map.root(ShardId(0), slot));
+        assert_eq!(fixture.kill().lost(), [0; 0]);
+    }
 }
 
 #[test]

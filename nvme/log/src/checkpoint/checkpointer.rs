@@ -25,8 +25,8 @@ const SPARSE: u64 = 4;
 const SPARSE_FROM: u64 = 1024 * 1024;
 /// While the namespace is exhausted, rounds that only free space follow each other after this time.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(5);
-/// Two rounds themselves add so many blocks to the journal: a commit and a marker each.
-const IDLE_BLOCKS: u64 = 4;
+/// Two rounds themselves add so many blocks to the journal: a commit each.
+const IDLE_BLOCKS: u64 = 2;
 /// Ranges of older checkpoints that one turn frees.
 const FREED_A_TURN: usize = 512;
 
@@ -285,7 +285,7 @@ impl Checkpointer {
         let record = JournalRecord::CheckpointPublished { sequence: start.next_sequence - 1, root: self.newest.slot };
         let record = JournalRecordView { shard: self.shard, record };
         if journal.reserve(record.encoded_len(), RingShare::Internal, memory, partitions).is_ok() {
-            journal.stage(&record, None);
+            journal.stage_notice(&record);
         }
     }
 

@@ -84,6 +84,8 @@ struct OpenCommit {
     used: usize,
     /// The sum of the first bytes behind the header.
     sum: Sum,
+    /// The bytes of the records from `stage_notice`.
+    notices: usize,
     kind: CommitKind,
     effects: Vec<CommitEffect>,
     needs_flush: bool,
@@ -96,6 +98,7 @@ impl OpenCommit {
             buffer,
             used: COMMIT_HEADER_SIZE,
             sum: Sum::default(),
+            notices: 0,
             kind: CommitKind::Records,
             effects,
             needs_flush: false,
@@ -137,8 +140,8 @@ pub struct Journal {
     commits: Commits,
     /// Sequence up to which a closed commit says that the journal is flushed.
     stated: u64,
-    /// The newest commit with records.
-    last_records: u64,
+    /// The newest commit with other records than notices.
+    last_change: u64,
     marker_delay: Duration,
     /// The blocks from this position on were never written. No commit is closed into that part.
     unwritten_from: Option<u64>,
@@ -169,7 +172,7 @@ impl Journal {
             spare: None,
             commits: Commits::new(policy, before),
             stated: before,
-            last_records: before,
+            last_change: before,
             marker_delay,
             unwritten_from: None,
             is_zeroing: false,
@@ -241,6 +244,12 @@ impl Journal {
         let (_, mut bytes) = self.stage_bytes(record.encoded_len());
         record.encode(&mut bytes);
         self.open_commit().effects.extend(effects);
+    }
+
+    /// Stages a record whose loss costs nothing, and for which there is room.
+    pub fn stage_notice(&mut self, record: &JournalRecordView<'_>) {
+        self.stage(record, None);
+        self.open_commit().notices += record.encoded_len();
     }
 
     /// Stages a record for which there is room. Returns its index in the commit, and its `len` bytes, which the caller
@@ -345,6 +354,9 @@ impl Journal {
             return false;
         }
         let mut open = self.open.take().expect("there is one");
+        if open.used > COMMIT_HEADER_SIZE + open.notices {
+            self.last_change = self.next.next_sequence + u64::from(wrap > 0);
+        }
         let wrap = (wrap > 0).then(|| {
             let mut block = self.spare.take().expect("reserved with the commit");
             block.fill(0);
@@ -364,9 +376,6 @@ impl Journal {
             let newest = partitions.get_mut(slot).and_then(|partition| partition.on_commit_closed(&bytes));
             let appended = newest.map(|(version, up_to)| CommitEffect::Appended { slot, version, up_to });
             open.effects.extend(appended);
-        }
-        if open.kind == CommitKind::Records {
-            self.last_records = header.sequence;
         }
         self.stated = header.flushed;
         let (sequence, effects, needs_flush) = (header.sequence, open.effects, open.needs_flush);
@@ -390,7 +399,9 @@ impl Journal {
             payload_len: payload.len() as u32,
             payload_crc: payload.crc(),
             previous: self.next.previous,
-            flushed: self.commits.flushed(),
+            // Nothing confirms the commits after the last change. So their decay looks like the end of the journal, and
+            // makes no partition suspect.
+            flushed: self.commits.flushed().min(self.last_change),
         }
     }
 
@@ -407,7 +418,7 @@ impl Journal {
     /// Returns whether the newest records are durable, but no later commit says so. Then a marker has to say it, or
     /// else their loss would look like the end of the journal (nvme/README.md rule 4).
     fn needs_marker(&self) -> bool {
-        let (last, flushed) = (self.last_records, self.commits.flushed());
+        let (last, flushed) = (self.last_change, self.commits.flushed());
         self.state != State::Ended && self.is_idle() && flushed >= last && self.stated < last
     }
 

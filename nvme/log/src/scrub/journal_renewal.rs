@@ -1,5 +1,5 @@
-//! Asks for checkpoints while the journal has recent changes, however slowly it fills. So no commit is needed for long
-//! enough to decay, and the scrub need not read the journal.
+//! Asks for checkpoints while the journal has recent changes, however slowly it fills. So no change depends on the journal
+//! for long, and the scrub need not read it (nvme/DECAY.md#the-journal).
 
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::numbers::Numbers;
@@ -11,28 +11,35 @@ const INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 pub struct JournalRenewal {
     interval: Duration,
-    next_look: Monotonic,
-    /// The next version of the core at the last two looks, the older one first.
-    versions: Option<[u64; 2]>,
+    /// `None` before the first turn.
+    next_look: Option<Monotonic>,
+    /// The next version of the core at the last look. Each change takes a version.
+    next_version: u64,
+    /// The checkpoints that may lack the last change.
+    outdated: u8,
 }
 
 impl JournalRenewal {
-    pub fn new(cycle_time: Duration) -> JournalRenewal {
-        JournalRenewal { interval: INTERVAL_MAX.min(cycle_time / 4), next_look: Monotonic::ZERO, versions: None }
+    /// `numbers` are those with which the core starts.
+    pub fn new(cycle_time: Duration, numbers: Numbers) -> JournalRenewal {
+        let interval = INTERVAL_MAX.min(cycle_time / 4);
+        JournalRenewal { interval, next_look: None, next_version: numbers.next_version(), outdated: 0 }
     }
 
     /// Returns when to call again.
     pub fn poll(&mut self, now: Monotonic, numbers: Numbers, checkpointer: &mut Checkpointer) -> Monotonic {
-        if now >= self.next_look {
-            let version = numbers.next_version();
-            // Each start writes two checkpoints, and the first turn may have changes that they lack.
-            let [older, newer] = self.versions.unwrap_or([version, 0]);
-            if version != older {
+        let next_look = self.next_look.get_or_insert(now + self.interval);
+        if now >= *next_look {
+            *next_look = now + self.interval;
+            if numbers.next_version() != self.next_version {
+                self.next_version = numbers.next_version();
+                self.outdated = 2;
+            }
+            if self.outdated > 0 {
+                self.outdated -= 1;
                 checkpointer.request();
             }
-            self.versions = Some([newer, version]);
-            self.next_look = now + self.interval;
         }
-        self.next_look
+        *next_look
     }
 }

@@ -20,6 +20,7 @@ use crate::checkpoint::checkpointer::Checkpointer;
 use crate::config::StoreOptions;
 use crate::deletion::truncations::Truncations;
 use crate::device::device_requests::ReadTarget;
+use crate::numbers::Numbers;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, Monotonic, Now, Offset, PartitionId, Tenancy, Uuid};
 use extent_check::{ExtentCheck, PlacedExtent};
@@ -86,14 +87,14 @@ pub struct Scrub {
 }
 
 impl Scrub {
-    pub fn new(namespace: Uuid, map: RegionMap, options: &StoreOptions) -> Scrub {
+    pub fn new(namespace: Uuid, map: RegionMap, numbers: Numbers, options: &StoreOptions) -> Scrub {
         Scrub {
             namespace,
             map,
             cycle_time: options.scrub_interval / 2,
             read_deadline: options.read_deadline,
             pace: Pace::new(options.scrub_bytes_per_second),
-            renewal: JournalRenewal::new(options.scrub_interval / 2),
+            renewal: JournalRenewal::new(options.scrub_interval / 2, numbers),
             wakes_at: Some(Monotonic::ZERO),
             is_yielding: false,
             starts_at: None,

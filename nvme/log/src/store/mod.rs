@@ -72,9 +72,9 @@ impl Store {
         resources.page_cache = PageCache::new(options.durability, cores, map.rings_end());
         let ring_zeroes = RingZeroes::new(new_ring, &mut resources.journal);
         Store {
+            scrub: Scrub::new(seed.namespace, map, resources.numbers, &options),
             resources,
             cleaner: Cleaner::new(map, cores, Random::from_seed(random.clone().next_u64()), options.read_deadline),
-            scrub: Scrub::new(seed.namespace, map, &options),
             appender: Appender::new(geometry.direct_write_from, random),
             copy_out: CopyOut::default(),
             tail_cache,
