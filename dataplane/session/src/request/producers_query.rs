@@ -7,18 +7,37 @@ use crate::request::errors;
 use crate::request::questions::Questions;
 use base::{CoreId, PartitionId, ProducerId};
 use handoff::{
-    Command, DescribeProducers, DescribeProducersEntry, DescribedProducers, EntryIndex, PartitionError,
-    PendingRequestId, ProducerFacts,
+    Command, DescribeProducers, DescribeProducersEntry, DescribedProducers, EntryIndex, PRODUCERS_AN_OUTCOME,
+    PartitionError, PendingRequestId, ProducerFacts,
 };
+use std::ops::Range;
 use wire::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use wire::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use wire::{ErrorCode, KafkaString};
 
+/// The producers of each chunk but the first. The allocator gives so large a block back to the system, unlike many small
+/// ones.
+const CHUNK_PRODUCERS: usize = 1 << 20;
+
 #[derive(Debug)]
 pub struct ProducersQuery {
     questions: Questions<PartitionAnswer, DescribeProducersEntry>,
-    /// The producers that the cores have described, also those of partitions that have failed since.
-    described: usize,
+    described: FactList,
+}
+
+/// The producers that the cores have described, also those of partitions that have failed since.
+#[derive(Debug, Default)]
+struct FactList {
+    /// No chunk grows beyond its first capacity, because that would copy it in one turn.
+    chunks: Vec<Vec<ProducerFacts>>,
+    len: usize,
+}
+
+/// Where a `FactList` has some producers of one partition.
+#[derive(Debug)]
+struct Slice {
+    chunk: usize,
+    range: Range<usize>,
 }
 
 #[derive(Debug)]
@@ -27,8 +46,7 @@ struct PartitionAnswer {
     response: PartitionResponse,
     /// `None` if no core is asked.
     place: Option<(PartitionId, CoreId)>,
-    /// They stay after an error, so that a helper thread frees them if they are many.
-    slices: Vec<Vec<ProducerFacts>>,
+    slices: Vec<Slice>,
 }
 
 impl ProducersQuery {
@@ -48,12 +66,12 @@ impl ProducersQuery {
             }
             questions.end_topic(&topic.name);
         }
-        ProducersQuery { questions, described: 0 }
+        ProducersQuery { questions, described: FactList::default() }
     }
 
     /// The partitions and producers of the response.
     pub fn item_count(&self) -> usize {
-        self.questions.partition_count() + self.described
+        self.questions.partition_count() + self.described.len
     }
 
     /// Sends the next commands, and returns their number.
@@ -67,15 +85,16 @@ impl ProducersQuery {
             Ok(described) => described,
             Err(error) => return answer.fail(errors::of_partition(error), None),
         };
-        if self.described + producers.len() > DESCRIBED_PRODUCERS_MAX {
+        if self.described.len + producers.len() > DESCRIBED_PRODUCERS_MAX {
             let text = format!(
                 "The partitions of a request may have at most {DESCRIBED_PRODUCERS_MAX} producers together. Ask about fewer \
                  partitions, or lower producer.id.expiration.ms."
             );
             return answer.fail(ErrorCode::InvalidRequest, Some(text.into()));
         }
-        self.described += producers.len();
-        answer.slices.extend(Some(producers).filter(|slice| !slice.is_empty()));
+        if !producers.is_empty() {
+            answer.slices.push(self.described.push(&producers));
+        }
         let (partition, core) = answer.place.expect("its core has answered");
         if let Some(from) = next {
             self.questions.ask_again(core, DescribeProducersEntry { index, partition, from });
@@ -84,7 +103,7 @@ impl ProducersQuery {
 
     pub fn into_response(self) -> DescribeProducersResponse {
         let topic = |name, answers: Vec<PartitionAnswer>| {
-            let partitions = answers.into_iter().map(PartitionAnswer::into_response).collect();
+            let partitions = answers.into_iter().map(|answer| answer.into_response(&self.described)).collect();
             TopicResponse { name, partitions, ..Default::default() }
         };
         DescribeProducersResponse { topics: self.questions.into_topics(topic), ..Default::default() }
@@ -112,14 +131,32 @@ impl PartitionAnswer {
     fn fail(&mut self, error: ErrorCode, text: Option<KafkaString>) {
         self.response.error_code = error.code();
         self.response.error_message = text;
+        self.slices.clear();
     }
 
-    fn into_response(self) -> PartitionResponse {
-        if self.response.error_code != ErrorCode::None.code() {
-            return self.response;
-        }
-        let active_producers = self.slices.into_iter().flatten().map(producer_state).collect();
+    fn into_response(self, described: &FactList) -> PartitionResponse {
+        let mut active_producers = Vec::with_capacity(self.slices.iter().map(|slice| slice.range.len()).sum());
+        active_producers.extend(self.slices.iter().flat_map(|slice| described.get(slice)).copied().map(producer_state));
         PartitionResponse { active_producers, ..self.response }
+    }
+}
+
+impl FactList {
+    fn push(&mut self, producers: &[ProducerFacts]) -> Slice {
+        match self.chunks.last() {
+            None => self.chunks.push(Vec::with_capacity(PRODUCERS_AN_OUTCOME)),
+            Some(last) if last.len() + producers.len() <= last.capacity() => {}
+            Some(_) => self.chunks.push(Vec::with_capacity(CHUNK_PRODUCERS)),
+        }
+        let chunk = self.chunks.len() - 1;
+        let start = self.chunks[chunk].len();
+        self.chunks[chunk].extend_from_slice(producers);
+        self.len += producers.len();
+        Slice { chunk, range: start..start + producers.len() }
+    }
+
+    fn get(&self, slice: &Slice) -> &[ProducerFacts] {
+        &self.chunks[slice.chunk][slice.range.clone()]
     }
 }
 
