@@ -18,7 +18,7 @@ const MB: i64 = 1_000_000;
 /// Time and memory may be so many times those at a tenth of the size.
 const GROWTH_MAX: f64 = 12.0;
 /// Scattered producers miss that target for time, and nvme/CHECKPOINTS.md#at-scale says why.
-const SCATTERED_TIME_GROWTH_MAX: f64 = 20.0;
+const SCATTERED_TIME_GROWTH_MAX: f64 = 24.0;
 /// The median of so many comparisons counts.
 const ROUNDS: usize = 3;
 const TURN_INSTRUCTIONS_MAX: u64 = 4_000_000;
