@@ -357,7 +357,7 @@ fn a_new_index_does_not_make_a_damaged_batch_readable() {
     assert_eq!(fixture.lost(), [100]);
 }
 
-/// A node whose last change is two looks of the store ago. No cycle of the scrub has asked for a checkpoint since.
+/// A node that has been idle long enough to write two checkpoints of its last change. No cycle of the scrub has caused them.
 fn quiet_node() -> Fixture {
     let mut fixture = Fixture::new(32 * MIB);
     let began = fixture.node.now.monotonic;
@@ -372,7 +372,9 @@ fn quiet_node() -> Fixture {
 
 #[test]
 fn any_block_of_the_journal_of_a_quiet_node_may_decay() {
-    let (map, medium) = (quiet_node().node.superblock.map, quiet_node().node.disk.seen());
+    let Node { superblock, disk, .. } = quiet_node().node;
+    let map = superblock.map;
+    let medium = disk.seen();
     let ring = (map.ring(LaneId(0)).0..).map(|block| BlockRange::new(Block(block), 1));
     let used = ring.take_while(|block| medium.read_range(*block).iter().any(|byte| *byte != 0)).count() as u64;
     assert!(used >= 4, "{used} blocks");

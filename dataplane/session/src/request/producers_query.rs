@@ -15,8 +15,8 @@ use wire::messages::describe_producers_response::{PartitionResponse, ProducerSta
 use wire::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use wire::{ErrorCode, KafkaString};
 
-/// The producers of each chunk but the first. The allocator gives so large a block back to the system, unlike many small
-/// ones.
+/// The capacity of each chunk after the first. The allocator returns a block of this size to the system when it is freed,
+/// but it keeps small blocks.
 const CHUNK_PRODUCERS: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -30,10 +30,9 @@ pub struct ProducersQuery {
 struct FactList {
     /// No chunk grows beyond its first capacity, because that would copy it in one turn.
     chunks: Vec<Vec<ProducerFacts>>,
-    len: usize,
 }
 
-/// Where a `FactList` has some producers of one partition.
+/// The place in a `FactList` of the producers that one outcome has described for one partition.
 #[derive(Debug)]
 struct Slice {
     chunk: usize,
@@ -71,7 +70,7 @@ impl ProducersQuery {
 
     /// The partitions and producers of the response.
     pub fn item_count(&self) -> usize {
-        self.questions.partition_count() + self.described.len
+        self.questions.partition_count() + self.described.len()
     }
 
     /// Sends the next commands, and returns their number.
@@ -85,7 +84,7 @@ impl ProducersQuery {
             Ok(described) => described,
             Err(error) => return answer.fail(errors::of_partition(error), None),
         };
-        if self.described.len + producers.len() > DESCRIBED_PRODUCERS_MAX {
+        if self.described.len() + producers.len() > DESCRIBED_PRODUCERS_MAX {
             let text = format!(
                 "The partitions of a request may have at most {DESCRIBED_PRODUCERS_MAX} producers together. Ask about fewer \
                  partitions, or lower producer.id.expiration.ms."
@@ -142,6 +141,10 @@ impl PartitionAnswer {
 }
 
 impl FactList {
+    fn len(&self) -> usize {
+        self.chunks.iter().map(Vec::len).sum()
+    }
+
     fn push(&mut self, producers: &[ProducerFacts]) -> Slice {
         match self.chunks.last() {
             None => self.chunks.push(Vec::with_capacity(PRODUCERS_AN_OUTCOME)),
@@ -151,7 +154,6 @@ impl FactList {
         let chunk = self.chunks.len() - 1;
         let start = self.chunks[chunk].len();
         self.chunks[chunk].extend_from_slice(producers);
-        self.len += producers.len();
         Slice { chunk, range: start..start + producers.len() }
     }
 

@@ -199,17 +199,16 @@ impl TruncationSearch {
 
     fn add_producer(&mut self, header: &BatchHeader, view: Option<BatchView<'_>>, partition: &Partition) {
         let Some(stamp) = header.producer().filter(|_| header.base_offset >= self.producers_from) else { return };
-        let marker = match view.map(|view| EndTransaction::from_batch(&view)) {
-            _ if !header.attributes.is_control() => None,
-            Some(Ok(Some(marker))) => Some(marker),
-            _ => return,
-        };
-        let Some(state) = self.producers.entry(partition.producers().pages(), stamp.id, || unknown(stamp.id)) else {
-            return;
-        };
-        match marker {
-            None => _ = note_batch(state, header, stamp),
-            Some(marker) => _ = note_marker(state, &transaction_ended(header, &marker)),
+        let table = partition.producers().pages();
+        let new = || unknown(stamp.id);
+        if !header.attributes.is_control() {
+            if let Some(state) = self.producers.entry(table, stamp.id, new) {
+                note_batch(state, header, stamp);
+            }
+        } else if let Some(Ok(Some(marker))) = view.map(|view| EndTransaction::from_batch(&view))
+            && let Some(state) = self.producers.entry(table, stamp.id, new)
+        {
+            note_marker(state, &transaction_ended(header, &marker));
         }
     }
 

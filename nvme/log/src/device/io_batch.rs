@@ -33,9 +33,8 @@ pub struct IoBatch {
     is_flushing: bool,
     results: Vec<Vec<u8>>,
     error: Option<DeviceError>,
-    /// The first error of a `read_copy`.
-    copy_error: Option<DeviceError>,
-    unread: Vec<Block>,
+    /// The error of each block that `read_copy` could not read, oldest first.
+    unread: Vec<(Block, DeviceError)>,
 }
 
 impl IoBatch {
@@ -49,7 +48,6 @@ impl IoBatch {
             is_flushing: false,
             results: Vec::new(),
             error: None,
-            copy_error: None,
             unread: Vec::new(),
         }
     }
@@ -70,18 +68,17 @@ impl IoBatch {
         self.add_read(range, true)
     }
 
+    /// The first error of a `read_copy`.
     pub fn copy_error(&self) -> Option<DeviceError> {
-        self.copy_error
+        self.unread.first().map(|(_, error)| *error)
     }
 
-    /// The blocks that `read_copy` could not read.
-    pub fn unread(&self) -> &[Block] {
+    pub fn unread(&self) -> &[(Block, DeviceError)] {
         &self.unread
     }
 
     /// The next `copy_error` is about later reads.
     pub fn forget_copy_error(&mut self) {
-        self.copy_error = None;
         self.unread.clear();
     }
 
@@ -154,8 +151,7 @@ impl IoBatch {
             (Job::Read { range, result, at, is_copy: true }, Err(error), _) if error != DeviceError::Gone => {
                 if range.count == 1 {
                     self.results[result][at..at + BLOCK_SIZE].fill(DAMAGED);
-                    self.copy_error.get_or_insert(error);
-                    self.unread.push(range.start);
+                    self.unread.push((range.start, error));
                     return;
                 }
                 for (range, at) in cut(range.start, range.count.into(), 1).zip((at..).step_by(BLOCK_SIZE)) {

@@ -307,14 +307,14 @@ impl Opening {
 
     /// A block that the device cannot read matters only in the place of a commit. Another attempt may be able to read it.
     fn judge_unread_blocks(&mut self) -> Result<(), OpenError> {
-        let is_missed = |block: &Block| self.scans.iter().any(|scan| scan.has_missed(*block));
-        let (mut needed, unused): (Vec<Block>, Vec<Block>) = self.io.unread().iter().copied().partition(is_missed);
-        needed.sort_unstable();
-        if let Some((&block, error)) = needed.first().zip(self.io.copy_error()).filter(|_| !self.options.accept_loss) {
+        let is_missed = |(block, _): &(Block, _)| self.scans.iter().any(|scan| scan.has_missed(*block));
+        let (mut needed, unused): (Vec<_>, Vec<_>) = self.io.unread().iter().copied().partition(is_missed);
+        needed.sort_unstable_by_key(|(block, _)| *block);
+        if let Some(&(block, error)) = needed.first().filter(|_| !self.options.accept_loss) {
             return Err(OpenError::CommitUnreadable { block, error });
         }
-        self.report.unread_commits = needed;
-        self.report.unread_unused = unused;
+        self.report.unread_commits = needed.into_iter().map(|(block, _)| block).collect();
+        self.report.unread_unused = unused.into_iter().map(|(block, _)| block).collect();
         Ok(())
     }
 

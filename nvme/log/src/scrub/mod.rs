@@ -88,13 +88,14 @@ pub struct Scrub {
 
 impl Scrub {
     pub fn new(namespace: Uuid, map: RegionMap, numbers: Numbers, options: &StoreOptions) -> Scrub {
+        let cycle_time = options.scrub_interval / 2;
         Scrub {
             namespace,
             map,
-            cycle_time: options.scrub_interval / 2,
+            cycle_time,
             read_deadline: options.read_deadline,
             pace: Pace::new(options.scrub_bytes_per_second),
-            renewal: JournalRenewal::new(options.scrub_interval / 2, numbers),
+            renewal: JournalRenewal::new(cycle_time, numbers),
             wakes_at: Some(Monotonic::ZERO),
             is_yielding: false,
             starts_at: None,
