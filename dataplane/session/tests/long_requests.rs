@@ -39,7 +39,7 @@ fn id(number: usize) -> TopicId {
     TopicId(Uuid(1000 + number as u128))
 }
 
-/// Topic 0 has 1,000 producers, and topic 1 has no end of them. Topic 2 is lost after its first slice.
+/// Answers as a core does. Topic 0 has 1,000 producers. Topic 1 always has further ones. Topic 2 fails after its first slice.
 fn producers_of(entry: &DescribeProducersEntry) -> Result<DescribedProducers, PartitionError> {
     let (from, topic) = (entry.from.0.max(0), entry.partition.topic);
     if topic == id(2) && from > 0 {

@@ -1,4 +1,4 @@
-//! One question about each partition of a request, and the answers.
+//! Tracks a request about several partitions: what their cores still have to be asked, and what they have answered.
 
 use crate::request::entry_queue::{EntryQueue, send_batch};
 use base::CoreId;
@@ -43,7 +43,7 @@ impl<A, E> Questions<A, E> {
         self.topics.push((name.clone(), self.answers.len()));
     }
 
-    /// Sends the next questions. Returns the number of commands.
+    /// Asks the cores about the next partitions, with one command for each core. Returns the number of commands.
     pub fn send(&mut self, commands: &mut Vec<(CoreId, Command)>, command: impl Fn(Vec<E>) -> Command) -> usize {
         send_batch(self.unsent.next_batch(|entry| entry), commands, command)
     }
@@ -57,7 +57,8 @@ impl<A, E> Questions<A, E> {
     }
 
     pub fn into_topics<T>(self, topic: impl Fn(KafkaString, Vec<A>) -> T) -> Vec<T> {
-        let (mut answers, mut begin) = (self.answers.into_iter(), 0);
+        let mut answers = self.answers.into_iter();
+        let mut begin = 0;
         let topics = self.topics.into_iter().map(|(name, end)| {
             let count = end - std::mem::replace(&mut begin, end);
             topic(name, answers.by_ref().take(count).collect())

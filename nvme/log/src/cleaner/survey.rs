@@ -24,8 +24,8 @@ const RETRY_MAX: Duration = Duration::from_secs(3600);
 /// second, or after so many times the time that it took.
 const RETRY_FOR_SPACE: Duration = Duration::from_secs(1);
 const RETRY_FOR_SPACE_FACTOR: u32 = 10;
-/// A log rests after a pass that has freed less than 1/64 of it. While it rests, it is cleaned only as in a namespace that
-/// is short of space, even if the namespace is exhausted.
+/// A log rests after a pass that has freed less than 1/64 of it. In an exhausted namespace, one dirty byte usually makes a
+/// log due. A log that rests must be as dirty as a namespace that is only short of space requires.
 const FREED_PART_MIN: u64 = 64;
 /// The rest lasts this many times as long as the pass.
 const REST_FACTOR: u32 = 3;

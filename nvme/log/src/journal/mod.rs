@@ -140,7 +140,7 @@ pub struct Journal {
     commits: Commits,
     /// Sequence up to which a closed commit says that the journal is flushed.
     stated: u64,
-    /// The newest commit with other records than notices.
+    /// The newest commit that changes a partition.
     last_change: u64,
     marker_delay: Duration,
     /// The blocks from this position on were never written. No commit is closed into that part.
@@ -246,7 +246,8 @@ impl Journal {
         self.open_commit().effects.extend(effects);
     }
 
-    /// Stages a record whose loss costs nothing, and for which there is room.
+    /// Stages a notice: a record that changes no partition, so that a recovery can do without it. The caller has reserved
+    /// room for it.
     pub fn stage_notice(&mut self, record: &JournalRecordView<'_>) {
         self.stage(record, None);
         self.open_commit().notices += record.encoded_len();
@@ -418,8 +419,8 @@ impl Journal {
     /// Returns whether the newest records are durable, but no later commit says so. Then a marker has to say it, or
     /// else their loss would look like the end of the journal (nvme/README.md rule 4).
     fn needs_marker(&self) -> bool {
-        let (last, flushed) = (self.last_change, self.commits.flushed());
-        self.state != State::Ended && self.is_idle() && flushed >= last && self.stated < last
+        let last = self.last_change;
+        self.state != State::Ended && self.is_idle() && self.commits.flushed() >= last && self.stated < last
     }
 
     /// When the next marker is due.

@@ -1,5 +1,5 @@
-//! What producers had written before the cut of a truncation. The states are kept by the places of their producers in the
-//! table, so that millions of them cost no more each than a few. The table must not change meanwhile.
+//! What producers had written before the cut of a truncation. A producer's page and index in the table lead to its earlier
+//! state, so no second search is needed. Therefore the table must not change meanwhile.
 
 use super::producer_pages::{PAGE_STATES, ProducerPages};
 use crate::lists::chunked_list::ChunkedList;
@@ -11,7 +11,8 @@ use std::num::NonZeroU32;
 pub struct EarlierStates {
     /// The offset of the cut.
     to: Offset,
-    /// For each producer of each page, the number of its item in `states`, from 1 on. A page without states has no list.
+    /// `numbers[page][at]` belongs to the producer at the index `at` of a page. It is the index of its earlier state in
+    /// `states`, plus 1. The list of a page stays empty until one of its producers gets an earlier state.
     numbers: Vec<Vec<Option<NonZeroU32>>>,
     states: ChunkedList<ProducerState>,
 }
@@ -25,8 +26,8 @@ impl EarlierStates {
         self.to
     }
 
-    /// Returns the earlier state of a producer, which `new` makes at first. `None` if the table does not have the producer
-    /// in a page that the cut changes.
+    /// Returns the earlier state of a producer. If it has none yet, `new` makes one. Returns `None` if the table does not
+    /// have the producer, or if the cut does not change its page.
     pub fn entry(
         &mut self,
         table: &ProducerPages,

@@ -144,7 +144,7 @@ impl Transactions {
         self.take_begun_from(to);
     }
 
-    /// Removes and returns when the open transactions from this offset on began.
+    /// Removes the start times of the open transactions that begin at this offset or later, and returns them.
     pub(crate) fn take_begun_from(&mut self, from: Offset) -> BTreeMap<Offset, WallMillis> {
         self.begun.split_off(&from)
     }
