@@ -28,8 +28,9 @@ use planning::PassStart;
 use std::time::Duration;
 use survey::Surveyor;
 
-/// The replaced extents of all cores that wait for readers may take the namespace divided by this, and one more copy of
-/// each log. Without a limit, a log that is read and cleaned every second would be there 60 times.
+/// The earlier cleaned parts of all cores that wait for readers may take the namespace divided by this, and one more
+/// copy of each log. Without a limit, a log that is read and cleaned every second would be there 60 times. Appended
+/// extents do not count, because they would take the same space without a pass.
 const REPLACED_DIVISOR: u64 = 16;
 
 pub struct Cleaner {

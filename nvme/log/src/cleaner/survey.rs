@@ -31,8 +31,8 @@ const FREED_PART_MIN: u64 = 64;
 const REST_FACTOR: u32 = 3;
 
 pub struct Surveyor {
-    /// Most bytes of replaced extents that wait for readers. With more, no log gets a further copy that may have to
-    /// wait.
+    /// Most bytes of earlier cleaned parts that wait for readers. With more, no log gets a further copy that may have
+    /// to wait.
     replaced_max: u64,
     running: Option<Progress>,
     uncleanable: BTreeMap<LogSlot, Retry>,
@@ -133,7 +133,7 @@ impl Surveyor {
         *compacted =
             compacted.max(CompactedBytes { largest_log: partition.size(), largest_extent: partition.largest_extent() });
         let Some(range) = partition.cleanable(now.wall) else { return 1 };
-        let has_to_wait = is_busy || (replaced.bytes() > self.replaced_max && replaced.has_copy_of(slot));
+        let has_to_wait = is_busy || (replaced.cleaned_bytes() > self.replaced_max && replaced.has_copy_of(slot));
         if range.dirty_bytes == 0 {
             // Retention or an operator has deleted whatever made a pass fail.
             self.uncleanable.remove(&slot);

@@ -18,7 +18,7 @@ pub struct ReplacedExtents {
     extents: BTreeMap<Place, Extent>,
     places: BTreeMap<Tenancy, Place>,
     expiries: BTreeSet<(Monotonic, Place)>,
-    bytes: u64,
+    cleaned_bytes: u64,
 }
 
 impl ReplacedExtents {
@@ -26,7 +26,7 @@ impl ReplacedExtents {
         let place = (slot, part, extent.end());
         self.places.insert(extent.state().tenancy, place);
         self.expiries.insert((extent.located_until(), place));
-        self.bytes += extent.state().blocks.bytes();
+        self.cleaned_bytes += cleaned_bytes(part, &extent);
         self.extents.insert(place, extent);
     }
 
@@ -36,9 +36,9 @@ impl ReplacedExtents {
         (extent.position() <= position).then_some(extent)
     }
 
-    /// The space that the extents take on the device.
-    pub fn bytes(&self) -> u64 {
-        self.bytes
+    /// The space that the extents of earlier cleaned parts take on the device.
+    pub fn cleaned_bytes(&self) -> u64 {
+        self.cleaned_bytes
     }
 
     /// Returns whether any of the extents is from an earlier cleaned part of this log.
@@ -51,20 +51,27 @@ impl ReplacedExtents {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.bytes == 0
+        self.extents.is_empty()
     }
 
     /// Forgets the extents whose time is over. The quarantine wakes the store then.
     pub fn expire(&mut self, now: Monotonic, cache: &mut ReadCache) {
         while !self.is_empty()
-            && let Some((_, place)) = self.expiries.first().copied().filter(|(at, _)| *at <= now)
+            && let Some((_, place @ (_, part, _))) = self.expiries.first().copied().filter(|(at, _)| *at <= now)
         {
             self.expiries.pop_first();
             if let Some(extent) = self.extents.remove(&place) {
                 self.places.remove(&extent.state().tenancy);
-                self.bytes -= extent.state().blocks.bytes();
+                self.cleaned_bytes -= cleaned_bytes(part, &extent);
                 cache.remove_index(extent.state().tenancy);
             }
         }
+    }
+}
+
+fn cleaned_bytes(part: LogPart, extent: &Extent) -> u64 {
+    match part {
+        LogPart::Cleaned => extent.state().blocks.bytes(),
+        LogPart::Appended => 0,
     }
 }

@@ -240,6 +240,20 @@ fn copies_that_wait_for_readers_do_not_fill_the_namespace() {
 }
 
 #[test]
+fn appended_records_that_wait_for_readers_do_not_hold_up_a_pass() {
+    let mut bench = Bench::new(0);
+    let slot = bench.log_with(1, (1, 0), EAGER);
+    // These records take more than 1/16 of the namespace.
+    bench.fill(slot, 40, 1, 500_000);
+    let end = bench.node.store().partition(slot).end();
+    bench.node.read_all(0, slot, end, 1 << 20);
+    let report = bench.clean(slot, UNLIMITED).expect("there is space");
+    assert!(report.took < MINUTE / 2, "the readers' time is not over");
+    bench.fill(slot, 1, 1, 100);
+    assert!(bench.survey().dirtiest.is_some());
+}
+
+#[test]
 fn a_damaged_block_is_not_copied_and_does_not_hold_up_other_logs() {
     let mut bench = Bench::new(0);
     let damaged = bench.create(1, Some(EAGER));
