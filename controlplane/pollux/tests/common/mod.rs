@@ -20,6 +20,7 @@ pub const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 pub const DEFAULT_METRICS_PORT: u16 = 9644;
 
 /// Waits until `look` returns a value. After a timeout, the test fails and names `what`.
+#[track_caller]
 pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
