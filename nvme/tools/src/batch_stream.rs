@@ -137,6 +137,19 @@ mod tests {
     }
 
     #[test]
+    fn the_first_513_mib_of_a_longer_batch_are_no_damage() {
+        const LENGTH_FIELD: std::ops::Range<usize> = 8..12;
+        let mut start = batch(0, 10);
+        start[LENGTH_FIELD].copy_from_slice(&(1i32 << 30).to_be_bytes());
+        let mib = vec![0; 1 << 20];
+        let mut stream = BatchStream::new(0, Offset(0));
+        for bytes in std::iter::once(&start).chain(std::iter::repeat_n(&mib, 513)) {
+            assert_eq!(stream.feed(bytes, &mut |_, _| {}).map(|seen| seen.len()), Ok(0));
+        }
+        assert!(!stream.is_between_batches());
+    }
+
+    #[test]
     fn a_repeated_or_damaged_batch_is_reported() {
         let mut stream = BatchStream::new(0, Offset(0));
         let mut good = batch(3, 10);
