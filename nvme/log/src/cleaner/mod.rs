@@ -28,10 +28,9 @@ use planning::PassStart;
 use std::time::Duration;
 use survey::Surveyor;
 
-/// The earlier cleaned parts of all cores that wait for readers may take the namespace divided by this, and one more
-/// copy of each log. Without a limit, a log that is read and cleaned every second would be there 60 times. Appended
-/// extents do not count, because they would take the same space without a pass.
-const REPLACED_DIVISOR: u64 = 16;
+/// The old copies that a core keeps for readers may take its share of the namespace divided by this, and one more copy
+/// of each log. Without a limit, a log that is read and cleaned every second would be there 60 times.
+const OLD_COPIES_DIVISOR: u64 = 16;
 
 pub struct Cleaner {
     /// A read that takes longer has failed.
@@ -47,8 +46,8 @@ pub struct Cleaner {
 
 impl Cleaner {
     pub fn new(map: RegionMap, cores: u16, random: Random, read_deadline: Duration) -> Cleaner {
-        let replaced_max = map.blocks_max * BLOCK_SIZE as u64 / REPLACED_DIVISOR / u64::from(cores);
-        let (clock, surveyor) = (DeletionClock::default(), Surveyor::new(replaced_max));
+        let old_copies_max = map.blocks_max * BLOCK_SIZE as u64 / OLD_COPIES_DIVISOR / u64::from(cores);
+        let (clock, surveyor) = (DeletionClock::default(), Surveyor::new(old_copies_max));
         Cleaner { read_deadline, random, clock, surveyor, pass: None, is_stopping: false }
     }
 

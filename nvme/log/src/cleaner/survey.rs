@@ -31,9 +31,8 @@ const FREED_PART_MIN: u64 = 64;
 const REST_FACTOR: u32 = 3;
 
 pub struct Surveyor {
-    /// Most bytes of earlier cleaned parts that wait for readers. With more, no log gets a further copy that may have
-    /// to wait.
-    replaced_max: u64,
+    /// Most bytes of old copies on this core. With more, a log that has an old copy gets no pass.
+    old_copies_max: u64,
     running: Option<Progress>,
     uncleanable: BTreeMap<LogSlot, Retry>,
     /// The logs that rest, and until when.
@@ -55,8 +54,8 @@ struct Retry {
 }
 
 impl Surveyor {
-    pub fn new(replaced_max: u64) -> Surveyor {
-        Surveyor { replaced_max, running: None, uncleanable: BTreeMap::new(), resting: BTreeMap::new() }
+    pub fn new(old_copies_max: u64) -> Surveyor {
+        Surveyor { old_copies_max, running: None, uncleanable: BTreeMap::new(), resting: BTreeMap::new() }
     }
 
     /// Ends the survey without a result. Returns whether one was under way.
@@ -133,7 +132,8 @@ impl Surveyor {
         *compacted =
             compacted.max(CompactedBytes { largest_log: partition.size(), largest_extent: partition.largest_extent() });
         let Some(range) = partition.cleanable(now.wall) else { return 1 };
-        let has_to_wait = is_busy || (replaced.cleaned_bytes() > self.replaced_max && replaced.has_copy_of(slot));
+        let has_to_wait =
+            is_busy || (replaced.old_copy_bytes() > self.old_copies_max && replaced.has_old_copy_of(slot));
         if range.dirty_bytes == 0 {
             // Retention or an operator has deleted whatever made a pass fail.
             self.uncleanable.remove(&slot);

@@ -2,7 +2,7 @@
 //!
 //! A response names some of its bytes by their position in the log, and holds no lease on them. So the store keeps each
 //! replaced extent readable. It does so for one lease time after a reader last located bytes in the extent. Until then,
-//! the extent stays in quarantine (nvme/README.md rule 7).
+//! the extent stays in quarantine (nvme/README.md rule 7). An *old copy* is such an extent of a cleaned part.
 
 use crate::api::{LogPart, LogSlot};
 use crate::partition::extent::Extent;
@@ -18,7 +18,7 @@ pub struct ReplacedExtents {
     extents: BTreeMap<Place, Extent>,
     places: BTreeMap<Tenancy, Place>,
     expiries: BTreeSet<(Monotonic, Place)>,
-    cleaned_bytes: u64,
+    old_copy_bytes: u64,
 }
 
 impl ReplacedExtents {
@@ -26,8 +26,9 @@ impl ReplacedExtents {
         let place = (slot, part, extent.end());
         self.places.insert(extent.state().tenancy, place);
         self.expiries.insert((extent.located_until(), place));
-        self.cleaned_bytes += cleaned_bytes(part, &extent);
-        self.extents.insert(place, extent);
+        self.old_copy_bytes += old_copy_bytes(part, &extent);
+        let earlier = self.extents.insert(place, extent);
+        debug_assert!(earlier.is_none(), "no pass uses a position again");
     }
 
     /// The extent that held the byte at this position.
@@ -36,13 +37,13 @@ impl ReplacedExtents {
         (extent.position() <= position).then_some(extent)
     }
 
-    /// The space that the extents of earlier cleaned parts take on the device.
-    pub fn cleaned_bytes(&self) -> u64 {
-        self.cleaned_bytes
+    /// The space that old copies take on the device.
+    pub fn old_copy_bytes(&self) -> u64 {
+        self.old_copy_bytes
     }
 
-    /// Returns whether any of the extents is from an earlier cleaned part of this log.
-    pub fn has_copy_of(&self, slot: LogSlot) -> bool {
+    /// Returns whether any of the extents is an old copy of this log.
+    pub fn has_old_copy_of(&self, slot: LogSlot) -> bool {
         self.extents.range((slot, LogPart::Cleaned, 0)..=(slot, LogPart::Cleaned, u64::MAX)).next().is_some()
     }
 
@@ -62,14 +63,15 @@ impl ReplacedExtents {
             self.expiries.pop_first();
             if let Some(extent) = self.extents.remove(&place) {
                 self.places.remove(&extent.state().tenancy);
-                self.cleaned_bytes -= cleaned_bytes(part, &extent);
+                self.old_copy_bytes -= old_copy_bytes(part, &extent);
                 cache.remove_index(extent.state().tenancy);
             }
         }
+        debug_assert!(!self.is_empty() || self.old_copy_bytes == 0);
     }
 }
 
-fn cleaned_bytes(part: LogPart, extent: &Extent) -> u64 {
+fn old_copy_bytes(part: LogPart, extent: &Extent) -> u64 {
     match part {
         LogPart::Cleaned => extent.state().blocks.bytes(),
         LogPart::Appended => 0,
