@@ -7,6 +7,7 @@ use bytes::Bytes;
 use common::{LISTENER, World};
 use link::{ForwardedRequest, LARGE_REQUESTS_BYTES_MAX, PART_BYTES, ToControlPlane, ToDataplane};
 use pollux_node::ControlPlaneEvent;
+use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -60,15 +61,25 @@ fn a_large_request_is_answered() {
     assert_eq!(wanted(&mut world), [1]);
 }
 
-/// Deadline for requests that name 100,000 resources or topics. They take less than a second if the work grows with the
-/// number of names, and minutes if it grows with the square of that number.
-const MANY_NAMES: Duration = Duration::from_secs(20);
+/// The CPU time of this thread, in which the control plane runs. Other processes do not add to it.
+fn thread_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("it is not negative")
+}
 
 #[test]
 fn work_grows_with_the_number_of_names_and_not_with_its_square() {
+    // Ten times the names take 10 times as long if the work grows with their number, and 100 times with its square.
+    const GROWTH_MAX: u32 = 30;
+    let tenth = time_for_names(10_000);
+    let whole = time_for_names(100_000);
+    assert!(whole < GROWTH_MAX * tenth, "it took {whole:?}, and {tenth:?} for a tenth of the names");
+}
+
+/// Returns the CPU time of two requests that each name so many resources or topics.
+fn time_for_names(count: usize) -> Duration {
     let mut world = crate::groups::with_topic();
-    let began = std::time::Instant::now();
-    let names = || (0..100_000).map(|number| KafkaString::from(format!("name-{number}")));
+    let began = thread_time();
+    let names = || (0..count).map(|number| KafkaString::from(format!("name-{number}")));
     let resource = |resource_name| incremental_alter_configs_request::AlterConfigsResource {
         resource_type: 32,
         resource_name,
@@ -79,7 +90,7 @@ fn work_grows_with_the_number_of_names_and_not_with_its_square() {
         validate_only: true,
         ..Default::default()
     };
-    assert_eq!(world.ask(1, &request).responses.len(), 100_000);
+    assert_eq!(world.ask(1, &request).responses.len(), count);
     let partition = offset_commit_request::OffsetCommitRequestPartition::default();
     let topic = |name| offset_commit_request::OffsetCommitRequestTopic {
         name,
@@ -88,10 +99,10 @@ fn work_grows_with_the_number_of_names_and_not_with_its_square() {
     };
     // The first half names topics that do not exist. The second half names one topic again and again, and its answers
     // are merged.
-    let topics = names().take(50_000).chain(std::iter::repeat_n("t".into(), 50_000)).map(topic).collect();
+    let topics = names().take(count / 2).chain(std::iter::repeat_n("t".into(), count / 2)).map(topic).collect();
     let request = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
-    assert_eq!(world.ask(8, &request).topics.len(), 50_001);
-    assert!(began.elapsed() < MANY_NAMES, "it took {:?}", began.elapsed());
+    assert_eq!(world.ask(8, &request).topics.len(), count / 2 + 1);
+    thread_time() - began
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn a_namespace_at_the_limit_refuses_records_and_no_process_ends() {
     let folder = tempfile::tempdir().unwrap();
     let limit = format!("--fsize={}", LIMIT_MIB << 20);
     let mut node = Running::start_under(&folder.path().join("data"), &["prlimit", &limit]).ready();
-    perf::topics::prepare_topic(node.address(), "large", 1, &[]).unwrap();
+    perf::topics::prepare_topic(node.address(), "large", 1, &[("retention.ms", "-1")]).unwrap();
     let mut builder = BatchBuilder::new();
     builder.append(WallMillis(4_000_000_000), None, Some(&vec![7; 1_000_000]), &[]);
     let request = produce_request("large", 0, builder.build().into(), -1, PATIENCE);

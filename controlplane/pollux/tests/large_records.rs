@@ -122,7 +122,11 @@ fn store_compact_and_read_back(bytes: usize) {
     assert_eq!(offset_at(&mut client, MAX_TIMESTAMP), 2);
     produce(&mut client, 3, Codec::None, &[("small", b"new")]);
     produce(&mut client, 4, Codec::None, &[("last", b"end")]);
-    until("the cleaner", || (offset_at(&mut client, FIRST_TIME) == 2).then_some(()));
+    // Each of the two old records may take a pass of its own.
+    for removed in 1..=2 {
+        until("the cleaner", || (node.metric("cleaner_removed_records_total") >= removed).then_some(()));
+    }
+    assert_eq!(offset_at(&mut client, FIRST_TIME), 2);
     assert_compacted_log(&mut client, &large);
     assert!(node.stop().success());
 

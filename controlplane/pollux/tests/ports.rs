@@ -58,13 +58,6 @@ fn text_of(output: Output) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The sum over all cores.
-fn metric(node: &Running, name: &str) -> u64 {
-    let (page, start) = (node.metrics(), format!("pollux_{name}{{"));
-    let samples = page.lines().filter(|line| line.starts_with(&start));
-    samples.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
-}
-
 #[test]
 fn a_node_on_a_port_serves_on_all_cores_and_shows_its_connections() {
     let Some(_namespace) = enter_namespace() else { return };
@@ -92,9 +85,9 @@ fn a_node_on_a_port_serves_on_all_cores_and_shows_its_connections() {
         let partition = &answer.responses[0].partitions[0];
         assert!(partition.high_watermark == 200 && partition.records.as_ref().unwrap().len() > 200 << 10);
     }
-    assert_eq!(metric(&node, "connections_moved_total"), 0);
+    assert_eq!(node.metric("connections_moved_total"), 0);
     for name in ["port_received_frames_total", "port_sent_frames_total", "tcp_connections"] {
-        until(name, || (metric(&node, name) >= 32).then_some(()));
+        until(name, || (node.metric(name) >= 32).then_some(()));
     }
     assert!(node.stop().success());
     let refused = tool("connections", &data, &[]).output().unwrap();
@@ -142,13 +135,13 @@ fn the_log_and_the_metrics_show_the_link_and_a_duplicate_address() {
     let mut node = start(&folder.path().join("data"), &["cores=1"]);
     let mut client = served_client();
     let lines = |words: &str| node.log().lines().filter(|line| line.contains(words) && line.contains("data")).count();
-    let is = |up: u64| metric(&node, "port_links_up") == up && metric(&node, "port_links_down") == 1 - up;
+    let is = |up: u64| node.metric("port_links_up") == up && node.metric("port_links_down") == 1 - up;
     until("the first state", || is(1).then_some(()));
     namespace.run("ip link set tap0 down").unwrap();
     until("link down", || (is(0) && lines("link is down") == 1).then_some(()));
     namespace.run("ip link set tap0 up").unwrap();
     until("link up", || (is(1) && lines("link is up") == 1).then_some(()));
-    assert_eq!(metric(&node, "port_link_losses_total"), 1);
+    assert_eq!(node.metric("port_link_losses_total"), 1);
     client.call(12, &MetadataRequest::default()).expect("the connection has outlived the loss of the link");
 
     // The kernel takes the node's address, and announces it when its interface gets another MAC address. It may have
@@ -158,7 +151,7 @@ fn the_log_and_the_metrics_show_the_link_and_a_duplicate_address() {
     namespace.run("ip address add 10.0.0.2/24 dev tap0").unwrap();
     namespace.run("ip link set tap0 address 02:00:00:00:77:02").unwrap();
     until("the conflict", || (lines("other=02:00:00:00:77:") > 0).then_some(()));
-    assert!(metric(&node, "port_address_conflicts_total") > 0);
+    assert!(node.metric("port_address_conflicts_total") > 0);
     assert!(node.stop().success());
 }
 

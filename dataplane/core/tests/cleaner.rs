@@ -96,7 +96,8 @@ fn each_dirty_log_is_cleaned_once_and_then_the_cleaner_only_looks_for_work() {
     let (began, jobs) = (Instant::now(), node.sum(Counter::OffloadJobs));
     node.wait_for_surveys(20);
     assert!(began.elapsed().as_millis() >= 150, "a backoff of 0 leaves a pause");
-    assert_eq!((node.sum(Counter::CleanerPasses), node.sum(Counter::OffloadJobs)), (PARTITIONS as u64, jobs));
+    assert_eq!(node.sum(Counter::CleanerPasses), PARTITIONS as u64);
+    assert!(node.sum(Counter::OffloadJobs) <= jobs + 1, "only the save of the changed view may need a job");
     for gauge in [Counter::CleanerMaxDirtyPercent, Counter::CleanerRunningPasses, Counter::CleanerFailedPasses] {
         assert_eq!(node.sum(gauge), 0, "{gauge:?}");
     }
@@ -163,12 +164,14 @@ fn a_log_that_becomes_compacted_without_room_for_a_step_is_uncleanable_and_keeps
             }
         }
     }
+    let began = Instant::now();
     node.configure("compact", &[]);
     node.wait_until("the log to be uncleanable", |node| node.sum(Counter::CleanerUncleanableBytes) > LARGE as u64);
     node.wait_for_surveys(10);
-    let (failed, uncleanable) = (Counter::CleanerFailedPasses, Counter::CleanerUncleanablePartitions);
-    assert!((1..10).contains(&node.sum(failed)), "no pass is repeated at once");
-    assert!(node.sum(uncleanable) > 0);
+    let failed = node.sum(Counter::CleanerFailedPasses);
+    let failed_max = PARTITIONS as u64 * (1 + began.elapsed().as_secs());
+    assert!((1..=failed_max).contains(&failed), "{failed} passes have failed, and a log may get one in a second");
+    assert!(node.sum(Counter::CleanerUncleanablePartitions) > 0);
     assert_eq!(values(&client.fetch(0, DUPLICATES + 1, 0))[0].0, DUPLICATES + 1);
     node.stop();
 }

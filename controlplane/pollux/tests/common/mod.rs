@@ -126,6 +126,13 @@ impl Running {
         answer.split_once("\r\n\r\n").expect("a body").1.to_owned()
     }
 
+    /// The sum of a metric over all cores.
+    pub fn metric(&self, name: &str) -> u64 {
+        let (page, start) = (self.metrics(), format!("pollux_{name}{{"));
+        let samples = page.lines().filter(|line| line.starts_with(&start));
+        samples.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    }
+
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }

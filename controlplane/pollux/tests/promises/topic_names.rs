@@ -2,6 +2,7 @@
 
 use super::executable::Executable;
 use crate::common::records::one_record;
+use crate::common::until;
 use perf::client::produce_request;
 use perf::loads::produce::{PRODUCE_VERSION, check_produced};
 use perf::topics::{delete_topic, prepare_topic};
@@ -20,6 +21,7 @@ fn killed_directory(pollux: &Executable) -> TempDir {
     }
     // With this one, the metadata log gets a snapshot.
     prepare_topic(node.address(), "wide", 40, &[]).expect("created");
+    until("a snapshot", || latest_snapshot(data.path()));
     assert_eq!(node.stop(), Some(0));
     let mut node = pollux.start(data.path(), 1);
     delete_topic(node.address(), "reused").expect("deleted");
@@ -51,6 +53,13 @@ fn metadata_files(data: &Path, extension: &str) -> Vec<PathBuf> {
     paths
 }
 
+/// The snapshot at offset 0 does not count, because it has no topics.
+fn latest_snapshot(data: &Path) -> Option<PathBuf> {
+    metadata_files(data, "checkpoint")
+        .pop()
+        .filter(|path| !path.ends_with("00000000000000000000-0000000000.checkpoint"))
+}
+
 #[test]
 fn names_come_from_the_metadata_log_and_else_from_the_saved_view() {
     let pollux = Executable::current();
@@ -71,9 +80,7 @@ fn names_come_from_the_metadata_log_and_else_from_the_saved_view() {
     assert!(fs::read(&newest_segment).expect("read") == torn, "the tools do not change the metadata log");
 
     assert_eq!(batches(&pollux, &data.join("namespace"), "old"), (3, String::new()));
-    let snapshots = metadata_files(data, "checkpoint");
-    let latest = snapshots.last().filter(|path| !path.ends_with("00000000000000000000-0000000000.checkpoint"));
-    fs::write(latest.expect("a snapshot of the state"), "damaged").expect("written");
+    fs::write(latest_snapshot(data).expect("a snapshot of the state"), "damaged").expect("written");
     let (count, log) = batches(&pollux, data, "old");
     assert!(count == 3 && log.contains("the names of topics come from the namespace"), "{log}");
 }
