@@ -157,7 +157,7 @@ pub enum JournalDecision {
     Accept,
     /// Look in the next block for a later commit that says that the missing one was durable.
     Search,
-    /// The journal is damaged, and acknowledged records may be missing. Go on with this commit.
+    /// The journal is damaged, and acknowledged records may be missing. Go on with the first commit behind the missing one.
     ReportDamage,
     /// The journal ends here. No acknowledged record is missing, except in the case that the README.md of the
     /// repository describes.
@@ -207,8 +207,9 @@ pub enum RecordDecision {
 pub fn judge_record(order: RecordOrder, kind: RecordKind) -> RecordDecision {
     match (order, kind) {
         (RecordOrder::NoPartition, RecordKind::Creation) => RecordDecision::Apply,
-        // The partition was deleted later, and the checkpoint knows that.
-        (RecordOrder::NoPartition, RecordKind::Deletion | RecordKind::Other) => RecordDecision::Skip,
+        (RecordOrder::NoPartition, RecordKind::Deletion) => RecordDecision::Skip,
+        // The creation is lost, or a later record deletes the partition and the checkpoint knows that.
+        (RecordOrder::NoPartition, RecordKind::Other) => RecordDecision::NoteGap,
         (RecordOrder::Old, _) => RecordDecision::Skip,
         (RecordOrder::Next, _) => RecordDecision::Apply,
         // Whatever is missing would be deleted as well.
@@ -220,7 +221,7 @@ pub fn judge_record(order: RecordOrder, kind: RecordKind) -> RecordDecision {
 /// What is known of a partition when the journal has been replayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionFinding {
-    /// The checkpoint names the partition, but its part of the checkpoint cannot be read.
+    /// The checkpoint names the partition, but its part of the checkpoint cannot be read. Or its creation is lost.
     Unreadable,
     Recovered {
         suspicion: Suspicion,
@@ -261,6 +262,15 @@ pub enum Continuity {
     SuspectFromEnd,
     /// All records of the partition are lost.
     SuspectFromStart,
+}
+
+/// The journal has changed a partition that does not exist, and has not deleted it. Returns whether a damaged commit has
+/// created it. Otherwise it went with a checkpoint whose loss the operator has accepted.
+pub fn is_creation_lost(damage: DamageReach) -> bool {
+    match damage {
+        DamageReach::NoDamage | DamageReach::BeforeCheckpoint => false,
+        DamageReach::Bridged | DamageReach::Unknown => true,
+    }
 }
 
 pub fn judge_partition(finding: PartitionFinding) -> Continuity {
@@ -342,7 +352,7 @@ mod tests {
         use RecordDecision::*;
         let kinds = [RecordKind::Creation, RecordKind::Deletion, RecordKind::Other];
         let decisions = |order| kinds.map(|kind| judge_record(order, kind));
-        assert_eq!(decisions(RecordOrder::NoPartition), [Apply, Skip, Skip]);
+        assert_eq!(decisions(RecordOrder::NoPartition), [Apply, Skip, NoteGap]);
         assert_eq!(decisions(RecordOrder::Old), [Skip, Skip, Skip]);
         assert_eq!(decisions(RecordOrder::Next), [Apply, Apply, Apply]);
         assert_eq!(decisions(RecordOrder::Gap), [NoteGap, Apply, NoteGap]);
@@ -354,6 +364,7 @@ mod tests {
         assert_eq!(judge_partition(PartitionFinding::Unreadable), SuspectFromStart);
         let reaches =
             [DamageReach::NoDamage, DamageReach::BeforeCheckpoint, DamageReach::Bridged, DamageReach::Unknown];
+        assert_eq!(reaches.map(is_creation_lost), [false, false, true, true]);
         let decisions = |suspicion, gap| {
             reaches.map(|damage| judge_partition(PartitionFinding::Recovered { suspicion, gap, damage }))
         };

@@ -125,7 +125,6 @@ fn read_commits(
             }
             return Ok(());
         };
-        walk.durable = walk.durable.max(header.flushed);
         let (sequence, resumed_at) = (walk.next_sequence, header.sequence);
         walk.gaps.push(JournalGap { sequence, position: walk.next_position, resumed_at });
         (walk.next_sequence, walk.next_position, previous) = (header.sequence, position, None);
@@ -156,8 +155,8 @@ fn next_commit(
     Ok(Some((header, crc)))
 }
 
-/// Looks behind a missing commit for a later one that says that the missing one was durable. If there is none, the
-/// journal ends here, and `walk.end` says how.
+/// Returns the first commit behind a missing one and its position, if any later commit says that the missing one was
+/// durable. Otherwise the journal ends here, and `walk.end` says how.
 fn search_behind_gap(
     ring: &mut Ring<'_>,
     walk: &mut JournalWalk,
@@ -167,12 +166,15 @@ fn search_behind_gap(
     let begun = ring.header(walk.next_position)?.is_some_and(|(header, _)| header.sequence >= missing);
     walk.end = if begun { JournalEnd::InFlight { sequence: missing } } else { JournalEnd::Quiet };
     let until = (walk.next_position + SEARCH_BLOCKS).min(limit);
+    let mut first_later = None;
     for position in walk.next_position + 1..until {
         let Some((header, _)) = ring.header(position)?.filter(|(header, _)| header.sequence > missing) else {
             continue;
         };
+        first_later.get_or_insert((header, position));
         if header.flushed >= missing {
-            return Ok(Some((header, position)));
+            walk.durable = walk.durable.max(header.flushed);
+            return Ok(first_later);
         }
         walk.end = JournalEnd::InFlight { sequence: missing };
     }

@@ -8,7 +8,7 @@ use common::damage::*;
 use common::*;
 use nvme_device::Medium;
 use nvme_format::blob::PartitionBlob;
-use nvme_log::{AppendError, OpenError, ReadError};
+use nvme_log::{AppendError, Durability, LogConfig, OpenError, ReadError};
 use pollux_nvme_tools::*;
 
 #[test]
@@ -91,6 +91,35 @@ fn a_damaged_durable_commit_makes_partitions_suspect_until_repair() {
         }
     }
     assert!(breaks == 6 && with_suspects >= 3, "{breaks} {with_suspects}");
+}
+
+#[test]
+fn check_and_repair_name_a_partition_whose_creation_is_damaged() {
+    // With `Cache`, the commits of the appends do not confirm the creation.
+    for durability in [Durability::Flush, Durability::Cache] {
+        let mut random = Random::from_seed(12);
+        let mut node = try_open_with(&format(64, 2, &mut random), 1, durability).expect("it opens");
+        // A checkpoint follows the opening. It must not have the partition.
+        node.turns(2000);
+        let creation = commits(&node.disk.seen(), LaneId(0)).len();
+        let slot = node.create(0, partition(0), LogConfig::default());
+        node.turn();
+        for _ in 0..3 {
+            let bytes = batch(&mut random, 1, 500, node.now.wall);
+            node.append(0, slot, &bytes, 0).expect("appended");
+            node.turns(3);
+        }
+        node.turns(2000);
+        let mut medium = node.kill();
+        let all = commits(&medium, LaneId(0));
+        assert_eq!(all[creation + 1].flushed < all[creation].sequence, durability == Durability::Cache);
+        let block = block_of(&medium, &all[creation]);
+        flip(&mut medium, block, 20);
+        let (report, _) = agreed(&medium);
+        assert_eq!(report.status, CheckStatus::Suspect, "{report}");
+        let lost = Loss::Records { partition: partition(0).to_string(), from: 0, end: 3 };
+        assert_eq!(repaired(&medium).0.losses, [lost]);
+    }
 }
 
 #[test]

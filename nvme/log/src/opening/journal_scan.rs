@@ -30,6 +30,8 @@ pub struct JournalScan {
     next: NextCommit,
     /// While the scan searches for a commit behind a missing one: the position where it looks next.
     search: Option<u64>,
+    /// The first commit that this search has found. The scan goes on there if that one or a later one shows damage.
+    first_later: Option<NextCommit>,
     commits: Vec<Commit>,
     damages: Vec<JournalDamage>,
     /// The positions of each commit that the scan has looked for in vain, and of the block that may confirm it.
@@ -53,7 +55,7 @@ pub struct JournalDamage {
     pub lane: LaneId,
     /// The first missing commit.
     pub sequence: u64,
-    /// The first accepted commit behind the missing ones.
+    /// The first commit behind the missing ones.
     pub resumed_at: u64,
 }
 
@@ -91,6 +93,7 @@ impl JournalScan {
             limit: next.position + superblock.map.ring_blocks,
             next,
             search: None,
+            first_later: None,
             commits: Vec::new(),
             damages: Vec::new(),
             missed: Vec::new(),
@@ -222,9 +225,12 @@ impl JournalScan {
         } else {
             let Some(block) = self.blocks(position, 1) else { return false };
             let header = self.header(block, position).map(|(header, _)| header);
-            later = header.filter(|header| header.sequence > missing && header.flushed >= missing);
-            JournalFinding::LaterBlock { confirms: later.is_some() }
+            later = header.filter(|header| header.sequence > missing);
+            JournalFinding::LaterBlock { confirms: later.is_some_and(|header| header.flushed >= missing) }
         };
+        if let Some(header) = later {
+            self.first_later.get_or_insert(NextCommit { sequence: header.sequence, position, previous: None });
+        }
         match (judge_journal(finding), later) {
             (JournalDecision::Search, _) => {
                 self.search = Some(position + 1);
@@ -232,13 +238,23 @@ impl JournalScan {
             }
             (JournalDecision::ReportDamage, Some(header)) => {
                 self.durable = self.durable.max(header.flushed);
-                self.damages.push(JournalDamage { lane: self.lane, sequence: missing, resumed_at: header.sequence });
-                self.next = NextCommit { sequence: header.sequence, position, previous: None };
-                self.search = None;
+                self.resume_behind_damage();
             }
             _ => self.done = true,
         }
         true
+    }
+
+    fn resume_behind_damage(&mut self) {
+        let next = self.first_later.take().expect("a later commit has shown the damage");
+        self.damages.push(JournalDamage { lane: self.lane, sequence: self.next.sequence, resumed_at: next.sequence });
+        self.next = next;
+        self.search = None;
+        if next.position < self.from {
+            // The search has forgotten that commit, so the scan reads it again.
+            self.bytes.clear();
+            self.from = next.position;
+        }
     }
 
     /// Returns the header and its CRC if this lane wrote it to this position in this generation.
@@ -283,7 +299,10 @@ mod tests {
     use nvme_format::region::{FormatPlan, RegionMap};
     use nvme_format::superblock::FlushMethod;
 
-    /// A ring of 256 blocks in memory, and the next commit that it takes.
+    const RING_BLOCKS: u64 = 4 * CHUNK_BLOCKS;
+    const RING_BYTES: u64 = RING_BLOCKS * BLOCK_SIZE as u64;
+
+    /// A ring in memory, and the next commit that it takes.
     struct Ring {
         superblock: Superblock,
         bytes: Vec<u8>,
@@ -295,7 +314,7 @@ mod tests {
     impl Ring {
         fn new() -> Ring {
             let plan =
-                FormatPlan { blocks: 1 << 13, blocks_max: 1 << 13, cpus: 1, ring_bytes: 1 << 20, slab_bytes: None };
+                FormatPlan { blocks: 1 << 17, blocks_max: 1 << 17, cpus: 1, ring_bytes: RING_BYTES, slab_bytes: None };
             let superblock = Superblock {
                 sequence: 2,
                 namespace: Uuid(1),
@@ -303,17 +322,17 @@ mod tests {
                 cluster: "cluster".into(),
                 node: NodeId(1),
                 map: RegionMap::compute(plan).expect("large enough"),
-                blocks: 1 << 13,
+                blocks: 1 << 17,
                 generation: Generation(3),
                 first_sequence: 10,
                 cores: 1,
                 boot: Uuid::ZERO,
                 flush: FlushMethod::Unknown,
                 lanes_written: 0,
-                ring_blocks_max: 256,
+                ring_blocks_max: RING_BLOCKS,
             };
             let previous = first_link(superblock.generation);
-            Ring { superblock, bytes: vec![0; 1 << 20], sequence: 10, position: 0, previous }
+            Ring { superblock, bytes: vec![0; RING_BYTES as usize], sequence: 10, position: 0, previous }
         }
 
         /// Writes a commit that confirms all earlier ones up to `durable`.
@@ -331,7 +350,7 @@ mod tests {
                 previous: self.previous,
                 flushed: durable,
             };
-            let at = (self.position % 256) as usize * BLOCK_SIZE;
+            let at = (self.position % RING_BLOCKS) as usize * BLOCK_SIZE;
             self.previous = header.encode(&mut self.bytes[at..at + BLOCK_SIZE]);
             (self.sequence, self.position) = (self.sequence + 1, self.position + u64::from(blocks));
         }
@@ -378,14 +397,29 @@ mod tests {
         assert_eq!((sequences(&scan), scan.damages()), (vec![10], &[][..]), "all of them were in flight");
         ring.commit(CommitKind::Records, 1, 13);
         let scan = ring.scan(&[]);
-        let damage = JournalDamage { lane: LaneId(0), sequence: 11, resumed_at: 14 };
-        assert_eq!((sequences(&scan), scan.damages()), (vec![10, 14], &[damage][..]));
+        let damage = JournalDamage { lane: LaneId(0), sequence: 11, resumed_at: 12 };
+        assert_eq!((sequences(&scan), scan.damages()), (vec![10, 12, 13, 14], &[damage][..]));
+    }
+
+    #[test]
+    fn a_scan_goes_back_to_the_first_commit_behind_damage_however_far_the_search_went() {
+        let mut ring = Ring::new();
+        for _ in 0..30 {
+            ring.commit(CommitKind::Records, 100, 9);
+        }
+        ring.commit(CommitKind::Marker, 1, 39);
+        ring.damage(100);
+        ring.damage(500);
+        let scan = ring.scan(&[]);
+        let damage = |sequence| JournalDamage { lane: LaneId(0), sequence, resumed_at: sequence + 1 };
+        assert_eq!(scan.damages(), [damage(11), damage(15)]);
+        assert_eq!(sequences(&scan), Vec::from_iter((10..=40).filter(|sequence| ![11, 15].contains(sequence))));
     }
 
     #[test]
     fn a_scan_follows_the_journal_over_the_end_of_the_ring() {
         let mut ring = Ring::new();
-        ring.commit(CommitKind::Records, 200, 9);
+        ring.commit(CommitKind::Records, RING_BLOCKS as u32 - 56, 9);
         let root = Root {
             namespace: Uuid(1),
             shard: ShardId(0),

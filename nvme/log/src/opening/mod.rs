@@ -36,6 +36,7 @@ use nvme_plan::{Completion, Geometry, Plan};
 use publishing::Publishing;
 use recovered_shard::{RecoveredShard, RecoveredShards};
 use root_check::RootCheck;
+use std::collections::BTreeMap;
 use write_check::WriteCheck;
 
 const CHOSEN: &str = "the superblock was chosen in an earlier step";
@@ -308,8 +309,9 @@ impl Opening {
     /// A block that the device cannot read matters only in the place of a commit. Another attempt may be able to read it.
     fn judge_unread_blocks(&mut self) -> Result<(), OpenError> {
         let is_missed = |(block, _): &(Block, _)| self.scans.iter().any(|scan| scan.has_missed(*block));
-        let (mut needed, unused): (Vec<_>, Vec<_>) = self.io.unread().iter().copied().partition(is_missed);
-        needed.sort_unstable_by_key(|(block, _)| *block);
+        // A scan may have tried a block twice.
+        let unread: BTreeMap<Block, _> = self.io.unread().iter().copied().collect();
+        let (needed, unused): (Vec<_>, Vec<_>) = unread.into_iter().partition(is_missed);
         if let Some(&(block, error)) = needed.first().filter(|_| !self.options.accept_loss) {
             return Err(OpenError::CommitUnreadable { block, error });
         }

@@ -38,6 +38,8 @@ pub struct RecoveredShard {
     partitions: BTreeMap<PartitionId, RecoveredPartition>,
     /// Partitions whose blobs cannot be read, and the highest offset that the journal mentions for each.
     unreadable: BTreeMap<PartitionId, Offset>,
+    /// The same for partitions that the journal changes, although neither the checkpoint nor a creation has made them.
+    uncreated: BTreeMap<PartitionId, Offset>,
     /// The blocks that the checkpoint takes.
     storage: Vec<BlockRange>,
     /// Blocks that the replayed changes freed, and those of the previous checkpoint while it may still be needed. They keep
@@ -174,13 +176,17 @@ impl RecoveredShard {
     /// of the shard's lane.
     pub fn finish_replay(&mut self, last_damage: Option<u64>) {
         let replay_from = self.replay_from();
+        let damage_reach = |is_bridged: bool| match last_damage {
+            None => DamageReach::NoDamage,
+            Some(resumed_at) if resumed_at <= replay_from => DamageReach::BeforeCheckpoint,
+            Some(_) if is_bridged => DamageReach::Bridged,
+            Some(_) => DamageReach::Unknown,
+        };
+        if is_creation_lost(damage_reach(false)) {
+            self.unreadable.append(&mut self.uncreated);
+        }
         for recovered in self.partitions.values_mut() {
-            let damage = match last_damage {
-                None => DamageReach::NoDamage,
-                Some(resumed_at) if resumed_at <= replay_from => DamageReach::BeforeCheckpoint,
-                Some(_) if recovered.bridged => DamageReach::Bridged,
-                Some(_) => DamageReach::Unknown,
-            };
+            let damage = damage_reach(recovered.bridged);
             let (suspicion, gap) = (recovered.suspicion, recovered.gap);
             let continuity = judge_partition(PartitionFinding::Recovered { suspicion, gap, damage });
             recovered.partition.note_continuity(continuity);
@@ -303,10 +309,17 @@ impl RecoveredShard {
             _ => RecordKind::Other,
         };
         let Some(recovered) = self.partitions.get_mut(&link.partition) else {
-            if judge_record(RecordOrder::NoPartition, kind) == RecordDecision::Apply {
-                let mut partition = Partition::new(link.partition, self.id, link.version, 0);
-                changes::make(&mut partition, link.version, change);
-                self.insert(partition, behind_damage);
+            let shown_end = self.uncreated.remove(&link.partition).unwrap_or(Offset::ZERO);
+            match judge_record(RecordOrder::NoPartition, kind) {
+                RecordDecision::Skip => {}
+                RecordDecision::NoteGap => {
+                    self.uncreated.insert(link.partition, shown_end.max(end_shown_by(change)));
+                }
+                RecordDecision::Apply => {
+                    let mut partition = Partition::new(link.partition, self.id, link.version, 0);
+                    changes::make(&mut partition, link.version, change);
+                    self.insert(partition, behind_damage);
+                }
             }
             return;
         };

@@ -62,7 +62,11 @@ pub struct Node {
 }
 
 pub fn try_open(disk: &SimDisk, cores: u16) -> Result<Node, OpenError> {
-    let store = StoreOptions { zero_ahead: false, ..StoreOptions::default() };
+    try_open_with(disk, cores, Durability::Flush)
+}
+
+pub fn try_open_with(disk: &SimDisk, cores: u16, durability: Durability) -> Result<Node, OpenError> {
+    let store = StoreOptions { zero_ahead: false, durability, ..StoreOptions::default() };
     let options = OpenOptions { cores, store: store.clone(), boot: Uuid(9), accept_loss: false };
     let mut queue = disk.open();
     let mut random = Random::from_seed(77);
