@@ -267,8 +267,8 @@ fn predict(opened: &RecoveryReport, before: &[ShardImage], after: &[ShardImage],
         let was_known = find(before).is_some_and(|blob| blob.suspect.is_some());
         let text = match (from < &end, was_known) {
             (true, _) => format!(
-                "all records from offset {from} on are lost: its checkpoint is damaged, or another partition claims \
-                 its space"
+                "all records from offset {from} on are lost: its checkpoint or the commit of its creation is damaged, \
+                 or another partition claims its space"
             ),
             (false, true) => format!("records from offset {from} on may be lost, as an earlier start found"),
             (false, false) => format!("records from offset {from} on may be lost, because the journal is damaged"),
