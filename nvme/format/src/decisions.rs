@@ -157,10 +157,10 @@ pub enum JournalDecision {
     Accept,
     /// Look in the next block for a later commit that says that the missing one was durable.
     Search,
-    /// The journal is damaged, and acknowledged records may be missing. Go on with the first commit behind the missing one.
+    /// The journal is damaged, and acknowledged records may be missing. Go on with the first intact header after the missing
+    /// commit. If the journal then ends before this commit, that is damage too.
     ReportDamage,
-    /// The journal ends here. No acknowledged record is missing, except in the case that the README.md of the
-    /// repository describes.
+    /// The journal ends here. No acknowledged record is missing, except in the case that nvme/DECAY.md describes.
     End,
 }
 
@@ -200,7 +200,7 @@ pub enum RecordKind {
 pub enum RecordDecision {
     Apply,
     Skip,
-    /// Skip the record, and remember that the partition has a gap.
+    /// Skip the record, and remember that a change before it is missing. That may be the creation of its partition.
     NoteGap,
 }
 
@@ -264,9 +264,9 @@ pub enum Continuity {
     SuspectFromStart,
 }
 
-/// The journal has changed a partition that does not exist, and has not deleted it. Returns whether a damaged commit has
-/// created it. Otherwise it went with a checkpoint whose loss the operator has accepted.
-pub fn is_creation_lost(damage: DamageReach) -> bool {
+/// The journal has changed a partition that does not exist, and has not deleted it. Returns whether a damaged commit may
+/// have created it. Otherwise a checkpoint knows its deletion, or it went with a checkpoint whose loss was accepted.
+pub fn may_have_lost_creation(damage: DamageReach) -> bool {
     match damage {
         DamageReach::NoDamage | DamageReach::BeforeCheckpoint => false,
         DamageReach::Bridged | DamageReach::Unknown => true,
@@ -364,7 +364,7 @@ mod tests {
         assert_eq!(judge_partition(PartitionFinding::Unreadable), SuspectFromStart);
         let reaches =
             [DamageReach::NoDamage, DamageReach::BeforeCheckpoint, DamageReach::Bridged, DamageReach::Unknown];
-        assert_eq!(reaches.map(is_creation_lost), [false, false, true, true]);
+        assert_eq!(reaches.map(may_have_lost_creation), [false, false, true, true]);
         let decisions = |suspicion, gap| {
             reaches.map(|damage| judge_partition(PartitionFinding::Recovered { suspicion, gap, damage }))
         };

@@ -29,7 +29,7 @@ struct Crashed {
 
 impl Run {
     fn new(durability: Durability) -> Run {
-        let (mut random, mut now, mut options) = (Random::from_seed(1), START, options(1));
+        let (mut random, mut now, mut options) = (Random::from_seed(1), START, options(2));
         options.store.durability = durability;
         let disk = SimDisk::new(SimOptions::new(BLOCKS), Random::from_seed(2));
         format(&disk, 2, 0, &mut random, &mut now);
@@ -128,9 +128,25 @@ fn a_deleted_partition_stays_deleted_if_its_creation_is_lost() {
     assert!(log_of(&node, 1).is_none() && node.report.suspects.is_empty(), "{:?}", node.report);
 }
 
+#[test]
+fn a_partition_whose_deletion_is_lost_gives_way_to_its_successor_on_another_core() {
+    let mut run = Run::new(Durability::Flush);
+    let slot = run.create(1);
+    run.append(slot);
+    run.idle();
+    let deletion = run.head();
+    run.node.store().delete(slot).expect("deleted");
+    run.idle();
+    let now = run.node.now;
+    run.node.cores[1].store.create(now, partition(1), 7, LogConfig::default()).expect("created");
+    let node = run.crash().open_without(deletion);
+    assert_eq!((node.report.damages.len(), node.report.partitions), (1, 1), "{:?}", node.report);
+    assert_eq!(log_of(&node, 1).expect("it is there").created_at(), 7);
+}
+
 /// With `Durability::Cache`, many commits follow a damaged one before any of them confirms it.
 #[test]
-fn a_damaged_commit_costs_no_records_of_the_commits_behind_it() {
+fn a_damaged_commit_costs_no_records_of_the_commits_after_it() {
     let mut run = Run::new(Durability::Cache);
     let (hit, other) = (run.create(1), run.create(2));
     run.append(other);

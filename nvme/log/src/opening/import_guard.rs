@@ -47,7 +47,7 @@ fn counterpart(id: PartitionId) -> PartitionId {
 /// Nothing of this is final before the opening ends. If it crashes, the next one finds the same guards.
 pub(super) fn undo_imports(shards: &mut RecoveredShards, superblock: &Superblock) -> Vec<PartitionId> {
     let guards: Vec<PartitionId> =
-        shards.values().flat_map(|shard| shard.partition_ids()).filter(|id| is_guard(*id)).collect();
+        shards.values().flat_map(|shard| shard.partitions()).map(|it| it.id()).filter(|id| is_guard(*id)).collect();
     let mut targets = Vec::new();
     for id in guards {
         let target = counterpart(id);

@@ -6,6 +6,7 @@
 
 mod block_reads;
 mod checkpoints;
+mod duplicates;
 mod import_guard;
 mod journal_scan;
 mod lost_pages;
@@ -395,6 +396,9 @@ impl Opening {
             ..superblock.clone()
         };
         let mut shards = std::mem::take(&mut self.shards);
+        if !self.report.damages.is_empty() {
+            duplicates::remove_deleted_copies(&mut shards);
+        }
         self.report.undone_imports = import_guard::undo_imports(&mut shards, self.superblock());
         let report = &self.report;
         let damaged = [report.damages.len(), report.older_checkpoints.len(), report.unreadable_shards.len()] != [0; 3];

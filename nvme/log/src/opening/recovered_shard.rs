@@ -182,7 +182,8 @@ impl RecoveredShard {
             Some(_) if is_bridged => DamageReach::Bridged,
             Some(_) => DamageReach::Unknown,
         };
-        if is_creation_lost(damage_reach(false)) {
+        if may_have_lost_creation(damage_reach(false)) {
+            // As with an unreadable blob, nothing is known of such a partition but its end.
             self.unreadable.append(&mut self.uncreated);
         }
         for recovered in self.partitions.values_mut() {
@@ -214,8 +215,8 @@ impl RecoveredShard {
         self.partitions.get(&partition)?.partition.bytes().extent(tenancy)
     }
 
-    pub fn partition_ids(&self) -> impl Iterator<Item = PartitionId> {
-        self.partitions.keys().copied()
+    pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
+        self.partitions.values().map(|recovered| &recovered.partition)
     }
 
     /// Takes a partition out of the shard. Its extents are free at once, so the opening may overwrite them.
