@@ -22,6 +22,8 @@ pub(crate) struct JournalWalk {
     /// Sequence up to which the commits say that the lane was durable.
     pub durable: u64,
     pub gaps: Vec<JournalGap>,
+    /// The sequence of the last commit that has shown a gap, or 0. The walk must get that far again.
+    witness: u64,
     pub end: JournalEnd,
     /// The first bad block. The walk takes such blocks for damaged ones.
     pub bad_block: Option<BlockReadError>,
@@ -89,12 +91,20 @@ pub(crate) fn walk(
         next_position: position,
         durable: sequence.saturating_sub(1),
         gaps: Vec::new(),
+        witness: 0,
         end: JournalEnd::WholeRing,
         bad_block: None,
     };
     let mut ring = Ring { source, superblock, lane, cached_from: 0, cached: Vec::new(), bad_block: None };
     if let Err(error) = read_commits(&mut ring, &mut walk, previous, visit) {
         walk.end = JournalEnd::Unreadable(error);
+    }
+    if walk.next_sequence < walk.witness {
+        walk.gaps.push(JournalGap {
+            sequence: walk.next_sequence,
+            position: walk.next_position,
+            resumed_at: walk.witness,
+        });
     }
     walk.bad_block = ring.bad_block;
     walk
@@ -155,7 +165,7 @@ fn next_commit(
     Ok(Some((header, crc)))
 }
 
-/// Returns the first commit behind a missing one and its position, if any later commit says that the missing one was
+/// Returns the first header after a missing commit and its position, if any later commit says that the missing one was
 /// durable. Otherwise the journal ends here, and `walk.end` says how.
 fn search_behind_gap(
     ring: &mut Ring<'_>,
@@ -174,6 +184,7 @@ fn search_behind_gap(
         first_later.get_or_insert((header, position));
         if header.flushed >= missing {
             walk.durable = walk.durable.max(header.flushed);
+            walk.witness = walk.witness.max(header.sequence);
             return Ok(first_later);
         }
         walk.end = JournalEnd::InFlight { sequence: missing };

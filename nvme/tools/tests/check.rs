@@ -8,6 +8,7 @@ use common::damage::*;
 use common::*;
 use nvme_device::Medium;
 use nvme_format::blob::PartitionBlob;
+use nvme_format::journal::CommitHeader;
 use nvme_log::{AppendError, Durability, LogConfig, OpenError, ReadError};
 use pollux_nvme_tools::*;
 
@@ -120,6 +121,35 @@ fn check_and_repair_name_a_partition_whose_creation_is_damaged() {
         let lost = Loss::Records { partition: partition(0).to_string(), from: 0, end: 3 };
         assert_eq!(repaired(&medium).0.losses, [lost]);
     }
+}
+
+#[test]
+fn both_readers_report_a_second_hole_that_no_commit_confirms() {
+    let mut random = Random::from_seed(13);
+    let mut node = open(&format(64, 2, &mut random), 1);
+    let slot = node.create(0, partition(0), LogConfig::default());
+    for _ in 0..5 {
+        let bytes = batch(&mut random, 1, 10, node.now.wall);
+        node.append(0, slot, &bytes, 0).expect("appended");
+        node.settle();
+    }
+    let mut medium = node.kill();
+    // The last four commits are rewritten as if they had been in flight together. The last one confirms only the first.
+    let last = *commits(&medium, LaneId(0)).last_chunk::<4>().expect("enough commits");
+    let (first, mut previous) = (last[0].sequence, last[0].previous);
+    for (header, flushed) in last.into_iter().zip([first - 1, first - 1, first - 1, first]) {
+        let block = Block(block_of(&medium, &header));
+        let mut bytes = medium.read_range(BlockRange::new(block, 1));
+        previous = CommitHeader { flushed, previous, ..header }.encode(&mut bytes);
+        medium.write(block, &bytes);
+    }
+    assert_eq!(checked(&medium).lanes[0].breaks, 0);
+    for header in [&last[0], &last[2]] {
+        let block = block_of(&medium, header);
+        flip(&mut medium, block, 20);
+    }
+    let (report, _) = agreed(&medium);
+    assert_eq!((report.status, report.lanes[0].breaks), (CheckStatus::Suspect, 2), "{report}");
 }
 
 #[test]

@@ -30,8 +30,10 @@ pub struct JournalScan {
     next: NextCommit,
     /// While the scan searches for a commit behind a missing one: the position where it looks next.
     search: Option<u64>,
-    /// The first commit that this search has found. The scan goes on there if that one or a later one shows damage.
+    /// The first header that this search has found. The scan goes on there if that one or a later one shows damage.
     first_later: Option<NextCommit>,
+    /// The sequence of the last commit that has shown damage, or 0. The scan must get that far again.
+    witness: u64,
     commits: Vec<Commit>,
     damages: Vec<JournalDamage>,
     /// The positions of each commit that the scan has looked for in vain, and of the block that may confirm it.
@@ -55,7 +57,7 @@ pub struct JournalDamage {
     pub lane: LaneId,
     /// The first missing commit.
     pub sequence: u64,
-    /// The first commit behind the missing ones.
+    /// The first commit after the missing ones whose header is intact.
     pub resumed_at: u64,
 }
 
@@ -94,6 +96,7 @@ impl JournalScan {
             next,
             search: None,
             first_later: None,
+            witness: 0,
             commits: Vec::new(),
             damages: Vec::new(),
             missed: Vec::new(),
@@ -117,6 +120,13 @@ impl JournalScan {
         while !self.done && self.step() {}
         if !self.done && self.read_until() >= self.limit {
             self.done = judge_journal(JournalFinding::NothingLeft) == JournalDecision::End;
+        }
+        if self.done && self.next.sequence < self.witness {
+            self.damages.push(JournalDamage {
+                lane: self.lane,
+                sequence: self.next.sequence,
+                resumed_at: self.witness,
+            });
         }
     }
 
@@ -238,14 +248,15 @@ impl JournalScan {
             }
             (JournalDecision::ReportDamage, Some(header)) => {
                 self.durable = self.durable.max(header.flushed);
-                self.resume_behind_damage();
+                self.witness = self.witness.max(header.sequence);
+                self.resume_after_damage();
             }
             _ => self.done = true,
         }
         true
     }
 
-    fn resume_behind_damage(&mut self) {
+    fn resume_after_damage(&mut self) {
         let next = self.first_later.take().expect("a later commit has shown the damage");
         self.damages.push(JournalDamage { lane: self.lane, sequence: self.next.sequence, resumed_at: next.sequence });
         self.next = next;
@@ -402,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_goes_back_to_the_first_commit_behind_damage_however_far_the_search_went() {
+    fn a_scan_goes_back_to_the_first_commit_after_damage_however_far_the_search_went() {
         let mut ring = Ring::new();
         for _ in 0..30 {
             ring.commit(CommitKind::Records, 100, 9);
@@ -414,6 +425,19 @@ mod tests {
         let damage = |sequence| JournalDamage { lane: LaneId(0), sequence, resumed_at: sequence + 1 };
         assert_eq!(scan.damages(), [damage(11), damage(15)]);
         assert_eq!(sequences(&scan), Vec::from_iter((10..=40).filter(|sequence| ![11, 15].contains(sequence))));
+    }
+
+    #[test]
+    fn a_journal_does_not_just_end_before_the_commit_that_has_shown_damage() {
+        let mut ring = Ring::new();
+        for durable in [9, 10, 10, 10, 11] {
+            ring.commit(CommitKind::Records, 1, durable);
+        }
+        ring.damage(1);
+        ring.damage(3);
+        let scan = ring.scan(&[]);
+        let damage = |sequence| JournalDamage { lane: LaneId(0), sequence, resumed_at: sequence + 1 };
+        assert_eq!((sequences(&scan), scan.damages()), (vec![10, 12], &[damage(11), damage(13)][..]));
     }
 
     #[test]
