@@ -2,6 +2,7 @@
 
 mod common;
 mod configuration;
+mod coordinator_load;
 mod descriptors;
 mod devices;
 mod doctor;

@@ -113,6 +113,15 @@ pub enum DeleteRecordsError {
     PolicyViolation,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InternalReadError {
+    /// The offset is not in the log.
+    OutOfRange {
+        log_start: Offset,
+    },
+    Failed(FetchError),
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InternalAppendError {
     /// The records were not appended.

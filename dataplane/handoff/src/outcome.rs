@@ -57,7 +57,7 @@ pub enum Outcome {
     },
     InternalRead {
         id: u64,
-        result: Result<InternalSlice, FetchError>,
+        result: Result<InternalSlice, InternalReadError>,
     },
     /// One result for each partition of the command. A marker without an error is below the high watermark.
     MarkersWritten {

@@ -346,8 +346,8 @@ fn coordinators_append_and_read_under_the_epoch_at_which_they_loaded() {
     assert_eq!(read(0, 4, 1), Ok((2, 7)));
     assert_eq!(read(2, 4, 1 << 20), Ok((7, 7)));
     assert_eq!(read(7, 4, 1 << 20), Ok((7, 7)));
-    assert_eq!(read(8, 4, 1 << 20), Err(FetchError::OutOfRange));
-    assert_eq!(read(0, 3, 1), Err(FetchError::Partition(PartitionError::FencedEpoch)));
+    assert_eq!(read(8, 4, 1 << 20), Err(InternalReadError::OutOfRange { log_start: Offset(0) }));
+    assert_eq!(read(0, 3, 1), Err(InternalReadError::Failed(FetchError::Partition(PartitionError::FencedEpoch))));
 }
 
 /// Asks about each partition from a producer id on.

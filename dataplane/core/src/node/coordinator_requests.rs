@@ -7,8 +7,8 @@
 use arena::BufferRef;
 use base::{CoreId, IdMap, Monotonic, Offset, PartitionId};
 use handoff::{
-    Command, FetchError, Internal, InternalAppend, InternalAppendError, InternalRead, PartitionError, ProduceError,
-    WriteMarkers,
+    Command, FetchError, Internal, InternalAppend, InternalAppendError, InternalRead, InternalReadError,
+    PartitionError, ProduceError, WriteMarkers,
 };
 use link::{
     InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal, MarkersMessage,
@@ -130,13 +130,13 @@ pub(crate) fn append_answer(id: u64, result: Result<Offset, InternalAppendError>
     ToControlPlane::InternalAppended { id, result }
 }
 
-pub(crate) fn read_refusal(id: u64, error: FetchError) -> ToControlPlane {
+pub(crate) fn read_refusal(id: u64, error: InternalReadError) -> ToControlPlane {
     let refusal = match error {
-        FetchError::OutOfRange => InternalReadRefusal::OutOfRange { log_start: Offset(0) },
-        FetchError::Partition(PartitionError::NotLeader | PartitionError::Unknown) => {
+        InternalReadError::OutOfRange { log_start } => InternalReadRefusal::OutOfRange { log_start },
+        InternalReadError::Failed(FetchError::Partition(PartitionError::NotLeader | PartitionError::Unknown)) => {
             InternalReadRefusal::OtherEpoch { current: None }
         }
-        error => InternalReadRefusal::Failed { message: format!("{error:?}") },
+        InternalReadError::Failed(error) => InternalReadRefusal::Failed { message: format!("{error:?}") },
     };
     ToControlPlane::InternalRead { id, result: Err(refusal) }
 }

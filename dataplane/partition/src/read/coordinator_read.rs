@@ -6,7 +6,7 @@ use crate::read::log_read::{LogRead, Progress};
 use crate::read::pieces::whole_batches;
 use crate::refusals::of_read;
 use arena::{BufferRef, Parcel};
-use handoff::{FetchError, InternalRead, InternalSlice, Outcome};
+use handoff::{FetchError, InternalRead, InternalReadError, InternalSlice, Outcome};
 use nvme_log::{Located, ReadError};
 
 /// Returns true when the read is done, and answers it then.
@@ -26,14 +26,16 @@ fn read_slice(
     table: &PartitionTable,
     command: &InternalRead,
     read: &mut LogRead,
-) -> Progress<InternalSlice> {
-    let (_, replica) = table.leader(command.partition, Some(command.expected_epoch)).map_err(FetchError::Partition)?;
+) -> Progress<InternalSlice, InternalReadError> {
+    let leader = table.leader(command.partition, Some(command.expected_epoch));
+    let (_, replica) = leader.map_err(|error| InternalReadError::Failed(FetchError::Partition(error)))?;
+    let log_start = context.store.partition(replica.log()).log_start();
     let (log, offset, high_watermark) = (replica.log(), command.offset, replica.high_watermark());
     loop {
         if read.is_to_locate() {
             let bytes_max = command.bytes_max as usize;
             match context.store.locate(context.now, log, offset, high_watermark, bytes_max) {
-                Located::OutOfRange => return Err(FetchError::OutOfRange),
+                Located::OutOfRange => return Err(InternalReadError::OutOfRange { log_start }),
                 Located::Nothing => read.read_parts(context, Vec::new()),
                 Located::NeedsRead(plan) => read.read_index(context, plan),
                 Located::Found(parts, ..) => read.read_batches(context, parts),
@@ -42,12 +44,12 @@ fn read_slice(
         let Some((bytes, failure)) = read.take() else { return Ok(None) };
         match failure {
             Some(ReadError::Gone) => {}
-            Some(error) => return Err(of_read(error)),
+            Some(error) => return Err(InternalReadError::Failed(of_read(error))),
             None => {
                 // Compaction may have left no batch between the offset and the high watermark.
                 let without_batch = if bytes.is_empty() { high_watermark.max(offset) } else { offset };
                 let (length, next) = whole_batches(&bytes).unwrap_or((0, without_batch));
-                let (pieces, log_start) = (first_bytes(bytes, length), context.store.partition(log).log_start());
+                let pieces = first_bytes(bytes, length);
                 return Ok(Some(InternalSlice { pieces, high_watermark, log_start, next }));
             }
         }
