@@ -317,6 +317,9 @@ fn topic_created_again(context: &mut CaseContext<'_>) -> Result<Value> {
         };
         let request = DeleteTopicsRequest { topic_names: vec![text(&name)], timeout_ms: 30_000, ..Default::default() };
         admin.ask(5, &request.into())?;
+        // Kafka may confirm a deletion before it applies it, one partition after the other. A fetch that waits at that
+        // moment names only some of them. So the case compares the answer of the next fetch.
+        told(UNKNOWN_TOPIC_OR_PARTITION, Vec::new())?;
         found.push(json!(["deleted", told(UNKNOWN_TOPIC_OR_PARTITION, Vec::new())?]));
         let new = create(&mut admin, &name, 1, &[])?;
         found.push(json!(["created again", told(INCONSISTENT_TOPIC_ID, Vec::new())?]));
