@@ -215,6 +215,8 @@ fn walk_lanes(
             JournalEnd::Stopped | JournalEnd::Quiet | JournalEnd::WholeRing => {}
             // The commit may be whole, and only unreadable.
             JournalEnd::InFlight { .. } if walk.bad_block.is_some() => {}
+            // A gap that begins there is reported above.
+            JournalEnd::InFlight { sequence } if walk.gaps.iter().any(|gap| gap.sequence == sequence) => {}
             JournalEnd::InFlight { sequence } => {
                 let text = format!(
                     "commit {sequence} was being written when the last run ended; it had not been acknowledged"
