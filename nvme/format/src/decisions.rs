@@ -158,7 +158,7 @@ pub enum JournalDecision {
     /// Look in the next block for a later commit that says that the missing one was durable.
     Search,
     /// The journal is damaged, and acknowledged records may be missing. Go on with the first intact header after the missing
-    /// commit. If the journal then ends before this commit, that is damage too.
+    /// commit. If the journal then ends before the commit that has shown the damage, that is damage too.
     ReportDamage,
     /// The journal ends here. No acknowledged record is missing, except in the case that nvme/DECAY.md describes.
     End,

@@ -29,13 +29,13 @@ pub(crate) struct JournalWalk {
     pub bad_block: Option<BlockReadError>,
 }
 
-/// Commits that are missing although a later commit says that they were durable.
+/// Commits that are missing although a later commit says that they were durable, or that lie before such a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JournalGap {
     /// The first missing commit, and its position in the ring.
     pub sequence: u64,
     pub position: u64,
-    /// The first commit behind the gap.
+    /// The first commit behind the gap. If the walk ends in the gap, this is the commit that has shown an earlier gap.
     pub resumed_at: u64,
 }
 

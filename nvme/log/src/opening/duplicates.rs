@@ -3,16 +3,17 @@
 use super::recovered_shard::RecoveredShards;
 use base::{PartitionId, ShardId};
 
-/// The order of the fields is the order of the copies: those of one partition are neighbours, and the newest is the last.
+/// The order of the fields is the order of the copies: those of one partition are neighbours, and the last one stays.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct PartitionCopy {
     id: PartitionId,
     created_at: i64,
+    /// A deleted copy has no record after the damage, so it is always suspect.
     is_proven: bool,
     shard: ShardId,
 }
 
-/// Leaves only the newest copy of each partition.
+/// Leaves one copy of each partition. If both are suspect, it may be the deleted one (nvme/DECAY.md, "The journal").
 pub fn remove_deleted_copies(shards: &mut RecoveredShards) {
     let mut copies = Vec::new();
     for (shard, recovered) in shards.iter() {

@@ -51,13 +51,14 @@ pub struct Commit {
     bytes: BufferRef,
 }
 
-/// Commits that are missing although a later commit says that they were durable.
+/// Commits that are missing although a later commit says that they were durable, or that lie before such a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalDamage {
     pub lane: LaneId,
     /// The first missing commit.
     pub sequence: u64,
-    /// The first commit after the missing ones whose header is intact.
+    /// The first commit after the missing ones whose header is intact. If the scan ends at the missing ones, this is
+    /// the commit that has shown earlier damage.
     pub resumed_at: u64,
 }
 
