@@ -13,7 +13,7 @@ struct PartitionCopy {
     shard: ShardId,
 }
 
-/// Leaves one copy of each partition. If both are suspect, it may be the deleted one (nvme/DECAY.md, "The journal").
+/// Leaves one copy of each partition. If both are suspect, it may be the deleted one (nvme/DECAY.md#the-journal).
 pub fn remove_deleted_copies(shards: &mut RecoveredShards) {
     let mut copies = Vec::new();
     for (shard, recovered) in shards.iter() {
