@@ -8,13 +8,17 @@
 pub mod awake_cores;
 pub mod committed;
 pub mod compare;
+mod cpu_time;
+pub mod direct_reader;
 pub mod floor;
 pub mod loads;
 pub mod nodes;
+pub mod perf_report;
 pub mod process;
 pub mod producer_test;
 pub mod restarts;
 pub mod topics;
 pub mod unreading;
+pub mod workloads;
 
 pub use perf_tool::client;

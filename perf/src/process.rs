@@ -31,14 +31,19 @@ impl Usage {
 pub fn usage(pids: &[u32]) -> io::Result<Usage> {
     let mut sum = Usage::default();
     for pid in pids {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        sum.cpu += parse_stat(&stat).ok_or_else(|| odd("stat"))?.cpu;
+        sum.cpu += cpu_in_ticks(*pid)?;
         let statm = fs::read_to_string(format!("/proc/{pid}/statm"))?;
         let pages: u64 = statm.split_whitespace().nth(1).and_then(|n| n.parse().ok()).ok_or_else(|| odd("statm"))?;
         sum.resident_bytes += pages * rustix::param::page_size() as u64;
         sum.run_delay += run_delay(*pid)?;
     }
     Ok(sum)
+}
+
+/// The user time plus the system time of a process. Each of the two is rounded down to clock ticks.
+pub(crate) fn cpu_in_ticks(pid: u32) -> io::Result<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    Ok(parse_stat(&stat).ok_or_else(|| odd("stat"))?.cpu)
 }
 
 /// The sum of the peaks of the resident memory of these processes, in bytes.
@@ -88,7 +93,7 @@ fn run_delay(pid: u32) -> io::Result<Duration> {
     Ok(sum)
 }
 
-fn odd(what: &str) -> io::Error {
+pub(crate) fn odd(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("/proc: {what} reads otherwise than expected"))
 }
 

@@ -49,13 +49,22 @@ pub fn produce_one_by_one(broker: SocketAddr, words: &[&str]) -> Result<ProduceS
 
 /// Runs `kafka-producer-perf-test` with these arguments, in a JVM of its own with the options of Kafka's script.
 pub fn produce_with_kafkas_tool(broker: SocketAddr, words: &[&str]) -> Result<ProduceSummary> {
-    const NAME: &str = "kafka-producer-perf-test";
+    run_kafkas_tool("ProducerPerformance", broker, words, ProduceSummary::find)
+}
+
+/// Runs a class of `org.apache.kafka.tools`. `summary` finds the result in its output.
+pub(crate) fn run_kafkas_tool<T>(
+    class: &str,
+    broker: SocketAddr,
+    words: &[&str],
+    summary: impl FnOnce(&str) -> Option<T>,
+) -> Result<T> {
     let mut command = java::java(&["-Xmx512M".to_owned()], &[])?;
-    command.arg("org.apache.kafka.tools.ProducerPerformance");
+    command.arg(format!("org.apache.kafka.tools.{class}"));
     command.args(["--bootstrap-server", &broker.to_string()]).args(words);
-    let finished = process::run(command, NAME, b"", PATIENCE)?;
-    let summary = ProduceSummary::find(&finished.out).filter(|_| finished.success);
-    summary.ok_or_else(|| format!("{NAME} failed:\n{}{}", finished.out, finished.err).into())
+    let finished = process::run(command, class, b"", PATIENCE)?;
+    let summary = summary(&finished.out).filter(|_| finished.success);
+    summary.ok_or_else(|| format!("Kafka's {class} failed:\n{}{}", finished.out, finished.err).into())
 }
 
 /// The figures of a summary line. Latencies are milliseconds.

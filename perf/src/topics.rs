@@ -3,6 +3,7 @@
 use crate::client::{CallError, Connection};
 use crate::nodes::{self, succeeded, wait};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -22,6 +23,8 @@ pub(crate) const LIST_OFFSETS_VERSION: i16 = 7;
 const DESCRIBE_LOG_DIRS_VERSION: i16 = 4;
 /// The timestamp that asks for the end of a log.
 const LATEST: i64 = -1;
+/// The timestamp that asks for the start of a log.
+const EARLIEST: i64 = -2;
 /// Kafka's number for a topic in requests about settings.
 const TOPIC_RESOURCE: i8 = 2;
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -62,10 +65,25 @@ pub fn prepare_topic(
 /// A request for the end offsets of a topic. Metadata may name a leader before that leader accepts requests, but this
 /// request fails until it does.
 pub fn end_offsets(name: &str, partitions: i32) -> ListOffsetsRequest {
-    let one = |index| ListOffsetsPartition { partition_index: index, timestamp: LATEST, ..Default::default() };
+    offsets_at(name, partitions, LATEST)
+}
+
+fn offsets_at(name: &str, partitions: i32, timestamp: i64) -> ListOffsetsRequest {
+    let one = |index| ListOffsetsPartition { partition_index: index, timestamp, ..Default::default() };
     let partitions = (0..partitions).map(one).collect();
     let topic = ListOffsetsTopic { name: KafkaString::from(name), partitions, ..Default::default() };
     ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() }
+}
+
+/// The sum of the start offsets of a topic to the sum of its end offsets. So the start counts the deleted records.
+pub(crate) fn summed_offsets(broker: SocketAddr, name: &str, partitions: i32) -> nodes::Result<Range<i64>> {
+    let mut connection = Connection::open(broker, PATIENCE)?;
+    let mut sum_at = |timestamp| -> nodes::Result<i64> {
+        let response = connection.call(LIST_OFFSETS_VERSION, &offsets_at(name, partitions, timestamp))?;
+        let answers = response.topics.iter().flat_map(|topic| &topic.partitions);
+        answers.map(|answer| succeeded("ListOffsets", Some(answer.error_code)).map(|()| answer.offset)).sum()
+    };
+    Ok(sum_at(EARLIEST)?..sum_at(LATEST)?)
 }
 
 fn wait_for_leaders(connection: &mut Connection, topic: &str, partitions: i32) -> Result<(), CallError> {

@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 use base::Durability;
-use clap::Parser;
+use clap::{Parser, Subcommand};
 use perf::awake_cores::AwakeCores;
 use perf::compare::{self, Comparison, MeasuredWindow, spread};
 use perf::floor::{self, IdealBroker};
@@ -13,6 +13,7 @@ use perf::nodes::{BrokerOptions, BrokerProcess, Result, java, scratch_folder};
 use perf::process::{self, PausedProcesses};
 use perf::producer_test::{self, ProduceSummary, one_record_a_request};
 use perf::topics::{delete_topic, prepare_topic};
+use perf::workloads::WorkloadOptions;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -20,7 +21,10 @@ use std::time::Duration;
 
 /// Compares Pollux with Apache Kafka, with both kinds of durability.
 #[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 struct Arguments {
+    #[command(subcommand)]
+    group: Option<Group>,
     /// Run only scenarios whose name starts with one of these words
     filters: Vec<String>,
     /// Pairs of windows for each scenario
@@ -40,6 +44,13 @@ struct Arguments {
     /// `durability = "cache"`
     #[arg(long)]
     steady: bool,
+}
+
+/// Scenarios that have options of their own, and run only if their group is named.
+#[derive(Subcommand)]
+enum Group {
+    /// Keys, many partitions, compression and consumers that are behind. Prints tables in Markdown
+    Workloads(WorkloadOptions),
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -419,6 +430,9 @@ fn run_scenario(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -
 
 /// Returns how many targets were missed.
 fn run(arguments: &Arguments) -> Result<usize> {
+    if let Some(Group::Workloads(options)) = &arguments.group {
+        return options.run();
+    }
     process::pin_to(arguments.client_core)?;
     let chosen = |scenario: &&Scenario| {
         arguments.filters.is_empty()

@@ -61,6 +61,18 @@ pub enum TargetFault {
     SlowWrites(Duration),
 }
 
+/// What the settings of a node of Pollux are added to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BaseSettings {
+    /// A file with the built-in configuration of this source tree.
+    #[default]
+    Laptop,
+    /// An empty file, so that the defaults of a server hold.
+    Server,
+    /// No file, so that the configuration that is built into the executable holds. The node gets no Kafka settings.
+    BuiltIn,
+}
+
 /// Options for a node of either kind.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerOptions {
@@ -74,6 +86,7 @@ pub struct BrokerOptions {
     pub program: Option<PathBuf>,
     /// Settings of Pollux as `KEY=VALUE`.
     pub own: Vec<String>,
+    pub base_settings: BaseSettings,
     /// The port of a second listener with the name OTHER.
     pub second_listener: Option<u16>,
     /// The data directory of Pollux. By default it is in a temporary folder.

@@ -1,8 +1,8 @@
 //! Starts Pollux: `pollux start` and its two child processes.
 
 use super::broker::{
-    BrokerOptions, BrokerProcess, NODE_PATIENCE, PROTOCOLS, ProcessesToKill, TargetFault, common_settings, free_ports,
-    scratch_folder, wait_until_ready,
+    BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, PROTOCOLS, ProcessesToKill, TargetFault,
+    common_settings, free_ports, scratch_folder, wait_until_ready,
 };
 use super::error::Result;
 use super::nvme_target::{NvmeTarget, TargetOptions};
@@ -26,6 +26,7 @@ pub struct Pollux {
     prefix: Vec<String>,
     own: Vec<String>,
     program: PathBuf,
+    base_settings: BaseSettings,
     /// The node has one listener, which is named on the command line. Several listeners are in the settings.
     listens: bool,
     /// The settings of Pollux, which `another` uses again.
@@ -84,7 +85,7 @@ impl Pollux {
             settings.insert("listeners".to_owned(), listeners);
             settings.insert(PROTOCOLS.0.to_owned(), PROTOCOLS.1.to_owned());
         }
-        write_settings(scratch.path(), &settings, options.second_listener.is_none())?;
+        write_settings(scratch.path(), options.base_settings, &settings, options.second_listener.is_none())?;
         let data = options.data.clone().unwrap_or_else(|| scratch.path().join("data"));
         let mut pollux = Pollux {
             scratch,
@@ -93,6 +94,7 @@ impl Pollux {
             prefix,
             own: [own, options.own.clone()].concat(),
             program: options.program.as_deref().map_or_else(program, executable)?,
+            base_settings: options.base_settings,
             listens: options.second_listener.is_none(),
             wished: options.own.clone(),
             data,
@@ -135,7 +137,9 @@ impl Pollux {
     fn command(&self, subcommand: &str) -> Command {
         let mut command = prefixed(&self.prefix, self.program.as_os_str());
         command.arg(subcommand).arg("--data").arg(&self.data);
-        command.arg("--config").arg(self.scratch.path().join("pollux.toml"));
+        if self.base_settings != BaseSettings::BuiltIn {
+            command.arg("--config").arg(self.scratch.path().join("pollux.toml"));
+        }
         if !self.own.iter().any(|setting| setting.starts_with("node.id=")) {
             command.args(["--set", "node.id=1"]);
         }
@@ -197,9 +201,13 @@ fn data_cores(own: &[String]) -> Result<usize> {
 /// The built-in configuration, to which the settings of the test are added.
 const BUILT_IN: &str = include_str!("laptop.toml");
 
-fn write_settings(folder: &Path, settings: &BTreeMap<String, String>, listens: bool) -> Result<()> {
+fn write_settings(folder: &Path, base: BaseSettings, settings: &BTreeMap<String, String>, listens: bool) -> Result<()> {
     const KAFKA: &str = "[kafka]\n";
-    let ours = BUILT_IN.split_once(KAFKA).map_or(BUILT_IN, |(ours, _)| ours);
+    let ours = match base {
+        BaseSettings::Laptop => BUILT_IN.split_once(KAFKA).map_or(BUILT_IN, |(ours, _)| ours),
+        BaseSettings::Server => "",
+        BaseSettings::BuiltIn => return Ok(()),
+    };
     // This `listen` and a list of listeners exclude each other.
     let kept = ours.lines().filter(|line| listens || !line.starts_with("listen ="));
     let mut text = kept.fold(String::new(), |text, line| text + line + "\n") + KAFKA;

@@ -1,14 +1,12 @@
 //! The case `backlog`: what consumers that are far behind cost the device and a producer.
 
-use crate::setup::{Setup, in_mib, verdict};
+use crate::setup::{READ_RATIO_MIN, Setup, drop_from_page_cache, in_mib, verdict};
 use perf::compare::{judge, spread};
 use perf::loads::numbered_topics::NumberedTopics;
 use perf::loads::paced_producer::produce_during;
 use perf::nodes::{BrokerProcess, Result};
 use perf::process::device_bytes_read;
 use perf::topics::prepare_topic;
-use rustix::fs::{Advice, fadvise};
-use std::fs::{self, File};
 use std::num::{NonZeroU16, NonZeroU32, NonZeroUsize};
 use std::ops::Range;
 use std::path::Path;
@@ -17,8 +15,6 @@ use std::time::{Duration, Instant};
 
 const CONSUMERS: usize = 3;
 const READ_RATIO_MAX: f64 = 1.2;
-/// Below this ratio a cache has served the consumers, and the run shows nothing.
-const READ_RATIO_MIN: f64 = 0.9;
 const PRODUCER_TOPIC: &str = "beside";
 /// Kafka handles one request of a connection at a time, so a single connection would measure its queue.
 const PRODUCER_CONNECTIONS: usize = 8;
@@ -167,23 +163,4 @@ struct Windows {
     beside_consumers: Range<Instant>,
     device_bytes: u64,
     consumed_bytes: u64,
-}
-
-/// Drops the clean pages of all files below the folder. A machine with much memory would otherwise hold the backlog.
-fn drop_from_page_cache(folder: &Path) -> Result<()> {
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        let kind = entry.file_type()?;
-        if kind.is_dir() {
-            drop_from_page_cache(&entry.path())?;
-        } else if kind.is_file() {
-            match File::open(entry.path()) {
-                Ok(file) => fadvise(file, 0, None, Advice::DontNeed)?,
-                // The broker has renamed a temporary file in the meantime.
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-    }
-    Ok(())
 }

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod backlog;
+mod cold_read;
 mod compacted;
 mod fill;
 mod large;
@@ -26,6 +27,8 @@ enum Case {
     Partitions(partitions::PartitionsOptions),
     /// Consumers that are far behind while a producer sends, beside Apache Kafka
     Backlog(backlog::BacklogOptions),
+    /// A consumer of a backlog that no cache holds, beside a plain direct reader of the same file
+    ColdRead(cold_read::ColdReadOptions),
     /// Store, compact and read a very large record, beside Apache Kafka
     Large(large::LargeOptions),
 }
@@ -36,6 +39,7 @@ fn main() -> Result<ExitCode> {
         Case::Fill(options) => options.run()?,
         Case::Partitions(options) => options.run()?,
         Case::Backlog(options) => options.run()?,
+        Case::ColdRead(options) => options.run()?,
         Case::Large(options) => options.run()?,
     };
     println!("{}", if holds { "all requirements hold" } else { "MISSED: see above" });

@@ -4,8 +4,13 @@ use perf::loads::numbered_topics::NumberedTopics;
 use perf::nodes::reference::Kafka;
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerOptions, BrokerProcess, Result, java, process, wait};
+use rustix::fs::{Advice, fadvise};
+use std::fs::{self, File};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+/// With fewer device bytes for each consumed byte, a cache has served the consumers, and the run shows nothing.
+pub const READ_RATIO_MIN: f64 = 0.9;
 /// Kafka may need minutes to recover thousands of partitions.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(600);
 /// Kafka's defaults of the settings that the nodes of tests change, as far as a store depends on them.
@@ -31,7 +36,11 @@ pub struct Setup {
 impl Setup {
     /// Starts a new Pollux with a namespace of so many MiB. `more` adds broker settings, by their names in Kafka.
     pub fn pollux(&self, mib: u64, more: &[(&str, &str)]) -> Result<Pollux> {
-        let mut own = vec![format!("data.size=\"{mib}MiB\"")];
+        self.pollux_with(vec![format!("data.size=\"{mib}MiB\"")], more)
+    }
+
+    /// Starts a new Pollux with these settings of its own. Those of the command line override them.
+    pub fn pollux_with(&self, mut own: Vec<String>, more: &[(&str, &str)]) -> Result<Pollux> {
         own.extend(self.cores.map(|cores| format!("cores={cores}")));
         own.extend(self.settings.iter().cloned());
         Pollux::start_new(&BrokerOptions { own, ..broker_options(more) })
@@ -76,4 +85,23 @@ pub fn in_mib(bytes: u64) -> f64 {
 pub fn verdict(holds: bool, finding: &str) -> bool {
     println!("{}: {finding}", if holds { "held" } else { "MISSED" });
     holds
+}
+
+/// Drops the clean pages of all files below the folder. A machine with much memory would otherwise hold the backlog.
+pub fn drop_from_page_cache(folder: &Path) -> Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let kind = entry.file_type()?;
+        if kind.is_dir() {
+            drop_from_page_cache(&entry.path())?;
+        } else if kind.is_file() {
+            match File::open(entry.path()) {
+                Ok(file) => fadvise(file, 0, None, Advice::DontNeed)?,
+                // The broker has renamed a temporary file in the meantime.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+    Ok(())
 }

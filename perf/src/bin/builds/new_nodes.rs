@@ -1,0 +1,130 @@
+//! `builds --new-nodes`: how soon a new node is ready, how small it is when idle, and how it answers in its first
+//! seconds. `perf/WORKLOADS.md#new-nodes` has the method.
+
+use crate::setup::{Arguments, BROKER_CORE, CLIENT_CORE, PARTITIONS, SIDES, TOPIC, produce, turns};
+use perf::compare::Comparison;
+use perf::nodes::process::{Process, prefixed};
+use perf::nodes::subject::Pollux;
+use perf::nodes::{BaseSettings, BrokerOptions, BrokerProcess, Result, scratch_folder};
+use perf::{process, topics};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// After this time, a node has returned the memory that it needed for its start.
+const SETTLING: Duration = Duration::from_secs(12);
+const QUICK_SETTLING: Duration = Duration::from_secs(1);
+
+/// The values of one figure by side, in the order of the rounds.
+type Values = [Vec<f64>; SIDES];
+
+/// Prints a table in Markdown. Returns whether the new executable is no worse than the old one.
+pub fn compare(arguments: &Arguments) -> Result<bool> {
+    println!("| figure | old | new | ratio | old against itself | required |\n|---|--:|--:|---|---|---|");
+    // A first start fills the journal with zeroes, which an older executable may not do. So it has no requirement.
+    print_row("first start until ready, in ms", &in_turns(arguments, first_start)?, false)?;
+    let mut holds = print_row("`--ephemeral` until ready, in ms", &in_turns(arguments, ephemeral_start)?, true)?;
+    holds &= print_row("resident memory of an idle node, in MiB", &idle_memory(arguments)?, true)?;
+    // A node would inherit this CPU, so the figures in which it may use all CPUs come first.
+    process::pin_to(CLIENT_CORE)?;
+    holds &= print_row("p99 of a new node's first seconds, in ms", &in_turns(arguments, first_p99)?, true)?;
+    Ok(holds)
+}
+
+/// Returns false if the figure has a requirement and misses it.
+fn print_row(name: &'static str, [old, old_again, new]: &Values, is_required: bool) -> Result<bool> {
+    let against_old = |values| Comparison::of_pairs(name, old, values).ok_or("no round was measured");
+    let Comparison { reference, subject, ratio, .. } = against_old(new)?;
+    let noise = against_old(old_again)?.ratio;
+    let allowed = noise.max.max(1.0);
+    let holds = !is_required || ratio.median <= allowed;
+    let bold = if holds { "" } else { "**" };
+    let required = if is_required { format!("at most {allowed:.2}") } else { String::new() };
+    let medians = format!("{:.2} | {:.2}", reference.median, subject.median);
+    let change = format!("{bold}{:.2}{bold} ({:.2} to {:.2})", ratio.median, ratio.min, ratio.max);
+    println!("| {name} | {medians} | {change} | {noise:.2} | {required} |");
+    Ok(holds)
+}
+
+fn programs(arguments: &Arguments) -> [&Path; SIDES] {
+    [&arguments.old, &arguments.old, &arguments.new]
+}
+
+fn in_turns(arguments: &Arguments, measure: fn(&Arguments, &Path) -> Result<f64>) -> Result<Values> {
+    let mut values = Values::default();
+    for side in turns(arguments.rounds) {
+        // The file system frees the space of the previous node now, and not while this one is measured.
+        rustix::fs::sync();
+        values[side].push(measure(arguments, programs(arguments)[side])?);
+    }
+    Ok(values)
+}
+
+fn node_options(arguments: &Arguments, program: &Path) -> BrokerOptions {
+    BrokerOptions {
+        program: Some(program.to_owned()),
+        own: arguments.settings.clone(),
+        base_settings: BaseSettings::BuiltIn,
+        ..BrokerOptions::default()
+    }
+}
+
+fn millis_since(began: Instant) -> f64 {
+    began.elapsed().as_secs_f64() * 1e3
+}
+
+fn first_start(arguments: &Arguments, program: &Path) -> Result<f64> {
+    let mut node = Pollux::prepare(&node_options(arguments, program))?;
+    let began = Instant::now();
+    node.start()?;
+    let millis = millis_since(began);
+    node.stop()?;
+    Ok(millis)
+}
+
+fn ephemeral_start(arguments: &Arguments, program: &Path) -> Result<f64> {
+    let scratch = scratch_folder("ephemeral")?;
+    let mut command = prefixed(&[], program.canonicalize()?.as_os_str());
+    command.args(["start", "--ephemeral"]).args(arguments.settings.iter().flat_map(|setting| ["--set", setting]));
+    let began = Instant::now();
+    let mut node = Process::start(command, "pollux start --ephemeral", &scratch.path().join("log"), true)?;
+    let mut line = String::new();
+    BufReader::new(node.child().stdout.as_mut().ok_or("the node has no output")?).read_line(&mut line)?;
+    let millis = millis_since(began);
+    if !line.contains("\"bootstrap\"") {
+        return Err(format!("the node printed no address:\n{}", node.tail()).into());
+    }
+    node.stop()?;
+    Ok(millis)
+}
+
+/// The three nodes of a round settle at the same time.
+fn idle_memory(arguments: &Arguments) -> Result<Values> {
+    let mut values = Values::default();
+    for _ in 0..arguments.rounds {
+        let mut nodes = Vec::new();
+        for program in programs(arguments) {
+            let mut options = node_options(arguments, program);
+            // A node leaves out the CPUs that another has claimed, so the three would get different numbers of cores.
+            options.own.insert(0, "cores=1".to_owned());
+            let node = Pollux::start_new(&options)?;
+            topics::prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
+            nodes.push(node);
+        }
+        std::thread::sleep(if arguments.quick { QUICK_SETTLING } else { SETTLING });
+        for (node, values) in nodes.iter_mut().zip(&mut values) {
+            values.push(process::usage(&node.pids()?)?.resident_bytes as f64 / f64::from(1 << 20));
+            node.stop()?;
+        }
+    }
+    Ok(values)
+}
+
+fn first_p99(arguments: &Arguments, program: &Path) -> Result<f64> {
+    let options = BrokerOptions { prefix: process::taskset(BROKER_CORE), ..node_options(arguments, program) };
+    let mut node = Pollux::start_new(&options)?;
+    topics::prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
+    let [_, _, p99, _] = produce(node.address(), arguments.rate, 0, arguments.duration)?.percentiles;
+    node.stop()?;
+    Ok(p99)
+}

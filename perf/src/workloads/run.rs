@@ -1,0 +1,144 @@
+//! The options of a run, and its order: the start of the brokers, the warm-up, and the alternating rounds.
+
+use super::brokers::Contender;
+use super::catalog::{self, Load, Workload};
+use super::clients::Clients;
+use super::figures::{Figures, Side};
+use super::table::{COUNTERS_HEADER, RATIOS_HEADER, Rounds, number};
+use crate::nodes::{BaseSettings, BrokerOptions, Result, java};
+use crate::process;
+use std::num::NonZeroUsize;
+use std::thread::sleep;
+use std::time::Duration;
+
+/// Windows that do not count. The JVM compiles Kafka's code in them. Pollux has one.
+const KAFKA_WARM_UPS: usize = 4;
+/// After a stop, a broker gets this time for its overdue timers.
+const WAKING_TIME: Duration = Duration::from_millis(1500);
+/// Kafka goes on working for this time for each partition that it has created.
+const CREATION_TIME: Duration = Duration::from_millis(8);
+/// `--quick` divides all times and numbers of records by this.
+const QUICK_DIVISOR: u32 = 10;
+/// Kafka's defaults where the nodes of tests have other values, and a session that outlasts each stop.
+const BROKER_SETTINGS: [(&str, &str); 4] = [
+    ("log.retention.ms", "604800000"),
+    ("offsets.topic.num.partitions", "50"),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "10000"),
+    ("broker.session.timeout.ms", "3600000"),
+];
+
+#[derive(clap::Args)]
+pub struct WorkloadOptions {
+    /// Run only the workloads with these names. A wrong name lists them
+    names: Vec<String>,
+    /// Windows of each broker for each workload
+    #[arg(long, default_value = "5", default_value_if("quick", "true", "1"))]
+    rounds: NonZeroUsize,
+    /// One round with a tenth of the records and no warm-up. That tries a workload, and shows no requirement
+    #[arg(long)]
+    quick: bool,
+    #[arg(long, default_value_t = 0)]
+    broker_core: usize,
+    #[arg(long, default_value_t = 1)]
+    client_core: usize,
+    /// A setting of Pollux as KEY=VALUE
+    #[arg(long = "set")]
+    settings: Vec<String>,
+}
+
+impl WorkloadOptions {
+    /// Prints the tables to standard output, and each window to standard error. Returns how many requirements were
+    /// missed.
+    pub fn run(&self) -> Result<usize> {
+        let workloads = catalog::choose(&self.names)?;
+        // The clients inherit this core.
+        process::pin_to(self.client_core)?;
+        let clients = Clients::new(self.divisor().into())?;
+        let mut counters_rows = Vec::new();
+        let mut missed = 0;
+        println!("{RATIOS_HEADER}");
+        // Workloads with the same settings share their brokers.
+        for workloads in workloads.chunk_by(|a, b| retention_check_millis(a) == retention_check_millis(b)) {
+            let options = self.broker_options(workloads[0]);
+            let start = |side| Contender::start(side, &options);
+            let mut brokers = [start(Side::Kafka)?, start(Side::Cache)?, start(Side::Flush)?];
+            for workload in workloads {
+                let rounds = self.measure(workload, &mut brokers, &clients)?;
+                for row in rounds.ratio_rows(workload) {
+                    println!("{}", row.text);
+                    missed += row.missed;
+                }
+                counters_rows.push(rounds.counters_row(workload));
+            }
+            brokers.into_iter().try_for_each(Contender::end)?;
+        }
+        println!("\n{COUNTERS_HEADER}\n{}\n", counters_rows.join("\n"));
+        Ok(missed)
+    }
+
+    fn divisor(&self) -> u32 {
+        if self.quick { QUICK_DIVISOR } else { 1 }
+    }
+
+    fn broker_options(&self, workload: &Workload) -> BrokerOptions {
+        let retention_check = ("log.retention.check.interval.ms", retention_check_millis(workload));
+        let settings = BROKER_SETTINGS.into_iter().chain([retention_check]);
+        let mut own = vec![
+            format!("cores=[{}]", self.broker_core),
+            "data.size=\"24GiB\"".to_owned(),
+            "lane_ring=\"256MiB\"".to_owned(),
+        ];
+        own.extend(self.settings.iter().cloned());
+        BrokerOptions {
+            settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            prefix: process::taskset(self.broker_core),
+            jvm_options: Some(if self.quick { java::quick_options() } else { java::kafka_options() }),
+            own,
+            base_settings: BaseSettings::Server,
+            ..BrokerOptions::default()
+        }
+    }
+
+    fn measure(&self, workload: &Workload, brokers: &mut [Contender], clients: &Clients) -> Result<Rounds> {
+        for broker in brokers.iter_mut() {
+            broker.turn(|broker| self.warm_up(workload, broker, clients))?;
+        }
+        let mut rounds = Rounds::default();
+        for round in 0..self.rounds.get() {
+            for turn in round..round + brokers.len() {
+                let broker = &mut brokers[turn % brokers.len()];
+                let window = broker.turn(|broker| self.window(workload, broker, clients))?;
+                let values: Vec<String> =
+                    window.iter().map(|(figure, value)| format!("{} {}", figure.name(), number(*value))).collect();
+                eprintln!("  {} {}: {}", workload.name, broker.side().name(), values.join("; "));
+                rounds.add(broker.side(), window);
+            }
+        }
+        Ok(rounds)
+    }
+
+    fn warm_up(&self, workload: &Workload, broker: &Contender, clients: &Clients) -> Result<()> {
+        sleep(WAKING_TIME / self.divisor());
+        clients.prepare(broker.address(), workload)?;
+        sleep(CREATION_TIME * workload.partitions.unsigned_abs() / self.divisor());
+        let windows = match broker.side() {
+            _ if self.quick => 0,
+            Side::Kafka => KAFKA_WARM_UPS,
+            Side::Cache | Side::Flush => 1,
+        };
+        (0..windows).try_for_each(|_| self.window(workload, broker, clients).map(drop))
+    }
+
+    fn window(&self, workload: &Workload, broker: &Contender, clients: &Clients) -> Result<Figures> {
+        clients.before_window(broker.address(), workload)?;
+        // Writes the page cache to the device first, so that the data of earlier windows does not disturb this one.
+        rustix::fs::sync();
+        sleep(WAKING_TIME / self.divisor());
+        broker.measure(|| clients.window(broker.address(), workload))
+    }
+}
+
+/// With Kafka's default of five minutes, retention would not run in a window.
+fn retention_check_millis(workload: &Workload) -> &'static str {
+    if workload.load == Load::CatchUp { "500" } else { "300000" }
+}

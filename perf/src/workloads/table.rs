@@ -1,0 +1,159 @@
+//! Turns the windows of a workload into rows of Markdown tables, and judges them.
+
+use super::catalog::Workload;
+use super::figures::{Figure, Figures, Limit, Side};
+use crate::compare::{Spread, spread};
+use std::collections::BTreeMap;
+
+pub(super) const RATIOS_HEADER: &str = "| workload | figure | of Kafka | ratio of `cache` | ratio of `flush` | required of `cache` |\n\
+     |---|---|--:|---|---|---|";
+pub(super) const COUNTERS_HEADER: &str = "| workload | turns above 1 ms per second, `cache` | `flush` | bytes written per byte of records, `cache` | `flush` |\n\
+     |---|---|---|---|---|";
+
+/// The windows of one workload. Those with the same index belong to one round.
+#[derive(Default)]
+pub(super) struct Rounds(BTreeMap<Side, Vec<Figures>>);
+
+/// One figure against Kafka.
+pub(super) struct RatioRow {
+    pub text: String,
+    /// How many of its requirements are missed.
+    pub missed: usize,
+}
+
+impl Rounds {
+    pub fn add(&mut self, side: Side, window: Figures) {
+        self.0.entry(side).or_default().push(window);
+    }
+
+    /// A row for each figure that Kafka has.
+    pub fn ratio_rows(&self, workload: &Workload) -> Vec<RatioRow> {
+        let figures = self.0.get(&Side::Kafka).and_then(|windows| windows.first()).into_iter().flat_map(Figures::keys);
+        let row = |(index, figure): (usize, &Figure)| {
+            let name = if index == 0 { format!("`{}` ", workload.name) } else { String::new() };
+            self.ratio_row(workload, *figure, &name)
+        };
+        figures.enumerate().filter_map(row).collect()
+    }
+
+    fn ratio_row(&self, workload: &Workload, figure: Figure, first_cell: &str) -> Option<RatioRow> {
+        let kafka = self.values(Side::Kafka, figure);
+        let mut text = format!("| {first_cell}| {} | {} |", figure.name(), number(spread(&kafka)?.median));
+        let mut required = Vec::new();
+        let mut missed = 0;
+        for (side, whose) in [(Side::Cache, ""), (Side::Flush, "of `flush`: ")] {
+            let ratios: Vec<f64> = self.values(side, figure).iter().zip(&kafka).map(|(a, b)| ratio(*a, *b)).collect();
+            let ratios = spread(&ratios)?;
+            let limit = workload.limit(side, figure);
+            let missed_limit = limit.filter(|limit| !limit.allows(ratios.median));
+            text += &format!(" {} |", ratio_cell(ratios, missed_limit));
+            required.extend(limit.map(|limit| format!("{whose}{limit}")));
+            missed += usize::from(missed_limit.is_some());
+        }
+        Some(RatioRow { text: format!("{text} {} |", required.join("; ")), missed })
+    }
+
+    /// The figures that only Pollux has. A cell is empty if the workload lacks its figure.
+    pub fn counters_row(&self, workload: &Workload) -> String {
+        let cell = |side, figure, digits: usize| {
+            spread(&self.values(side, figure)).map_or(String::new(), |values| format!("{values:.digits$}"))
+        };
+        let cells = [
+            cell(Side::Cache, Figure::SlowTurns, 1),
+            cell(Side::Flush, Figure::SlowTurns, 1),
+            cell(Side::Cache, Figure::WrittenBytes, 2),
+            cell(Side::Flush, Figure::WrittenBytes, 2),
+        ];
+        format!("| `{}` | {} |", workload.name, cells.join(" | "))
+    }
+
+    fn values(&self, side: Side, figure: Figure) -> Vec<f64> {
+        self.0.get(&side).into_iter().flatten().filter_map(|window| window.get(&figure).copied()).collect()
+    }
+}
+
+/// Kafka's tool prints whole milliseconds, so both latencies may be zero.
+fn ratio(ours: f64, kafkas: f64) -> f64 {
+    if ours == kafkas { 1.0 } else { ours / kafkas }
+}
+
+fn ratio_cell(ratios: Spread, missed_limit: Option<Limit>) -> String {
+    let Some(limit) = missed_limit else { return format!("{ratios:.2}") };
+    // With two digits, a close miss would look as if it held.
+    let digits = if limit.allows((ratios.median * 100.0).round() / 100.0) { 3 } else { 2 };
+    format!("**{:.digits$}** ({:.2} to {:.2})", ratios.median, ratios.min, ratios.max)
+}
+
+/// A value with at least three significant digits, and with commas between thousands.
+pub(super) fn number(value: f64) -> String {
+    let digits = [100.0, 10.0, 1.0].iter().take_while(|bound| value < **bound).count();
+    let mut text = format!("{value:.digits$}");
+    if digits == 0 {
+        for at in (1..text.len().saturating_sub(2)).rev().step_by(3) {
+            text.insert(at, ',');
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::catalog::choose;
+    use super::*;
+
+    /// Rounds with one figure. Each has the values of Kafka, `cache` and `flush`.
+    fn rounds(figure: Figure, values: &[[f64; 3]]) -> Rounds {
+        let mut rounds = Rounds::default();
+        for round in values {
+            for (side, value) in [Side::Kafka, Side::Cache, Side::Flush].into_iter().zip(round) {
+                rounds.add(side, Figures::from([(figure, *value)]));
+            }
+        }
+        rounds
+    }
+
+    fn workload(name: &str) -> &'static Workload {
+        choose(&[name.to_owned()]).expect("it exists")[0]
+    }
+
+    fn row(name: &str, figure: Figure, values: &[[f64; 3]]) -> RatioRow {
+        rounds(figure, values).ratio_rows(workload(name)).pop().expect("a row")
+    }
+
+    #[test]
+    fn the_median_of_the_ratios_of_the_rounds_decides() {
+        // The ratio of the medians would be 0.5.
+        let row = row("keys-100", Figure::Cpu, &[[10.0, 3.0, 20.0], [20.0, 10.0, 40.0], [40.0, 16.0, 80.0]]);
+        let ratios = "0.40 (0.30 to 0.50) | 2.00 (2.00 to 2.00)";
+        assert_eq!(row.text, format!("| `keys-100` | CPU time of a record in us | 20.0 | {ratios} | at most 0.4 |"));
+        assert_eq!(row.missed, 0);
+    }
+
+    #[test]
+    fn a_miss_is_bold_and_counted() {
+        let both = row("end-to-end", Figure::P50, &[[1.0, 0.352, 0.9]]);
+        let cells = "| **0.352** (0.35 to 0.35) | **0.90** (0.90 to 0.90) | at most 0.35; of `flush`: at most 0.7 |";
+        assert!(both.text.ends_with(cells), "{}", both.text);
+        assert_eq!(both.missed, 2);
+        assert_eq!(row("backlog", Figure::Rate, &[[100.0, 99.0, 1.0]]).missed, 1);
+        assert_eq!(row("keys-100", Figure::Rate, &[[100.0, 99.0, 1.0]]).missed, 0);
+    }
+
+    #[test]
+    fn a_latency_of_zero_is_judged() {
+        assert_eq!(row("java-producer", Figure::P50, &[[0.0, 0.0, 0.0]]).missed, 0);
+        assert_eq!(row("java-producer", Figure::P50, &[[0.0, 1.0, 0.0]]).missed, 1);
+    }
+
+    #[test]
+    fn a_consumer_has_no_written_bytes() {
+        let row = rounds(Figure::SlowTurns, &[[0.0, 1.0, 2.0]]).counters_row(workload("backlog"));
+        assert_eq!(row, "| `backlog` | 1.0 (1.0 to 1.0) | 2.0 (2.0 to 2.0) |  |  |");
+    }
+
+    #[test]
+    fn numbers_have_three_digits_or_commas() {
+        let values = [0.1234, 1.234, 12.34, 123.4, 1234.0, 123_456.0, 1_234_567.0];
+        assert_eq!(values.map(number), ["0.123", "1.23", "12.3", "123", "1,234", "123,456", "1,234,567"]);
+    }
+}
