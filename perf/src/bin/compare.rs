@@ -13,7 +13,7 @@ use perf::nodes::{BrokerOptions, BrokerProcess, Result, java, scratch_folder};
 use perf::process::{self, PausedProcesses};
 use perf::producer_test::{self, ProduceSummary, one_record_a_request};
 use perf::topics::{delete_topic, prepare_topic};
-use perf::workloads::WorkloadOptions;
+use perf::workloads::WorkloadsArguments;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -50,7 +50,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Group {
     /// Keys, many partitions, compression and consumers that are behind. Prints tables in Markdown
-    Workloads(WorkloadOptions),
+    Workloads(WorkloadsArguments),
 }
 
 #[derive(Clone, Copy, PartialEq)]

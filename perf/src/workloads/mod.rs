@@ -9,4 +9,4 @@ mod figures;
 mod run;
 mod table;
 
-pub use run::WorkloadOptions;
+pub use run::WorkloadsArguments;

@@ -28,7 +28,7 @@ const BROKER_SETTINGS: [(&str, &str); 4] = [
 ];
 
 #[derive(clap::Args)]
-pub struct WorkloadOptions {
+pub struct WorkloadsArguments {
     /// Run only the workloads with these names. A wrong name lists them
     names: Vec<String>,
     /// Windows of each broker for each workload
@@ -46,7 +46,7 @@ pub struct WorkloadOptions {
     settings: Vec<String>,
 }
 
-impl WorkloadOptions {
+impl WorkloadsArguments {
     /// Prints the tables to standard output, and each window to standard error. Returns how many requirements were
     /// missed.
     pub fn run(&self) -> Result<usize> {

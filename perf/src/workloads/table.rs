@@ -5,10 +5,12 @@ use super::figures::{Figure, Figures, Limit, Side};
 use crate::compare::{Spread, spread};
 use std::collections::BTreeMap;
 
-pub(super) const RATIOS_HEADER: &str = "| workload | figure | of Kafka | ratio of `cache` | ratio of `flush` | required of `cache` |\n\
-     |---|---|--:|---|---|---|";
-pub(super) const COUNTERS_HEADER: &str = "| workload | turns above 1 ms per second, `cache` | `flush` | bytes written per byte of records, `cache` | `flush` |\n\
-     |---|---|---|---|---|";
+pub(super) const RATIOS_HEADER: &str = "\
+    | workload | figure | of Kafka | ratio of `cache` | ratio of `flush` | required of `cache` |\n\
+    |---|---|--:|---|---|---|";
+pub(super) const COUNTERS_HEADER: &str = "\
+    | workload | turns above 1 ms per second, `cache` | `flush` | bytes written per byte of records, `cache` | `flush` |\n\
+    |---|---|---|---|---|";
 
 /// The windows of one workload. Those with the same index belong to one round.
 #[derive(Default)]

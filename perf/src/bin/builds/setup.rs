@@ -21,7 +21,8 @@ pub const SIDES: usize = 3;
 pub struct Arguments {
     pub old: PathBuf,
     pub new: PathBuf,
-    #[arg(long, default_value_t = 9, default_value_if("quick", "true", "1"), value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, default_value_t = 9, default_value_if("quick", "true", "1"))]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     pub rounds: u16,
     /// Compare new nodes instead: the time of a first start and of `--ephemeral`, the memory of an idle node, and the
     /// latency of the first seconds
