@@ -4,6 +4,7 @@
 //! Each request clones and drops several references, so that must cost no more than to change one number. A reference
 //! is an `Rc` of its slot. The arena has one as well, and notices the end of an allocation when only its own is left.
 
+use crate::dma::HUGEPAGE;
 use crate::pages::{PageMap, Place};
 use crate::region::Region;
 use crate::returns::{Returns, Taken};
@@ -17,6 +18,9 @@ use std::sync::{Arc, OnceLock};
 
 /// Lengths in pages of the allocations that `touch_ahead` prepares: a journal commit, and a receive chunk or copy-out.
 const AHEAD_OF: [u32; 2] = [1, ((64 << 10) / BLOCK_SIZE) as u32];
+
+/// Bytes of one system call of `PagesToPrepare::prepare`.
+const PREPARED_AT_ONCE: usize = 256 << 10;
 
 /// The slots of all buffers of one arena. It lives as long as the last of its buffers on this core.
 pub struct Allocations {
@@ -33,6 +37,27 @@ struct Shared {
     reserve: Option<Region>,
     /// Memory outside the region that references on other cores still use after the arena has ended.
     orphans: OnceLock<Vec<Source>>,
+}
+
+/// Pages of an arena to which another thread can give physical memory. That changes no byte, so the arena may use them
+/// meanwhile.
+#[derive(Debug)]
+pub struct PagesToPrepare {
+    shared: Arc<Shared>,
+    bytes: Range<usize>,
+}
+
+impl PagesToPrepare {
+    /// Takes about 100 us for each MiB.
+    pub fn prepare(self) {
+        let mut start = self.bytes.start;
+        while start < self.bytes.end {
+            let end = (start + 1).next_multiple_of(PREPARED_AT_ONCE).min(self.bytes.end);
+            self.shared.region.populate(start, end - start);
+            base::give_way();
+            start = end;
+        }
+    }
 }
 
 /// A reference to a slot that has left the arena's core. Dropping it, on any thread, gives the reference back.
@@ -90,8 +115,13 @@ enum Source {
 
 impl Allocations {
     pub(crate) fn new(region: Region, reserve: Option<Region>) -> Allocations {
+        Allocations::growing(region.len(), region, reserve)
+    }
+
+    /// The budget is the first `bytes` of the region, until `grow` raises it.
+    pub(crate) fn growing(bytes: usize, region: Region, reserve: Option<Region>) -> Allocations {
         let state = State {
-            pages: PageMap::new(region.len() / BLOCK_SIZE, region.page_size()),
+            pages: PageMap::growing(bytes / BLOCK_SIZE, region.len() / BLOCK_SIZE, region.page_size()),
             slots: Vec::new(),
             vacant: Vec::new(),
             oversized: 0,
@@ -192,7 +222,36 @@ impl Allocations {
 
     #[inline]
     pub fn capacity(&self) -> usize {
+        self.state.borrow().pages.len() * BLOCK_SIZE
+    }
+
+    /// The budget to which `grow` can raise this one.
+    pub fn capacity_max(&self) -> usize {
         self.shared.region.len()
+    }
+
+    /// Raises the budget to at least `bytes`, as far as `capacity_max` allows. That takes no physical memory.
+    pub fn grow(&self, bytes: usize) {
+        let added = bytes.next_multiple_of(HUGEPAGE).min(self.capacity_max()).saturating_sub(self.capacity());
+        if added > 0 {
+            self.state.borrow_mut().pages.extend(added / BLOCK_SIZE);
+        }
+    }
+
+    /// Chooses about `bytes` of free memory that a growing cache is going to use, and that have no physical memory.
+    pub fn pages_to_prepare(&self, bytes: usize) -> Option<PagesToPrepare> {
+        let state = &mut *self.state.borrow_mut();
+        let pages = state.pages.untouched_in_longest(bytes.next_multiple_of(HUGEPAGE) / BLOCK_SIZE)?;
+        state.pages.touched().add(pages.clone());
+        Some(PagesToPrepare {
+            shared: Arc::clone(&self.shared),
+            bytes: pages.start * BLOCK_SIZE..pages.end * BLOCK_SIZE,
+        })
+    }
+
+    /// Whether these bytes count towards the budget of this arena.
+    pub fn holds(&self, bytes: &[u8]) -> bool {
+        self.shared.region.contains(bytes)
     }
 
     /// Bytes of pages that are wholly free. They need not be adjacent, so a buffer of this length may not fit.

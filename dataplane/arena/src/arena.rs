@@ -2,9 +2,10 @@
 
 use crate::allocations::Allocations;
 use crate::buffer::{Buffer, BufferRef, Parcel};
-use crate::dma::Dma;
+use crate::dma::{Dma, HUGEPAGE};
+use crate::pages::PAGES_MAX;
 use crate::region::Region;
-use base::CoreId;
+use base::{BLOCK_SIZE, CoreId};
 use std::fmt;
 use std::io;
 use std::ops::Deref;
@@ -39,6 +40,17 @@ impl Arena {
         let Some(dma) = dma else { return Ok(Arena::new(owner, Region::anonymous(size.bytes)?)) };
         let (region, reserve) = (Region::registered(size.bytes, &dma)?, Region::registered(size.oversized_max, &dma)?);
         Ok(Arena { owner, allocations: Rc::new(Allocations::new(region, Some(reserve))) })
+    }
+
+    /// An arena with a budget of at least `bytes`, which `Allocations::grow` can raise by about `growth_max`. Fails if
+    /// that is too little to be of use, or if the system refuses the addresses.
+    pub fn growing(owner: CoreId, bytes: usize, growth_max: usize) -> io::Result<Arena> {
+        let first = bytes.checked_next_multiple_of(HUGEPAGE).ok_or(io::ErrorKind::OutOfMemory)?;
+        let len = bytes.saturating_add(growth_max).min((PAGES_MAX - 1) * BLOCK_SIZE) / HUGEPAGE * HUGEPAGE;
+        if len <= first {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        Ok(Arena { owner, allocations: Rc::new(Allocations::growing(first, Region::growing(first, len)?, None)) })
     }
 
     /// An arena over memory from the heap, for tests, tools and the simulator.

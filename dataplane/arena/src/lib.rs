@@ -20,6 +20,7 @@ mod shared_pages;
 mod spent_regions;
 mod touched_pages;
 
+pub use allocations::PagesToPrepare;
 pub use arena::{Arena, ArenaSize};
 pub use buffer::{Buffer, BufferRef, Parcel};
 pub use dma::Dma;

@@ -15,6 +15,7 @@ const AHEAD: u32 = ((128 << 10) / BLOCK_SIZE) as u32;
 const LOOK_AGAIN_AFTER: u32 = AHEAD / 4;
 /// Marks the end of a list of pages.
 const NONE: u32 = u32::MAX;
+pub(crate) const PAGES_MAX: usize = NONE as usize / 2;
 /// Each length below this many pages has its own list of free runs. Longer runs have four lists per power of two.
 const EXACT: u32 = 8;
 const BINS: usize = 128;
@@ -70,22 +71,47 @@ pub(crate) struct PageMap {
 }
 
 impl PageMap {
-    /// `page_size` is the size of a page of the system in bytes.
+    #[cfg(test)]
     pub(crate) fn new(pages: usize, page_size: usize) -> PageMap {
-        let count = u32::try_from(pages).ok().filter(|n| *n > 0 && *n < NONE / 2);
-        let count = count.expect("a region has between one page and 2^31");
-        let blank = Page { kind: Kind::Used, free_pieces: 0, run: 0, next: NONE, previous: NONE };
+        PageMap::growing(pages, pages, page_size)
+    }
+
+    /// A map of the first `pages` of a region. `extend` adds the others. `page_size` is the size of a page of the system
+    /// in bytes.
+    pub(crate) fn growing(pages: usize, pages_max: usize, page_size: usize) -> PageMap {
+        assert!(0 < pages && pages <= pages_max && pages_max < PAGES_MAX, "a region has between one page and 2^31");
         let mut map = PageMap {
-            pages: vec![blank; pages],
-            touched: TouchedPages::new(pages, page_size / BLOCK_SIZE),
+            pages: Vec::with_capacity(pages_max),
+            touched: TouchedPages::new(pages_max, page_size / BLOCK_SIZE),
             bins: [NONE; BINS],
             filled: 0,
             partial: [NONE; SMALL.len()],
-            free: count,
+            free: 0,
             prepared: LOOK_AGAIN_AFTER,
         };
-        map.insert_free(0, count);
+        map.extend(pages);
         map
+    }
+
+    /// Adds free pages without physical memory at the end.
+    pub(crate) fn extend(&mut self, count: usize) {
+        let first = self.pages.len();
+        debug_assert!(count > 0 && first + count <= self.pages.capacity());
+        self.pages.resize(first + count, Page { kind: Kind::Used, free_pieces: 0, run: 0, next: NONE, previous: NONE });
+        self.merge_free(first as u32, count as u32);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.pages.len()
+    }
+
+    /// Returns at most `count` pages without physical memory near the start of the longest free runs. Allocations come
+    /// there when the shorter runs are used up.
+    pub(crate) fn untouched_in_longest(&self, count: usize) -> Option<Range<usize>> {
+        let start = self.bins[self.filled.checked_ilog2()? as usize] as usize;
+        let end = start + (self.pages[start].run as usize).min(2 * count);
+        let untouched = self.touched.first_without(start..end)?;
+        Some(untouched.start..untouched.end.min(untouched.start + count))
     }
 
     pub(crate) fn free_pages(&self) -> usize {
@@ -204,6 +230,11 @@ impl PageMap {
     fn free_run(&mut self, page: u32) {
         let count = self.pages[page as usize].run;
         self.touched.add(page as usize..(page + count) as usize);
+        self.merge_free(page, count);
+    }
+
+    /// Makes a run free, together with its free neighbours.
+    fn merge_free(&mut self, page: u32, count: u32) {
         self.free += count;
         let (mut start, mut length) = (page, count);
         let after = page + count;

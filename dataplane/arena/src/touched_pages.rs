@@ -24,8 +24,9 @@ pub(crate) struct TouchedPages {
 
 impl TouchedPages {
     pub(crate) fn new(pages: usize, per_system_page: usize) -> TouchedPages {
-        let words = vec![0; pages.div_ceil(BITS)].into_boxed_slice();
-        TouchedPages { touched: words.clone(), idle: words, pages, per_system_page, count: 0, sweep_at: 0 }
+        // New zeroes take no physical memory, and a copy of them would.
+        let words = || vec![0; pages.div_ceil(BITS)].into_boxed_slice();
+        TouchedPages { touched: words(), idle: words(), pages, per_system_page, count: 0, sweep_at: 0 }
     }
 
     pub(crate) fn count(&self) -> usize {

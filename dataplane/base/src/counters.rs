@@ -134,6 +134,8 @@ metrics! {
     ScrubFailedRepairs "scrub_failed_repairs_total" "Damaged indexes and state that the scrub could not repair.",
     JournalUsed "journal_used_bytes" "Bytes of the journal in use.",
     JournalCapacity "journal_capacity_bytes" "Bytes of the journal.",
+    BlockCacheUsed "block_cache_used_bytes" "Memory with blocks that were written last, or read ahead for consumers.",
+    BlockCacheCapacity "block_cache_capacity_bytes" "The present limit of that memory. It grows with its use unless tail_cache or read_cache is set.",
     NamespaceUsed "namespace_used_bytes" "Bytes of this core's extents and checkpoints.",
     NamespaceFree "namespace_free_bytes" "Free bytes that this core has taken for its partitions, with its reserves.",
     NamespaceCapacity "namespace_capacity_bytes" "Bytes of the whole namespace; for a file, the size to which it can grow. Only core 0 has a value.",

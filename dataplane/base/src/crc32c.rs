@@ -10,9 +10,10 @@ const POLYNOMIAL: u32 = 0x82F6_3B78;
 const PERIOD: u64 = (1 << 31) - 1;
 /// Up to this length, crc-fast is quicker on all machines: 11 ns instead of 16 for 100 bytes.
 const SHORT: usize = 256;
-/// From this length on, it is quicker to compute a CRC with crc-fast and to append it than to continue one with the
-/// crate crc32c, if the machine has wide multiplications.
+/// From this length on, crc-fast is quicker with wide multiplications, also if its CRC has to be appended to another.
 const LONG: usize = 1024;
+/// The same with AVX-512 alone: 360 ns instead of 670 for 8 KiB, but 150 instead of 90 for 1 KiB (Intel Skylake).
+const VERY_LONG: usize = 4096;
 
 /// Multiplies a CRC by a power of x: for each of its eight digits, the sixteen products.
 type Multiplication = [[u32; 16]; 8];
@@ -112,18 +113,29 @@ fn has_wide_multiplications() -> bool {
     true
 }
 
+/// Returns whether crc-fast is quicker than the crate crc32c for an input of at least `LONG` bytes.
+#[inline]
+fn is_long(len: usize) -> bool {
+    #[cfg(target_arch = "x86_64")]
+    let has_wide_registers = || std::arch::is_x86_feature_detected!("avx512vl");
+    #[cfg(not(target_arch = "x86_64"))]
+    let has_wide_registers = || true;
+    len >= LONG && (has_wide_multiplications() || (len >= VERY_LONG && has_wide_registers()))
+}
+
 fn crc_fast(bytes: &[u8]) -> u32 {
-    crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32
+    crc_fast::crc32_iscsi(bytes)
 }
 
 /// Returns the CRC of the bytes.
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    if bytes.len() <= SHORT || has_wide_multiplications() { crc_fast(bytes) } else { crc32c::crc32c(bytes) }
+    let is_quicker = bytes.len() <= SHORT || has_wide_multiplications() || is_long(bytes.len());
+    if is_quicker { crc_fast(bytes) } else { crc32c::crc32c(bytes) }
 }
 
 /// Returns the CRC of bytes with the CRC `before`, followed by these.
 pub fn append_bytes(before: u32, bytes: &[u8]) -> u32 {
-    if bytes.len() >= LONG && has_wide_multiplications() {
+    if is_long(bytes.len()) {
         return append_crc(before, crc_fast(bytes), bytes.len());
     }
     crc32c::crc32c_append(before, bytes)

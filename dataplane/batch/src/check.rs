@@ -8,12 +8,16 @@
 //!
 //! A compressed batch that passes is stored as it was sent. The leader writes only into the header.
 
+mod long_check;
+
+pub use long_check::{CheckOutcome, CheckProgress, LongCheck, TURN_NANOS};
+
 use crate::builder::{BatchBuilder, BatchProducer};
 use crate::checked_batch::CheckedBatch;
 use crate::compression::{Codec, Compression, InflateError};
 use crate::header::{BatchError, BatchHeader, BatchView, NO_TIMESTAMP, restamp_timestamp};
 use crate::record::RecordError;
-use crate::record_summary::walk_record_summaries;
+use crate::record_summary::{RecordSummary, walk_record_summaries};
 use crate::stream::{InflateLimits, StreamError, Walk, walk_records};
 use base::limits::INFLATE_BYTES_MAX;
 use base::{Offset, ProducerId, Sequence, TimestampType, WallMillis};
@@ -308,7 +312,7 @@ fn check_numbers(view: &BatchView<'_>, header: &BatchHeader, rules: &AppendRules
 
 /// Checks one batch with its records. An uncompressed batch that passes causes no allocation.
 ///
-/// A loop calls `check_inline` instead, which leaves long checks to `check_and_rebuild` on a helper thread.
+/// A loop calls `check_inline` instead, which leaves long checks to `LongCheck`.
 pub fn check_batch(bytes: &[u8], rules: &AppendRules, now: WallMillis) -> Result<ValidationResult, BatchRefusal> {
     let view = only_batch(bytes, rules)?;
     check_framed(&view, &view.header(), rules, now)
@@ -321,6 +325,22 @@ fn check_framed(
     now: WallMillis,
 ) -> Result<ValidationResult, BatchRefusal> {
     let codec = check_head(view, header, rules)?;
+    let mut records = RecordsCheck::new(now);
+    if rules.origin != AppendOrigin::Replica {
+        let visit = |index, record| records.visit(header, rules, index, record);
+        walk_record_summaries(view, rules.inflate_on_append(), visit)?;
+    }
+    conclude(header, codec, rules, records)
+}
+
+/// The result for a batch whose records were all visited.
+#[inline]
+fn conclude(
+    header: &BatchHeader,
+    codec: Codec,
+    rules: &AppendRules,
+    records: RecordsCheck,
+) -> Result<ValidationResult, BatchRefusal> {
     let mut checked = ValidationResult {
         header: *header,
         max_timestamp: header.max_timestamp,
@@ -328,7 +348,7 @@ fn check_framed(
         rebuild: None,
     };
     if rules.origin != AppendOrigin::Replica {
-        checked.max_timestamp = check_records(view, header, rules, now)?;
+        checked.max_timestamp = records.finish()?;
         let is_as_sent = header.attributes.timestamp_type() == TimestampType::CreateTime
             && header.max_timestamp == checked.max_timestamp;
         checked.timestamp = match rules.timestamp_type {
@@ -341,39 +361,48 @@ fn check_framed(
         checked.rebuild = rules.compression.filter(|target| target.codec != codec && !is_control);
     }
     if checked.rebuild.is_none() {
-        check_stored_size(view.size(), rules)?;
+        check_stored_size(header.size as usize, rules)?;
     }
     Ok(checked)
 }
 
-/// Checks the records. Returns their largest timestamp.
-fn check_records(
-    view: &BatchView<'_>,
-    header: &BatchHeader,
-    rules: &AppendRules,
+/// What the records of a batch have shown so far.
+struct RecordsCheck {
     now: WallMillis,
-) -> Result<WallMillis, BatchRefusal> {
-    let mut max_timestamp = NO_TIMESTAMP;
-    let mut refused = Vec::new();
-    let mut misnumbered = None;
-    walk_record_summaries(view, rules.inflate_on_append(), |index, record| {
+    max_timestamp: WallMillis,
+    refused: Vec<RecordRefusal>,
+    misnumbered: Option<InvalidBatch>,
+}
+
+impl RecordsCheck {
+    fn new(now: WallMillis) -> RecordsCheck {
+        RecordsCheck { now, max_timestamp: NO_TIMESTAMP, refused: Vec::new(), misnumbered: None }
+    }
+
+    #[inline]
+    fn visit(&mut self, header: &BatchHeader, rules: &AppendRules, index: u32, record: RecordSummary) -> Walk {
         if i64::from(record.offset_delta) != i64::from(index) {
-            misnumbered = Some(InvalidBatch::OffsetDelta { index, offset_delta: record.offset_delta });
+            self.misnumbered = Some(InvalidBatch::OffsetDelta { index, offset_delta: record.offset_delta });
             return Walk::Stop;
         }
         let timestamp = header.timestamp_at(record.timestamp_delta);
         if rules.compacted && !record.has_key {
-            name_record(&mut refused, RecordRefusal { index, reason: RecordReason::NoKey });
-        } else if let Some(reason) = refuse_timestamp(timestamp, header.attributes.timestamp_type(), rules, now) {
-            name_record(&mut refused, RecordRefusal { index, reason });
+            name_record(&mut self.refused, RecordRefusal { index, reason: RecordReason::NoKey });
+        } else if let Some(reason) = refuse_timestamp(timestamp, header.attributes.timestamp_type(), rules, self.now) {
+            name_record(&mut self.refused, RecordRefusal { index, reason });
         }
-        max_timestamp = max_timestamp.max(timestamp);
+        self.max_timestamp = self.max_timestamp.max(timestamp);
         Walk::Continue
-    })?;
-    if let Some(misnumbered) = misnumbered {
-        return Err(BatchRefusal::Invalid(misnumbered));
     }
-    if refused.is_empty() { Ok(max_timestamp) } else { Err(BatchRefusal::Records(refused)) }
+
+    /// Returns the largest timestamp of the records.
+    #[inline]
+    fn finish(self) -> Result<WallMillis, BatchRefusal> {
+        if let Some(misnumbered) = self.misnumbered {
+            return Err(BatchRefusal::Invalid(misnumbered));
+        }
+        if self.refused.is_empty() { Ok(self.max_timestamp) } else { Err(BatchRefusal::Records(self.refused)) }
+    }
 }
 
 /// A wrong timestamp decides the error code, so the first one is named wherever it is.
@@ -415,13 +444,11 @@ fn refuse_timestamp(
 /// record, and 33 us for each MiB of large records. 1 KiB takes 80 to 200 ns.
 const INLINE_RECORDS_MAX: i32 = 4096;
 const INLINE_BYTES_MAX: usize = 256 * 1024;
-/// The largest compressed batch that a loop checks itself. That takes 1 to 25 us in any codec. Waking a helper thread
-/// takes 35 us.
+/// The largest compressed batch that a loop checks at once. That takes 1 to 25 us in any codec.
 const INLINE_PACKED_BYTES_MAX: usize = 2 * 1024;
 const INLINE_INFLATED_BYTES_MAX: usize = 16 * 1024;
 
-/// Checks a batch if that is quick enough for a loop. None if `check_and_rebuild` has to do it on a helper
-/// thread.
+/// Checks a batch if that is quick enough for a loop. None if `LongCheck` has to do it.
 pub fn check_inline(
     bytes: &[u8],
     rules: &AppendRules,

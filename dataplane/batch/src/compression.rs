@@ -5,14 +5,17 @@
 //! producers that compress with level 22, which Kafka accepts.
 
 mod frame_error;
+mod gzip;
 mod lz4;
 mod snappy;
+mod zstandard;
 
-use flate2::bufread::GzDecoder;
 use frame_error::FrameError;
+use gzip::GzipReader;
 use lz4::Lz4Reader;
 use snappy::SnappyReader;
-use std::io::{Read, Write};
+use std::io::Write;
+use zstandard::ZstdReader;
 
 /// The codec of a batch. The numbers are those of the attribute bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -109,49 +112,50 @@ pub enum InflateError {
     Corrupt { codec: Codec, reason: String },
 }
 
-/// The largest Zstandard window that is accepted. It is the default of the library, and of Kafka.
-const ZSTD_WINDOW_LOG_MAX: u32 = 27;
-
-enum Source<'a> {
-    Plain(&'a [u8]),
-    Gzip(Box<GzDecoder<&'a [u8]>>),
-    Snappy(SnappyReader<'a>),
-    Lz4(Lz4Reader<'a>),
-    Zstd(zstd::stream::read::Decoder<'static, &'a [u8]>),
+enum Source<B> {
+    /// The bytes, and how many of them were read.
+    Plain(B, usize),
+    Gzip(GzipReader<B>),
+    Snappy(SnappyReader<B>),
+    Lz4(Lz4Reader<B>),
+    Zstd(ZstdReader<B>),
     Finished,
+}
+
+/// The result of one step of decompression.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// So many bytes were written. There may be none, although the stream goes on.
+    Wrote(usize),
+    /// Nothing was written. The next step decompresses a block that is larger than the output, and may take long.
+    BeforeLongBlock,
+    End,
 }
 
 /// A helper thread that decompresses more than `GIVES_WAY_FROM` bytes yields its CPU after each `GIVES_WAY_EVERY`
 /// bytes. Otherwise it may keep the CPU for a time slice of the scheduler, which is several milliseconds. Then it delays
 /// flushes to the device on the same CPU, and all acknowledgements that wait for them. Neither a lower priority nor a
-/// longer slice prevents that. No loop ever decompresses so much.
+/// longer slice prevents that. A loop takes single steps, which never yield.
 const GIVES_WAY_FROM: usize = 1 << 20;
 const GIVES_WAY_EVERY: usize = 128 << 10;
 
-/// Decompresses a stream of at most `cap` uncompressed bytes.
-pub struct Inflater<'a> {
+/// Decompresses a stream of at most `cap` uncompressed bytes. `B` has the compressed bytes.
+pub struct Inflater<B> {
     codec: Codec,
-    source: Source<'a>,
+    source: Source<B>,
     inflated: usize,
     cap: usize,
 }
 
-impl<'a> Inflater<'a> {
-    pub fn new(codec: Codec, bytes: &'a [u8], cap: usize) -> Result<Inflater<'a>, InflateError> {
-        let corrupt = |reason: String| InflateError::Corrupt { codec, reason };
+impl<B: AsRef<[u8]>> Inflater<B> {
+    pub fn new(codec: Codec, bytes: B, cap: usize) -> Result<Inflater<B>, InflateError> {
+        let corrupt = |reason: &str| InflateError::Corrupt { codec, reason: reason.into() };
         let source = match codec {
-            Codec::None => Source::Plain(bytes),
-            Codec::Gzip => Source::Gzip(Box::new(GzDecoder::new(bytes))),
-            Codec::Snappy => Source::Snappy(SnappyReader::new(bytes).map_err(|reason| corrupt(reason.into()))?),
-            Codec::Lz4 => Source::Lz4(Lz4Reader::new(bytes).map_err(|reason| corrupt(reason.into()))?),
-            // As in Kafka, no bytes are an empty stream.
-            Codec::Zstd if bytes.is_empty() => Source::Finished,
-            Codec::Zstd => {
-                let mut decoder =
-                    zstd::stream::read::Decoder::with_buffer(bytes).map_err(|error| corrupt(error.to_string()))?;
-                decoder.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(|error| corrupt(error.to_string()))?;
-                Source::Zstd(decoder)
-            }
+            Codec::None => Source::Plain(bytes, 0),
+            Codec::Gzip => Source::Gzip(GzipReader::new(bytes)),
+            Codec::Snappy => Source::Snappy(SnappyReader::new(bytes).map_err(corrupt)?),
+            Codec::Lz4 => Source::Lz4(Lz4Reader::new(bytes).map_err(corrupt)?),
+            Codec::Zstd => Source::Zstd(ZstdReader::new(bytes)),
         };
         Ok(Inflater { codec, source, inflated: 0, cap })
     }
@@ -166,6 +170,18 @@ impl<'a> Inflater<'a> {
         if out.is_empty() {
             return Ok(0);
         }
+        let before = self.inflated;
+        while self.step(out)? != Step::End && self.inflated == before {}
+        if before >= GIVES_WAY_FROM && before / GIVES_WAY_EVERY != self.inflated / GIVES_WAY_EVERY {
+            std::thread::yield_now();
+        }
+        Ok(self.inflated - before)
+    }
+
+    /// Decompresses at most one block of the codec into `out`, which is not empty. So a step is short whatever the
+    /// bytes are, unless the one before has returned `BeforeLongBlock`.
+    pub(crate) fn step(&mut self, out: &mut [u8]) -> Result<Step, InflateError> {
+        debug_assert!(!out.is_empty());
         let (codec, cap) = (self.codec, self.cap);
         let allowed = cap - self.inflated;
         let corrupt = |reason: String| InflateError::Corrupt { codec, reason };
@@ -173,44 +189,41 @@ impl<'a> Inflater<'a> {
             FrameError::TooLarge => InflateError::TooLarge { cap },
             FrameError::Corrupt(reason) => corrupt(reason.into()),
         };
-        let read = match &mut self.source {
-            Source::Finished => Ok(0),
-            Source::Plain(bytes) => bytes.read(out),
-            Source::Gzip(decoder) => read_gzip(decoder, out),
-            Source::Zstd(decoder) => decoder.read(out),
-            Source::Snappy(reader) => Ok(reader.read(out, allowed).map_err(framed)?),
-            Source::Lz4(reader) => Ok(reader.read(out, allowed).map_err(framed)?),
+        let step = match &mut self.source {
+            Source::Finished => Step::End,
+            Source::Plain(bytes, position) => copy_next((*bytes).as_ref(), position, out).unwrap_or(Step::End),
+            Source::Gzip(reader) => reader.step(out).map_err(|error| corrupt(error.to_string()))?,
+            Source::Zstd(reader) => reader.step(out).map_err(framed)?,
+            Source::Snappy(reader) => reader.step(out, allowed).map_err(framed)?,
+            Source::Lz4(reader) => reader.step(out, allowed).map_err(framed)?,
         };
-        let count = read.map_err(|error| corrupt(error.to_string()))?;
-        if count > allowed {
-            return Err(InflateError::TooLarge { cap });
-        }
-        if count == 0 {
+        match step {
+            Step::Wrote(count) if count > allowed => return Err(InflateError::TooLarge { cap }),
+            Step::Wrote(count) => self.inflated += count,
+            Step::BeforeLongBlock => {}
             // As in Kafka, a second frame after the first one is ignored.
-            self.source = Source::Finished;
+            Step::End => self.source = Source::Finished,
         }
-        if self.inflated >= GIVES_WAY_FROM
-            && self.inflated / GIVES_WAY_EVERY != (self.inflated + count) / GIVES_WAY_EVERY
-        {
-            std::thread::yield_now();
+        Ok(step)
+    }
+
+    /// About how many nanoseconds a step takes that writes so many bytes. A step without output may build tables.
+    pub(crate) fn step_nanos(&self, bytes: usize) -> usize {
+        match self.codec {
+            Codec::None | Codec::Lz4 => 100 + bytes / 2,
+            Codec::Snappy => 100 + bytes,
+            Codec::Zstd => 3000 + bytes,
+            Codec::Gzip => 20_000 + 2 * bytes,
         }
-        self.inflated += count;
-        Ok(count)
     }
 }
 
-/// A gzip stream may consist of several members (RFC 1952, section 2.2). As in Java, other bytes after a member are
-/// ignored.
-fn read_gzip(decoder: &mut GzDecoder<&[u8]>, out: &mut [u8]) -> std::io::Result<usize> {
-    loop {
-        let read = decoder.read(out)?;
-        let rest: &[u8] = decoder.get_ref();
-        if read > 0 || !rest.starts_with(&[0x1F, 0x8B]) {
-            return Ok(read);
-        }
-        let rest = *decoder.get_ref();
-        *decoder = GzDecoder::new(rest);
-    }
+/// Copies the bytes from `position` on into `out`, and moves the position. `None` if no bytes are left.
+fn copy_next(bytes: &[u8], position: &mut usize, out: &mut [u8]) -> Option<Step> {
+    let count = (bytes.len() - *position).min(out.len());
+    out[..count].copy_from_slice(&bytes[*position..*position + count]);
+    *position += count;
+    (count > 0).then_some(Step::Wrote(count))
 }
 
 /// The memory that is reserved first is this many times the compressed size. Most batches need less.
@@ -237,7 +250,7 @@ pub fn inflate(codec: Codec, bytes: &[u8], cap: usize) -> Result<Vec<u8>, Inflat
 
 /// Extends a buffer for the next read. Its length never exceeds `cap` by more than one byte, which shows that the limit
 /// is exceeded.
-pub(crate) fn grow(buffer: &mut Vec<u8>, cap: usize) {
+fn grow(buffer: &mut Vec<u8>, cap: usize) {
     let most = cap.saturating_add(1);
     let spare = buffer.capacity() - buffer.len();
     let step = if spare >= CHUNK { CHUNK } else { buffer.len().clamp(CHUNK, 1 << 20) };

@@ -21,6 +21,7 @@ mod record_summary;
 pub mod stream;
 pub mod time;
 mod varint;
+mod window;
 
 pub use base::TimestampType;
 pub use builder::{BatchBuilder, BatchProducer, empty_batch};

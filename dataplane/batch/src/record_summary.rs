@@ -41,7 +41,7 @@ pub(crate) fn walk_record_summaries(
     if codec == Codec::None {
         return walk_plain(batch, |index, record| visit(index, record.into()));
     }
-    let mut stream = RecordStream::new(batch, codec, limits)?;
+    let mut stream = RecordStream::new(batch.body(), batch.records_count(), codec, limits)?;
     let mut index = 0;
     while let Some(record) = next_skimmed(&mut stream)? {
         if visit(index, record) == Walk::Stop {
@@ -53,12 +53,12 @@ pub(crate) fn walk_record_summaries(
 }
 
 /// Reads one record field by field. `left` counts the bytes of the record that are not read yet.
-struct Fields<'s, 'a> {
-    stream: &'s mut RecordStream<'a>,
+struct Fields<'s, B> {
+    stream: &'s mut RecordStream<B>,
     left: usize,
 }
 
-fn next_skimmed(stream: &mut RecordStream<'_>) -> Result<Option<RecordSummary>, StreamError> {
+pub(crate) fn next_skimmed<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Result<Option<RecordSummary>, StreamError> {
     if stream.is_at_end() {
         return stream.end().map(|()| None);
     }
@@ -75,7 +75,7 @@ fn next_skimmed(stream: &mut RecordStream<'_>) -> Result<Option<RecordSummary>, 
     Ok(Some(skimmed))
 }
 
-impl Fields<'_, '_> {
+impl<B: AsRef<[u8]>> Fields<'_, B> {
     fn skim(&mut self) -> Result<RecordSummary, StreamError> {
         self.skip(1)?;
         let timestamp_delta = self.number()?;

@@ -1,10 +1,11 @@
 //! Reads the records of a batch one by one, in any codec. Memory does not grow with the uncompressed size of the batch:
 //! a window holds the present record, and the bytes that were decompressed with it.
 
-use crate::compression::{Codec, InflateError, Inflater, grow};
+use crate::compression::{Codec, InflateError, Inflater, Step};
 use crate::header::BatchView;
 use crate::record::{RecordError, RecordView};
 use crate::varint;
+use crate::window::Window;
 
 /// Limits for decompression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +47,7 @@ pub fn walk_records(
     if codec == Codec::None {
         return walk_plain(batch, visit);
     }
-    let mut stream = RecordStream::new(batch, codec, limits)?;
+    let mut stream = RecordStream::new(batch.body(), batch.records_count(), codec, limits)?;
     let mut index = 0;
     while let Some(record) = stream.next()? {
         if visit(index, &record) == Walk::Stop {
@@ -84,27 +85,28 @@ pub(crate) fn walk_plain(
 }
 
 /// Reads compressed records. It is no iterator, because each record borrows the window until the next one is read.
-pub(crate) struct RecordStream<'a> {
-    inflater: Inflater<'a>,
-    window: Vec<u8>,
-    /// The start of the next record in the window.
-    start: usize,
+pub(crate) struct RecordStream<B> {
+    inflater: Inflater<B>,
+    /// Begins with the next record.
+    window: Window,
     ended: bool,
     count: u32,
     index: u32,
     limits: InflateLimits,
 }
 
-impl<'a> RecordStream<'a> {
+impl<B: AsRef<[u8]>> RecordStream<B> {
+    /// `body` is that of a batch with `count` records.
     pub(crate) fn new(
-        batch: &BatchView<'a>,
+        body: B,
+        count: i32,
         codec: Codec,
         limits: InflateLimits,
-    ) -> Result<RecordStream<'a>, StreamError> {
-        let count = u32::try_from(batch.records_count())
-            .map_err(|_| StreamError::Record { index: 0, error: RecordError::NegativeCount })?;
-        let inflater = Inflater::new(codec, batch.body(), limits.batch_bytes_max)?;
-        Ok(RecordStream { inflater, window: Vec::new(), start: 0, ended: false, count, index: 0, limits })
+    ) -> Result<RecordStream<B>, StreamError> {
+        let count =
+            u32::try_from(count).map_err(|_| StreamError::Record { index: 0, error: RecordError::NegativeCount })?;
+        let inflater = Inflater::new(codec, body, limits.batch_bytes_max)?;
+        Ok(RecordStream { inflater, window: Window::new(), ended: false, count, index: 0, limits })
     }
 
     pub(crate) fn next(&mut self) -> Result<Option<RecordView<'_>>, StreamError> {
@@ -114,18 +116,17 @@ impl<'a> RecordStream<'a> {
         let size = self.load_record()?;
         let index = self.index;
         self.index += 1;
-        let bytes = &self.window[self.start..self.start + size];
-        self.start += size;
+        let bytes = self.window.take(size);
         let (record, _) = RecordView::decode(bytes).map_err(|error| StreamError::Record { index, error })?;
         Ok(Some(record))
     }
 
     /// Checks that no bytes follow the last record.
     pub(crate) fn end(&mut self) -> Result<(), StreamError> {
-        if self.start == self.window.len() && !self.ended {
+        if self.ready().is_empty() && !self.ended {
             self.fill()?;
         }
-        if self.start == self.window.len() { Ok(()) } else { Err(self.wrong(RecordError::Trailing)) }
+        if self.ready().is_empty() { Ok(()) } else { Err(self.wrong(RecordError::Trailing)) }
     }
 
     pub(crate) fn is_at_end(&self) -> bool {
@@ -134,11 +135,11 @@ impl<'a> RecordStream<'a> {
 
     /// Decompressed bytes that were not taken yet.
     pub(crate) fn ready(&self) -> &[u8] {
-        &self.window[self.start..]
+        self.window.ready()
     }
 
     pub(crate) fn take(&mut self, count: usize) {
-        self.start += count;
+        self.window.take(count);
     }
 
     /// Decompresses more bytes. Returns false at the end.
@@ -191,17 +192,47 @@ impl<'a> RecordStream<'a> {
         }
     }
 
-    /// Reads on, after making room by dropping the records that were visited. The window grows only by bytes that are
-    /// there, so a record that claims to be huge costs nothing.
     fn fill(&mut self) -> Result<(), StreamError> {
-        self.window.drain(..self.start);
-        self.start = 0;
-        let end = self.window.len();
-        grow(&mut self.window, self.limits.batch_bytes_max);
-        let read = self.inflater.read(&mut self.window[end..])?;
-        self.window.truncate(end + read);
+        let read = self.inflater.read(self.window.room())?;
+        self.window.on_filled(read);
         self.ended = read == 0;
         Ok(())
+    }
+
+    /// Whether the next record, its error or the end of the batch can be read without further decompression.
+    pub(crate) fn has_next(&self) -> bool {
+        let ready = self.ready();
+        match varint::read_i32(ready) {
+            _ if self.ended => true,
+            _ if self.is_at_end() => !ready.is_empty(),
+            Ok((length, rest)) => usize::try_from(length).ok().is_none_or(|length| length <= rest.len()),
+            Err(_) => ready.len() >= LENGTH_SIZE_MAX,
+        }
+    }
+
+    /// Takes one short step of decompression. Returns about how many nanoseconds it took, or `None` if the next step may
+    /// take long.
+    pub(crate) fn step(&mut self) -> Result<Option<usize>, StreamError> {
+        let count = match self.inflater.step(self.window.room())? {
+            Step::Wrote(count) => count,
+            Step::BeforeLongBlock => return Ok(None),
+            Step::End => {
+                self.ended = true;
+                return Ok(Some(0));
+            }
+        };
+        self.window.on_filled(count);
+        Ok(Some(self.inflater.step_nanos(count)))
+    }
+
+    /// The bytes that were decompressed so far.
+    pub(crate) fn inflated(&self) -> usize {
+        self.inflater.given()
+    }
+
+    /// The number of records that were read.
+    pub(crate) fn index(&self) -> u32 {
+        self.index
     }
 
     pub(crate) fn wrong(&self, error: RecordError) -> StreamError {

@@ -47,8 +47,8 @@ fn checking_and_stamping_an_uncompressed_batch_allocates_nothing() {
 
 /// Zstandard allocates memory in C, which is not counted here. The library limits its window.
 const COUNTED: [Codec; 3] = [Codec::Gzip, Codec::Snappy, Codec::Lz4];
-/// Memory for the state of a codec, and for one read.
-const BESIDE_THE_CAP: u64 = 128 * 1024;
+/// Memory for the state of a codec, and for the window of 256 KiB.
+const BESIDE_THE_CAP: u64 = (64 + 256) * 1024;
 
 #[test]
 fn a_bomb_costs_the_cap_at_most() {
@@ -70,7 +70,7 @@ fn a_bomb_costs_the_cap_at_most() {
 #[test]
 fn looking_through_many_small_records_keeps_a_window_only() {
     for codec in COUNTED {
-        let bytes = batch(codec, 5000, &[1; 100]);
+        let bytes = batch(codec, 20_000, &[1; 100]);
         let (view, _) = BatchView::parse(&bytes).expect("framed");
         let counted = allocation_counter::measure(|| {
             walk_records(&view, RULES.inflate, |_, _| Walk::Continue).expect("good records");

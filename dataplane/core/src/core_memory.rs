@@ -10,6 +10,7 @@ use std::time::Duration;
 /// A pass gives back the pages that were free at the pass before, so a page is given back within two intervals. Caches
 /// drop unused entries after `IDLE_MEMORY_TIME`, and the pages of these follow soon.
 const PASS_INTERVAL: Duration = Duration::from_nanos(IDLE_MEMORY_TIME.as_nanos() as u64 / 4);
+const HASTY_INTERVAL: Duration = Duration::from_millis(50);
 /// Bytes that one turn looks at. To unmap them takes about 100 us.
 const SLICE_BYTES: usize = 1 << 20;
 /// Time between two slices. Without it, a pass would add a turn to each turn of a busy loop.
@@ -22,11 +23,25 @@ pub(crate) struct CoreMemory {
     /// Arenas that the current pass has not finished.
     left: usize,
     next_slice: Monotonic,
+    /// Until then, the host is short of memory.
+    hasty_until: Monotonic,
 }
 
 impl CoreMemory {
     pub(crate) fn new(arenas: [Arena; 2]) -> CoreMemory {
-        CoreMemory { arenas, next_pass: Monotonic::ZERO, left: 0, next_slice: Monotonic::ZERO }
+        CoreMemory {
+            arenas,
+            next_pass: Monotonic::ZERO,
+            left: 0,
+            next_slice: Monotonic::ZERO,
+            hasty_until: Monotonic::ZERO,
+        }
+    }
+
+    /// The host is short of memory, so free memory goes back soon.
+    pub(crate) fn hasten(&mut self, now: Monotonic) {
+        self.hasty_until = now + PASS_INTERVAL;
+        self.next_pass = now;
     }
 
     /// Takes back at most `returns` buffers of each arena from other cores, and gives idle memory back to the system.
@@ -44,7 +59,8 @@ impl CoreMemory {
             if now.monotonic < self.next_pass || !self.has_idle_memory() {
                 return false;
             }
-            self.next_pass = now.monotonic + PASS_INTERVAL;
+            self.next_pass =
+                now.monotonic + if now.monotonic < self.hasty_until { HASTY_INTERVAL } else { PASS_INTERVAL };
             self.left = self.arenas.len();
         } else if now.monotonic < self.next_slice {
             return false;

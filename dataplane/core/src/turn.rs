@@ -143,6 +143,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     pub fn new(parts: CoreParts<S, N, O>) -> Core<S, N, O> {
         let counters = parts.counters;
         let mut core = Core {
+            storage: Storage::new(parts.directory, parts.store, &parts.store_arena, parts.partitions),
             memory: CoreMemory::new([parts.store_arena, parts.arena.clone()]),
             context: CoreContext {
                 id: parts.id,
@@ -156,7 +157,6 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 counters: counters.clone(),
             },
             clients: Clients::new(parts.sessions),
-            storage: Storage::new(parts.directory, parts.store, parts.partitions),
             device: DeviceRequests::new(parts.namespace, counters),
             services: parts.services,
             budget: Budget::default(),
@@ -284,6 +284,11 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 (JobOwner::Partitions(id), _) => self.storage.on_job(core.now, id, work),
                 (JobOwner::Sessions(request_id), _) => self.clients.on_job(core, request_id, work),
                 (JobOwner::Cleaner, _) => self.storage.on_cleaner_job(work),
+                (JobOwner::CacheGrowth, _) => {
+                    if self.storage.on_cache_job(work, core.mesh.cores()) {
+                        self.memory.hasten(core.now.monotonic);
+                    }
+                }
                 (JobOwner::View, Some(services)) => services.on_view_job(core, work),
                 (JobOwner::Calibration, Some(services)) => services.on_calibration_job(core, work),
                 (JobOwner::View | JobOwner::Calibration, None) => unreachable!("only core 0 submits these jobs"),

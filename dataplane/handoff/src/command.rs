@@ -1,6 +1,7 @@
 //! Commands from the core of a connection to the core that owns partitions. A request has one command at a time at each
 //! core. Entries keep the order of the request.
 
+use crate::outcome::Produced;
 use crate::refused_batch::RefusedBatch;
 use arena::Parcel;
 use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId};
@@ -69,6 +70,8 @@ pub struct Produce {
     /// The transactional id of a request that has transactional batches.
     pub transactional_id: Option<Arc<str>>,
     pub entries: Vec<ProduceEntry>,
+    /// An empty list for the outcome. Both lists come back with it, and serve later commands without an allocation.
+    pub answers: Vec<Produced>,
 }
 
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! The answers of the core that owns the partitions. Entries come in any order, with their index in the request.
 
-use crate::command::{EntryIndex, PendingRequestId, StoredRange};
+use crate::command::{EntryIndex, PendingRequestId, ProduceEntry, StoredRange};
 use crate::error::*;
 use arena::Parcel;
 use base::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
@@ -12,6 +12,8 @@ pub enum Outcome {
         request_id: PendingRequestId,
         last: bool,
         entries: Vec<Produced>,
+        /// The emptied list of the command.
+        spent: Vec<ProduceEntry>,
     },
     Fetched {
         request_id: PendingRequestId,

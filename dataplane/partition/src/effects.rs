@@ -2,7 +2,8 @@
 //! `Effects` remembers which request a job, a read or a timer belongs to.
 
 use crate::changes::retries::RetryQueue;
-use crate::tokens::{PartitionToken, RequestToken};
+use crate::produce::check_queue::QueuedBatchId;
+use crate::tokens::RequestToken;
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
 use handoff::{DirectAnswer, Outcome, PartitionNotice, Verification};
 use nvme_log::{ReadTicket, Store};
@@ -90,8 +91,7 @@ pub(crate) struct ReadOwner {
 /// What a job was sent for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum JobOwner {
-    /// Check the batch with this number in the partition's append queue.
-    CheckBatch { partition: PartitionToken, number: u64 },
+    CheckBatch(QueuedBatchId),
     /// Find a record by its time, for an entry of a ListOffsets request.
     FindTime(ReadOwner),
 }

@@ -19,17 +19,18 @@ use crate::producers::producer_expiry::ProducerExpiry;
 use crate::read::describe::{on_describe_logs, on_describe_producers, on_epoch_ends};
 use crate::read::list_offsets::OffsetLookup;
 use crate::read::read_requests::{ReadRequest, ReadRequests};
-use crate::refusals::of_validation;
 use crate::replica::{Replica, RoleChange};
 use crate::tokens::{PartitionToken, RequestToken};
 use crate::transactions::markers::{on_markers_deadline, on_write_markers};
 use base::{CoreId, Monotonic, NodeId, Now, Offset, PartitionId, Work};
+use batch::check::LongCheck;
 use handoff::{
     Command, DirectAnswer, DirectAppend, DirectRequestId, Fetch, Internal, PartitionError, PartitionNotice, ReaderKind,
     RefusedBatch,
 };
 use nvme_log::{ChangeError, LogEvent, LogSlot, NamespaceSpace, Store};
 use settings::BrokerSettings;
+use std::any::Any;
 use std::ops::Range;
 
 /// Timers that one call handles.
@@ -97,7 +98,10 @@ impl Partitions {
         let Partitions { table, appender, effects, .. } = self;
         let context = &mut Context { now, store, effects };
         match command {
-            Command::Produce(produce) => on_produce(context, table, appender, produce),
+            Command::Produce(produce) => {
+                on_produce(context, table, appender, produce);
+                appender.run_checks(context, table);
+            }
             Command::NoteRefusals(refusals) => on_note_refusals(context, appender, refusals),
             Command::Fetch(fetch) => self.on_fetch(now, store, fetch),
             Command::ReadWindow(window) => self.read(now, store, ReadRequest::Window(WindowRequest::new(window))),
@@ -146,7 +150,9 @@ impl Partitions {
     /// Appends a batch for a session of this core. The answer comes through `direct_answers`.
     pub fn append_directly(&mut self, now: Now, store: &mut Store, append: DirectAppend) {
         let Partitions { table, appender, effects, .. } = self;
-        on_direct_append(&mut Context { now, store, effects }, table, appender, append);
+        let context = &mut Context { now, store, effects };
+        on_direct_append(context, table, appender, append);
+        appender.run_checks(context, table);
     }
 
     /// A request with such a batch in this partition waits for replicas no longer.
@@ -208,13 +214,11 @@ impl Partitions {
     /// A helper thread has finished a job.
     pub fn on_work(&mut self, now: Now, store: &mut Store, id: JobId, work: Box<dyn Work>) {
         match self.effects.finish_job(id) {
-            Some(JobOwner::CheckBatch { partition: token, number }) => {
-                let Some(partition) = self.table.get_mut(token) else { return };
+            Some(JobOwner::CheckBatch(batch)) => {
+                let check: Box<LongCheck> = (work as Box<dyn Any>).downcast().expect("the job is a check");
                 let context = &mut Context { now, store, effects: &mut self.effects };
-                if let Some((owner, refusal)) = partition.append_queue.finish_check(number, work) {
-                    self.appender.finish(context, &partition.replica, owner, Err(of_validation(refusal)));
-                }
-                self.appender.run_queue(context, token, partition);
+                self.appender.checks.on_job_finished();
+                self.appender.on_checked(context, &mut self.table, batch, check.into_outcome());
             }
             Some(JobOwner::FindTime(owner)) => {
                 self.reads.on_job(owner, work);
@@ -224,8 +228,10 @@ impl Partitions {
         }
     }
 
-    /// Handles expired timers, and continues with long lists of waiting fetches.
+    /// Handles expired timers, and continues with long checks and long lists of waiting fetches.
     pub fn on_time(&mut self, now: Now, store: &mut Store) {
+        self.appender.run_checks(&mut Context { now, store, effects: &mut self.effects }, &mut self.table);
+        self.appender.checks.end_turn();
         self.waiting_fetches.continue_work(store, &mut self.table);
         let mut expired = std::mem::take(&mut self.expired);
         self.effects.take_expired_timers(now, TIMERS_PER_TURN, &mut expired);
@@ -256,7 +262,8 @@ impl Partitions {
 
     /// When `on_time` has to be called next.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        if self.waiting_fetches.has_work() { Some(Monotonic::ZERO) } else { self.effects.next_deadline() }
+        let goes_on = self.waiting_fetches.has_work() || self.appender.checks.has_work();
+        if goes_on { Some(Monotonic::ZERO) } else { self.effects.next_deadline() }
     }
 
     /// Moves the outputs into an empty `PartitionOutputs`. To be called after each batch of inputs.

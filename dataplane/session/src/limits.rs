@@ -51,8 +51,24 @@ pub(crate) const PIPELINED_PRODUCES_MAX: usize = 64;
 /// Partitions in one command. A core takes up to 5 us for each, and nothing may hold a loop for more than 200 us.
 pub const ENTRIES_A_COMMAND: usize = 32;
 
-/// Finished requests of the direct path whose memory a core keeps. Each has a few hundred bytes.
+/// Batches of an ordinary Produce that a core appends at once: on the direct path, or for one command. It takes up to
+/// 3 us for each.
+pub const BATCHES_AT_ONCE: usize = 64;
+
+/// Batches in an ordinary Produce. The loop reads one in 0.1 us. A request with more takes the general path.
+pub const ORDINARY_BATCHES_MAX: usize = 1024;
+
+/// So many batches on the direct path count as a further request towards `REQUESTS_A_TURN`.
+pub(crate) const BATCHES_A_REQUEST: usize = 4;
+
+/// Finished ordinary Produce requests whose memory a core keeps. Each has about 100 bytes for each of its batches.
 pub(crate) const SPARE_PRODUCES_MAX: usize = 1024;
+
+/// The same for requests with more than `BATCHES_AT_ONCE` batches.
+pub(crate) const SPARE_LONG_PRODUCES_MAX: usize = 32;
+
+/// Lists of answered Produce commands that a core keeps. Each has about 200 bytes for each of its batches.
+pub(crate) const SPARE_COMMANDS_MAX: usize = 256;
 
 /// Outstanding commands of a Produce with more than `ITEMS_ON_THE_LOOP_MAX` partitions. With several, one commit of a
 /// journal gets many of its batches.

@@ -1,9 +1,10 @@
 //! What the sessions leave to be done: messages that their core carries away, and timers.
 
 use crate::connection::end_reason::EndReason;
-use crate::limits::SPARE_PRODUCES_MAX;
+use crate::limits::{BATCHES_AT_ONCE, SPARE_LONG_PRODUCES_MAX, SPARE_PRODUCES_MAX};
 use crate::produce::arriving_batch::ArrivingBatch;
 use crate::produce::direct_produce::DirectProduce;
+use crate::produce::spread_path::CommandLists;
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, TimerWheel, Work};
 use handoff::{Command, DirectAppend, DirectRequestId, PendingRequestId};
@@ -118,6 +119,7 @@ pub(crate) struct Effects {
     /// Produce requests whose responses were sent. Their memory serves the next ones.
     #[expect(clippy::vec_box, reason = "the boxes go to the connections")]
     pub spare_produces: Vec<Box<DirectProduce>>,
+    pub command_lists: CommandLists,
 }
 
 impl Effects {
@@ -127,12 +129,15 @@ impl Effects {
             outputs: SessionOutputs::default(),
             flushing: VecDeque::new(),
             spare_produces: Vec::new(),
+            command_lists: CommandLists::default(),
         }
     }
 
     /// Keeps the memory of a request whose response was sent.
     pub fn recycle(&mut self, produce: Box<DirectProduce>) {
-        if self.spare_produces.len() < SPARE_PRODUCES_MAX {
+        let most =
+            if produce.batches().len() <= BATCHES_AT_ONCE { SPARE_PRODUCES_MAX } else { SPARE_LONG_PRODUCES_MAX };
+        if self.spare_produces.len() < most {
             self.spare_produces.push(produce);
         }
     }

@@ -20,7 +20,7 @@ use crate::connection::response_queue::ResponseSlot;
 use crate::context::{Context, NodeContext, NodeFacts, Turn};
 use crate::fetch::fetch_session_cache::FetchSessionCounts;
 use crate::forward::forwarded_requests::ForwardedRequests;
-use crate::limits::{ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
+use crate::limits::{BATCHES_A_REQUEST, ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
 use crate::outputs::{AnsweredRequest, Effects, SessionOutputs, Timer, drop_on_helper};
 use crate::produce::direct_path;
 use crate::request::pending_requests::{HelperOutcome, PendingRequests};
@@ -399,26 +399,13 @@ impl Sessions {
 
     fn begin<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, mut request: Request) {
         let api = request.info.api;
-        if api == ApiKey::Produce && self.begin_direct(turn, slot, &mut request) {
+        if api == ApiKey::Produce && self.begin_ordinary(turn, slot, &mut request) {
             return;
         }
         let begun = match route(api) {
             Some(Route::Partitions) => {
-                let before = self.effects.outputs.commands.len();
                 let context = &mut Context::new(turn, &self.node, &mut self.effects);
-                let begun = self.pending.begin(context, slot, &mut request).map(Begun::Here);
-                // Before a move, a connection waits for all its answers. One that cannot move must not wait in vain.
-                if api == ApiKey::Produce
-                    && turn.net.is_movable(slot.stream)
-                    && let Some(connection) = self.connections.get_mut(slot.stream)
-                {
-                    let other = |core: &CoreId| *core != self.core;
-                    connection.note_owner(match &self.effects.outputs.commands[before..] {
-                        [(core, _)] => Some(*core).filter(other),
-                        _ => None,
-                    });
-                }
-                begun
+                self.pending.begin(context, slot, &mut request).map(Begun::Here)
             }
             Some(Route::View) => self.answer_from_view(slot, &request),
             Some(Route::ControlPlane) => Ok(Begun::ForControlPlane),
@@ -444,18 +431,32 @@ impl Sessions {
         }
     }
 
-    /// Returns whether the request takes the direct path.
-    fn begin_direct<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, request: &mut Request) -> bool {
+    /// Begins a Produce on the direct or the spread path. Returns false if it has to take the general one.
+    fn begin_ordinary<S: Streams>(
+        &mut self,
+        turn: &mut Turn<'_, S>,
+        slot: ResponseSlot,
+        request: &mut Request,
+    ) -> bool {
         let Some(connection) = self.connections.get_mut(slot.stream) else { return false };
-        if !connection.responses().may_take_direct_path() {
-            return false;
-        }
         let context = &mut Context::new(turn, &self.node, &mut self.effects);
-        let produce = direct_path::begin(context, self.core, &mut self.recent_topics, slot, request);
-        produce.is_some_and(|produce| {
+        let Some((produce, acks)) = direct_path::read(context, self.core, &mut self.recent_topics, request) else {
+            connection.note_owner(None);
+            return false;
+        };
+        let further = produce.batches().len() / BATCHES_A_REQUEST;
+        if produce.suits_direct_path() && connection.responses().may_take_direct_path() {
+            direct_path::hand_over(context.effects, &produce, acks, slot, request);
             connection.begin_direct(slot.number, produce, context.effects);
-            true
-        })
+        } else {
+            // Before a move, a connection waits for all its answers. One that cannot move must not wait in vain.
+            if context.net.is_movable(slot.stream) {
+                connection.note_owner(produce.only_core().filter(|core| *core != self.core));
+            }
+            self.pending.begin_spread(context, slot, request, produce, acks);
+        }
+        self.connections.count_as_further(further);
+        true
     }
 
     /// Answers a request about the cluster.

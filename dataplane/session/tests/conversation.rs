@@ -78,7 +78,7 @@ impl World {
             result: Ok(AppendedBatch { base_offset: Offset(base_offset), append_time: None, log_start: Offset(0) }),
             log_start: Offset(0),
         });
-        let outcome = Outcome::Produced { request_id, last: true, entries: entries.collect() };
+        let outcome = Outcome::Produced { request_id, last: true, entries: entries.collect(), spent: Vec::new() };
         self.with(|sessions, turn| sessions.on_outcome(turn, outcome));
     }
 }

@@ -111,7 +111,12 @@ fn no_batch_overtakes_one_of_its_connection_on_the_general_path() {
             let result = Ok(AppendedBatch { base_offset, append_time: None, log_start: Offset(0) });
             Produced { index: entry.index, result, log_start: Offset(0) }
         });
-        let outcome = Outcome::Produced { request_id: produce.request_id, last: true, entries: entries.collect() };
+        let outcome = Outcome::Produced {
+            request_id: produce.request_id,
+            last: true,
+            entries: entries.collect(),
+            spent: Vec::new(),
+        };
         world.act(|sessions, turn| sessions.on_outcome(turn, outcome));
     }
     assert_eq!(world.responses(), [(1, vec![0]), (1, vec![-1, 1]), (1, vec![2])]);
@@ -165,7 +170,7 @@ fn a_connection_moves_to_the_core_that_leads_its_partitions() {
         for request_id in waiting {
             let result = Ok(AppendedBatch { base_offset: Offset(7), append_time: None, log_start: Offset(0) });
             let produced = Produced { index: EntryIndex(0), result, log_start: Offset(0) };
-            let outcome = Outcome::Produced { request_id, last: true, entries: vec![produced] };
+            let outcome = Outcome::Produced { request_id, last: true, entries: vec![produced], spent: Vec::new() };
             world.act(|sessions, turn| sessions.on_outcome(turn, outcome));
         }
         world.turns();

@@ -138,7 +138,7 @@ impl World {
                     self.appended.push((entry.partition, entry.records.expect("it has records").to_vec()));
                     done.push(produced(entry.index));
                 }
-                Outcome::Produced { request_id, last: true, entries: done }
+                Outcome::Produced { request_id, last: true, entries: done, spent: Vec::new() }
             }
             Command::Fetch(fetch) => {
                 few(fetch.entries.len());

@@ -58,6 +58,12 @@ impl ConfigSources<'_> {
         overlay(&mut items, overrides, findings);
         items
     }
+
+    /// Whether the user has set this setting of Pollux. The built-in file does not count.
+    fn is_given(&self, items: &[Item], key: &str) -> bool {
+        let is_built_in = |item: &Item| self.file.is_none() && matches!(item.place, Place::Line { .. });
+        items.iter().any(|item| item.key.is_own(key) && !is_built_in(item))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -96,7 +102,9 @@ impl NodeConfig {
         let cluster_id = sources.uses_variables.then(|| cluster_id(&sources.variables, &mut findings)).flatten();
         let config = NodeConfig::from_items(&items, cluster_id, &sources.host, &mut findings);
         let warnings = findings.finish()?;
-        Ok(NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") })
+        let mut config = NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") };
+        config.network.caches_grow = !["tail_cache", "read_cache"].iter().any(|key| sources.is_given(&items, key));
+        Ok(config)
     }
 
     /// Goes on after an error as far as further checks make sense.
@@ -193,6 +201,14 @@ mod tests {
         ] {
             assert_eq!(config.broker.value(name).and_then(Value::as_integer), Some(1), "{name}");
         }
+    }
+
+    #[test]
+    fn the_caches_grow_unless_the_user_gives_one_a_size() {
+        let grows = |config: Result<NodeConfig, ConfigError>| config.unwrap().network.caches_grow;
+        assert!(grows(NodeConfig::laptop(&[])) && grows(read("[network]\nindex_budget = \"8MiB\"\n", &[])));
+        assert!(!grows(NodeConfig::laptop(&["read_cache=32MiB".to_owned()])));
+        assert!(!grows(read("[network]\ntail_cache = \"96MiB\"\n", &[])));
     }
 
     #[test]

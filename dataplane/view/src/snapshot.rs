@@ -17,6 +17,10 @@ pub struct Topic {
 
 impl Topic {
     pub fn partition(&self, index: PartitionIndex) -> Option<&ViewPartition> {
+        // Unless the indexes have gaps, each is the position of its partition.
+        if let Some(partition) = self.partitions.get(index.0 as usize).filter(|partition| partition.index == index) {
+            return Some(partition);
+        }
         let at = self.partitions.binary_search_by_key(&index, |partition| partition.index).ok()?;
         Some(&self.partitions[at])
     }

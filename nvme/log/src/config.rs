@@ -69,8 +69,11 @@ pub struct StoreOptions {
     pub copy_out_window: usize,
     /// Size of the cache for the newest batches.
     pub tail_cache: usize,
-    /// Size of the cache for batches that were read from the device.
+    /// Size of the cache for batches that were read from the device. One half is for checked stretches, and the other
+    /// for the block cache.
     pub read_cache: usize,
+    /// The block cache also keeps what is written to extents. That is worth while if its owner lets it grow.
+    pub keeps_written_blocks: bool,
     /// Size of the cache for indexes that were read from the device.
     pub index_cache: usize,
     pub retention_interval: Duration,
@@ -112,6 +115,7 @@ impl Default for StoreOptions {
             copy_out_window: 64 * MIB,
             tail_cache: 96 * MIB,
             read_cache: 64 * MIB,
+            keeps_written_blocks: false,
             index_cache: 16 * MIB,
             retention_interval: Duration::from_secs(300),
             marker_delay: Duration::from_millis(2),

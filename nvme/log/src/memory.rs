@@ -43,14 +43,19 @@ impl Memory {
 
     /// As `allocate`, but keeps `kept` bytes free for appends, or less if the arena is small.
     pub fn allocate_for_read(&mut self, len: usize, kept: usize) -> Option<Buffer> {
+        let buffer = self.allocate_spare(len, kept);
+        self.is_short |= buffer.is_none();
+        buffer
+    }
+
+    /// As `allocate_for_read`, for a caller that can do without. No cache has to shrink for it.
+    pub fn allocate_spare(&self, len: usize, kept: usize) -> Option<Buffer> {
         let wanted = len + kept.min(self.arena.capacity() / KEPT_PART);
         if self.arena.free_bytes() < wanted {
             // Buffers that other cores have released are free only when they are taken back.
             self.arena.poll_returns(usize::MAX);
         }
-        let buffer = (self.arena.free_bytes() >= wanted).then(|| self.arena.try_allocate(len)).flatten();
-        self.is_short |= buffer.is_none();
-        buffer
+        (self.arena.free_bytes() >= wanted).then(|| self.arena.try_allocate(len)).flatten()
     }
 
     /// Encodes a record. Its change is applied already, so this must not fail: it uses the heap if the arena is full.

@@ -15,6 +15,7 @@ use crate::partition::Partition;
 use crate::partition::state_size::StateSize;
 use crate::partition::stored::from_blob;
 use crate::partition_table::{PartitionQueue, PartitionTable};
+use crate::read::block_cache::BlockCache;
 use crate::read::read_cache::ReadCache;
 use crate::read::tail_cache::TailCache;
 use crate::resources::Resources;
@@ -100,7 +101,8 @@ pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> Loade
             memory: Memory::new(arena),
             requests: DeviceRequests::new(seed.geometry.transfer_max, options.write_deadline),
             page_cache: Default::default(),
-            read_cache: ReadCache::new(options.read_cache, options.index_cache),
+            read_cache: ReadCache::new(options.read_cache / 2, options.index_cache),
+            block_cache: BlockCache::new(options.read_cache / 2, options.keeps_written_blocks),
             backpressure: Default::default(),
             events: Vec::new(),
         },

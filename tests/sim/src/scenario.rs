@@ -181,6 +181,7 @@ pub fn small_store() -> StoreOptions {
         copy_out_window: 4 << 20,
         tail_cache: 8 << 20,
         read_cache: 8 << 20,
+        keeps_written_blocks: true,
         index_cache: 1 << 20,
         retention_interval: Duration::from_secs(1),
         lease_time: Duration::from_secs(2),

@@ -19,7 +19,7 @@ pub(crate) fn rules() -> AppendRules {
     }
 }
 
-const NOW: WallMillis = WallMillis(1_700_000_000_000);
+pub(crate) const NOW: WallMillis = WallMillis(1_700_000_000_000);
 
 fn batch(codec: Codec, times: &[i64]) -> Vec<u8> {
     let mut builder = BatchBuilder::new();

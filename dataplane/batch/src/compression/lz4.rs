@@ -5,6 +5,8 @@
 //! other.
 
 use super::frame_error::FrameError;
+use super::{Step, copy_next};
+use lz4_flex::block::{DecompressError, decompress_into};
 use twox_hash::XxHash32;
 
 const MAGIC: [u8; 4] = 0x184D_2204u32.to_le_bytes();
@@ -23,19 +25,32 @@ mod flags {
     pub(super) const VERSION_SHIFT: u8 = 6;
 }
 
-/// Reads a frame block by block, and holds one decompressed block.
-pub(super) struct Lz4Reader<'a> {
-    rest: &'a [u8],
+/// Reads a frame block by block.
+pub(super) struct Lz4Reader<B> {
+    bytes: B,
+    /// Where the next block begins.
+    next: usize,
     block_size_max: usize,
     block_checksums: bool,
+    /// The next block does not fit into the caller's output.
+    is_next_long: bool,
+    /// The last such block, and how many of its bytes the caller has.
     block: Vec<u8>,
     position: usize,
 }
 
-impl<'a> Lz4Reader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Result<Lz4Reader<'a>, &'static str> {
+/// A block as it is in the frame.
+struct PackedBlock<'a> {
+    bytes: &'a [u8],
+    is_stored: bool,
+    /// Where the block after it begins.
+    end: usize,
+}
+
+impl<B: AsRef<[u8]>> Lz4Reader<B> {
+    pub(super) fn new(bytes: B) -> Result<Lz4Reader<B>, &'static str> {
         const SHORT: &str = "it ends inside its descriptor";
-        let (magic, rest) = bytes.split_first_chunk::<4>().ok_or(SHORT)?;
+        let (magic, rest) = bytes.as_ref().split_first_chunk::<4>().ok_or(SHORT)?;
         if *magic != MAGIC {
             return Err("the magic is another");
         }
@@ -62,58 +77,83 @@ impl<'a> Lz4Reader<'a> {
         }
         let block_checksums = flags & flags::BLOCK_CHECKSUM != 0;
         let block_size_max = 1 << (2 * size_code + 8);
-        Ok(Lz4Reader { rest, block_size_max, block_checksums, block: Vec::new(), position: 0 })
+        let next = bytes.as_ref().len() - rest.len();
+        Ok(Lz4Reader {
+            bytes,
+            next,
+            block_size_max,
+            block_checksums,
+            is_next_long: false,
+            block: Vec::new(),
+            position: 0,
+        })
     }
 
-    /// Decompresses bytes into `out`, and returns their number. A block of more than `allowed` bytes is refused.
-    pub(super) fn read(&mut self, out: &mut [u8], allowed: usize) -> Result<usize, FrameError> {
-        while self.position == self.block.len() {
-            if !self.next_block(allowed)? {
-                return Ok(0);
-            }
+    /// A block of more than `allowed` bytes is refused.
+    pub(super) fn step(&mut self, out: &mut [u8], allowed: usize) -> Result<Step, FrameError> {
+        if let Some(step) = copy_next(&self.block, &mut self.position, out) {
+            return Ok(step);
         }
-        let ready = &self.block[self.position..];
-        let count = ready.len().min(out.len());
-        out[..count].copy_from_slice(&ready[..count]);
-        self.position += count;
-        Ok(count)
+        let mut own = std::mem::take(&mut self.block);
+        self.position = 0;
+        let Some(packed) = self.next_block()? else { return Ok(Step::End) };
+        let most = self.block_size_max.min(allowed);
+        let fits = !self.is_next_long && out.len() >= most.min(BLOCK_SIZE);
+        let room = if fits {
+            let len = out.len().min(most);
+            &mut out[..len]
+        } else {
+            own.resize(most, 0);
+            &mut own[..]
+        };
+        let Some(count) = packed.inflate(room)? else {
+            if room.len() < most {
+                self.is_next_long = true;
+                return Ok(Step::BeforeLongBlock);
+            }
+            return Err(if most < self.block_size_max { FrameError::TooLarge } else { DAMAGED });
+        };
+        self.next = packed.end;
+        self.is_next_long = false;
+        own.truncate(if fits { 0 } else { count });
+        self.block = own;
+        Ok(Step::Wrote(if fits { count } else { 0 }))
     }
 
-    /// Decompresses the next block. Returns false at the end mark. As in Kafka, the checksum of the whole content is
-    /// ignored, because the batch has its own.
-    fn next_block(&mut self, allowed: usize) -> Result<bool, FrameError> {
+    /// `None` at the end mark. As in Kafka, the checksum of the whole content is ignored, because the batch has its own.
+    fn next_block(&self) -> Result<Option<PackedBlock<'_>>, FrameError> {
         const SHORT: FrameError = FrameError::Corrupt("it ends before its end mark");
-        let (size, rest) = self.rest.split_first_chunk::<4>().ok_or(SHORT)?;
+        let all = self.bytes.as_ref();
+        let (size, rest) = all[self.next..].split_first_chunk::<4>().ok_or(SHORT)?;
         let size = u32::from_le_bytes(*size);
         let length = (size & !STORED) as usize;
         if length == 0 {
-            return Ok(false);
+            return Ok(None);
         }
         if length > self.block_size_max {
             return Err(FrameError::Corrupt("a block is larger than its frame allows"));
         }
-        let (packed, rest) = rest.split_at_checked(length).ok_or(SHORT)?;
-        let rest = if self.block_checksums { check_block(packed, rest)? } else { rest };
-        self.rest = rest;
-        self.position = 0;
-        if size & STORED != 0 {
-            if length > allowed {
-                return Err(FrameError::TooLarge);
-            }
-            self.block.clear();
-            self.block.extend_from_slice(packed);
-            return Ok(true);
+        let (bytes, rest) = rest.split_at_checked(length).ok_or(SHORT)?;
+        let rest = if self.block_checksums { check_block(bytes, rest)? } else { rest };
+        Ok(Some(PackedBlock { bytes, is_stored: size & STORED != 0, end: all.len() - rest.len() }))
+    }
+}
+
+const DAMAGED: FrameError = FrameError::Corrupt("a block is damaged");
+
+impl PackedBlock<'_> {
+    /// Returns the size of the block, or `None` if it does not fit into `out`.
+    fn inflate(&self, out: &mut [u8]) -> Result<Option<usize>, FrameError> {
+        if self.is_stored {
+            let Some(out) = out.get_mut(..self.bytes.len()) else { return Ok(None) };
+            out.copy_from_slice(self.bytes);
+            return Ok(Some(out.len()));
         }
-        let most = self.block_size_max.min(allowed);
-        self.block.resize(most, 0);
-        match lz4_flex::block::decompress_into(packed, &mut self.block) {
-            Ok(inflated) => self.block.truncate(inflated),
-            Err(lz4_flex::block::DecompressError::OutputTooSmall { .. }) if most < self.block_size_max => {
-                return Err(FrameError::TooLarge);
-            }
-            Err(_) => return Err(FrameError::Corrupt("a block is damaged")),
+        match decompress_into(self.bytes, out) {
+            Ok(count) => Ok(Some(count)),
+            Err(DecompressError::OutputTooSmall { .. }) => Ok(None),
+            Err(_) => Err(DAMAGED),
         }
-        Ok(true)
     }
 }
 
@@ -162,8 +202,9 @@ mod tests {
     fn read_all(bytes: &[u8]) -> Result<Vec<u8>, String> {
         let mut reader = Lz4Reader::new(bytes)?;
         let mut out = vec![0; 100];
-        match reader.read(&mut out, 100) {
-            Ok(count) => Ok(out[..count].to_vec()),
+        match reader.step(&mut out, 100) {
+            Ok(Step::Wrote(count)) => Ok(out[..count].to_vec()),
+            Ok(step) => panic!("{step:?}"),
             Err(FrameError::Corrupt(reason)) => Err(reason.into()),
             Err(FrameError::TooLarge) => Err("too large".into()),
         }

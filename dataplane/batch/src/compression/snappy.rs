@@ -2,6 +2,8 @@
 //! lengths. Other clients write one block without header. Both are read.
 
 use super::frame_error::FrameError;
+use super::{Step, copy_next};
+use std::ops::Range;
 
 /// The first eight bytes of the header. Two version numbers follow: that of the writer, and the oldest version that can
 /// read the stream.
@@ -13,66 +15,75 @@ const BLOCK_SIZE: usize = 32 * 1024;
 /// Three bytes of Snappy decompress to 64 bytes at most. A block that claims more is damaged.
 const EXPANSION_MAX: usize = 22;
 
-/// Reads a stream block by block, and holds one decompressed block.
-pub(super) struct SnappyReader<'a> {
-    rest: &'a [u8],
+/// Reads a stream block by block.
+pub(super) struct SnappyReader<B> {
+    bytes: B,
+    /// Where the next block begins.
+    next: usize,
     framed: bool,
-    decoder: snap::raw::Decoder,
+    /// The next block does not fit into the caller's output.
+    is_next_long: bool,
+    /// The last such block, and how many of its bytes the caller has.
     block: Vec<u8>,
     position: usize,
 }
 
-impl<'a> SnappyReader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Result<SnappyReader<'a>, &'static str> {
-        if bytes.is_empty() {
+impl<B: AsRef<[u8]>> SnappyReader<B> {
+    pub(super) fn new(bytes: B) -> Result<SnappyReader<B>, &'static str> {
+        let all = bytes.as_ref();
+        if all.is_empty() {
             return Err("there is nothing");
         }
-        let framed = bytes.starts_with(&MAGIC);
-        let rest = if framed { after_header(bytes)? } else { bytes };
-        Ok(SnappyReader { rest, framed, decoder: snap::raw::Decoder::new(), block: Vec::new(), position: 0 })
+        let framed = all.starts_with(&MAGIC);
+        let next = if framed { all.len() - after_header(all)?.len() } else { 0 };
+        Ok(SnappyReader { bytes, next, framed, is_next_long: false, block: Vec::new(), position: 0 })
     }
 
-    /// Decompresses bytes into `out`, and returns their number. A block of more than `allowed` bytes is refused.
-    pub(super) fn read(&mut self, out: &mut [u8], allowed: usize) -> Result<usize, FrameError> {
-        while self.position == self.block.len() {
-            let Some(packed) = self.next_block().map_err(FrameError::Corrupt)? else { return Ok(0) };
-            let size = snap::raw::decompress_len(packed).map_err(|_| FrameError::Corrupt("a block has no length"))?;
-            if size > allowed {
-                return Err(FrameError::TooLarge);
-            }
-            if size > packed.len().saturating_mul(EXPANSION_MAX) {
-                return Err(FrameError::Corrupt("a block claims more than it can hold"));
-            }
-            self.block.resize(size, 0);
-            self.position = 0;
-            let inflated = self.decoder.decompress(packed, &mut self.block);
-            inflated.map_err(|_| FrameError::Corrupt("a block is damaged"))?;
+    /// A block of more than `allowed` bytes is refused.
+    pub(super) fn step(&mut self, out: &mut [u8], allowed: usize) -> Result<Step, FrameError> {
+        if let Some(step) = copy_next(&self.block, &mut self.position, out) {
+            return Ok(step);
         }
-        let ready = &self.block[self.position..];
-        let count = ready.len().min(out.len());
-        out[..count].copy_from_slice(&ready[..count]);
-        self.position += count;
-        Ok(count)
-    }
-
-    fn next_block(&mut self) -> Result<Option<&'a [u8]>, &'static str> {
-        if self.rest.is_empty() {
-            return Ok(None);
-        }
-        if !self.framed {
-            return Ok(Some(std::mem::take(&mut self.rest)));
-        }
+        let all = self.bytes.as_ref();
+        let rest = &all[self.next..];
         // Another stream follows. Its header stands in place of a length.
-        while self.rest.starts_with(&MAGIC) {
-            self.rest = after_header(self.rest)?;
+        if self.framed && rest.starts_with(&MAGIC) {
+            self.next = all.len() - after_header(rest).map_err(FrameError::Corrupt)?.len();
+            return Ok(Step::Wrote(0));
         }
-        // As in the Java library, up to three bytes after the last block are ignored.
-        let Some((length, rest)) = self.rest.split_first_chunk::<4>() else { return Ok(None) };
-        let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| "a block's length is negative")?;
-        let (block, rest) = rest.split_at_checked(length).ok_or("it ends inside a block")?;
-        self.rest = rest;
-        Ok(Some(block))
+        let Some(place) = first_block(rest, self.framed).map_err(FrameError::Corrupt)? else { return Ok(Step::End) };
+        let packed = &rest[place.clone()];
+        let size = snap::raw::decompress_len(packed).map_err(|_| FrameError::Corrupt("a block has no length"))?;
+        if size > allowed {
+            return Err(FrameError::TooLarge);
+        }
+        if size > packed.len().saturating_mul(EXPANSION_MAX) {
+            return Err(FrameError::Corrupt("a block claims more than it can hold"));
+        }
+        let fits = size <= out.len();
+        if !fits && !self.is_next_long {
+            self.is_next_long = true;
+            return Ok(Step::BeforeLongBlock);
+        }
+        self.is_next_long = false;
+        self.next += place.end;
+        self.position = 0;
+        self.block.resize(if fits { 0 } else { size }, 0);
+        let room = if fits { &mut out[..size] } else { &mut self.block[..] };
+        snap::raw::Decoder::new().decompress(packed, room).map_err(|_| FrameError::Corrupt("a block is damaged"))?;
+        Ok(Step::Wrote(if fits { size } else { 0 }))
     }
+}
+
+/// Where the first block of these bytes is, if they have one.
+fn first_block(bytes: &[u8], framed: bool) -> Result<Option<Range<usize>>, &'static str> {
+    if !framed {
+        return Ok(Some(0..bytes.len()).filter(|all| !all.is_empty()));
+    }
+    // As in the Java library, up to three bytes after the last block are ignored.
+    let Some((field, rest)) = bytes.split_first_chunk::<4>() else { return Ok(None) };
+    let length = usize::try_from(i32::from_be_bytes(*field)).map_err(|_| "a block's length is negative")?;
+    if length > rest.len() { Err("it ends inside a block") } else { Ok(Some(field.len()..field.len() + length)) }
 }
 
 fn after_header(bytes: &[u8]) -> Result<&[u8], &'static str> {

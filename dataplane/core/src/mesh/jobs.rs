@@ -15,6 +15,7 @@ pub(crate) enum JobOwner {
     View,
     Calibration,
     Cleaner,
+    CacheGrowth,
 }
 
 pub(crate) struct Jobs<O> {
@@ -50,7 +51,7 @@ impl<O: Offload> Jobs<O> {
             let class = match owner {
                 JobOwner::Partitions(_) | JobOwner::Sessions(_) => JobClass::Request,
                 JobOwner::View => JobClass::Image,
-                JobOwner::Calibration | JobOwner::Cleaner => JobClass::Background,
+                JobOwner::Calibration | JobOwner::Cleaner | JobOwner::CacheGrowth => JobClass::Background,
             };
             let token = JobToken(self.next_token);
             if let Err(work) = self.offload.submit(class, token, work) {

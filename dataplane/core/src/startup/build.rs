@@ -19,7 +19,7 @@ use link::DataplaneHello;
 use net::kernel_socket::{KernelStreams, Poller};
 use net::{Streams, WaitingStreams};
 use nvme_device::{Calibration, DeviceQueue};
-use nvme_log::{Durability, FlushMethod, Opened, Store, StoreSeed, SuperblockWriter};
+use nvme_log::{Durability, FlushMethod, Opened, Store, StoreOptions, StoreSeed, SuperblockWriter};
 use offload::ThreadedOffload;
 use partition::{PartitionOptions, Partitions};
 use session::Sessions;
@@ -75,7 +75,9 @@ pub(crate) fn build(
     let store_arena = shared.store_arena(&mut queue, id)?;
     let store_random = Random::from_seed(random.next_u64());
     // The log is loaded before a listener is bound, so that nobody waits for it.
-    let store = Store::from_seed(seed.store, shared.store_options(), store_arena.clone(), store_random);
+    let keeps_written_blocks = store_arena.capacity() < store_arena.capacity_max();
+    let store_options = StoreOptions { keeps_written_blocks, ..shared.store_options() };
+    let store = Store::from_seed(seed.store, store_options, store_arena.clone(), store_random);
     let newest_creation = store.slots().map(|(slot, _)| store.partition(slot).created_at()).max();
     shared.newest_creation.fetch_max(newest_creation.unwrap_or(-1), Ordering::AcqRel);
     let counters = CoreCounters::new(Arc::clone(&shared.words), id);

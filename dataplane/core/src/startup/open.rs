@@ -4,6 +4,8 @@ use crate::driver::clock;
 use crate::startup::cpus::{CpuPlan, lanes_to_format};
 use crate::startup::namespace_file::{ensure_within_limit, first_size, is_lost, present_size, size_max};
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
+use crate::storage::cache_growth::CACHED_PART;
+use crate::storage::host_memory::HostMemory;
 use arena::{Arena, ArenaSize, Dma, SharedPages};
 use base::counters::{self, Words};
 use base::{CoreId, DeviceName, Durability, FileError, NodeId, Now, RepeatedEvents, Uuid};
@@ -36,6 +38,8 @@ pub(crate) struct Shared {
     pub(crate) prefers_durable_writes: bool,
     /// Registers the memory of the log with the cards and with the device. `None` if the device alone decides.
     pub(crate) log_dma: Option<Arc<dyn Dma>>,
+    /// The memory that the node may use. `None` if its caches have fixed sizes.
+    memory: Option<HostMemory>,
     pub(crate) terminate: Arc<AtomicBool>,
     /// The metadata offset that created the newest stored partition, once all cores are built. Negative without one.
     pub(crate) newest_creation: AtomicI64,
@@ -79,6 +83,7 @@ impl Shared {
             facts: Arc::new(facts),
             prefers_durable_writes,
             log_dma: None,
+            memory: (options.config.network.caches_grow && !options.ephemeral).then(HostMemory::look).flatten(),
             terminate: Arc::default(),
             newest_creation: AtomicI64::new(-1),
             plan,
@@ -130,9 +135,20 @@ impl Shared {
         let bytes = options.copy_out_window + options.tail_cache + options.read_cache + STAGING_BYTES;
         let dma = self.log_dma.clone().or_else(|| queue.dma());
         let size = ArenaSize { bytes, oversized_max: self.oversized_max() };
-        let arena = nvme_device::arena_registered_with(dma, queue, &mut clock::now, core, size)?;
+        // Memory that is registered with a device cannot grow.
+        let growth = self.memory.filter(|_| dma.is_none()).map(|memory| self.cache_growth_max(memory, &options));
+        let arena = match growth.and_then(|growth| Arena::growing(core, bytes, growth).ok()) {
+            Some(arena) => arena,
+            None => nvme_device::arena_registered_with(dma, queue, &mut clock::now, core, size)?,
+        };
         arena.allow_oversized_together(size.oversized_max.saturating_mul(OVERSIZED_BUFFERS));
         Ok(arena)
+    }
+
+    /// The bytes by which the caches of one core may grow.
+    fn cache_growth_max(&self, memory: HostMemory, options: &StoreOptions) -> usize {
+        let fixed = options.copy_out_window + options.tail_cache + options.read_cache + options.index_cache;
+        self.share(memory.total / CACHED_PART).saturating_sub(fixed)
     }
 
     /// Bytes of the longest buffer of the log: for a batch that fills a request, or for a part of a checkpoint.

@@ -62,11 +62,13 @@ fn recover_and_run(mut shared: Shared, ports: OpenPorts, listening: impl FnOnce(
 /// Jobs of one core that the helper threads have at a time.
 const HELPER_JOBS: usize = 64;
 
+/// Helper threads for requests grow with the data cores, as far as other CPUs can run them.
+///
 /// Each core cleans one log at a time, with one job at a time. So one background thread for each core is enough for any
 /// value of `log.cleaner.threads`.
 fn helper_options(plan: &CpuPlan) -> HelperThreadsOptions {
     HelperThreadsOptions {
-        threads: 1,
+        threads: plan.others.len().clamp(1, plan.data.len()),
         nice: 5,
         background_threads: plan.data.len(),
         background_nice: 10,

@@ -1,8 +1,10 @@
 //! The partitions of one core, and the log that stores them.
 
 pub(crate) mod assignments_in_progress;
+pub(crate) mod cache_growth;
 pub(crate) mod cleaner_report;
 pub(crate) mod device_requests;
+pub(crate) mod host_memory;
 pub(crate) mod log_event_queue;
 pub(crate) mod partition_report;
 pub(crate) mod scrub_report;
@@ -11,10 +13,11 @@ use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
 use crate::mesh::message::{CleanerNews, CleanerOrder, ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
 use crate::storage::assignments_in_progress::{AssignmentsInProgress, LocalPartitions};
+use crate::storage::cache_growth::CacheGrowth;
 use crate::storage::cleaner_report::{count_pass, count_survey};
 use crate::storage::log_event_queue::LogEventQueue;
 use crate::storage::partition_report::PartitionReport;
-use arena::Buffer;
+use arena::{Arena, Buffer};
 use base::counters::{CoreCounters, Counter, Histogram};
 use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, Uuid, Work};
 use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice, Verification};
@@ -40,6 +43,8 @@ pub(crate) struct Storage {
     directory: Uuid,
     store: Store,
     partitions: Partitions,
+    /// `None` if the caches have fixed sizes.
+    cache_growth: Option<CacheGrowth>,
     /// What the store has told and the loop has not handled yet.
     events: LogEventQueue,
     /// Its lists are kept from turn to turn, so that a turn allocates nothing for them.
@@ -59,8 +64,10 @@ pub(crate) struct Storage {
 }
 
 impl Storage {
-    pub(crate) fn new(directory: Uuid, store: Store, partitions: Partitions) -> Storage {
+    /// `arena` is the memory of the store.
+    pub(crate) fn new(directory: Uuid, store: Store, arena: &Arena, partitions: Partitions) -> Storage {
         Storage {
+            cache_growth: CacheGrowth::new(arena),
             directory,
             store,
             partitions,
@@ -173,6 +180,11 @@ impl Storage {
         self.store.on_cleaner_job(work);
     }
 
+    /// Returns whether the caches shrink because the host is short of memory.
+    pub(crate) fn on_cache_job(&mut self, work: Box<dyn Work>, cores: usize) -> bool {
+        self.cache_growth.as_mut().is_some_and(|growth| growth.on_job(work, cores, &mut self.store))
+    }
+
     /// The outputs of finished jobs are sent with the next `send_outputs`.
     pub(crate) fn on_job(&mut self, now: Now, id: JobId, work: Box<dyn Work>) {
         self.partitions.on_work(now, &mut self.store, id, work);
@@ -188,6 +200,9 @@ impl Storage {
     }
 
     pub(crate) fn poll_background(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, plan: &mut Plan) {
+        if let Some(work) = self.cache_growth.as_mut().and_then(|it| it.poll(core.now.monotonic, &mut self.store)) {
+            core.jobs.submit(core.now.monotonic, JobOwner::CacheGrowth, work);
+        }
         self.store.poll_background(core.now, plan, self.events.newest());
         if let Some(work) = self.store.take_cleaner_job() {
             core.jobs.submit(core.now.monotonic, JobOwner::Cleaner, work);
@@ -387,7 +402,8 @@ impl Storage {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
-        Monotonic::earliest([self.store.next_deadline(), self.partitions.next_deadline()])
+        let look = self.cache_growth.as_ref().and_then(CacheGrowth::next_deadline);
+        Monotonic::earliest([self.store.next_deadline(), self.partitions.next_deadline(), look])
     }
 
     pub(crate) fn set_gauges(&self, counters: &CoreCounters) {
@@ -398,6 +414,8 @@ impl Storage {
             (Counter::JournalCapacity, journal * block),
             (Counter::NamespaceFree, self.store.free_bytes()),
             (Counter::NamespaceUsed, self.store.used_bytes()),
+            (Counter::BlockCacheUsed, self.store.block_cache_use().0 as u64),
+            (Counter::BlockCacheCapacity, self.store.block_cache_use().1 as u64),
             (Counter::Leaders, self.partitions.leader_count() as u64),
             (Counter::Partitions, self.store.partition_count() as u64),
         ] {

@@ -72,6 +72,10 @@ impl FoundRecords {
         self.bytes
     }
 
+    pub(crate) fn log(&self) -> LogSlot {
+        self.wanted.log
+    }
+
     pub(crate) fn span(&self) -> FoundSpan {
         self.span
     }

@@ -23,7 +23,7 @@ use crate::replica::epochs::{Continuity, continuity};
 use arena::BufferRef;
 use base::{CoreId, LeaderEpoch, Offset};
 use handoff::*;
-use nvme_log::{Located, LogPosition, Part, ReadError, Store};
+use nvme_log::{Located, LogPosition, Part, ReadError, ResponseBytes, Store};
 
 #[derive(Debug)]
 pub(crate) struct FetchRequest {
@@ -176,9 +176,15 @@ impl FetchRequest {
         }
         let span = found.span();
         limits.take_room(number, found.bytes(), span.first_batch_max, own_limit);
+        let (log, len) = (found.log(), found.bytes());
         let (parts, aborted) = found.into_parts();
+        let is_behind = matches!(parts.first(), Some(Part::Device(_))) || matches!(parts.get(1), Some(Part::Device(_)));
         let answer = split_answer(context.store, parts, limits.window(), limits.ranges_left());
-        limits.take_memory(answer.ready.iter().map(Part::len).sum(), answer.rest.len());
+        let ready = answer.ready.iter().map(Part::len).sum();
+        limits.take_memory(ready, answer.rest.len());
+        if is_behind {
+            context.store.read_ahead(context.now, log, ResponseBytes { from: span.position, len, ready });
+        }
         entry.answer.aborted = aborted;
         entry.answer.first_batch = u32::try_from(span.first_batch_max).unwrap_or(u32::MAX);
         entry.position = span.position;

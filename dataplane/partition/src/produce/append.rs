@@ -2,14 +2,15 @@
 //! of an append by a coordinator, and of a transaction marker.
 
 use crate::changes::retries::Retry;
-use crate::effects::{Context, Effects, JobOwner};
+use crate::effects::{Context, Effects};
 use crate::partition_table::{Partition, PartitionTable};
 use crate::produce::acknowledgements::PendingAck;
 use crate::produce::append_queue::{AppendOwner, BatchBytes, BatchState, ProduceId};
 use crate::produce::append_requests::AppendRequests;
+use crate::produce::check_queue::{CheckQueue, QueuedBatchId};
 use crate::producers::producer_checks::KnownProducer;
 use crate::producers::refused_batches::RefusedBatches;
-use crate::refusals::of_append;
+use crate::refusals::{of_append, of_validation};
 use crate::replica::Replica;
 use crate::tokens::{PartitionToken, RequestToken};
 use crate::transactions::guards::Guards;
@@ -17,12 +18,14 @@ use crate::transactions::marker_requests::MarkerRequests;
 use crate::transactions::parked_batches::ParkedBatches;
 use crate::transactions::transaction_watch::TransactionWatch;
 use base::{Monotonic, Now, Offset};
+use batch::check::CheckOutcome;
 use batch::{AppendOrigin, AppendRules, BatchHeader, BatchView, EndTransaction, TimestampType, ValidationResult};
 use handoff::{Acks, AppendedBatch, DirectAnswer, PartitionError, ProduceError, Produced};
 use nvme_log::{AppendError, AppendMode, Appended, Store};
 
 pub(crate) struct Appender {
     pub(crate) requests: AppendRequests,
+    pub(crate) checks: CheckQueue,
     pub(crate) markers: MarkerRequests,
     pub(crate) parked: ParkedBatches,
     pub(crate) guards: Guards,
@@ -38,6 +41,7 @@ impl Appender {
     pub(crate) fn new(verifies: bool) -> Appender {
         Appender {
             requests: AppendRequests::default(),
+            checks: CheckQueue::default(),
             markers: MarkerRequests::default(),
             parked: ParkedBatches::default(),
             guards: Guards::default(),
@@ -100,10 +104,35 @@ impl Appender {
         {
             return self.on_appended(context, partition, owner, result);
         }
-        if let Some((number, job)) = partition.append_queue.push(context.now.wall, owner, bytes, rules, checked) {
-            context.effects.send_job(JobOwner::CheckBatch { partition: token, number }, job);
+        if let Some((number, check)) = partition.append_queue.push(context.now.wall, owner, bytes, rules, checked) {
+            self.checks.push(context.effects, QueuedBatchId { partition: token, number }, check);
         }
         self.run_queue(context, token, partition);
+    }
+
+    /// Goes on with long checks for the rest of this turn's time, and appends the batches that pass.
+    #[inline]
+    pub(crate) fn run_checks(&mut self, context: &mut Context<'_>, table: &mut PartitionTable) {
+        while !self.checks.is_empty()
+            && let Some((id, outcome)) = self.checks.next_outcome(context.effects)
+        {
+            self.on_checked(context, table, id, outcome);
+        }
+    }
+
+    /// The long check of a batch has ended.
+    pub(crate) fn on_checked(
+        &mut self,
+        context: &mut Context<'_>,
+        table: &mut PartitionTable,
+        id: QueuedBatchId,
+        outcome: CheckOutcome,
+    ) {
+        let Some(partition) = table.get_mut(id.partition) else { return };
+        if let Some((owner, refusal)) = partition.append_queue.finish_check(id.number, outcome) {
+            self.finish(context, &partition.replica, owner, Err(of_validation(refusal)));
+        }
+        self.run_queue(context, id.partition, partition);
     }
 
     /// A batch is in the log, with this number of new bytes, or was refused.

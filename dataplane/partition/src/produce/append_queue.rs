@@ -1,10 +1,10 @@
-//! Batches that wait to be appended to one partition. Some are being checked by a helper thread, others wait because
+//! Batches that wait to be appended to one partition. Some are still being checked, others wait because
 //! the store has no room. They are appended in the order in which they came.
 
 use crate::tokens::RequestToken;
 use arena::{BufferRef, Parcel};
-use base::{Call, WallMillis, Work};
-use batch::check::{check_and_rebuild, check_batch};
+use base::WallMillis;
+use batch::check::{CheckOutcome, LongCheck};
 use batch::header::ProducerStamp;
 use batch::{AppendOrigin, AppendRules, BatchRefusal, BatchView, ValidationResult};
 use bytes::Bytes;
@@ -96,16 +96,13 @@ impl AsRef<[u8]> for SharedParcel {
 
 #[derive(Debug)]
 pub(crate) enum BatchState {
-    /// A helper thread checks the batch. It also stays here, so that it needs no copy if it is stored unchanged.
+    /// A `LongCheck` has the batch. It also stays here, so that it needs no copy if it is stored unchanged.
     Checking {
         kept: Option<BatchBytes>,
         producer: Option<ProducerStamp>,
     },
     Ready(BatchBytes, ValidationResult),
 }
-
-/// The result of a helper thread. The bytes are `None` if the batch is stored unchanged.
-type CheckOutcome = Result<(Option<Vec<u8>>, ValidationResult), BatchRefusal>;
 
 #[derive(Debug)]
 pub(crate) struct QueuedBatch {
@@ -133,8 +130,8 @@ pub(crate) struct AppendQueue {
 }
 
 impl AppendQueue {
-    /// Adds a batch with the result of `check_inline`. If that result is not final, this returns the job that completes
-    /// the check, and the number to pass to `finish_check` with the finished job.
+    /// Adds a batch with the result of `check_inline`. If that result is not final, this returns the rest of
+    /// the check, and the number to pass to `finish_check` with its outcome.
     pub(crate) fn push(
         &mut self,
         now: WallMillis,
@@ -142,7 +139,7 @@ impl AppendQueue {
         bytes: BatchBytes,
         rules: &AppendRules,
         checked: Option<ValidationResult>,
-    ) -> Option<(u64, Box<dyn Work>)> {
+    ) -> Option<(u64, LongCheck)> {
         let number = self.next_number;
         self.next_number += 1;
         let (state, job) = match checked {
@@ -155,26 +152,18 @@ impl AppendQueue {
                 let producer = bytes.producer();
                 let bytes = bytes.into_shared();
                 let kept = kept.or_else(|| Some(BatchBytes::Shared(bytes.clone())));
-                let rules = *rules;
-                let job = Call::boxed(move || -> CheckOutcome {
-                    let checked = checked.map_or_else(|| check_batch(&bytes, &rules, now), Ok)?;
-                    if checked.is_stored_as_sent() {
-                        return Ok((None, checked));
-                    }
-                    check_and_rebuild(&bytes, Some(checked), &rules, now).map(|(batch, checked)| (Some(batch), checked))
-                });
-                (BatchState::Checking { kept, producer }, Some((number, job)))
+                let check = LongCheck::new(bytes, checked, *rules, now);
+                (BatchState::Checking { kept, producer }, Some((number, check)))
             }
         };
         self.batches.push_back(QueuedBatch { number, owner, state });
         job
     }
 
-    /// Takes the result of a job, unless its batch has left the queue. A batch that was refused leaves the queue now,
+    /// Takes the outcome of a check, unless its batch has left the queue. A batch that was refused leaves the queue now,
     /// and is returned.
-    pub(crate) fn finish_check(&mut self, number: u64, job: Box<dyn Work>) -> Option<(AppendOwner, BatchRefusal)> {
+    pub(crate) fn finish_check(&mut self, number: u64, outcome: CheckOutcome) -> Option<(AppendOwner, BatchRefusal)> {
         let place = self.batches.iter().position(|batch| batch.number == number)?;
-        let outcome: CheckOutcome = Call::result(job);
         match outcome {
             Ok((rebuilt, checked)) => {
                 let state = &mut self.batches[place].state;
@@ -229,14 +218,14 @@ impl AppendQueue {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
-    use base::SlotToken;
+    use base::{SlotToken, Work};
     use batch::check::check_inline;
     use batch::{BatchBuilder, InflateLimits, TimestampType};
 
-    const NOW: WallMillis = WallMillis(1000);
-    const RULES: AppendRules = AppendRules {
+    pub(crate) const NOW: WallMillis = WallMillis(1000);
+    pub(crate) const RULES: AppendRules = AppendRules {
         origin: AppendOrigin::Client,
         batch_bytes_max: 1 << 20,
         segment_bytes: 1 << 30,
@@ -253,7 +242,7 @@ mod tests {
         ProduceId::Command(SlotToken::from_bits(number))
     }
 
-    fn push(queue: &mut AppendQueue, number: u64, inline: bool) -> Option<(u64, Box<dyn Work>)> {
+    fn push(queue: &mut AppendQueue, number: u64, inline: bool) -> Option<(u64, LongCheck)> {
         let mut builder = BatchBuilder::new();
         builder.append(NOW, None, Some(b"value"), &[]);
         let bytes = builder.build();
@@ -273,7 +262,7 @@ mod tests {
         assert!(push(&mut queue, 2, true).is_none());
         assert!(matches!(first(&mut queue), Some((_, false))));
         job.run();
-        assert_eq!(queue.finish_check(number, job), None);
+        assert_eq!(queue.finish_check(number, job.into_outcome()), None);
         assert!(matches!(first(&mut queue), Some((_, true))));
         assert_eq!(queue.take_all().count(), 2);
         assert!(first(&mut queue).is_none());
@@ -285,7 +274,7 @@ mod tests {
         let (number, mut job) = push(&mut queue, 1, false).expect("a helper thread checks it");
         assert_eq!(queue.take_all().count(), 1);
         job.run();
-        assert_eq!(queue.finish_check(number, job), None);
+        assert_eq!(queue.finish_check(number, job.into_outcome()), None);
     }
 
     #[test]

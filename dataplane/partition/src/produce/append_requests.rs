@@ -4,12 +4,17 @@
 use crate::effects::{Effects, Timer};
 use crate::tokens::{PartitionToken, RequestToken};
 use base::{Monotonic, Offset, Slots, TimerToken};
-use handoff::{InternalAppendError, Outcome, PendingRequestId, ProduceError, Produced};
+use handoff::{InternalAppendError, Outcome, PendingRequestId, ProduceEntry, ProduceError, Produced};
+
+/// Emptied lists of partitions that a core keeps for later requests.
+const SPARE_LISTS_MAX: usize = 256;
 
 #[derive(Debug)]
 struct ProduceRequest {
     request_id: PendingRequestId,
     answers: Vec<Produced>,
+    /// The emptied list of the command. It goes back with the answers.
+    spent: Vec<ProduceEntry>,
     /// Entries without an answer.
     unanswered: usize,
     /// The partitions of the entries. One may occur several times.
@@ -34,6 +39,7 @@ struct CoordinatorAppend {
 pub(crate) struct AppendRequests {
     produces: Slots<ProduceRequest>,
     coordinator_appends: Slots<CoordinatorAppend>,
+    spare_lists: Vec<Vec<PartitionToken>>,
 }
 
 impl AppendRequests {
@@ -42,16 +48,29 @@ impl AppendRequests {
         self.produces.len() + self.coordinator_appends.len()
     }
 
-    /// Begins a Produce request with this number of entries.
-    pub(crate) fn begin_produce(&mut self, request_id: PendingRequestId, entries: usize) -> RequestToken {
-        let request = ProduceRequest {
+    /// Begins a Produce request with this number of entries. `answers` is an empty list.
+    pub(crate) fn begin_produce(
+        &mut self,
+        request_id: PendingRequestId,
+        entries: usize,
+        mut answers: Vec<Produced>,
+    ) -> RequestToken {
+        debug_assert!(answers.is_empty());
+        answers.reserve(entries);
+        let (spent, partitions) = (Vec::new(), Vec::new());
+        self.produces.insert(ProduceRequest {
             request_id,
-            answers: Vec::with_capacity(entries),
+            answers,
+            spent,
             unanswered: entries,
-            partitions: Vec::new(),
+            partitions,
             deadline: None,
-        };
-        self.produces.insert(request)
+        })
+    }
+
+    /// An empty list for `await_produce`.
+    pub(crate) fn take_partition_list(&mut self) -> Vec<PartitionToken> {
+        self.spare_lists.pop().unwrap_or_default()
     }
 
     /// All entries have been refused, answered, parked, or queued in `partitions`. A request that still waits gets its
@@ -62,9 +81,11 @@ impl AppendRequests {
         token: RequestToken,
         deadline: Monotonic,
         partitions: Vec<PartitionToken>,
+        spent: Vec<ProduceEntry>,
     ) {
         let Some(request) = self.produces.get_mut(token) else { return };
         request.partitions = partitions;
+        request.spent = spent;
         request.deadline = Some(effects.set_timer(deadline, Timer::ProduceDeadline(token)));
     }
 
@@ -75,10 +96,15 @@ impl AppendRequests {
         request.answers.push(produced);
         request.unanswered -= 1;
         if request.unanswered == 0
-            && let Some(ProduceRequest { request_id, answers, deadline, .. }) = self.produces.remove(token)
+            && let Some(ProduceRequest { request_id, answers, spent, mut partitions, deadline, .. }) =
+                self.produces.remove(token)
         {
             effects.cancel_timer(deadline);
-            effects.answer(request_id.core, Outcome::Produced { request_id, last: true, entries: answers });
+            effects.answer(request_id.core, Outcome::Produced { request_id, last: true, entries: answers, spent });
+            if self.spare_lists.len() < SPARE_LISTS_MAX && partitions.capacity() > 0 {
+                partitions.clear();
+                self.spare_lists.push(partitions);
+            }
         }
     }
 
@@ -169,9 +195,9 @@ mod tests {
     #[test]
     fn a_produce_request_is_answered_once_with_its_last_entry() {
         let (mut requests, mut effects) = (AppendRequests::default(), Effects::new(NOW, CoreId(0)));
-        let token = requests.begin_produce(PendingRequestId { core: CoreId(1), slot: 2, generation: 3 }, 2);
+        let token = requests.begin_produce(PendingRequestId { core: CoreId(1), slot: 2, generation: 3 }, 2, Vec::new());
         requests.answer_entry(&mut effects, token, refused(1));
-        requests.await_produce(&mut effects, token, NOW.monotonic, vec![partition(), partition()]);
+        requests.await_produce(&mut effects, token, NOW.monotonic, vec![partition(), partition()], Vec::new());
         assert!(outcomes(&mut effects).is_empty() && effects.next_deadline().is_some());
         assert_eq!(requests.expire_produce(token), [partition()]);
         requests.answer_entry(&mut effects, token, refused(0));

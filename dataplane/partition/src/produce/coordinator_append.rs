@@ -1,9 +1,10 @@
 //! Appends by the coordinators of this node's control plane.
 
-use crate::effects::{Context, JobOwner};
+use crate::effects::Context;
 use crate::partition_table::PartitionTable;
 use crate::produce::append::Appender;
 use crate::produce::append_queue::{AppendOwner, BatchBytes, SharedParcel};
+use crate::produce::check_queue::QueuedBatchId;
 use crate::refusals::of_validation;
 use crate::tokens::PartitionToken;
 use base::{LeaderEpoch, PartitionId, WallMillis};
@@ -35,8 +36,8 @@ pub(crate) fn on_coordinator_append(
     let batches = Bytes::from_owner(SharedParcel(batches));
     for (range, checked) in checked {
         let (owner, bytes) = (AppendOwner::Coordinator { request }, BatchBytes::Shared(batches.slice(range)));
-        if let Some((number, job)) = partition.append_queue.push(now, owner, bytes, &rules, checked) {
-            context.effects.send_job(JobOwner::CheckBatch { partition: token, number }, job);
+        if let Some((number, check)) = partition.append_queue.push(now, owner, bytes, &rules, checked) {
+            appender.checks.push(context.effects, QueuedBatchId { partition: token, number }, check);
         }
     }
     appender.run_queue(context, token, partition);

@@ -6,6 +6,7 @@ pub(crate) mod acknowledgements;
 pub(crate) mod append;
 pub(crate) mod append_queue;
 pub(crate) mod append_requests;
+pub(crate) mod check_queue;
 pub(crate) mod coordinator_append;
 
 use crate::effects::Context;
@@ -35,14 +36,14 @@ pub(crate) fn on_produce(
     appender: &mut Appender,
     command: Produce,
 ) {
-    let Produce { request_id, acks, version, deadline, transactional_id, entries } = command;
+    let Produce { request_id, acks, version, deadline, transactional_id, mut entries, answers } = command;
     if entries.is_empty() {
-        let outcome = Outcome::Produced { request_id, last: true, entries: Vec::new() };
+        let outcome = Outcome::Produced { request_id, last: true, entries: answers, spent: entries };
         return context.effects.answer(request_id.core, outcome);
     }
-    let request = appender.requests.begin_produce(request_id, entries.len());
-    let mut queued_in = Vec::new();
-    for entry in entries {
+    let request = appender.requests.begin_produce(request_id, entries.len(), answers);
+    let mut queued_in = appender.requests.take_partition_list();
+    for entry in entries.drain(..) {
         let owner = AppendOwner::Producer { request: ProduceId::Command(request), index: entry.index, acks };
         let batch = ClientBatch { owner, version, bytes: entry.records.map(BatchBytes::Received) };
         let Some((token, partition)) = table.find_mut(entry.partition) else {
@@ -57,7 +58,7 @@ pub(crate) fn on_produce(
         }
         queued_in.push(token);
     }
-    appender.requests.await_produce(context.effects, request, deadline, queued_in);
+    appender.requests.await_produce(context.effects, request, deadline, queued_in, entries);
 }
 
 /// Appends a batch that a session of this core has received.
@@ -95,7 +96,8 @@ fn note_unready(context: &mut Context<'_>, appender: &mut Appender, partition: P
 pub(crate) fn on_note_refusals(context: &mut Context<'_>, appender: &mut Appender, command: NoteRefusals) {
     let NoteRefusals { request_id, batches } = command;
     batches.iter().for_each(|batch| appender.refused.note(context.now.monotonic, batch.clone()));
-    context.effects.answer(request_id.core, Outcome::Produced { request_id, last: true, entries: Vec::new() });
+    let outcome = Outcome::Produced { request_id, last: true, entries: Vec::new(), spent: Vec::new() };
+    context.effects.answer(request_id.core, outcome);
 }
 
 fn unknown_partition(index: EntryIndex) -> Produced {

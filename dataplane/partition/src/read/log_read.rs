@@ -79,10 +79,10 @@ impl LogRead {
     pub(crate) fn read_parts(&mut self, context: &mut Context<'_>, parts: Vec<Part>) {
         let piece = |(number, part)| match part {
             Part::Memory(bytes) => Some(Ok(bytes)),
-            Part::Device(stretch) => {
+            Part::Device(stretch) => context.store.take_cached(stretch).map(Ok).or_else(|| {
                 context.effects.await_read(context.store.read_leased(stretch), self.owner, Some(number));
                 None
-            }
+            }),
         };
         self.state = State::Located(parts.into_iter().enumerate().map(piece).collect());
     }

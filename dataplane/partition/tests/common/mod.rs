@@ -83,6 +83,7 @@ impl Node {
             transactional_id: None,
             deadline: self.now.monotonic + Duration::from_secs(30),
             entries: entries.into_iter().enumerate().map(entry).collect(),
+            answers: Vec::new(),
         }
     }
 

@@ -155,6 +155,11 @@ impl Connections {
         std::mem::replace(&mut self.ready, std::mem::take(&mut self.spare_ready))
     }
 
+    /// The request that has just begun takes as long as so many further ones.
+    pub fn count_as_further(&mut self, requests: usize) {
+        self.begun += requests;
+    }
+
     /// Returns how many requests began since `begin_requests`.
     pub fn end_requests(&mut self, mut looked_at: Vec<StreamId>) -> usize {
         looked_at.clear();
@@ -255,7 +260,7 @@ impl Connections {
             let (refused, took) = (produce.take_refused(), context.now.since(produce.began()));
             let answered = AnsweredRequest { api: ApiKey::Produce, took, failed: !refused.is_empty() };
             context.effects.outputs.answered.push(answered);
-            reply_to(context.node, produce, refused)
+            reply_to(context, produce, refused)
         });
         if !is_last {
             return None;

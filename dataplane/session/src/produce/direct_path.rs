@@ -1,41 +1,53 @@
 //! Produce requests whose partitions are all led by the core that received them. That is the usual case, so it costs
 //! little: the batches go to the partitions without a command, and a new request uses the memory of a finished one.
 //!
-//! All other Produce requests take the general path (`produce/mod.rs`). So does a request that has to be refused before
-//! anything is appended: only the general path can do that.
+//! Ordinary requests for other cores take `spread_path.rs`. A request that has to be refused before anything is appended
+//! takes the general path (`produce/mod.rs`).
 
 use crate::cluster::recent_topics::RecentTopics;
 use crate::connection::response_queue::{Reply, ResponseSlot};
-use crate::context::{Context, NodeContext};
-use crate::produce::direct_produce::DirectProduce;
+use crate::context::Context;
+use crate::outputs::Effects;
+use crate::produce::direct_produce::{DirectProduce, PlacedBatch};
 use crate::produce::respond_with_errors;
 use crate::request::Request;
 use crate::request::response::reply;
 use arena::BufferRef;
 use base::CoreId;
-use handoff::{DirectAppend, DirectRequestId, EntryIndex, Produced};
+use handoff::{Acks, DirectAppend, DirectRequestId, EntryIndex, Produced};
 
-/// Begins a request, and hands its batches over. Returns `None`, and does nothing, if the request has to take the
-/// general path.
-pub fn begin<S>(
+/// Reads a request that `core` has received. Returns `None` if it has to take the general path.
+#[inline]
+pub fn read<S>(
     context: &mut Context<'_, S>,
     core: CoreId,
     topics: &mut RecentTopics,
-    slot: ResponseSlot,
-    request: &mut Request,
-) -> Option<Box<DirectProduce>> {
+    request: &Request,
+) -> Option<(Box<DirectProduce>, Acks)> {
     let mut produce = context.effects.spare_produces.pop().unwrap_or_default();
     let cluster = context.node.client_view(request.info.listener);
     let Some(acks) = produce.begin(context.now, cluster, core, topics, request) else {
         context.effects.recycle(produce);
         return None;
     };
+    Some((produce, acks))
+}
+
+/// Hands the batches of a request to the partitions of this core.
+#[inline]
+pub fn hand_over(
+    effects: &mut Effects,
+    produce: &DirectProduce,
+    acks: Acks,
+    slot: ResponseSlot,
+    request: &mut Request,
+) {
     let request_id = DirectRequestId { connection: slot.stream.to_bits(), number: slot.number.0 };
     let mut frame = std::mem::replace(&mut request.frame, BufferRef::empty());
     let last = produce.batches().len() - 1;
-    for (index, (partition, records)) in produce.batches().iter().enumerate() {
+    for (index, PlacedBatch { partition, records, .. }) in produce.batches().iter().enumerate() {
         let frame = if index < last { frame.clone() } else { std::mem::replace(&mut frame, BufferRef::empty()) };
-        context.effects.outputs.appends.push(DirectAppend {
+        effects.outputs.appends.push(DirectAppend {
             request_id,
             index: EntryIndex(index as u32),
             partition: *partition,
@@ -46,17 +58,17 @@ pub fn begin<S>(
             transactional_id: produce.transactional_id(),
         });
     }
-    Some(produce)
 }
 
 /// The reply to a request whose batches are all answered, of which some were refused.
-pub fn reply_to(node: &NodeContext, produce: Box<DirectProduce>, refused: Vec<Produced>) -> Reply {
+pub fn reply_to<S>(context: &mut Context<'_, S>, produce: Box<DirectProduce>, refused: Vec<Produced>) -> Reply {
     if !produce.wants_response() {
+        context.effects.recycle(produce);
         return if refused.is_empty() { Reply::Nothing } else { Reply::Close };
     }
     if refused.is_empty() {
         return Reply::Produced(produce);
     }
     let (info, response) = produce.to_response();
-    reply(respond_with_errors(node.client_view(info.listener), info, response, refused))
+    reply(respond_with_errors(context.node.client_view(info.listener), info, response, refused))
 }

@@ -1,9 +1,10 @@
-//! A Produce request whose partitions are all led by the core that received it (`direct_path.rs`). Its response is
-//! written when the request begins, with gaps for the offsets.
+//! An ordinary Produce request: this node leads all its partitions, and nothing in it has to be refused before an append.
+//! It takes `direct_path.rs` or `spread_path.rs`. Its response is written when the request begins, with gaps for
+//! the offsets.
 
 use crate::cluster::client_view::ClientView;
 use crate::cluster::recent_topics::RecentTopics;
-use crate::limits::ENTRIES_A_COMMAND;
+use crate::limits::{BATCHES_AT_ONCE, ORDINARY_BATCHES_MAX};
 use crate::produce::transactional_batches::TransactionalBatches;
 use crate::request::{PRODUCE_TOPIC_IDS_SINCE, Request, RequestInfo};
 use base::{CoreId, ListenerId, Monotonic, PartitionId, TopicId};
@@ -12,6 +13,15 @@ use std::ops::Range;
 use std::time::Duration;
 use wire::messages::{ProduceRequest, ProduceResponse};
 use wire::{ApiKey, Message, ProduceResponseDraft};
+
+/// A batch of a request, and the core of its partition.
+#[derive(Clone, Debug)]
+pub struct PlacedBatch {
+    pub partition: PartitionId,
+    pub core: CoreId,
+    /// Where the batch is in the frame of the request.
+    pub records: Range<usize>,
+}
 
 /// A request, from its beginning until its response is sent.
 #[derive(Debug, Default)]
@@ -23,8 +33,9 @@ pub struct DirectProduce {
     /// `None` once the deadline has passed.
     deadline: Option<Monotonic>,
     response: ProduceResponseDraft,
-    /// The partitions, and where their batches are in the frame of the request.
-    batches: Vec<(PartitionId, Range<usize>)>,
+    batches: Vec<PlacedBatch>,
+    /// The core that received the request leads all its partitions.
+    is_local: bool,
     /// Where the transactional id is in the frame, if the request has transactional batches.
     transactional_id: Option<Range<u32>>,
     unanswered: usize,
@@ -32,8 +43,8 @@ pub struct DirectProduce {
 }
 
 impl DirectProduce {
-    /// Begins a request: finds its batches, and writes its response. Returns `None` if `core` does not lead all
-    /// partitions, or if the request is unusual in any other way.
+    /// Begins a request: finds its batches, and writes its response. Returns `None` if the request is
+    /// unusual in any way. `core` has received it.
     pub fn begin(
         &mut self,
         now: Monotonic,
@@ -52,6 +63,7 @@ impl DirectProduce {
         let topic_count = d.nullable_count(flexible).ok()?.filter(|count| *count > 0)?;
         let mut transactional = TransactionalBatches::default();
         self.batches.clear();
+        self.is_local = true;
         self.response.begin(version, correlation_id, topic_count);
         for _ in 0..topic_count {
             let topic = match by_id {
@@ -59,17 +71,19 @@ impl DirectProduce {
                 false => topics.by_name(cluster.view, d.nullable_text_bytes(flexible).ok()??),
             };
             let topic = topic.filter(|topic| !topic.is_internal())?;
-            let partition_count = d.nullable_count(flexible).ok()??;
+            let partition_count = d.nullable_count(flexible).ok()?.filter(|count| *count > 0)?;
             self.response.begin_topic(&topic.name, topic.id.0, partition_count);
             for _ in 0..partition_count {
                 let index = d.i32().ok()?;
                 let (partition, owner) = cluster.locate(Some(topic), index, by_id).ok()?;
                 let records = d.nullable_slice(flexible).ok()??;
                 transactional.note(records, true);
-                if owner != core || self.batches.len() == ENTRIES_A_COMMAND {
+                if self.batches.len() == ORDINARY_BATCHES_MAX {
                     return None;
                 }
-                self.batches.push((partition, d.position() - records.len()..d.position()));
+                self.is_local &= owner == core;
+                let records = d.position() - records.len()..d.position();
+                self.batches.push(PlacedBatch { partition, core: owner, records });
                 self.response.partition(index);
                 d.end_struct(flexible).ok()?;
             }
@@ -104,9 +118,23 @@ impl DirectProduce {
         self.unanswered == 0
     }
 
-    /// The partitions, and where their batches are in the frame of the request.
-    pub fn batches(&self) -> &[(PartitionId, Range<usize>)] {
+    pub fn batches(&self) -> &[PlacedBatch] {
         &self.batches
+    }
+
+    /// Whether the core that received the request can append all its batches at once.
+    pub fn suits_direct_path(&self) -> bool {
+        self.is_local && self.batches.len() <= BATCHES_AT_ONCE
+    }
+
+    /// The core that leads all partitions of the request, if there is one.
+    pub fn only_core(&self) -> Option<CoreId> {
+        let first = self.batches.first()?.core;
+        self.batches.iter().all(|batch| batch.core == first).then_some(first)
+    }
+
+    pub fn is_answered(&self) -> bool {
+        self.unanswered == 0
     }
 
     pub fn transactional_id(&self) -> Option<Range<u32>> {
@@ -146,6 +174,6 @@ impl DirectProduce {
     /// Returns the partitions of the request if its deadline passes now.
     pub fn expire(&mut self, now: Monotonic) -> impl Iterator<Item = PartitionId> {
         let is_due = self.deadline.take_if(|deadline| *deadline <= now).is_some();
-        self.batches.iter().filter(move |_| is_due).map(|(partition, _)| *partition)
+        self.batches.iter().filter(move |_| is_due).map(|batch| batch.partition)
     }
 }

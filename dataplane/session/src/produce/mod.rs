@@ -1,8 +1,10 @@
-//! A Produce request: its batches go to the cores of their partitions, and the response is filled as they answer.
+//! The general path of a Produce request: its batches go to the cores of their partitions, and the response is filled
+//! as they answer. Only unusual requests take it. The others take `direct_path.rs` or `spread_path.rs`.
 
 pub(crate) mod arriving_batch;
 pub(crate) mod direct_path;
 pub(crate) mod direct_produce;
+pub(crate) mod spread_path;
 pub(crate) mod transactional_batches;
 mod unready_batches;
 
@@ -177,7 +179,15 @@ impl PendingProduce {
             });
             outstanding += send_batch(batch, commands, |entries| {
                 let transactional_id = transactional_id.clone();
-                Command::Produce(Produce { request_id, acks, version, deadline, transactional_id, entries })
+                Command::Produce(Produce {
+                    request_id,
+                    acks,
+                    version,
+                    deadline,
+                    transactional_id,
+                    entries,
+                    answers: Vec::new(),
+                })
             });
         }
         if sends_refusals {

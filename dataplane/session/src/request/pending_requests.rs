@@ -10,13 +10,15 @@ use crate::fetch::fetch_session_cache::{FetchContext, FetchSessionCache, FetchSe
 use crate::fetch::pending_fetch::PendingFetch;
 use crate::limits::ITEMS_ON_THE_LOOP_MAX;
 use crate::outputs::{AnsweredRequest, Effects, HelperJob, NO_REQUEST, Timer, drop_on_helper, to_id, to_token};
+use crate::produce::direct_produce::DirectProduce;
+use crate::produce::{direct_path, spread_path};
 use crate::request::helper_tasks::{TaskResult, read_request};
 use crate::request::partition_request::PartitionRequest;
 use crate::request::response::{Answer, reply};
 use crate::request::{Request, RequestInfo};
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, Slots, Work};
-use handoff::{Outcome, PendingRequestId};
+use handoff::{Acks, Outcome, PendingRequestId};
 use net::StreamId;
 use std::time::Duration;
 use wire::{ApiKey, DecodeError, ErrorCode};
@@ -43,6 +45,8 @@ struct PendingRequest {
 #[derive(Debug)]
 enum State {
     Partitions(PartitionRequest),
+    /// An ordinary Produce, all of whose commands are sent.
+    Spread(Box<DirectProduce>),
     Fetch(PendingFetch),
     /// A helper thread works on the request.
     Helper,
@@ -90,6 +94,34 @@ impl PendingRequests {
         Ok(self.send_commands(context, id))
     }
 
+    /// Begins an ordinary Produce that cannot take the direct path.
+    pub fn begin_spread<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        slot: ResponseSlot,
+        request: &Request,
+        produce: Box<DirectProduce>,
+        acks: Acks,
+    ) {
+        let id = self.insert(context.now, slot, request.info, BufferRef::empty(), State::Spread(produce));
+        let Some(PendingRequest { state: State::Spread(produce), .. }) = self.requests.get(to_token(id)) else {
+            unreachable!("the request was just inserted")
+        };
+        spread_path::send_commands(context.effects, context.node.cores, id, produce, acks, request);
+    }
+
+    /// All batches of such a request are answered.
+    fn finish_spread<S>(&mut self, context: &mut Context<'_, S>, id: PendingRequestId) -> Option<Answer> {
+        let request = self.requests.get_mut(to_token(id))?;
+        let State::Spread(mut produce) = std::mem::replace(&mut request.state, State::Helper) else {
+            panic!("only ordinary Produce requests are finished here")
+        };
+        let refused = produce.take_refused();
+        let failed = !refused.is_empty();
+        let reply = direct_path::reply_to(context, produce, refused);
+        Some(self.answer(context, id, reply, failed))
+    }
+
     /// Has a helper thread read the request.
     pub fn begin_on_helper<S>(&mut self, context: &mut Context<'_, S>, slot: ResponseSlot, request: Request) {
         let id = self.insert(context.now, slot, request.info, BufferRef::empty(), State::Helper);
@@ -110,6 +142,10 @@ impl PendingRequests {
                 request.outstanding -= usize::from(partitions.on_outcome(outcome));
                 let goes_on = partitions.needs_frame() || request.outstanding == 0;
                 return if goes_on { self.send_commands(context, id) } else { None };
+            }
+            (State::Spread(produce), Outcome::Produced { entries, spent, .. }) => {
+                spread_path::on_produced(context.effects, produce, entries, spent);
+                return if produce.is_answered() { self.finish_spread(context, id) } else { None };
             }
             (State::Fetch(fetch), Outcome::Fetched { entries, .. }) => fetch.on_fetched(id, context.effects, entries),
             (State::Fetch(fetch), Outcome::FetchProgress { entries, .. }) => {
@@ -153,7 +189,7 @@ impl PendingRequests {
                     fetch.cancel_reports(to_id(self.core, token), effects);
                     fetch.partition_count()
                 }
-                State::Helper => 0,
+                State::Spread(_) | State::Helper => 0,
             };
             if count > ITEMS_ON_THE_LOOP_MAX {
                 drop_on_helper(&mut effects.outputs, state);

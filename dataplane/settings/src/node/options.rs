@@ -84,6 +84,8 @@ pub struct NetworkOptions {
     pub copy_out_window: u64,
     pub tail_cache: u64,
     pub read_cache: u64,
+    /// The user has given neither cache a size, so the caches may grow with the memory of the host.
+    pub caches_grow: bool,
     pub index_budget: u64,
     /// How long a core collects requests before it serves them.
     pub coalesce: std::time::Duration,
@@ -288,6 +290,7 @@ impl OwnSettings {
             copy_out_window: copy_out_window?,
             tail_cache: tail_cache?,
             read_cache: read_cache?,
+            caches_grow: false,
             index_budget: index_budget?,
         })
     }

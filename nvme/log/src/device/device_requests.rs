@@ -6,9 +6,10 @@ use base::{BLOCK_SIZE, Block, BlockRange, IdMap, Monotonic, Now, SlotToken, Slot
 use nvme_format::blob::IndexPlace;
 use nvme_format::record::Version;
 use nvme_plan::{Class, DeviceError, DeviceRequest, Operation, Plan, Promise, Token};
+use std::ops::Range;
 use std::time::Duration;
 
-/// Blocks of the longest read that the log sends to a device (nvme/README.md rule 14).
+/// Blocks of the longest read that the log sends to a device that has commits, too (nvme/README.md rule 14).
 pub const READ_BLOCKS: u32 = 32;
 
 /// Tells the store which component takes the completion of a request.
@@ -34,6 +35,7 @@ pub enum Purpose {
     CopyOut(ExtentWrite, Option<IndexPlace>),
     /// A part of a read.
     Read(ReadTarget),
+    ReadAhead(BlockSpan),
     CleanerRead(CleanerRead),
     /// A write to an extent that the cleaner fills.
     CleanerWrite(Tenancy),
@@ -61,6 +63,20 @@ pub struct CleanerRead {
     pub piece: usize,
 }
 
+/// Consecutive blocks of an extent, by their numbers there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BlockSpan {
+    pub tenancy: Tenancy,
+    pub first: u32,
+    pub count: u32,
+}
+
+impl BlockSpan {
+    pub fn numbers(&self) -> Range<u32> {
+        self.first..self.first + self.count
+    }
+}
+
 /// What a read is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReadTarget {
@@ -85,6 +101,7 @@ impl Purpose {
             Purpose::Read(ReadTarget::Plan(ReadPlan::Stretch(stretch))) => Some(stretch.tenancy),
             Purpose::Read(ReadTarget::Plan(ReadPlan::Index(index))) => Some(index.tenancy),
             Purpose::CleanerRead(CleanerRead { tenancy, .. }) | Purpose::CleanerWrite(tenancy) => Some(*tenancy),
+            Purpose::ReadAhead(span) => Some(span.tenancy),
             Purpose::ScrubRead(tenancy) => *tenancy,
             _ => None,
         }
@@ -104,7 +121,7 @@ impl Purpose {
             }
             Purpose::ScrubRead(_) | Purpose::ScrubRepair => StopReason::Data(error),
             Purpose::Checkpoint => StopReason::Checkpoint(error),
-            Purpose::Withdrawal | Purpose::Eviction | Purpose::Trim => return None,
+            Purpose::Withdrawal | Purpose::Eviction | Purpose::Trim | Purpose::ReadAhead(_) => return None,
         })
     }
 }

@@ -25,6 +25,9 @@ pub struct LogBytes {
     /// Extents that end below this position need no more writes. A log of 1 TB has 16,000 extents, so a copy-out must
     /// not look at all of them.
     complete_below: u64,
+    /// All bytes of the tail below this position are known to be readable from the device. So most evictions need no
+    /// search.
+    readable_below: u64,
 }
 
 /// The next write that brings bytes from memory to their extent.
@@ -71,6 +74,7 @@ impl LogBytes {
             extents,
             end,
             tail: Tail::default(),
+            readable_below: 0,
         }
     }
 
@@ -109,14 +113,22 @@ impl LogBytes {
     pub fn change_extent(&mut self, tenancy: Tenancy, change: impl FnOnce(&mut Extent)) -> u64 {
         let Some(index) = self.extents.index_of(tenancy) else { return 0 };
         self.complete_below = self.complete_below.min(self.extents[index].position());
+        self.readable_below = 0;
         change(self.extent_mut(tenancy).expect("it has an index"));
         self.extents.forget_page(index)
     }
 
     /// The extent that holds the byte at `position`.
     pub fn extent_at(&self, position: u64) -> Option<&Extent> {
-        let index = self.extents.partition_point(|extent| extent.end() <= position);
-        self.extents.get(index).filter(|extent| extent.position() <= position)
+        self.extents.get(self.index_after(position)).filter(|extent| extent.position() <= position)
+    }
+
+    /// The index of the first extent that ends after `position`. Most searches are for the last one.
+    fn index_after(&self, position: u64) -> usize {
+        match self.extents.back() {
+            Some(last) if last.position() <= position => self.extents.len() - usize::from(position < last.end()),
+            _ => self.extents.partition_point(|extent| extent.end() <= position),
+        }
     }
 
     /// The index of the extent that holds the batch with this offset.
@@ -130,7 +142,7 @@ impl LogBytes {
     }
 
     fn indexes_at(&self, positions: Range<u64>) -> Range<usize> {
-        let first = self.extents.partition_point(|extent| extent.end() <= positions.start);
+        let first = self.index_after(positions.start);
         first..self.extents.partition_point(|extent| extent.position() < positions.end).max(first)
     }
 
@@ -141,7 +153,7 @@ impl LogBytes {
 
     /// As `extents_at`, for changes of what no page stores.
     pub fn extents_at_mut(&mut self, positions: Range<u64>) -> impl Iterator<Item = &mut Extent> {
-        let first = self.extents.partition_point(|extent| extent.end() <= positions.start);
+        let first = self.index_after(positions.start);
         let len = self.extents.len();
         self.extents.range_mut(first..len).take_while(move |extent| extent.position() < positions.end)
     }
@@ -251,6 +263,7 @@ impl LogBytes {
 
     pub fn delete_all(&mut self) -> Vec<FreedExtent> {
         self.tail = Tail::default();
+        self.readable_below = 0;
         self.extents.take_back(0).into_iter().map(Extent::into_freed).collect()
     }
 
@@ -270,6 +283,7 @@ impl LogBytes {
         self.tail.truncate(at);
         self.end = at;
         self.complete_below = self.complete_below.min(at);
+        self.readable_below = 0;
         freed.into_iter().map(Extent::into_freed).collect()
     }
 
@@ -322,19 +336,22 @@ impl LogBytes {
         if self.tail.first().is_none_or(|first| first.position > range.start) {
             return TailEviction::Dropped;
         }
+        if range.end <= self.readable_below {
+            self.tail.drop_below(range.end);
+            return TailEviction::Dropped;
+        }
         // Extents that were freed or truncated have taken the batch with them.
         if self.extent_at(range.end - 1).is_none() {
             return TailEviction::Dropped;
         }
-        let Some(extent) = self.first_unreadable() else {
-            self.tail.drop_below(range.end);
-            return TailEviction::Dropped;
-        };
-        let readable = extent.position() + extent.readable();
+        let unreadable = self.first_unreadable();
+        let readable = unreadable.map_or(self.end, |extent| extent.position() + extent.readable());
+        let needs_copy_out = unreadable.is_some_and(|extent| extent.write_wanted().is_some());
+        self.readable_below = readable;
         if readable >= range.end {
             self.tail.drop_below(range.end);
             TailEviction::Dropped
-        } else if extent.write_wanted().is_some() {
+        } else if needs_copy_out {
             TailEviction::NeedsCopyOut
         } else {
             // The last stretch stays open: a replay of the journal must build the same index.
@@ -355,8 +372,7 @@ impl LogBytes {
     /// writes do not wait for copy-outs.
     fn first_unreadable(&self) -> Option<&Extent> {
         let from = self.tail.first()?.position;
-        let first = self.extents.partition_point(|extent| extent.end() <= from);
-        self.extents.range(first..).find(|extent| extent.readable() < extent.state().len)
+        self.extents.range(self.index_after(from)..).find(|extent| extent.readable() < extent.state().len)
     }
 
     /// What has to be on the device before a checkpoint of this moment is valid: of each extent, the bytes below a

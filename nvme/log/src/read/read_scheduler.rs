@@ -1,9 +1,11 @@
 //! Gives reads to the device (nvme/README.md rule 14). Reads near the end of a log go before others, and few are in
 //! flight while a commit is. Consecutive stretches share a request, because they share blocks.
 
-use super::wanted_read::{Outcome, Reader, WantedRead, extent_blocks, numbers_of, report_unreadable, take_stretch};
+use super::read_ahead::{ReadAhead, ReadLimits, ResponseBytes};
+use super::wanted_read::{Outcome, Reader, WantedRead, cached_stretch, extent_blocks};
+use super::wanted_read::{numbers_of, report_unreadable, take_stretch};
 use crate::api::{LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
-use crate::device::device_requests::{Purpose, READ_BLOCKS, ReadTarget};
+use crate::device::device_requests::{BlockSpan, Purpose, READ_BLOCKS, ReadTarget};
 use crate::journal::COMMIT_MAX;
 use crate::resources::Resources;
 use arena::BufferRef;
@@ -17,6 +19,10 @@ use std::time::Duration;
 const BESIDE_COMMITS: usize = 2;
 /// Reads in flight of a core that has no commit in flight, or whose device has `Geometry::reads_beside_commits`.
 const ALONE: usize = 16;
+/// For so long after a commit, the core reads ahead as if the next one were in flight.
+const NEXT_COMMIT_WITHIN: Duration = Duration::from_millis(100);
+/// Blocks of a read ahead on a core without commits.
+const ALONE_BLOCKS: u32 = 64;
 /// Distance from the end of a log within which a read is a tail read.
 const TAIL_BYTES: u64 = 1 << 20;
 /// After this many tail reads, another read goes first, so that it is not delayed for ever.
@@ -67,6 +73,9 @@ pub struct ReadScheduler {
     /// Damaged stretches, by the time of their next attempt.
     delayed: BTreeSet<(Monotonic, ReadTarget)>,
     in_flight: usize,
+    ahead: ReadAhead,
+    /// Stretches that wait for blocks which are being read ahead.
+    parked: Vec<Stretch>,
     next_ticket: u64,
     /// The next read found no memory, and tries again at this time.
     memory_retry: Option<Monotonic>,
@@ -89,14 +98,33 @@ impl ReadScheduler {
         let ticket = ReadTicket(self.next_ticket);
         self.next_ticket += 1;
         if let ReadPlan::Stretch(stretch) = &plan
-            && let Some(bytes) = resources.read_cache.stretch(stretch)
+            && let Some(bytes) = cached_stretch(stretch, resources)
         {
-            let result = Ok(bytes.clone());
-            resources.events.push(LogEvent::ReadDone { ticket, result });
+            resources.events.push(LogEvent::ReadDone { ticket, result: Ok(bytes) });
         } else {
             self.request(plan, Reader::Client(ticket));
         }
         ticket
+    }
+
+    /// A response has these records, and some of them are not in the tail of their log.
+    pub fn read_ahead(&mut self, now: Now, slot: LogSlot, bytes: ResponseBytes, resources: &Resources) {
+        self.ahead.on_response(now.monotonic, slot, bytes, resources);
+    }
+
+    /// Blocks were read ahead. The stretches that waited for them go on.
+    pub fn on_read_ahead(&mut self, now: Now, span: BlockSpan, completion: Completion, resources: &mut Resources) {
+        self.ahead.on_read(now.monotonic, span, completion, resources);
+        for stretch in std::mem::take(&mut self.parked) {
+            let target = ReadTarget::Plan(ReadPlan::Stretch(stretch));
+            if self.ahead.is_reading(&stretch) {
+                self.parked.push(stretch);
+            } else if let Some(bytes) = cached_stretch(&stretch, resources) {
+                self.finish(&target, Ok(bytes), resources);
+            } else {
+                self.new.push(target);
+            }
+        }
     }
 
     /// Requests a read of something that is not in the cache.
@@ -150,9 +178,12 @@ impl ReadScheduler {
         }
         self.end_late_reads(now, resources);
         let limit = if resources.journal.commits().any_in_flight() { self.beside_commits } else { ALONE };
-        while self.in_flight < limit {
+        while self.in_flight + self.ahead.in_flight() < limit {
             let Some((class, plan)) = self.queues.next() else {
                 self.memory_retry = None;
+                if self.ahead.has_wishes() && !resources.journal.has_ended() {
+                    self.submit_ahead(now, resources);
+                }
                 return;
             };
             let next = self.wanted.get_mut(&plan).expect("a queued read is wanted").next_blocks(&plan, resources);
@@ -167,7 +198,24 @@ impl ReadScheduler {
         }
     }
 
+    /// A commit cannot overtake the reads that the device has. So the queue is deep only where none is expected.
+    fn submit_ahead(&mut self, now: Now, resources: &mut Resources) {
+        let commits = resources.journal.commits();
+        let expects_commit = !commits.is_idle() || now.monotonic < commits.last_activity() + NEXT_COMMIT_WITHIN;
+        let (depth, blocks) = if expects_commit { (self.beside_commits, READ_BLOCKS) } else { (ALONE, ALONE_BLOCKS) };
+        // One place stays free for a reader that cannot wait.
+        let depth = depth.min(ALONE - 1).saturating_sub(self.in_flight);
+        let limits = ReadLimits { blocks, deadline: now.monotonic + self.time_max };
+        self.ahead.submit(now.monotonic, depth, limits, resources);
+    }
+
     fn queue(&mut self, now: Now, plan: ReadTarget, resources: &Resources) {
+        if let ReadTarget::Plan(ReadPlan::Stretch(stretch)) = plan {
+            if self.ahead.is_reading(&stretch) {
+                return self.parked.push(stretch);
+            }
+            self.ahead.on_overtaken(&stretch);
+        }
         self.queues.of(class_of(&plan, resources)).push_back(plan);
         if let Some(wanted) = self.wanted.get_mut(&plan) {
             wanted.set_deadline(now.monotonic + self.time_max);

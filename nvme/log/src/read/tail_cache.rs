@@ -76,13 +76,14 @@ impl TailCache {
 
     /// Returns the bytes of records in memory.
     pub fn memory_held(&self, resources: &Resources) -> usize {
-        self.cached.bytes + self.window.bytes + resources.read_cache.stretch_bytes()
+        self.cached.bytes + self.window.bytes + resources.read_cache.stretch_bytes() + resources.block_cache.bytes()
     }
 
     /// Keeps all caches within their budgets. If memory is short, halves them, and if nobody has used them for a while,
     /// empties them.
     pub fn poll(&mut self, now: Monotonic, resources: &mut Resources) {
         let is_idle = self.idleness.poll(now, resources.memory.take_use());
+        resources.block_cache.poll(now);
         if is_idle && self.idleness.is_emptied && !resources.backpressure.was_freed() {
             return;
         }
@@ -90,6 +91,9 @@ impl TailCache {
         let is_short = resources.memory.take_shortage();
         self.shrink_window(is_idle, is_short, resources);
         let waits_for_copy = self.evict(is_idle, is_short, resources);
+        if is_idle || is_short {
+            resources.block_cache.shrink();
+        }
         if is_idle {
             resources.journal.release_memory();
             resources.read_cache.clear_stretches();
@@ -163,8 +167,11 @@ impl TailCache {
         waits_for_copy
     }
 
-    /// When an idle store empties its caches.
-    pub fn idle_deadline(&self, resources: &Resources) -> Option<Monotonic> {
+    /// When a cache has to shrink, or an idle store empties its caches.
+    pub fn next_deadline(&self, resources: &Resources) -> Option<Monotonic> {
+        if resources.block_cache.is_too_large() {
+            return Some(Monotonic::ZERO);
+        }
         let is_due = !self.idleness.is_emptied && self.memory_held(resources) > 0;
         is_due.then(|| self.idleness.last_use + IDLE_MEMORY_TIME)
     }

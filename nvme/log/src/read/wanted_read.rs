@@ -1,6 +1,7 @@
 //! One read that somebody waits for: which blocks the device has to deliver, and what becomes of them. Nobody gets bytes
 //! whose checksum is wrong.
 
+use super::read_scheduler::LEFT_TO_APPENDS;
 use crate::api::{AbortedRead, IndexRead, LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
 use crate::device::device_requests::{READ_BLOCKS, ReadTarget};
 use crate::resources::Resources;
@@ -204,6 +205,17 @@ pub fn take_stretch(stretch: &Stretch, blocks: &BufferRef, resources: &mut Resou
     }
     resources.read_cache.add_stretch(stretch, bytes.clone());
     Ok(bytes)
+}
+
+/// Returns a stretch if it is in a cache, and intact there.
+pub fn cached_stretch(stretch: &Stretch, resources: &mut Resources) -> Option<BufferRef> {
+    let Resources { read_cache, block_cache, memory, .. } = resources;
+    if let Some(bytes) = read_cache.stretch(stretch) {
+        return Some(bytes.clone());
+    }
+    let allocate = |len| memory.allocate_for_read(len, LEFT_TO_APPENDS);
+    let blocks = block_cache.take(stretch.tenancy, numbers_of(stretch.bytes()), allocate)?;
+    take_stretch(stretch, &blocks, resources).ok()
 }
 
 fn take_index(index: &IndexRead, blocks: &[u8], resources: &mut Resources) -> Result<BufferRef, ReadError> {

@@ -197,7 +197,7 @@ impl Store {
             self.producer_expiry.next_deadline(),
             (!self.is_stopping).then(|| self.unused_blocks.next_deadline()),
             self.ring_zeroes.next_deadline(self.is_stopping, journal),
-            self.tail_cache.idle_deadline(&self.resources),
+            self.tail_cache.next_deadline(&self.resources),
             self.reads.next_deadline(),
             self.cleaner.next_deadline(),
             self.scrub.next_deadline(),
@@ -216,6 +216,7 @@ impl Store {
                 self.reads.on_read(now, target, completion, &mut self.resources);
                 self.scrub.on_reader_served(now, target, &self.resources.events[earlier..], &self.resources);
             }
+            (Purpose::ReadAhead(span), _) => self.reads.on_read_ahead(now, span, completion, &mut self.resources),
             (Purpose::ScrubRead(_), _) => self.scrub.on_read(now, completion, &mut self.checkpointer),
             (Purpose::CleanerRead(read), _) => self.cleaner.on_read(read, completion),
             (Purpose::Eviction, _) => self.resources.page_cache.on_evicted(),
@@ -261,9 +262,10 @@ impl Store {
             Purpose::CleanerWrite(_) | Purpose::CleanerFlush => self.cleaner.on_written(),
             Purpose::ScrubRepair => self.scrub.on_written(now),
             Purpose::Withdrawal => {}
-            Purpose::Read(_) | Purpose::CleanerRead(..) | Purpose::ScrubRead(_) | Purpose::Eviction | Purpose::Trim => {
-                unreachable!("the caller handles what writes nothing")
+            Purpose::Read(_) | Purpose::ReadAhead(_) | Purpose::CleanerRead(..) | Purpose::ScrubRead(_) => {
+                unreachable!("the caller handles reads")
             }
+            Purpose::Eviction | Purpose::Trim => unreachable!("the caller handles hints"),
         }
     }
 

@@ -5,6 +5,9 @@ use crate::api::*;
 use crate::checkpoint::phase::CheckpointPhase;
 use crate::partition::Partition;
 use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
+use crate::read::read_ahead::ResponseBytes;
+use crate::read::wanted_read::cached_stretch;
+use arena::BufferRef;
 use base::{Now, Offset, WallMillis};
 use nvme_format::blob::AbortedRange;
 use std::ops::Range;
@@ -50,6 +53,31 @@ impl Store {
         let ticket = self.read(ReadPlan::Stretch(stretch));
         self.release(stretch);
         ticket
+    }
+
+    /// Returns a stretch that `locate` has found and ends its lease, if the stretch is in a cache.
+    pub fn take_cached(&mut self, stretch: Stretch) -> Option<BufferRef> {
+        let bytes = cached_stretch(&stretch, &mut self.resources)?;
+        self.resources.memory.note_use();
+        self.release(stretch);
+        Some(bytes)
+    }
+
+    /// A response has these records, some of them as stretches. Reads them before they are asked for, and for a
+    /// sequential reader also those that follow.
+    pub fn read_ahead(&mut self, now: Now, slot: LogSlot, bytes: ResponseBytes) {
+        self.reads.read_ahead(now, slot, bytes, &self.resources);
+    }
+
+    /// Returns the bytes in the block cache, and how many it may have.
+    #[inline]
+    pub fn block_cache_use(&self) -> (usize, usize) {
+        (self.resources.block_cache.bytes(), self.resources.block_cache.capacity())
+    }
+
+    /// Lets the block cache have so many bytes more than `StoreOptions` give it. The arena must have room for them.
+    pub fn set_block_cache_growth(&mut self, bytes: usize) {
+        self.resources.block_cache.set_growth(bytes);
     }
 
     /// Ends the lease of a stretch that `locate` has found, and that nobody will read.

@@ -2,9 +2,11 @@
 
 use crate::api::LogSlot;
 use crate::device::device_requests::{DeviceRequests, ExtentWrite, Purpose};
+use crate::memory::Memory;
 use crate::partition::extent::Extent;
+use crate::read::block_cache::BlockCache;
 use arena::BufferRef;
-use base::{BLOCK_SIZE, Now};
+use base::{BLOCK_SIZE, Now, Tenancy};
 use nvme_plan::{Class, Promise};
 
 /// Bytes for an extent of a partition, from its position `from` on.
@@ -16,6 +18,13 @@ pub struct ExtentBytes<'a> {
 }
 
 impl ExtentBytes<'_> {
+    /// Keeps the bytes for readers. A buffer outside the arena's budget has to end soon, because there are only a few.
+    pub fn keep_in(&self, cache: &mut BlockCache, tenancy: Tenancy, memory: &Memory) {
+        if cache.keeps_written() && memory.arena().holds(self.bytes) {
+            cache.add_written(tenancy, (self.from / BLOCK_SIZE as u64) as u32, self.bytes.clone());
+        }
+    }
+
     /// Returns the number of requests.
     pub fn submit(
         self,

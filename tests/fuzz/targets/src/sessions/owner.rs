@@ -44,7 +44,12 @@ impl Owner {
         match command {
             Command::Produce(produce) => produced(produce, random),
             Command::NoteRefusals(refusals) => {
-                vec![Outcome::Produced { request_id: refusals.request_id, last: true, entries: Vec::new() }]
+                vec![Outcome::Produced {
+                    request_id: refusals.request_id,
+                    last: true,
+                    entries: Vec::new(),
+                    spent: Vec::new(),
+                }]
             }
             Command::Fetch(fetch) => self.fetched(fetch, arena, random),
             Command::ReadWindow(window) => vec![read_window(window, arena, random)],
@@ -196,12 +201,17 @@ fn produced(produce: Produce, random: &mut Random) -> Vec<Outcome> {
     let request_id = produce.request_id;
     let mut entries: Vec<Produced> = produce.entries.iter().map(|entry| produced_entry(entry.index, random)).collect();
     if random.chance(1, 2) {
-        return vec![Outcome::Produced { request_id, last: true, entries }];
+        return vec![Outcome::Produced { request_id, last: true, entries, spent: Vec::new() }];
     }
     let mut outcomes = Vec::new();
     while !entries.is_empty() {
         let entry = entries.swap_remove(random.below(entries.len() as u64) as usize);
-        outcomes.push(Outcome::Produced { request_id, last: entries.is_empty(), entries: vec![entry] });
+        outcomes.push(Outcome::Produced {
+            request_id,
+            last: entries.is_empty(),
+            entries: vec![entry],
+            spent: Vec::new(),
+        });
     }
     outcomes
 }
@@ -357,7 +367,7 @@ pub fn good_outcome(command: Command, number: i64) -> Outcome {
     match command {
         Command::Produce(produce) => {
             let entry = good_batch(produce.entries[0].index, number);
-            Outcome::Produced { request_id: produce.request_id, last: true, entries: vec![entry] }
+            Outcome::Produced { request_id: produce.request_id, last: true, entries: vec![entry], spent: Vec::new() }
         }
         Command::Fetch(fetch) => {
             let bytes = BufferRef::from_vec(number.to_be_bytes().to_vec());

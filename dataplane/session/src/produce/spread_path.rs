@@ -1,0 +1,78 @@
+//! Ordinary Produce requests that cannot take the direct path, mostly because other cores lead their partitions. That is
+//! the usual case on a server. Each core gets one command for up to `BATCHES_AT_ONCE` batches, which stay where they were
+//! received. The lists of a command come back with its outcome, so nothing is allocated.
+
+use crate::limits::{BATCHES_AT_ONCE, SPARE_COMMANDS_MAX};
+use crate::outputs::Effects;
+use crate::produce::direct_produce::DirectProduce;
+use crate::request::Request;
+use handoff::{Acks, Command, EntryIndex, PendingRequestId, Produce, ProduceEntry, Produced};
+use std::sync::Arc;
+
+/// The memory of Produce commands.
+#[derive(Debug, Default)]
+pub struct CommandLists {
+    spare: Vec<(Vec<ProduceEntry>, Vec<Produced>)>,
+    /// For each core, the index of the command that takes its next batch of the present request.
+    open: Vec<Option<usize>>,
+}
+
+impl CommandLists {
+    /// Keeps the emptied lists of a command.
+    fn recycle(&mut self, entries: Vec<ProduceEntry>, answers: Vec<Produced>) {
+        debug_assert!(entries.is_empty() && answers.is_empty());
+        if self.spare.len() < SPARE_COMMANDS_MAX {
+            self.spare.push((entries, answers));
+        }
+    }
+}
+
+/// Sends all batches of a request to their cores. `cores` is the number of data cores.
+pub fn send_commands(
+    effects: &mut Effects,
+    cores: u16,
+    request_id: PendingRequestId,
+    produce: &DirectProduce,
+    acks: Acks,
+    request: &Request,
+) {
+    let (commands, CommandLists { spare, open }) = (&mut effects.outputs.commands, &mut effects.command_lists);
+    let (frame, version) = (&request.frame, request.info.version);
+    let deadline = produce.deadline().expect("the request has just begun");
+    let text =
+        |at: std::ops::Range<u32>| Arc::from(String::from_utf8_lossy(&frame[at.start as usize..at.end as usize]));
+    let transactional_id: Option<Arc<str>> = produce.transactional_id().map(text);
+    open.clear();
+    open.resize(cores.into(), None);
+    for (index, batch) in (0..).map(EntryIndex).zip(produce.batches()) {
+        let place = &mut open[usize::from(batch.core.0)];
+        let at = *place.get_or_insert_with(|| {
+            let (entries, answers) = spare.pop().unwrap_or_default();
+            let transactional_id = transactional_id.clone();
+            let command = Produce { request_id, acks, version, deadline, transactional_id, entries, answers };
+            commands.push((batch.core, Command::Produce(command)));
+            commands.len() - 1
+        });
+        let (_, Command::Produce(Produce { entries, .. })) = &mut commands[at] else {
+            unreachable!("the command was made for this request")
+        };
+        let records = Some(frame.slice(batch.records.clone()).into_parcel());
+        entries.push(ProduceEntry { index, partition: batch.partition, records });
+        if entries.len() == BATCHES_AT_ONCE {
+            *place = None;
+        }
+    }
+}
+
+/// Takes the outcome of a command. `spent` was its list of entries.
+pub fn on_produced(
+    effects: &mut Effects,
+    produce: &mut DirectProduce,
+    mut answers: Vec<Produced>,
+    spent: Vec<ProduceEntry>,
+) {
+    for answer in answers.drain(..) {
+        produce.on_answer(answer);
+    }
+    effects.command_lists.recycle(spent, answers);
+}

@@ -1,0 +1,197 @@
+//! Reads blocks into the block cache before a consumer asks for them (nvme/READING.md#reading-ahead): the rest of its
+//! response, and for a sequential reader what its next fetch will get. Nobody learns of a failure here. The reader's
+//! own read then finds it.
+
+use super::block_cache::AWAITED_TIME;
+use super::read_scheduler::LEFT_TO_APPENDS;
+use super::wanted_read::numbers_of;
+use crate::api::{LogPosition, LogSlot, Stretch};
+use crate::device::device_requests::{BlockSpan, Purpose};
+use crate::resources::Resources;
+use base::{BLOCK_SIZE, IdMap, Monotonic, Tenancy};
+use nvme_plan::{Class, Completion, Operation};
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// A sequential reader is so far ahead if it is alone, or by the length of its last response if that is more.
+const DISTANCE: usize = 4 << 20;
+/// Wishes of each kind, and readers whose place is known. Further ones get no read ahead.
+const WISHES_MAX: usize = 256;
+const READERS_MAX: usize = 4096;
+/// Wishes that one call looks at.
+const STEPS_MAX: usize = 64;
+
+/// Blocks of an extent that somebody will probably read.
+struct Wish {
+    slot: LogSlot,
+    tenancy: Tenancy,
+    numbers: Range<u32>,
+    expires: Monotonic,
+}
+
+/// The records of one partition in a response.
+#[derive(Clone, Copy, Debug)]
+pub struct ResponseBytes {
+    pub from: LogPosition,
+    pub len: usize,
+    /// So many of the first bytes are being read already.
+    pub ready: usize,
+}
+
+#[derive(Default)]
+pub struct ReadAhead {
+    /// For responses under way, in the order in which they are sent.
+    named: VecDeque<Wish>,
+    /// For the next fetches.
+    guessed: VecDeque<Wish>,
+    /// Where the responses of the last seconds have ended, and until when that counts.
+    readers: IdMap<(LogSlot, LogPosition), Monotonic>,
+    next_sweep: Monotonic,
+    in_flight: Vec<BlockSpan>,
+    in_flight_bytes: usize,
+}
+
+impl ReadAhead {
+    /// A response has records that are not in the tail of their log.
+    pub fn on_response(&mut self, now: Monotonic, slot: LogSlot, bytes: ResponseBytes, resources: &Resources) {
+        let (part, from) = bytes.from.split();
+        let Some(log) = resources.partitions.get(slot).and_then(|partition| partition.parts().bytes_at(part, from))
+        else {
+            return;
+        };
+        let expires = now + AWAITED_TIME;
+        let is_sequential = self.note_reader(now, slot, bytes);
+        let share = resources.block_cache.awaited_max() / 2 / self.readers.len().max(1);
+        let end = from + bytes.len as u64;
+        let distance = if is_sequential { bytes.len.max(DISTANCE.min(share)) } else { 0 };
+        let on_device = log.tail().first().map_or(log.end(), |piece| piece.position);
+        let guessed = end..(end + distance as u64).min(on_device);
+        for (wishes, positions) in [(&mut self.named, from + bytes.ready as u64..end), (&mut self.guessed, guessed)] {
+            for extent in log.extents_at(positions.clone()).filter(|_| !positions.is_empty()) {
+                let start = positions.start.saturating_sub(extent.position());
+                let numbers = numbers_of(start..positions.end.min(extent.end()) - extent.position());
+                let tenancy = extent.state().tenancy;
+                let start = resources.block_cache.first_missing(tenancy, numbers.clone()).start;
+                if start < numbers.end && wishes.len() < WISHES_MAX {
+                    wishes.push_back(Wish { slot, tenancy, numbers: start..numbers.end, expires });
+                }
+            }
+        }
+    }
+
+    /// Returns whether the response begins where a recent one has ended.
+    fn note_reader(&mut self, now: Monotonic, slot: LogSlot, bytes: ResponseBytes) -> bool {
+        let is_sequential = self.readers.remove(&(slot, bytes.from)).is_some();
+        if now >= self.next_sweep {
+            self.next_sweep = now + AWAITED_TIME;
+            self.readers.retain(|_, expires| *expires > now);
+        }
+        if self.readers.len() < READERS_MAX {
+            self.readers.insert((slot, LogPosition(bytes.from.0 + bytes.len as u64)), now + AWAITED_TIME);
+        }
+        is_sequential
+    }
+
+    /// A reader has come before its blocks were read ahead, and reads this stretch itself.
+    pub fn on_overtaken(&mut self, stretch: &Stretch) {
+        let numbers = numbers_of(stretch.bytes());
+        for wish in self.named.iter_mut().chain(&mut self.guessed) {
+            if wish.tenancy == stretch.tenancy && wish.numbers.start < numbers.end && numbers.start < wish.numbers.end {
+                // The next stretch may begin in the last block.
+                wish.numbers.start = (stretch.bytes().end / BLOCK_SIZE as u64) as u32;
+            }
+        }
+    }
+
+    /// Whether a read in flight has blocks of this stretch.
+    pub fn is_reading(&self, stretch: &Stretch) -> bool {
+        self.first_in_flight(stretch.tenancy, &numbers_of(stretch.bytes())).is_some()
+    }
+
+    fn first_in_flight(&self, tenancy: Tenancy, numbers: &Range<u32>) -> Option<Range<u32>> {
+        let of_extent = self.in_flight.iter().filter(|span| span.tenancy == tenancy).map(|span| span.numbers());
+        of_extent.filter(|span| span.start < numbers.end && numbers.start < span.end).min_by_key(|span| span.start)
+    }
+
+    pub fn in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    #[inline]
+    pub fn has_wishes(&self) -> bool {
+        !self.named.is_empty() || !self.guessed.is_empty()
+    }
+
+    /// Begins reads of at most `blocks_max` blocks, until `depth` are in flight or enough bytes wait for their readers.
+    pub fn submit(&mut self, now: Monotonic, depth: usize, limits: ReadLimits, resources: &mut Resources) {
+        for _ in 0..STEPS_MAX {
+            let is_named = !self.named.is_empty();
+            let Some(mut wish) = self.named.pop_front().or_else(|| self.guessed.pop_front()) else { return };
+            if wish.expires <= now {
+                continue;
+            }
+            // Guesses leave room for the responses of other readers.
+            let cache = &resources.block_cache;
+            let bytes_max = if is_named { cache.awaited_max() } else { cache.awaited_max() / 2 };
+            let has_room = self.in_flight.len() < depth && cache.awaited_bytes() + self.in_flight_bytes < bytes_max;
+            let goes_on = has_room && self.advance(&mut wish, limits, resources);
+            if !wish.numbers.is_empty() {
+                let wishes = if is_named { &mut self.named } else { &mut self.guessed };
+                wishes.push_front(wish);
+            }
+            if !goes_on {
+                return;
+            }
+        }
+    }
+
+    /// Skips or reads the first blocks of a wish. Returns false if there is no memory for them.
+    fn advance(&mut self, wish: &mut Wish, limits: ReadLimits, resources: &mut Resources) -> bool {
+        let Resources { partitions, block_cache, memory, requests, .. } = resources;
+        let extent = partitions.get(wish.slot).and_then(|partition| partition.parts().extent(wish.tenancy));
+        let written = extent.map_or(0, |extent| (extent.written() / BLOCK_SIZE as u64) as u32);
+        wish.numbers.end = wish.numbers.end.min(written);
+        let Some(extent) = extent.filter(|_| !wish.numbers.is_empty()) else { return true };
+        let mut missing = block_cache.first_missing(wish.tenancy, wish.numbers.clone());
+        wish.numbers.start = missing.start;
+        match self.first_in_flight(wish.tenancy, &missing) {
+            Some(span) if span.start <= missing.start => wish.numbers.start = span.end,
+            Some(span) => missing.end = span.start,
+            None => {}
+        }
+        if missing.is_empty() || wish.numbers.start > missing.start {
+            return true;
+        }
+        let count = (missing.len() as u32).min(limits.blocks).min(requests.transfer_max());
+        let range = extent.state().blocks.range_at(missing.start, count);
+        // A guess must not make the other caches shrink.
+        let Some(into) = memory.allocate_spare(range.bytes() as usize, 2 * LEFT_TO_APPENDS) else { return false };
+        let span = BlockSpan { tenancy: wish.tenancy, first: missing.start, count: range.count };
+        requests.read(Class::Backlog, Some(limits.deadline), Purpose::ReadAhead(span), range, into);
+        self.in_flight.push(span);
+        self.in_flight_bytes += range.bytes() as usize;
+        wish.numbers.start += range.count;
+        true
+    }
+
+    pub fn on_read(&mut self, now: Monotonic, span: BlockSpan, completion: Completion, resources: &mut Resources) {
+        self.in_flight.retain(|other| *other != span);
+        self.in_flight_bytes -= span.count as usize * BLOCK_SIZE;
+        match (completion.result, completion.operation) {
+            (Ok(()), Some(Operation::Read { into, .. })) => {
+                resources.block_cache.add_read_ahead(now, span.tenancy, span.first, into.freeze());
+            }
+            // A drive may take seconds for each attempt at a bad block.
+            _ => [&mut self.named, &mut self.guessed]
+                .into_iter()
+                .for_each(|wishes| wishes.retain(|wish| wish.tenancy != span.tenancy)),
+        }
+    }
+}
+
+/// The limits of one read.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadLimits {
+    pub blocks: u32,
+    pub deadline: Monotonic,
+}
