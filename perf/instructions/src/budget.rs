@@ -1,6 +1,6 @@
 //! The budget file: what each case may cost, by the names of its costs.
 
-use crate::costs::{Cost, Costs, is_stage, names};
+use crate::costs::{ALL, Cost, Costs, is_stage, names};
 use perf::nodes;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -19,9 +19,13 @@ const NOISE_OF_MANY_CALLS: f64 = 0.3;
 /// The largest number of extra runs for a case that exceeds its budget.
 const REPEATS_MAX: usize = 2;
 
+/// The key of a limit is this text and the name of a cost, or `all`.
+const LIMIT: &str = "limit of ";
+
 const HEADER: &str = "\
-# What one produce request may cost on the thread of a data core. `.ci/run budget` fails when something takes 10 % more.
+# What one request, batch or MB may cost in the data plane. `.ci/run budget` fails when something takes 10 % more.
 # tests/README.md#measuring explains the cases. If a change is worth its cost, `instructions --update` writes this file again.
+# A limit has no tolerance, and an update keeps it. Examples: \"limit of all\" = 5000, \"limit of memory allocations\" = 0.
 ";
 
 #[derive(Debug, Default, PartialEq)]
@@ -30,15 +34,22 @@ pub struct Budget {
 }
 
 impl Budget {
-    pub fn parse(text: &str) -> Result<Budget, toml::de::Error> {
-        Ok(Budget { cases: toml::from_str(text)? })
+    pub fn parse(text: &str) -> nodes::Result<Budget> {
+        let budget = Budget { cases: toml::from_str(text)? };
+        let mut limits = budget.cases.values().flat_map(BTreeMap::keys).filter(|key| key.starts_with("limit"));
+        match limits.find(|key| !limit_keys().any(|known| known == **key)) {
+            Some(key) => Err(format!("`{key}` is no limit: write `{LIMIT}{ALL}`, or the name of a cost").into()),
+            None => Ok(budget),
+        }
     }
 
-    /// Takes over what was measured. Other cases keep their budget.
+    /// Takes over what was measured. Other cases keep their budget, and all keep their limits.
     pub fn update(&mut self, measured: &[Costs]) {
         for costs in measured {
             let figures = costs.lines.iter().map(|cost| (cost.name.to_owned(), rounded(cost.name, cost.amount)));
-            self.cases.insert(costs.case.clone(), figures.collect());
+            let budgets = self.cases.entry(costs.case.clone()).or_default();
+            budgets.retain(|key, _| key.starts_with(LIMIT));
+            budgets.extend(figures);
         }
     }
 
@@ -48,8 +59,9 @@ impl Budget {
         for (case, budgets) in &self.cases {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "\n[\"{case}\"]");
-            for (name, budget) in names().filter_map(|name| Some((name, budgets.get(name)?))) {
-                let _ = writeln!(text, "\"{name}\" = {budget}");
+            let keys = names().map(str::to_owned).chain(limit_keys());
+            for (key, budget) in keys.filter_map(|key| budgets.get_key_value(&key)) {
+                let _ = writeln!(text, "\"{key}\" = {budget}");
             }
         }
         text
@@ -60,7 +72,7 @@ impl Budget {
         self.cases.get(case)?.get(cost).copied()
     }
 
-    /// One sentence for each cost that exceeds its budget, or has none.
+    /// One sentence for each cost that exceeds its budget or its limit, or has no budget.
     pub fn excesses(&self, measured: &Costs) -> Vec<String> {
         let case = &measured.case;
         let excess = |cost: &Cost| {
@@ -72,7 +84,16 @@ impl Budget {
             let exceeds = self.is_more(case, name, amount, budget);
             exceeds.then(|| format!("In the case `{case}`, `{name}` takes {amount}{unit}, and its budget is {budget}."))
         };
-        measured.lines.iter().filter_map(excess).collect()
+        measured.lines.iter().filter_map(excess).chain(self.broken_limits(measured)).collect()
+    }
+
+    fn broken_limits(&self, measured: &Costs) -> impl Iterator<Item = String> {
+        let case = &measured.case;
+        let amounts = measured.lines.iter().map(|cost| (cost.name, cost.amount)).chain([(ALL, measured.total())]);
+        amounts.filter_map(move |(name, amount)| {
+            let limit = self.of(case, &format!("{LIMIT}{name}")).filter(|limit| amount > *limit)?;
+            Some(format!("In the case `{case}`, `{name}` takes {amount:.4}, and its limit is {limit}."))
+        })
     }
 
     /// Measures the cases that exceed their budget again, and returns the lowest costs of all runs. A stall of the
@@ -115,6 +136,10 @@ impl Budget {
     }
 }
 
+fn limit_keys() -> impl Iterator<Item = String> {
+    [ALL].into_iter().chain(names()).map(|name| format!("{LIMIT}{name}"))
+}
+
 /// Whole instructions, and tenths of calls.
 fn rounded(name: &str, amount: f64) -> f64 {
     if is_stage(name) { amount.round() } else { (amount * 10.0).round() / 10.0 }
@@ -128,7 +153,7 @@ mod tests {
 
     fn costs(case: &str, amounts: &[(&'static str, f64)]) -> Costs {
         let cost = |(name, amount): &(&'static str, f64)| Cost { name, amount: *amount, functions: Vec::new() };
-        Costs { case: case.to_owned(), lines: amounts.iter().map(cost).collect() }
+        Costs { case: case.to_owned(), lines: amounts.iter().map(cost).collect(), ranking: None }
     }
 
     #[test]
@@ -147,6 +172,19 @@ mod tests {
         assert!(budget.is_generous(&costs("alone", &[(first, 9_000.0)])));
         let sentence = &budget.excesses(&costs("alone", &[(first, 12_345.0)]))[0];
         assert!(sentence.contains("12345 instructions") && sentence.contains("10000"), "{sentence}");
+    }
+
+    #[test]
+    fn a_limit_has_no_tolerance_and_survives_an_update() {
+        let first = STAGES[0].name;
+        let run = |other, allocations| costs("many", &[(first, 4000.0), (OTHER, other), (ALLOCATIONS, allocations)]);
+        let text = "[many]\n\"limit of all\" = 5000\n\"limit of memory allocations\" = 0\n";
+        let mut budget = Budget::parse(text).expect("both are limits");
+        budget.update(&[run(1000.0, 0.0)]);
+        let budget = Budget::parse(&budget.text()).expect("it is TOML");
+        let runs = [run(1000.0, 0.0), run(1001.0, 0.0), run(1000.0, 0.001), run(1001.0, 0.001)];
+        assert_eq!(runs.map(|run| budget.excesses(&run).len()), [0, 1, 1, 2]);
+        assert!(Budget::parse("[many]\n\"limit of allocations\" = 0\n").is_err());
     }
 
     #[test]

@@ -28,6 +28,8 @@ pub fn prefix(folder: &Path) -> Vec<String> {
         "--trace-children=yes",
         // The control plane runs as it is, which is faster.
         "--trace-children-skip-by-arg=controlplane",
+        // Until `Counter::switch_on`, the node runs several times faster.
+        "--instr-atstart=no",
         "--dump-instr=yes",
         "--separate-threads=yes",
         &out,
@@ -36,8 +38,7 @@ pub fn prefix(folder: &Path) -> Vec<String> {
     .into()
 }
 
-/// Counts the instructions of the first thread of a process that was started with [`prefix`]. The only data core runs
-/// there.
+/// Counts the instructions of a process that was started with [`prefix`]. Core 0 runs on its first thread.
 #[derive(Debug)]
 pub struct Counter {
     pid: u32,
@@ -50,12 +51,17 @@ impl Counter {
         Counter { pid, folder: folder.to_owned(), dumps: 0 }
     }
 
+    /// Nothing is counted before this call.
+    pub fn switch_on(&self) -> Result<()> {
+        self.control("--instr=on")
+    }
+
     /// Begins to count anew.
     pub fn reset(&self) -> Result<()> {
         self.control("--zero")
     }
 
-    /// Returns the counts since the last call, or since `reset`.
+    /// Returns the counts of the first thread since the last call, or since `reset`.
     pub fn take(&mut self) -> Result<Profile> {
         self.control("--dump")?;
         self.read_dump()
@@ -73,6 +79,22 @@ impl Counter {
         Ok((self.read_dump()?, at_end))
     }
 
+    /// Like `take`, for each thread that has run.
+    pub fn take_all_threads(&mut self) -> Result<Vec<Profile>> {
+        self.control("--dump")?;
+        self.dumps += 1;
+        let prefix = format!("out.{}.{}-", self.pid, self.dumps);
+        let mut threads = Vec::new();
+        for entry in std::fs::read_dir(&self.folder)? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().starts_with(&prefix) {
+                threads.push(read_profile(&entry.path())?);
+            }
+        }
+        threads.retain(|thread| thread.total > 0);
+        if threads.is_empty() { Err("callgrind has counted nothing".into()) } else { Ok(threads) }
+    }
+
     fn next_dump(&self) -> PathBuf {
         self.folder.join(format!("out.{}.{}-01", self.pid, self.dumps + 1))
     }
@@ -80,8 +102,8 @@ impl Counter {
     fn read_dump(&mut self) -> Result<Profile> {
         let path = self.next_dump();
         self.dumps += 1;
-        let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-        Ok(Profile::parse(&text).map_err(|reason| format!("{}: {reason}", path.display()))?)
+        let profile = read_profile(&path)?;
+        if profile.total == 0 { Err("callgrind has counted nothing".into()) } else { Ok(profile) }
     }
 
     fn control(&self, order: &str) -> Result<()> {
@@ -93,4 +115,9 @@ impl Counter {
         }
         Ok(())
     }
+}
+
+fn read_profile(path: &Path) -> Result<Profile> {
+    let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    Ok(Profile::parse(&text).map_err(|reason| format!("{}: {reason}", path.display()))?)
 }

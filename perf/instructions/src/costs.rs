@@ -1,13 +1,16 @@
-//! What one produce request costs: instructions by stage, memory allocations, and system calls.
+//! What one unit of a case costs: instructions by stage, memory allocations, and system calls.
 
 use crate::attribution::{Bill, charge};
 use crate::profile::{Profile, Site};
+use crate::ranking::Ranking;
 use crate::source_lines::{Place, SourceLines};
 use crate::stages::{OTHER, STAGES};
 use crate::system_calls;
 use perf::nodes::Result;
 use std::rc::Rc;
 
+/// The instructions of all stages.
+pub const ALL: &str = "all";
 pub const ALLOCATIONS: &str = "memory allocations";
 pub const SYSTEM_CALLS: &str = "system calls";
 
@@ -18,6 +21,8 @@ const ALLOCATORS: [&str; 6] = ["malloc", "calloc", "realloc", "posix_memalign", 
 pub struct Costs {
     pub case: String,
     pub lines: Vec<Cost>,
+    /// Only if it was asked for, because it takes time.
+    pub ranking: Option<Ranking>,
 }
 
 /// The instructions of a stage, or one of the other two figures.
@@ -35,6 +40,14 @@ pub struct FunctionCost {
     pub helpers: Vec<(String, f64)>,
 }
 
+/// The executable that is measured.
+pub struct Program<'a> {
+    pub path: String,
+    pub lines: SourceLines<'a>,
+    /// Whether costs get a ranking of the functions.
+    pub is_ranked: bool,
+}
+
 /// All names of [`Costs::lines`].
 pub fn names() -> impl Iterator<Item = &'static str> {
     STAGES.iter().map(|stage| stage.name).chain([ALLOCATIONS, SYSTEM_CALLS])
@@ -46,16 +59,26 @@ pub fn is_stage(name: &str) -> bool {
 }
 
 impl Costs {
-    /// Divides all counts by `units`. `lines` are those of the executable at the path `program`.
-    pub fn of(
-        case: String,
-        profile: &Profile,
-        units: f64,
-        (program, lines): (&str, &mut SourceLines<'_>),
-    ) -> Result<Costs> {
+    /// The lowest costs of these windows. Each has the number by which its counts are divided.
+    pub fn of_windows(case: &str, windows: &[(Profile, f64)], program: &mut Program<'_>) -> Result<Costs> {
+        let costs = windows.iter().map(|(profile, units)| Costs::of(case.to_owned(), profile, *units, program));
+        let costs: Vec<Costs> = costs.collect::<Result<_>>()?;
+        let mut lowest = costs.into_iter().reduce(Costs::lowest).ok_or("a case has no window")?;
+        let total = |(profile, units): &&(Profile, f64)| profile.total as f64 / units;
+        let cheapest = windows.iter().min_by(|a, b| total(a).total_cmp(&total(b)));
+        lowest.ranking = cheapest.filter(|_| program.is_ranked).map(|(profile, units)| {
+            Ranking::of(profile, *units, &mut |site| {
+                let is_ours = profile.functions[site.function].object == program.path;
+                if is_ours { program.lines.frames(site.address) } else { Rc::default() }
+            })
+        });
+        Ok(lowest)
+    }
+
+    fn of(case: String, profile: &Profile, units: f64, program: &mut Program<'_>) -> Result<Costs> {
         let mut place = |site: Site| {
-            let is_ours = profile.functions[site.function].object == program;
-            if is_ours { lines.place(site.address) } else { None }
+            let is_ours = profile.functions[site.function].object == program.path;
+            if is_ours { program.lines.place(site.address) } else { None }
         };
         let instructions = charge(profile, &profile.counts, |call| call.cost, &mut place);
         let allocations = charge(profile, &allocations(profile), |call| call.count, &mut place);
@@ -67,14 +90,15 @@ impl Costs {
         }
         costs.push(Cost::of(ALLOCATIONS, &allocations, units, |_| true));
         costs.push(Cost::of(SYSTEM_CALLS, &system_calls, units, |_| true));
-        Ok(Costs { case, lines: costs })
+        Ok(Costs { case, lines: costs, ranking: None })
     }
 
-    /// Takes each cost from the window in which it was lowest.
+    /// Takes each cost from the window in which it was lowest, and the ranking from the cheaper window.
     pub fn lowest(self, other: Costs) -> Costs {
         let pairs = self.lines.into_iter().zip(other.lines);
         let lines = pairs.map(|(one, other)| if other.amount < one.amount { other } else { one });
-        Costs { case: self.case, lines: lines.collect() }
+        let ranking = self.ranking.into_iter().chain(other.ranking).min_by(|a, b| a.total.total_cmp(&b.total));
+        Costs { case: self.case, lines: lines.collect(), ranking }
     }
 
     /// The instructions of all stages.
@@ -120,6 +144,7 @@ mod tests {
             Costs {
                 case: "alone".to_owned(),
                 lines: [OTHER, SYSTEM_CALLS].into_iter().zip(amounts).map(cost).collect(),
+                ranking: None,
             }
         };
         let lowest = window([5.0, 2.0]).lowest(window([3.0, 4.0]));

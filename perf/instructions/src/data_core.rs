@@ -26,6 +26,30 @@ impl DataCore {
         self.wait_for('S')
     }
 
+    /// Waits until all threads of the process sleep. One thread may wake another one that was already looked at, so they
+    /// must be found asleep twice in a row.
+    pub fn wait_until_all_sleep(self) -> Result<()> {
+        let until = Instant::now() + PATIENCE;
+        while !(self.do_all_sleep()? && self.do_all_sleep()?) {
+            if Instant::now() > until {
+                return Err(format!("the threads of process {} do not go to sleep", self.pid).into());
+            }
+            self.cpus.let_node_run();
+        }
+        Ok(())
+    }
+
+    fn do_all_sleep(self) -> Result<bool> {
+        for thread in std::fs::read_dir(format!("/proc/{}/task", self.pid))? {
+            // A thread may end in the meantime.
+            let Ok(stat) = std::fs::read_to_string(thread?.path().join("stat")) else { continue };
+            if is_awake(&stat) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Runs `act` while the process stands still, so that it finds everything that `act` has sent at once.
     pub fn hold<T>(self, act: impl FnOnce() -> Result<T>) -> Result<T> {
         process::signal(self.pid, Signal::STOP)?;
@@ -38,8 +62,7 @@ impl DataCore {
         let until = Instant::now() + PATIENCE;
         loop {
             let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid))?;
-            // The name of the program stands in parentheses before the state.
-            let state = stat.rsplit(')').next().and_then(|rest| rest.trim_start().chars().next());
+            let state = state(&stat);
             if state == Some(wanted) {
                 return Ok(());
             }
@@ -48,5 +71,26 @@ impl DataCore {
             }
             self.cpus.let_node_run();
         }
+    }
+}
+
+/// The name of the thread stands in parentheses before its state.
+fn state(stat: &str) -> Option<char> {
+    stat.rsplit(')').next().and_then(|rest| rest.trim_start().chars().next())
+}
+
+/// The workers of io_uring do not count, because they run only in the kernel.
+fn is_awake(stat: &str) -> bool {
+    !stat.contains("(iou-") && state(stat) != Some('S')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_that_waits_for_the_disk_is_awake_unless_it_is_the_kernels() {
+        let stats = ["7 (core-1) S 1", "7 (a) S) R 1", "7 (core-1) D 1", "7 (iou-wrk-6) D 1"];
+        assert_eq!(stats.map(is_awake), [false, true, true, false]);
     }
 }

@@ -62,6 +62,7 @@ pub fn run(cpus: Cpus, durability: &str, settings: &[String], loads: &[&'static 
     let core = DataCore::new(pid, cpus);
     prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
     warm_up(&node, core, &CACHE_FILLER, CACHE_FILLER.rounds)?;
+    counter.switch_on()?;
     let windows = loads.iter().map(|load| windows(&node, core, &mut counter, load)).collect::<Result<_>>()?;
     node.stop()?;
     Ok(windows)

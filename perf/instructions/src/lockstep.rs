@@ -6,17 +6,16 @@ use crate::data_core::DataCore;
 use base::{Random, WallMillis};
 use batch::BatchBuilder;
 use perf::client::{Connection, produce_request};
-use perf::nodes::Result;
+use perf::nodes::{Result, succeeded};
 use std::net::SocketAddr;
 use std::time::Duration;
-use wire::ErrorCode;
 use wire::messages::{ProduceRequest, ProduceResponse};
 
 /// Under Valgrind, a broker is about 50 times slower.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 /// The newest version with topic names instead of ids, which needs no metadata.
 pub const PRODUCE_VERSION: i16 = 11;
-const TIME: WallMillis = WallMillis(1_700_000_000_000);
+pub const TIME: WallMillis = WallMillis(1_700_000_000_000);
 
 pub struct Lockstep {
     core: DataCore,
@@ -68,8 +67,9 @@ pub fn one_record(topic: &str, partition: i32, size: usize) -> ProduceRequest {
     produce_request(topic, partition, records.build().into(), -1, PATIENCE)
 }
 
+/// Fails unless all partitions have appended their batch.
 pub fn ensure_appended(response: &ProduceResponse) -> Result<()> {
-    let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
-    let code = partition.map_or(ErrorCode::UnknownServerError.code(), |partition| partition.error_code);
-    if code == ErrorCode::None.code() { Ok(()) } else { Err(format!("Produce answered error {code}").into()) }
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    // Any error lies further from 0 than success.
+    succeeded("Produce", partitions.map(|partition| partition.error_code).max_by_key(|code| code.unsigned_abs()))
 }

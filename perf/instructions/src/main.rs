@@ -1,15 +1,18 @@
-//! `instructions` counts what the thread of a data core does for one produce request, and compares it with a budget.
+//! `instructions` counts what the data plane does for one request, batch or MB, and compares it with a budget.
 #![forbid(unsafe_code)]
 
 mod attribution;
 mod budget;
 mod callgrind;
+mod cases;
 mod costs;
 mod cpus;
 mod data_core;
 mod load;
 mod lockstep;
+mod metrics;
 mod profile;
+mod ranking;
 mod saturation;
 mod source_lines;
 mod stages;
@@ -17,8 +20,9 @@ mod system_calls;
 mod table;
 
 use budget::Budget;
+use cases::{CASES, Case};
 use clap::Parser;
-use costs::Costs;
+use costs::{Costs, Program};
 use cpus::Cpus;
 use load::{DURABILITIES, LOADS, Load};
 use perf::nodes::Result;
@@ -29,12 +33,17 @@ use source_lines::SourceLines;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Counts the instructions of a produce request by stage, and its memory allocations and system calls.
+/// Counts the instructions of produce and fetch requests by stage, and their memory allocations and system calls.
 ///
 /// Runs a node with one data core under Valgrind and counts what this core's thread does in user space. POLLUX_BIN
 /// names the executable, which needs line tables. The cases: one request at a time (alone) and 64 connections that send
 /// at the same time, with records of 1 KiB; and batches of 64 KiB from 4 connections, for each MB. All with both
 /// settings of `durability`. Fails when something takes 10 % more than the budget file allows.
+///
+/// Further cases count all threads of the data plane, with `durability = "cache"`: a request with 50 batches of 1 KiB
+/// for 50 partitions, on one core and on four, for each batch; batches of 128 KiB with lz4 and with zstd, for each MB
+/// of uncompressed records; a fetch that waits at the end of a log, with the produce request that wakes it; and fetches
+/// from the device, for each MB.
 ///
 /// With --over, it counts a busy node on a port instead, which has no budget (perf/PORTS.md).
 #[derive(Parser)]
@@ -45,6 +54,9 @@ struct Arguments {
     /// Print so many functions behind each figure, the most expensive first
     #[arg(long, default_value_t = 0)]
     functions: usize,
+    /// Print so many functions of each case, by their own instructions and with all that they call
+    #[arg(long, default_value_t = 0)]
+    top: usize,
     /// A setting of Pollux as KEY=VALUE
     #[arg(long = "set")]
     settings: Vec<String>,
@@ -59,8 +71,15 @@ struct Arguments {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
+    let executable = subject::program()?;
+    let bytes = std::fs::read(&executable)?;
+    let program = &mut Program {
+        path: executable.to_string_lossy().into_owned(),
+        lines: SourceLines::parse(&bytes)?,
+        is_ranked: arguments.top > 0,
+    };
     if arguments.wiring.is_set() {
-        return count_on_port(&arguments).map(|()| ExitCode::SUCCESS);
+        return count_on_port(&arguments, program).map(|()| ExitCode::SUCCESS);
     }
     let path = arguments.budget.display();
     let mut budget = match std::fs::read_to_string(&arguments.budget) {
@@ -69,17 +88,19 @@ fn main() -> Result<ExitCode> {
         Err(error) => return Err(format!("{path}: {error}").into()),
     };
     let cpus = Cpus::divide()?;
-    let mut measured = measure(cpus, &arguments.settings, |case| case.contains(&arguments.only))?;
+    let mut measured = measure(cpus, &arguments.settings, program, |case| case.contains(&arguments.only))?;
+    if measured.is_empty() {
+        return Err(format!("no case has `{}` in its name: {path} lists the cases", arguments.only).into());
+    }
     if !arguments.update {
         measured = budget.confirm(measured, |cases| {
             println!("These cases exceed their budget, and run again: {}.", cases.join("; "));
-            measure(cpus, &arguments.settings, |case| cases.contains(&case))
+            measure(cpus, &arguments.settings, program, |case| cases.contains(&case))
         })?;
     }
-    print!("{}", table::table(&measured));
-    if arguments.functions > 0 {
-        measured.iter().for_each(|costs| print!("{}", table::functions(costs, arguments.functions)));
-    }
+    let tables = measured.chunk_by(|a, b| case_of_all_threads(a).is_some() == case_of_all_threads(b).is_some());
+    print!("{}", tables.map(table::table).collect::<Vec<_>>().join("\n"));
+    print_functions(&arguments, &measured);
     if arguments.update {
         budget.update(&measured);
         std::fs::write(&arguments.budget, budget.text()).map_err(|error| format!("{path}: {error}"))?;
@@ -100,33 +121,41 @@ fn main() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn count_on_port(arguments: &Arguments) -> Result<()> {
+fn count_on_port(arguments: &Arguments, program: &mut Program<'_>) -> Result<()> {
     arguments.wiring.apply()?;
-    let program = subject::program()?;
-    let executable = std::fs::read(&program)?;
-    let mut lines = SourceLines::parse(&executable)?;
     let mut measured = Vec::new();
     for (load, windows) in BUSY_LOADS.iter().zip(saturation::run(Cpus::divide()?, &arguments.settings)?) {
-        let mut costs = Vec::new();
-        for (window, units) in windows {
-            costs.push(Costs::of(load.name.to_owned(), &window, units, (&program.to_string_lossy(), &mut lines))?);
-        }
-        measured.extend(costs.into_iter().reduce(Costs::lowest));
+        measured.push(Costs::of_windows(load.name, &windows, program)?);
     }
     println!("{}", table::table(&measured));
     for (load, costs) in BUSY_LOADS.iter().zip(&measured) {
         println!("{}", table::capacity(costs, load.unit_bytes()));
     }
-    if arguments.functions > 0 {
-        measured.iter().for_each(|costs| print!("{}", table::functions(costs, arguments.functions)));
-    }
+    print_functions(arguments, &measured);
     Ok(())
 }
 
-fn measure(cpus: Cpus, settings: &[String], is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Costs>> {
-    let program = subject::program()?;
-    let executable = std::fs::read(&program)?;
-    let mut lines = SourceLines::parse(&executable)?;
+fn print_functions(arguments: &Arguments, measured: &[Costs]) {
+    for costs in measured {
+        if arguments.functions > 0 {
+            print!("{}", table::functions(costs, arguments.functions));
+        }
+        let usual = if costs.case.starts_with("MB") { "MB" } else { "request" };
+        let unit = case_of_all_threads(costs).map_or(usual, |case| case.unit);
+        print!("{}", table::top(costs, unit, arguments.top));
+    }
+}
+
+fn case_of_all_threads(costs: &Costs) -> Option<&'static Case> {
+    CASES.iter().find(|case| case.name == costs.case)
+}
+
+fn measure(
+    cpus: Cpus,
+    settings: &[String],
+    program: &mut Program<'_>,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<Vec<Costs>> {
     let name = |load: &Load, durability: &str| format!("{}, {durability}", load.name);
     let mut measured = Vec::new();
     for durability in DURABILITIES {
@@ -137,15 +166,14 @@ fn measure(cpus: Cpus, settings: &[String], is_wanted: impl Fn(&str) -> bool) ->
         }
         let windows = load::run(cpus, durability, settings, &loads)?;
         for (load, windows) in loads.into_iter().zip(windows) {
-            let mut costs = Vec::new();
-            for window in windows {
-                let program = (&*program.to_string_lossy(), &mut lines);
-                costs.push(Costs::of(name(load, durability), &window, load.units(), program)?);
-            }
-            measured.extend(costs.into_iter().reduce(Costs::lowest));
+            let windows: Vec<_> = windows.into_iter().map(|window| (window, load.units())).collect();
+            measured.push(Costs::of_windows(&name(load, durability), &windows, program)?);
         }
     }
     // Both settings of a load stand beside each other.
     measured.sort_by_key(|costs| LOADS.iter().position(|load| costs.case.starts_with(load.name)));
+    for case in CASES.iter().filter(|case| is_wanted(case.name)) {
+        measured.push(Costs::of_windows(case.name, &case.run(cpus, settings)?, program)?);
+    }
     Ok(measured)
 }

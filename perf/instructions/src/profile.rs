@@ -7,7 +7,7 @@ use std::str::SplitWhitespace;
 /// An index in [`Profile::functions`].
 pub type FunctionId = usize;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Function {
     pub name: String,
     /// The path of the executable or library.
@@ -54,6 +54,27 @@ impl Profile {
             return Err(format!("{counted} instructions have an address, but {} ran", profile.total));
         }
         Ok(profile)
+    }
+
+    /// Joins the profiles of several threads. Each of them numbers the functions in its own way.
+    pub fn sum(threads: Vec<Profile>) -> Profile {
+        let mut sum = Profile::default();
+        let mut known: HashMap<Function, FunctionId> = HashMap::new();
+        for thread in threads {
+            let id_in_sum = |function| {
+                *known.entry(function).or_insert_with_key(|function| {
+                    sum.functions.push(function.clone());
+                    sum.functions.len() - 1
+                })
+            };
+            let ids: Vec<FunctionId> = thread.functions.into_iter().map(id_in_sum).collect();
+            let site = |site: Site| Site { function: ids[site.function], ..site };
+            sum.counts.extend(thread.counts.into_iter().map(|(at, count)| (site(at), count)));
+            let calls = thread.calls.into_iter();
+            sum.calls.extend(calls.map(|call| Call { from: site(call.from), to: ids[call.to], ..call }));
+            sum.total += thread.total;
+        }
+        sum
     }
 }
 
@@ -170,6 +191,20 @@ mod tests {
         let site = |function, address| Site { function, address };
         assert_eq!(profile.counts, [(site(0, 0x10), 7), (site(0, 0x12), 1), (site(1, 0x90), 18), (site(1, 0x90), 2)]);
         assert_eq!(profile.calls, [Call { from: site(0, 0x14), to: 1, count: 2, cost: 20 }]);
+    }
+
+    #[test]
+    fn threads_share_their_functions_in_a_sum() {
+        let threads = [
+            "fn=(1) copy\n0x9 1 5\ntotals: 5\n",
+            "fn=(1) help\n0x1 1 2\ncfn=(2) copy\ncalls=1 0x9 1\n0x1 1 3\nfn=(2)\n0x9 1 3\ntotals: 5\n",
+        ];
+        let sum = Profile::sum(threads.map(|text| Profile::parse(text).expect("it follows the format")).into());
+        assert_eq!(sum.functions.iter().map(|function| &*function.name).collect::<Vec<_>>(), ["copy", "help"]);
+        let site = |function, address| Site { function, address };
+        assert_eq!(sum.counts, [(site(0, 9), 5), (site(1, 1), 2), (site(0, 9), 3)]);
+        assert_eq!(sum.calls, [Call { from: site(1, 1), to: 0, count: 1, cost: 3 }]);
+        assert_eq!(sum.total, 10);
     }
 
     #[test]

@@ -142,6 +142,7 @@ pub fn run(cpus: Cpus, settings: &[String]) -> Result<Vec<Vec<(Profile, f64)>>> 
     let mut node = Pollux::start_new(&BrokerOptions { own, prefix, ..BrokerOptions::default() })?;
     let mut counter = Counter::new(node.dataplane()?, counts.path());
     prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
+    counter.switch_on()?;
     let windows = BUSY_LOADS.iter().map(|load| load.windows(node.address(), &mut counter)).collect::<Result<_>>();
     let windows = windows.map_err(|fault| format!("{fault}\n{}", node.log_tail()))?;
     node.stop()?;

@@ -19,10 +19,20 @@ pub struct Place {
     pub name: String,
 }
 
+/// The functions in our sources that an instruction was compiled from.
+#[derive(Debug, Default)]
+pub struct Frames {
+    /// Each with its source file, the innermost first. Closures are left out.
+    pub names: Vec<String>,
+    /// Whether the last of them is the function that was not inlined.
+    pub has_outermost: bool,
+}
+
 pub struct SourceLines<'a> {
     context: Context<Bytes<'a>>,
     /// What was found before.
     places: HashMap<u64, Option<Rc<Place>>>,
+    frames: HashMap<u64, Rc<Frames>>,
 }
 
 impl<'a> SourceLines<'a> {
@@ -37,7 +47,7 @@ impl<'a> SourceLines<'a> {
         if sections.debug_line.reader().is_empty() {
             return Err("the executable has no line tables: build it with the profile `release`".into());
         }
-        Ok(SourceLines { context: Context::from_dwarf(sections)?, places: HashMap::new() })
+        Ok(SourceLines { context: Context::from_dwarf(sections)?, places: HashMap::new(), frames: HashMap::new() })
     }
 
     /// Returns the innermost function that belongs to a stage. `None` if the instruction belongs to the stage of the
@@ -47,6 +57,26 @@ impl<'a> SourceLines<'a> {
         // An address without line tables is code of others.
         self.places.entry(address).or_insert_with(|| find(context, address).unwrap_or_default().map(Rc::new)).clone()
     }
+
+    pub fn frames(&mut self, address: u64) -> Rc<Frames> {
+        let find = || Rc::new(find_frames(&self.context, address).unwrap_or_default());
+        Rc::clone(self.frames.entry(address).or_insert_with(find))
+    }
+}
+
+fn find_frames(context: &Context<Bytes<'_>>, address: u64) -> Result<Frames, Error> {
+    let mut frames = context.find_frames(address).skip_all_loads()?;
+    let mut found = Frames::default();
+    while let Some(frame) = frames.next()? {
+        let path = frame.location.and_then(|location| location.file).and_then(stages::relative);
+        let name = frame.function.as_ref().map(|function| function.demangle()).transpose()?.unwrap_or_default();
+        let is_closure = name.ends_with('}');
+        let name = short(&name);
+        let path = path.filter(|_| !is_closure && !name.is_empty());
+        found.has_outermost = path.is_some();
+        found.names.extend(path.map(|path| format!("{path} {name}")));
+    }
+    Ok(found)
 }
 
 fn find(context: &Context<Bytes<'_>>, address: u64) -> Result<Option<Place>, Error> {

@@ -1,6 +1,7 @@
 //! Prints costs as text.
 
-use crate::costs::{Cost, Costs, is_stage, names};
+use crate::costs::{ALL, Cost, Costs, is_stage, names};
+use crate::ranking::RankedFunction;
 use std::fmt::Write;
 
 /// A helper is named behind a function if it did at least this share of the function's work.
@@ -26,7 +27,7 @@ pub fn table(measured: &[Costs]) -> String {
     for name in names().filter(|name| is_stage(name)) {
         line(name, &mut measured.iter().map(|costs| amount(costs, name)));
     }
-    line("all", &mut measured.iter().map(|costs| grouped(costs.total())));
+    line(ALL, &mut measured.iter().map(|costs| grouped(costs.total())));
     for name in names().filter(|name| !is_stage(name)) {
         line(name, &mut measured.iter().map(|costs| amount(costs, name)));
     }
@@ -59,8 +60,30 @@ pub fn functions(costs: &Costs, count: usize) -> String {
     text
 }
 
+/// The `count` most expensive functions of a case: by their own instructions, and with all that they call.
+pub fn top(costs: &Costs, unit: &str, count: usize) -> String {
+    let mut text = String::new();
+    let Some(ranking) = &costs.ranking else { return text };
+    let mut list = |order: &str, amount: fn(&RankedFunction) -> f64| {
+        let total = grouped(ranking.total);
+        let _ = writeln!(text, "\n{}: {total} instructions for each {unit} in the cheapest window", costs.case);
+        let _ = writeln!(text, "{:>11}{:>11}  function, ordered by {order}", "self", "inclusive");
+        for RankedFunction { name, own, inclusive } in ranking.highest(count, amount) {
+            let _ = writeln!(text, "{:>11}{:>11}  {name}", grouped(*own), grouped(*inclusive));
+        }
+    };
+    list("self", |function| function.own);
+    list("inclusive", |function| function.inclusive);
+    text
+}
+
 fn shown(cost: &str, amount: f64) -> String {
-    if is_stage(cost) { grouped(amount) } else { format!("{amount:.1}") }
+    match amount {
+        _ if is_stage(cost) => grouped(amount),
+        // One allocation in a request of many batches must not look like none.
+        _ if amount > 0.0 && amount < 0.1 => format!("{amount:.4}"),
+        _ => format!("{amount:.1}"),
+    }
 }
 
 /// A whole number with a comma after each three digits.
@@ -83,7 +106,7 @@ mod tests {
     #[test]
     fn the_capacity_follows_from_the_instructions() {
         let lines = vec![Cost { name: "TCP", amount: 900_000.0, functions: Vec::new() }];
-        let text = capacity(&Costs { case: "MB, consumed".to_owned(), lines }, 1e6);
+        let text = capacity(&Costs { case: "MB, consumed".to_owned(), lines, ranking: None }, 1e6);
         assert_eq!(text, "MB consumed: 5,000 a second on one core, or 40.0 Gbit/s; 100 Gbit/s take 2.50 cores");
     }
 
