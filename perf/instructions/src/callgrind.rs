@@ -53,17 +53,21 @@ impl Counter {
 
     /// Nothing is counted before this call.
     pub fn switch_on(&self) -> Result<()> {
-        self.control("--instr=on")
+        self.control("instrumentation on")
+    }
+
+    pub fn switch_off(&self) -> Result<()> {
+        self.control("instrumentation off")
     }
 
     /// Begins to count anew.
     pub fn reset(&self) -> Result<()> {
-        self.control("--zero")
+        self.control("zero")
     }
 
     /// Returns the counts of the first thread since the last call, or since `reset`.
     pub fn take(&mut self) -> Result<Profile> {
-        self.control("--dump")?;
+        self.control("dump")?;
         self.read_dump()
     }
 
@@ -72,7 +76,7 @@ impl Counter {
     pub fn take_while_busy<T>(&mut self, progress: impl Fn() -> T) -> Result<(Profile, T)> {
         let path = self.next_dump();
         let at_end = std::thread::scope(|scope| {
-            let order = scope.spawn(|| self.control("--dump"));
+            let order = scope.spawn(|| self.control("dump"));
             let at_end = wait::until("the counts of callgrind", DUMP, || Ok(path.exists().then(&progress)));
             order.join().map_err(|_| "a thread panicked")?.and(at_end)
         })?;
@@ -81,7 +85,7 @@ impl Counter {
 
     /// Like `take`, for each thread that has run.
     pub fn take_all_threads(&mut self) -> Result<Vec<Profile>> {
-        self.control("--dump")?;
+        self.control("dump")?;
         self.dumps += 1;
         let prefix = format!("out.{}.{}-", self.pid, self.dumps);
         let mut threads = Vec::new();
@@ -107,11 +111,12 @@ impl Counter {
     }
 
     fn control(&self, order: &str) -> Result<()> {
-        let mut command = Command::new("callgrind_control");
-        command.arg(order).arg(self.pid.to_string());
-        let finished = process::run(command, "callgrind_control", b"", DUMP)?;
+        let mut command = Command::new("vgdb");
+        // By default, vgdb waits 100 ms before it interrupts a process that sleeps.
+        command.arg(format!("--pid={}", self.pid)).arg("--max-invoke-ms=10").args(order.split(' '));
+        let finished = process::run(command, "vgdb", b"", DUMP)?;
         if !finished.success {
-            return Err(format!("callgrind_control failed:\n{}{}", finished.out, finished.err).into());
+            return Err(format!("vgdb failed:\n{}{}", finished.out, finished.err).into());
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use crate::profile::{Profile, Site};
 use crate::ranking::Ranking;
 use crate::source_lines::{Place, SourceLines};
 use crate::stages::{OTHER, STAGES};
-use crate::system_calls;
+use crate::system_calls::SystemCalls;
 use perf::nodes::Result;
 use std::rc::Rc;
 
@@ -44,6 +44,7 @@ pub struct FunctionCost {
 pub struct Program<'a> {
     pub path: String,
     pub lines: SourceLines<'a>,
+    pub system_calls: SystemCalls,
     /// Whether costs get a ranking of the functions.
     pub is_ranked: bool,
 }
@@ -82,7 +83,7 @@ impl Costs {
         };
         let instructions = charge(profile, &profile.counts, |call| call.cost, &mut place);
         let allocations = charge(profile, &allocations(profile), |call| call.count, &mut place);
-        let system_calls = charge(profile, &system_calls::counts(profile)?, |call| call.count, &mut place);
+        let system_calls = charge(profile, &program.system_calls.counts(profile)?, |call| call.count, &mut place);
         let stage = |place: &Option<Rc<Place>>| place.as_ref().map_or(OTHER, |place| STAGES[place.stage].name);
         let mut costs: Vec<Cost> = Vec::new();
         for name in names().filter(|name| is_stage(name)) {

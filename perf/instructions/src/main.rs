@@ -32,6 +32,7 @@ use saturation::BUSY_LOADS;
 use source_lines::SourceLines;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use system_calls::SystemCalls;
 
 /// Counts the instructions of produce and fetch requests by stage, and their memory allocations and system calls.
 ///
@@ -76,6 +77,7 @@ fn main() -> Result<ExitCode> {
     let program = &mut Program {
         path: executable.to_string_lossy().into_owned(),
         lines: SourceLines::parse(&bytes)?,
+        system_calls: SystemCalls::default(),
         is_ranked: arguments.top > 0,
     };
     if arguments.wiring.is_set() {
@@ -172,8 +174,10 @@ fn measure(
     }
     // Both settings of a load stand beside each other.
     measured.sort_by_key(|costs| LOADS.iter().position(|load| costs.case.starts_with(load.name)));
-    for case in CASES.iter().filter(|case| is_wanted(case.name)) {
-        measured.push(Costs::of_windows(case.name, &case.run(cpus, settings)?, program)?);
-    }
+    let wanted: Vec<&Case> = CASES.iter().filter(|case| is_wanted(case.name)).collect();
+    cases::run(cpus, settings, &wanted, |case, windows| {
+        measured.push(Costs::of_windows(case.name, windows, program)?);
+        Ok(())
+    })?;
     Ok(measured)
 }

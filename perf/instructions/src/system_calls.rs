@@ -16,29 +16,36 @@ struct Code {
     system_call: &'static [u8],
 }
 
-/// Returns how often each instruction that enters the kernel ran.
-pub fn counts(profile: &Profile) -> Result<Vec<(Site, u64)>> {
-    let mut objects: HashMap<&str, Option<Code>> = HashMap::new();
-    let mut found = Vec::new();
-    for (site, count) in &profile.counts {
-        let function = &profile.functions[site.function];
-        if function.name.contains(CLOCK) {
-            continue;
-        }
-        let code = match objects.get(&*function.object) {
-            Some(code) => code,
-            None => {
-                // Callgrind also names code without a file, which Valgrind itself has put there.
-                let path = Path::new(&function.object);
-                let code = path.is_file().then(|| Code::read(path)).transpose()?;
-                objects.entry(&function.object).or_insert(code)
+#[derive(Default)]
+pub struct SystemCalls {
+    /// The files that were read before, by their path.
+    objects: HashMap<String, Option<Code>>,
+}
+
+impl SystemCalls {
+    /// Returns how often each instruction that enters the kernel ran.
+    pub fn counts(&mut self, profile: &Profile) -> Result<Vec<(Site, u64)>> {
+        let mut found = Vec::new();
+        for (site, count) in &profile.counts {
+            let function = &profile.functions[site.function];
+            if function.name.contains(CLOCK) {
+                continue;
             }
-        };
-        if code.as_ref().is_some_and(|code| code.is_system_call(site.address)) {
-            found.push((*site, *count));
+            let code = match self.objects.get(&function.object) {
+                Some(code) => code,
+                None => {
+                    // Callgrind also names code without a file, which Valgrind itself has put there.
+                    let path = Path::new(&function.object);
+                    let code = path.is_file().then(|| Code::read(path)).transpose()?;
+                    self.objects.entry(function.object.clone()).or_insert(code)
+                }
+            };
+            if code.as_ref().is_some_and(|code| code.is_system_call(site.address)) {
+                found.push((*site, *count));
+            }
         }
+        Ok(found)
     }
-    Ok(found)
 }
 
 impl Code {

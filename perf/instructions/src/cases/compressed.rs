@@ -1,7 +1,7 @@
 //! One produce request at a time, with one compressed batch of 128 KiB of records. The records are JSON of about 1 KiB.
 //! The figures are for one MB of uncompressed records.
 
-use super::{Case, Node, TOPIC, Window, Workload};
+use super::{Case, Node, SMALL_CACHE_BYTES, SMALL_CACHES, Window, Workload};
 use crate::lockstep::{PATIENCE, PRODUCE_VERSION, TIME, ensure_appended};
 use base::Random;
 use batch::{BATCH_HEADER_SIZE, BatchBuilder, BatchView, Codec, update_crc};
@@ -16,12 +16,11 @@ const RECORD_BYTES_MAX: usize = 1100;
 const FIELDS: usize = 40;
 /// The values of the fields begin with one of so many words.
 const WORDS: usize = 300;
-const TAIL_CACHE: &str = "tail_cache=4MiB";
 /// So many compressed bytes fill the tail cache.
-const FILLING_BYTES: usize = 5 << 20;
+const FILLING_BYTES: usize = SMALL_CACHE_BYTES / 4 * 5;
 
 pub const fn case(name: &'static str, prepare: fn(&Node) -> Result<Box<dyn Workload>>) -> Case {
-    Case { name, unit: "MB", cores: 1, partitions: 1, settings: &[TAIL_CACHE], rounds: 16, prepare }
+    Case { name, unit: "MB", cores: 1, partitions: 1, settings: SMALL_CACHES, windows: 3, rounds: 12, prepare }
 }
 
 struct Compressed {
@@ -36,7 +35,7 @@ pub fn prepare(node: &Node, codec: Codec) -> Result<Box<dyn Workload>> {
     let batch = records.compression(codec.into()).build();
     let mut connection = node.connect()?;
     // Only a node that decompresses the whole batch can notice that a record is missing.
-    let response = connection.call(PRODUCE_VERSION, &request(claim_another_record(batch.clone())?))?;
+    let response = connection.call(PRODUCE_VERSION, &request(node, claim_another_record(batch.clone())?))?;
     let answer = response.responses.first().and_then(|topic| topic.partition_responses.first());
     if answer.is_none_or(|answer| answer.error_code == ErrorCode::None.code()) {
         return Err("the node does not check the records of compressed batches".into());
@@ -45,7 +44,7 @@ pub fn prepare(node: &Node, codec: Codec) -> Result<Box<dyn Workload>> {
         connection,
         compressed_bytes: batch.len(),
         uncompressed_bytes: records.size() - BATCH_HEADER_SIZE,
-        request: request(batch),
+        request: request(node, batch),
     };
     for _ in 0..FILLING_BYTES / workload.compressed_bytes {
         workload.round(node)?;
@@ -53,8 +52,8 @@ pub fn prepare(node: &Node, codec: Codec) -> Result<Box<dyn Workload>> {
     Ok(Box::new(workload))
 }
 
-fn request(batch: Vec<u8>) -> ProduceRequest {
-    produce_request(TOPIC, 0, batch.into(), -1, PATIENCE)
+fn request(node: &Node, batch: Vec<u8>) -> ProduceRequest {
+    produce_request(&node.topic, 0, batch.into(), -1, PATIENCE)
 }
 
 fn json_records() -> BatchBuilder {

@@ -1,7 +1,7 @@
 //! A consumer of one partition, with a fetch session as Kafka's consumer has one: at the end of the log, and far behind
 //! it.
 
-use super::{Case, Node, TOPIC, WARM_UP_ROUNDS, WINDOWS, Window, Workload};
+use super::{Case, Node, SMALL_CACHE_BYTES, SMALL_CACHES, WARM_UP_ROUNDS, Window, Workload};
 use crate::lockstep::{PATIENCE, PRODUCE_VERSION, TIME, ensure_appended, one_record};
 use base::Random;
 use batch::{BatchBuilder, Batches};
@@ -22,12 +22,14 @@ pub const AT_THE_END: Case = Case {
     unit: "fetch and its produce request",
     cores: 1,
     partitions: 1,
-    settings: &["tail_cache=1MiB"],
-    rounds: 128,
+    settings: SMALL_CACHES,
+    windows: 5,
+    rounds: 64,
     prepare: AtTheEnd::prepare,
 };
-/// So many records fill that tail cache.
-const FILLING_ROUNDS: usize = 1100;
+/// So many records fill the tail cache. They are sent in bursts, which takes less time.
+const FILLING_RECORDS: usize = SMALL_CACHE_BYTES / RECORD_BYTES;
+const BURST: usize = 64;
 
 /// A consumer reads each batch of a long log once. The batches have 128 KiB.
 pub const FROM_THE_DEVICE: Case = Case {
@@ -35,16 +37,13 @@ pub const FROM_THE_DEVICE: Case = Case {
     unit: "MB",
     cores: 1,
     partitions: 1,
-    // The kernel chooses a send buffer that takes a whole response. So the speed of the client does not decide how
-    // often the node finds the buffer full.
-    settings: &["tail_cache=4MiB", "read_cache=4MiB", "socket.send.buffer.bytes=-1"],
+    settings: SMALL_CACHES,
+    windows: 3,
     rounds: 24,
     prepare: FromTheDevice::prepare,
 };
-/// The size of each of these caches.
-const CACHE_BYTES: usize = 4 << 20;
 /// So many fetches fill the read cache.
-const FILLING_FETCHES: usize = 2 * CACHE_BYTES / FETCH_BYTES;
+const FILLING_FETCHES: usize = 2 * SMALL_CACHE_BYTES / FETCH_BYTES;
 const RECORDS_PER_BATCH: usize = 126;
 
 struct Consumer {
@@ -54,8 +53,8 @@ struct Consumer {
 }
 
 impl Consumer {
-    fn open(node: &Node) -> Result<Consumer> {
-        let mut request = fetch_request(TOPIC, 0, 0, FETCH_BYTES as i32, PATIENCE);
+    fn open(node: &Node, offset: i64) -> Result<Consumer> {
+        let mut request = fetch_request(&node.topic, 0, offset, FETCH_BYTES as i32, PATIENCE);
         // The limit of the partition decides, as with the default of `fetch.max.bytes`.
         request.max_bytes = 50 << 20;
         request.session_epoch = 0;
@@ -104,12 +103,15 @@ struct AtTheEnd {
 
 impl AtTheEnd {
     fn prepare(node: &Node) -> Result<Box<dyn Workload>> {
-        let record = one_record(TOPIC, 0, RECORD_BYTES);
-        let mut workload = AtTheEnd { consumer: Consumer::open(node)?, producer: node.connect()?, record };
-        for _ in 0..FILLING_ROUNDS {
-            workload.round(node)?;
+        let record = one_record(&node.topic, 0, RECORD_BYTES);
+        let mut producer = node.connect()?;
+        for _ in 0..FILLING_RECORDS / BURST {
+            let burst: Vec<_> = (0..BURST).map(|_| producer.send(PRODUCE_VERSION, &record)).collect();
+            for sent in burst {
+                ensure_appended(&producer.receive::<ProduceRequest>(PRODUCE_VERSION, sent?)?)?;
+            }
         }
-        Ok(Box::new(workload))
+        Ok(Box::new(AtTheEnd { consumer: Consumer::open(node, FILLING_RECORDS as i64)?, producer, record }))
     }
 }
 
@@ -153,15 +155,15 @@ impl FromTheDevice {
         for _ in 0..RECORDS_PER_BATCH {
             records.append(TIME, None, Some(&value), &[]);
         }
-        let request = produce_request(TOPIC, 0, records.build().into(), -1, PATIENCE);
-        let fetches = FILLING_FETCHES + WARM_UP_ROUNDS + WINDOWS * FROM_THE_DEVICE.rounds;
+        let request = produce_request(&node.topic, 0, records.build().into(), -1, PATIENCE);
+        let fetches = FILLING_FETCHES + WARM_UP_ROUNDS + FROM_THE_DEVICE.windows * FROM_THE_DEVICE.rounds;
         // The consumer stays so far behind that reads ahead of it do not reach the tail cache.
-        let log_bytes = fetches * FETCH_BYTES + 3 * CACHE_BYTES;
+        let log_bytes = fetches * FETCH_BYTES + 3 * SMALL_CACHE_BYTES;
         let mut producer = node.connect()?;
         for _ in 0..log_bytes / records.size() {
             ensure_appended(&producer.call(PRODUCE_VERSION, &request)?)?;
         }
-        let mut workload = FromTheDevice { consumer: Consumer::open(node)? };
+        let mut workload = FromTheDevice { consumer: Consumer::open(node, 0)? };
         for _ in 0..FILLING_FETCHES {
             workload.round(node)?;
         }
@@ -184,7 +186,7 @@ impl Workload for FromTheDevice {
 fn ensure_read_from_device(window: &Window) -> Result<()> {
     let fetched = window.units * 1e6;
     let read = bytes_read(window)?;
-    if read + (CACHE_BYTES as f64) < fetched {
+    if read + (SMALL_CACHE_BYTES as f64) < fetched {
         return Err(format!("the node read only {read} of {fetched:.0} fetched bytes from the device").into());
     }
     Ok(())

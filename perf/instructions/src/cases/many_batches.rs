@@ -1,6 +1,6 @@
 //! One produce request at a time, with 50 batches for 50 partitions. Each batch has one record of 1 KiB.
 
-use super::{Case, Node, TOPIC, Window, Workload};
+use super::{Case, Node, Window, Workload};
 use crate::lockstep::{PRODUCE_VERSION, ensure_appended, one_record};
 use perf::client::Connection;
 use perf::nodes::Result;
@@ -22,6 +22,7 @@ pub const fn case(name: &'static str, cores: usize) -> Case {
         cores,
         partitions: PARTITIONS as i32,
         settings: &[TAIL_CACHE, "copy_out_window=32MiB"],
+        windows: 5,
         rounds: ROUNDS_PER_COPY_OUT / 5,
         prepare,
     }
@@ -37,9 +38,9 @@ fn prepare(node: &Node) -> Result<Box<dyn Workload>> {
     let mut connection = node.connect()?;
     // The partitions get different lengths, so that each window has the same share of their copy-outs.
     for round in 0..ROUNDS_PER_COPY_OUT {
-        ensure_appended(&connection.call(PRODUCE_VERSION, &request(staggered_partitions(round)))?)?;
+        ensure_appended(&connection.call(PRODUCE_VERSION, &request(node, staggered_partitions(round)))?)?;
     }
-    let mut workload = ManyBatches { connection, request: request(PARTITIONS), cores: node.cores };
+    let mut workload = ManyBatches { connection, request: request(node, PARTITIONS), cores: node.cores };
     for _ in 0..FILLING_ROUNDS {
         workload.round(node)?;
     }
@@ -52,8 +53,8 @@ fn staggered_partitions(round: usize) -> usize {
 }
 
 /// A request with one batch for each of the first partitions.
-fn request(partitions: usize) -> ProduceRequest {
-    let mut request = one_record(TOPIC, 0, RECORD_BYTES);
+fn request(node: &Node, partitions: usize) -> ProduceRequest {
+    let mut request = one_record(&node.topic, 0, RECORD_BYTES);
     let batches = &mut request.topic_data[0].partition_data;
     batches.resize(partitions, batches[0].clone());
     batches.iter_mut().zip(0..).for_each(|(batch, index)| batch.index = index);

@@ -1,5 +1,5 @@
-//! The cases that count all threads of the data plane, so that work counts wherever it runs. Each case has a node of
-//! its own with `durability = "cache"`, and checks that each window has measured what the case names.
+//! The cases that count all threads of the data plane, so that work counts wherever it runs. The nodes have
+//! `durability = "cache"`. Each case checks that each window has measured what the case names.
 
 mod compressed;
 mod fetch;
@@ -18,9 +18,16 @@ use perf::nodes::{BrokerOptions, BrokerProcess, Result, scratch_folder};
 use perf::topics::prepare_topic;
 use std::net::SocketAddr;
 
-const TOPIC: &str = "instructions";
-/// As for the other cases, each figure is the lowest of several windows.
-const WINDOWS: usize = 5;
+/// The settings of the cases with one partition.
+const SMALL_CACHES: &[&str] = &[
+    "tail_cache=4MiB",
+    "read_cache=4MiB",
+    // The kernel chooses a send buffer that takes a whole response. So the speed of the client does not decide how
+    // often the node finds the buffer full.
+    "socket.send.buffer.bytes=-1",
+];
+/// The size of each of these caches.
+const SMALL_CACHE_BYTES: usize = 4 << 20;
 /// Rounds before the first window in which callgrind counts already.
 const WARM_UP_ROUNDS: usize = 2;
 
@@ -30,8 +37,11 @@ pub struct Case {
     pub unit: &'static str,
     cores: usize,
     partitions: i32,
-    /// Caches have fixed sizes, so that the case does not depend on the memory of the machine.
+    /// Caches have fixed sizes, so that the case does not depend on the memory of the machine. Neighbours in
+    /// [`CASES`] with the same cores and settings share a node, because a start under Valgrind takes seconds.
     settings: &'static [&'static str],
+    /// Each figure is the lowest of so many windows.
+    windows: usize,
     /// Rounds of one window.
     rounds: usize,
     /// Brings the node into a steady state.
@@ -69,6 +79,7 @@ struct Window {
 struct Node {
     address: SocketAddr,
     metrics: SocketAddr,
+    topic: String,
     cores: usize,
     process: DataCore,
 }
@@ -83,26 +94,55 @@ impl Node {
     }
 }
 
-impl Case {
-    /// Starts a node and runs the case on it. Returns the windows, with the number by which their counts are divided.
-    pub fn run(&self, cpus: Cpus, settings: &[String]) -> Result<Vec<(Profile, f64)>> {
+/// Runs these cases one after the other. Gives the windows of each to `evaluate`, with the number by which their counts
+/// are divided. `settings` are those of the user.
+pub fn run(
+    cpus: Cpus,
+    settings: &[String],
+    cases: &[&Case],
+    mut evaluate: impl FnMut(&Case, &[(Profile, f64)]) -> Result<()>,
+) -> Result<()> {
+    for cases in cases.chunk_by(|a, b| a.cores == b.cores && a.settings == b.settings) {
         let counts = scratch_folder("callgrind")?;
-        let mut own = vec![format!("cores={}", self.cores), "durability=cache".to_owned()];
-        own.extend(self.settings.iter().map(|setting| (*setting).to_owned()));
-        own.extend_from_slice(settings);
+        let own = cases[0].settings_with(settings);
         let prefix = [cpus.prefix(), callgrind::prefix(counts.path())].concat();
         let mut pollux = Pollux::start_new(&BrokerOptions { own, prefix, ..BrokerOptions::default() })?;
         let pid = pollux.dataplane()?;
         let metrics = Metrics::address_of(pid)?;
-        let node = Node { address: pollux.address(), metrics, cores: self.cores, process: DataCore::new(pid, cpus) };
-        let windows = self.windows(&node, &mut Counter::new(pid, counts.path()));
-        let windows = windows.map_err(|fault| format!("{}: {fault}\n{}", self.name, pollux.log_tail()))?;
+        let mut counter = Counter::new(pid, counts.path());
+        let mut measured = Vec::new();
+        for case in cases {
+            let process = DataCore::new(pid, cpus);
+            let node = Node { address: pollux.address(), metrics, topic: case.topic(), cores: case.cores, process };
+            let windows = case.measure(&node, &mut counter);
+            measured.push(windows.map_err(|fault| format!("{}: {fault}\n{}", case.name, pollux.log_tail()))?);
+        }
         pollux.stop()?;
-        Ok(windows)
+        cases.iter().zip(measured).try_for_each(|(case, windows)| evaluate(case, &windows))?;
+    }
+    Ok(())
+}
+
+impl Case {
+    /// The settings of the node. One of the user replaces the one of the case, because a node refuses to get both.
+    fn settings_with(&self, of_user: &[String]) -> Vec<String> {
+        let key = |setting: &str| setting.split('=').next().unwrap_or_default().to_owned();
+        let mut settings = vec![format!("cores={}", self.cores), "durability=cache".to_owned()];
+        settings.extend(self.settings.iter().map(|setting| (*setting).to_owned()));
+        settings.retain(|setting| of_user.iter().all(|other| key(other) != key(setting)));
+        settings.extend_from_slice(of_user);
+        settings
     }
 
-    fn windows(&self, node: &Node, counter: &mut Counter) -> Result<Vec<(Profile, f64)>> {
-        prepare_topic(node.address, TOPIC, self.partitions, &[])?;
+    /// Each case has a topic of its own. The names are equally long, so they cost the same.
+    fn topic(&self) -> String {
+        let number = CASES.iter().position(|case| case.name == self.name).expect("the case is in the list");
+        format!("instructions-{number}")
+    }
+
+    fn measure(&self, node: &Node, counter: &mut Counter) -> Result<Vec<(Profile, f64)>> {
+        counter.switch_off()?;
+        prepare_topic(node.address, &node.topic, self.partitions, &[])?;
         let mut workload = (self.prepare)(node)?;
         counter.switch_on()?;
         run_rounds(node, &mut *workload, WARM_UP_ROUNDS)?;
@@ -116,7 +156,7 @@ impl Case {
             workload.verify(&Window { rounds: self.rounds, units, growth, threads: threads.len() })?;
             Ok((Profile::sum(threads), units))
         };
-        (0..WINDOWS).map(window).collect()
+        (0..self.windows).map(window).collect()
     }
 }
 
@@ -135,5 +175,17 @@ fn run_rounds(node: &Node, workload: &mut dyn Workload, rounds: usize) -> Result
 impl Window {
     fn of_test(rounds: usize, units: f64, threads: usize, page: &str) -> Window {
         Window { rounds, units, growth: Metrics::parse(page), threads }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_of_the_user_replaces_the_one_of_the_case() {
+        let settings = CASES[1].settings_with(&["durability=flush".to_owned(), "io=threads".to_owned()]);
+        assert_eq!(settings[0], "cores=4");
+        assert_eq!(settings[1..], [CASES[1].settings, &["durability=flush", "io=threads"]].concat());
     }
 }
