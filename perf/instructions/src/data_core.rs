@@ -26,8 +26,8 @@ impl DataCore {
         self.wait_for('S')
     }
 
-    /// Waits until all threads of the process sleep. One thread may wake another one that was already looked at, so they
-    /// must be found asleep twice in a row.
+    /// Waits until all threads of the process sleep. One thread may wake another one that was already looked at, so
+    /// they must be found asleep twice in a row.
     pub fn wait_until_all_sleep(self) -> Result<()> {
         let until = Instant::now() + PATIENCE;
         while !(self.do_all_sleep()? && self.do_all_sleep()?) {

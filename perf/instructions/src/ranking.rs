@@ -1,7 +1,7 @@
 //! The instructions of each function in one window: its own, and with all that it calls.
 //!
-//! A function of ours has its own line even where it was inlined. Inlined code of others belongs to the function of ours
-//! around it.
+//! A function of ours has its own line even where it was inlined. Inlined code of others belongs to the function of
+//! ours around it.
 
 use crate::profile::{FunctionId, Profile, Site};
 use crate::source_lines::Frames;

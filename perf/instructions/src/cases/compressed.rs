@@ -1,7 +1,7 @@
 //! One produce request at a time, with one compressed batch of 128 KiB of records. The records are JSON of about 1 KiB.
 //! The figures are for one MB of uncompressed records.
 
-use super::{Case, Node, SMALL_CACHE_BYTES, SMALL_CACHES, Window, Workload};
+use super::case::{Case, Node, SMALL_CACHE_BYTES, SMALL_CACHES, Window, Workload};
 use crate::lockstep::{PATIENCE, PRODUCE_VERSION, TIME, ensure_appended};
 use base::Random;
 use batch::{BATCH_HEADER_SIZE, BatchBuilder, BatchView, Codec, update_crc};

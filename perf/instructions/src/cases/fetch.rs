@@ -1,7 +1,7 @@
 //! A consumer of one partition, with a fetch session as Kafka's consumer has one: at the end of the log, and far behind
 //! it.
 
-use super::{Case, Node, SMALL_CACHE_BYTES, SMALL_CACHES, WARM_UP_ROUNDS, Window, Workload};
+use super::case::{Case, Node, SMALL_CACHE_BYTES, SMALL_CACHES, WARM_UP_ROUNDS, Window, Workload};
 use crate::lockstep::{PATIENCE, PRODUCE_VERSION, TIME, ensure_appended, one_record};
 use base::Random;
 use batch::{BatchBuilder, Batches};
@@ -129,8 +129,8 @@ impl Workload for AtTheEnd {
     }
 }
 
-/// The fetches must have waited for their records, and got them from memory. The kernel may deliver a fetch so late that
-/// its record overtakes it, so one in twenty need not wait.
+/// The fetches must have waited for their records, and got them from memory. The kernel may deliver a fetch so late
+/// that its record overtakes it, so one in twenty need not wait.
 fn ensure_waited(window: &Window) -> Result<()> {
     let waits = window.growth.sum("pollux_fetch_waits_total")?;
     if waits < window.units * 0.95 {

@@ -1,6 +1,6 @@
 //! One produce request at a time, with 50 batches for 50 partitions. Each batch has one record of 1 KiB.
 
-use super::{Case, Node, Window, Workload};
+use super::case::{Case, Node, Window, Workload};
 use crate::lockstep::{PRODUCE_VERSION, ensure_appended, one_record};
 use perf::client::Connection;
 use perf::nodes::Result;
