@@ -8,6 +8,7 @@ mod frame_error;
 mod gzip;
 mod lz4;
 mod snappy;
+mod step;
 mod zstandard;
 
 use frame_error::FrameError;
@@ -15,6 +16,8 @@ use gzip::GzipReader;
 use lz4::Lz4Reader;
 use snappy::SnappyReader;
 use std::io::Write;
+pub(crate) use step::Step;
+use step::copy_next;
 use zstandard::ZstdReader;
 
 /// The codec of a batch. The numbers are those of the attribute bits.
@@ -122,16 +125,6 @@ enum Source<B> {
     Finished,
 }
 
-/// The result of one step of decompression.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
-    /// So many bytes were written. There may be none, although the stream goes on.
-    Wrote(usize),
-    /// Nothing was written. The next step decompresses a block that is larger than the output, and may take long.
-    BeforeLongBlock,
-    End,
-}
-
 /// A helper thread that decompresses more than `GIVES_WAY_FROM` bytes yields its CPU after each `GIVES_WAY_EVERY`
 /// bytes. Otherwise it may keep the CPU for a time slice of the scheduler, which is several milliseconds. Then it delays
 /// flushes to the device on the same CPU, and all acknowledgements that wait for them. Neither a lower priority nor a
@@ -216,14 +209,6 @@ impl<B: AsRef<[u8]>> Inflater<B> {
             Codec::Gzip => 20_000 + 2 * bytes,
         }
     }
-}
-
-/// Copies the bytes from `position` on into `out`, and moves the position. `None` if no bytes are left.
-fn copy_next(bytes: &[u8], position: &mut usize, out: &mut [u8]) -> Option<Step> {
-    let count = (bytes.len() - *position).min(out.len());
-    out[..count].copy_from_slice(&bytes[*position..*position + count]);
-    *position += count;
-    (count > 0).then_some(Step::Wrote(count))
 }
 
 /// The memory that is reserved first is this many times the compressed size. Most batches need less.

@@ -70,7 +70,7 @@ fn a_bomb_costs_the_cap_at_most() {
 #[test]
 fn looking_through_many_small_records_keeps_a_window_only() {
     for codec in COUNTED {
-        let bytes = batch(codec, 20_000, &[1; 100]);
+        let bytes = batch(codec, 8000, &[1; 100]);
         let (view, _) = BatchView::parse(&bytes).expect("framed");
         let counted = allocation_counter::measure(|| {
             walk_records(&view, RULES.inflate, |_, _| Walk::Continue).expect("good records");

@@ -1,4 +1,4 @@
-//! Produce requests get the same answers on the direct path and on the general path, and leave the same journal.
+//! Produce requests get the same answers on the direct, the spread and the general path, and leave the same journal.
 
 use crate::partitions::{self, Node, broker, format, new_disk, store_options};
 use arena::Arena;
@@ -31,7 +31,7 @@ struct World {
     sessions: Sessions,
     /// There is one client. With several, the order of their batches would depend on the path.
     peer: SimPeer,
-    /// Produce commands, which only the general path sends.
+    /// Produce commands, which the direct path does not send.
     commands: usize,
     /// Batches of the direct path.
     appends: usize,
@@ -238,7 +238,8 @@ impl Client {
         Some(batch.into())
     }
 
-    fn request(&mut self, correlation_id: i32) -> Vec<u8> {
+    /// The same request twice, with each of these timeouts. `None` chooses one at random.
+    fn request(&mut self, correlation_id: i32, timeouts: Option<[i32; 2]>) -> [Vec<u8>; 2] {
         let version = 3 + self.random.below(11) as i16;
         let mut topic_data = Vec::new();
         for _ in 0..[1, 1, 1, 0, 2, 3][self.random.below(6) as usize] {
@@ -260,23 +261,35 @@ impl Client {
         }
         let acks = [-1, -1, -1, 1, 1, 0, 7][self.random.below(7) as usize];
         let timeout_ms = [30_000, 30_000, 0, -5][self.random.below(4) as usize];
-        let request = ProduceRequest { acks, timeout_ms, topic_data, ..Default::default() };
-        let mut frame = BytesMut::new();
-        encode_request(&mut frame, version, correlation_id, Some("client"), &request).unwrap();
-        frame.to_vec()
+        timeouts.unwrap_or([timeout_ms; 2]).map(|timeout_ms| {
+            let request = ProduceRequest { acks, timeout_ms, topic_data: topic_data.clone(), ..Default::default() };
+            let mut frame = BytesMut::new();
+            encode_request(&mut frame, version, correlation_id, Some("client"), &request).unwrap();
+            frame.to_vec()
+        })
     }
 }
 
 #[test]
-fn both_paths_give_the_same_answers_and_the_same_journal() {
+fn the_spread_path_gives_the_answers_and_the_journal_of_the_direct_one() {
+    compare_paths(None);
+}
+
+/// A negative timeout means the same as 0, but only the general path takes it.
+#[test]
+fn the_general_path_gives_the_answers_and_the_journal_of_the_direct_one() {
+    compare_paths(Some([0, -5]));
+}
+
+fn compare_paths(timeouts: Option<[i32; 2]>) {
     let (mut direct, mut general) = (World::new(CoreId(0)), World::new(CoreId(1)));
     let mut client = Client { random: Random::from_seed(77), sequences: vec![0; 4 * TOPICS as usize] };
     let mut answered = 0;
     for step in 0..1200 {
         for number in 0..client.random.below(6) {
-            let request = client.request(step * 10 + number as i32);
-            direct.peer.write(&request);
-            general.peer.write(&request);
+            let request = client.request(step * 10 + number as i32, timeouts);
+            direct.peer.write(&request[0]);
+            general.peer.write(&request[1]);
         }
         for _ in 0..client.random.below(12) {
             direct.turn();

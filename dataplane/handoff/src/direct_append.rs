@@ -1,5 +1,5 @@
 //! Batches of Produce requests whose partitions are all led by the core that received them. They need no command: the
-//! session and the partitions exchange them within the turn (dataplane/README.md#the-direct-path).
+//! session and the partitions exchange them within the turn (dataplane/PRODUCE.md#the-direct-path).
 
 use crate::command::{Acks, EntryIndex};
 use crate::outcome::Produced;

@@ -217,7 +217,7 @@ impl Partitions {
             Some(JobOwner::CheckBatch(batch)) => {
                 let check: Box<LongCheck> = (work as Box<dyn Any>).downcast().expect("the job is a check");
                 let context = &mut Context { now, store, effects: &mut self.effects };
-                self.appender.checks.on_job_finished();
+                self.appender.checks_mut().on_job_finished();
                 self.appender.on_checked(context, &mut self.table, batch, check.into_outcome());
             }
             Some(JobOwner::FindTime(owner)) => {
@@ -231,7 +231,7 @@ impl Partitions {
     /// Handles expired timers, and continues with long checks and long lists of waiting fetches.
     pub fn on_time(&mut self, now: Now, store: &mut Store) {
         self.appender.run_checks(&mut Context { now, store, effects: &mut self.effects }, &mut self.table);
-        self.appender.checks.end_turn();
+        self.appender.checks_mut().end_turn();
         self.waiting_fetches.continue_work(store, &mut self.table);
         let mut expired = std::mem::take(&mut self.expired);
         self.effects.take_expired_timers(now, TIMERS_PER_TURN, &mut expired);
@@ -262,7 +262,7 @@ impl Partitions {
 
     /// When `on_time` has to be called next.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let goes_on = self.waiting_fetches.has_work() || self.appender.checks.has_work();
+        let goes_on = self.waiting_fetches.has_work() || self.appender.checks().has_work();
         if goes_on { Some(Monotonic::ZERO) } else { self.effects.next_deadline() }
     }
 

@@ -78,7 +78,7 @@ fn a_batch_for_a_partition_that_the_core_lacks_is_not_overtaken() {
 fn a_batch_that_was_being_checked_when_the_leader_resigned_is_not_overtaken() {
     let mut node = Node::new(64, 5);
     node.lead(P(1), 0, &[]);
-    let mut compressed = builder(5, 100_000, START.wall.0);
+    let mut compressed = builder(5, 400_000, START.wall.0);
     compressed.producer(BatchProducer { id: ProducerId(1), epoch: ProducerEpoch(0), base_sequence: Some(Sequence(0)) });
     let request_id = node.produce_async(Acks::All, P(1), compressed.compression(Codec::Zstd.into()).build());
     assert_eq!(node.work.len(), 1, "a helper thread has the batch");

@@ -141,10 +141,11 @@ fn a_batch_waits_for_the_check_of_the_batch_before() {
     let mut node = Node::new(64, 6);
     node.lead(P(1), 0, &[]);
     node.hold_work = true;
-    let packed = builder(2000, 100, START.wall.0).compression(Codec::Zstd.into()).build();
+    // This inflates to more than the loop checks itself.
+    let packed = builder(2000, 5000, START.wall.0).compression(Codec::Zstd.into()).build();
     let first = node.produce_async(Acks::All, P(1), packed);
     let plain = node.produce_async(Acks::All, P(1), batch(1, 10));
-    node.turns(50);
+    node.turns(200);
     assert_eq!((node.work.len(), node.outcomes.len()), (1, 0));
     node.hold_work = false;
     assert_eq!(node.produced(first)[0].result.as_ref().map(|one| one.base_offset), Ok(Offset(0)));

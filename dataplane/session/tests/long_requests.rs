@@ -10,7 +10,8 @@ use common::Bench;
 use handoff::*;
 use net::sim::{SimFaults, SimPeer, SimStreams};
 use pollux_session::limits::{
-    DESCRIBED_PRODUCERS_MAX, ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX, PRODUCE_COMMANDS_MAX, REQUESTS_A_TURN,
+    BATCHES_AT_ONCE, DESCRIBED_PRODUCERS_MAX, ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX, ORDINARY_BATCHES_MAX,
+    PRODUCE_COMMANDS_MAX, REQUESTS_A_TURN,
 };
 use pollux_session::{HelperJob, Sessions, Turn};
 use std::time::Duration;
@@ -256,6 +257,29 @@ fn helper_threads_handle_long_requests_and_cores_are_asked_in_batches() {
     assert_eq!(world.read::<MetadataRequest>(12, 4).topics.len(), TOPICS);
 }
 
+/// A negative timeout sends a request down the general path.
+fn unusual(request: ProduceRequest) -> ProduceRequest {
+    ProduceRequest { timeout_ms: -1, ..request }
+}
+
+#[test]
+fn an_ordinary_produce_needs_no_helper_and_few_commands() {
+    const { assert!(TOPICS <= ORDINARY_BATCHES_MAX) };
+    for (topics, cores, commands) in [(50, 4, 4), (TOPICS, 1, TOPICS.div_ceil(BATCHES_AT_ONCE))] {
+        let mut world = World::new();
+        world.bench.sessions.on_view(common::view_on_cores((0..topics).map(|n| (name(n).to_string(), id(n))), cores));
+        // A helper drops the earlier view.
+        world.settle();
+        world.run_helpers();
+        world.send(9, &produce(0..topics, "first"));
+        assert_eq!((world.run_helpers(), world.commands.len()), (0, commands));
+        world.answer_commands();
+        let answer = world.read::<ProduceRequest>(9, 1);
+        assert_eq!(answer.responses.len(), topics);
+        assert!(answer.responses.iter().all(|topic| topic.partition_responses[0].base_offset == 7));
+    }
+}
+
 #[test]
 fn no_request_overtakes_a_long_produce_of_its_connection() {
     let mut world = World::new();
@@ -265,7 +289,7 @@ fn no_request_overtakes_a_long_produce_of_its_connection() {
     // The network keeps a buffer for the next bytes.
     let idle = world.bench.arena.used_bytes();
     world.send(9, &produce(3..4, "first"));
-    world.send(9, &produce(0..TOPICS, "second"));
+    world.send(9, &unusual(produce(0..TOPICS, "second")));
     world.send(9, &produce(3..4, "third"));
     assert_eq!(world.commands.len(), 1, "the third Produce waits, although it is short");
     assert_eq!(world.run_helpers(), 1);
@@ -294,7 +318,7 @@ fn no_request_overtakes_a_produce_that_needs_many_commands() {
     // A helper drops the earlier view.
     world.settle();
     world.run_helpers();
-    world.send(9, &produce(0..SHORT, "first"));
+    world.send(9, &unusual(produce(0..SHORT, "first")));
     world.send(9, &produce(SHORT - 1..SHORT, "second"));
     assert_eq!(world.run_helpers(), 0, "the loop reads both requests itself");
     assert!(world.answer_commands().0 > PRODUCE_COMMANDS_MAX + 1);

@@ -234,6 +234,8 @@ mod tests {
         let (mut spoken, silent) = (read(&text, &[]).unwrap(), read("", &[]).unwrap());
         assert!(spoken.node.metrics_required && !silent.node.metrics_required, "only a port that is named is needed");
         spoken.node.metrics_required = false;
+        assert!(!spoken.network.caches_grow && silent.network.caches_grow, "a size that is named holds");
+        spoken.network.caches_grow = true;
         assert_eq!((spoken.node, spoken.data), (silent.node, silent.data));
         assert_eq!((spoken.network, spoken.listeners), (silent.network, silent.listeners));
     }

@@ -7,7 +7,6 @@ use crate::journal::Journal;
 use crate::memory::Memory;
 use crate::numbers::Numbers;
 use crate::partition_table::{PartitionQueue, PartitionTable};
-use crate::read::block_cache::BlockCache;
 use crate::read::page_cache::PageCache;
 use crate::read::read_cache::ReadCache;
 use crate::space::core_space::CoreSpace;
@@ -34,7 +33,6 @@ pub struct Resources {
     pub requests: DeviceRequests,
     pub page_cache: PageCache,
     pub read_cache: ReadCache,
-    pub block_cache: BlockCache,
     pub backpressure: Backpressure,
     /// Events for the owner of the store, since it last took them.
     pub events: Vec<LogEvent>,

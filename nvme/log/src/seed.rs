@@ -101,8 +101,8 @@ pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> Loade
             memory: Memory::new(arena),
             requests: DeviceRequests::new(seed.geometry.transfer_max, options.write_deadline),
             page_cache: Default::default(),
-            read_cache: ReadCache::new(options.read_cache / 2, options.index_cache),
-            block_cache: BlockCache::new(options.read_cache / 2, options.keeps_written_blocks),
+            read_cache: ReadCache::new(options.read_cache / 2, options.index_cache)
+                .with_blocks(BlockCache::new(options.read_cache / 2, options.keeps_written_blocks)),
             backpressure: Default::default(),
             events: Vec::new(),
         },

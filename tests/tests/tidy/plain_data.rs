@@ -8,6 +8,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "AbortedRead",
             "Appended",
             "BatchRun",
+            "BlockSpan",
             "CheckpointBlocks",
             "CleanableRange",
             "CleanedBatches",
@@ -44,9 +45,11 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "PlacedPart",
             "Placement",
             "ReadChunk",
+            "ReadLimits",
             "Recovered",
             "RecoveryReport",
             "Removal",
+            "ResponseBytes",
             "Rewritten",
             "SavedView",
             "ShardSeed",
@@ -126,6 +129,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
     (
         "partition",
         &[
+            "QueuedBatchId",
             "AnswerParts",
             "ClientBatch",
             "EntryToWait",

@@ -1,7 +1,7 @@
 //! Reads gzip in short steps. A stream may consist of several members (RFC 1952, section 2.2). As in Java, other bytes
 //! after a member are ignored.
 
-use super::Step;
+use super::step::Step;
 use flate2::bufread::GzDecoder;
 use std::io::{self, BufRead, Read};
 

@@ -5,7 +5,7 @@
 //! other.
 
 use super::frame_error::FrameError;
-use super::{Step, copy_next};
+use super::step::{Step, copy_next};
 use lz4_flex::block::{DecompressError, decompress_into};
 use twox_hash::XxHash32;
 

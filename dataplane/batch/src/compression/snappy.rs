@@ -2,7 +2,7 @@
 //! lengths. Other clients write one block without header. Both are read.
 
 use super::frame_error::FrameError;
-use super::{Step, copy_next};
+use super::step::{Step, copy_next};
 use std::ops::Range;
 
 /// The first eight bytes of the header. Two version numbers follow: that of the writer, and the oldest version that can

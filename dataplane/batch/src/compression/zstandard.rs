@@ -1,7 +1,7 @@
 //! Reads Zstandard frames, one block in each step. As in Kafka, no bytes are an empty stream.
 
-use super::Step;
 use super::frame_error::FrameError;
+use super::step::Step;
 use std::cell::Cell;
 use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, get_error_name};
 

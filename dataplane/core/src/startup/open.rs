@@ -39,7 +39,7 @@ pub(crate) struct Shared {
     /// Registers the memory of the log with the cards and with the device. `None` if the device alone decides.
     pub(crate) log_dma: Option<Arc<dyn Dma>>,
     /// The memory that the node may use. `None` if its caches have fixed sizes.
-    memory: Option<HostMemory>,
+    pub(crate) memory: Option<HostMemory>,
     pub(crate) terminate: Arc<AtomicBool>,
     /// The metadata offset that created the newest stored partition, once all cores are built. Negative without one.
     pub(crate) newest_creation: AtomicI64,

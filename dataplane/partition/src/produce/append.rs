@@ -25,12 +25,12 @@ use nvme_log::{AppendError, AppendMode, Appended, Store};
 
 pub(crate) struct Appender {
     pub(crate) requests: AppendRequests,
-    pub(crate) checks: CheckQueue,
     pub(crate) markers: MarkerRequests,
     pub(crate) parked: ParkedBatches,
     pub(crate) guards: Guards,
     pub(crate) refused: RefusedBatches,
     pub(crate) transaction_watch: TransactionWatch,
+    checks: CheckQueue,
     /// `transaction.partition.verification.enable`.
     verifies: bool,
     /// A copy of a received batch in which the leader changes the timestamps. The memory is reused.
@@ -108,6 +108,14 @@ impl Appender {
             self.checks.push(context.effects, QueuedBatchId { partition: token, number }, check);
         }
         self.run_queue(context, token, partition);
+    }
+
+    pub(crate) fn checks(&self) -> &CheckQueue {
+        &self.checks
+    }
+
+    pub(crate) fn checks_mut(&mut self) -> &mut CheckQueue {
+        &mut self.checks
     }
 
     /// Goes on with long checks for the rest of this turn's time, and appends the batches that pass.

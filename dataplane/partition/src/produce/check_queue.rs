@@ -1,5 +1,5 @@
 //! The long checks of one core's batches. The loop works on one at a time, for a part of each turn
-//! (dataplane/README.md#compressed-batches).
+//! (dataplane/PRODUCE.md#compressed-batches).
 
 use crate::effects::{Effects, JobOwner};
 use crate::tokens::PartitionToken;

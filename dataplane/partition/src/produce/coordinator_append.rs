@@ -37,7 +37,7 @@ pub(crate) fn on_coordinator_append(
     for (range, checked) in checked {
         let (owner, bytes) = (AppendOwner::Coordinator { request }, BatchBytes::Shared(batches.slice(range)));
         if let Some((number, check)) = partition.append_queue.push(now, owner, bytes, &rules, checked) {
-            appender.checks.push(context.effects, QueuedBatchId { partition: token, number }, check);
+            appender.checks_mut().push(context.effects, QueuedBatchId { partition: token, number }, check);
         }
     }
     appender.run_queue(context, token, partition);

@@ -1,5 +1,5 @@
 //! Finds the batch in the first bytes of a large Produce request. The core can then receive the rest of the request
-//! into memory of the log (dataplane/README.md#large-batches).
+//! into memory of the log (dataplane/PRODUCE.md#large-batches).
 
 use crate::request::PRODUCE_TOPIC_IDS_SINCE;
 use base::{PartitionId, PartitionIndex, TopicId};

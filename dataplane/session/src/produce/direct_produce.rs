@@ -60,7 +60,8 @@ impl DirectProduce {
         let (transactional_id, id_end) = (d.nullable_text_bytes(flexible).ok()?, d.position());
         let acks = Acks::from_number(d.i16().ok()?)?;
         let timeout = Duration::from_millis(u64::try_from(d.i32().ok()?).ok()?);
-        let topic_count = d.nullable_count(flexible).ok()?.filter(|count| *count > 0)?;
+        let topic_count =
+            d.nullable_count(flexible).ok()?.filter(|count| (1..=ORDINARY_BATCHES_MAX).contains(count))?;
         let mut transactional = TransactionalBatches::default();
         self.batches.clear();
         self.is_local = true;
@@ -71,7 +72,7 @@ impl DirectProduce {
                 false => topics.by_name(cluster.view, d.nullable_text_bytes(flexible).ok()??),
             };
             let topic = topic.filter(|topic| !topic.is_internal())?;
-            let partition_count = d.nullable_count(flexible).ok()?.filter(|count| *count > 0)?;
+            let partition_count = d.nullable_count(flexible).ok()??;
             self.response.begin_topic(&topic.name, topic.id.0, partition_count);
             for _ in 0..partition_count {
                 let index = d.i32().ok()?;

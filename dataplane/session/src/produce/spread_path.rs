@@ -27,10 +27,9 @@ impl CommandLists {
     }
 }
 
-/// Sends all batches of a request to their cores. `cores` is the number of data cores.
+/// Sends all batches of a request to their cores.
 pub fn send_commands(
     effects: &mut Effects,
-    cores: u16,
     request_id: PendingRequestId,
     produce: &DirectProduce,
     acks: Acks,
@@ -43,9 +42,12 @@ pub fn send_commands(
         |at: std::ops::Range<u32>| Arc::from(String::from_utf8_lossy(&frame[at.start as usize..at.end as usize]));
     let transactional_id: Option<Arc<str>> = produce.transactional_id().map(text);
     open.clear();
-    open.resize(cores.into(), None);
     for (index, batch) in (0..).map(EntryIndex).zip(produce.batches()) {
-        let place = &mut open[usize::from(batch.core.0)];
+        let core = usize::from(batch.core.0);
+        if core >= open.len() {
+            open.resize(core + 1, None);
+        }
+        let place = &mut open[core];
         let at = *place.get_or_insert_with(|| {
             let (entries, answers) = spare.pop().unwrap_or_default();
             let transactional_id = transactional_id.clone();

@@ -107,7 +107,7 @@ impl PendingRequests {
         let Some(PendingRequest { state: State::Spread(produce), .. }) = self.requests.get(to_token(id)) else {
             unreachable!("the request was just inserted")
         };
-        spread_path::send_commands(context.effects, context.node.cores, id, produce, acks, request);
+        spread_path::send_commands(context.effects, id, produce, acks, request);
     }
 
     /// All batches of such a request are answered.

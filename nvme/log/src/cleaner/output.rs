@@ -6,7 +6,7 @@ use crate::cleaning::PassError;
 use crate::device::device_requests::Purpose;
 use crate::journal::commit_effects::FreedExtent;
 use crate::partition::extent::{Extent, STRETCH_TARGET, blocks_for};
-use crate::read::read_scheduler::LEFT_TO_APPENDS;
+use crate::read::wanted_read::LEFT_TO_APPENDS;
 use crate::resources::Resources;
 use crate::space::core_space::{CoreSpace, NoSpace};
 use crate::space::limits::EXTENT_MAX;

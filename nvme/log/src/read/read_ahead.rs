@@ -3,8 +3,7 @@
 //! own read then finds it.
 
 use super::block_cache::AWAITED_TIME;
-use super::read_scheduler::LEFT_TO_APPENDS;
-use super::wanted_read::numbers_of;
+use super::wanted_read::{LEFT_TO_APPENDS, numbers_of};
 use crate::api::{LogPosition, LogSlot, Stretch};
 use crate::device::device_requests::{BlockSpan, Purpose};
 use crate::resources::Resources;
@@ -61,7 +60,7 @@ impl ReadAhead {
         };
         let expires = now + AWAITED_TIME;
         let is_sequential = self.note_reader(now, slot, bytes);
-        let share = resources.block_cache.awaited_max() / 2 / self.readers.len().max(1);
+        let share = resources.read_cache.blocks().awaited_max() / 2 / self.readers.len().max(1);
         let end = from + bytes.len as u64;
         let distance = if is_sequential { bytes.len.max(DISTANCE.min(share)) } else { 0 };
         let on_device = log.tail().first().map_or(log.end(), |piece| piece.position);
@@ -71,7 +70,7 @@ impl ReadAhead {
                 let start = positions.start.saturating_sub(extent.position());
                 let numbers = numbers_of(start..positions.end.min(extent.end()) - extent.position());
                 let tenancy = extent.state().tenancy;
-                let start = resources.block_cache.first_missing(tenancy, numbers.clone()).start;
+                let start = resources.read_cache.blocks().first_missing(tenancy, numbers.clone()).start;
                 if start < numbers.end && wishes.len() < WISHES_MAX {
                     wishes.push_back(Wish { slot, tenancy, numbers: start..numbers.end, expires });
                 }
@@ -131,7 +130,7 @@ impl ReadAhead {
                 continue;
             }
             // Guesses leave room for the responses of other readers.
-            let cache = &resources.block_cache;
+            let cache = resources.read_cache.blocks();
             let bytes_max = if is_named { cache.awaited_max() } else { cache.awaited_max() / 2 };
             let has_room = self.in_flight.len() < depth && cache.awaited_bytes() + self.in_flight_bytes < bytes_max;
             let goes_on = has_room && self.advance(&mut wish, limits, resources);
@@ -147,12 +146,12 @@ impl ReadAhead {
 
     /// Skips or reads the first blocks of a wish. Returns false if there is no memory for them.
     fn advance(&mut self, wish: &mut Wish, limits: ReadLimits, resources: &mut Resources) -> bool {
-        let Resources { partitions, block_cache, memory, requests, .. } = resources;
+        let Resources { partitions, read_cache, memory, requests, .. } = resources;
         let extent = partitions.get(wish.slot).and_then(|partition| partition.parts().extent(wish.tenancy));
         let written = extent.map_or(0, |extent| (extent.written() / BLOCK_SIZE as u64) as u32);
         wish.numbers.end = wish.numbers.end.min(written);
         let Some(extent) = extent.filter(|_| !wish.numbers.is_empty()) else { return true };
-        let mut missing = block_cache.first_missing(wish.tenancy, wish.numbers.clone());
+        let mut missing = read_cache.blocks().first_missing(wish.tenancy, wish.numbers.clone());
         wish.numbers.start = missing.start;
         match self.first_in_flight(wish.tenancy, &missing) {
             Some(span) if span.start <= missing.start => wish.numbers.start = span.end,
@@ -179,7 +178,7 @@ impl ReadAhead {
         self.in_flight_bytes -= span.count as usize * BLOCK_SIZE;
         match (completion.result, completion.operation) {
             (Ok(()), Some(Operation::Read { into, .. })) => {
-                resources.block_cache.add_read_ahead(now, span.tenancy, span.first, into.freeze());
+                resources.read_cache.blocks_mut().add_read_ahead(now, span.tenancy, span.first, into.freeze());
             }
             // A drive may take seconds for each attempt at a bad block.
             _ => [&mut self.named, &mut self.guessed]

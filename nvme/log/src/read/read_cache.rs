@@ -3,6 +3,7 @@
 
 use crate::api::Stretch;
 use crate::read::aborted_windows::AbortedWindows;
+use crate::read::block_cache::BlockCache;
 use arena::BufferRef;
 use base::{IdMap, Monotonic, Tenancy};
 use nvme_format::index::IndexEntry;
@@ -37,6 +38,7 @@ pub struct ReadCache {
     by_use: BTreeMap<u64, Tenancy>,
     uses: Cell<u64>,
     aborted: AbortedWindows,
+    blocks: BlockCache,
 }
 
 struct CachedIndex {
@@ -55,6 +57,18 @@ impl ReadCache {
             aborted: AbortedWindows::new(indexes_max / ABORTED_PART),
             ..ReadCache::default()
         }
+    }
+
+    pub fn with_blocks(self, blocks: BlockCache) -> ReadCache {
+        ReadCache { blocks, ..self }
+    }
+
+    pub fn blocks(&self) -> &BlockCache {
+        &self.blocks
+    }
+
+    pub fn blocks_mut(&mut self) -> &mut BlockCache {
+        &mut self.blocks
     }
 
     pub fn aborted(&self) -> &AbortedWindows {

@@ -2,11 +2,10 @@
 //! flight while a commit is. Consecutive stretches share a request, because they share blocks.
 
 use super::read_ahead::{ReadAhead, ReadLimits, ResponseBytes};
-use super::wanted_read::{Outcome, Reader, WantedRead, cached_stretch, extent_blocks};
+use super::wanted_read::{LEFT_TO_APPENDS, Outcome, Reader, WantedRead, cached_stretch, extent_blocks};
 use super::wanted_read::{numbers_of, report_unreadable, take_stretch};
 use crate::api::{LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
 use crate::device::device_requests::{BlockSpan, Purpose, READ_BLOCKS, ReadTarget};
-use crate::journal::COMMIT_MAX;
 use crate::resources::Resources;
 use arena::BufferRef;
 use base::{BLOCK_SIZE, BlockRange, IdMap, Monotonic, Now};
@@ -27,8 +26,6 @@ const ALONE_BLOCKS: u32 = 64;
 const TAIL_BYTES: u64 = 1 << 20;
 /// After this many tail reads, another read goes first, so that it is not delayed for ever.
 const TAIL_READS_MAX: u32 = 8;
-/// Memory that reads leave to appends.
-pub const LEFT_TO_APPENDS: usize = 2 * COMMIT_MAX;
 /// Time until the next attempt of a read that found no memory. Nothing tells the store when memory is free again.
 const MEMORY_RETRY: Duration = Duration::from_millis(1);
 /// Least time between two attempts to read a damaged stretch. Without it, a Java consumer that asked again at once had

@@ -76,14 +76,17 @@ impl TailCache {
 
     /// Returns the bytes of records in memory.
     pub fn memory_held(&self, resources: &Resources) -> usize {
-        self.cached.bytes + self.window.bytes + resources.read_cache.stretch_bytes() + resources.block_cache.bytes()
+        self.cached.bytes
+            + self.window.bytes
+            + resources.read_cache.stretch_bytes()
+            + resources.read_cache.blocks().bytes()
     }
 
     /// Keeps all caches within their budgets. If memory is short, halves them, and if nobody has used them for a while,
     /// empties them.
     pub fn poll(&mut self, now: Monotonic, resources: &mut Resources) {
         let is_idle = self.idleness.poll(now, resources.memory.take_use());
-        resources.block_cache.poll(now);
+        resources.read_cache.blocks_mut().poll(now);
         if is_idle && self.idleness.is_emptied && !resources.backpressure.was_freed() {
             return;
         }
@@ -92,7 +95,7 @@ impl TailCache {
         self.shrink_window(is_idle, is_short, resources);
         let waits_for_copy = self.evict(is_idle, is_short, resources);
         if is_idle || is_short {
-            resources.block_cache.shrink();
+            resources.read_cache.blocks_mut().shrink();
         }
         if is_idle {
             resources.journal.release_memory();
@@ -169,7 +172,7 @@ impl TailCache {
 
     /// When a cache has to shrink, or an idle store empties its caches.
     pub fn next_deadline(&self, resources: &Resources) -> Option<Monotonic> {
-        if resources.block_cache.is_too_large() {
+        if resources.read_cache.blocks().is_too_large() {
             return Some(Monotonic::ZERO);
         }
         let is_due = !self.idleness.is_emptied && self.memory_held(resources) > 0;

@@ -1,9 +1,9 @@
 //! One read that somebody waits for: which blocks the device has to deliver, and what becomes of them. Nobody gets bytes
 //! whose checksum is wrong.
 
-use super::read_scheduler::LEFT_TO_APPENDS;
 use crate::api::{AbortedRead, IndexRead, LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
 use crate::device::device_requests::{READ_BLOCKS, ReadTarget};
+use crate::journal::COMMIT_MAX;
 use crate::resources::Resources;
 use arena::BufferRef;
 use base::{BLOCK_SIZE, BlockRange, Monotonic, Tenancy};
@@ -14,6 +14,8 @@ use nvme_plan::DeviceError;
 use std::ops::Range;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
+/// Memory that reads leave to appends.
+pub const LEFT_TO_APPENDS: usize = 2 * COMMIT_MAX;
 
 /// Who gets the result of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -209,12 +211,12 @@ pub fn take_stretch(stretch: &Stretch, blocks: &BufferRef, resources: &mut Resou
 
 /// Returns a stretch if it is in a cache, and intact there.
 pub fn cached_stretch(stretch: &Stretch, resources: &mut Resources) -> Option<BufferRef> {
-    let Resources { read_cache, block_cache, memory, .. } = resources;
+    let Resources { read_cache, memory, .. } = resources;
     if let Some(bytes) = read_cache.stretch(stretch) {
         return Some(bytes.clone());
     }
     let allocate = |len| memory.allocate_for_read(len, LEFT_TO_APPENDS);
-    let blocks = block_cache.take(stretch.tenancy, numbers_of(stretch.bytes()), allocate)?;
+    let blocks = read_cache.blocks_mut().take(stretch.tenancy, numbers_of(stretch.bytes()), allocate)?;
     take_stretch(stretch, &blocks, resources).ok()
 }
 

@@ -1,7 +1,7 @@
 //! The reads and writes of the scrub. It has one request in flight at a time.
 
 use crate::device::device_requests::{Purpose, READ_BLOCKS};
-use crate::read::read_scheduler::LEFT_TO_APPENDS;
+use crate::read::wanted_read::LEFT_TO_APPENDS;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, Monotonic, Now, Tenancy};
 use nvme_format::BlockMap;

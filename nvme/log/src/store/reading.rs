@@ -72,12 +72,12 @@ impl Store {
     /// Returns the bytes in the block cache, and how many it may have.
     #[inline]
     pub fn block_cache_use(&self) -> (usize, usize) {
-        (self.resources.block_cache.bytes(), self.resources.block_cache.capacity())
+        (self.resources.read_cache.blocks().bytes(), self.resources.read_cache.blocks().capacity())
     }
 
     /// Lets the block cache have so many bytes more than `StoreOptions` give it. The arena must have room for them.
     pub fn set_block_cache_growth(&mut self, bytes: usize) {
-        self.resources.block_cache.set_growth(bytes);
+        self.resources.read_cache.blocks_mut().set_growth(bytes);
     }
 
     /// Ends the lease of a stretch that `locate` has found, and that nobody will read.

@@ -362,7 +362,7 @@ impl AppendCall<'_> {
     /// journal record follows when they are written. `buffer` is from `direct_buffer`. Returns the position of the
     /// batch.
     fn append_direct(&mut self, incoming: &Incoming<'_>, mut buffer: Buffer) -> u64 {
-        let Resources { partitions, numbers, space, journal, requests, page_cache, block_cache, memory, .. } =
+        let Resources { partitions, numbers, space, journal, requests, page_cache, read_cache, memory, .. } =
             &mut *self.resources;
         let (slot, random) = (self.slot, &mut self.appender.random);
         let partition = partitions.get_mut(slot).expect("checked before");
@@ -403,7 +403,7 @@ impl AppendCall<'_> {
         }
         let bytes =
             ExtentBytes { slot, from: write.range.start, promise: page_cache.promise(direct.len()), bytes: &direct };
-        bytes.keep_in(block_cache, tenancy, memory);
+        bytes.keep_in(read_cache.blocks_mut(), tenancy, memory);
         let writes =
             bytes.submit(self.now, Class::Commit, extent, requests, |write| Purpose::DirectWrite(write, version));
         self.appender.direct_writes += writes;

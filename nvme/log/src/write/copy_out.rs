@@ -38,7 +38,7 @@ impl CopyOut {
     /// Begins the partition's next copy-out, and adds its bytes to `copied`. Returns whether to try again in the
     /// next turn.
     fn copy_next(&mut self, now: Now, slot: LogSlot, copied: &mut usize, resources: &mut Resources) -> bool {
-        let Resources { partitions, memory, requests, page_cache, block_cache, .. } = resources;
+        let Resources { partitions, memory, requests, page_cache, read_cache, .. } = resources;
         let Some(partition) = partitions.get_mut(slot) else { return false };
         let is_due = |(step, _): &(CopyOutStep, _)| *step != CopyOutStep::Nothing;
         let due = partition.parts_mut().all_bytes_mut().map(|log| (log.next_copy_out(), log)).find(is_due);
@@ -64,7 +64,7 @@ impl CopyOut {
         *copied += buffer.len();
         let write = ExtentBytes { slot, from, promise: page_cache.promise(buffer.len()), bytes: &buffer.freeze() };
         if index.is_none() {
-            write.keep_in(block_cache, tenancy, memory);
+            write.keep_in(read_cache.blocks_mut(), tenancy, memory);
         }
         self.in_flight += write.submit(now, Class::CopyOut, extent, requests, |write| Purpose::CopyOut(write, index));
         // The partition stays in the queue only if work is left now. Otherwise every turn would make a tiny write.
