@@ -8,10 +8,6 @@
 //!
 //! A compressed batch that passes is stored as it was sent. The leader writes only into the header.
 
-mod long_check;
-
-pub use long_check::{CheckOutcome, CheckProgress, LongCheck, TURN_NANOS};
-
 use crate::builder::{BatchBuilder, BatchProducer};
 use crate::checked_batch::CheckedBatch;
 use crate::compression::{Codec, Compression, InflateError};
@@ -65,7 +61,7 @@ const NAMED_RECORDS_MAX: usize = 4096;
 
 impl AppendRules {
     /// The limits for a batch that is to be appended. `inflate` also covers batches that earlier settings have let in.
-    fn inflate_on_append(&self) -> InflateLimits {
+    pub(crate) fn inflate_on_append(&self) -> InflateLimits {
         let of_topic = (self.batch_bytes_max as usize).saturating_mul(INFLATE_RATIO_MAX).max(INFLATED_BYTES_ALLOWED);
         InflateLimits { batch_bytes_max: self.inflate.batch_bytes_max.min(of_topic), ..self.inflate }
     }
@@ -236,7 +232,11 @@ impl From<StreamError> for BatchRefusal {
 }
 
 /// All checks that do not read the records. Returns the codec.
-fn check_head(view: &BatchView<'_>, header: &BatchHeader, rules: &AppendRules) -> Result<Codec, BatchRefusal> {
+pub(crate) fn check_head(
+    view: &BatchView<'_>,
+    header: &BatchHeader,
+    rules: &AppendRules,
+) -> Result<Codec, BatchRefusal> {
     if rules.origin == AppendOrigin::Client && header.base_offset != Offset::ZERO {
         return Err(BatchRefusal::Invalid(InvalidBatch::BaseOffset(header.base_offset.0)));
     }
@@ -266,7 +266,7 @@ fn check_stored_size(size: usize, rules: &AppendRules) -> Result<(), BatchRefusa
 
 /// Finds the end of the batch, and checks that no other batch follows. As in Kafka, an incomplete batch behind it is
 /// ignored.
-fn only_batch<'a>(bytes: &'a [u8], rules: &AppendRules) -> Result<BatchView<'a>, BatchRefusal> {
+pub(crate) fn only_batch<'a>(bytes: &'a [u8], rules: &AppendRules) -> Result<BatchView<'a>, BatchRefusal> {
     let (view, rest) = BatchView::parse(bytes).map_err(framing)?;
     if view.codec() == Ok(Codec::Zstd) && !rules.zstd_allowed {
         return Err(BatchRefusal::ZstdNotAllowed);
@@ -335,7 +335,7 @@ fn check_framed(
 
 /// The result for a batch whose records were all visited.
 #[inline]
-fn conclude(
+pub(crate) fn conclude(
     header: &BatchHeader,
     codec: Codec,
     rules: &AppendRules,
@@ -367,7 +367,7 @@ fn conclude(
 }
 
 /// What the records of a batch have shown so far.
-struct RecordsCheck {
+pub(crate) struct RecordsCheck {
     now: WallMillis,
     max_timestamp: WallMillis,
     refused: Vec<RecordRefusal>,
@@ -375,12 +375,18 @@ struct RecordsCheck {
 }
 
 impl RecordsCheck {
-    fn new(now: WallMillis) -> RecordsCheck {
+    pub(crate) fn new(now: WallMillis) -> RecordsCheck {
         RecordsCheck { now, max_timestamp: NO_TIMESTAMP, refused: Vec::new(), misnumbered: None }
     }
 
     #[inline]
-    fn visit(&mut self, header: &BatchHeader, rules: &AppendRules, index: u32, record: RecordSummary) -> Walk {
+    pub(crate) fn visit(
+        &mut self,
+        header: &BatchHeader,
+        rules: &AppendRules,
+        index: u32,
+        record: RecordSummary,
+    ) -> Walk {
         if i64::from(record.offset_delta) != i64::from(index) {
             self.misnumbered = Some(InvalidBatch::OffsetDelta { index, offset_delta: record.offset_delta });
             return Walk::Stop;
@@ -443,7 +449,7 @@ fn refuse_timestamp(
 /// The largest uncompressed batch that a loop checks itself. 4,096 records in 256 KiB take 100 us: 20 ns for each
 /// record, and 33 us for each MiB of large records. 1 KiB takes 80 to 200 ns.
 const INLINE_RECORDS_MAX: i32 = 4096;
-const INLINE_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const INLINE_BYTES_MAX: usize = 256 * 1024;
 /// The largest compressed batch that a loop checks at once. That takes 1 to 25 us in any codec.
 const INLINE_PACKED_BYTES_MAX: usize = 2 * 1024;
 const INLINE_INFLATED_BYTES_MAX: usize = 16 * 1024;

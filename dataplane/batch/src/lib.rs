@@ -16,6 +16,7 @@ mod checked_batch;
 pub mod compression;
 pub mod control;
 pub mod header;
+pub mod long_check;
 pub mod record;
 mod record_summary;
 pub mod stream;

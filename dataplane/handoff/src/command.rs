@@ -1,7 +1,7 @@
 //! Commands from the core of a connection to the core that owns partitions. A request has one command at a time at each
 //! core. Entries keep the order of the request.
 
-use crate::outcome::Produced;
+use crate::entry::{EntryIndex, Produced};
 use crate::refused_batch::RefusedBatch;
 use arena::Parcel;
 use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId};
@@ -14,10 +14,6 @@ pub struct PendingRequestId {
     pub slot: u32,
     pub generation: u32,
 }
-
-/// The index of an entry in its request. The response has the answers in this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct EntryIndex(pub u32);
 
 #[derive(Debug)]
 pub enum Command {

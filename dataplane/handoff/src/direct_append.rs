@@ -1,8 +1,8 @@
 //! Batches of Produce requests whose partitions are all led by the core that received them. They need no command: the
 //! session and the partitions exchange them within the turn (dataplane/PRODUCE.md#the-direct-path).
 
-use crate::command::{Acks, EntryIndex};
-use crate::outcome::Produced;
+use crate::command::Acks;
+use crate::entry::{EntryIndex, Produced};
 use arena::BufferRef;
 use base::PartitionId;
 use std::ops::Range;

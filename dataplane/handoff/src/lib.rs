@@ -8,6 +8,7 @@
 
 pub mod command;
 pub mod direct_append;
+pub mod entry;
 pub mod error;
 pub mod outcome;
 pub mod partition_notice;
@@ -16,6 +17,7 @@ pub mod ring;
 
 pub use command::*;
 pub use direct_append::*;
+pub use entry::*;
 pub use error::*;
 pub use outcome::*;
 pub use partition_notice::*;

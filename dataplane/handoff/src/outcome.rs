@@ -1,6 +1,7 @@
 //! The answers of the core that owns the partitions. Entries come in any order, with their index in the request.
 
-use crate::command::{EntryIndex, PendingRequestId, ProduceEntry, StoredRange};
+use crate::command::{PendingRequestId, ProduceEntry, StoredRange};
+use crate::entry::{EntryIndex, Produced};
 use crate::error::*;
 use arena::Parcel;
 use base::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
@@ -66,21 +67,6 @@ pub enum Outcome {
         id: u64,
         results: Vec<(PartitionId, Result<(), ProduceError>)>,
     },
-}
-
-#[derive(Debug)]
-pub struct Produced {
-    pub index: EntryIndex,
-    pub result: Result<AppendedBatch, ProduceError>,
-    pub log_start: Offset,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AppendedBatch {
-    pub base_offset: Offset,
-    /// The time of the append in milliseconds, for topics with LogAppendTime.
-    pub append_time: Option<i64>,
-    pub log_start: Offset,
 }
 
 #[derive(Debug)]

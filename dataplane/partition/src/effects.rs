@@ -2,8 +2,7 @@
 //! `Effects` remembers which request a job, a read or a timer belongs to.
 
 use crate::changes::retries::RetryQueue;
-use crate::produce::check_queue::QueuedBatchId;
-use crate::tokens::RequestToken;
+use crate::tokens::{QueuedBatchId, RequestToken};
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
 use handoff::{DirectAnswer, Outcome, PartitionNotice, Verification};
 use nvme_log::{ReadTicket, Store};

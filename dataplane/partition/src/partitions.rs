@@ -23,7 +23,7 @@ use crate::replica::{Replica, RoleChange};
 use crate::tokens::{PartitionToken, RequestToken};
 use crate::transactions::markers::{on_markers_deadline, on_write_markers};
 use base::{CoreId, Monotonic, NodeId, Now, Offset, PartitionId, Work};
-use batch::check::LongCheck;
+use batch::long_check::LongCheck;
 use handoff::{
     Command, DirectAnswer, DirectAppend, DirectRequestId, Fetch, Internal, PartitionError, PartitionNotice, ReaderKind,
     RefusedBatch,

@@ -8,3 +8,10 @@ pub(crate) struct PartitionToken(pub SlotToken);
 
 /// Names a request among the requests of its kind.
 pub(crate) type RequestToken = SlotToken;
+
+/// Names a batch in the append queue of its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct QueuedBatchId {
+    pub partition: PartitionToken,
+    pub number: u64,
+}

@@ -81,7 +81,7 @@ fn a_batch_that_was_being_checked_when_the_leader_resigned_is_not_overtaken() {
     let mut compressed = builder(5, 400_000, START.wall.0);
     compressed.producer(BatchProducer { id: ProducerId(1), epoch: ProducerEpoch(0), base_sequence: Some(Sequence(0)) });
     let request_id = node.produce_async(Acks::All, P(1), compressed.compression(Codec::Zstd.into()).build());
-    assert_eq!(node.work.len(), 1, "a helper thread has the batch");
+    assert!(node.outcomes.is_empty(), "the batch is being checked");
     node.apply(ReplicaAssignment { leader: None, ..assignment(P(1), 1, &[]) }).expect("it resigns");
     assert_eq!(node.produced(request_id)[0].result, Err(ProduceError::Partition(PartitionError::NotLeader)));
     node.lead(P(1), 2, &[]);

@@ -141,15 +141,15 @@ fn a_batch_waits_for_the_check_of_the_batch_before() {
     let mut node = Node::new(64, 6);
     node.lead(P(1), 0, &[]);
     node.hold_work = true;
-    // This inflates to more than the loop checks itself.
-    let packed = builder(2000, 5000, START.wall.0).compression(Codec::Zstd.into()).build();
+    // These records are larger than the loop checks itself.
+    let packed = builder(5, 400_000, START.wall.0).compression(Codec::Zstd.into()).build();
     let first = node.produce_async(Acks::All, P(1), packed);
     let plain = node.produce_async(Acks::All, P(1), batch(1, 10));
     node.turns(200);
     assert_eq!((node.work.len(), node.outcomes.len()), (1, 0));
     node.hold_work = false;
     assert_eq!(node.produced(first)[0].result.as_ref().map(|one| one.base_offset), Ok(Offset(0)));
-    assert_eq!(node.produced(plain)[0].result.as_ref().map(|one| one.base_offset), Ok(Offset(2000)));
+    assert_eq!(node.produced(plain)[0].result.as_ref().map(|one| one.base_offset), Ok(Offset(5)));
     // If the first batch is refused, the next one is appended.
     node.hold_work = true;
     let mut broken = builder(2000, 100, START.wall.0).compression(Codec::Gzip.into()).build();
@@ -161,7 +161,7 @@ fn a_batch_waits_for_the_check_of_the_batch_before() {
     node.turns(5);
     node.hold_work = false;
     assert!(node.produced(first)[0].result.is_err());
-    assert_eq!(node.produced(plain)[0].result.as_ref().map(|one| one.base_offset), Ok(Offset(2001)));
+    assert_eq!(node.produced(plain)[0].result.as_ref().map(|one| one.base_offset), Ok(Offset(6)));
 }
 
 /// Computes the CRC again, so that only the compressed bytes are wrong.

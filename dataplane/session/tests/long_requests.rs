@@ -131,7 +131,7 @@ impl World {
         let few = |count: usize| assert!(count <= ENTRIES_A_COMMAND, "{count} partitions in one command");
         Some(match self.commands.remove(0) {
             Command::Produce(Produce { request_id, entries, .. }) => {
-                few(entries.len());
+                assert!(entries.len() <= BATCHES_AT_ONCE, "{} batches in one command", entries.len());
                 let appended = AppendedBatch { base_offset: Offset(7), append_time: None, log_start: Offset(0) };
                 let produced = |index| Produced { index, result: Ok(appended), log_start: Offset(0) };
                 let mut done = Vec::new();

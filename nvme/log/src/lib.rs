@@ -55,6 +55,7 @@ pub use partition::cleanable::CleanableRange;
 pub use partition::epochs::EpochTable;
 pub use partition::producers::ProducerTable;
 pub use partition::transactions::Transactions;
+pub use read::block_cache::BlockCacheUse;
 pub use read::read_ahead::ResponseBytes;
 pub use scrub::rebuild::{BrokenChain, IndexRebuild};
 pub use scrub::split::{DamagedStretch, SplitStretch, split_stretch};

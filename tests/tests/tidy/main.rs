@@ -22,7 +22,8 @@ const ROOM_COMMENT_MAX: usize = 15;
 /// What a package may depend on, beside crates from outside: the table of packages. Dependencies of tests alone are
 /// free.
 const ALLOWED: &[(&str, &[&str])] = &[
-    ("base", &[]),
+    ("checksum", &[]),
+    ("base", &["checksum"]),
     ("arena", &["base"]),
     ("batch", &["base", "arena"]),
     ("mistakes", &[]),
@@ -107,7 +108,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const FREE: &[&str] = &["pollux", "tests", "perf", "instructions", "sim", "fuzz-targets"];
 
 /// Rooms where unsafe code has a place; each block of it carries its reason.
-const UNSAFE_ALLOWED: &[&str] = &["dpdk-sys", "spdk-sys", "tap-sys", "arena", "handoff", "nvme-device"];
+const UNSAFE_ALLOWED: &[&str] = &["dpdk-sys", "spdk-sys", "tap-sys", "checksum", "arena", "handoff", "nvme-device"];
 
 /// Tests that change their whole process, such as its limit of file descriptors, have an executable of their own.
 const OWN_PROCESS: &[(&str, &str)] = &[("net", "descriptors")];

@@ -4,11 +4,15 @@
 use crate::storage::host_memory::HostMemory;
 use arena::Arena;
 use base::{Call, Monotonic, Work};
-use nvme_log::Store;
+use nvme_log::{BlockCacheUse, Store};
 use std::time::Duration;
 
 /// All caches of a node take at most this part of the memory that it may use.
 pub(crate) const CACHED_PART: u64 = 4;
+/// New pages cost CPU time. So the cache takes only this part of its growth before consumers have missed records in it.
+const UNASKED_PART: usize = 4;
+/// A cache that has grown is emptied when nobody has used it for so long.
+const KEPT_TIME: Duration = Duration::from_secs(120);
 /// The host is short of memory when less than this part is available.
 const SHORT_PART: u64 = 10;
 const STEP_BYTES: usize = 8 << 20;
@@ -22,6 +26,8 @@ pub(crate) struct CacheGrowth {
     /// The capacity of the arena before it has grown.
     base: usize,
     sizes: Sizes,
+    /// The use of the cache at the last look that found a change, and the time of that look.
+    last_use: (u64, Monotonic),
     has_job: bool,
     next_look: Monotonic,
 }
@@ -33,9 +39,23 @@ struct Sizes {
     /// What the host had room for at the last look.
     allowed: usize,
     max: usize,
+    /// The bytes that consumers had missed when the cache began to grow.
+    missed_before: u64,
 }
 
 impl Sizes {
+    /// Whether the newest writes need another step of memory, and have earned it.
+    fn wants_step(&self, used: &BlockCacheUse) -> bool {
+        let earned = (self.max / UNASKED_PART) as u64 + (used.missed - self.missed_before);
+        used.written > 0
+            && used.written + STEP_BYTES > used.capacity.min(self.for_blocks().max(2 * STEP_BYTES))
+            && (self.growth + STEP_BYTES) as u64 <= earned
+    }
+
+    fn for_blocks(&self) -> usize {
+        self.growth - self.growth / GAPS_PART
+    }
+
     /// Each of the cores takes its share of what is available, or gives up its share of what is missing. Returns whether
     /// the cache has to shrink.
     fn on_look(&mut self, memory: HostMemory, cores: usize) -> bool {
@@ -54,15 +74,20 @@ impl CacheGrowth {
     /// `None` if the arena cannot grow.
     pub(crate) fn new(arena: &Arena) -> Option<CacheGrowth> {
         let (base, max) = (arena.capacity(), arena.capacity_max() - arena.capacity());
-        let sizes = Sizes { growth: 0, allowed: 0, max };
-        (max > 0).then(|| CacheGrowth { arena: arena.clone(), base, sizes, has_job: false, next_look: Monotonic::ZERO })
+        (max > 0).then(|| CacheGrowth {
+            arena: arena.clone(),
+            base,
+            sizes: Sizes { growth: 0, allowed: 0, max, missed_before: 0 },
+            last_use: (0, Monotonic::ZERO),
+            has_job: false,
+            next_look: Monotonic::ZERO,
+        })
     }
 
     /// Returns a job for a background thread, if one is due. Its result goes to `on_job`.
     #[inline]
     pub(crate) fn poll(&mut self, now: Monotonic, store: &mut Store) -> Option<Box<dyn Work>> {
-        let (held, capacity) = store.block_cache_use();
-        let is_filling = held > 0 && held + STEP_BYTES > capacity;
+        let is_filling = self.sizes.wants_step(&store.block_cache_use());
         let grows = is_filling && self.sizes.growth + STEP_BYTES <= self.sizes.allowed;
         let looks = now >= self.next_look && !self.has_job && (is_filling || self.sizes.growth > 0);
         if grows || looks { self.advance(now, store, grows, looks) } else { None }
@@ -70,12 +95,15 @@ impl CacheGrowth {
 
     #[cold]
     fn advance(&mut self, now: Monotonic, store: &mut Store, grows: bool, looks: bool) -> Option<Box<dyn Work>> {
+        let used = store.block_cache_use();
+        if used.uses != self.last_use.0 {
+            self.last_use = (used.uses, now);
+        }
         if grows {
             self.sizes.growth += STEP_BYTES;
             self.arena.grow(self.base + self.sizes.growth);
-        } else if store.block_cache_use().0 == 0 {
-            // An idle store has emptied its caches.
-            self.sizes = Sizes { growth: 0, allowed: 0, ..self.sizes };
+        } else if self.sizes.growth > 0 && now.since(self.last_use.1) >= KEPT_TIME {
+            self.sizes = Sizes { growth: 0, allowed: 0, missed_before: used.missed, ..self.sizes };
             self.apply(store);
             return None;
         }
@@ -96,7 +124,7 @@ impl CacheGrowth {
     }
 
     fn apply(&self, store: &mut Store) {
-        store.set_block_cache_growth(self.sizes.growth - self.sizes.growth / GAPS_PART);
+        store.set_block_cache_growth(self.sizes.for_blocks());
     }
 
     /// Returns whether the cache shrinks because the host is short of memory.
@@ -125,9 +153,27 @@ mod tests {
         for (before, available, after, allowed) in
             [(0, 7000, 0, 1000), (80, 1200, 80, 180), (80, 800, 80, 80), (400, 480, 240, 240), (80, 0, 0, 0)]
         {
-            let mut sizes = Sizes { growth: before * MIB, allowed: 0, max: 1000 * MIB };
+            let mut sizes = Sizes { growth: before * MIB, allowed: 0, max: 1000 * MIB, missed_before: 0 };
             let shrinks = sizes.on_look(HostMemory { total: 8000 << 20, available: available << 20 }, 2);
             assert_eq!((sizes.growth / MIB, sizes.allowed / MIB, shrinks), (after, allowed, after < before));
+        }
+    }
+
+    #[test]
+    fn only_writes_grow_the_cache_and_beyond_a_quarter_only_by_what_consumers_have_missed() {
+        // MiB: the growth, what is kept of writes, and what was missed.
+        for (growth, written, missed, wanted) in [
+            (0, 0, 0, false),
+            (0, 10, 0, true),
+            (80, 40, 500, false),
+            (80, 70, 0, true),
+            (248, 230, 0, false),
+            (248, 230, 6, true),
+        ] {
+            let sizes = Sizes { growth: growth * MIB, allowed: 0, max: 1000 * MIB, missed_before: 7 };
+            let (capacity, missed) = (sizes.for_blocks() + 16 * MIB, 7 + (missed << 20));
+            let used = BlockCacheUse { bytes: capacity, capacity, written: written * MIB, missed, uses: 1 };
+            assert_eq!(sizes.wants_step(&used), wanted, "{growth}, {written}");
         }
     }
 

@@ -414,8 +414,8 @@ impl Storage {
             (Counter::JournalCapacity, journal * block),
             (Counter::NamespaceFree, self.store.free_bytes()),
             (Counter::NamespaceUsed, self.store.used_bytes()),
-            (Counter::BlockCacheUsed, self.store.block_cache_use().0 as u64),
-            (Counter::BlockCacheCapacity, self.store.block_cache_use().1 as u64),
+            (Counter::BlockCacheUsed, self.store.block_cache_use().bytes as u64),
+            (Counter::BlockCacheCapacity, self.store.block_cache_use().capacity as u64),
             (Counter::Leaders, self.partitions.leader_count() as u64),
             (Counter::Partitions, self.store.partition_count() as u64),
         ] {

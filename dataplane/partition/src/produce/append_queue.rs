@@ -4,8 +4,8 @@
 use crate::tokens::RequestToken;
 use arena::{BufferRef, Parcel};
 use base::WallMillis;
-use batch::check::{CheckOutcome, LongCheck};
 use batch::header::ProducerStamp;
+use batch::long_check::{CheckOutcome, LongCheck};
 use batch::{AppendOrigin, AppendRules, BatchRefusal, BatchView, ValidationResult};
 use bytes::Bytes;
 use handoff::{Acks, DirectRequestId, EntryIndex};

@@ -2,19 +2,12 @@
 //! (dataplane/PRODUCE.md#compressed-batches).
 
 use crate::effects::{Effects, JobOwner};
-use crate::tokens::PartitionToken;
-use batch::check::{CheckOutcome, CheckProgress, LongCheck, TURN_NANOS};
+use crate::tokens::QueuedBatchId;
+use batch::long_check::{CheckOutcome, CheckProgress, LongCheck, TURN_NANOS};
 use std::collections::VecDeque;
 
 /// When more bytes wait, a helper thread takes a batch beside the loop.
 const WAITING_BYTES_MAX: usize = 512 << 10;
-
-/// Names a batch in the append queue of its partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct QueuedBatchId {
-    pub partition: PartitionToken,
-    pub number: u64,
-}
 
 #[derive(Default)]
 pub(crate) struct CheckQueue {
@@ -82,6 +75,7 @@ mod tests {
     use super::*;
     use crate::effects::PartitionOutputs;
     use crate::produce::append_queue::tests::{NOW, RULES};
+    use crate::tokens::PartitionToken;
     use base::{CoreId, Now, Random, SlotToken};
     use batch::{BatchBuilder, Codec};
 

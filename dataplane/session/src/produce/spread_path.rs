@@ -3,9 +3,9 @@
 //! received. The lists of a command come back with its outcome, so nothing is allocated.
 
 use crate::limits::{BATCHES_AT_ONCE, SPARE_COMMANDS_MAX};
-use crate::outputs::Effects;
 use crate::produce::direct_produce::DirectProduce;
 use crate::request::Request;
+use base::CoreId;
 use handoff::{Acks, Command, EntryIndex, PendingRequestId, Produce, ProduceEntry, Produced};
 use std::sync::Arc;
 
@@ -29,13 +29,13 @@ impl CommandLists {
 
 /// Sends all batches of a request to their cores.
 pub fn send_commands(
-    effects: &mut Effects,
+    CommandLists { spare, open }: &mut CommandLists,
+    commands: &mut Vec<(CoreId, Command)>,
     request_id: PendingRequestId,
     produce: &DirectProduce,
     acks: Acks,
     request: &Request,
 ) {
-    let (commands, CommandLists { spare, open }) = (&mut effects.outputs.commands, &mut effects.command_lists);
     let (frame, version) = (&request.frame, request.info.version);
     let deadline = produce.deadline().expect("the request has just begun");
     let text =
@@ -68,7 +68,7 @@ pub fn send_commands(
 
 /// Takes the outcome of a command. `spent` was its list of entries.
 pub fn on_produced(
-    effects: &mut Effects,
+    lists: &mut CommandLists,
     produce: &mut DirectProduce,
     mut answers: Vec<Produced>,
     spent: Vec<ProduceEntry>,
@@ -76,5 +76,5 @@ pub fn on_produced(
     for answer in answers.drain(..) {
         produce.on_answer(answer);
     }
-    effects.command_lists.recycle(spent, answers);
+    lists.recycle(spent, answers);
 }

@@ -107,7 +107,8 @@ impl PendingRequests {
         let Some(PendingRequest { state: State::Spread(produce), .. }) = self.requests.get(to_token(id)) else {
             unreachable!("the request was just inserted")
         };
-        spread_path::send_commands(context.effects, id, produce, acks, request);
+        let (lists, commands) = (&mut context.effects.command_lists, &mut context.effects.outputs.commands);
+        spread_path::send_commands(lists, commands, id, produce, acks, request);
     }
 
     /// All batches of such a request are answered.
@@ -144,7 +145,7 @@ impl PendingRequests {
                 return if goes_on { self.send_commands(context, id) } else { None };
             }
             (State::Spread(produce), Outcome::Produced { entries, spent, .. }) => {
-                spread_path::on_produced(context.effects, produce, entries, spent);
+                spread_path::on_produced(&mut context.effects.command_lists, produce, entries, spent);
                 return if produce.is_answered() { self.finish_spread(context, id) } else { None };
             }
             (State::Fetch(fetch), Outcome::Fetched { entries, .. }) => fetch.on_fetched(id, context.effects, entries),

@@ -50,6 +50,19 @@ impl DropOrder {
     }
 }
 
+/// What the owner of a store needs to know to size the block cache.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BlockCacheUse {
+    pub bytes: usize,
+    pub capacity: usize,
+    /// The bytes that were kept when they were written.
+    pub written: usize,
+    /// All bytes that were read ahead so far, because the cache lacked them.
+    pub missed: u64,
+    /// How often blocks were added or asked for so far.
+    pub uses: u64,
+}
+
 #[derive(Default)]
 pub struct BlockCache {
     spans: BTreeMap<SpanKey, Span>,
@@ -62,6 +75,8 @@ pub struct BlockCache {
     base: usize,
     growth: usize,
     keeps_written: bool,
+    missed: u64,
+    uses: u64,
 }
 
 impl BlockCache {
@@ -73,8 +88,18 @@ impl BlockCache {
         self.written.bytes + self.read.bytes + self.awaited_bytes
     }
 
-    pub fn capacity(&self) -> usize {
+    fn capacity(&self) -> usize {
         self.base + self.growth
+    }
+
+    #[inline]
+    pub fn usage(&self) -> BlockCacheUse {
+        let (missed, uses) = (self.missed, self.uses);
+        BlockCacheUse { bytes: self.bytes(), capacity: self.capacity(), written: self.written.bytes, missed, uses }
+    }
+
+    pub fn has_grown(&self) -> bool {
+        self.growth > 0
     }
 
     pub fn set_growth(&mut self, bytes: usize) {
@@ -105,6 +130,7 @@ impl BlockCache {
     pub fn add_read_ahead(&mut self, now: Monotonic, tenancy: Tenancy, first: u32, bytes: BufferRef) {
         if let Some(size) = self.insert((tenancy, first), Span { bytes, is_awaited: true }) {
             self.awaited_bytes += size;
+            self.missed += size as u64;
             self.expiries.push_back((now + AWAITED_TIME, (tenancy, first)));
         }
     }
@@ -117,6 +143,7 @@ impl BlockCache {
             return None;
         }
         self.spans.insert(key, span);
+        self.uses += 1;
         Some(size)
     }
 
@@ -145,6 +172,7 @@ impl BlockCache {
         numbers: Range<u32>,
         allocate: impl FnOnce(usize) -> Option<arena::Buffer>,
     ) -> Option<BufferRef> {
+        self.uses += 1;
         let (first, span) = self.span_with(tenancy, numbers.start)?;
         let (skipped, len) = ((numbers.start - first) as usize * BLOCK_SIZE, numbers.len() * BLOCK_SIZE);
         if skipped + len <= span.bytes.len() {
@@ -203,13 +231,13 @@ impl BlockCache {
         }
     }
 
-    /// Readers of a long backlog displace at most half of what was written last, and writers as much of what was read.
+    /// The growth is for what was written last, so readers of a long backlog do not displace that.
     fn evict_down_to(&mut self, bytes_max: usize) {
         for _ in 0..EVICTIONS {
             if self.bytes() <= bytes_max {
                 return;
             }
-            let has_read_most = self.read.bytes + self.awaited_bytes > self.written.bytes && self.read.bytes > 0;
+            let has_read_most = self.read.bytes + self.awaited_bytes > self.base && self.read.bytes > 0;
             let order = if has_read_most || self.written.bytes == 0 { &mut self.read } else { &mut self.written };
             let Some((_, key)) = order.keys.pop_first() else { return };
             order.bytes -= self.spans.remove(&key).expect("each span is in one order").size();
@@ -268,9 +296,9 @@ mod tests {
     }
 
     #[test]
-    fn a_long_backlog_leaves_half_of_the_cache_to_the_newest_writes() {
-        let mut cache = BlockCache::new(0, true);
-        cache.set_growth(20 * (BLOCK_SIZE + SPAN_OVERHEAD));
+    fn a_long_backlog_leaves_the_growth_to_the_newest_writes() {
+        let mut cache = BlockCache::new(5 * (BLOCK_SIZE + SPAN_OVERHEAD), true);
+        cache.set_growth(15 * (BLOCK_SIZE + SPAN_OVERHEAD));
         for number in 0..130 {
             if number < 30 {
                 cache.add_written(EXTENT, number, blocks(number..number + 1));
@@ -280,6 +308,6 @@ mod tests {
             }
             cache.poll(Monotonic::ZERO);
         }
-        assert_eq!([0..30, 20..130].map(|numbers| cache.first_missing(EXTENT, numbers)), [0..20, 30..120]);
+        assert_eq!([0..30, 20..130].map(|numbers| cache.first_missing(EXTENT, numbers)), [0..15, 30..125]);
     }
 }

@@ -94,7 +94,7 @@ impl TailCache {
         let is_short = resources.memory.take_shortage();
         self.shrink_window(is_idle, is_short, resources);
         let waits_for_copy = self.evict(is_idle, is_short, resources);
-        if is_idle || is_short {
+        if is_short || (is_idle && !resources.read_cache.blocks().has_grown()) {
             resources.read_cache.blocks_mut().shrink();
         }
         if is_idle {
@@ -168,6 +168,11 @@ impl TailCache {
             }
         }
         waits_for_copy
+    }
+
+    /// An idle store may have more to drop now.
+    pub fn look_again(&mut self) {
+        self.idleness.on_pass(true, 1);
     }
 
     /// When a cache has to shrink, or an idle store empties its caches.

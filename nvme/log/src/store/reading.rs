@@ -4,6 +4,7 @@ use super::Store;
 use crate::api::*;
 use crate::checkpoint::phase::CheckpointPhase;
 use crate::partition::Partition;
+use crate::read::block_cache::BlockCacheUse;
 use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
 use crate::read::read_ahead::ResponseBytes;
 use crate::read::wanted_read::cached_stretch;
@@ -69,15 +70,18 @@ impl Store {
         self.reads.read_ahead(now, slot, bytes, &self.resources);
     }
 
-    /// Returns the bytes in the block cache, and how many it may have.
     #[inline]
-    pub fn block_cache_use(&self) -> (usize, usize) {
-        (self.resources.read_cache.blocks().bytes(), self.resources.read_cache.blocks().capacity())
+    pub fn block_cache_use(&self) -> BlockCacheUse {
+        self.resources.read_cache.blocks().usage()
     }
 
-    /// Lets the block cache have so many bytes more than `StoreOptions` give it. The arena must have room for them.
+    /// Lets the block cache have so many bytes more than `StoreOptions` give it. The arena must have room for them. An idle
+    /// store empties this cache only while it has not grown.
     pub fn set_block_cache_growth(&mut self, bytes: usize) {
         self.resources.read_cache.blocks_mut().set_growth(bytes);
+        if bytes == 0 {
+            self.tail_cache.look_again();
+        }
     }
 
     /// Ends the lease of a stretch that `locate` has found, and that nobody will read.

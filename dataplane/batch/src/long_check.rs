@@ -2,8 +2,8 @@
 //! So decompression grows with the data cores. A helper thread does what no slice can hold, and goes on where the loop
 //! has stopped.
 
-use super::{AppendOrigin, AppendRules, BatchRefusal, INLINE_BYTES_MAX, RecordsCheck, ValidationResult};
-use super::{check_and_rebuild, check_batch, check_head, conclude, only_batch};
+use crate::check::{AppendOrigin, AppendRules, BatchRefusal, INLINE_BYTES_MAX, RecordsCheck, ValidationResult};
+use crate::check::{check_and_rebuild, check_batch, check_head, conclude, only_batch};
 use crate::compression::Codec;
 use crate::header::{BATCH_HEADER_SIZE, BatchHeader};
 use crate::record_summary::next_skimmed;

@@ -1,0 +1,135 @@
+//! Short inputs and products on x86-64, with the instructions `crc32` and `pclmulqdq`.
+//!
+//! The libraries need 900 instructions or 150 ns for the CRC of 1 KiB, and combine two CRCs in microseconds. A small
+//! append needs one such CRC and two products. This file takes 230 instructions for the CRC, and 20 for a product.
+#![allow(unsafe_code)]
+
+use crate::polynomial::{PERIOD, POLYNOMIAL};
+use std::arch::x86_64::{_mm_clmulepi64_si128, _mm_cvtsi32_si128, _mm_cvtsi128_si64};
+use std::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u32, _mm_crc32_u64};
+
+/// `crc32` has a latency of three cycles, so three lanes of the input are read side by side, in steps of so many bytes.
+const STEP: usize = 32;
+/// The most steps of a lane before the lanes are combined.
+const STEPS_MAX: usize = 127;
+/// The CRC of the polynomial 1.
+const ONE: u32 = 1 << 31;
+
+/// The factor for each byte of a length, and for each of its values.
+static BY_BYTE: [[u32; 256]; 4] = [factors(1), factors(1 << 8), factors(1 << 16), factors(1 << 24)];
+/// The factor for each number of steps.
+static BY_STEPS: [u32; 256] = factors(STEP as u64);
+
+const fn product(mut a: u32, b: u32) -> u32 {
+    let (mut product, mut bit) = (0, ONE);
+    while bit > 0 {
+        if b & bit != 0 {
+            product ^= a;
+        }
+        a = if a & 1 == 0 { a >> 1 } else { a >> 1 ^ POLYNOMIAL };
+        bit >>= 1;
+    }
+    product
+}
+
+const fn power_of_x(mut exponent: u64) -> u32 {
+    let (mut power, mut square) = (ONE, ONE >> 1);
+    while exponent > 0 {
+        if exponent & 1 == 1 {
+            power = product(power, square);
+        }
+        square = product(square, square);
+        exponent >>= 1;
+    }
+    power
+}
+
+/// Returns the factors with which `times` multiplies by x^8n, where `n` is a multiple of `unit`.
+const fn factors(unit: u64) -> [u32; 256] {
+    let (mut factors, step) = ([power_of_x(PERIOD - 33); 256], power_of_x(8 * unit));
+    let mut index = 1;
+    while index < factors.len() {
+        factors[index] = product(factors[index - 1], step);
+        index += 1;
+    }
+    factors
+}
+
+/// Proves that the processor has both instructions.
+#[derive(Clone, Copy)]
+pub(crate) struct Instructions(());
+
+impl Instructions {
+    #[inline]
+    pub(crate) fn detect() -> Option<Instructions> {
+        (is_x86_feature_detected!("sse4.2") && is_x86_feature_detected!("pclmulqdq")).then_some(Instructions(()))
+    }
+
+    /// Returns the CRC of bytes with the CRC `before`, followed by these.
+    #[inline]
+    pub(crate) fn append_bytes(self, before: u32, bytes: &[u8]) -> u32 {
+        // SAFETY: only `detect` makes a value of this type, so the processor has the instructions.
+        !unsafe { read(!before, bytes) }
+    }
+
+    /// Multiplies a CRC by x^8n.
+    #[inline]
+    pub(crate) fn multiply(self, crc: u32, n: u32) -> u32 {
+        // SAFETY: only `detect` makes a value of this type, so the processor has the instructions.
+        unsafe { multiply(crc, n) }
+    }
+}
+
+/// Returns the product of both and x^33.
+#[target_feature(enable = "sse4.2,pclmulqdq")]
+fn times(crc: u32, factor: u32) -> u32 {
+    let wide = _mm_clmulepi64_si128(_mm_cvtsi32_si128(crc as i32), _mm_cvtsi32_si128(factor as i32), 0);
+    _mm_crc32_u64(0, _mm_cvtsi128_si64(wide) as u64) as u32
+}
+
+#[target_feature(enable = "sse4.2,pclmulqdq")]
+fn multiply(mut crc: u32, mut n: u32) -> u32 {
+    for factors in &BY_BYTE {
+        crc = times(crc, factors[(n & 255) as usize]);
+        n >>= 8;
+        if n == 0 {
+            break;
+        }
+    }
+    crc
+}
+
+#[target_feature(enable = "sse4.2,pclmulqdq")]
+fn read_words(mut state: u64, words: &[[u8; 8]]) -> u64 {
+    for word in words {
+        state = _mm_crc32_u64(state, u64::from_le_bytes(*word));
+    }
+    state
+}
+
+/// Returns the state of the CRC after the bytes.
+#[target_feature(enable = "sse4.2,pclmulqdq")]
+fn read(mut state: u32, bytes: &[u8]) -> u32 {
+    let (mut steps, rest) = bytes.as_chunks::<STEP>();
+    while steps.len() >= 6 {
+        let count = (steps.len() / 3).min(STEPS_MAX);
+        let (first, second, third) = (&steps[..count], &steps[count..2 * count], &steps[2 * count..3 * count]);
+        let mut states = [u64::from(state), 0, 0];
+        for ((first, second), third) in first.iter().zip(second).zip(third) {
+            states[0] = read_words(states[0], first.as_chunks().0);
+            states[1] = read_words(states[1], second.as_chunks().0);
+            states[2] = read_words(states[2], third.as_chunks().0);
+        }
+        let [first, second, third] = states.map(|state| state as u32);
+        state = times(first, BY_STEPS[2 * count]) ^ times(second, BY_STEPS[count]) ^ third;
+        steps = &steps[3 * count..];
+    }
+    let (words, rest) = rest.as_chunks();
+    let wide = steps.iter().fold(u64::from(state), |state, step| read_words(state, step.as_chunks().0));
+    state = read_words(wide, words) as u32;
+    let (halves, rest) = rest.as_chunks();
+    if let Some(half) = halves.first() {
+        state = _mm_crc32_u32(state, u32::from_le_bytes(*half));
+    }
+    rest.iter().fold(state, |state, byte| _mm_crc32_u8(state, *byte))
+}

@@ -1,0 +1,23 @@
+//! Names an entry of a request, and says what became of a batch. Commands, outcomes and direct appends all carry these.
+
+use crate::error::ProduceError;
+use base::Offset;
+
+/// The index of an entry in its request. The response has the answers in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EntryIndex(pub u32);
+
+#[derive(Debug)]
+pub struct Produced {
+    pub index: EntryIndex,
+    pub result: Result<AppendedBatch, ProduceError>,
+    pub log_start: Offset,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AppendedBatch {
+    pub base_offset: Offset,
+    /// The time of the append in milliseconds, for topics with LogAppendTime.
+    pub append_time: Option<i64>,
+    pub log_start: Offset,
+}
