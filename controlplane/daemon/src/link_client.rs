@@ -18,7 +18,7 @@ const MESSAGES_MAX: usize = 256;
 const READ_BYTES: usize = 64 << 10;
 /// The first and the longest pause between attempts to connect. They are short, because clients wait for the node to be
 /// ready.
-const PAUSE_FIRST: Duration = Duration::from_millis(2);
+const PAUSE_FIRST: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// The pause after the control plane has refused the data plane. It would refuse it again.
 const PAUSE_REFUSED: Duration = Duration::from_secs(1);
@@ -91,7 +91,7 @@ async fn keep_connected(path: &Path, events: Sender<LinkEvent>) {
                     tracing::debug!(path = %path.display(), %error, "waiting for the data plane to listen");
                 }
                 tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                pause = (pause + pause / 32).min(PAUSE_MAX);
             }
         }
     }

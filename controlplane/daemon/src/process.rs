@@ -27,7 +27,7 @@ const SLOW_EVENT: Duration = Duration::from_millis(100);
 pub struct DaemonOptions {
     /// The control plane's files. The process formats a new directory.
     pub directory: PathBuf,
-    /// The directory is temporary, so the process reserves no room on the file system.
+    /// The directory is temporary, so the process reserves no room on the file system, and does not sync its log.
     pub ephemeral: bool,
     /// The socket on which the data plane listens.
     pub link: PathBuf,
@@ -62,7 +62,9 @@ fn format_files(files: &mut MetadataDirectory, options: &DaemonOptions) -> Resul
 pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Result<(), DaemonError> {
     let mut files = directory::open(&options.directory)?;
     let path = &options.directory;
-    if !options.ephemeral {
+    if options.ephemeral {
+        files.make_temporary();
+    } else {
         files.keep_reserve();
     }
     let formatted = directory::formatted_ids(path)?;

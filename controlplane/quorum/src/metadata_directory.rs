@@ -21,6 +21,7 @@ pub struct MetadataDirectory {
     root: PathBuf,
     open: HashMap<FileName, File>,
     reserve: Option<SpaceReserve>,
+    is_temporary: bool,
     _lock: Option<DirectoryLock>,
 }
 
@@ -29,12 +30,21 @@ impl MetadataDirectory {
     pub fn open(root: &Path) -> Result<MetadataDirectory, LockError> {
         std::fs::create_dir_all(root).map_err(FileError::on("creating the directory", root))?;
         let lock = DirectoryLock::take(root)?;
-        Ok(MetadataDirectory { root: root.to_owned(), open: HashMap::new(), reserve: None, _lock: Some(lock) })
+        Ok(MetadataDirectory::new(root, Some(lock)))
+    }
+
+    fn new(root: &Path, lock: Option<DirectoryLock>) -> MetadataDirectory {
+        MetadataDirectory { root: root.to_owned(), open: HashMap::new(), reserve: None, is_temporary: false, _lock: lock }
     }
 
     /// Reads the directory without a lock, because taking one writes a file.
     pub fn reader(root: &Path) -> impl DirectoryReader + use<> {
-        MetadataDirectory { root: root.to_owned(), open: HashMap::new(), reserve: None, _lock: None }
+        MetadataDirectory::new(root, None)
+    }
+
+    /// Nobody reads these files after a power cut, so they are never synced.
+    pub fn make_temporary(&mut self) {
+        self.is_temporary = true;
     }
 
     /// Keeps some space in reserve for these files, for the time when the file system is full.
@@ -106,6 +116,7 @@ impl MetadataDirectory {
 
     fn step(&mut self, step: &Step) -> io::Result<()> {
         match step {
+            Step::Sync(_) | Step::SyncFolder(_) if self.is_temporary => Ok(()),
             Step::CreateFolder => std::fs::create_dir_all(self.folder(Folder::Partition)),
             Step::Create(file) => {
                 self.open.remove(file);

@@ -3,7 +3,7 @@
 
 use crate::region::map_shared;
 use base::BLOCK_SIZE;
-use rustix::fs::FlockOperation;
+use rustix::fs::{FallocateFlags, FlockOperation};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
@@ -141,15 +141,23 @@ impl SharedPages {
         if len == 0 || !len.is_multiple_of(BLOCK_SIZE) || isize::try_from(len).is_err() {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a file of counters has a whole number of blocks"));
         }
-        let base = NonNull::new(map_shared(file, len)?.cast()).expect("the system maps nothing at address zero");
+        let base: NonNull<AtomicU64> = NonNull::new(map_shared(file, len)?.cast()).expect("the system maps nothing at address zero");
+        // SAFETY: the range is this mapping, and the advice changes no byte. Without it, the first use of a counter would
+        // read its neighbours' pages too.
+        #[cfg(not(miri))]
+        let _ = unsafe { rustix::mm::madvise(base.as_ptr().cast(), len, rustix::mm::Advice::Random) };
         Ok(SharedPages { base, words: len / size_of::<AtomicU64>(), in_memory: None })
     }
 
     /// Allocates all blocks of the file now, so that a full file system is an error here. To write to a hole in the
     /// mapping later would kill the process with SIGBUS.
     fn sized(mut file: &File, bytes: usize) -> io::Result<SharedPages> {
-        for _ in 0..bytes.div_ceil(BLOCK_SIZE) {
-            file.write_all(&[0; BLOCK_SIZE])?;
+        let blocks = bytes.div_ceil(BLOCK_SIZE);
+        // That is quicker by milliseconds, but not every file system can do it. The writes then tell what is wrong.
+        let is_allocated = cfg!(target_os = "linux")
+            && rustix::fs::fallocate(file, FallocateFlags::empty(), 0, (blocks * BLOCK_SIZE) as u64).is_ok();
+        if !is_allocated {
+            (0..blocks).try_for_each(|_| file.write_all(&[0; BLOCK_SIZE]))?;
         }
         SharedPages::from_file(file)
     }
