@@ -34,7 +34,13 @@ impl MetadataDirectory {
     }
 
     fn new(root: &Path, lock: Option<DirectoryLock>) -> MetadataDirectory {
-        MetadataDirectory { root: root.to_owned(), open: HashMap::new(), reserve: None, is_temporary: false, _lock: lock }
+        MetadataDirectory {
+            root: root.to_owned(),
+            open: HashMap::new(),
+            reserve: None,
+            is_temporary: false,
+            _lock: lock,
+        }
     }
 
     /// Reads the directory without a lock, because taking one writes a file.

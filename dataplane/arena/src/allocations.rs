@@ -19,8 +19,8 @@ use std::sync::{Arc, OnceLock};
 /// Lengths in pages of the allocations that `touch_ahead` prepares: a journal commit, and a receive chunk or copy-out.
 const AHEAD_OF: [u32; 2] = [1, ((64 << 10) / BLOCK_SIZE) as u32];
 
-/// Bytes of one system call of `PagesToPrepare::prepare`.
-const PREPARED_AT_ONCE: usize = 256 << 10;
+/// Bytes of one system call of `PagesToPrepare::prepare`. A loop on the same CPU may have to wait for its end.
+const PREPARED_AT_ONCE: usize = 32 << 10;
 
 /// The slots of all buffers of one arena. It lives as long as the last of its buffers on this core.
 pub struct Allocations {
@@ -48,7 +48,7 @@ pub struct PagesToPrepare {
 }
 
 impl PagesToPrepare {
-    /// Takes about 100 us for each MiB.
+    /// Takes about 250 us for each MiB, and 15 times as long in a virtual machine whose host has to map the pages too.
     pub fn prepare(self) {
         let mut start = self.bytes.start;
         while start < self.bytes.end {

@@ -50,7 +50,7 @@ impl Arena {
         if len <= first {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        Ok(Arena { owner, allocations: Rc::new(Allocations::growing(first, Region::growing(first, len)?, None)) })
+        Ok(Arena { owner, allocations: Rc::new(Allocations::growing(first, Region::anonymous(len)?, None)) })
     }
 
     /// An arena over memory from the heap, for tests, tools and the simulator.

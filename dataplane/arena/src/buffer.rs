@@ -153,6 +153,7 @@ impl BufferRef {
     }
 
     /// The same view, ready to be sent to another core.
+    #[inline]
     pub fn into_parcel(self) -> Parcel {
         let hold = match self.hold {
             Hold::Nothing => ParcelHold::Nothing,

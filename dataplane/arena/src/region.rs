@@ -92,20 +92,6 @@ impl Region {
         Ok(region)
     }
 
-    /// Memory for an arena that grows. From `huge_from` on, the system may use transparent hugepages, which cost far less
-    /// to map and to clear. Both numbers are multiples of `HUGEPAGE`.
-    pub(crate) fn growing(huge_from: usize, len: usize) -> io::Result<Region> {
-        assert!(huge_from < len && huge_from.is_multiple_of(HUGEPAGE) && len.is_multiple_of(HUGEPAGE));
-        let region = Region::aligned(len)?;
-        // SAFETY: the range lies in this mapping (asserted above), and the advice changes no byte of it. A system without
-        // transparent hugepages refuses it, and then uses ordinary pages.
-        #[cfg(target_os = "linux")]
-        let _ = unsafe {
-            rustix::mm::madvise(region.at(huge_from).as_ptr().cast(), len - huge_from, Advice::LinuxHugepage)
-        };
-        Ok(region)
-    }
-
     /// Whether these bytes lie in the region.
     pub(crate) fn contains(&self, bytes: &[u8]) -> bool {
         bytes.as_ptr().addr().wrapping_sub(self.base.addr().get()) < self.len

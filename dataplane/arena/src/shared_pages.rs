@@ -141,7 +141,8 @@ impl SharedPages {
         if len == 0 || !len.is_multiple_of(BLOCK_SIZE) || isize::try_from(len).is_err() {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a file of counters has a whole number of blocks"));
         }
-        let base: NonNull<AtomicU64> = NonNull::new(map_shared(file, len)?.cast()).expect("the system maps nothing at address zero");
+        let base: NonNull<AtomicU64> =
+            NonNull::new(map_shared(file, len)?.cast()).expect("the system maps nothing at address zero");
         // SAFETY: the range is this mapping, and the advice changes no byte. Without it, the first use of a counter would
         // read its neighbours' pages too.
         #[cfg(not(miri))]

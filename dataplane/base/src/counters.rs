@@ -304,7 +304,7 @@ impl CoreCounters {
     /// if the counters are in the CPU's caches, and 60 ns if not (`cargo run --release -p pollux-perf --bin counting`).
     pub fn record_request(&self, api_key: i16, took: Duration, failed: bool) {
         let (api, page) = (api_index(api_key), self.page());
-        page.record_in(Histogram::ALL.len() + api, took);
+        page.record_in(Histogram::ALL.len() + api, took, 1);
         if failed {
             page.raise(API_ERRORS_AT + api, 1);
         }
@@ -330,20 +330,26 @@ impl CounterPage<'_> {
 
     #[inline]
     pub fn record(self, histogram: Histogram, took: Duration) {
-        self.record_in(histogram as usize, took);
+        self.record_in(histogram as usize, took, 1);
+    }
+
+    /// Records the same time `count` times.
+    #[inline]
+    pub fn record_many(self, histogram: Histogram, took: Duration, count: u64) {
+        self.record_in(histogram as usize, took, count);
     }
 
     #[inline]
-    fn record_in(self, distribution: usize, took: Duration) {
+    fn record_in(self, distribution: usize, took: Duration, count: u64) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let head = HEADS_AT + distribution * HEAD_WORDS;
-        self.raise(head + histogram::SUM, nanos);
+        self.raise(head + histogram::SUM, nanos.wrapping_mul(count));
         let largest = &self.0[head + histogram::LARGEST];
         if nanos > largest.load(Relaxed) {
             largest.store(nanos, Relaxed);
         }
-        self.raise(head + histogram::COUNT, 1);
-        self.raise(BUCKETS_AT + distribution * BUCKETS + histogram::bucket(nanos), 1);
+        self.raise(head + histogram::COUNT, count);
+        self.raise(BUCKETS_AT + distribution * BUCKETS + histogram::bucket(nanos), count);
     }
 }
 

@@ -14,7 +14,7 @@ use crate::compression::{Codec, Compression, InflateError};
 use crate::header::{BatchError, BatchHeader, BatchView, NO_TIMESTAMP, restamp_timestamp};
 use crate::record::RecordError;
 use crate::record_summary::{RecordSummary, walk_record_summaries};
-use crate::stream::{InflateLimits, StreamError, Walk, walk_records};
+use crate::stream::{InflateLimits, StreamError, Walk, walk_plain, walk_records};
 use base::limits::INFLATE_BYTES_MAX;
 use base::{Offset, ProducerId, Sequence, TimestampType, WallMillis};
 
@@ -232,6 +232,7 @@ impl From<StreamError> for BatchRefusal {
 }
 
 /// All checks that do not read the records. Returns the codec.
+#[inline(always)]
 pub(crate) fn check_head(
     view: &BatchView<'_>,
     header: &BatchHeader,
@@ -266,10 +267,14 @@ fn check_stored_size(size: usize, rules: &AppendRules) -> Result<(), BatchRefusa
 
 /// Finds the end of the batch, and checks that no other batch follows. As in Kafka, an incomplete batch behind it is
 /// ignored.
+#[inline(always)]
 pub(crate) fn only_batch<'a>(bytes: &'a [u8], rules: &AppendRules) -> Result<BatchView<'a>, BatchRefusal> {
     let (view, rest) = BatchView::parse(bytes).map_err(framing)?;
     if view.codec() == Ok(Codec::Zstd) && !rules.zstd_allowed {
         return Err(BatchRefusal::ZstdNotAllowed);
+    }
+    if rest.is_empty() {
+        return Ok(view);
     }
     match BatchView::parse(rest) {
         Err(BatchError::Incomplete { .. }) => Ok(view),
@@ -288,6 +293,7 @@ fn framing(error: BatchError) -> BatchRefusal {
 
 /// Checks the number of records in the header. Kafka checks it only for clients. Here coordinators have to send a right
 /// number too, because the partition assigns as many offsets.
+#[inline(always)]
 fn check_numbers(view: &BatchView<'_>, header: &BatchHeader, rules: &AppendRules) -> Result<(), BatchRefusal> {
     let (count, last_offset_delta) = (header.records_count, header.last_offset_delta);
     let wrong_count = || BatchRefusal::Invalid(InvalidBatch::Count { count, last_offset_delta });
@@ -334,7 +340,7 @@ fn check_framed(
 }
 
 /// The result for a batch whose records were all visited.
-#[inline]
+#[inline(always)]
 pub(crate) fn conclude(
     header: &BatchHeader,
     codec: Codec,
@@ -455,6 +461,7 @@ const INLINE_PACKED_BYTES_MAX: usize = 2 * 1024;
 const INLINE_INFLATED_BYTES_MAX: usize = 16 * 1024;
 
 /// Checks a batch if that is quick enough for a loop. None if `LongCheck` has to do it.
+#[inline]
 pub fn check_inline(
     bytes: &[u8],
     rules: &AppendRules,
@@ -466,8 +473,11 @@ pub fn check_inline(
     };
     let header = view.header();
     let is_compressed = header.attributes.codec() != Ok(Codec::None);
-    if rules.origin == AppendOrigin::Replica || (!is_compressed && fits_loop(&header)) {
+    if rules.origin == AppendOrigin::Replica {
         return Some(check_framed(&view, &header, rules, now));
+    }
+    if !is_compressed && fits_loop(&header) {
+        return Some(check_plain(&view, &header, rules, now));
     }
     let budget = INLINE_INFLATED_BYTES_MAX.min(rules.inflate.batch_bytes_max);
     if !is_compressed || view.size() > INLINE_PACKED_BYTES_MAX {
@@ -478,6 +488,20 @@ pub fn check_inline(
         Err(BatchRefusal::InflatesTooFar { .. }) if budget < rules.inflate.batch_bytes_max => None,
         result => Some(result),
     }
+}
+
+/// As `check_framed`, for an uncompressed batch of a client or a coordinator. That is the most frequent call.
+#[inline(always)]
+fn check_plain(
+    view: &BatchView<'_>,
+    header: &BatchHeader,
+    rules: &AppendRules,
+    now: WallMillis,
+) -> Result<ValidationResult, BatchRefusal> {
+    let codec = check_head(view, header, rules)?;
+    let mut records = RecordsCheck::new(now);
+    walk_plain(view, |index, record| records.visit(header, rules, index, record.into()))?;
+    conclude(header, codec, rules, records)
 }
 
 fn fits_loop(header: &BatchHeader) -> bool {

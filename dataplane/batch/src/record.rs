@@ -61,7 +61,7 @@ impl<'a> RecordView<'a> {
     }
 
     /// Reads the first record of `bytes`, and returns it with the bytes after it.
-    #[inline]
+    #[inline(always)]
     pub fn decode(bytes: &'a [u8]) -> Result<(RecordView<'a>, &'a [u8]), RecordError> {
         let (length, fields) = varint::read_i32(bytes)?;
         let Ok(length) = usize::try_from(length) else { return Err(RecordError::NegativeLength) };

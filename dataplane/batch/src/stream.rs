@@ -60,6 +60,7 @@ pub fn walk_records(
 
 /// Visits uncompressed records. This does the same as iterating over `Records`, but takes 20 ns for a record instead of
 /// 28.
+#[inline(always)]
 pub(crate) fn walk_plain(
     batch: &BatchView<'_>,
     mut visit: impl FnMut(u32, &RecordView<'_>) -> Walk,

@@ -6,12 +6,15 @@
 
 use crate::polynomial::{PERIOD, POLYNOMIAL};
 use std::arch::x86_64::{_mm_clmulepi64_si128, _mm_cvtsi32_si128, _mm_cvtsi128_si64};
-use std::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u32, _mm_crc32_u64};
+use std::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u16, _mm_crc32_u32, _mm_crc32_u64};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// `crc32` has a latency of three cycles, so three lanes of the input are read side by side, in steps of so many bytes.
 const STEP: usize = 32;
 /// The most steps of a lane before the lanes are combined.
 const STEPS_MAX: usize = 127;
+/// Shorter inputs are read in one lane.
+const LANES_FROM: usize = 6 * STEP;
 /// The CRC of the polynomial 1.
 const ONE: u32 = 1 << 31;
 
@@ -55,6 +58,8 @@ const fn factors(unit: u64) -> [u32; 256] {
     factors
 }
 
+static IS_DETECTED: AtomicBool = AtomicBool::new(false);
+
 /// Proves that the processor has both instructions.
 #[derive(Clone, Copy)]
 pub(crate) struct Instructions(());
@@ -62,14 +67,23 @@ pub(crate) struct Instructions(());
 impl Instructions {
     #[inline]
     pub(crate) fn detect() -> Option<Instructions> {
-        (is_x86_feature_detected!("sse4.2") && is_x86_feature_detected!("pclmulqdq")).then_some(Instructions(()))
+        (IS_DETECTED.load(Relaxed) || Instructions::ask_processor()).then_some(Instructions(()))
+    }
+
+    #[cold]
+    fn ask_processor() -> bool {
+        let has_both = is_x86_feature_detected!("sse4.2") && is_x86_feature_detected!("pclmulqdq");
+        if has_both {
+            IS_DETECTED.store(true, Relaxed);
+        }
+        has_both
     }
 
     /// Returns the CRC of bytes with the CRC `before`, followed by these.
     #[inline]
     pub(crate) fn append_bytes(self, before: u32, bytes: &[u8]) -> u32 {
         // SAFETY: only `detect` makes a value of this type, so the processor has the instructions.
-        !unsafe { read(!before, bytes) }
+        !unsafe { if bytes.len() < LANES_FROM { read_short(!before, bytes) } else { read(!before, bytes) } }
     }
 
     /// Multiplies a CRC by x^8n.
@@ -109,9 +123,9 @@ fn read_words(mut state: u64, words: &[[u8; 8]]) -> u64 {
 
 /// Returns the state of the CRC after the bytes.
 #[target_feature(enable = "sse4.2,pclmulqdq")]
-fn read(mut state: u32, bytes: &[u8]) -> u32 {
-    let (mut steps, rest) = bytes.as_chunks::<STEP>();
-    while steps.len() >= 6 {
+fn read(mut state: u32, mut bytes: &[u8]) -> u32 {
+    while bytes.len() >= LANES_FROM {
+        let steps = bytes.as_chunks::<STEP>().0;
         let count = (steps.len() / 3).min(STEPS_MAX);
         let (first, second, third) = (&steps[..count], &steps[count..2 * count], &steps[2 * count..3 * count]);
         let mut states = [u64::from(state), 0, 0];
@@ -122,14 +136,37 @@ fn read(mut state: u32, bytes: &[u8]) -> u32 {
         }
         let [first, second, third] = states.map(|state| state as u32);
         state = times(first, BY_STEPS[2 * count]) ^ times(second, BY_STEPS[count]) ^ third;
-        steps = &steps[3 * count..];
+        bytes = &bytes[3 * count * STEP..];
     }
-    let (words, rest) = rest.as_chunks();
-    let wide = steps.iter().fold(u64::from(state), |state, step| read_words(state, step.as_chunks().0));
-    state = read_words(wide, words) as u32;
-    let (halves, rest) = rest.as_chunks();
-    if let Some(half) = halves.first() {
-        state = _mm_crc32_u32(state, u32::from_le_bytes(*half));
+    read_short(state, bytes)
+}
+
+/// As `read`, for fewer than `LANES_FROM` bytes. Each bit of the length has its part, so there is no loop.
+#[target_feature(enable = "sse4.2,pclmulqdq")]
+fn read_short(state: u32, mut bytes: &[u8]) -> u32 {
+    let mut state = u64::from(state);
+    if bytes.len() >= STEP {
+        state = read_part::<128>(state, &mut bytes);
+        state = read_part::<64>(state, &mut bytes);
+        state = read_part::<32>(state, &mut bytes);
     }
-    rest.iter().fold(state, |state, byte| _mm_crc32_u8(state, *byte))
+    state = read_part::<16>(state, &mut bytes);
+    let mut state = read_part::<8>(state, &mut bytes) as u32;
+    if let Some((part, rest)) = bytes.split_first_chunk() {
+        (state, bytes) = (_mm_crc32_u32(state, u32::from_le_bytes(*part)), rest);
+    }
+    if let Some((part, rest)) = bytes.split_first_chunk() {
+        (state, bytes) = (_mm_crc32_u16(state, u16::from_le_bytes(*part)), rest);
+    }
+    debug_assert!(bytes.len() <= 1, "the input was short");
+    bytes.first().map_or(state, |byte| _mm_crc32_u8(state, *byte))
+}
+
+/// Takes the first `LEN` bytes, if there are so many.
+#[inline]
+#[target_feature(enable = "sse4.2,pclmulqdq")]
+fn read_part<const LEN: usize>(state: u64, bytes: &mut &[u8]) -> u64 {
+    let Some((part, rest)) = bytes.split_first_chunk::<LEN>() else { return state };
+    *bytes = rest;
+    read_words(state, part.as_chunks().0)
 }

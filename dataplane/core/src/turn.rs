@@ -196,9 +196,8 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     }
 
     fn handle_log_events(&mut self) -> usize {
-        let mut count = 0;
-        while let Some(event) = self.storage.next_event(&mut self.budget.log_events) {
-            count += 1;
+        let before = self.budget.log_events;
+        while let Some(event) = self.storage.next_event(self.context.now, &mut self.budget.log_events) {
             match event {
                 LogEvent::Unreadable { partition, from, error } => self.warn_of_unreadable(partition, from, error),
                 LogEvent::Damaged { partition, offsets } => {
@@ -208,6 +207,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 event => self.storage.on_event(&mut self.context, event),
             }
         }
+        let count = before - self.budget.log_events;
         if count > 0 {
             self.storage.send_outputs(&mut self.context);
             self.context.watchdog.end_step(Step::Log);

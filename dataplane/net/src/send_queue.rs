@@ -9,8 +9,8 @@ const GATHER_MAX: usize = 64;
 /// Room for this many buffers stays allocated in an empty queue.
 const BUFFERS_KEPT: usize = 16;
 /// Room for copied bytes that stays allocated in an empty queue. A Kafka producer has 5 requests in flight by default,
-/// and a produce response has 60 to 300 bytes. 10,000 idle connections hold 10 MB at most.
-const COPIED_BYTES_KEPT: usize = 1 << 10;
+/// and a produce response has about 35 bytes for each partition. 10,000 idle connections hold 40 MB at most.
+const COPIED_BYTES_KEPT: usize = 4 << 10;
 
 #[derive(Debug, Default)]
 pub struct SendQueue {

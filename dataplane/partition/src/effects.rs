@@ -38,8 +38,8 @@ pub struct PartitionCounts {
     pub fetch_waits: u64,
     /// None while there is nothing to count, so that other requests pay one comparison.
     pub transactions: Option<TransactionCounts>,
-    /// For each acknowledged batch of a producer, the time from its append to its acknowledgement.
-    pub append_times: Vec<Duration>,
+    /// When the acknowledged batches of producers were appended, and how many at each time.
+    pub append_times: Vec<(Monotonic, u64)>,
 }
 
 #[derive(Debug, Default)]

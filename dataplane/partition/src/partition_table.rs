@@ -43,7 +43,8 @@ pub(crate) struct WaitingDeletion {
 pub(crate) struct PartitionTable {
     partitions: Slots<Box<Partition>>,
     by_id: IdMap<PartitionId, PartitionToken>,
-    by_log: IdMap<LogSlot, PartitionToken>,
+    /// By the index of the log's slot.
+    by_log: Vec<Option<(LogSlot, PartitionToken)>>,
 }
 
 impl PartitionTable {
@@ -60,14 +61,17 @@ impl PartitionTable {
         let token = self.partitions.insert(partition);
         let token = PartitionToken(token);
         self.by_id.insert(id, token);
-        self.by_log.insert(log, token);
+        if log.index() >= self.by_log.len() {
+            self.by_log.resize(log.index() + 1, None);
+        }
+        self.by_log[log.index()] = Some((log, token));
         token
     }
 
     pub(crate) fn remove(&mut self, token: PartitionToken) -> Option<Box<Partition>> {
         let partition = self.partitions.remove(token.0)?;
         self.by_id.remove(&partition.replica.id());
-        self.by_log.remove(&partition.replica.log());
+        self.by_log[partition.replica.log().index()].take_if(|(_, its)| *its == token);
         Some(partition)
     }
 
@@ -76,7 +80,7 @@ impl PartitionTable {
     }
 
     pub(crate) fn token_of_log(&self, log: LogSlot) -> Option<PartitionToken> {
-        self.by_log.get(&log).copied()
+        self.by_log.get(log.index())?.filter(|(its, _)| *its == log).map(|(_, token)| token)
     }
 
     pub(crate) fn get(&self, token: PartitionToken) -> Option<&Partition> {

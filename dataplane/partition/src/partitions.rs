@@ -170,11 +170,7 @@ impl Partitions {
 
     pub fn on_log_event(&mut self, now: Now, store: &mut Store, event: LogEvent) {
         match event {
-            LogEvent::Durable { slot, .. } => {
-                if let Some(token) = self.table.token_of_log(slot) {
-                    self.advance(now, store, token);
-                }
-            }
+            LogEvent::Durable { slot, .. } => self.on_durable(now, store, slot),
             LogEvent::AppendFailed { slot, .. } => {
                 if let Some(token) = self.table.token_of_log(slot) {
                     self.fail(now, store, token);
@@ -208,6 +204,14 @@ impl Partitions {
             | LogEvent::ViewSaved { .. }
             | LogEvent::Pressure { .. }
             | LogEvent::Stopped => {}
+        }
+    }
+
+    /// The same for `LogEvent::Durable`.
+    #[inline]
+    pub fn on_durable(&mut self, now: Now, store: &mut Store, log: LogSlot) {
+        if let Some(token) = self.table.token_of_log(log) {
+            self.advance(now, store, token);
         }
     }
 

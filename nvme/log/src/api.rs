@@ -12,6 +12,13 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogSlot(pub(crate) SlotToken);
 
+impl LogSlot {
+    /// A small number. No two open partitions have the same.
+    pub fn index(self) -> usize {
+        self.0.index()
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendMode {
     /// The store writes the next offset and the leader epoch into the batch.

@@ -1,13 +1,14 @@
 //! Events of the log that the loop has not handled yet. One commit can cause events for very many partitions, so the
 //! loop handles some in each turn.
 
-use nvme_log::LogEvent;
+use nvme_log::{LogEvent, LogSlot};
 
 /// Two lists, because the store appends to a plain one. Both keep their memory.
 #[derive(Debug, Default)]
 pub(crate) struct LogEventQueue {
-    /// The oldest events, in reverse order.
     oldest: Vec<LogEvent>,
+    /// So many of `oldest` are handled.
+    handled: usize,
     newest: Vec<LogEvent>,
 }
 
@@ -19,16 +20,33 @@ impl LogEventQueue {
 
     /// The next event, if the turn's budget is not used up.
     pub(crate) fn pop_within(&mut self, budget: &mut usize) -> Option<LogEvent> {
-        if self.oldest.is_empty() {
-            self.oldest.extend(self.newest.drain(..).rev());
-        }
-        let event = self.oldest.pop_if(|_| *budget > 0)?;
+        let event = std::mem::replace(self.first().filter(|_| *budget > 0)?, LogEvent::Room);
+        self.handled += 1;
         *budget -= 1;
         Some(event)
     }
 
+    /// As `pop_within`, if the next event is `LogEvent::Durable`. Nearly all are, and this way they are not moved.
+    #[inline]
+    pub(crate) fn pop_durable(&mut self, budget: &mut usize) -> Option<LogSlot> {
+        let LogEvent::Durable { slot, .. } = *self.first().filter(|_| *budget > 0)? else { return None };
+        self.handled += 1;
+        *budget -= 1;
+        Some(slot)
+    }
+
+    #[inline]
+    fn first(&mut self) -> Option<&mut LogEvent> {
+        if self.handled == self.oldest.len() && !self.newest.is_empty() {
+            self.oldest.clear();
+            std::mem::swap(&mut self.oldest, &mut self.newest);
+            self.handled = 0;
+        }
+        self.oldest.get_mut(self.handled)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.oldest.is_empty() && self.newest.is_empty()
+        self.handled == self.oldest.len() && self.newest.is_empty()
     }
 }
 

@@ -209,8 +209,15 @@ impl Storage {
         }
     }
 
-    /// The next event of the log within the turn's budget.
-    pub(crate) fn next_event(&mut self, budget: &mut usize) -> Option<LogEvent> {
+    /// The next event of the log within the turn's budget. It tells the partitions of durable appends by itself.
+    #[inline]
+    pub(crate) fn next_event(&mut self, now: Now, budget: &mut usize) -> Option<LogEvent> {
+        if self.events.is_empty() {
+            return None;
+        }
+        while let Some(log) = self.events.pop_durable(budget) {
+            self.partitions.on_durable(now, &mut self.store, log);
+        }
         self.events.pop_within(budget)
     }
 
@@ -278,8 +285,9 @@ impl Storage {
         if let Some(counts) = counts.transactions.take() {
             count_transactions(&core.counters, &counts);
         }
-        for took in counts.append_times.drain(..) {
-            core.counters.record(Histogram::Append, took + core.watchdog.elapsed());
+        for (appended_at, batches) in counts.append_times.drain(..) {
+            let took = core.now.monotonic.since(appended_at) + core.watchdog.elapsed();
+            core.counters.page().record_many(Histogram::Append, took, batches);
         }
         if outputs.is_empty() {
             return;

@@ -54,11 +54,14 @@ impl Acknowledgements {
         self.take_late(durable)
     }
 
+    /// Whether the deadline of a waiting batch has passed.
+    #[inline]
+    pub(crate) fn any_late(&self) -> bool {
+        !self.until_committed.is_empty() && self.until_committed.iter().any(|pending| pending.late)
+    }
+
     /// The batches whose deadline has passed and that are durable on this node.
     pub(crate) fn take_late(&mut self, durable: Offset) -> Vec<PendingAck> {
-        if !self.until_committed.iter().any(|pending| pending.late) {
-            return Vec::new();
-        }
         let mut late = Vec::new();
         self.until_committed.retain(|pending| {
             let is_late = pending.late && pending.end <= durable;

@@ -89,6 +89,7 @@ impl Appender {
     }
 
     /// Appends a checked batch at once if no other batch of the partition waits. Otherwise it waits, too.
+    #[inline(always)]
     pub(crate) fn append_or_queue(
         &mut self,
         context: &mut Context<'_>,
@@ -104,6 +105,19 @@ impl Appender {
         {
             return self.on_appended(context, partition, owner, result);
         }
+        self.queue(context, (token, partition), owner, bytes, rules, checked);
+    }
+
+    #[inline(never)]
+    fn queue(
+        &mut self,
+        context: &mut Context<'_>,
+        (token, partition): (PartitionToken, &mut Partition),
+        owner: AppendOwner,
+        bytes: BatchBytes,
+        rules: &AppendRules,
+        checked: Option<ValidationResult>,
+    ) {
         if let Some((number, check)) = partition.append_queue.push(context.now.wall, owner, bytes, rules, checked) {
             self.checks.push(context.effects, QueuedBatchId { partition: token, number }, check);
         }
@@ -201,8 +215,10 @@ impl Appender {
             let result = if has_min_isr { Ok(pending.answer) } else { Err(ProduceError::NotEnoughReplicasAfterAppend) };
             self.finish(context, replica, pending.owner, result);
         }
-        for pending in acknowledgements.take_late(durable) {
-            self.finish(context, replica, pending.owner, Err(ProduceError::TimedOut));
+        if acknowledgements.any_late() {
+            for pending in acknowledgements.take_late(durable) {
+                self.finish(context, replica, pending.owner, Err(ProduceError::TimedOut));
+            }
         }
         moved
     }
@@ -406,8 +422,11 @@ impl Appender {
 
 fn count_append_time(context: &mut Context<'_>, pending: &PendingAck) {
     if pending.owner.origin() == AppendOrigin::Client {
-        let took = context.now.monotonic.since(pending.appended_at);
-        context.effects.counts().append_times.push(took);
+        let times = &mut context.effects.counts().append_times;
+        match times.last_mut() {
+            Some((at, batches)) if *at == pending.appended_at => *batches += 1,
+            _ => times.push((pending.appended_at, 1)),
+        }
     }
 }
 

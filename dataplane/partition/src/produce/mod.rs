@@ -15,12 +15,11 @@ use crate::produce::append::Appender;
 use crate::produce::append_queue::{AppendOwner, BatchBytes, ProduceId};
 use crate::producers::producer_checks::KnownProducer;
 use crate::refusals::of_validation;
-use crate::replica::Replica;
 use crate::tokens::PartitionToken;
 use crate::transactions::parked_batches::{ClientBatch, ParkedBatch};
-use base::{Offset, PartitionId, WallMillis};
+use base::{Offset, PartitionId};
 use batch::check::check_inline;
-use batch::{AppendRules, BatchView, ValidationResult};
+use batch::{AppendRules, BatchView};
 use handoff::{
     Acks, DirectAnswer, DirectAppend, EntryIndex, MalformedRecords, NoteRefusals, Outcome, PartitionError, Produce,
     ProduceError, Produced, VerificationError,
@@ -198,29 +197,18 @@ fn append_batch(
     }
     let ClientBatch { owner, version, bytes } = batch;
     let rules = AppendRules { zstd_allowed: version >= ZSTD_SINCE, ..*partition.replica.rules() };
+    // The size of the ISR is checked before the batch (dataplane/README.md rule 10).
     let needs_min_isr = matches!(owner, AppendOwner::Producer { acks: Acks::All, .. });
-    match check(context.now.wall, &partition.replica, needs_min_isr, &rules, bytes) {
-        Ok((bytes, checked)) => appender.append_or_queue(context, (token, partition), owner, bytes, &rules, checked),
-        Err(error) => appender.finish(context, &partition.replica, owner, Err(error)),
-    }
-}
-
-/// Checks the size of the ISR, and then the batch (dataplane/README.md rule 10). Returns the records with the result of
-/// `check_inline`.
-fn check(
-    now: WallMillis,
-    replica: &Replica,
-    needs_min_isr: bool,
-    rules: &AppendRules,
-    records: Option<BatchBytes>,
-) -> Result<(BatchBytes, Option<ValidationResult>), ProduceError> {
-    if needs_min_isr && !replica.has_min_isr() {
-        return Err(ProduceError::NotEnoughReplicas);
-    }
-    let Some(records) = records else {
-        let message = "the request carries no records for the partition".to_owned();
-        return Err(ProduceError::Malformed(MalformedRecords::NotOneBatch(message)));
+    let error = match bytes {
+        _ if needs_min_isr && !partition.replica.has_min_isr() => ProduceError::NotEnoughReplicas,
+        None => {
+            let message = "the request carries no records for the partition".to_owned();
+            ProduceError::Malformed(MalformedRecords::NotOneBatch(message))
+        }
+        Some(bytes) => match check_inline(bytes.as_slice(), &rules, context.now.wall).transpose() {
+            Ok(checked) => return appender.append_or_queue(context, (token, partition), owner, bytes, &rules, checked),
+            Err(refusal) => of_validation(refusal),
+        },
     };
-    let checked = check_inline(records.as_slice(), rules, now).transpose().map_err(of_validation)?;
-    Ok((records, checked))
+    appender.finish(context, &partition.replica, owner, Err(error));
 }

@@ -1,15 +1,53 @@
 //! The topics that clients have named last. Most requests name one of them, and to compare its name costs less than to
 //! look it up in the view.
 
-use base::TopicId;
+use crate::cluster::client_view::ClientView;
+use base::{CoreId, PartitionId, PartitionIndex, TopicId};
 use std::sync::Arc;
 use view::{Topic, View};
 
 const PLACES: usize = 64;
+/// The cores of so many of a topic's first partitions are remembered.
+const CORES_MAX: usize = 1024;
+
+#[derive(Clone, Debug)]
+pub struct RecentTopic {
+    topic: Arc<Topic>,
+    /// For each partition that a client has named and that this node leads, its core.
+    cores: Vec<Option<CoreId>>,
+}
+
+impl RecentTopic {
+    /// Puts a topic into a place, and keeps the memory of the one before.
+    fn replace(place: &mut Option<RecentTopic>, topic: &Arc<Topic>) {
+        let mut cores = place.take().map(|before| before.cores).unwrap_or_default();
+        cores.clear();
+        *place = Some(RecentTopic { topic: Arc::clone(topic), cores });
+    }
+
+    pub fn topic(&self) -> &Topic {
+        &self.topic
+    }
+
+    /// As `ClientView::locate`, without the reason of a failure.
+    #[inline]
+    pub fn locate(&mut self, cluster: &ClientView<'_>, index: i32) -> Option<(PartitionId, CoreId)> {
+        let at = usize::try_from(index).ok()?;
+        if let Some(Some(core)) = self.cores.get(at) {
+            return Some((PartitionId { topic: self.topic.id, index: PartitionIndex(index) }, *core));
+        }
+        let (partition, core) = cluster.locate(Some(&self.topic), index, false).ok()?;
+        if at < CORES_MAX {
+            self.cores.resize(self.cores.len().max(at + 1), None);
+            self.cores[at] = Some(core);
+        }
+        Some((partition, core))
+    }
+}
 
 /// Each name, and each id, has one place in the list. Another topic with the same place replaces the one before.
 #[derive(Debug)]
-pub struct RecentTopics(Vec<Option<Arc<Topic>>>);
+pub struct RecentTopics(Vec<Option<RecentTopic>>);
 
 impl Default for RecentTopics {
     fn default() -> RecentTopics {
@@ -23,20 +61,20 @@ impl RecentTopics {
         self.0.fill(None);
     }
 
-    pub fn by_name(&mut self, view: &View, name: &[u8]) -> Option<&Topic> {
+    pub fn by_name(&mut self, view: &View, name: &[u8]) -> Option<&mut RecentTopic> {
         let place = &mut self.0[place_of_name(name)];
-        if place.as_ref().is_none_or(|topic| topic.name.as_bytes() != name) {
-            *place = Some(Arc::clone(view.topic(std::str::from_utf8(name).ok()?)?));
+        if place.as_ref().is_none_or(|recent| recent.topic.name.as_bytes() != name) {
+            RecentTopic::replace(place, view.topic(std::str::from_utf8(name).ok()?)?);
         }
-        place.as_deref()
+        place.as_mut()
     }
 
-    pub fn by_id(&mut self, view: &View, id: TopicId) -> Option<&Topic> {
+    pub fn by_id(&mut self, view: &View, id: TopicId) -> Option<&mut RecentTopic> {
         let place = &mut self.0[place_of_id(id)];
-        if place.as_ref().is_none_or(|topic| topic.id != id) {
-            *place = Some(Arc::clone(view.topic_by_id(id)?));
+        if place.as_ref().is_none_or(|recent| recent.topic.id != id) {
+            RecentTopic::replace(place, view.topic_by_id(id)?);
         }
-        place.as_deref()
+        place.as_mut()
     }
 }
 
@@ -70,8 +108,8 @@ mod tests {
         for _ in 0..2 {
             for (id, name) in names.iter().enumerate() {
                 let id = TopicId(Uuid(id as u128 + 1));
-                assert_eq!(recent.by_name(&view, name.as_bytes()).map(|topic| topic.id), Some(id));
-                assert_eq!(recent.by_id(&view, id).map(|topic| &*topic.name), Some(&**name));
+                assert_eq!(recent.by_name(&view, name.as_bytes()).map(|recent| recent.topic.id), Some(id));
+                assert_eq!(recent.by_id(&view, id).map(|recent| &*recent.topic.name), Some(&**name));
             }
         }
         assert!(recent.by_name(&view, b"other").is_none() && recent.by_name(&view, b"\xFF").is_none());

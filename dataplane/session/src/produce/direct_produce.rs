@@ -71,12 +71,12 @@ impl DirectProduce {
                 true => topics.by_id(cluster.view, TopicId(d.uuid().ok()?)),
                 false => topics.by_name(cluster.view, d.nullable_text_bytes(flexible).ok()??),
             };
-            let topic = topic.filter(|topic| !topic.is_internal())?;
+            let topic = topic.filter(|recent| !recent.topic().is_internal())?;
             let partition_count = d.nullable_count(flexible).ok()??;
-            self.response.begin_topic(&topic.name, topic.id.0, partition_count);
+            self.response.begin_topic(&topic.topic().name, topic.topic().id.0, partition_count);
             for _ in 0..partition_count {
                 let index = d.i32().ok()?;
-                let (partition, owner) = cluster.locate(Some(topic), index, by_id).ok()?;
+                let (partition, owner) = topic.locate(&cluster, index)?;
                 let records = d.nullable_slice(flexible).ok()??;
                 transactional.note(records, true);
                 if self.batches.len() == ORDINARY_BATCHES_MAX {

@@ -127,7 +127,18 @@ impl<'a> Decoder<'a> {
 
     /// An unsigned varint: seven bits a byte, the lowest first, at most five bytes. Like Kafka, this drops bits above
     /// 32.
+    #[inline]
     pub fn uvarint(&mut self) -> Result<u32, DecodeError> {
+        let (value, len) = match self.data.get(self.position..) {
+            Some([byte @ ..0x80, ..]) => (u32::from(*byte), 1),
+            Some([low, high @ ..0x80, ..]) => (u32::from(low & 0x7f) | u32::from(*high) << 7, 2),
+            _ => return self.long_uvarint(),
+        };
+        self.position += len;
+        Ok(value)
+    }
+
+    fn long_uvarint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0u32;
         for shift in (0..35).step_by(7) {
             let [byte] = self.fixed()?;
@@ -140,6 +151,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// A length, or `None` for null: the counterpart of `put_length`.
+    #[inline]
     pub fn length(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
         let length = match flexible {
             true => (self.uvarint()? as i32).wrapping_sub(1),
@@ -193,6 +205,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Bytes that point into the frame, or `None` for null.
+    #[inline]
     pub fn nullable_slice(&mut self, flexible: bool) -> Result<Option<&'a [u8]>, DecodeError> {
         match self.length(flexible)? {
             None => Ok(None),
@@ -300,7 +313,12 @@ impl<'a> Decoder<'a> {
     /// Skips the end of a struct. In flexible versions, that is where its tagged fields are.
     #[inline]
     pub fn end_struct(&mut self, flexible: bool) -> Result<(), DecodeError> {
-        if flexible { self.skip_tags() } else { Ok(()) }
+        match self.data.get(self.position) {
+            _ if !flexible => {}
+            Some(0) => self.position += 1,
+            _ => self.skip_tags()?,
+        }
+        Ok(())
     }
 }
 

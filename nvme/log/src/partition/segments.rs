@@ -54,7 +54,8 @@ pub fn empty_segment(base: Offset, position: u64) -> Segment {
 }
 
 pub fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+    let whole = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX).saturating_mul(1000);
+    whole.saturating_add(duration.subsec_millis().into())
 }
 
 impl Default for Segments {

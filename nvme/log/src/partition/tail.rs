@@ -87,9 +87,10 @@ impl Tail {
 
     /// The commit that was being built is closed: its bytes are in this buffer now.
     pub fn on_commit_closed(&mut self, buffer: &BufferRef) {
-        let mut newest = self.pieces.iter_mut().rev();
+        let mut index = self.pieces.len();
         while self.staged > 0 {
-            let piece = newest.next().expect("the staged pieces are counted");
+            index -= 1;
+            let piece = &mut self.pieces[index];
             if let TailBytes::Staged { at } = piece.bytes {
                 piece.bytes = TailBytes::Ready(buffer.slice(at..at + piece.len as usize));
                 self.staged -= 1;

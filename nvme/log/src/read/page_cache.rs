@@ -41,6 +41,10 @@ impl PageCache {
         PageCache { flush_max, rings_end, ..PageCache::default() }
     }
 
+    pub fn is_used(&self) -> bool {
+        self.flush_max.is_some()
+    }
+
     /// Chooses the promise for a write, and counts its bytes. The caller has to submit it.
     pub fn promise(&mut self, len: usize) -> Promise {
         if self.flush_max.is_none() || len > WRITE_MAX {

@@ -14,6 +14,10 @@ const BLOCK: u64 = BLOCK_SIZE as u64;
 const IN_FLIGHT_MAX: u32 = 16;
 /// A turn begins no further copy-out after it has copied so many bytes (dataplane/README.md rule 1).
 const BYTES_A_TURN: usize = 256 << 10;
+/// A write to the page cache takes the loop's own time, mostly for new pages. So it has only this length while few
+/// partitions wait, and this much more for each `WAITING_A_STEP` of them.
+const CACHED_STEP: usize = 64 << 10;
+const WAITING_A_STEP: usize = 4;
 
 #[derive(Default)]
 pub struct CopyOut {
@@ -23,13 +27,15 @@ pub struct CopyOut {
 impl CopyOut {
     /// Copies whole blocks of the partitions in `Resources::copy_outs`.
     pub fn poll(&mut self, now: Now, resources: &mut Resources) {
-        let mut copied = 0;
-        for _ in 0..resources.copy_outs.len() {
-            if self.in_flight >= IN_FLIGHT_MAX || copied >= BYTES_A_TURN {
+        let (mut copied, waiting) = (0, resources.copy_outs.len());
+        let is_cached = resources.page_cache.is_used();
+        let len_max = if is_cached { CACHED_STEP * (1 + waiting / WAITING_A_STEP) } else { usize::MAX };
+        for _ in 0..waiting {
+            if self.in_flight >= IN_FLIGHT_MAX || copied >= BYTES_A_TURN.min(len_max) {
                 return;
             }
             let Some(slot) = resources.copy_outs.pop() else { return };
-            if self.copy_next(now, slot, &mut copied, resources) {
+            if self.copy_next(now, slot, len_max, &mut copied, resources) {
                 resources.copy_outs.push(slot);
             }
         }
@@ -37,7 +43,14 @@ impl CopyOut {
 
     /// Begins the partition's next copy-out, and adds its bytes to `copied`. Returns whether to try again in the
     /// next turn.
-    fn copy_next(&mut self, now: Now, slot: LogSlot, copied: &mut usize, resources: &mut Resources) -> bool {
+    fn copy_next(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        len_max: usize,
+        copied: &mut usize,
+        resources: &mut Resources,
+    ) -> bool {
         let Resources { partitions, memory, requests, page_cache, read_cache, .. } = resources;
         let Some(partition) = partitions.get_mut(slot) else { return false };
         let is_due = |(step, _): &(CopyOutStep, _)| *step != CopyOutStep::Nothing;
@@ -47,7 +60,7 @@ impl CopyOut {
             CopyOutStep::Nothing => return false,
             CopyOutStep::Data { tenancy, range } => {
                 // A full arena gets its memory back only through copy-outs, so they must not wait for it.
-                let len = (range.end - range.start) as usize;
+                let len = ((range.end - range.start) as usize).min(len_max);
                 let Some(mut buffer) = memory.allocate_large(len, len) else { return true };
                 log.copy(tenancy, range.start, &mut buffer);
                 (tenancy, range.start, buffer, None)
