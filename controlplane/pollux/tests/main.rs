@@ -1,5 +1,6 @@
 //! The integration tests of `controlplane/pollux`: one executable, which links faster than several.
 
+mod caches;
 mod common;
 mod configuration;
 mod coordinator_load;

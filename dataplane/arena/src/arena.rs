@@ -117,3 +117,27 @@ impl fmt::Debug for Arena {
         write!(f, "Arena(core {}, {} of {} bytes used)", self.owner, self.used_bytes(), self.capacity())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    #[test]
+    #[cfg_attr(miri, ignore)]
+    fn an_arena_grows_up_to_its_limit_and_keeps_its_buffers() {
+        let arena = Arena::growing(CoreId(0), 2 * MIB, 4 * MIB).unwrap();
+        let mut first = arena.try_allocate(2 * MIB).unwrap();
+        first.fill(7);
+        assert!(arena.try_allocate(MIB).is_none() && arena.pages_to_prepare(MIB).is_none());
+        arena.grow(100 * MIB);
+        assert_eq!(arena.capacity(), 6 * MIB);
+        let pages = arena.pages_to_prepare(4 * MIB).unwrap();
+        let mut second = arena.try_allocate(4 * MIB).unwrap();
+        second.fill(8);
+        std::thread::spawn(|| pages.prepare()).join().unwrap();
+        assert!(first.iter().all(|byte| *byte == 7) && second.iter().all(|byte| *byte == 8));
+        assert!(arena.try_allocate(1).is_none());
+    }
+}

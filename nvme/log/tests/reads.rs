@@ -241,3 +241,46 @@ fn one_bad_block_in_a_place_of_the_superblock_does_not_keep_the_namespace_from_o
     disk.set_faults(FaultPlan { read_error: PerMillion::ALWAYS, ..FaultPlan::none() });
     assert!(matches!(try_open(&disk, &options(1), &mut random, &mut now, 1000), Some(Err(OpenError::Device(_)))));
 }
+
+/// Returns whether the stretch at this offset can be had without the device.
+fn is_cached(node: &mut Node, slot: LogSlot, offset: i64) -> bool {
+    let stretch = stretch(node, slot, offset);
+    node.store().take_cached(stretch).is_some()
+}
+
+#[test]
+fn a_response_is_read_ahead_and_what_follows_only_for_a_sequential_reader() {
+    let (mut node, slots) = filled(1, 200, &options(1));
+    let slot = slots[0];
+    let len = node.store().partition(slot).size() as usize / 10;
+    let respond = |node: &mut Node, number: usize| {
+        let (now, from) = (node.now, LogPosition((number * len) as u64));
+        node.store().read_ahead(now, slot, ResponseBytes { from, len, ready: 0 });
+        node.turns(500);
+    };
+    assert!(!is_cached(&mut node, slot, 10));
+    respond(&mut node, 0);
+    assert_eq!([10, 25].map(|offset| is_cached(&mut node, slot, offset)), [true, false]);
+    respond(&mut node, 2);
+    assert_eq!([50, 65].map(|offset| is_cached(&mut node, slot, offset)), [true, false], "this reader has jumped");
+    respond(&mut node, 3);
+    assert_eq!([70, 90, 150].map(|offset| is_cached(&mut node, slot, offset)), [true; 3]);
+}
+
+#[test]
+fn an_idle_store_keeps_a_block_cache_only_while_it_has_grown() {
+    let mut options = options(1);
+    options.store.keeps_written_blocks = true;
+    let (mut node, _) = filled(0, 0, &options);
+    node.store().set_block_cache_growth(1 << 20);
+    let slot = node.create(7, LogConfig::default());
+    let bytes = batch(&mut Random::from_seed(1), 1, 100_000, node.now.wall);
+    node.append(slot, &bytes, 0).expect("appended");
+    node.settle();
+    node.now = advance(node.now, 2 * limits::IDLE_MEMORY_TIME);
+    node.turns(100);
+    assert!(node.store().block_cache_use().written > 90_000);
+    node.store().set_block_cache_growth(0);
+    node.turns(100);
+    assert_eq!(node.store().block_cache_use().bytes, 0);
+}
