@@ -377,6 +377,7 @@ impl Reference {
     }
 
     /// The same reference, ready to leave this core.
+    #[inline]
     pub(crate) fn send(self) -> SentReference {
         let slot = &self.0;
         let arena = slot.arena.take().expect("a slot in use has its arena");

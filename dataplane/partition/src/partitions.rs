@@ -468,7 +468,9 @@ impl Partitions {
     fn advance(&mut self, now: Now, store: &mut Store, token: PartitionToken) {
         let Some(partition) = self.table.get_mut(token) else { return };
         if self.appender.advance(&mut Context { now, store, effects: &mut self.effects }, partition) {
-            self.waiting_fetches.notify(store, token, partition, Change::MoreRecords);
+            if !partition.fetch_waiters.is_empty() {
+                self.waiting_fetches.notify(store, token, partition, Change::MoreRecords);
+            }
             let seen_by_all = partition.replica.last_stable_offset(store);
             partition.byte_count.forget_below(seen_by_all);
         }

@@ -9,8 +9,11 @@ use std::time::Duration;
 
 /// All caches of a node take at most this part of the memory that it may use.
 pub(crate) const CACHED_PART: u64 = 4;
-/// New pages cost CPU time. So the cache takes only this part of its growth before consumers have missed records in it.
-const UNASKED_PART: usize = 4;
+/// New pages cost CPU time, so the cache grows only when consumers have missed records in it, or are likely to: when
+/// producers write so many bytes within `BURST_TIME`. Bursts alone earn only a part of the growth.
+const BURST_BYTES: u64 = 32 << 20;
+const BURST_TIME: Duration = Duration::from_millis(500);
+const BURST_PART: usize = 4;
 /// A cache that has grown is emptied when nobody has used it for so long.
 const KEPT_TIME: Duration = Duration::from_secs(120);
 /// The host is short of memory when less than this part is available.
@@ -26,7 +29,8 @@ pub(crate) struct CacheGrowth {
     /// The capacity of the arena before it has grown.
     base: usize,
     sizes: Sizes,
-    /// The use of the cache at the last look that found a change, and the time of that look.
+    bursts: Bursts,
+    /// How often the cache was used, and when last.
     last_use: (u64, Monotonic),
     has_job: bool,
     next_look: Monotonic,
@@ -43,10 +47,34 @@ struct Sizes {
     missed_before: u64,
 }
 
+/// Finds out whether producers write fast.
+#[derive(Default)]
+struct Bursts {
+    /// When the present period began, and the bytes that were written before it.
+    began: Monotonic,
+    written_before: u64,
+    lasts_until: Monotonic,
+}
+
+impl Bursts {
+    /// Returns whether there is a burst. `written` are all bytes so far.
+    fn poll(&mut self, now: Monotonic, written: u64) -> bool {
+        let is_over = now >= self.began + BURST_TIME;
+        if is_over || written - self.written_before >= BURST_BYTES {
+            if !is_over {
+                self.lasts_until = now + BURST_TIME;
+            }
+            (self.began, self.written_before) = (now, written);
+        }
+        now < self.lasts_until
+    }
+}
+
 impl Sizes {
     /// Whether the newest writes need another step of memory, and have earned it.
-    fn wants_step(&self, used: &BlockCacheUse) -> bool {
-        let earned = (self.max / UNASKED_PART) as u64 + (used.missed - self.missed_before);
+    fn wants_step(&self, used: &BlockCacheUse, is_burst: bool) -> bool {
+        let for_bursts = if is_burst { self.max / BURST_PART } else { 0 };
+        let earned = for_bursts as u64 + (used.missed - self.missed_before);
         used.written > 0
             && used.written + STEP_BYTES > used.capacity.min(self.for_blocks().max(2 * STEP_BYTES))
             && (self.growth + STEP_BYTES) as u64 <= earned
@@ -78,6 +106,7 @@ impl CacheGrowth {
             arena: arena.clone(),
             base,
             sizes: Sizes { growth: 0, allowed: 0, max, missed_before: 0 },
+            bursts: Bursts::default(),
             last_use: (0, Monotonic::ZERO),
             has_job: false,
             next_look: Monotonic::ZERO,
@@ -87,7 +116,14 @@ impl CacheGrowth {
     /// Returns a job for a background thread, if one is due. Its result goes to `on_job`.
     #[inline]
     pub(crate) fn poll(&mut self, now: Monotonic, store: &mut Store) -> Option<Box<dyn Work>> {
-        let is_filling = self.sizes.wants_step(&store.block_cache_use());
+        let used = store.block_cache_use();
+        if used.uses == self.last_use.0 && (self.sizes.growth == 0 || now < self.next_look) {
+            return None;
+        }
+        if used.uses != self.last_use.0 {
+            self.last_use = (used.uses, now);
+        }
+        let is_filling = self.sizes.wants_step(&used, self.bursts.poll(now, used.written_total));
         let grows = is_filling && self.sizes.growth + STEP_BYTES <= self.sizes.allowed;
         let looks = now >= self.next_look && !self.has_job && (is_filling || self.sizes.growth > 0);
         if grows || looks { self.advance(now, store, grows, looks) } else { None }
@@ -95,15 +131,11 @@ impl CacheGrowth {
 
     #[cold]
     fn advance(&mut self, now: Monotonic, store: &mut Store, grows: bool, looks: bool) -> Option<Box<dyn Work>> {
-        let used = store.block_cache_use();
-        if used.uses != self.last_use.0 {
-            self.last_use = (used.uses, now);
-        }
         if grows {
             self.sizes.growth += STEP_BYTES;
             self.arena.grow(self.base + self.sizes.growth);
         } else if self.sizes.growth > 0 && now.since(self.last_use.1) >= KEPT_TIME {
-            self.sizes = Sizes { growth: 0, allowed: 0, missed_before: used.missed, ..self.sizes };
+            self.sizes = Sizes { growth: 0, allowed: 0, missed_before: store.block_cache_use().missed, ..self.sizes };
             self.apply(store);
             return None;
         }
@@ -160,21 +192,36 @@ mod tests {
     }
 
     #[test]
-    fn only_writes_grow_the_cache_and_beyond_a_quarter_only_by_what_consumers_have_missed() {
-        // MiB: the growth, what is kept of writes, and what was missed.
+    fn writes_grow_the_cache_by_what_consumers_have_missed_and_in_a_burst_by_a_quarter() {
+        // MiB: the growth, what is kept of writes, and what was missed. Is a step wanted without a burst, and in one?
         for (growth, written, missed, wanted) in [
-            (0, 0, 0, false),
-            (0, 10, 0, true),
-            (80, 40, 500, false),
-            (80, 70, 0, true),
-            (248, 230, 0, false),
-            (248, 230, 6, true),
+            (0, 0, 500, [false, false]),
+            (0, 10, 0, [false, true]),
+            (80, 40, 500, [false, false]),
+            (80, 70, 88, [true, true]),
+            (248, 230, 0, [false, false]),
+            (248, 230, 6, [false, true]),
         ] {
             let sizes = Sizes { growth: growth * MIB, allowed: 0, max: 1000 * MIB, missed_before: 7 };
             let (capacity, missed) = (sizes.for_blocks() + 16 * MIB, 7 + (missed << 20));
-            let used = BlockCacheUse { bytes: capacity, capacity, written: written * MIB, missed, uses: 1 };
-            assert_eq!(sizes.wants_step(&used), wanted, "{growth}, {written}");
+            let used = BlockCacheUse { capacity, written: written * MIB, missed, ..BlockCacheUse::default() };
+            assert_eq!([false, true].map(|is_burst| sizes.wants_step(&used, is_burst)), wanted, "{growth}, {written}");
         }
+    }
+
+    #[test]
+    fn a_burst_lasts_while_producers_write_fast() {
+        let (mut bursts, mut now, mut written) = (Bursts::default(), Monotonic::ZERO, 0);
+        let mut write_for_a_second = |mib_a_second: u64| {
+            let steps = (0..100).map(|_| {
+                (now, written) = (now + Duration::from_millis(10), written + (mib_a_second << 20) / 100);
+                bursts.poll(now, written)
+            });
+            steps.filter(|is_burst| *is_burst).count()
+        };
+        let [slow, rising, fast, falling, after] = [50, 200, 200, 50, 50].map(&mut write_for_a_second);
+        assert_eq!((slow, fast, after), (0, 100, 0));
+        assert!(rising > 80 && falling < 70, "{rising}, {falling}");
     }
 
     #[test]

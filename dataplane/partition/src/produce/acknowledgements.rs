@@ -31,6 +31,7 @@ impl Acknowledgements {
         insert(&mut self.until_durable, pending);
     }
 
+    #[inline(always)]
     pub(crate) fn await_committed(&mut self, pending: PendingAck) {
         insert(&mut self.until_committed, pending);
     }
@@ -89,6 +90,7 @@ impl Acknowledgements {
     }
 }
 
+#[inline(always)]
 fn insert(queue: &mut VecDeque<PendingAck>, pending: PendingAck) {
     if queue.back().is_none_or(|last| last.end <= pending.end) {
         queue.push_back(pending);

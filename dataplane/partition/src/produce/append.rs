@@ -158,6 +158,7 @@ impl Appender {
     }
 
     /// A batch is in the log, with this number of new bytes, or was refused.
+    #[inline(always)]
     fn on_appended(
         &mut self,
         context: &mut Context<'_>,
@@ -179,6 +180,7 @@ impl Appender {
         self.await_acknowledgement(context, partition, pending);
     }
 
+    #[inline(always)]
     fn await_acknowledgement(&mut self, context: &mut Context<'_>, partition: &mut Partition, pending: PendingAck) {
         let Partition { replica, acknowledgements, .. } = partition;
         let durable = || context.store.partition(replica.log()).durable_end();
@@ -224,6 +226,7 @@ impl Appender {
     }
 
     /// A batch is acknowledged or refused.
+    #[inline]
     pub(crate) fn finish(
         &mut self,
         context: &mut Context<'_>,
@@ -234,8 +237,11 @@ impl Appender {
         let Context { store, effects, .. } = context;
         match owner {
             AppendOwner::Producer { request, index, .. } => {
-                let log = Some(replica.log()).filter(|log| store.is_open(*log));
-                let log_start = log.map_or(Offset::ZERO, |log| store.partition(log).log_start());
+                let log_start = match &result {
+                    Ok(appended) => appended.log_start,
+                    Err(_) if store.is_open(replica.log()) => store.partition(replica.log()).log_start(),
+                    Err(_) => Offset::ZERO,
+                };
                 let produced = Produced { index, result, log_start };
                 match request {
                     ProduceId::Command(request) => self.requests.answer_entry(effects, request, produced),

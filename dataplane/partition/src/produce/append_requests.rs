@@ -90,14 +90,21 @@ impl AppendRequests {
     }
 
     /// Notes the answer of one entry. With the last one, the request is answered.
+    #[inline]
     pub(crate) fn answer_entry(&mut self, effects: &mut Effects, token: RequestToken, produced: Produced) {
         let Some(request) = self.produces.get_mut(token) else { return };
         effects.counts().refused += u64::from(produced.result.is_err());
         request.answers.push(produced);
         request.unanswered -= 1;
-        if request.unanswered == 0
-            && let Some(ProduceRequest { request_id, answers, spent, mut partitions, deadline, .. }) =
-                self.produces.remove(token)
+        if request.unanswered == 0 {
+            self.answer_produce(effects, token);
+        }
+    }
+
+    #[inline(never)]
+    fn answer_produce(&mut self, effects: &mut Effects, token: RequestToken) {
+        if let Some(ProduceRequest { request_id, answers, spent, mut partitions, deadline, .. }) =
+            self.produces.remove(token)
         {
             effects.cancel_timer(deadline);
             effects.answer(request_id.core, Outcome::Produced { request_id, last: true, entries: answers, spent });

@@ -133,7 +133,8 @@ impl Leadership {
         if matches!(self.role, Role::Follower { .. }) || !self.has_min_isr(min_insync_replicas) {
             return false;
         }
-        let smallest = self.follower_ends.values().copied().fold(durable, Offset::min);
+        let ends = &self.follower_ends;
+        let smallest = if ends.is_empty() { durable } else { ends.values().copied().fold(durable, Offset::min) };
         let moved = smallest > self.high_watermark;
         self.high_watermark = self.high_watermark.max(smallest);
         moved

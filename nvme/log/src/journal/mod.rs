@@ -194,6 +194,10 @@ impl Journal {
             return Err(NoRoom::Ring);
         }
         let is_full = |open: &OpenCommit| open.used + len > COMMIT_HEADER_SIZE.max(self.commit_max());
+        let fits = |open: &OpenCommit| open.used + len <= open.buffer.len() / BLOCK_SIZE * BLOCK_SIZE && !is_full(open);
+        if self.spare.is_some() && self.open.as_ref().is_some_and(fits) {
+            return Ok(());
+        }
         if self.open.as_ref().is_some_and(is_full) && !self.close(partitions) {
             // The commit waits for zeroes.
             return Err(NoRoom::Ring);

@@ -294,12 +294,17 @@ impl LogBytes {
 
     /// Returns the next copy-out.
     pub fn next_copy_out(&mut self) -> CopyOutStep {
+        self.next_copy_out_within(u64::MAX)
+    }
+
+    /// The same, with at most so many bytes of batches. They are whole blocks.
+    pub fn next_copy_out_within(&mut self, len_max: u64) -> CopyOutStep {
         let complete = self.incomplete_extents().take_while(|extent| extent.is_complete()).last();
         self.complete_below = complete.map_or(self.complete_below, Extent::end);
         for extent in self.incomplete_extents() {
             let tenancy = extent.state().tenancy;
             if !extent.is_submitted() {
-                let range = extent.next_copy_out(&self.tail);
+                let range = extent.next_copy_out(&self.tail, len_max);
                 return range.map_or(CopyOutStep::Nothing, |range| CopyOutStep::Data { tenancy, range });
             }
             if extent.needs_index() {
@@ -318,8 +323,11 @@ impl LogBytes {
     }
 
     /// Returns whether everything below `position` is on the device.
+    #[inline]
     pub fn is_written(&self, position: u64) -> bool {
-        self.extent_at(position - 1).is_none_or(|extent| extent.position() + extent.written() >= position)
+        let last = self.extents.back().filter(|last| last.position() < position && position <= last.end());
+        let extent = last.or_else(|| self.extent_at(position - 1));
+        extent.is_none_or(|extent| extent.position() + extent.written() >= position)
     }
 
     /// Returns whether all whole blocks below `end` are written, and the partial block after them has to wait for more bytes.

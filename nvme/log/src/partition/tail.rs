@@ -48,6 +48,7 @@ pub struct Tail {
 }
 
 impl Tail {
+    #[inline]
     pub fn push(&mut self, piece: TailPiece) {
         debug_assert!(self.pieces.back().is_none_or(|last| last.end() <= piece.position));
         self.staged += usize::from(piece.ready().is_none());
@@ -86,6 +87,7 @@ impl Tail {
     }
 
     /// The commit that was being built is closed: its bytes are in this buffer now.
+    #[inline]
     pub fn on_commit_closed(&mut self, buffer: &BufferRef) {
         let mut index = self.pieces.len();
         while self.staged > 0 {
@@ -98,12 +100,13 @@ impl Tail {
         }
     }
 
-    /// The end of the contiguous ready bytes from `position` on, or `position` if there are none.
-    pub fn ready_until(&self, position: u64) -> u64 {
+    /// The end of the contiguous ready bytes from `position` on, or `position` if there are none. The search may end at
+    /// `enough`.
+    pub fn ready_until(&self, position: u64, enough: u64) -> u64 {
         let Some(index) = self.index_at(position) else { return position };
         let mut end = position;
         for piece in self.pieces_from(index) {
-            if piece.ready().is_none() || piece.position > end {
+            if end >= enough || piece.ready().is_none() || piece.position > end {
                 break;
             }
             end = piece.end();
@@ -144,9 +147,11 @@ impl Tail {
     }
 
     /// Drops the pieces that end at or below `position`.
+    #[inline]
     pub fn drop_below(&mut self, position: u64) {
-        while let Some(piece) = self.pieces.pop_front_if(|piece| piece.end() <= position) {
+        while let Some(piece) = self.pieces.front().filter(|piece| piece.end() <= position) {
             self.staged -= usize::from(piece.ready().is_none());
+            self.pieces.pop_front();
         }
     }
 
@@ -202,8 +207,9 @@ mod tests {
         assert_eq!(into[0], 108);
         assert_eq!(into[11], 119);
         assert!(!tail.copy(130, &mut into, &[]));
-        assert_eq!(tail.ready_until(104), 135);
-        assert_eq!(tail.ready_until(99), 99);
+        assert_eq!(tail.ready_until(104, 200), 135);
+        assert_eq!(tail.ready_until(104, 111), 115);
+        assert_eq!(tail.ready_until(99, 200), 99);
         assert_eq!(tail.index_of(Offset(1)), Some(1));
         tail.truncate(115);
         assert_eq!(tail.pieces.len(), 2);

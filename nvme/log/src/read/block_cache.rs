@@ -57,6 +57,8 @@ pub struct BlockCacheUse {
     pub capacity: usize,
     /// The bytes that were kept when they were written.
     pub written: usize,
+    /// All bytes that were added in that way so far.
+    pub written_total: u64,
     /// All bytes that were read ahead so far, because the cache lacked them.
     pub missed: u64,
     /// How often blocks were added or asked for so far.
@@ -75,6 +77,7 @@ pub struct BlockCache {
     base: usize,
     growth: usize,
     keeps_written: bool,
+    written_total: u64,
     missed: u64,
     uses: u64,
 }
@@ -94,8 +97,14 @@ impl BlockCache {
 
     #[inline]
     pub fn usage(&self) -> BlockCacheUse {
-        let (missed, uses) = (self.missed, self.uses);
-        BlockCacheUse { bytes: self.bytes(), capacity: self.capacity(), written: self.written.bytes, missed, uses }
+        BlockCacheUse {
+            bytes: self.bytes(),
+            capacity: self.capacity(),
+            written: self.written.bytes,
+            written_total: self.written_total,
+            missed: self.missed,
+            uses: self.uses,
+        }
     }
 
     pub fn has_grown(&self) -> bool {
@@ -124,6 +133,7 @@ impl BlockCache {
     pub fn add_written(&mut self, tenancy: Tenancy, first: u32, bytes: BufferRef) {
         if let Some(size) = self.insert((tenancy, first), Span { bytes, is_awaited: false }) {
             self.written.push((tenancy, first), size);
+            self.written_total += size as u64;
         }
     }
 

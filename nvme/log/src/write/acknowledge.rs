@@ -116,15 +116,18 @@ impl Acknowledgements {
     }
 }
 
+#[inline(always)]
 fn carry_out(effect: CommitEffect, resources: &mut Resources) {
     let Resources { partitions, space, journal, events, .. } = resources;
     match effect {
         CommitEffect::Appended { slot, version, up_to } => {
             let partition = partitions.get_mut(slot);
             if let Some(up_to) = partition.and_then(|partition| partition.on_append_durable(version, up_to)) {
-                // For several appends of a partition in one commit, the last event is enough.
-                events.pop_if(|last| matches!(last, LogEvent::Durable { slot: other, .. } if *other == slot));
-                events.push(LogEvent::Durable { slot, up_to });
+                match events.last_mut() {
+                    // For several appends of a partition, the last event is enough.
+                    Some(LogEvent::Durable { slot: other, up_to: before }) if *other == slot => *before = up_to,
+                    _ => events.push(LogEvent::Durable { slot, up_to }),
+                }
             }
         }
         CommitEffect::Truncated { slot, version } => {

@@ -40,6 +40,7 @@ pub struct Admission {
 }
 
 /// `bytes` are those of the batch with this header. `rolls`: it begins a new segment.
+#[inline]
 pub fn admit(
     now: Now,
     partition: &Partition,

@@ -3,6 +3,7 @@
 use crate::api::{AppendError, AppendMode, Appended, LogSlot, SpaceLevel};
 use crate::device::device_requests::{ExtentWrite, Purpose};
 use crate::journal::{NoRoom, RingShare};
+use crate::partition::Partition;
 use crate::partition::extent::{Extent, entries_for};
 use crate::partition::pending_records::PendingRecord;
 use crate::partition::producers::transaction_ended;
@@ -82,6 +83,24 @@ enum Way {
     Inline(Option<Buffer>),
     /// To its extent, from this buffer.
     Direct(Buffer),
+}
+
+/// What an append continues.
+#[derive(Clone, Copy)]
+struct LogEnd {
+    /// The bytes of the extent in its last, partial block, and those that were not given to the device.
+    partial: u64,
+    unsubmitted: u64,
+    /// Records of the partition wait for a direct write.
+    is_waiting: bool,
+}
+
+impl LogEnd {
+    fn of(partition: &Partition, admission: &Admission) -> LogEnd {
+        let active = partition.bytes().active_extent().filter(|_| !admission.is_new_extent());
+        let (partial, unsubmitted) = active.map_or((0, 0), |active| (active.state().len % BLOCK, active.unsubmitted()));
+        LogEnd { partial, unsubmitted, is_waiting: !partition.pending().is_empty() }
+    }
 }
 
 impl Incoming<'_> {
@@ -230,7 +249,8 @@ impl AppendCall<'_> {
         let admitted = admit(self.now, partition, &incoming.header, incoming.source.bytes(), incoming.rolls, space);
         let admission =
             admitted.map_err(|why| if why == NoSpace::Full { AppendError::Full } else { AppendError::Pressure })?;
-        let way = match self.prepare(incoming, &admission) {
+        let end = LogEnd::of(partition, &admission);
+        let way = match self.prepare(incoming, &admission, end) {
             Ok(way) => way,
             Err(error) => {
                 admission.cancel(&mut self.resources.space);
@@ -253,13 +273,10 @@ impl AppendCall<'_> {
     }
 
     /// Decides how the batch is written, and finds room in the journal and memory for that.
-    fn prepare(&mut self, incoming: &mut Incoming<'_>, admission: &Admission) -> Result<Way, AppendError> {
+    fn prepare(&mut self, incoming: &mut Incoming<'_>, admission: &Admission, end: LogEnd) -> Result<Way, AppendError> {
         let Resources { partitions, space, journal, memory, .. } = &mut *self.resources;
-        let partition = partitions.get(self.slot).expect("checked before");
         let size = u64::from(incoming.header.size);
-        let is_waiting = !partition.pending().is_empty();
-        let active = partition.bytes().active_extent().filter(|_| !admission.is_new_extent());
-        let (partial, unsubmitted) = active.map_or((0, 0), |active| (active.state().len % BLOCK, active.unsubmitted()));
+        let LogEnd { partial, unsubmitted, is_waiting } = end;
         // Inline bytes are written twice. When copy-outs have fallen behind by half their window, the device is near
         // its bandwidth, and every batch that fills a block is written once. Such a batch also leaves less for the
         // checkpoints, which matters when space is short.

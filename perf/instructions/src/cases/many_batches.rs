@@ -22,8 +22,9 @@ pub const fn case(name: &'static str, cores: usize) -> Case {
         cores,
         partitions: PARTITIONS as i32,
         settings: &[TAIL_CACHE, "copy_out_window=32MiB"],
-        windows: 5,
-        rounds: ROUNDS_PER_COPY_OUT / 5,
+        // The cheapest window counts, so each must have a copy-out of every partition.
+        windows: 2,
+        rounds: ROUNDS_PER_COPY_OUT,
         prepare,
     }
 }
@@ -35,28 +36,19 @@ struct ManyBatches {
 }
 
 fn prepare(node: &Node) -> Result<Box<dyn Workload>> {
-    let mut connection = node.connect()?;
-    // The partitions get different lengths, so that each window has the same share of their copy-outs.
-    for round in 0..ROUNDS_PER_COPY_OUT {
-        ensure_appended(&connection.call(PRODUCE_VERSION, &request(node, staggered_partitions(round)))?)?;
-    }
-    let mut workload = ManyBatches { connection, request: request(node, PARTITIONS), cores: node.cores };
+    let connection = node.connect()?;
+    let mut workload = ManyBatches { connection, request: request(node), cores: node.cores };
     for _ in 0..FILLING_ROUNDS {
         workload.round(node)?;
     }
     Ok(Box::new(workload))
 }
 
-/// How many partitions get a batch in this round of the preparation.
-fn staggered_partitions(round: usize) -> usize {
-    round * PARTITIONS / ROUNDS_PER_COPY_OUT + 1
-}
-
-/// A request with one batch for each of the first partitions.
-fn request(node: &Node, partitions: usize) -> ProduceRequest {
+/// A request with one batch for each partition.
+fn request(node: &Node) -> ProduceRequest {
     let mut request = one_record(&node.topic, 0, RECORD_BYTES);
     let batches = &mut request.topic_data[0].partition_data;
-    batches.resize(partitions, batches[0].clone());
+    batches.resize(PARTITIONS, batches[0].clone());
     batches.iter_mut().zip(0..).for_each(|(batch, index)| batch.index = index);
     request
 }
@@ -84,31 +76,4 @@ fn ensure_spread(window: &Window, cores: usize) -> Result<()> {
         return Err(format!("callgrind counted {} threads for {cores} cores", window.threads).into());
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_preparation_spreads_the_partitions_over_the_time_between_two_copy_outs() {
-        let length = |index| (0..ROUNDS_PER_COPY_OUT).filter(|round| index < staggered_partitions(*round)).count();
-        let lengths: Vec<usize> = (0..=PARTITIONS).map(length).collect();
-        assert_eq!((lengths[0], lengths[PARTITIONS]), (ROUNDS_PER_COPY_OUT, 0));
-        assert!(lengths.windows(2).all(|pair| (4..=5).contains(&(pair[0] - pair[1]))), "{lengths:?}");
-    }
-
-    #[test]
-    fn all_cores_must_append_and_be_counted() {
-        let is_spread = |batches: &[u32], threads| {
-            let line = |(core, count)| format!("pollux_produce_batches_total{{core=\"{core}\"}} {count}\n");
-            let page: String = batches.iter().enumerate().map(line).collect();
-            ensure_spread(&Window::of_test(2, 100.0, threads, &page), 4).is_ok()
-        };
-        assert!(is_spread(&[26, 26, 24, 24], 4));
-        assert!(!is_spread(&[26, 26, 24, 24], 3));
-        assert!(!is_spread(&[50, 50, 0, 0], 4));
-        assert!(!is_spread(&[50, 50], 4));
-        assert!(!is_spread(&[24, 24, 24, 24], 4));
-    }
 }

@@ -393,15 +393,16 @@ impl Extent {
     }
 
     /// A copy-out writes batches from memory to their extent. Returns the range of the next copy-out, or `None` if
-    /// less than a block is ready. Bytes in the commit that is being built are not ready.
-    pub fn next_copy_out(&self, tail: &Tail) -> Option<Range<u64>> {
+    /// less than a block is ready. Bytes in the commit that is being built are not ready. `len_max` is a multiple of the block.
+    pub fn next_copy_out(&self, tail: &Tail, len_max: u64) -> Option<Range<u64>> {
         let from = self.state.submitted;
-        let ready = tail.ready_until(self.position() + from).saturating_sub(self.position()).min(self.state.len);
+        let (start, len_max) = (self.position() + from, len_max.min(COPY_OUT_MAX));
+        let ready = tail.ready_until(start, start + len_max).saturating_sub(self.position()).min(self.state.len);
         let mut to = ready / BLOCK * BLOCK;
         if self.state.sealed && ready == self.state.len {
             to = self.writable_until();
         }
-        to = to.min(from + COPY_OUT_MAX);
+        to = to.min(from + len_max);
         if let Some((direct, _)) = self.direct.first() {
             to = to.min(*direct);
         }
