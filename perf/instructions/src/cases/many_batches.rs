@@ -77,3 +77,22 @@ fn ensure_spread(window: &Window, cores: usize) -> Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_cores_must_append_and_be_counted() {
+        let is_spread = |batches: &[u32], threads| {
+            let line = |(core, count)| format!("pollux_produce_batches_total{{core=\"{core}\"}} {count}\n");
+            let page: String = batches.iter().enumerate().map(line).collect();
+            ensure_spread(&Window::of_test(2, 100.0, threads, &page), 4).is_ok()
+        };
+        assert!(is_spread(&[26, 26, 24, 24], 4));
+        assert!(!is_spread(&[26, 26, 24, 24], 3));
+        assert!(!is_spread(&[50, 50, 0, 0], 4));
+        assert!(!is_spread(&[50, 50], 4));
+        assert!(!is_spread(&[24, 24, 24, 24], 4));
+    }
+}
