@@ -1,5 +1,5 @@
 //! Commands from the core of a connection to the core that owns partitions. A request has one command at a time at each
-//! core. Entries keep the order of the request.
+//! core, except on the spread path of Produce. Entries keep the order of the request.
 
 use crate::entry::{EntryIndex, Produced};
 use crate::refused_batch::RefusedBatch;

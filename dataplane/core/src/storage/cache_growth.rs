@@ -43,7 +43,7 @@ struct Sizes {
     /// What the host had room for at the last look.
     allowed: usize,
     max: usize,
-    /// The bytes that consumers had missed when the cache began to grow.
+    /// The bytes that consumers had missed when the cache last gave up its growth.
     missed_before: u64,
 }
 

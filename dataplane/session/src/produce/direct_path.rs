@@ -1,4 +1,4 @@
-//! Produce requests whose partitions are all led by the core that received them. That is the usual case, so it costs
+//! Produce requests whose partitions are all led by the core that received them. That is usual on a small node, so it costs
 //! little: the batches go to the partitions without a command, and a new request uses the memory of a finished one.
 //!
 //! Ordinary requests for other cores take `spread_path.rs`. A request that has to be refused before anything is appended

@@ -1,6 +1,6 @@
 //! Ordinary Produce requests that cannot take the direct path, mostly because other cores lead their partitions. That is
 //! the usual case on a server. Each core gets one command for up to `BATCHES_AT_ONCE` batches, which stay where they were
-//! received. The lists of a command come back with its outcome, so nothing is allocated.
+//! received. The lists of a command come back with its outcome, unless that is sent at once, and serve later commands.
 
 use crate::limits::{BATCHES_AT_ONCE, SPARE_COMMANDS_MAX};
 use crate::produce::direct_produce::DirectProduce;

@@ -53,7 +53,7 @@ impl Bench {
         let network = SimNetwork::new(Random::from_seed(5), faults);
         let mut net = SimStreams::new(network.clone(), arena.clone(), now);
         net.listen(ListenerId(0), address()).unwrap();
-        // Core 0 leads all partitions, and the sessions are on core 1, so Produce requests take the general path.
+        // Core 0 leads all partitions, and the sessions are on core 1, so Produce requests need commands.
         let sessions = sessions_on(CoreId(1), now, view, receive_share, set);
         Bench { now, arena, network, net, sessions }
     }

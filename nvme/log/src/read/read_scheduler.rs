@@ -200,7 +200,7 @@ impl ReadScheduler {
         let commits = resources.journal.commits();
         let expects_commit = !commits.is_idle() || now.monotonic < commits.last_activity() + NEXT_COMMIT_WITHIN;
         let (depth, blocks) = if expects_commit { (self.beside_commits, READ_BLOCKS) } else { (ALONE, ALONE_BLOCKS) };
-        // One place stays free for a reader that cannot wait.
+        // In a deep queue, one place stays free for a reader that cannot wait.
         let depth = depth.min(ALONE - 1).saturating_sub(self.in_flight);
         let limits = ReadLimits { blocks, deadline: now.monotonic + self.time_max };
         self.ahead.submit(now.monotonic, depth, limits, resources);
@@ -331,7 +331,7 @@ impl ReadScheduler {
     /// another, if there is one in flight.
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let delayed = self.delayed.first().map(|(at, _)| *at);
-        self.memory_retry.filter(|_| self.in_flight == 0).into_iter().chain(delayed).min()
+        self.memory_retry.filter(|_| self.in_flight + self.ahead.in_flight() == 0).into_iter().chain(delayed).min()
     }
 }
 

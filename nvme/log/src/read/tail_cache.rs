@@ -207,7 +207,7 @@ impl Idleness {
     /// An idle store has looked at some of its batches, of which `left` are still there.
     fn on_pass(&mut self, freed: bool, left: usize) {
         self.looked_at = if freed { 0 } else { self.looked_at + EVICTIONS };
-        self.is_emptied = self.looked_at >= left;
+        self.is_emptied = !freed && self.looked_at >= left;
     }
 }
 
@@ -226,6 +226,7 @@ mod tests {
             idleness.is_emptied
         };
         assert_eq!([pass(true, 300), pass(false, 300), pass(false, 300)], [false, false, true]);
+        assert_eq!([pass(true, 0), pass(false, 0)], [false, true], "the block cache may have more");
         assert!(!idleness.poll(at(20), true) && !idleness.is_emptied);
     }
 }
