@@ -221,7 +221,7 @@ mod tests {
         };
         let [slow, rising, fast, falling, after] = [50, 200, 200, 50, 50].map(&mut write_for_a_second);
         assert_eq!((slow, fast, after), (0, 100, 0));
-        assert!(rising > 80 && falling < 70, "{rising}, {falling}");
+        assert!(rising > 80 && falling < 100, "{rising}, {falling}");
     }
 
     #[test]

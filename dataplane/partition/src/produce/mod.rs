@@ -56,6 +56,8 @@ pub(crate) fn on_produce(
             park_or_append(context, appender, (token, partition), batch, transactional_id.as_deref());
         }
         queued_in.push(token);
+        // As on the direct path, a short check ends before the next batch begins.
+        appender.run_checks(context, table);
     }
     appender.requests.await_produce(context.effects, request, deadline, queued_in, entries);
 }
