@@ -98,10 +98,7 @@ impl Partitions {
         let Partitions { table, appender, effects, .. } = self;
         let context = &mut Context { now, store, effects };
         match command {
-            Command::Produce(produce) => {
-                on_produce(context, table, appender, produce);
-                appender.run_checks(context, table);
-            }
+            Command::Produce(produce) => on_produce(context, table, appender, produce),
             Command::NoteRefusals(refusals) => on_note_refusals(context, appender, refusals),
             Command::Fetch(fetch) => self.on_fetch(now, store, fetch),
             Command::ReadWindow(window) => self.read(now, store, ReadRequest::Window(WindowRequest::new(window))),

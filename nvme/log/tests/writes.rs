@@ -39,7 +39,8 @@ fn load_with_small_batches() -> Node {
 #[test]
 fn copy_outs_stay_large_when_every_turn_appends() {
     let copy_outs = load_with_small_batches().writes.iter().filter(|(class, _)| *class == Class::CopyOut).count();
-    assert!((30..100).contains(&copy_outs), "{copy_outs} copy-outs for 10 MB");
+    // A step to the page cache has 64 KiB.
+    assert!((140..200).contains(&copy_outs), "{copy_outs} copy-outs for 10 MB");
 }
 
 #[test]
