@@ -9,6 +9,7 @@
 pub mod authorization;
 pub mod clock;
 pub mod counters;
+pub mod crc32c;
 pub mod device_name;
 pub mod directory_lock;
 pub mod file_error;
@@ -30,7 +31,6 @@ pub mod uuid;
 pub mod work;
 
 pub use authorization::{AclOperation, AclResource, authorize};
-pub use checksum as crc32c;
 pub use clock::{DeletionClock, Monotonic, Now, WallMillis};
 pub use device_name::{DeviceName, TransportId};
 pub use directory_lock::{DirectoryLock, LockError};

@@ -8,6 +8,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "AbortedRead",
             "Appended",
             "BatchRun",
+            "BlockCacheUse",
             "BlockSpan",
             "CheckpointBlocks",
             "CleanableRange",

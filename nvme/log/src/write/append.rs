@@ -87,7 +87,7 @@ enum Way {
 
 /// What an append continues.
 #[derive(Clone, Copy)]
-struct LogEnd {
+struct ContinuedEnd {
     /// The bytes of the extent in its last, partial block, and those that were not given to the device.
     partial: u64,
     unsubmitted: u64,
@@ -95,11 +95,11 @@ struct LogEnd {
     is_waiting: bool,
 }
 
-impl LogEnd {
-    fn of(partition: &Partition, admission: &Admission) -> LogEnd {
+impl ContinuedEnd {
+    fn of(partition: &Partition, admission: &Admission) -> ContinuedEnd {
         let active = partition.bytes().active_extent().filter(|_| !admission.is_new_extent());
         let (partial, unsubmitted) = active.map_or((0, 0), |active| (active.state().len % BLOCK, active.unsubmitted()));
-        LogEnd { partial, unsubmitted, is_waiting: !partition.pending().is_empty() }
+        ContinuedEnd { partial, unsubmitted, is_waiting: !partition.pending().is_empty() }
     }
 }
 
@@ -249,7 +249,7 @@ impl AppendCall<'_> {
         let admitted = admit(self.now, partition, &incoming.header, incoming.source.bytes(), incoming.rolls, space);
         let admission =
             admitted.map_err(|why| if why == NoSpace::Full { AppendError::Full } else { AppendError::Pressure })?;
-        let end = LogEnd::of(partition, &admission);
+        let end = ContinuedEnd::of(partition, &admission);
         let way = match self.prepare(incoming, &admission, end) {
             Ok(way) => way,
             Err(error) => {
@@ -273,10 +273,15 @@ impl AppendCall<'_> {
     }
 
     /// Decides how the batch is written, and finds room in the journal and memory for that.
-    fn prepare(&mut self, incoming: &mut Incoming<'_>, admission: &Admission, end: LogEnd) -> Result<Way, AppendError> {
+    fn prepare(
+        &mut self,
+        incoming: &mut Incoming<'_>,
+        admission: &Admission,
+        end: ContinuedEnd,
+    ) -> Result<Way, AppendError> {
         let Resources { partitions, space, journal, memory, .. } = &mut *self.resources;
         let size = u64::from(incoming.header.size);
-        let LogEnd { partial, unsubmitted, is_waiting } = end;
+        let ContinuedEnd { partial, unsubmitted, is_waiting } = end;
         // Inline bytes are written twice. When copy-outs have fallen behind by half their window, the device is near
         // its bandwidth, and every batch that fills a block is written once. Such a batch also leaves less for the
         // checkpoints, which matters when space is short.
