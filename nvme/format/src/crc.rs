@@ -1,8 +1,8 @@
 //! The checksums of stored structures.
 
 use crate::codec::{FieldReader, Malformed, Stored};
-pub use base::crc32c::{append_bytes, append_crc, crc32c, remove_end};
 use base::{BLOCK_SIZE, Block, PartitionId, Tenancy};
+pub use checksum::{append_bytes, append_crc, crc32c, remove_end};
 
 /// Returns the start value for the CRC of a stretch. It depends on the partition, the extent and the tenancy. So the
 /// check of a stretch also fails if a write was lost or went to the wrong place.

@@ -71,7 +71,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("dpdk-sys", &["arena", "packet"]),
     ("tap-sys", &[]),
     ("spdk-sys", &["dpdk-sys"]),
-    ("nvme-format", &["base"]),
+    ("nvme-format", &["base", "checksum"]),
     ("nvme-plan", &["base", "arena"]),
     ("nvme-log", &["base", "arena", "batch", "compaction", "mistakes", "nvme-format", "nvme-plan"]),
     ("nvme-device", &["base", "arena", "nvme-plan", "spdk-sys"]),
