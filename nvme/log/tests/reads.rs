@@ -284,3 +284,23 @@ fn an_idle_store_keeps_a_block_cache_only_while_it_has_grown() {
     node.turns(100);
     assert_eq!(node.store().block_cache_use().bytes, 0);
 }
+
+#[test]
+fn a_read_that_waits_for_a_read_ahead_ends_when_that_is_late() {
+    let options = options(1);
+    let (mut node, slots) = filled(1, 20, &options);
+    let wanted = stretch(&mut node, slots[0], 0);
+    let (now, len) = (node.now, node.store().partition(slots[0]).size() as usize / 2);
+    node.store().read_ahead(now, slots[0], ResponseBytes { from: LogPosition(0), len, ready: 0 });
+    let ahead = begun(&mut node);
+    let ticket = node.store().read_leased(wanted);
+    assert!(!ahead.is_empty() && begun(&mut node).is_empty(), "the reader waits for the read ahead");
+    let (now, late) = (advance(node.now, options.store.read_deadline), nvme_plan::DeviceError::TimedOut);
+    let mut events = Vec::new();
+    for request in ahead {
+        let completion = nvme_plan::Completion { token: request.token, operation: None, result: Err(late) };
+        node.store().on_completion(now, completion, &mut events);
+    }
+    let [LogEvent::ReadDone { ticket: ended, result: Err(error) }] = &events[..] else { panic!("{events:?}") };
+    assert_eq!((*ended, *error), (ticket, ReadError::Device(late)));
+}
