@@ -42,7 +42,7 @@ impl PerfReport {
         number(&self.0, &format!("/latency_ms/percentiles/{percent}"))
     }
 
-    /// How far the client was at the end of each reporting interval.
+    /// The time and the total number of records at the end of each interval of the report.
     pub(crate) fn progress(&self) -> Result<Vec<Progress>> {
         let mut last = Progress { seconds: 0.0, records: 0.0 };
         let mut all = Vec::new();

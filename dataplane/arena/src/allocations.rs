@@ -4,7 +4,6 @@
 //! Each request clones and drops several references, so that must cost no more than to change one number. A reference
 //! is an `Rc` of its slot. The arena has one as well, and notices the end of an allocation when only its own is left.
 
-use crate::dma::HUGEPAGE;
 use crate::pages::{PageMap, Place};
 use crate::region::Region;
 use crate::returns::{Returns, Taken};
@@ -18,6 +17,9 @@ use std::sync::{Arc, OnceLock};
 
 /// Lengths in pages of the allocations that `touch_ahead` prepares: a journal commit, and a receive chunk or copy-out.
 const AHEAD_OF: [u32; 2] = [1, ((64 << 10) / BLOCK_SIZE) as u32];
+
+/// A budget grows by multiples of so many bytes, which are whole pages on every system.
+pub(crate) const GROWTH_UNIT: usize = 2 << 20;
 
 /// Bytes of one system call of `PagesToPrepare::prepare`. A loop on the same CPU may have to wait for its end.
 const PREPARED_AT_ONCE: usize = 32 << 10;
@@ -232,7 +234,7 @@ impl Allocations {
 
     /// Raises the budget to at least `bytes`, as far as `capacity_max` allows. That takes no physical memory.
     pub fn grow(&self, bytes: usize) {
-        let added = bytes.next_multiple_of(HUGEPAGE).min(self.capacity_max()).saturating_sub(self.capacity());
+        let added = bytes.next_multiple_of(GROWTH_UNIT).min(self.capacity_max()).saturating_sub(self.capacity());
         if added > 0 {
             self.state.borrow_mut().pages.extend(added / BLOCK_SIZE);
         }
@@ -241,7 +243,7 @@ impl Allocations {
     /// Chooses about `bytes` of free memory that a growing cache is going to use, and that have no physical memory.
     pub fn pages_to_prepare(&self, bytes: usize) -> Option<PagesToPrepare> {
         let state = &mut *self.state.borrow_mut();
-        let pages = state.pages.untouched_in_longest(bytes.next_multiple_of(HUGEPAGE) / BLOCK_SIZE)?;
+        let pages = state.pages.untouched_in_longest(bytes.next_multiple_of(GROWTH_UNIT) / BLOCK_SIZE)?;
         state.pages.touched().add(pages.clone());
         Some(PagesToPrepare {
             shared: Arc::clone(&self.shared),

@@ -1,8 +1,8 @@
 //! An arena: the memory from which one core takes its buffers, and its budget.
 
-use crate::allocations::Allocations;
+use crate::allocations::{Allocations, GROWTH_UNIT};
 use crate::buffer::{Buffer, BufferRef, Parcel};
-use crate::dma::{Dma, HUGEPAGE};
+use crate::dma::Dma;
 use crate::pages::PAGES_MAX;
 use crate::region::Region;
 use base::{BLOCK_SIZE, CoreId};
@@ -45,8 +45,8 @@ impl Arena {
     /// An arena with a budget of at least `bytes`, which `Allocations::grow` can raise by about `growth_max`. Fails if
     /// that is too little to be of use, or if the system refuses the addresses.
     pub fn growing(owner: CoreId, bytes: usize, growth_max: usize) -> io::Result<Arena> {
-        let first = bytes.checked_next_multiple_of(HUGEPAGE).ok_or(io::ErrorKind::OutOfMemory)?;
-        let len = bytes.saturating_add(growth_max).min((PAGES_MAX - 1) * BLOCK_SIZE) / HUGEPAGE * HUGEPAGE;
+        let first = bytes.checked_next_multiple_of(GROWTH_UNIT).ok_or(io::ErrorKind::OutOfMemory)?;
+        let len = bytes.saturating_add(growth_max).min((PAGES_MAX - 1) * BLOCK_SIZE) / GROWTH_UNIT * GROWTH_UNIT;
         if len <= first {
             return Err(io::ErrorKind::InvalidInput.into());
         }

@@ -330,12 +330,27 @@ fn check_framed(
     rules: &AppendRules,
     now: WallMillis,
 ) -> Result<ValidationResult, BatchRefusal> {
+    check_walked(view, header, rules, now, |records| {
+        if rules.origin == AppendOrigin::Replica {
+            return Ok(());
+        }
+        let visit = |index, record| records.visit(header, rules, index, record);
+        walk_record_summaries(view, rules.inflate_on_append(), visit)
+    })
+}
+
+/// Checks a batch whose records `walk` visits.
+#[inline(always)]
+fn check_walked(
+    view: &BatchView<'_>,
+    header: &BatchHeader,
+    rules: &AppendRules,
+    now: WallMillis,
+    walk: impl FnOnce(&mut RecordsCheck) -> Result<(), StreamError>,
+) -> Result<ValidationResult, BatchRefusal> {
     let codec = check_head(view, header, rules)?;
     let mut records = RecordsCheck::new(now);
-    if rules.origin != AppendOrigin::Replica {
-        let visit = |index, record| records.visit(header, rules, index, record);
-        walk_record_summaries(view, rules.inflate_on_append(), visit)?;
-    }
+    walk(&mut records)?;
     conclude(header, codec, rules, records)
 }
 
@@ -477,7 +492,10 @@ pub fn check_inline(
         return Some(check_framed(&view, &header, rules, now));
     }
     if !is_compressed && fits_loop(&header) {
-        return Some(check_plain(&view, &header, rules, now));
+        // The most frequent batch needs no code for a codec.
+        return Some(check_walked(&view, &header, rules, now, |records| {
+            walk_plain(&view, |index, record| records.visit(&header, rules, index, record.into()))
+        }));
     }
     let budget = INLINE_INFLATED_BYTES_MAX.min(rules.inflate.batch_bytes_max);
     if !is_compressed || view.size() > INLINE_PACKED_BYTES_MAX {
@@ -488,20 +506,6 @@ pub fn check_inline(
         Err(BatchRefusal::InflatesTooFar { .. }) if budget < rules.inflate.batch_bytes_max => None,
         result => Some(result),
     }
-}
-
-/// As `check_framed`, for an uncompressed batch of a client or a coordinator. That is the most frequent call.
-#[inline(always)]
-fn check_plain(
-    view: &BatchView<'_>,
-    header: &BatchHeader,
-    rules: &AppendRules,
-    now: WallMillis,
-) -> Result<ValidationResult, BatchRefusal> {
-    let codec = check_head(view, header, rules)?;
-    let mut records = RecordsCheck::new(now);
-    walk_plain(view, |index, record| records.visit(header, rules, index, record.into()))?;
-    conclude(header, codec, rules, records)
 }
 
 fn fits_loop(header: &BatchHeader) -> bool {

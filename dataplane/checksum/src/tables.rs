@@ -13,7 +13,8 @@ struct Multiplications([[Multiplication; 15]; 8]);
 static BY_DIGIT: Multiplications = Multiplications(multiplications());
 
 const fn apply(by: &Multiplication, crc: u32) -> u32 {
-    let (mut product, mut digit) = (0, 0);
+    let mut product = 0;
+    let mut digit = 0;
     while digit < 8 {
         product ^= by[digit][(crc >> (4 * digit) & 15) as usize];
         digit += 1;
@@ -26,7 +27,8 @@ const fn multiplication(products: &[u32; 32]) -> Multiplication {
     let mut table = [[0; 16]; 8];
     let mut bit = 0;
     while bit < 32 {
-        let (digit, step) = (bit / 4, 1 << (bit % 4));
+        let digit = bit / 4;
+        let step = 1 << (bit % 4);
         let mut value = 0;
         while value < step {
             table[digit][step + value] = table[digit][value] ^ products[bit];
@@ -52,7 +54,8 @@ const fn multiplications() -> [[Multiplication; 15]; 8] {
     let mut products = [0; 32];
     let mut bit = 0;
     while bit < 32 {
-        let (mut product, mut step) = (1u32 << bit, 0);
+        let mut product = 1u32 << bit;
+        let mut step = 0;
         while step < 8 {
             product = if product & 1 == 0 { product >> 1 } else { product >> 1 ^ POLYNOMIAL };
             step += 1;
@@ -64,7 +67,8 @@ const fn multiplications() -> [[Multiplication; 15]; 8] {
     let mut tables = [[[[0; 16]; 8]; 15]; 8];
     let mut digit = 0;
     while digit < 8 {
-        let (mut table, mut value) = (unit, 0);
+        let mut table = unit;
+        let mut value = 0;
         while value < 15 {
             tables[digit][value] = table;
             table = both(&table, &unit);

@@ -24,7 +24,8 @@ static BY_BYTE: [[u32; 256]; 4] = [factors(1), factors(1 << 8), factors(1 << 16)
 static BY_STEPS: [u32; 256] = factors(STEP as u64);
 
 const fn product(mut a: u32, b: u32) -> u32 {
-    let (mut product, mut bit) = (0, ONE);
+    let mut product = 0;
+    let mut bit = ONE;
     while bit > 0 {
         if b & bit != 0 {
             product ^= a;
@@ -36,7 +37,8 @@ const fn product(mut a: u32, b: u32) -> u32 {
 }
 
 const fn power_of_x(mut exponent: u64) -> u32 {
-    let (mut power, mut square) = (ONE, ONE >> 1);
+    let mut power = ONE;
+    let mut square = ONE >> 1;
     while exponent > 0 {
         if exponent & 1 == 1 {
             power = product(power, square);
@@ -49,7 +51,8 @@ const fn power_of_x(mut exponent: u64) -> u32 {
 
 /// Returns the factors with which `times` multiplies by x^8n, where `n` is a multiple of `unit`.
 const fn factors(unit: u64) -> [u32; 256] {
-    let (mut factors, step) = ([power_of_x(PERIOD - 33); 256], power_of_x(8 * unit));
+    let mut factors = [power_of_x(PERIOD - 33); 256];
+    let step = power_of_x(8 * unit);
     let mut index = 1;
     while index < factors.len() {
         factors[index] = product(factors[index - 1], step);

@@ -18,6 +18,12 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const BASE_OFFSET_AT: usize = 2;
 const APPEND_TIME_AT: usize = 10;
 const LOG_START_AT: usize = 18;
+/// A partition in a flexible version, from its error code on. It has no errors of records, no message and no tagged fields.
+const FLEXIBLE_PARTITION: [u8; LOG_START_AT + 11] = {
+    let mut bytes = [0; LOG_START_AT + 11];
+    bytes[LOG_START_AT + 8] = 1;
+    bytes
+};
 
 /// The frame of a response. Its parts have to be written in the order of the methods.
 #[derive(Clone, Debug, Default)]
@@ -57,14 +63,15 @@ impl ProduceResponseDraft {
     pub fn partition(&mut self, index: i32) {
         self.frame.put_i32(index);
         self.partitions.push(self.frame.len());
+        if self.is_flexible() {
+            return self.frame.put_slice(&FLEXIBLE_PARTITION);
+        }
         // The error code, and the fields that `set_appended` fills in.
         let numbers = if self.version >= LOG_START_SINCE { LOG_START_AT + 8 } else { LOG_START_AT };
         self.frame.put_bytes(0, numbers);
-        match (self.is_flexible(), self.version >= RECORD_ERRORS_SINCE) {
-            // No errors of records, no message, no tagged fields.
-            (true, _) => self.frame.put_slice(&[1, 0, 0]),
-            (false, true) => self.frame.put_slice(&[0, 0, 0, 0, 0xFF, 0xFF]),
-            (false, false) => {}
+        if self.version >= RECORD_ERRORS_SINCE {
+            // No errors of records, and no message.
+            self.frame.put_slice(&[0, 0, 0, 0, 0xFF, 0xFF]);
         }
     }
 

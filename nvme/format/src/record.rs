@@ -448,7 +448,7 @@ fn encode_head(sink: &mut impl Sink, kind: u8, shard: ShardId, length: usize) {
 
 /// Returns the size of an inline append with `batches` bytes of batches.
 pub fn inline_len(batches: usize) -> usize {
-    (INLINE_BATCHES_AT + batches).next_multiple_of(RECORD_ALIGN)
+    (INLINE_BATCHES_AT + batches + RECORD_ALIGN - 1) & !(RECORD_ALIGN - 1)
 }
 
 /// Returns the most that the record of a direct write takes, for one batch with so many index entries. Its remainder is
@@ -457,17 +457,18 @@ pub fn direct_len_max(entries: usize) -> usize {
     HEAD + LINK + FACTS + DIRECT_FIELDS + BATCH_HEADER + entries * size_of::<IndexEntry>() + base::BLOCK_SIZE
 }
 
-/// Writes everything of an inline append but its batches, which the caller copies to `INLINE_BATCHES_AT`. The result is
-/// the same as from `JournalRecordView::encode`.
+/// Writes everything of an inline append but its batches, which the caller then copies to `INLINE_BATCHES_AT`. The result
+/// is the same as from `JournalRecordView::encode`.
 pub fn encode_inline_around(into: &mut [u8], shard: ShardId, link: Link, facts: &AppendFacts, batches: usize) {
     let length = INLINE_BATCHES_AT + batches;
+    // Zeroes of a fixed length need no call. The batches overwrite those that are no padding.
+    into[inline_len(batches) - RECORD_ALIGN..][..RECORD_ALIGN].fill(0);
     let mut sink = &mut into[..INLINE_BATCHES_AT];
     encode_head(&mut sink, APPEND_INLINE, shard, length);
     link.encode(&mut sink);
     facts.encode(&mut sink);
     encode_count(batches, &mut sink);
     assert!(sink.is_empty(), "the layout of an inline append");
-    into[length..length.next_multiple_of(RECORD_ALIGN)].fill(0);
 }
 
 #[cfg(test)]

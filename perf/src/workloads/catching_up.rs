@@ -36,7 +36,8 @@ impl CatchUp<'_> {
         CatchUp { broker, workload, divisor }
     }
 
-    /// Creates the topic and fills it, so that retention deletes from the first window on. The group is at its end.
+    /// Creates the topic and fills it, so that retention deletes from the first window on. Then the group's committed
+    /// offsets are at the end of the topic.
     pub fn prepare(&self) -> Result<()> {
         let segment_bytes = (SEGMENT_BYTES / self.divisor).to_string();
         let retention_bytes = (RETENTION_BYTES / self.divisor).to_string();

@@ -30,8 +30,9 @@ pub(crate) struct CacheGrowth {
     base: usize,
     sizes: Sizes,
     bursts: Bursts,
-    /// How often the cache was used, and when last.
-    last_use: (u64, Monotonic),
+    /// How often the cache was used.
+    uses: u64,
+    last_use: Monotonic,
     has_job: bool,
     next_look: Monotonic,
 }
@@ -107,7 +108,8 @@ impl CacheGrowth {
             base,
             sizes: Sizes { growth: 0, allowed: 0, max, missed_before: 0 },
             bursts: Bursts::default(),
-            last_use: (0, Monotonic::ZERO),
+            uses: 0,
+            last_use: Monotonic::ZERO,
             has_job: false,
             next_look: Monotonic::ZERO,
         })
@@ -117,11 +119,12 @@ impl CacheGrowth {
     #[inline]
     pub(crate) fn poll(&mut self, now: Monotonic, store: &mut Store) -> Option<Box<dyn Work>> {
         let used = store.block_cache_use();
-        if used.uses == self.last_use.0 && (self.sizes.growth == 0 || now < self.next_look) {
+        if used.uses == self.uses && (self.sizes.growth == 0 || now < self.next_look) {
             return None;
         }
-        if used.uses != self.last_use.0 {
-            self.last_use = (used.uses, now);
+        if used.uses != self.uses {
+            self.uses = used.uses;
+            self.last_use = now;
         }
         let is_filling = self.sizes.wants_step(&used, self.bursts.poll(now, used.written_total));
         let grows = is_filling && self.sizes.growth + STEP_BYTES <= self.sizes.allowed;
@@ -134,7 +137,7 @@ impl CacheGrowth {
         if grows {
             self.sizes.growth += STEP_BYTES;
             self.arena.grow(self.base + self.sizes.growth);
-        } else if self.sizes.growth > 0 && now.since(self.last_use.1) >= KEPT_TIME {
+        } else if self.sizes.growth > 0 && now.since(self.last_use) >= KEPT_TIME {
             self.sizes = Sizes { growth: 0, allowed: 0, missed_before: store.block_cache_use().missed, ..self.sizes };
             self.apply(store);
             return None;

@@ -11,7 +11,10 @@ const APPENDS_MAX: usize = 4096;
 /// are forgotten.
 #[derive(Debug, Default)]
 pub(crate) struct ByteCount {
+    /// The end and the count of each append before the newest one.
     appends: VecDeque<(Offset, u64)>,
+    /// The end of the newest append, whose count is `total`. Mostly it is the only one, and then the list is not used.
+    newest: Option<Offset>,
     /// The count at the last forgotten offset.
     floor: u64,
     total: u64,
@@ -19,11 +22,13 @@ pub(crate) struct ByteCount {
 
 impl ByteCount {
     pub(crate) fn append(&mut self, end: Offset, bytes: usize) {
-        self.total += bytes as u64;
-        if self.appends.len() >= APPENDS_MAX {
-            self.forget_every_second();
+        if let Some(before) = self.newest.replace(end) {
+            if self.appends.len() >= APPENDS_MAX {
+                self.forget_every_second();
+            }
+            self.appends.push_back((before, self.total));
         }
-        self.appends.push_back((end, self.total));
+        self.total += bytes as u64;
     }
 
     fn forget_every_second(&mut self) {
@@ -36,8 +41,11 @@ impl ByteCount {
 
     /// Forgets offsets up to this one, for which nobody will ask again.
     pub(crate) fn forget_below(&mut self, offset: Offset) {
-        while let Some((end, count)) = self.appends.front().copied().filter(|(end, _)| *end <= offset) {
-            debug_assert!(end <= offset);
+        if self.newest.take_if(|end| *end <= offset).is_some() {
+            self.floor = self.total;
+            return self.appends.clear();
+        }
+        while let Some((_, count)) = self.appends.front().copied().filter(|(end, _)| *end <= offset) {
             self.floor = count;
             self.appends.pop_front();
         }
@@ -45,6 +53,9 @@ impl ByteCount {
 
     /// The count at `offset`. The difference of two counts is the number of bytes between their offsets.
     pub(crate) fn at(&self, offset: Offset) -> u64 {
+        if self.newest.is_some_and(|end| end <= offset) {
+            return self.total;
+        }
         let after = self.appends.partition_point(|(end, _)| *end <= offset);
         after.checked_sub(1).and_then(|index| self.appends.get(index)).map_or(self.floor, |(_, count)| *count)
     }
@@ -63,7 +74,12 @@ mod tests {
         assert_eq!(count.at(Offset(10)) - count.at(Offset(4)), 600);
         count.forget_below(Offset(4));
         assert_eq!(count.at(Offset(10)) - count.at(Offset(4)), 600);
-        assert_eq!(count.appends.len(), 6);
+        assert_eq!(count.at(Offset(9)), 900);
+        assert_eq!(count.appends.len(), 5);
+        count.forget_below(Offset(10));
+        count.append(Offset(12), 50);
+        assert_eq!([10, 11, 12].map(|offset| count.at(Offset(offset))), [1000, 1000, 1050]);
+        assert!(count.appends.is_empty());
     }
 
     #[test]

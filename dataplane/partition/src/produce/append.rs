@@ -97,15 +97,15 @@ impl Appender {
         owner: AppendOwner,
         mut bytes: BatchBytes,
         rules: &AppendRules,
-        checked: Option<ValidationResult>,
+        checked: Option<&ValidationResult>,
     ) {
-        if let Some(checked) = checked.as_ref().filter(|checked| checked.rebuild.is_none())
+        if let Some(checked) = checked.filter(|checked| checked.rebuild.is_none())
             && partition.append_queue.is_empty()
             && let Some(result) = self.append(context, &partition.replica, owner, (&mut bytes, checked))
         {
             return self.on_appended(context, partition, owner, result);
         }
-        self.queue(context, (token, partition), owner, bytes, rules, checked);
+        self.queue(context, (token, partition), owner, bytes, rules, checked.copied());
     }
 
     #[inline(never)]

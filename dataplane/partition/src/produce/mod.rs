@@ -207,9 +207,12 @@ fn append_batch(
             let message = "the request carries no records for the partition".to_owned();
             ProduceError::Malformed(MalformedRecords::NotOneBatch(message))
         }
-        Some(bytes) => match check_inline(bytes.as_slice(), &rules, context.now.wall).transpose() {
-            Ok(checked) => return appender.append_or_queue(context, (token, partition), owner, bytes, &rules, checked),
-            Err(refusal) => of_validation(refusal),
+        Some(bytes) => match check_inline(bytes.as_slice(), &rules, context.now.wall) {
+            Some(Err(refusal)) => of_validation(refusal),
+            ref passed => {
+                let checked = passed.as_ref().and_then(|checked| checked.as_ref().ok());
+                return appender.append_or_queue(context, (token, partition), owner, bytes, &rules, checked);
+            }
         },
     };
     appender.finish(context, &partition.replica, owner, Err(error));

@@ -47,7 +47,7 @@ fn append_marker(
     let rules = AppendRules { origin, batch_bytes_max, segment_bytes, ..*partition.replica.rules() };
     let checked = check_batch(batch, &rules, context.now.wall).map_err(of_validation)?;
     let bytes = BatchBytes::Rebuilt(batch.to_vec());
-    appender.append_or_queue(context, (token, partition), owner, bytes, &rules, Some(checked));
+    appender.append_or_queue(context, (token, partition), owner, bytes, &rules, Some(&checked));
     Ok(())
 }
 

@@ -123,6 +123,7 @@ pub struct Journal {
     namespace: Uuid,
     ring: Block,
     ring_blocks: u64,
+    commit_max: usize,
     /// The next commit gets this place.
     next: JournalMark,
     /// Blocks below this position may be overwritten.
@@ -162,6 +163,7 @@ impl Journal {
             namespace,
             ring,
             ring_blocks,
+            commit_max: ((ring_blocks * BLOCK / 16) as usize).clamp(COMMIT_HEADER_SIZE, COMMIT_MAX),
             next: start,
             trimmed: 0,
             state: State::Open,
@@ -193,12 +195,7 @@ impl Journal {
         if !self.has_room(len, share) {
             return Err(NoRoom::Ring);
         }
-        let is_full = |open: &OpenCommit| open.used + len > COMMIT_HEADER_SIZE.max(self.commit_max());
-        let fits = |open: &OpenCommit| open.used + len <= open.buffer.len() / BLOCK_SIZE * BLOCK_SIZE && !is_full(open);
-        if self.spare.is_some() && self.open.as_ref().is_some_and(fits) {
-            return Ok(());
-        }
-        if self.open.as_ref().is_some_and(is_full) && !self.close(partitions) {
+        if self.open.as_ref().is_some_and(|open| open.used + len > self.commit_max) && !self.close(partitions) {
             // The commit waits for zeroes.
             return Err(NoRoom::Ring);
         }
@@ -218,7 +215,14 @@ impl Journal {
         self.next.position + blocks - self.trimmed <= self.ring_blocks - kept
     }
 
+    #[inline]
     fn reserve_memory(&mut self, len: usize, memory: &mut Memory) -> Option<()> {
+        let fits = |open: &OpenCommit| open.used + len <= open.buffer.len() / BLOCK_SIZE * BLOCK_SIZE;
+        if self.spare.is_some() && self.open.as_ref().is_some_and(fits) { Some(()) } else { self.allocate(len, memory) }
+    }
+
+    #[inline(never)]
+    fn allocate(&mut self, len: usize, memory: &mut Memory) -> Option<()> {
         if self.spare.is_none() {
             self.spare = Some(memory.allocate(BLOCK_SIZE)?);
         }
@@ -516,7 +520,7 @@ impl Journal {
 
     /// Most bytes of a commit with several records.
     pub fn commit_max(&self) -> usize {
-        COMMIT_MAX.min((self.ring_blocks * BLOCK / 16) as usize)
+        self.commit_max
     }
 
     /// Keeps commits out of the ring from this position on, because the blocks there were never written.

@@ -118,12 +118,16 @@ impl LogBytes {
         self.extents.forget_page(index)
     }
 
-    /// The extent that holds the byte at `position`.
+    /// The extent that holds the byte at `position`. Most searches are for the last one.
+    #[inline]
     pub fn extent_at(&self, position: u64) -> Option<&Extent> {
-        self.extents.get(self.index_after(position)).filter(|extent| extent.position() <= position)
+        match self.extents.back() {
+            Some(last) if last.position() <= position => (position < last.end()).then_some(last),
+            _ => self.extents.get(self.index_after(position)).filter(|extent| extent.position() <= position),
+        }
     }
 
-    /// The index of the first extent that ends after `position`. Most searches are for the last one.
+    /// The index of the first extent that ends after `position`.
     fn index_after(&self, position: u64) -> usize {
         match self.extents.back() {
             Some(last) if last.position() <= position => self.extents.len() - usize::from(position < last.end()),
@@ -198,10 +202,13 @@ impl LogBytes {
         self.extents.back_mut().expect("an extent was taken for the batch")
     }
 
-    /// Appends a batch whose end has this sum to the active extent. `bytes` and `place` are the same bytes.
-    pub fn append(&mut self, header: &BatchHeader, (bytes, sum): (&[u8], Sum), place: TailBytes) {
-        self.last_extent().append(header, bytes, sum);
+    /// Appends a batch whose end has this sum to the active extent, and returns that extent. `bytes` and `place` are the
+    /// same bytes.
+    pub fn append(&mut self, header: &BatchHeader, (bytes, sum): (&[u8], Sum), place: TailBytes) -> &Extent {
         self.push_batch(header, place);
+        let extent = self.last_extent();
+        extent.append(header, bytes, sum);
+        extent
     }
 
     /// As `append`, for a batch whose whole blocks the caller writes now.
@@ -292,13 +299,8 @@ impl LogBytes {
         self.extents.range(self.extents.partition_point(|extent| extent.end() < self.complete_below)..)
     }
 
-    /// Returns the next copy-out.
-    pub fn next_copy_out(&mut self) -> CopyOutStep {
-        self.next_copy_out_within(u64::MAX)
-    }
-
-    /// The same, with at most so many bytes of batches. They are whole blocks.
-    pub fn next_copy_out_within(&mut self, len_max: u64) -> CopyOutStep {
+    /// Returns the next copy-out, with at most so many bytes of batches. They are whole blocks.
+    pub fn next_copy_out(&mut self, len_max: u64) -> CopyOutStep {
         let complete = self.incomplete_extents().take_while(|extent| extent.is_complete()).last();
         self.complete_below = complete.map_or(self.complete_below, Extent::end);
         for extent in self.incomplete_extents() {
@@ -325,9 +327,7 @@ impl LogBytes {
     /// Returns whether everything below `position` is on the device.
     #[inline]
     pub fn is_written(&self, position: u64) -> bool {
-        let last = self.extents.back().filter(|last| last.position() < position && position <= last.end());
-        let extent = last.or_else(|| self.extent_at(position - 1));
-        extent.is_none_or(|extent| extent.position() + extent.written() >= position)
+        self.extent_at(position - 1).is_none_or(|extent| extent.position() + extent.written() >= position)
     }
 
     /// Returns whether all whole blocks below `end` are written, and the partial block after them has to wait for more bytes.
@@ -341,11 +341,11 @@ impl LogBytes {
     /// yet. It moves to the heap, because the arena is too small for the last stretches of all partitions. It stays on the
     /// heap until a later batch is evicted.
     pub fn evict(&mut self, range: Range<u64>) -> TailEviction {
-        if self.tail.first().is_none_or(|first| first.position > range.start) {
-            return TailEviction::Dropped;
-        }
         if range.end <= self.readable_below {
             self.tail.drop_below(range.end);
+            return TailEviction::Dropped;
+        }
+        if self.tail.first().is_none_or(|first| first.position > range.start) {
             return TailEviction::Dropped;
         }
         // Extents that were freed or truncated have taken the batch with them.

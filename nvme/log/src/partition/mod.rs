@@ -274,11 +274,22 @@ impl Partition {
         (self.link(version), facts)
     }
 
-    /// Appends a batch whose end has this sum to the log. `bytes` and `place` are the same bytes.
-    pub(crate) fn append(&mut self, header: &BatchHeader, summed: (&[u8], Sum), place: TailBytes, facts: &AppendFacts) {
+    /// Appends a batch whose end has this sum to the log, and returns its extent. `bytes` and `place` are the same bytes.
+    pub(crate) fn append(
+        &mut self,
+        header: &BatchHeader,
+        summed: (&[u8], Sum),
+        place: TailBytes,
+        facts: &AppendFacts,
+    ) -> &Extent {
         self.note_batch(header, facts.rolls, facts.appended_at);
-        self.bytes_mut().append(header, summed, place);
-        self.note_active_extent();
+        let extent = self.parts.bytes_mut().append(header, summed, place);
+        self.blob_size.note_extent(extent.state().entries.len(), extent.tail_len());
+        debug_assert!(
+            self.largest_extent >= extent.state().blocks.bytes(),
+            "the change that gave the blocks noted them"
+        );
+        extent
     }
 
     /// As `append`, for a batch whose whole blocks the caller writes now.

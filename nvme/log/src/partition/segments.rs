@@ -162,7 +162,8 @@ impl Segments {
         let by_size = size + u64::from(header.size) > config.segment_bytes;
         let by_age = match (config.segment_age, segment.rolls_from) {
             (Some(age), Some(from)) => {
-                header.max_timestamp.0.saturating_sub(from.0) > millis(age).saturating_sub(self.jitter)
+                let passed = i128::from(header.max_timestamp.0) - i128::from(from.0);
+                passed + i128::from(self.jitter) > age.as_millis() as i128
             }
             _ => false,
         };

@@ -395,7 +395,7 @@ impl Store {
     }
 
     pub fn configure(&mut self, slot: LogSlot, config: LogConfig) -> Result<(), ChangeError> {
-        self.acknowledgements.limit_flush_interval(config.flush_age);
+        self.acknowledgements.note_config(&config);
         let partition = self.resources.partitions.get_mut(slot).ok_or(ChangeError::Unknown)?;
         if config.compaction.is_some() && partition.config().compaction.is_none() {
             let bytes = CompactedBytes { largest_log: partition.size(), largest_extent: partition.largest_extent() };

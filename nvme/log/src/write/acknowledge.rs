@@ -3,6 +3,7 @@
 //! (nvme/README.md#commit-policy).
 
 use crate::api::LogEvent;
+use crate::config::LogConfig;
 use crate::device::device_requests::Purpose;
 use crate::journal::commit_effects::CommitEffect;
 use crate::partition_table::PartitionTable;
@@ -23,6 +24,8 @@ pub struct Acknowledgements {
     /// The shortest `flush.ms` of a partition, or the store's own interval.
     flush_interval: Duration,
     last_flush: Monotonic,
+    /// The store flushes, and some partition has had a `flush.messages`.
+    counts_records: bool,
     /// An append waits for a flush.
     is_flush_wanted: bool,
     /// Appends that reached their topic's `flush.messages`, and later ones of the same partitions, with the sequence of
@@ -35,10 +38,11 @@ impl Acknowledgements {
         Acknowledgements { flushes: durability == Durability::Cache, flush_interval, ..Acknowledgements::default() }
     }
 
-    /// Takes a partition's `flush.ms` into account.
-    pub fn limit_flush_interval(&mut self, age: Option<Duration>) {
+    /// Takes a partition's `flush.ms` and `flush.messages` into account.
+    pub fn note_config(&mut self, config: &LogConfig) {
         let interval = self.flush_interval;
-        self.flush_interval = age.map_or(interval, |age| interval.min(age.max(FLUSH_INTERVAL_MIN)));
+        self.flush_interval = config.flush_age.map_or(interval, |age| interval.min(age.max(FLUSH_INTERVAL_MIN)));
+        self.counts_records |= self.flushes && config.flush_messages.is_some();
     }
 
     /// Carries out the effects of the commits that are durable, after one was completed. A commit is durable when all
@@ -62,7 +66,7 @@ impl Acknowledgements {
     /// Returns whether the effect of a complete commit has to wait for a flush.
     fn has_to_wait(&mut self, effect: &CommitEffect, partitions: &mut PartitionTable) -> bool {
         let CommitEffect::Appended { slot, .. } = effect else { return false };
-        if !self.flushes {
+        if !self.counts_records {
             return false;
         }
         let is_same = |held: &CommitEffect| matches!(held, CommitEffect::Appended { slot: other, .. } if other == slot);
@@ -149,7 +153,6 @@ fn carry_out(effect: CommitEffect, resources: &mut Resources) {
 mod tests {
     use super::*;
     use crate::api::LogSlot;
-    use crate::config::LogConfig;
     use crate::partition::Partition;
     use base::{Offset, PartitionId, ShardId};
     use nvme_format::record::Version;
@@ -168,6 +171,8 @@ mod tests {
         slots.sort();
         let append = |slot: LogSlot| CommitEffect::Appended { slot, version: Version(1), up_to: Offset(1) };
         let mut flush = Acknowledgements::new(Durability::Cache, Duration::from_millis(20));
+        let counting = LogConfig { flush_messages: Some(0), ..LogConfig::default() };
+        flush.note_config(&counting);
         assert!(flush.has_to_wait(&append(slots[0]), &mut partitions));
         flush.held.push_back((7, append(slots[0])));
         partitions.get_mut(slots[0]).expect("open").configure(LogConfig::default());
@@ -175,6 +180,8 @@ mod tests {
         assert!(!flush.has_to_wait(&append(slots[1]), &mut partitions));
         assert!(flush.release(6).is_none() && flush.release(7).is_some() && !flush.any_waits());
         let mut other = Acknowledgements::new(Durability::Flush, Duration::ZERO);
+        other.note_config(&counting);
+        partitions.get_mut(slots[0]).expect("open").configure(counting);
         assert!(!other.has_to_wait(&append(slots[0]), &mut partitions));
     }
 }

@@ -10,6 +10,7 @@ use crate::resources::Resources;
 use crate::space::core_space::{CoreSpace, NoSpace};
 use crate::space::limits::EXTENT_MIN;
 use crate::space::reserves::{Claimant, CompactedBytes, Reserves};
+use crate::write::append::BatchSource;
 use crate::write::changes::change_reserved;
 use base::{BLOCK_SIZE, Now, Offset, Position};
 use batch::{BatchHeader, BatchView, Codec, Records, inflate};
@@ -39,13 +40,13 @@ pub struct Admission {
     is_new_extent: bool,
 }
 
-/// `bytes` are those of the batch with this header. `rolls`: it begins a new segment.
+/// `source` has the batch with this header. `rolls`: it begins a new segment.
 #[inline]
 pub fn admit(
     now: Now,
     partition: &Partition,
     header: &BatchHeader,
-    bytes: &[u8],
+    source: &BatchSource<'_>,
     rolls: bool,
     space: &mut CoreSpace,
 ) -> Result<Admission, NoSpace> {
@@ -71,7 +72,7 @@ pub fn admit(
     };
     let all = needed + Reserves::cost_of(state);
     match space.ensure(now, Claimant::Data, all) {
-        Err(NoSpace::Full) => space.ensure(now, claimant_when_full(partition, header, bytes), all)?,
+        Err(NoSpace::Full) => space.ensure(now, claimant_when_full(partition, header, source.bytes()), all)?,
         room => room?,
     }
     if needed == 0 {

@@ -58,7 +58,7 @@ pub enum BatchSource<'a> {
 }
 
 impl BatchSource<'_> {
-    fn bytes(&self) -> &[u8] {
+    pub(super) fn bytes(&self) -> &[u8] {
         match self {
             BatchSource::Borrowed(bytes) => bytes,
             BatchSource::InRequest(request, range) => &request[range.clone()],
@@ -100,14 +100,6 @@ impl ContinuedEnd {
         let active = partition.bytes().active_extent().filter(|_| !admission.is_new_extent());
         let (partial, unsubmitted) = active.map_or((0, 0), |active| (active.state().len % BLOCK, active.unsubmitted()));
         ContinuedEnd { partial, unsubmitted, is_waiting: !partition.pending().is_empty() }
-    }
-}
-
-impl Incoming<'_> {
-    fn stamp(&self, batch: &mut [u8]) {
-        if let Some(epoch) = self.leader_epoch {
-            batch::stamp_offset(batch, self.header.base_offset, epoch);
-        }
     }
 }
 
@@ -160,10 +152,7 @@ impl Appender {
         tail_cache: &mut TailCache,
     ) -> Result<Appended, AppendError> {
         let mut call = AppendCall { appender: self, resources, tail_cache, now, slot };
-        let result = call.check(mode, *header, source).and_then(|mut incoming| {
-            call.append(&mut incoming)?;
-            Ok(Appended { first: incoming.header.base_offset, last: incoming.header.last_offset() })
-        });
+        let result = call.append(mode, header, source);
         if matches!(result, Err(AppendError::Pressure | AppendError::Full)) {
             call.resources.backpressure.on_refused();
         }
@@ -206,15 +195,15 @@ impl Appender {
     }
 }
 
-impl AppendCall<'_> {
-    /// Returns the batch as it will be in the log.
-    fn check<'a>(
-        &self,
+impl<'a> Incoming<'a> {
+    /// Returns the batch as it will be in the log. `limit` is the most bytes of a batch.
+    fn check(
+        partition: &Partition,
+        limit: u64,
         mode: AppendMode,
         mut header: BatchHeader,
         source: BatchSource<'a>,
     ) -> Result<Incoming<'a>, AppendError> {
-        let partition = self.resources.partitions.get(self.slot).ok_or(AppendError::Unknown)?;
         let marker = if header.attributes.is_control() && header.producer().is_some() {
             let (view, _) = BatchView::parse(source.bytes()).map_err(|_| AppendError::Malformed)?;
             EndTransaction::from_batch(&view).map_err(|_| AppendError::Malformed)?
@@ -232,21 +221,34 @@ impl AppendCall<'_> {
         if partition.suspect_from().is_some() {
             return Err(AppendError::Suspect);
         }
-        let limit = self.resources.space.limits().batch_bytes();
         if u64::from(header.size) > limit {
             return Err(AppendError::TooLarge { limit });
         }
         Ok(Incoming { rolls: partition.rolls(&header), header, source, leader_epoch, marker })
     }
 
-    fn append(&mut self, incoming: &mut Incoming<'_>) -> Result<(), AppendError> {
+    fn stamp(&self, batch: &mut [u8]) {
+        if let Some(epoch) = self.leader_epoch {
+            batch::stamp_offset(batch, self.header.base_offset, epoch);
+        }
+    }
+}
+
+impl AppendCall<'_> {
+    fn append(
+        &mut self,
+        mode: AppendMode,
+        header: &BatchHeader,
+        source: BatchSource<'_>,
+    ) -> Result<Appended, AppendError> {
+        let Resources { partitions, space, memory, .. } = &mut *self.resources;
+        let partition = partitions.get(self.slot).ok_or(AppendError::Unknown)?;
+        let incoming = &mut Incoming::check(partition, space.limits().batch_bytes(), mode, *header, source)?;
         if self.tail_cache.is_window_full() {
             return Err(AppendError::Pressure);
         }
-        let Resources { partitions, space, memory, .. } = &mut *self.resources;
         memory.note_use();
-        let partition = partitions.get(self.slot).expect("checked before");
-        let admitted = admit(self.now, partition, &incoming.header, incoming.source.bytes(), incoming.rolls, space);
+        let admitted = admit(self.now, partition, &incoming.header, &incoming.source, incoming.rolls, space);
         let admission =
             admitted.map_err(|why| if why == NoSpace::Full { AppendError::Full } else { AppendError::Pressure })?;
         let end = ContinuedEnd::of(partition, &admission);
@@ -269,7 +271,7 @@ impl AppendCall<'_> {
         if let Some(marker) = incoming.marker {
             self.end_transaction(transaction_ended(header, &marker));
         }
-        Ok(())
+        Ok(Appended { first: header.base_offset, last: header.last_offset() })
     }
 
     /// Decides how the batch is written, and finds room in the journal and memory for that.
@@ -350,12 +352,13 @@ impl AppendCall<'_> {
         };
         let (version, up_to) = (link.version, header.next_offset());
         let sum = Sum::of_covered(header);
+        let unsubmitted;
         match buffer {
             None => {
                 let (at, into) = journal.stage_bytes(len);
                 fill(into);
                 let (at, bytes) = (at + range.start, &into[range]);
-                partition.append(header, (bytes, sum), TailBytes::Staged { at }, &facts);
+                unsubmitted = partition.append(header, (bytes, sum), TailBytes::Staged { at }, &facts).unsubmitted();
                 journal.add_sum(at + size - sum.len(), sum);
                 if partition.on_append_staged(version, up_to) {
                     journal.add_appender(slot);
@@ -366,15 +369,15 @@ impl AppendCall<'_> {
                 buffer.truncate(len);
                 let record = buffer.freeze();
                 let bytes = record.slice(range);
-                partition.append(header, (&bytes, sum), TailBytes::Ready(bytes.clone()), &facts);
+                let place = TailBytes::Ready(bytes.clone());
+                unsubmitted = partition.append(header, (&bytes, sum), place, &facts).unsubmitted();
                 let (appended, effects) = (Some(up_to), Vec::new());
                 let record = PendingRecord { version, record, appended, effects, writes: 0, needs_flush: false };
                 partition.pending_mut().push(record);
             }
         }
         space.on_resized(state_before, partition.state_size());
-        let active = partition.bytes().active_extent();
-        if active.is_some_and(|extent| extent.unsubmitted() >= COPY_OUT_MIN + BLOCK) {
+        if unsubmitted >= COPY_OUT_MIN + BLOCK {
             copy_outs.push(slot);
         }
         facts.position.0

@@ -54,11 +54,8 @@ impl CopyOut {
         let Resources { partitions, memory, requests, page_cache, read_cache, .. } = resources;
         let Some(partition) = partitions.get_mut(slot) else { return false };
         let is_due = |(step, _): &(CopyOutStep, _)| *step != CopyOutStep::Nothing;
-        let due = partition
-            .parts_mut()
-            .all_bytes_mut()
-            .map(|log| (log.next_copy_out_within(len_max as u64), log))
-            .find(is_due);
+        let due =
+            partition.parts_mut().all_bytes_mut().map(|log| (log.next_copy_out(len_max as u64), log)).find(is_due);
         let Some((step, log)) = due else { return false };
         let (tenancy, from, buffer, index) = match step {
             CopyOutStep::Nothing => return false,
@@ -85,7 +82,7 @@ impl CopyOut {
         }
         self.in_flight += write.submit(now, Class::CopyOut, extent, requests, |write| Purpose::CopyOut(write, index));
         // The partition stays in the queue only if work is left now. Otherwise every turn would make a tiny write.
-        partition.parts_mut().all_bytes_mut().any(|log| log.next_copy_out_within(BLOCK) != CopyOutStep::Nothing)
+        partition.parts_mut().all_bytes_mut().any(|log| log.next_copy_out(BLOCK) != CopyOutStep::Nothing)
     }
 
     pub fn on_written(&mut self, write: ExtentWrite, index: Option<IndexPlace>, resources: &mut Resources) {

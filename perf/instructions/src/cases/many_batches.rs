@@ -12,16 +12,23 @@ const RECORD_BYTES: usize = 1024;
 const ROUNDS_PER_COPY_OUT: usize = 240;
 /// Has room for all batches that wait for their copy-out, so it forces none.
 const TAIL_CACHE: &str = "tail_cache=16MiB";
+const WINDOW: &str = "copy_out_window=32MiB";
 /// So many requests fill the tail cache. From then on, each new batch evicts an old one.
 const FILLING_ROUNDS: usize = 320;
 
+/// A checkpoint begins when a core has written a quarter of its journal. A single core gets a larger journal, so that no
+/// window has a checkpoint by chance.
 pub const fn case(name: &'static str, cores: usize) -> Case {
     Case {
         name,
         unit: "batch",
         cores,
         partitions: PARTITIONS as i32,
-        settings: &[TAIL_CACHE, "copy_out_window=32MiB"],
+        settings: if cores == 1 {
+            &[TAIL_CACHE, WINDOW, "lane_ring=256MiB", "data.size=8GiB"]
+        } else {
+            &[TAIL_CACHE, WINDOW]
+        },
         // The cheapest window counts, so each must have a copy-out of every partition.
         windows: 2,
         rounds: ROUNDS_PER_COPY_OUT,

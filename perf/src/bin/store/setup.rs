@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// With fewer device bytes for each consumed byte, a cache has served the consumers, and the run shows nothing.
+/// The least bytes that the device must read for each consumed byte. Below that, a cache has served the consumers.
 pub const READ_RATIO_MIN: f64 = 0.9;
 /// Kafka may need minutes to recover thousands of partitions.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(600);
