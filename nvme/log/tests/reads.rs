@@ -268,6 +268,19 @@ fn a_response_is_read_ahead_and_what_follows_only_for_a_sequential_reader() {
 }
 
 #[test]
+fn a_reader_that_comes_back_after_seconds_is_not_sequential() {
+    let (mut node, slots) = filled(1, 200, &options(1));
+    let len = node.store().partition(slots[0]).size() as usize / 10;
+    for from in [0, len as u64] {
+        node.now = advance(node.now, Duration::from_secs(3));
+        let now = node.now;
+        node.store().read_ahead(now, slots[0], ResponseBytes { from: LogPosition(from), len, ready: 0 });
+        node.turns(500);
+    }
+    assert_eq!([30, 50].map(|offset| is_cached(&mut node, slots[0], offset)), [true, false]);
+}
+
+#[test]
 fn an_idle_store_keeps_a_block_cache_only_while_it_has_grown() {
     let mut options = options(1);
     options.store.keeps_written_blocks = true;
@@ -286,14 +299,14 @@ fn an_idle_store_keeps_a_block_cache_only_while_it_has_grown() {
 }
 
 #[test]
-fn a_read_that_waits_for_a_read_ahead_ends_when_that_is_late() {
+fn a_reader_reads_by_itself_after_a_late_read_ahead() {
     let options = options(1);
     let (mut node, slots) = filled(1, 20, &options);
     let wanted = stretch(&mut node, slots[0], 0);
     let (now, len) = (node.now, node.store().partition(slots[0]).size() as usize / 2);
     node.store().read_ahead(now, slots[0], ResponseBytes { from: LogPosition(0), len, ready: 0 });
     let ahead = begun(&mut node);
-    let ticket = node.store().read_leased(wanted);
+    node.store().read_leased(wanted);
     assert!(!ahead.is_empty() && begun(&mut node).is_empty(), "the reader waits for the read ahead");
     let (now, late) = (advance(node.now, options.store.read_deadline), nvme_plan::DeviceError::TimedOut);
     let mut events = Vec::new();
@@ -301,6 +314,7 @@ fn a_read_that_waits_for_a_read_ahead_ends_when_that_is_late() {
         let completion = nvme_plan::Completion { token: request.token, operation: None, result: Err(late) };
         node.store().on_completion(now, completion, &mut events);
     }
-    let [LogEvent::ReadDone { ticket: ended, result: Err(error) }] = &events[..] else { panic!("{events:?}") };
-    assert_eq!((*ended, *error), (ticket, ReadError::Device(late)));
+    node.now = now;
+    assert!(events.is_empty(), "{events:?}");
+    assert_eq!(begun(&mut node).len(), 1, "only this read can tell whether the stretch is damaged");
 }

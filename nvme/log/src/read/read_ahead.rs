@@ -80,7 +80,7 @@ impl ReadAhead {
 
     /// Returns whether the response begins where a recent one has ended.
     fn note_reader(&mut self, now: Monotonic, slot: LogSlot, bytes: ResponseBytes) -> bool {
-        let is_sequential = self.readers.remove(&(slot, bytes.from)).is_some();
+        let is_sequential = self.readers.remove(&(slot, bytes.from)).is_some_and(|expires| expires > now);
         if now >= self.next_sweep {
             self.next_sweep = now + AWAITED_TIME;
             self.readers.retain(|_, expires| *expires > now);

@@ -109,9 +109,8 @@ impl ReadScheduler {
         self.ahead.on_response(now.monotonic, slot, bytes, resources);
     }
 
-    /// Blocks were read ahead. The stretches that waited for them go on, unless the time for a read has passed.
+    /// Blocks were read ahead. The stretches that waited for them go on.
     pub fn on_read_ahead(&mut self, now: Now, span: BlockSpan, completion: Completion, resources: &mut Resources) {
-        let is_late = completion.result == Err(DeviceError::TimedOut);
         self.ahead.on_read(now.monotonic, span, completion, resources);
         for stretch in std::mem::take(&mut self.parked) {
             let target = ReadTarget::Plan(ReadPlan::Stretch(stretch));
@@ -119,8 +118,6 @@ impl ReadScheduler {
                 self.parked.push(stretch);
             } else if let Some(bytes) = cached_stretch(&stretch, resources) {
                 self.finish(&target, Ok(bytes), resources);
-            } else if is_late {
-                self.finish(&target, Err(ReadError::Device(DeviceError::TimedOut)), resources);
             } else {
                 self.new.push(target);
             }
