@@ -10,7 +10,6 @@ use crate::resources::Resources;
 use crate::space::core_space::{CoreSpace, NoSpace};
 use crate::space::limits::EXTENT_MIN;
 use crate::space::reserves::{Claimant, CompactedBytes, Reserves};
-use crate::write::append::BatchSource;
 use crate::write::changes::change_reserved;
 use base::{BLOCK_SIZE, Now, Offset, Position};
 use batch::{BatchHeader, BatchView, Codec, Records, inflate};
@@ -40,13 +39,13 @@ pub struct Admission {
     is_new_extent: bool,
 }
 
-/// `source` has the batch with this header. `rolls`: it begins a new segment.
+/// `bytes` returns the batch with this header. `rolls`: it begins a new segment.
 #[inline]
-pub fn admit(
+pub fn admit<'a>(
     now: Now,
     partition: &Partition,
     header: &BatchHeader,
-    source: &BatchSource<'_>,
+    bytes: impl FnOnce() -> &'a [u8],
     rolls: bool,
     space: &mut CoreSpace,
 ) -> Result<Admission, NoSpace> {
@@ -72,7 +71,7 @@ pub fn admit(
     };
     let all = needed + Reserves::cost_of(state);
     match space.ensure(now, Claimant::Data, all) {
-        Err(NoSpace::Full) => space.ensure(now, claimant_when_full(partition, header, source.bytes()), all)?,
+        Err(NoSpace::Full) => space.ensure(now, claimant_when_full(partition, header, bytes()), all)?,
         room => room?,
     }
     if needed == 0 {

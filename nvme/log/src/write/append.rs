@@ -58,7 +58,7 @@ pub enum BatchSource<'a> {
 }
 
 impl BatchSource<'_> {
-    pub(super) fn bytes(&self) -> &[u8] {
+    fn bytes(&self) -> &[u8] {
         match self {
             BatchSource::Borrowed(bytes) => bytes,
             BatchSource::InRequest(request, range) => &request[range.clone()],
@@ -248,7 +248,7 @@ impl AppendCall<'_> {
             return Err(AppendError::Pressure);
         }
         memory.note_use();
-        let admitted = admit(self.now, partition, &incoming.header, &incoming.source, incoming.rolls, space);
+        let admitted = admit(self.now, partition, &incoming.header, || incoming.source.bytes(), incoming.rolls, space);
         let admission =
             admitted.map_err(|why| if why == NoSpace::Full { AppendError::Full } else { AppendError::Pressure })?;
         let end = ContinuedEnd::of(partition, &admission);
