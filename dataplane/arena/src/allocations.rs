@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 /// Lengths in pages of the allocations that `touch_ahead` prepares: a journal commit, and a receive chunk or copy-out.
 const AHEAD_OF: [u32; 2] = [1, ((64 << 10) / BLOCK_SIZE) as u32];
 
-/// A budget grows by multiples of so many bytes, which are whole pages on every system.
+/// An arena's budget grows in steps of this size. It is a multiple of the page size of every supported system.
 pub(crate) const GROWTH_UNIT: usize = 2 << 20;
 
 /// Bytes of one system call of `PagesToPrepare::prepare`. A loop on the same CPU may have to wait for its end.

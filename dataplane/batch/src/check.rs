@@ -492,7 +492,7 @@ pub fn check_inline(
         return Some(check_framed(&view, &header, rules, now));
     }
     if !is_compressed && fits_loop(&header) {
-        // The most frequent batch needs no code for a codec.
+        // Uncompressed batches are the most frequent ones. Walking them directly saves the choice of a decoder.
         return Some(check_walked(&view, &header, rules, now, |records| {
             walk_plain(&view, |index, record| records.visit(&header, rules, index, record.into()))
         }));

@@ -461,7 +461,7 @@ pub fn direct_len_max(entries: usize) -> usize {
 /// is the same as from `JournalRecordView::encode`.
 pub fn encode_inline_around(into: &mut [u8], shard: ShardId, link: Link, facts: &AppendFacts, batches: usize) {
     let length = INLINE_BATCHES_AT + batches;
-    // Zeroes of a fixed length need no call. The batches overwrite those that are no padding.
+    // The padding lies in the last `RECORD_ALIGN` bytes. Zeroing all of them is one store instead of a call of memset.
     into[inline_len(batches) - RECORD_ALIGN..][..RECORD_ALIGN].fill(0);
     let mut sink = &mut into[..INLINE_BATCHES_AT];
     encode_head(&mut sink, APPEND_INLINE, shard, length);

@@ -13,7 +13,7 @@ const APPENDS_MAX: usize = 4096;
 pub(crate) struct ByteCount {
     /// The end and the count of each append before the newest one.
     appends: VecDeque<(Offset, u64)>,
-    /// The end of the newest append, whose count is `total`. Mostly it is the only one, and then the list is not used.
+    /// The end of the newest append. Its count is `total`. Usually only one append is remembered, so `appends` stays empty.
     newest: Option<Offset>,
     /// The count at the last forgotten offset.
     floor: u64,

@@ -16,8 +16,8 @@ const WINDOW: &str = "copy_out_window=32MiB";
 /// So many requests fill the tail cache. From then on, each new batch evicts an old one.
 const FILLING_ROUNDS: usize = 320;
 
-/// A checkpoint begins when a core has written a quarter of its journal. A single core gets a larger journal, so that no
-/// window has a checkpoint by chance.
+/// A checkpoint begins when a core has written a quarter of its journal. One core writes all batches alone, so that case
+/// has a larger journal. Otherwise its count would depend on whether a checkpoint falls into the measurement.
 pub const fn case(name: &'static str, cores: usize) -> Case {
     Case {
         name,
