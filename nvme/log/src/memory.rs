@@ -6,6 +6,8 @@ use nvme_format::record::JournalRecordView;
 
 /// Bytes that a store needs outside its arena's budget for commits and checkpoints. Larger batches need more.
 pub const OVERSIZED_MAX: usize = 64 << 20;
+/// An arena that has no room for a buffer of this length is full, and not just too small.
+const ORDINARY_MAX: usize = 256 << 10;
 /// At most this part of an arena is kept free by `allocate_for_read`.
 const KEPT_PART: usize = 16;
 
@@ -36,6 +38,8 @@ impl Memory {
     pub fn allocate_large(&mut self, wanted: usize, needed: usize) -> Option<Buffer> {
         let buffer = self.arena.try_allocate(wanted);
         let buffer = buffer.or_else(|| (needed < wanted).then(|| self.arena.try_allocate(needed)).flatten());
+        // Each buffer outside the arena is mapped and unmapped. The caches must make room, so that this stays rare.
+        self.is_short |= buffer.is_none() && needed <= ORDINARY_MAX;
         let buffer = buffer.or_else(|| self.arena.allocate_oversized(needed));
         self.is_short |= buffer.is_none();
         buffer
@@ -89,6 +93,14 @@ impl Memory {
 mod tests {
     use super::*;
     use base::CoreId;
+
+    #[test]
+    fn a_small_buffer_outside_the_arena_makes_the_caches_shrink() {
+        let mut memory = Memory::new(Arena::heap(CoreId(0), 1 << 20));
+        assert!(memory.allocate_large(2 << 20, 2 << 20).is_some() && !memory.take_shortage());
+        let _all = memory.allocate(1 << 20).unwrap();
+        assert!(memory.allocate_large(8192, 4096).is_some() && memory.take_shortage());
+    }
 
     #[test]
     fn reads_leave_memory_to_appends_and_a_failure_is_noted() {

@@ -44,6 +44,71 @@ fn copy_outs_stay_large_when_every_turn_appends() {
 }
 
 #[test]
+fn a_checkpoint_of_many_partitions_copies_little_in_each_turn() {
+    let (mut node, _, mut random) = start(Durability::Cache, Duration::from_micros(100));
+    let bytes = batch(&mut random, 1, 5000, START.wall);
+    for number in 2..22 {
+        let slot = node.create(number, LogConfig::default());
+        for _ in 0..40 {
+            node.append(slot, &bytes, 0).expect("appended");
+        }
+        node.settle();
+    }
+    node.store().checkpoint();
+    let copied_in_turn = |_| {
+        node.writes.clear();
+        node.turn();
+        node.writes.iter().filter(|(class, _)| *class == Class::CopyOut).map(|(_, range)| range.bytes()).sum()
+    };
+    let copied: Vec<u64> = (0..1000).map(copied_in_turn).filter(|bytes| *bytes > 0).collect();
+    assert!(copied.iter().sum::<u64>() > 3_500_000 && !node.store().is_checkpointing(), "{copied:?}");
+    assert!(copied.iter().all(|bytes| *bytes < 128 << 10), "{copied:?}");
+}
+
+#[test]
+fn a_checkpoint_that_the_journal_causes_takes_its_time_until_somebody_waits() {
+    let duration = |is_awaited: bool| {
+        let (mut node, _, mut random) = start(Durability::Cache, Duration::from_micros(100));
+        let bytes = batch(&mut random, 1, 1000, START.wall);
+        let slots: Vec<LogSlot> = (2..102).map(|number| node.create(number, LogConfig::default())).collect();
+        node.turns(1000);
+        for slot in slots.iter().cycle() {
+            node.append(*slot, &bytes, 0).expect("appended");
+            node.settle();
+            if node.store().is_checkpointing() {
+                break;
+            }
+        }
+        let began = node.now.monotonic;
+        if is_awaited {
+            node.store().checkpoint();
+        }
+        while node.store().is_checkpointing() && node.now.monotonic.since(began).as_secs() < 2 {
+            node.turn();
+        }
+        node.now.monotonic.since(began).as_millis()
+    };
+    let [paced, awaited] = [false, true].map(duration);
+    assert!((290..400).contains(&paced) && awaited < 100, "{paced} and {awaited} ms");
+}
+
+#[test]
+fn cached_batches_do_not_keep_the_padding_of_their_commits() {
+    for (durability, large_one_in) in [(Durability::Cache, 2000), (Durability::Flush, 10)] {
+        let (mut node, slot, mut random) = start(durability, Duration::from_micros(100));
+        let mut appended = 0;
+        for number in 0..2000 {
+            let bytes = batch(&mut random, 1, if number % large_one_in == 0 { 11_000 } else { 500 }, START.wall);
+            node.append(slot, &bytes, 0).expect("appended");
+            node.settle();
+            appended += bytes.len();
+        }
+        let used = node.cores[0].arena.used_bytes();
+        assert!((appended..appended * 7 / 4).contains(&used), "{used} bytes of memory for {appended} of batches");
+    }
+}
+
+#[test]
 fn with_durability_cache_no_copy_out_or_checkpoint_bypasses_the_page_cache() {
     let mut node = load_with_small_batches();
     node.store().checkpoint();

@@ -1,10 +1,11 @@
 //! Decides when a core writes a checkpoint, and frees what the older ones took (nvme/CHECKPOINTS.md).
 
 use super::checkpoint_storage::CheckpointStorage;
+use super::pace::Pace;
 use super::phase::CheckpointPhase;
 use super::round::{Progress, Round, Scope, Stored};
 use super::saved_view::{SavedView, ViewPages};
-use crate::api::{BlockClass, LogEvent, LogSlot, PressureLevel};
+use crate::api::{BlockClass, LogEvent, LogSlot, PressureLevel, SpaceLevel};
 use crate::journal::RingShare;
 use crate::partition::stored::release_pages;
 use crate::resources::Resources;
@@ -55,6 +56,12 @@ pub struct Checkpointer {
     /// The scope of the next round, if the owner has chosen one.
     scope: Option<Scope>,
     round: Option<Round>,
+    /// The pace of that round, as long as nobody waits for it.
+    pace: Option<Pace>,
+    /// The round's next blob is not due yet.
+    is_pausing: bool,
+    /// The number of blobs of the last round.
+    last_blobs: u64,
     /// When the round goes on though no request completes.
     resumes_at: Option<Monotonic>,
     /// Position of the ring where the last published round started.
@@ -85,6 +92,9 @@ impl Checkpointer {
             wanted: 1,
             scope: None,
             round: None,
+            pace: None,
+            is_pausing: false,
+            last_blobs: 0,
             resumes_at: None,
             last_start: 0,
             unused: Vec::new(),
@@ -172,6 +182,11 @@ impl Checkpointer {
         self.wanted > 0 || self.round.is_some() || self.is_tidying()
     }
 
+    /// Returns whether `poll` has nothing to do until its deadline comes or the journal takes more.
+    pub fn is_at_rest(&self) -> bool {
+        !self.is_busy() || (self.is_pausing && self.wanted == 0)
+    }
+
     fn is_tidying(&self) -> bool {
         !self.unused.is_empty() || !self.paged.is_empty()
     }
@@ -189,21 +204,37 @@ impl Checkpointer {
         if self.is_tidying() {
             return self.tidy(resources);
         }
+        let position = resources.journal.mark().position;
+        let (used, ring) = resources.journal.ring_use();
+        // What was written during a slow checkpoint is freed only by the second one after it. Producers may be
+        // stopped by then, so that their appends never ask for that checkpoint.
+        let is_urgent = self.wanted > 0 || level_of(used, ring) > PressureLevel::None;
         if self.round.is_none() {
-            let (written, (used, ring)) = (resources.journal.mark().position, resources.journal.ring_use());
-            // What was written during a slow checkpoint is freed only by the second one after it. Producers may be
-            // stopped by then, so that their appends never ask for that checkpoint.
-            let is_pressed = level_of(used, ring) > PressureLevel::None;
-            if self.is_held_off || (self.wanted == 0 && !is_pressed && (written - self.last_start) * RING_PART < ring) {
+            if self.is_held_off || (!is_urgent && (position - self.last_start) * RING_PART < ring) {
                 return;
             }
             self.round = Some(self.begin_round(resources));
+            self.pace = Some(Pace::new(now.monotonic, position, ring, self.last_blobs));
         }
-        let Some(mut round) = self.round.take() else { return };
-        let progress = round.advance(now, Stored { storage: &mut self.storage, view: &mut self.view }, resources);
+        if is_urgent || resources.space.level() != SpaceLevel::Plenty {
+            self.pace = None;
+        }
+        let blobs_due = self.pace.map_or(u64::MAX, |pace| pace.blobs_due(now.monotonic, position));
+        if let Some(round) = self.round.take_if(|round| !self.is_pausing || round.blobs() < blobs_due) {
+            self.advance(now, round, blobs_due, resources);
+        }
+    }
+
+    fn advance(&mut self, now: Now, mut round: Round, blobs_due: u64, resources: &mut Resources) {
+        let stored = Stored { storage: &mut self.storage, view: &mut self.view };
+        let progress = round.advance(now, blobs_due, stored, resources);
         resources.space.set_checkpoint_stuck(progress == Progress::Stuck);
-        self.resumes_at =
-            Some(if progress == Progress::Continues { now.monotonic } else { now.monotonic + SPACE_RETRY });
+        self.is_pausing = progress == Progress::Pauses;
+        self.resumes_at = match progress {
+            Progress::Continues => Some(now.monotonic),
+            Progress::Pauses => self.pace.map(|pace| pace.next_due(round.blobs())),
+            Progress::Waits | Progress::Stuck | Progress::Done => Some(now.monotonic + SPACE_RETRY),
+        };
         match progress {
             Progress::Done => self.publish(round, resources),
             _ => self.round = Some(round),
@@ -268,6 +299,7 @@ impl Checkpointer {
     /// The root is durable. Frees what neither the new nor the previous checkpoint needs, of the ring and of the blocks.
     fn publish(&mut self, round: Round, resources: &mut Resources) {
         let start = round.start();
+        self.last_blobs = round.blobs();
         self.newest = NewestRoot { checkpoint: self.newest.checkpoint + 1, slot: 1 - self.newest.slot };
         self.unused = self.storage.publish();
         self.rewrites = self.rewrites.saturating_sub(u8::from(round.scope() == Scope::All));

@@ -5,6 +5,7 @@ pub(crate) mod checkpointer;
 pub(crate) mod phase;
 pub(crate) mod saved_view;
 
+mod pace;
 mod round;
 mod visit;
 mod writer;

@@ -65,6 +65,8 @@ pub enum Progress {
     Continues,
     /// A request has to complete, or blocks have to come.
     Waits,
+    /// The next blob is not due yet.
+    Pauses,
     /// The namespace has no space for the checkpoint.
     Stuck,
     /// The root is durable.
@@ -108,6 +110,8 @@ pub struct Round {
     listed: Option<LogSlot>,
     /// The blocks of the blobs and of the directory so far.
     blocks: u64,
+    /// The number of blobs so far.
+    blobs: u64,
 }
 
 impl From<NoSpace> for Progress {
@@ -135,6 +139,7 @@ impl Round {
             paged: Vec::new(),
             listed: None,
             blocks: 0,
+            blobs: 0,
         }
     }
 
@@ -165,6 +170,10 @@ impl Round {
         self.blocks
     }
 
+    pub fn blobs(&self) -> u64 {
+        self.blobs
+    }
+
     pub fn into_paged(self) -> Vec<LogSlot> {
         self.paged
     }
@@ -184,8 +193,8 @@ impl Round {
         }
     }
 
-    /// Does a turn's share of the work.
-    pub fn advance(&mut self, now: Now, mut stored: Stored<'_>, resources: &mut Resources) -> Progress {
+    /// Does a turn's share of the work. It looks at no further partition when it has `blobs_due` blobs.
+    pub fn advance(&mut self, now: Now, blobs_due: u64, mut stored: Stored<'_>, resources: &mut Resources) -> Progress {
         let mut budget = SLICE;
         loop {
             let is_submitted = self.writer.poll(now, &mut budget, resources);
@@ -194,6 +203,9 @@ impl Round {
             }
             if !is_submitted {
                 return Progress::Waits;
+            }
+            if self.blobs >= blobs_due && self.visit.is_none() && self.next.is_some() {
+                return Progress::Pauses;
             }
             if let Err(progress) = self.step(now, &mut budget, &mut stored, resources) {
                 return progress;
@@ -296,6 +308,7 @@ impl Round {
     }
 
     fn add_blob(&mut self, visit: Visit, blob: &[u8], storage: &CheckpointStorage) {
+        self.blobs += 1;
         let slot = visit.slot();
         let state = storage.state(slot).expect("the visit has told its pages");
         if !state.pages.is_empty() {

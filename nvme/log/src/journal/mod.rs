@@ -4,12 +4,14 @@
 //! Before a record is staged, `reserve` finds memory and a place in the ring for it. So staging cannot fail, and a
 //! change is made either completely or not at all.
 
+mod commit_buffers;
 pub(crate) mod commit_effects;
 pub(crate) mod commits;
 pub(crate) mod ring_zeroes;
 
 use crate::api::{LogEvent, LogSlot};
 use crate::device::device_requests::DeviceRequests;
+use crate::journal::commit_buffers::{CommitBuffers, pack};
 use crate::journal::commit_effects::CommitEffect;
 use crate::journal::commits::{ClosedCommit, CommitPolicy, Commits};
 use crate::memory::Memory;
@@ -25,9 +27,6 @@ use std::time::Duration;
 const BLOCK: u64 = BLOCK_SIZE as u64;
 /// A commit is closed at this size, or at 1/16 of a small ring.
 pub const COMMIT_MAX: usize = 1024 * 1024;
-/// Length of the buffers from which commits take theirs, and for large commits a multiple. `Allocations::touch_ahead`
-/// prepares as much memory.
-const BUFFER_STEP: usize = 64 * 1024;
 /// The buffer behind the records of a commit is filled with zeroes in pieces of this size: 46 ns for 2.8 KiB. For more
 /// than 2 KiB at once, memset uses an instruction that starts slowly, and takes 65 ns.
 const FILL_STEP: usize = 1024;
@@ -132,10 +131,7 @@ pub struct Journal {
     open: Option<OpenCommit>,
     /// Partitions with appends in the commit that is being built.
     appenders: Vec<LogSlot>,
-    /// The rest of the last commit's buffer.
-    rest: Option<Buffer>,
-    /// Size that the next commit may reach: that of the largest of the latest ones. It falls by an eighth with each.
-    expected_len: usize,
+    buffers: CommitBuffers,
     /// A block for the wrap at the end of the ring, so that closing a commit needs no memory.
     spare: Option<Buffer>,
     commits: Commits,
@@ -169,8 +165,7 @@ impl Journal {
             state: State::Open,
             open: None,
             appenders: Vec::new(),
-            rest: None,
-            expected_len: BLOCK_SIZE,
+            buffers: CommitBuffers::default(),
             spare: None,
             commits: Commits::new(policy, before),
             stated: before,
@@ -195,7 +190,7 @@ impl Journal {
         if !self.has_room(len, share) {
             return Err(NoRoom::Ring);
         }
-        if self.open.as_ref().is_some_and(|open| open.used + len > self.commit_max) && !self.close(partitions) {
+        if self.open.as_ref().is_some_and(|open| open.used + len > self.commit_max) && !self.close(memory, partitions) {
             // The commit waits for zeroes.
             return Err(NoRoom::Ring);
         }
@@ -218,32 +213,23 @@ impl Journal {
     #[inline]
     fn reserve_memory(&mut self, len: usize, memory: &mut Memory) -> Option<()> {
         let fits = |open: &OpenCommit| open.used + len <= open.buffer.len() / BLOCK_SIZE * BLOCK_SIZE;
-        if self.spare.is_some() && self.open.as_ref().is_some_and(fits) { Some(()) } else { self.allocate(len, memory) }
+        if self.open.as_ref().is_some_and(fits) { Some(()) } else { self.allocate(len, memory) }
     }
 
+    /// Opens a commit for records of `len` bytes, or moves the open one to a buffer with room for them.
     #[inline(never)]
     fn allocate(&mut self, len: usize, memory: &mut Memory) -> Option<()> {
+        if let Some(open) = &mut self.open {
+            let mut buffer = self.buffers.grow((open.used + len).next_multiple_of(BLOCK_SIZE), memory)?;
+            buffer[..open.used].copy_from_slice(&open.buffer[..open.used]);
+            open.buffer = buffer;
+            return Some(());
+        }
         if self.spare.is_none() {
             self.spare = Some(memory.allocate(BLOCK_SIZE)?);
         }
-        let used = self.open.as_ref().map_or(COMMIT_HEADER_SIZE, |open| open.used);
-        let needed = (used + len).next_multiple_of(BLOCK_SIZE);
-        match &mut self.open {
-            Some(open) if open.buffer.len() >= needed => {}
-            Some(open) => {
-                let mut buffer = memory.allocate_large((2 * needed).next_multiple_of(BUFFER_STEP), needed)?;
-                buffer[..open.used].copy_from_slice(&open.buffer[..open.used]);
-                open.buffer = buffer;
-            }
-            None => {
-                let wanted = needed.max(self.expected_len);
-                let buffer = match self.rest.take().filter(|rest| rest.len() >= wanted) {
-                    Some(rest) => rest,
-                    None => memory.allocate_large(wanted.next_multiple_of(BUFFER_STEP), needed)?,
-                };
-                self.open = Some(OpenCommit::new(buffer, self.commits.take_effects()));
-            }
-        }
+        let buffer = self.buffers.open((COMMIT_HEADER_SIZE + len).next_multiple_of(BLOCK_SIZE), memory)?;
+        self.open = Some(OpenCommit::new(buffer, self.commits.take_effects()));
         Some(())
     }
 
@@ -331,8 +317,14 @@ impl Journal {
     }
 
     /// Closes and submits commits, as far as the device may have more in flight.
-    pub fn submit(&mut self, now: Now, requests: &mut DeviceRequests, partitions: &mut PartitionTable) {
-        while self.commits.may_submit() && (self.commits.waiting() > 0 || self.close(partitions)) {
+    pub fn submit(
+        &mut self,
+        now: Now,
+        requests: &mut DeviceRequests,
+        memory: &mut Memory,
+        partitions: &mut PartitionTable,
+    ) {
+        while self.commits.may_submit() && (self.commits.waiting() > 0 || self.close(memory, partitions)) {
             self.commits.submit_next(now, requests);
         }
     }
@@ -342,17 +334,17 @@ impl Journal {
         let is_unused = |open: &mut OpenCommit| open.used == COMMIT_HEADER_SIZE && open.kind == CommitKind::Records;
         if let Some(open) = self.open.take_if(is_unused) {
             self.commits.reuse_effects(open.effects);
-            self.rest = Some(open.buffer);
+            self.buffers.keep(open.buffer);
         }
     }
 
     /// Gives back the memory that is kept for later commits.
     pub fn release_memory(&mut self) {
-        self.rest = None;
+        self.buffers.release();
     }
 
     /// Gives the commit its place in the ring. Returns false if there is none yet.
-    fn close(&mut self, partitions: &mut PartitionTable) -> bool {
+    fn close(&mut self, memory: &mut Memory, partitions: &mut PartitionTable) -> bool {
         let Some(open) = &self.open else { return false };
         let blocks = (open.used as u64).div_ceil(BLOCK);
         let at = self.next.position % self.ring_blocks;
@@ -374,18 +366,23 @@ impl Journal {
             (self.block(at), block.freeze())
         });
         let len = blocks as usize * BLOCK_SIZE;
-        self.expected_len = len.max(self.expected_len - self.expected_len / 8);
         let sum = open.finish(len);
         let header = self.header(open.kind, blocks as u32, sum);
         let start = self.block(self.next.position % self.ring_blocks);
         self.advance(&header, &mut open.buffer);
         let bytes = open.buffer.split_to(len).freeze();
-        self.rest = Some(open.buffer);
+        let mut room = if self.appenders.is_empty() { None } else { self.buffers.room_to_pack(open.used, memory) };
         for slot in self.appenders.drain(..) {
-            let newest = partitions.get_mut(slot).and_then(|partition| partition.on_commit_closed(&bytes));
-            let appended = newest.map(|(version, up_to)| CommitEffect::Appended { slot, version, up_to });
-            open.effects.extend(appended);
+            let Some(partition) = partitions.get_mut(slot) else { continue };
+            let newest = match &mut room {
+                Some(room) => partition.on_commit_closed(|batch| pack(room, &bytes[batch])),
+                None => partition.on_commit_closed(|batch| bytes.slice(batch)),
+            };
+            if let Some((version, up_to)) = newest {
+                open.effects.push(CommitEffect::Appended { slot, version, up_to });
+            }
         }
+        self.buffers.on_closed(len, open.buffer);
         self.stated = header.flushed;
         let (sequence, effects, needs_flush) = (header.sequence, open.effects, open.needs_flush);
         self.commits.push(ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush });

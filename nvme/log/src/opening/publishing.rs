@@ -246,7 +246,7 @@ impl RecoveryStore {
             if checkpointer.is_running() || resources.copy_outs.is_empty() && resources.requests.is_idle() {
                 checkpointer.poll(now, resources);
             }
-            self.copy_out.poll(now, resources);
+            self.copy_out.poll(now, 0, resources);
         }
         resources.requests.submit(plan);
     }

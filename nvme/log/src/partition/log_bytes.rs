@@ -86,9 +86,9 @@ impl LogBytes {
         &self.tail
     }
 
-    /// The commit with the newest batches is closed: its bytes are in this buffer now.
-    pub fn on_commit_closed(&mut self, buffer: &BufferRef) {
-        self.tail.on_commit_closed(buffer);
+    /// The commit with the newest batches is closed. `bytes_at` returns the bytes of a range of it.
+    pub fn on_commit_closed(&mut self, bytes_at: impl FnMut(Range<usize>) -> BufferRef) {
+        self.tail.on_commit_closed(bytes_at);
     }
 
     pub fn extents(&self) -> &ExtentList {

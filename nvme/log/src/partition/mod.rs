@@ -46,6 +46,7 @@ use producers::ProducerTable;
 use rollback::{Remains, Rollback};
 use segments::empty_segment;
 use state_size::{BlobSize, EPOCH_BYTES, SEGMENT_BYTES, StateSize};
+use std::ops::Range;
 use tail::TailBytes;
 use transactions::Transactions;
 
@@ -310,10 +311,13 @@ impl Partition {
         self.staged.replace((version, up_to)).is_none()
     }
 
-    /// The commit that was being built is closed, and its bytes are in this buffer. Returns the version of the newest
-    /// append in it, and the offset behind that append.
-    pub(crate) fn on_commit_closed(&mut self, buffer: &BufferRef) -> Option<(Version, Offset)> {
-        self.bytes_mut().on_commit_closed(buffer);
+    /// The commit that was being built is closed. `bytes_at` returns the bytes of a range of it. Returns the version of the
+    /// newest append in it, and the offset behind that append.
+    pub(crate) fn on_commit_closed(
+        &mut self,
+        bytes_at: impl FnMut(Range<usize>) -> BufferRef,
+    ) -> Option<(Version, Offset)> {
+        self.bytes_mut().on_commit_closed(bytes_at);
         self.staged.take()
     }
 

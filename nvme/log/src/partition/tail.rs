@@ -4,9 +4,12 @@
 use arena::BufferRef;
 use base::Offset;
 use std::collections::VecDeque;
+use std::ops::Range;
 
 /// A partition keeps so many batches that the device has too. Retention or a truncation may drop them all in one turn.
 const PIECES_MAX: usize = 32 * 1024;
+/// A search looks at so many of the last pieces first.
+const NEWEST_PIECES: usize = 3;
 
 #[derive(Clone, Debug)]
 pub enum TailBytes {
@@ -64,9 +67,16 @@ impl Tail {
         self.pieces.range(index.min(self.pieces.len())..)
     }
 
+    /// As `VecDeque::partition_point`. Appends and most consumers look for one of the last pieces, and find it without a
+    /// search through all the others.
+    fn count_earlier(&self, is_earlier: impl Fn(&TailPiece) -> bool) -> usize {
+        let from_end = self.pieces.iter().rev().take(NEWEST_PIECES).position(&is_earlier);
+        from_end.map_or_else(|| self.pieces.partition_point(&is_earlier), |later| self.pieces.len() - later)
+    }
+
     /// The index of the first piece that ends behind `position`.
     pub fn index_behind(&self, position: u64) -> usize {
-        self.pieces.partition_point(|piece| piece.end() <= position)
+        self.count_earlier(|piece| piece.end() <= position)
     }
 
     /// The index of the piece that holds the byte at `position`.
@@ -82,19 +92,19 @@ impl Tail {
 
     /// The index of the first piece that ends behind `offset`. It may be the rest of a batch.
     pub fn index_of(&self, offset: Offset) -> Option<usize> {
-        let index = self.pieces.partition_point(|piece| piece.last < offset);
+        let index = self.count_earlier(|piece| piece.last < offset);
         (index < self.pieces.len()).then_some(index)
     }
 
-    /// The commit that was being built is closed: its bytes are in this buffer now.
+    /// The commit that was being built is closed. `bytes_at` returns the bytes of a range of it.
     #[inline]
-    pub fn on_commit_closed(&mut self, buffer: &BufferRef) {
+    pub fn on_commit_closed(&mut self, mut bytes_at: impl FnMut(Range<usize>) -> BufferRef) {
         let mut index = self.pieces.len();
         while self.staged > 0 {
             index -= 1;
             let piece = &mut self.pieces[index];
             if let TailBytes::Staged { at } = piece.bytes {
-                piece.bytes = TailBytes::Ready(buffer.slice(at..at + piece.len as usize));
+                piece.bytes = TailBytes::Ready(bytes_at(at..at + piece.len as usize));
                 self.staged -= 1;
             }
         }

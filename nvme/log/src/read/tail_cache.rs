@@ -20,6 +20,8 @@ pub struct TailCache {
     /// Inline appends that no extent holds yet.
     window: BatchQueue,
     window_max: usize,
+    /// The bytes of inline appends since `take_inline_bytes`.
+    inline_bytes: usize,
     idleness: Idleness,
 }
 
@@ -53,15 +55,21 @@ impl TailCache {
     /// The budgets are in bytes.
     pub fn new(cached_max: usize, window_max: usize) -> TailCache {
         let (cached, window) = (BatchQueue::default(), BatchQueue::default());
-        TailCache { cached, cached_max, window, window_max, idleness: Idleness::default() }
+        TailCache { cached, cached_max, window, window_max, inline_bytes: 0, idleness: Idleness::default() }
     }
 
     /// Adds a batch whose bytes its partition holds. An inline append has to be copied out.
     pub fn add(&mut self, slot: LogSlot, position: u64, len: usize, is_inline: bool) {
         if is_inline {
             self.window.push(slot, position, len);
+            self.inline_bytes += len;
         }
         self.cached.push(slot, position, len);
+    }
+
+    /// Returns the bytes of inline appends since the last call.
+    pub fn take_inline_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.inline_bytes)
     }
 
     /// Returns whether appends have to wait for copy-outs.

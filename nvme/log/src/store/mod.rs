@@ -115,7 +115,7 @@ impl Store {
             checkpointer.poll(now, resources);
             let Resources { partitions, journal, memory, requests, backpressure, events, space, .. } = resources;
             journal.poll_marker(now, memory);
-            journal.submit(now, requests, partitions);
+            journal.submit(now, requests, memory, partitions);
             // Without space for a checkpoint, a pause of producers would never end. They must get `Full` instead.
             let (used, ring) = journal.ring_use();
             let soon_freed = if space.is_checkpoint_stuck() { 0 } else { used };
@@ -136,7 +136,7 @@ impl Store {
         if self.stop_reason.is_none() {
             self.acknowledgements.poll(now, resources);
             self.tail_cache.poll(now.monotonic, resources);
-            self.copy_out.poll(now, resources);
+            self.copy_out.poll(now, self.tail_cache.take_inline_bytes(), resources);
             let has_pass_ended =
                 self.cleaner.is_busy() && self.cleaner.poll(now, resources, &mut self.reads, &self.truncations);
             if has_pass_ended && !self.is_stopping {
@@ -178,7 +178,7 @@ impl Store {
             && self.appender.is_at_rest()
             && self.reads.is_at_rest()
             && self.truncations.is_empty()
-            && !self.checkpointer.is_busy()
+            && self.checkpointer.is_at_rest()
             && !self.resources.backpressure.anyone_waits()
             && !self.is_stopping
             && self.stop_reason.is_none()

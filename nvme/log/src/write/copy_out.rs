@@ -14,10 +14,11 @@ const BLOCK: u64 = BLOCK_SIZE as u64;
 const IN_FLIGHT_MAX: u32 = 16;
 /// A turn begins no further copy-out after it has copied so many bytes (dataplane/README.md rule 1).
 const BYTES_A_TURN: usize = 256 << 10;
-/// A write to the page cache takes the loop's own time, mostly for new pages. So it has only this length while few
-/// partitions wait, and this much more for each `WAITING_A_STEP` of them.
+/// A write to the page cache takes the loop's own time, mostly for new pages. So a turn copies only this much,
+/// and more in such steps if it has appended much.
 const CACHED_STEP: usize = 64 << 10;
-const WAITING_A_STEP: usize = 4;
+/// Copy-outs may be so many times as fast as the appends, so that they catch up.
+const CATCH_UP: usize = 4;
 
 #[derive(Default)]
 pub struct CopyOut {
@@ -25,12 +26,13 @@ pub struct CopyOut {
 }
 
 impl CopyOut {
-    /// Copies whole blocks of the partitions in `Resources::copy_outs`.
-    pub fn poll(&mut self, now: Now, resources: &mut Resources) {
-        let (mut copied, waiting) = (0, resources.copy_outs.len());
+    /// Copies whole blocks of the partitions in `Resources::copy_outs`. `appended` are the bytes of this turn's inline
+    /// appends.
+    pub fn poll(&mut self, now: Now, appended: usize, resources: &mut Resources) {
         let is_cached = resources.page_cache.is_used();
-        let len_max = if is_cached { CACHED_STEP * (1 + waiting / WAITING_A_STEP) } else { usize::MAX };
-        for _ in 0..waiting {
+        let len_max = if is_cached { CACHED_STEP * (1 + CATCH_UP * appended / CACHED_STEP) } else { usize::MAX };
+        let mut copied = 0;
+        for _ in 0..resources.copy_outs.len() {
             if self.in_flight >= IN_FLIGHT_MAX || copied >= BYTES_A_TURN.min(len_max) {
                 return;
             }
