@@ -496,6 +496,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     fn count_traffic(&mut self) {
         let core = &mut self.context;
         let (traffic, mesh) = (core.net.take_traffic(), core.mesh.take_counts());
+        let page = core.counters.page();
         for (counter, count) in [
             (Counter::BytesReceived, traffic.received),
             (Counter::BytesSent, traffic.sent),
@@ -504,7 +505,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             (Counter::HandoffNoCredit, mesh.congested),
         ] {
             if count > 0 {
-                core.counters.add(counter, count);
+                page.add(counter, count);
             }
         }
     }

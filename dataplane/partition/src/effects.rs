@@ -139,10 +139,8 @@ impl Effects {
         }
     }
 
-    /// Swaps the outputs with empty ones, whose memory serves the next outputs.
-    pub(crate) fn take_outputs(&mut self, outputs: &mut PartitionOutputs) {
-        debug_assert!(outputs.is_empty(), "the caller has sent the last outputs");
-        std::mem::swap(&mut self.outputs, outputs);
+    pub(crate) fn outputs(&mut self) -> &mut PartitionOutputs {
+        &mut self.outputs
     }
 
     pub(crate) fn counts(&mut self) -> &mut PartitionCounts {

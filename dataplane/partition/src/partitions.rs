@@ -267,10 +267,10 @@ impl Partitions {
         if goes_on { Some(Monotonic::ZERO) } else { self.effects.next_deadline() }
     }
 
-    /// Moves the outputs into an empty `PartitionOutputs`. To be called after each batch of inputs.
-    pub fn take_outputs(&mut self, outputs: &mut PartitionOutputs) {
+    /// The caller empties the outputs after each batch of inputs.
+    pub fn outputs(&mut self) -> &mut PartitionOutputs {
         self.waiting_fetches.send_news(&mut self.effects);
-        self.effects.take_outputs(outputs);
+        self.effects.outputs()
     }
 
     /// Begins an image, which is a complete list of assignments. `end_image` finds the partitions that it does not

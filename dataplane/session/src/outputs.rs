@@ -3,7 +3,7 @@
 use crate::connection::end_reason::EndReason;
 use crate::limits::{BATCHES_AT_ONCE, SPARE_LONG_PRODUCES_MAX, SPARE_PRODUCES_MAX};
 use crate::produce::arriving_batch::ArrivingBatch;
-use crate::produce::direct_produce::DirectProduce;
+use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::produce::spread_path::CommandLists;
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, TimerWheel, Work};
@@ -88,13 +88,12 @@ pub struct SessionOutputs {
 }
 
 impl SessionOutputs {
-    /// Whether there is nothing to carry away but `appends`, `arriving` and `overdue`, which stay on this core.
-    pub fn is_empty(&self) -> bool {
-        let SessionOutputs { commands, moves, up, bodies, work, producer_ids_wanted, answered, fetched, ended, .. } =
-            self;
+    /// Whether there is more than `appends`, `arriving`, `overdue` and `answered`, which are all that the direct path has.
+    pub fn has_news(&self) -> bool {
+        let SessionOutputs { commands, moves, up, bodies, work, producer_ids_wanted, fetched, ended, .. } = self;
         let nothing_sent =
             commands.is_empty() && moves.is_empty() && up.is_empty() && bodies.is_empty() && work.is_empty();
-        nothing_sent && !producer_ids_wanted && answered.is_empty() && *fetched == 0 && ended.is_empty()
+        !nothing_sent || *producer_ids_wanted || *fetched > 0 || !ended.is_empty()
     }
 }
 
@@ -118,7 +117,7 @@ pub(crate) struct Effects {
     pub flushing: VecDeque<StreamId>,
     /// Produce requests whose responses were sent. Their memory serves the next ones.
     #[expect(clippy::vec_box, reason = "the boxes go to the connections")]
-    pub spare_produces: Vec<Box<DirectProduce>>,
+    pub spare_produces: Vec<Box<OrdinaryProduce>>,
     pub command_lists: CommandLists,
 }
 
@@ -134,7 +133,7 @@ impl Effects {
     }
 
     /// Keeps the memory of a request whose response was sent.
-    pub fn recycle(&mut self, produce: Box<DirectProduce>) {
+    pub fn recycle(&mut self, produce: Box<OrdinaryProduce>) {
         let most =
             if produce.batches().len() <= BATCHES_AT_ONCE { SPARE_PRODUCES_MAX } else { SPARE_LONG_PRODUCES_MAX };
         if self.spare_produces.len() < most {

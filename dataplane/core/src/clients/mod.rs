@@ -243,9 +243,22 @@ impl Clients {
 
     /// Sends what the sessions have produced: commands to other cores, requests to the control plane, jobs to helpers.
     pub(crate) fn send_outputs(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
-        if self.sessions.outputs().is_empty() {
-            return;
+        if self.sessions.outputs().has_news() {
+            self.send_news(core);
         }
+        let out = self.sessions.outputs();
+        if !out.answered.is_empty() {
+            // `took` ends when the turn began.
+            core.watchdog.end_step(Step::Session);
+            let within = core.watchdog.elapsed();
+            for request in out.answered.drain(..) {
+                core.counters.record_request(request.api.code(), request.took + within, request.failed);
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn send_news(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         // A connection that cannot move begins its next requests at once, so their commands leave below.
         for (to, stream) in std::mem::take(&mut self.sessions.outputs().moves) {
             self.start_move(core, to, stream);
@@ -273,14 +286,6 @@ impl Clients {
         }
         if std::mem::take(&mut out.producer_ids_wanted) {
             core.send_to_node(NodeMessage::ProducerIdsWanted { core: core.id });
-        }
-        if !out.answered.is_empty() {
-            // `took` ends when the turn began.
-            core.watchdog.end_step(Step::Session);
-            let within = core.watchdog.elapsed();
-            for request in out.answered.drain(..) {
-                core.counters.record_request(request.api.code(), request.took + within, request.failed);
-            }
         }
     }
 

@@ -26,7 +26,7 @@ use net::Streams;
 use nvme_log::{LogEvent, NamespaceSpace, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
 use nvme_plan::{Completion, DeviceError, Plan};
 use offload::Offload;
-use partition::{JobId, PartitionOutputs, Partitions, TransactionCounts};
+use partition::{JobId, Partitions, TransactionCounts};
 use scrub_report::{ScrubReport, report_repaired, report_unrepaired};
 use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
@@ -47,8 +47,6 @@ pub(crate) struct Storage {
     cache_growth: Option<CacheGrowth>,
     /// What the store has told and the loop has not handled yet.
     events: LogEventQueue,
-    /// Its lists are kept from turn to turn, so that a turn allocates nothing for them.
-    outputs: PartitionOutputs,
     /// Assignments that are not applied and durable yet.
     assignments: Option<AssignmentsInProgress>,
     report: Option<PartitionReport>,
@@ -72,7 +70,6 @@ impl Storage {
             store,
             partitions,
             events: LogEventQueue::default(),
-            outputs: PartitionOutputs::default(),
             assignments: None,
             report: None,
             scrub_report: ScrubReport::default(),
@@ -224,10 +221,11 @@ impl Storage {
     pub(crate) fn on_event(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, event: LogEvent) {
         match &event {
             LogEvent::Committed { bytes, took } => {
-                core.counters.add(Counter::Commits, 1);
-                core.counters.add(Counter::ProduceInPlace, self.store.take_appends_in_place());
-                core.counters.add(Counter::CommitBytes, *bytes as u64);
-                core.counters.record(Histogram::Commit, *took + core.watchdog.elapsed());
+                let page = core.counters.page();
+                page.add(Counter::Commits, 1);
+                page.add(Counter::ProduceInPlace, self.store.take_appends_in_place());
+                page.add(Counter::CommitBytes, *bytes as u64);
+                page.record(Histogram::Commit, *took + core.watchdog.elapsed());
             }
             LogEvent::ReadDone { result: Err(ReadError::Corrupt), .. } => core.counters.add(Counter::ReadsCorrupt, 1),
             _ => {}
@@ -269,8 +267,7 @@ impl Storage {
     /// Sends what the partitions have produced: outcomes to other cores, jobs to helpers, and news to the control
     /// plane.
     pub(crate) fn send_outputs(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
-        let outputs = &mut self.outputs;
-        self.partitions.take_outputs(outputs);
+        let outputs = self.partitions.outputs();
         let counts = &mut outputs.counts;
         for (counter, count) in [
             (Counter::ProduceBatches, &mut counts.batches),

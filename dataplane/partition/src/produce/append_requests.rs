@@ -194,8 +194,7 @@ mod tests {
     }
 
     fn outcomes(effects: &mut Effects) -> Vec<Outcome> {
-        let mut outputs = PartitionOutputs::default();
-        effects.take_outputs(&mut outputs);
+        let outputs: PartitionOutputs = std::mem::take(effects.outputs());
         outputs.outcomes.into_iter().map(|(_, outcome)| outcome).collect()
     }
 

@@ -95,8 +95,7 @@ mod tests {
     fn the_loop_checks_in_order_within_its_time_and_one_helper_works_beside_it() {
         let (mut queue, mut effects) = (CheckQueue::default(), Effects::new(Now::default(), CoreId(0)));
         (0..5).for_each(|number| push(&mut queue, &mut effects, number));
-        let mut outputs = PartitionOutputs::default();
-        effects.take_outputs(&mut outputs);
+        let outputs: PartitionOutputs = std::mem::take(effects.outputs());
         assert_eq!(outputs.work.len(), 1);
         let (mut done, mut turns) = (Vec::new(), 0);
         while queue.has_work() {

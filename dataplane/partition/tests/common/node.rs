@@ -178,8 +178,7 @@ impl Node {
     }
 
     pub fn collect(&mut self) {
-        let mut outputs = pollux_partition::PartitionOutputs::default();
-        self.partitions.take_outputs(&mut outputs);
+        let outputs = std::mem::take(self.partitions.outputs());
         self.outcomes.extend(outputs.outcomes.into_iter().map(|(_, outcome)| outcome));
         self.work.extend(outputs.work);
         self.notices.extend(outputs.notices);

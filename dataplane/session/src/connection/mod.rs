@@ -26,7 +26,7 @@ use crate::limits::{
 };
 use crate::outputs::{Effects, Timer};
 use crate::produce::arriving_batch::ArrivingBatch;
-use crate::produce::direct_produce::DirectProduce;
+use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::request::Request;
 use arena::{Arena, BufferRef};
 use base::{ConnectionId, CoreId, ListenerId, Monotonic, TimerToken, TimerWheel};
@@ -354,7 +354,7 @@ impl Connection {
     }
 
     /// The newest request takes the direct path. Nearly always the timer fires early enough already.
-    pub fn begin_direct(&mut self, number: ResponseNumber, produce: Box<DirectProduce>, effects: &mut Effects) {
+    pub fn begin_direct(&mut self, number: ResponseNumber, produce: Box<OrdinaryProduce>, effects: &mut Effects) {
         if let Some(deadline) = produce.deadline() {
             self.arm_timer(deadline, &mut effects.timers);
         }

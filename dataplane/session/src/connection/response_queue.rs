@@ -7,7 +7,7 @@
 use crate::connection::response_part::ResponsePart;
 use crate::connection::window_read::{PartsBetween, RecordsToRead, take_ranges};
 use crate::limits::{SEND_AHEAD_BYTES, WINDOW_BYTES, WINDOW_BYTES_SLOW};
-use crate::produce::direct_produce::DirectProduce;
+use crate::produce::ordinary_produce::OrdinaryProduce;
 use arena::BufferRef;
 use base::{Monotonic, PartitionId};
 use handoff::{Produced, StoredRange};
@@ -30,7 +30,7 @@ pub struct ResponseSlot {
 pub enum Reply {
     Response(VecDeque<ResponsePart>),
     /// The request has written its response itself.
-    Produced(Box<DirectProduce>),
+    Produced(Box<OrdinaryProduce>),
     /// Not at all: a Produce with acks=0 has succeeded.
     Nothing,
     /// By closing the connection, once all responses before have been sent: a Produce with acks=0 has failed.
@@ -42,7 +42,7 @@ pub enum Reply {
 pub enum SendStep {
     Send(BufferRef),
     /// Send a copy of the response that the request has written.
-    SendCopy(Box<DirectProduce>),
+    SendCopy(Box<OrdinaryProduce>),
     /// Read these records, and pass them to `on_read`.
     Read(RecordsToRead),
     Close,
@@ -70,7 +70,7 @@ enum PlaceState {
     /// The request has no reply yet.
     Waiting,
     /// Partitions of this core append the batches of the request.
-    Direct(Box<DirectProduce>),
+    Direct(Box<OrdinaryProduce>),
     Ready(Reply),
 }
 
@@ -129,7 +129,7 @@ impl ResponseQueue {
     }
 
     /// The newest request takes the direct path.
-    pub fn begin_direct(&mut self, number: ResponseNumber, produce: Box<DirectProduce>) {
+    pub fn begin_direct(&mut self, number: ResponseNumber, produce: Box<OrdinaryProduce>) {
         assert_eq!(number.0 + 1, self.first + self.queue.len() as u64, "it is the newest request");
         if let Some(place) = self.queue.back_mut() {
             place.state = PlaceState::Direct(produce);
@@ -142,7 +142,7 @@ impl ResponseQueue {
         &mut self,
         number: ResponseNumber,
         produced: Produced,
-        reply: impl FnOnce(Box<DirectProduce>) -> Reply,
+        reply: impl FnOnce(Box<OrdinaryProduce>) -> Reply,
     ) -> bool {
         let place = self.place(number);
         let PlaceState::Direct(produce) = &mut place.state else { panic!("each batch is answered once") };

@@ -8,7 +8,7 @@ use crate::cluster::recent_topics::RecentTopics;
 use crate::connection::response_queue::{Reply, ResponseSlot};
 use crate::context::Context;
 use crate::outputs::Effects;
-use crate::produce::direct_produce::{DirectProduce, PlacedBatch};
+use crate::produce::ordinary_produce::{OrdinaryProduce, PlacedBatch};
 use crate::produce::respond_with_errors;
 use crate::request::Request;
 use crate::request::response::reply;
@@ -23,7 +23,7 @@ pub fn read<S>(
     core: CoreId,
     topics: &mut RecentTopics,
     request: &Request,
-) -> Option<(Box<DirectProduce>, Acks)> {
+) -> Option<(Box<OrdinaryProduce>, Acks)> {
     let mut produce = context.effects.spare_produces.pop().unwrap_or_default();
     let cluster = context.node.client_view(request.info.listener);
     let Some(acks) = produce.begin(context.now, cluster, core, topics, request) else {
@@ -37,7 +37,7 @@ pub fn read<S>(
 #[inline]
 pub fn hand_over(
     effects: &mut Effects,
-    produce: &DirectProduce,
+    produce: &OrdinaryProduce,
     acks: Acks,
     slot: ResponseSlot,
     request: &mut Request,
@@ -61,7 +61,7 @@ pub fn hand_over(
 }
 
 /// The reply to a request whose batches are all answered, of which some were refused.
-pub fn reply_to<S>(context: &mut Context<'_, S>, produce: Box<DirectProduce>, refused: Vec<Produced>) -> Reply {
+pub fn reply_to<S>(context: &mut Context<'_, S>, produce: Box<OrdinaryProduce>, refused: Vec<Produced>) -> Reply {
     if !produce.wants_response() {
         context.effects.recycle(produce);
         return if refused.is_empty() { Reply::Nothing } else { Reply::Close };

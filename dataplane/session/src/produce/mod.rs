@@ -3,7 +3,7 @@
 
 pub(crate) mod arriving_batch;
 pub(crate) mod direct_path;
-pub(crate) mod direct_produce;
+pub(crate) mod ordinary_produce;
 pub(crate) mod spread_path;
 pub(crate) mod transactional_batches;
 mod unready_batches;

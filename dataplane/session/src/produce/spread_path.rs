@@ -3,7 +3,7 @@
 //! received. The lists of a command come back with its outcome, unless that is sent at once, and serve later commands.
 
 use crate::limits::{BATCHES_AT_ONCE, SPARE_COMMANDS_MAX};
-use crate::produce::direct_produce::DirectProduce;
+use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::request::Request;
 use base::CoreId;
 use handoff::{Acks, Command, EntryIndex, PendingRequestId, Produce, ProduceEntry, Produced};
@@ -32,7 +32,7 @@ pub fn send_commands(
     CommandLists { spare, open }: &mut CommandLists,
     commands: &mut Vec<(CoreId, Command)>,
     request_id: PendingRequestId,
-    produce: &DirectProduce,
+    produce: &OrdinaryProduce,
     acks: Acks,
     request: &Request,
 ) {
@@ -69,7 +69,7 @@ pub fn send_commands(
 /// Takes the outcome of a command. `spent` was its list of entries.
 pub fn on_produced(
     lists: &mut CommandLists,
-    produce: &mut DirectProduce,
+    produce: &mut OrdinaryProduce,
     mut answers: Vec<Produced>,
     spent: Vec<ProduceEntry>,
 ) {

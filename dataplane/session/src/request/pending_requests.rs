@@ -10,7 +10,7 @@ use crate::fetch::fetch_session_cache::{FetchContext, FetchSessionCache, FetchSe
 use crate::fetch::pending_fetch::PendingFetch;
 use crate::limits::ITEMS_ON_THE_LOOP_MAX;
 use crate::outputs::{AnsweredRequest, Effects, HelperJob, NO_REQUEST, Timer, drop_on_helper, to_id, to_token};
-use crate::produce::direct_produce::DirectProduce;
+use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::produce::{direct_path, spread_path};
 use crate::request::helper_tasks::{TaskResult, read_request};
 use crate::request::partition_request::PartitionRequest;
@@ -46,7 +46,7 @@ struct PendingRequest {
 enum State {
     Partitions(PartitionRequest),
     /// An ordinary Produce, all of whose commands are sent.
-    Spread(Box<DirectProduce>),
+    Spread(Box<OrdinaryProduce>),
     Fetch(PendingFetch),
     /// A helper thread works on the request.
     Helper,
@@ -100,7 +100,7 @@ impl PendingRequests {
         context: &mut Context<'_, S>,
         slot: ResponseSlot,
         request: &Request,
-        produce: Box<DirectProduce>,
+        produce: Box<OrdinaryProduce>,
         acks: Acks,
     ) {
         let id = self.insert(context.now, slot, request.info, BufferRef::empty(), State::Spread(produce));

@@ -25,7 +25,7 @@ pub struct PlacedBatch {
 
 /// A request, from its beginning until its response is sent.
 #[derive(Debug, Default)]
-pub struct DirectProduce {
+pub struct OrdinaryProduce {
     listener: ListenerId,
     /// The client did not send acks=0.
     wants_response: bool,
@@ -42,7 +42,7 @@ pub struct DirectProduce {
     refused: Vec<Produced>,
 }
 
-impl DirectProduce {
+impl OrdinaryProduce {
     /// Begins a request: finds its batches, and writes its response. Returns `None` if the request is
     /// unusual in any way. `core` has received it.
     pub fn begin(
