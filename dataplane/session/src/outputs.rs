@@ -88,7 +88,7 @@ pub struct SessionOutputs {
 }
 
 impl SessionOutputs {
-    /// Whether there is more than `appends`, `arriving`, `overdue` and `answered`, which are all that the direct path has.
+    /// Whether there are messages or jobs to send, or fetched bytes and ended connections to count.
     pub fn has_news(&self) -> bool {
         let SessionOutputs { commands, moves, up, bodies, work, producer_ids_wanted, fetched, ended, .. } = self;
         let nothing_sent =

@@ -71,7 +71,10 @@ impl BufferCheck {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ArenaError {
-    #[error("cannot map memory for buffers: {0}")]
+    #[error(
+        "cannot map memory for buffers: {0}; their size follows from tail_cache, read_cache, copy_out_window and \
+         receive_budget"
+    )]
     Map(io::Error),
     #[error(
         "a read of the device did not reach memory that is registered with it, so the IOMMU has not mapped that memory; \

@@ -6,7 +6,7 @@ use nvme_format::record::JournalRecordView;
 
 /// Bytes that a store needs outside its arena's budget for commits and checkpoints. Larger batches need more.
 pub const OVERSIZED_MAX: usize = 64 << 20;
-/// An arena that has no room for a buffer of this length is full, and not just too small.
+/// If an allocation of up to this length fails, the arena is full. A longer one may also fail in an empty arena.
 const ORDINARY_MAX: usize = 256 << 10;
 /// At most this part of an arena is kept free by `allocate_for_read`.
 const KEPT_PART: usize = 16;

@@ -1,12 +1,12 @@
-//! Spreads the blobs of a checkpoint over time, if nobody waits for it (nvme/CHECKPOINTS.md#pace).
+//! Spreads the blobs of a checkpoint over time, unless it is urgent (nvme/CHECKPOINTS.md#pace).
 
 use base::Monotonic;
 use std::time::Duration;
 
-/// A blob is due this long after the one before, at the latest.
+/// A blob is due this long after the one before, or earlier if the blobs would not fit into `TIME_MAX`.
 const BLOB_INTERVAL: Duration = Duration::from_millis(3);
-/// All blobs are due after this time, or when the journal has taken this part of its ring. A round begins with half of
-/// the ring in use, and producers pause at three quarters.
+/// All blobs are due after this time, or when the journal has written this part of its ring. A round begins with half
+/// of the ring in use, and producers pause at three quarters.
 const TIME_MAX: Duration = Duration::from_secs(1);
 const RING_PART: u64 = 10;
 
@@ -17,11 +17,14 @@ pub struct Pace {
     position: u64,
     span: u64,
     expected_blobs: u64,
+    interval_nanos: u64,
 }
 
 impl Pace {
     pub fn new(now: Monotonic, position: u64, ring_blocks: u64, expected_blobs: u64) -> Pace {
-        Pace { began: now, position, span: ring_blocks / RING_PART, expected_blobs }
+        let share = TIME_MAX.as_nanos() as u64 / expected_blobs.max(1);
+        let interval_nanos = share.clamp(1, BLOB_INTERVAL.as_nanos() as u64);
+        Pace { began: now, position, span: ring_blocks / RING_PART, expected_blobs, interval_nanos }
     }
 
     /// Returns how many blobs the round may have by now. `position` is that of the journal.
@@ -31,19 +34,25 @@ impl Pace {
         if elapsed >= TIME_MAX || written >= self.span {
             return u64::MAX;
         }
-        let by_time = elapsed.as_nanos() as u64 / BLOB_INTERVAL.as_nanos() as u64;
+        let by_time = elapsed.as_nanos() as u64 / self.interval_nanos;
         1 + by_time.max(self.expected_blobs * written / self.span)
     }
 
-    /// Returns when the blob after so many is due, if the journal takes nothing.
+    /// Returns when blob number `blobs + 1` is due by time alone.
     pub fn next_due(&self, blobs: u64) -> Monotonic {
-        self.began + (BLOB_INTERVAL * u32::try_from(blobs).unwrap_or(u32::MAX)).min(TIME_MAX)
+        self.began + Duration::from_nanos(self.interval_nanos * blobs).min(TIME_MAX)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn thousands_of_blobs_are_spread_evenly_too() {
+        let pace = Pace::new(Monotonic::ZERO, 0, 10_000, 5000);
+        assert_eq!(pace.blobs_due(Monotonic::ZERO + TIME_MAX / 2, 0), 2501);
+    }
 
     #[test]
     fn blobs_follow_the_time_or_the_journal_whichever_is_faster() {

@@ -1,14 +1,17 @@
 //! The memory in which commits are built, and in which their batches stay for the tail cache.
 //!
 //! A commit fills whole blocks, so the buffer of a small commit is mostly padding. A cached batch would keep all of it
-//! allocated. Therefore the batches of small commits are *packed*: they are copied side by side into another buffer. Small
-//! and large commits never share an allocation, because the batches of a large commit stay where they are.
+//! allocated. Therefore the batches of small commits are *packed*: they are copied side by side into another buffer.
+//!
+//! The batches of a large commit stay where they are, so large commits have allocations of their own. A commit gets its
+//! buffer before its size is known. So it counts as large if the last one was large, if its first record is, or if it
+//! outgrows its buffer.
 
 use crate::memory::Memory;
 use arena::{Buffer, BufferRef};
 use base::BLOCK_SIZE;
 
-/// Length of the allocations from which commits take their buffers, and for large commits a multiple.
+/// Length of the allocations from which commits take their buffers. Large commits take a multiple of it.
 /// `Allocations::touch_ahead` prepares as much memory.
 const BUFFER_STEP: usize = 64 * 1024;
 /// The length of the largest small commit. Padding is less than a third of a larger one.
@@ -46,13 +49,13 @@ impl CommitBuffers {
     }
 
     /// Returns room for `len` bytes of the open commit's batches. `None` if they stay in its buffer.
-    pub fn room_to_pack(&mut self, len: usize, memory: &mut Memory) -> Option<&mut Buffer> {
+    pub fn room_to_pack(&mut self, len: usize, memory: &Memory) -> Option<&mut Buffer> {
         if self.is_large {
             return None;
         }
         debug_assert!(len <= BUFFER_STEP, "a longer commit has grown");
         if self.packed.as_ref().is_none_or(|packed| packed.len() < len) {
-            self.packed = memory.allocate(BUFFER_STEP);
+            self.packed = memory.allocate_spare(BUFFER_STEP, 0);
         }
         self.packed.as_mut()
     }

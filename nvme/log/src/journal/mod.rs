@@ -321,7 +321,7 @@ impl Journal {
         &mut self,
         now: Now,
         requests: &mut DeviceRequests,
-        memory: &mut Memory,
+        memory: &Memory,
         partitions: &mut PartitionTable,
     ) {
         while self.commits.may_submit() && (self.commits.waiting() > 0 || self.close(memory, partitions)) {
@@ -344,7 +344,7 @@ impl Journal {
     }
 
     /// Gives the commit its place in the ring. Returns false if there is none yet.
-    fn close(&mut self, memory: &mut Memory, partitions: &mut PartitionTable) -> bool {
+    fn close(&mut self, memory: &Memory, partitions: &mut PartitionTable) -> bool {
         let Some(open) = &self.open else { return false };
         let blocks = (open.used as u64).div_ceil(BLOCK);
         let at = self.next.position % self.ring_blocks;

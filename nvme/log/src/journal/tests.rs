@@ -42,7 +42,7 @@ impl Fixture {
     /// Writes everything that is staged, and returns the blocks of the writes.
     fn commit(&mut self) -> Vec<BlockRange> {
         let now = Now::default();
-        self.journal.submit(now, &mut self.requests, &mut self.memory, &mut self.partitions);
+        self.journal.submit(now, &mut self.requests, &self.memory, &mut self.partitions);
         let mut plan = Plan::new();
         self.requests.submit(&mut plan);
         let mut written = Vec::new();

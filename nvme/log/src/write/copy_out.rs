@@ -1,10 +1,11 @@
 //! Copies inline appends from memory to their extents, in whole blocks, and writes the indexes of sealed extents
 //! (nvme/README.md#write-once-blocks).
 
-use crate::api::LogSlot;
+use crate::api::{LogSlot, PressureLevel};
 use crate::device::device_requests::{ExtentWrite, Purpose};
 use crate::partition::log_bytes::CopyOutStep;
 use crate::resources::Resources;
+use crate::write::backpressure::level_of;
 use crate::write::extent_bytes::ExtentBytes;
 use base::{BLOCK_SIZE, Now};
 use nvme_format::blob::IndexPlace;
@@ -14,8 +15,8 @@ const BLOCK: u64 = BLOCK_SIZE as u64;
 const IN_FLIGHT_MAX: u32 = 16;
 /// A turn begins no further copy-out after it has copied so many bytes (dataplane/README.md rule 1).
 const BYTES_A_TURN: usize = 256 << 10;
-/// A write to the page cache takes the loop's own time, mostly for new pages. So a turn copies only this much,
-/// and more in such steps if it has appended much.
+/// A write to the page cache takes the loop's own time, mostly for new pages. So it has this length, or a multiple
+/// of it in a turn that has appended much.
 const CACHED_STEP: usize = 64 << 10;
 /// Copy-outs may be so many times as fast as the appends, so that they catch up.
 const CATCH_UP: usize = 4;
@@ -29,8 +30,10 @@ impl CopyOut {
     /// Copies whole blocks of the partitions in `Resources::copy_outs`. `appended` are the bytes of this turn's inline
     /// appends.
     pub fn poll(&mut self, now: Now, appended: usize, resources: &mut Resources) {
-        let is_cached = resources.page_cache.is_used();
-        let len_max = if is_cached { CACHED_STEP * (1 + CATCH_UP * appended / CACHED_STEP) } else { usize::MAX };
+        if resources.copy_outs.is_empty() {
+            return;
+        }
+        let len_max = len_max(appended, resources);
         let mut copied = 0;
         for _ in 0..resources.copy_outs.len() {
             if self.in_flight >= IN_FLIGHT_MAX || copied >= BYTES_A_TURN.min(len_max) {
@@ -100,5 +103,16 @@ impl CopyOut {
             Some(entries) => resources.read_cache.add_index(write.tenancy, entries),
             None => resources.copy_outs.push(write.slot),
         }
+    }
+}
+
+/// The most bytes of one copy-out in this turn. Short steps are of no use while producers wait for room.
+fn len_max(appended: usize, resources: &Resources) -> usize {
+    let (used, ring) = resources.journal.ring_use();
+    let is_urgent = resources.backpressure.anyone_waits() || level_of(used, ring) > PressureLevel::None;
+    if resources.page_cache.is_used() && !is_urgent {
+        CACHED_STEP * (1 + CATCH_UP * appended / CACHED_STEP)
+    } else {
+        usize::MAX
     }
 }
