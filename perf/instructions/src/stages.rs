@@ -47,6 +47,10 @@ pub const STAGES: &[Stage] = &[
             "dataplane/partition/src/fetch/read_window.rs",
             "nvme/log/src/read/locate.rs",
             "nvme/log/src/read/read_cache.rs",
+            "nvme/log/src/read/read_ahead.rs",
+            "nvme/log/src/read/read_scheduler.rs",
+            "nvme/log/src/read/wanted_read.rs",
+            "nvme/log/src/read/block_cache.rs:take",
         ],
     },
     Stage { name: "commit", places: &["nvme/format/", "nvme/log/"] },
@@ -84,14 +88,13 @@ pub const STAGES: &[Stage] = &[
             "dataplane/session/src/connection/response_queue.rs",
         ],
     },
-    // What is only looked at in most turns: copies to extents, checkpoints, retention, reads.
+    // What is only looked at in most turns: copies to extents, checkpoints, retention.
     Stage {
         name: "background work",
         places: &[
             "nvme/log/src/write/changes.rs",
             "nvme/log/src/checkpoint/checkpointer.rs",
             "nvme/log/src/write/copy_out.rs",
-            "nvme/log/src/read/read_scheduler.rs",
             "nvme/log/src/deletion/retention.rs",
             "nvme/log/src/journal/ring_zeroes.rs",
             "nvme/log/src/space/slab_pool.rs",
