@@ -51,8 +51,8 @@ fn a_checkpoint_of_many_partitions_copies_little_in_each_turn() {
         let slot = node.create(number, LogConfig::default());
         for _ in 0..40 {
             node.append(slot, &bytes, 0).expect("appended");
+            node.settle();
         }
-        node.settle();
     }
     node.store().checkpoint();
     let copied_in_turn = |_| {
