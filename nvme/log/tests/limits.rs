@@ -273,7 +273,7 @@ fn open_after_many_partitions_have_begun_a_stretch() -> Result<(), OpenError> {
     (0..150).for_each(|_| _ = bench.node.append(slots[0], &large, 0).expect("appended"));
     bench.checkpoint();
     slots.iter().for_each(|slot| _ = bench.node.append(*slot, &small, 0).expect("appended"));
-    // The opening would get the blocks of a checkpoint that is still running.
+    // A crash frees the blocks of an unfinished checkpoint, which could hide a missing reserve.
     bench.checkpoint();
     while bench.node.append(slots[0], &large, 0).is_ok() {}
     bench.try_crash(2).map(drop)

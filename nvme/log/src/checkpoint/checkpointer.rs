@@ -56,7 +56,7 @@ pub struct Checkpointer {
     /// The scope of the next round, if the owner has chosen one.
     scope: Option<Scope>,
     round: Option<Round>,
-    /// The pace of that round, until it becomes urgent.
+    /// Limits the speed of the running round. `None` lets it run at full speed.
     pace: Option<Pace>,
     /// The round's next blob is not due yet.
     is_pausing: bool,

@@ -60,7 +60,7 @@ impl CommitBuffers {
         self.packed.as_mut()
     }
 
-    /// The open commit is closed. It has `len` bytes, and has left this much of its buffer.
+    /// Notes that a commit of `len` bytes was closed. `rest` is the unused part of its buffer.
     pub fn on_closed(&mut self, len: usize, rest: Buffer) {
         self.keep(rest);
         self.is_large = len > SMALL_MAX;

@@ -18,7 +18,7 @@ const BYTES_A_TURN: usize = 256 << 10;
 /// A write to the page cache takes the loop's own time, mostly for new pages. So it has this length, or a multiple
 /// of it in a turn that has appended much.
 const CACHED_STEP: usize = 64 << 10;
-/// Copy-outs may be so many times as fast as the appends, so that they catch up.
+/// For each byte that a turn appends, it may copy out this many bytes. That lets the copy-outs catch up.
 const CATCH_UP: usize = 4;
 
 #[derive(Default)]
