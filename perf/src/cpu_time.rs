@@ -23,6 +23,16 @@ impl CpuSample {
     }
 }
 
+/// What a thread of this process has used so far.
+pub(crate) fn thread_cpu_time(id: u32) -> io::Result<Duration> {
+    parse_schedstat(&fs::read_to_string(format!("/proc/self/task/{id}/schedstat"))?)
+}
+
+fn parse_schedstat(text: &str) -> io::Result<Duration> {
+    let nanos = text.split_whitespace().next().and_then(|nanos| nanos.parse().ok());
+    nanos.map(Duration::from_nanos).ok_or_else(|| odd("schedstat"))
+}
+
 struct ProcessSample {
     in_ticks: Duration,
     /// By thread id.
@@ -37,8 +47,7 @@ impl ProcessSample {
             let id = task.file_name().to_str().and_then(|name| name.parse().ok()).ok_or_else(|| odd("task"))?;
             // A thread may end in the meantime.
             let Ok(text) = fs::read_to_string(task.path().join("schedstat")) else { continue };
-            let nanos = text.split_whitespace().next().and_then(|n| n.parse().ok()).ok_or_else(|| odd("schedstat"))?;
-            threads.insert(id, Duration::from_nanos(nanos));
+            threads.insert(id, parse_schedstat(&text)?);
         }
         Ok(ProcessSample { in_ticks: cpu_in_ticks(pid)?, threads })
     }

@@ -12,17 +12,17 @@ use std::time::{Duration, Instant};
 
 /// The largest write.
 const MIB: usize = 1 << 20;
-/// The file of `write_speed` gets space in these steps.
-const SPACE: u64 = 1 << 30;
+/// A growing file gets space in these steps.
+pub(crate) const SPACE: u64 = 1 << 30;
 /// The size of the file that `IdealBroker` overwrites again and again.
 const RING_BYTES: u64 = 64 << 20;
 /// Pollux flushes this often with `durability = "cache"`.
-const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
 /// The first record is due after this time. Meanwhile the device recovers from the preparation of the file.
 const START_DELAY: Duration = Duration::from_millis(500);
 
 /// A file that is written from its start on, without the page cache. Its space is free again when it is dropped.
-struct SequentialFile {
+pub(crate) struct SequentialFile {
     file: File,
     /// The bytes to write. They are random, so that a virtual disk cannot compress them.
     memory: Vec<u8>,
@@ -40,6 +40,13 @@ impl SequentialFile {
         Ok(SequentialFile { file, memory, position: 0 })
     }
 
+    /// Returns a file whose first `RING_BYTES` were written once.
+    pub(crate) fn create_ring(folder: &Path) -> io::Result<SequentialFile> {
+        let mut ring = SequentialFile::create(folder)?;
+        ring.commit_to_ring(RING_BYTES as usize)?;
+        Ok(ring)
+    }
+
     /// Writes so many bytes, rounded up to whole blocks.
     fn write(&mut self, bytes: usize) -> io::Result<()> {
         let aligned = &self.memory[self.memory.as_ptr().align_offset(BLOCK_SIZE)..];
@@ -52,7 +59,7 @@ impl SequentialFile {
     }
 
     /// Writes and flushes. Goes back to the start of the file where the bytes would reach beyond `RING_BYTES`.
-    fn commit_to_ring(&mut self, bytes: usize) -> io::Result<()> {
+    pub(crate) fn commit_to_ring(&mut self, bytes: usize) -> io::Result<()> {
         if self.position + bytes as u64 > RING_BYTES {
             self.position = 0;
         }
@@ -106,8 +113,7 @@ pub struct IdealBroker {
 impl IdealBroker {
     /// Returns the 99th percentile of the time from when a record is due until it could be acknowledged.
     pub fn p99(&self, folder: &Path, duration: Duration) -> io::Result<Duration> {
-        let mut ring = SequentialFile::create(folder)?;
-        ring.commit_to_ring(RING_BYTES as usize)?;
+        let ring = SequentialFile::create_ring(folder)?;
         let count = (duration.as_secs_f64() * self.records_per_second).ceil().max(1.0) as u32;
         let (sender, records) = channel();
         let mut latencies = std::thread::scope(|scope| {

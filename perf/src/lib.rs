@@ -12,6 +12,7 @@ mod cpu_time;
 pub mod direct_reader;
 pub mod floor;
 pub mod loads;
+mod minimal_broker;
 pub mod nodes;
 pub mod perf_report;
 pub mod process;

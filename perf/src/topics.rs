@@ -24,7 +24,7 @@ const DESCRIBE_LOG_DIRS_VERSION: i16 = 4;
 /// The timestamp that asks for the end of a log.
 const LATEST: i64 = -1;
 /// The timestamp that asks for the start of a log.
-const EARLIEST: i64 = -2;
+pub(crate) const EARLIEST: i64 = -2;
 /// Kafka's number for a topic in requests about settings.
 const TOPIC_RESOURCE: i8 = 2;
 const PATIENCE: Duration = Duration::from_secs(30);

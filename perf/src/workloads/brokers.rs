@@ -1,24 +1,40 @@
-//! A broker of a run. It is stopped (SIGSTOP) except in its own turn, and measured from outside.
+//! The brokers of a run. Each is measured from outside, and runs only in its own turn.
 
+use super::catalog::{Load, Workload};
 use super::figures::{ClientResult, Figure, Figures, Side};
 use crate::cpu_time::CpuSample;
+use crate::minimal_broker::{MinimalBroker, MinimalOptions};
 use crate::nodes::reference::Kafka;
 use crate::nodes::subject::Pollux;
 use crate::nodes::{BrokerOptions, BrokerProcess, Result};
 use crate::process::PausedProcesses;
 use crate::restarts;
+use base::Durability;
 use std::net::SocketAddr;
 use std::time::Instant;
 
-pub(super) struct Contender {
+pub(super) trait Contender {
+    fn side(&self) -> Side;
+
+    fn address(&self) -> SocketAddr;
+
+    /// Lets the broker run during `work`.
+    fn turn(&mut self, work: &mut dyn FnMut(&dyn Contender) -> Result<()>) -> Result<()>;
+
+    /// Returns the figures of the client, and those of what the broker has spent meanwhile.
+    fn measure(&self, client: &dyn Fn() -> Result<ClientResult>) -> Result<Figures>;
+}
+
+/// Kafka or Pollux. It is stopped (SIGSTOP) outside its turn.
+pub(super) struct NodeContender {
     side: Side,
     /// This field is dropped first, so that the processes of the node can end.
     paused: Option<PausedProcesses>,
     node: Box<dyn BrokerProcess>,
 }
 
-impl Contender {
-    pub fn start(side: Side, options: &BrokerOptions) -> Result<Contender> {
+impl NodeContender {
+    pub fn start(side: Side, options: &BrokerOptions) -> Result<NodeContender> {
         let node: Box<dyn BrokerProcess> = if side == Side::Kafka {
             Box::new(Kafka::start_new(options)?)
         } else {
@@ -26,42 +42,7 @@ impl Contender {
             options.own.push(format!("durability=\"{}\"", side.name()));
             Box::new(Pollux::start_new(&options)?)
         };
-        Ok(Contender { side, paused: Some(PausedProcesses::begin(node.pids()?)?), node })
-    }
-
-    pub fn side(&self) -> Side {
-        self.side
-    }
-
-    pub fn address(&self) -> SocketAddr {
-        self.node.address()
-    }
-
-    /// Lets the broker run during `work`.
-    pub fn turn<T>(&mut self, work: impl FnOnce(&Contender) -> Result<T>) -> Result<T> {
-        self.paused = None;
-        let result = work(self).map_err(|fault| format!("{}: {fault}\n{}", self.side.name(), self.node.log_tail()))?;
-        self.paused = Some(PausedProcesses::begin(self.node.pids()?)?);
-        Ok(result)
-    }
-
-    /// Returns the figures of the client, and those of what the broker has spent meanwhile.
-    pub fn measure(&self, client: impl FnOnce() -> Result<ClientResult>) -> Result<Figures> {
-        // Serving the metrics takes CPU time, so they are read outside the span of the CPU time.
-        let counters_before = self.counters()?;
-        let cpu = CpuSample::take(&self.node.pids()?)?;
-        let began = Instant::now();
-        let ClientResult { records, mut figures } = client()?;
-        let seconds = began.elapsed().as_secs_f64();
-        figures.insert(Figure::Cpu, cpu.spent_since()?.as_secs_f64() * 1e6 / records);
-        if let Some((before, after)) = counters_before.zip(self.counters()?) {
-            figures.insert(Figure::SlowTurns, (after.slow_turns - before.slow_turns) / seconds);
-            let produced_bytes = after.produced_bytes - before.produced_bytes;
-            if produced_bytes > 0.0 {
-                figures.insert(Figure::WrittenBytes, (after.written_bytes - before.written_bytes) / produced_bytes);
-            }
-        }
-        Ok(figures)
+        Ok(NodeContender { side, paused: Some(PausedProcesses::begin(node.pids()?)?), node })
     }
 
     fn counters(&self) -> Result<Option<Counters>> {
@@ -79,6 +60,86 @@ impl Contender {
     pub fn end(mut self) -> Result<()> {
         self.paused = None;
         restarts::kill(self.node.as_mut())
+    }
+}
+
+impl Contender for NodeContender {
+    fn side(&self) -> Side {
+        self.side
+    }
+
+    fn address(&self) -> SocketAddr {
+        self.node.address()
+    }
+
+    fn turn(&mut self, work: &mut dyn FnMut(&dyn Contender) -> Result<()>) -> Result<()> {
+        self.paused = None;
+        work(self).map_err(|fault| format!("{}: {fault}\n{}", self.side.name(), self.node.log_tail()))?;
+        self.paused = Some(PausedProcesses::begin(self.node.pids()?)?);
+        Ok(())
+    }
+
+    fn measure(&self, client: &dyn Fn() -> Result<ClientResult>) -> Result<Figures> {
+        // Serving the metrics takes CPU time, so they are read outside the span of the CPU time.
+        let counters_before = self.counters()?;
+        let cpu = CpuSample::take(&self.node.pids()?)?;
+        let began = Instant::now();
+        let result = client()?;
+        let seconds = began.elapsed().as_secs_f64();
+        let mut figures = result.with_cpu_time(cpu.spent_since()?);
+        if let Some((before, after)) = counters_before.zip(self.counters()?) {
+            figures.insert(Figure::SlowTurns, (after.slow_turns - before.slow_turns) / seconds);
+            let produced_bytes = after.produced_bytes - before.produced_bytes;
+            if produced_bytes > 0.0 {
+                figures.insert(Figure::WrittenBytes, (after.written_bytes - before.written_bytes) / produced_bytes);
+            }
+        }
+        Ok(figures)
+    }
+}
+
+/// The minimal broker for one workload. It sleeps outside its turn.
+pub(super) struct MinimalContender {
+    side: Side,
+    broker: MinimalBroker,
+}
+
+impl MinimalContender {
+    pub fn start(side: Side, workload: &Workload, core: usize) -> Result<MinimalContender> {
+        let options = MinimalOptions {
+            durability: if side == Side::MinimalFlush { Durability::Flush } else { Durability::Cache },
+            core,
+            partitions: workload.partitions.try_into()?,
+            kept_batches: match workload.load {
+                Load::Produce { .. } | Load::JavaProduce { .. } => 0,
+                Load::EndToEnd { .. } => 1,
+                Load::Consume { .. } | Load::JavaConsume { .. } | Load::CatchUp => usize::MAX,
+            },
+        };
+        Ok(MinimalContender { side, broker: MinimalBroker::start(&options)? })
+    }
+
+    pub fn end(self) -> Result<()> {
+        self.broker.stop()
+    }
+}
+
+impl Contender for MinimalContender {
+    fn side(&self) -> Side {
+        self.side
+    }
+
+    fn address(&self) -> SocketAddr {
+        self.broker.address()
+    }
+
+    fn turn(&mut self, work: &mut dyn FnMut(&dyn Contender) -> Result<()>) -> Result<()> {
+        work(self)
+    }
+
+    fn measure(&self, client: &dyn Fn() -> Result<ClientResult>) -> Result<Figures> {
+        let before = self.broker.cpu_time()?;
+        Ok(client()?.with_cpu_time(self.broker.cpu_time()? - before))
     }
 }
 

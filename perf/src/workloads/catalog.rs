@@ -34,7 +34,7 @@ pub(super) struct Workload {
     pub name: &'static str,
     pub partitions: i32,
     pub load: Load,
-    /// Where the requirements differ from those of `Workload::limit`.
+    /// The main requirements. They replace the usual ones of `Workload::limit`, and the minimal broker runs for them.
     pub limits: &'static [(Side, Figure, Limit)],
 }
 
@@ -114,7 +114,7 @@ const WORKLOADS: &[Workload] = &[
         name: "backlog",
         partitions: 12,
         load: Load::Consume { records: BACKLOG_RECORDS },
-        limits: &[(Cache, Rate, AtLeast(1.0))],
+        limits: &[(Cache, Cpu, AtMost(1.0)), (Cache, Rate, AtLeast(1.0))],
     },
     Workload {
         name: "java-producer",

@@ -4,13 +4,17 @@ use crate::nodes::Result;
 use crate::perf_report::PerfReport;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
-/// The three brokers of a run.
+/// The brokers of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Side {
     Kafka,
     Cache,
     Flush,
+    /// The minimal broker with each durability.
+    MinimalCache,
+    MinimalFlush,
 }
 
 impl Side {
@@ -20,6 +24,16 @@ impl Side {
             Side::Kafka => "kafka",
             Side::Cache => "cache",
             Side::Flush => "flush",
+            Side::MinimalCache => "minimal cache",
+            Side::MinimalFlush => "minimal flush",
+        }
+    }
+
+    /// The minimal broker that promises what this side promises.
+    pub fn minimal(self) -> Side {
+        match self {
+            Side::Kafka | Side::Cache | Side::MinimalCache => Side::MinimalCache,
+            Side::Flush | Side::MinimalFlush => Side::MinimalFlush,
         }
     }
 }
@@ -89,6 +103,12 @@ pub(super) struct ClientResult {
 impl ClientResult {
     pub fn of_consumer(records: f64, rate: f64) -> ClientResult {
         ClientResult { records, figures: Figures::from([(Figure::Rate, rate)]) }
+    }
+
+    /// Returns the client's figures and the broker's CPU time for each record.
+    pub fn with_cpu_time(mut self, spent: Duration) -> Figures {
+        self.figures.insert(Figure::Cpu, spent.as_secs_f64() * 1e6 / self.records);
+        self.figures
     }
 
     pub fn of_producer(report: &PerfReport) -> Result<ClientResult> {

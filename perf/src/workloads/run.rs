@@ -1,17 +1,18 @@
 //! The options of a run, and its order: the start of the brokers, the warm-up, and the alternating rounds.
 
-use super::brokers::Contender;
+use super::brokers::{Contender, MinimalContender, NodeContender};
 use super::catalog::{self, Load, Workload};
 use super::clients::Clients;
 use super::figures::{Figures, Side};
-use super::table::{COUNTERS_HEADER, RATIOS_HEADER, Rounds, number};
+use super::table::{COUNTERS_HEADER, MINIMAL_HEADER, RATIOS_HEADER, Rounds, number};
 use crate::nodes::{BaseSettings, BrokerOptions, Result, java};
 use crate::process;
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::thread::sleep;
 use std::time::Duration;
 
-/// Windows that do not count. The JVM compiles Kafka's code in them. Pollux has one.
+/// Windows that do not count. The JVM compiles Kafka's code in them. Every other broker has one.
 const KAFKA_WARM_UPS: usize = 4;
 /// After a stop, a broker gets this time for its overdue timers.
 const WAKING_TIME: Duration = Duration::from_millis(1500);
@@ -37,6 +38,9 @@ pub struct WorkloadsArguments {
     /// One round with a tenth of the records and no warm-up. That tries a workload, and shows no requirement
     #[arg(long)]
     quick: bool,
+    /// Also measure a minimal broker, which estimates what the machine allows
+    #[arg(long)]
+    minimal: bool,
     #[arg(long, default_value_t = 0)]
     broker_core: usize,
     #[arg(long, default_value_t = 1)]
@@ -55,12 +59,13 @@ impl WorkloadsArguments {
         process::pin_to(self.client_core)?;
         let clients = Clients::new(self.divisor().into())?;
         let mut counters_rows = Vec::new();
+        let mut minimal_rows = Vec::new();
         let mut missed = 0;
         println!("{RATIOS_HEADER}");
         // Workloads with the same settings share their brokers.
         for workloads in workloads.chunk_by(|a, b| retention_check_millis(a) == retention_check_millis(b)) {
             let options = self.broker_options(workloads[0]);
-            let start = |side| Contender::start(side, &options);
+            let start = |side| NodeContender::start(side, &options);
             let mut brokers = [start(Side::Kafka)?, start(Side::Cache)?, start(Side::Flush)?];
             for workload in workloads {
                 let rounds = self.measure(workload, &mut brokers, &clients)?;
@@ -69,10 +74,14 @@ impl WorkloadsArguments {
                     missed += row.missed;
                 }
                 counters_rows.push(rounds.counters_row(workload));
+                minimal_rows.extend(rounds.minimal_rows(workload));
             }
-            brokers.into_iter().try_for_each(Contender::end)?;
+            brokers.into_iter().try_for_each(NodeContender::end)?;
         }
         println!("\n{COUNTERS_HEADER}\n{}\n", counters_rows.join("\n"));
+        if self.minimal {
+            println!("{MINIMAL_HEADER}\n{}\n", minimal_rows.join("\n"));
+        }
         Ok(missed)
     }
 
@@ -99,42 +108,56 @@ impl WorkloadsArguments {
         }
     }
 
-    fn measure(&self, workload: &Workload, brokers: &mut [Contender], clients: &Clients) -> Result<Rounds> {
-        for broker in brokers.iter_mut() {
-            broker.turn(|broker| self.warm_up(workload, broker, clients))?;
+    fn measure(&self, workload: &Workload, nodes: &mut [NodeContender], clients: &Clients) -> Result<Rounds> {
+        let mut minimal = if self.minimal { self.start_minimal(workload)? } else { Vec::new() };
+        let mut brokers: Vec<&mut dyn Contender> = Vec::new();
+        nodes.iter_mut().for_each(|node| brokers.push(node));
+        minimal.iter_mut().for_each(|broker| brokers.push(broker));
+        for broker in &mut brokers {
+            broker.turn(&mut |broker| self.warm_up(workload, broker, clients))?;
         }
         let mut rounds = Rounds::default();
-        for round in 0..self.rounds.get() {
-            for turn in round..round + brokers.len() {
-                let broker = &mut brokers[turn % brokers.len()];
-                let window = broker.turn(|broker| self.window(workload, broker, clients))?;
-                let values: Vec<String> =
-                    window.iter().map(|(figure, value)| format!("{} {}", figure.name(), number(*value))).collect();
-                eprintln!("  {} {}: {}", workload.name, broker.side().name(), values.join("; "));
-                rounds.add(broker.side(), window);
+        for _ in 0..self.rounds.get() {
+            for broker in &mut brokers {
+                broker.turn(&mut |broker| {
+                    let window = self.window(workload, broker, clients)?;
+                    let values: Vec<String> =
+                        window.iter().map(|(figure, value)| format!("{} {}", figure.name(), number(*value))).collect();
+                    eprintln!("  {} {}: {}", workload.name, broker.side().name(), values.join("; "));
+                    rounds.add(broker.side(), window);
+                    Ok(())
+                })?;
             }
+            brokers.rotate_left(1);
         }
+        minimal.into_iter().try_for_each(MinimalContender::end)?;
         Ok(rounds)
     }
 
-    fn warm_up(&self, workload: &Workload, broker: &Contender, clients: &Clients) -> Result<()> {
+    /// Starts a minimal broker for each durability that has a main requirement.
+    fn start_minimal(&self, workload: &Workload) -> Result<Vec<MinimalContender>> {
+        let sides: BTreeSet<Side> = workload.limits.iter().map(|(side, ..)| side.minimal()).collect();
+        sides.into_iter().map(|side| MinimalContender::start(side, workload, self.broker_core)).collect()
+    }
+
+    fn warm_up(&self, workload: &Workload, broker: &dyn Contender, clients: &Clients) -> Result<()> {
         sleep(WAKING_TIME / self.divisor());
         clients.prepare(broker.address(), workload)?;
         sleep(CREATION_TIME * workload.partitions.unsigned_abs() / self.divisor());
         let windows = match broker.side() {
             _ if self.quick => 0,
             Side::Kafka => KAFKA_WARM_UPS,
-            Side::Cache | Side::Flush => 1,
+            _ => 1,
         };
         (0..windows).try_for_each(|_| self.window(workload, broker, clients).map(drop))
     }
 
-    fn window(&self, workload: &Workload, broker: &Contender, clients: &Clients) -> Result<Figures> {
+    fn window(&self, workload: &Workload, broker: &dyn Contender, clients: &Clients) -> Result<Figures> {
         clients.before_window(broker.address(), workload)?;
         // Writes the page cache to the device first, so that the data of earlier windows does not disturb this one.
         rustix::fs::sync();
         sleep(WAKING_TIME / self.divisor());
-        broker.measure(|| clients.window(broker.address(), workload))
+        broker.measure(&|| clients.window(broker.address(), workload))
     }
 }
 

@@ -11,6 +11,9 @@ pub(super) const RATIOS_HEADER: &str = "\
 pub(super) const COUNTERS_HEADER: &str = "\
     | workload | turns above 1 ms per second, `cache` | `flush` | bytes written per byte of records, `cache` | `flush` |\n\
     |---|---|---|---|---|";
+pub(super) const MINIMAL_HEADER: &str = "\
+    | workload | figure | minimal broker / Kafka | required | Pollux / minimal broker |\n\
+    |---|---|---|---|---|";
 
 /// The windows of one workload. Those with the same index belong to one round.
 #[derive(Default)]
@@ -44,8 +47,7 @@ impl Rounds {
         let mut required = Vec::new();
         let mut missed = 0;
         for (side, whose) in [(Side::Cache, ""), (Side::Flush, "of `flush`: ")] {
-            let ratios: Vec<f64> = self.values(side, figure).iter().zip(&kafka).map(|(a, b)| ratio(*a, *b)).collect();
-            let ratios = spread(&ratios)?;
+            let ratios = self.ratios(side, Side::Kafka, figure)?;
             let limit = workload.limit(side, figure);
             let missed_limit = limit.filter(|limit| !limit.allows(ratios.median));
             text += &format!(" {} |", ratio_cell(ratios, missed_limit));
@@ -69,14 +71,32 @@ impl Rounds {
         format!("| `{}` | {} |", workload.name, cells.join(" | "))
     }
 
+    /// A row for each main requirement, if the minimal broker has run. Its ratio is bold if it misses the requirement.
+    pub fn minimal_rows(&self, workload: &Workload) -> Vec<String> {
+        let row = |&(side, figure, limit): &(Side, Figure, Limit)| {
+            let to_kafka = self.ratios(side.minimal(), Side::Kafka, figure)?;
+            let to_kafka = ratio_cell(to_kafka, Some(limit).filter(|limit| !limit.allows(to_kafka.median)));
+            let of_pollux = self.ratios(side, side.minimal(), figure)?;
+            let subject = format!("`{}`, `{}` | {}", workload.name, side.name(), figure.name());
+            Some(format!("| {subject} | {to_kafka} | {limit} | {of_pollux:.2} |"))
+        };
+        workload.limits.iter().filter_map(row).collect()
+    }
+
+    /// The values of `side` divided by those of `reference`, round by round.
+    fn ratios(&self, side: Side, reference: Side, figure: Figure) -> Option<Spread> {
+        let pairs = self.values(side, figure).into_iter().zip(self.values(reference, figure));
+        spread(&pairs.map(|(value, reference)| ratio(value, reference)).collect::<Vec<_>>())
+    }
+
     fn values(&self, side: Side, figure: Figure) -> Vec<f64> {
         self.0.get(&side).into_iter().flatten().filter_map(|window| window.get(&figure).copied()).collect()
     }
 }
 
 /// Kafka's tool prints whole milliseconds, so both latencies may be zero.
-fn ratio(ours: f64, kafkas: f64) -> f64 {
-    if ours == kafkas { 1.0 } else { ours / kafkas }
+fn ratio(value: f64, reference: f64) -> f64 {
+    if value == reference { 1.0 } else { value / reference }
 }
 
 fn ratio_cell(ratios: Spread, missed_limit: Option<Limit>) -> String {
@@ -139,6 +159,15 @@ mod tests {
         assert_eq!(both.missed, 2);
         assert_eq!(row("backlog", Figure::Rate, &[[100.0, 99.0, 1.0]]).missed, 1);
         assert_eq!(row("keys-100", Figure::Rate, &[[100.0, 99.0, 1.0]]).missed, 0);
+    }
+
+    #[test]
+    fn the_minimal_broker_is_compared_with_both_others() {
+        let mut rounds = rounds(Figure::Cpu, &[[10.0, 6.0, 9.0]]);
+        assert!(rounds.minimal_rows(workload("keys-100")).is_empty());
+        rounds.add(Side::MinimalCache, Figures::from([(Figure::Cpu, 5.0)]));
+        let row = rounds.minimal_rows(workload("keys-100")).concat();
+        assert!(row.ends_with("| **0.50** (0.50 to 0.50) | at most 0.4 | 1.20 (1.20 to 1.20) |"), "{row}");
     }
 
     #[test]
