@@ -315,6 +315,7 @@ impl Storage {
                 }
             }
         }
+        debug_assert!(outputs.is_empty(), "every kind of output is sent");
     }
 
     /// Asks core 0 for free slabs, and gives slabs back.

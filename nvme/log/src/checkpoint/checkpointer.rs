@@ -5,13 +5,12 @@ use super::pace::Pace;
 use super::phase::CheckpointPhase;
 use super::round::{Progress, Round, Scope, Stored};
 use super::saved_view::{SavedView, ViewPages};
-use crate::api::{BlockClass, LogEvent, LogSlot, PressureLevel, SpaceLevel};
+use crate::api::{BlockClass, LogEvent, LogSlot, SpaceLevel};
 use crate::journal::RingShare;
 use crate::partition::stored::release_pages;
 use crate::resources::Resources;
 use crate::space::core_space::SPACE_RETRY;
 use crate::space::reserves::CheckpointBlocks;
-use crate::write::backpressure::level_of;
 use base::{BlockRange, Monotonic, Now, ShardId, Uuid};
 use nvme_format::record::{JournalRecord, JournalRecordView};
 use nvme_format::region::RegionMap;
@@ -56,10 +55,6 @@ pub struct Checkpointer {
     /// The scope of the next round, if the owner has chosen one.
     scope: Option<Scope>,
     round: Option<Round>,
-    /// Limits the speed of the running round. `None` lets it run at full speed.
-    pace: Option<Pace>,
-    /// The round's next blob is not due yet.
-    is_pausing: bool,
     /// The number of blobs of the last round.
     last_blobs: u64,
     /// When the round goes on though no request completes.
@@ -92,8 +87,6 @@ impl Checkpointer {
             wanted: 1,
             scope: None,
             round: None,
-            pace: None,
-            is_pausing: false,
             last_blobs: 0,
             resumes_at: None,
             last_start: 0,
@@ -184,7 +177,7 @@ impl Checkpointer {
 
     /// Returns whether `poll` has nothing to do until its deadline comes or the journal takes more.
     pub fn is_at_rest(&self) -> bool {
-        !self.is_busy() || (self.is_pausing && self.wanted == 0)
+        !self.is_busy() || (self.round.as_ref().is_some_and(Round::is_pausing) && self.wanted == 0)
     }
 
     fn is_tidying(&self) -> bool {
@@ -205,34 +198,32 @@ impl Checkpointer {
             return self.tidy(resources);
         }
         let position = resources.journal.mark().position;
-        let (used, ring) = resources.journal.ring_use();
+        let (_, ring) = resources.journal.ring_use();
         // What was written during a slow checkpoint is freed only by the second one after it. Producers may be
         // stopped by then, so that their appends never ask for that checkpoint.
-        let is_urgent = self.wanted > 0 || level_of(used, ring) > PressureLevel::None;
+        let is_urgent = self.wanted > 0 || resources.journal.is_under_pressure();
         if self.round.is_none() {
             if self.is_held_off || (!is_urgent && (position - self.last_start) * RING_PART < ring) {
                 return;
             }
-            self.round = Some(self.begin_round(resources));
-            self.pace = Some(Pace::new(now.monotonic, position, ring, self.last_blobs));
+            let round = self.begin_round(resources);
+            self.round = Some(round.with_pace(Pace::new(now.monotonic, position, ring, self.last_blobs)));
         }
         if is_urgent || resources.space.level() != SpaceLevel::Plenty {
-            self.pace = None;
+            self.round.iter_mut().for_each(Round::hurry);
         }
-        let blobs_due = self.pace.map_or(u64::MAX, |pace| pace.blobs_due(now.monotonic, position));
-        if let Some(round) = self.round.take_if(|round| !self.is_pausing || round.blobs() < blobs_due) {
-            self.advance(now, round, blobs_due, resources);
+        if let Some(round) = self.round.take_if(|round| round.is_due(now.monotonic, position)) {
+            self.advance(now, round, resources);
         }
     }
 
-    fn advance(&mut self, now: Now, mut round: Round, blobs_due: u64, resources: &mut Resources) {
+    fn advance(&mut self, now: Now, mut round: Round, resources: &mut Resources) {
         let stored = Stored { storage: &mut self.storage, view: &mut self.view };
-        let progress = round.advance(now, blobs_due, stored, resources);
+        let progress = round.advance(now, stored, resources);
         resources.space.set_checkpoint_stuck(progress == Progress::Stuck);
-        self.is_pausing = progress == Progress::Pauses;
         self.resumes_at = match progress {
             Progress::Continues => Some(now.monotonic),
-            Progress::Pauses => self.pace.map(|pace| pace.next_due(round.blobs())),
+            Progress::Pauses => round.next_due(),
             Progress::Waits | Progress::Stuck | Progress::Done => Some(now.monotonic + SPACE_RETRY),
         };
         match progress {

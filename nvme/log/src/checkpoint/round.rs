@@ -5,6 +5,7 @@
 //! and when everything is flushed, the root.
 
 use super::checkpoint_storage::CheckpointStorage;
+use super::pace::Pace;
 use super::phase::CheckpointPhase;
 use super::saved_view::ViewPages;
 use super::visit::{Visit, VisitStep};
@@ -14,7 +15,7 @@ use crate::journal::JournalMark;
 use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
 use crate::space::reserves::Claimant;
-use base::{BLOCK_SIZE, Block, BlockRange, Now, PartitionId, Tenancy};
+use base::{BLOCK_SIZE, Block, BlockRange, Monotonic, Now, PartitionId, Tenancy};
 use nvme_format::crc;
 use nvme_format::directory::{Directory, DirectoryEntry};
 use nvme_format::pages::encode_page;
@@ -112,6 +113,10 @@ pub struct Round {
     blocks: u64,
     /// The number of blobs so far.
     blobs: u64,
+    /// `None` lets the round run at full speed.
+    pace: Option<Pace>,
+    /// The next blob was not due at the last `advance`.
+    is_pausing: bool,
 }
 
 impl From<NoSpace> for Progress {
@@ -140,7 +145,36 @@ impl Round {
             listed: None,
             blocks: 0,
             blobs: 0,
+            pace: None,
+            is_pausing: false,
         }
+    }
+
+    pub fn with_pace(self, pace: Pace) -> Round {
+        Round { pace: Some(pace), ..self }
+    }
+
+    /// Lets the rest of the round run at full speed.
+    pub fn hurry(&mut self) {
+        self.pace = None;
+    }
+
+    pub fn is_pausing(&self) -> bool {
+        self.is_pausing
+    }
+
+    /// Returns false while a pause lasts. `position` is that of the journal.
+    pub fn is_due(&self, now: Monotonic, position: u64) -> bool {
+        !self.is_pausing || self.blobs < self.blobs_due(now, position)
+    }
+
+    /// When a pause ends at the latest.
+    pub fn next_due(&self) -> Option<Monotonic> {
+        self.pace.map(|pace| pace.next_due(self.blobs))
+    }
+
+    fn blobs_due(&self, now: Monotonic, position: u64) -> u64 {
+        self.pace.map_or(u64::MAX, |pace| pace.blobs_due(now, position))
     }
 
     pub fn scope(&self) -> Scope {
@@ -193,8 +227,10 @@ impl Round {
         }
     }
 
-    /// Does a turn's share of the work. It looks at no further partition when it has `blobs_due` blobs.
-    pub fn advance(&mut self, now: Now, blobs_due: u64, mut stored: Stored<'_>, resources: &mut Resources) -> Progress {
+    /// Does a turn's share of the work. It looks at no further partition when it has all blobs that are due.
+    pub fn advance(&mut self, now: Now, mut stored: Stored<'_>, resources: &mut Resources) -> Progress {
+        let blobs_due = self.blobs_due(now.monotonic, resources.journal.mark().position);
+        self.is_pausing = false;
         let mut budget = SLICE;
         loop {
             let is_submitted = self.writer.poll(now, &mut budget, resources);
@@ -205,6 +241,7 @@ impl Round {
                 return Progress::Waits;
             }
             if self.blobs >= blobs_due && self.visit.is_none() && self.next.is_some() {
+                self.is_pausing = true;
                 return Progress::Pauses;
             }
             if let Err(progress) = self.step(now, &mut budget, &mut stored, resources) {

@@ -24,8 +24,9 @@ pub struct CommitBuffers {
     large_rest: Option<Buffer>,
     /// The free end of the buffer with the packed batches.
     packed: Option<Buffer>,
-    /// The open commit has the buffer of a large one. Without an open commit: the last commit was large.
+    /// The open commit has the buffer of a large one.
     is_large: bool,
+    was_last_large: bool,
     /// Size that the next commit may reach: that of the largest of the latest ones. It falls by an eighth with each.
     expected_len: usize,
 }
@@ -33,7 +34,7 @@ pub struct CommitBuffers {
 impl CommitBuffers {
     /// Returns a buffer of at least `needed` bytes for a new commit, which will probably be like the last one.
     pub fn open(&mut self, needed: usize, memory: &mut Memory) -> Option<Buffer> {
-        self.is_large |= needed > SMALL_MAX;
+        self.is_large = self.was_last_large || needed > SMALL_MAX;
         let wanted = if self.is_large { needed.max(self.expected_len) } else { SMALL_MAX };
         let rest = self.rest().take().filter(|rest| rest.len() >= wanted);
         rest.or_else(|| memory.allocate_large(wanted.next_multiple_of(BUFFER_STEP), needed))
@@ -63,7 +64,7 @@ impl CommitBuffers {
     /// Notes that a commit of `len` bytes was closed. `rest` is the unused part of its buffer.
     pub fn on_closed(&mut self, len: usize, rest: Buffer) {
         self.keep(rest);
-        self.is_large = len > SMALL_MAX;
+        self.was_last_large = len > SMALL_MAX;
         self.expected_len = len.max(self.expected_len - self.expected_len / 8);
     }
 

@@ -9,13 +9,14 @@ pub(crate) mod commit_effects;
 pub(crate) mod commits;
 pub(crate) mod ring_zeroes;
 
-use crate::api::{LogEvent, LogSlot};
+use crate::api::{LogEvent, LogSlot, PressureLevel};
 use crate::device::device_requests::DeviceRequests;
 use crate::journal::commit_buffers::{CommitBuffers, pack};
 use crate::journal::commit_effects::CommitEffect;
 use crate::journal::commits::{ClosedCommit, CommitPolicy, Commits};
 use crate::memory::Memory;
 use crate::partition_table::PartitionTable;
+use crate::write::backpressure::level_of;
 use crate::write::sum::Sum;
 use arena::Buffer;
 use base::{BLOCK_SIZE, Block, BlockRange, LaneId, Monotonic, Now, Uuid};
@@ -503,6 +504,12 @@ impl Journal {
     pub fn ring_use(&self) -> (u64, u64) {
         let open = self.open.as_ref().map_or(0, |open| open.used as u64).div_ceil(BLOCK);
         (self.next.position + open - self.trimmed, self.ring_blocks)
+    }
+
+    /// Returns whether the ring is so full that producers pause.
+    pub fn is_under_pressure(&self) -> bool {
+        let (used, ring) = self.ring_use();
+        level_of(used, ring) > PressureLevel::None
     }
 
     /// Most bytes of a record that gets a commit of its own.

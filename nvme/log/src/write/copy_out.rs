@@ -1,11 +1,10 @@
 //! Copies inline appends from memory to their extents, in whole blocks, and writes the indexes of sealed extents
 //! (nvme/README.md#write-once-blocks).
 
-use crate::api::{LogSlot, PressureLevel};
+use crate::api::LogSlot;
 use crate::device::device_requests::{ExtentWrite, Purpose};
 use crate::partition::log_bytes::CopyOutStep;
 use crate::resources::Resources;
-use crate::write::backpressure::level_of;
 use crate::write::extent_bytes::ExtentBytes;
 use base::{BLOCK_SIZE, Now};
 use nvme_format::blob::IndexPlace;
@@ -108,8 +107,7 @@ impl CopyOut {
 
 /// The most bytes of one copy-out in this turn. Short steps are of no use while producers wait for room.
 fn len_max(appended: usize, resources: &Resources) -> usize {
-    let (used, ring) = resources.journal.ring_use();
-    let is_urgent = resources.backpressure.anyone_waits() || level_of(used, ring) > PressureLevel::None;
+    let is_urgent = resources.backpressure.anyone_waits() || resources.journal.is_under_pressure();
     if resources.page_cache.is_used() && !is_urgent {
         CACHED_STEP * (1 + CATCH_UP * appended / CACHED_STEP)
     } else {
