@@ -6,7 +6,7 @@ use crate::check::{AppendOrigin, AppendRules, BatchRefusal, INLINE_BYTES_MAX, Re
 use crate::check::{check_and_rebuild, check_batch, check_head, conclude, only_batch};
 use crate::compression::Codec;
 use crate::header::{BATCH_HEADER_SIZE, BatchHeader};
-use crate::record_summary::next_skimmed;
+use crate::record_summary::{next_in_window, next_skimmed};
 use crate::stream::{RecordStream, Walk};
 use crate::window::WINDOW_BYTES;
 use base::{WallMillis, Work};
@@ -154,7 +154,13 @@ impl Work for LongCheck {
 impl Reading {
     fn advance(&mut self, rules: &AppendRules, nanos: &mut usize) -> Result<CheckProgress, BatchRefusal> {
         while *nanos > 0 {
-            let took = if self.stream.has_next() {
+            let index = self.stream.index();
+            let took = if let Some(record) = next_in_window(&mut self.stream) {
+                if self.records.visit(&self.header, rules, index, record) == Walk::Stop {
+                    return Ok(CheckProgress::Done);
+                }
+                RECORD_NANOS
+            } else if self.stream.has_next() {
                 if self.visit_next(rules)? == Walk::Stop {
                     return Ok(CheckProgress::Done);
                 }
@@ -264,6 +270,21 @@ mod tests {
             }
         }
         assert!(refused > 100, "{refused}");
+    }
+
+    #[test]
+    fn slices_refuse_a_record_above_the_limit_and_one_beyond_the_count() {
+        let good = batch(Codec::Lz4, 30, 1000);
+        // The length field of these records says 1010.
+        for record_bytes_max in 1008..1014 {
+            let rules =
+                AppendRules { inflate: crate::InflateLimits { record_bytes_max, ..roomy().inflate }, ..roomy() };
+            assert_eq!(check(&good, rules).0.is_ok(), record_bytes_max >= 1010, "{record_bytes_max}");
+        }
+        let mut surplus = [&batch(Codec::Lz4, 29, 1000)[..BATCH_HEADER_SIZE], &good[BATCH_HEADER_SIZE..]].concat();
+        seal(&mut surplus);
+        let trailing = crate::InvalidBatch::Record { index: 29, error: crate::RecordError::Trailing };
+        assert_eq!(check(&surplus, roomy()).0, Err(BatchRefusal::Invalid(trailing)));
     }
 
     #[test]

@@ -58,6 +58,20 @@ struct Fields<'s, B> {
     left: usize,
 }
 
+/// Takes the next record if the window has all of it and it is well formed. Otherwise the stream stays as it is, and
+/// `next_skimmed` decompresses more or names the error.
+#[inline]
+pub(crate) fn next_in_window<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Option<RecordSummary> {
+    let (record, _) = RecordView::decode(stream.ready()).ok()?;
+    if stream.is_at_end() || record.size > stream.record_bytes_max() as usize {
+        return None;
+    }
+    let summary = RecordSummary::from(&record);
+    stream.take(record.size);
+    stream.on_skimmed();
+    Some(summary)
+}
+
 pub(crate) fn next_skimmed<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Result<Option<RecordSummary>, StreamError> {
     if stream.is_at_end() {
         return stream.end().map(|()| None);

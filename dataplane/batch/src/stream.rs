@@ -134,6 +134,10 @@ impl<B: AsRef<[u8]>> RecordStream<B> {
         self.index == self.count
     }
 
+    pub(crate) fn record_bytes_max(&self) -> u32 {
+        self.limits.record_bytes_max
+    }
+
     /// Decompressed bytes that were not taken yet.
     pub(crate) fn ready(&self) -> &[u8] {
         self.window.ready()

@@ -98,8 +98,8 @@ mod tests {
 
     #[test]
     fn every_short_length_and_place_has_the_crc_of_the_library() {
-        let bytes: Vec<u8> = scattered().map(|number| number as u8).take(30_000).collect();
-        for len in (0..2200).chain(12_100..12_500).chain([29_000]) {
+        let bytes: Vec<u8> = scattered().map(|number| number as u8).take(140_000).collect();
+        for len in (0..2200).chain(65_400..65_800).chain([12_345, 139_000]) {
             let (part, before) = (&bytes[len % 9..][..len], len as u32 * 77);
             assert_eq!(append_short(before, part), crc32c::crc32c_append(before, part), "{len}");
         }

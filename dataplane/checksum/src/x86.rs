@@ -11,8 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// `crc32` has a latency of three cycles, so three lanes of the input are read side by side, in steps of so many bytes.
 const STEP: usize = 32;
-/// The most steps of a lane before the lanes are combined.
-const STEPS_MAX: usize = 127;
+/// The most steps of a lane before the lanes are combined. Three such lanes cover 64 KiB. The processor prefetches long
+/// lanes better, which matters for bytes that are in none of its caches.
+const STEPS_MAX: usize = (64 << 10) / (3 * STEP);
 /// Shorter inputs are read in one lane.
 const LANES_FROM: usize = 6 * STEP;
 /// The CRC of the polynomial 1.
@@ -21,7 +22,7 @@ const ONE: u32 = 1 << 31;
 /// The factor for each byte of a length, and for each of its values.
 static BY_BYTE: [[u32; 256]; 4] = [factors(1), factors(1 << 8), factors(1 << 16), factors(1 << 24)];
 /// The factor for each number of steps.
-static BY_STEPS: [u32; 256] = factors(STEP as u64);
+static BY_STEPS: [u32; 2 * STEPS_MAX + 1] = factors(STEP as u64);
 
 const fn product(mut a: u32, b: u32) -> u32 {
     let mut product = 0;
@@ -50,8 +51,8 @@ const fn power_of_x(mut exponent: u64) -> u32 {
 }
 
 /// Returns the factors with which `times` multiplies by x^8n, where `n` is a multiple of `unit`.
-const fn factors(unit: u64) -> [u32; 256] {
-    let mut factors = [power_of_x(PERIOD - 33); 256];
+const fn factors<const COUNT: usize>(unit: u64) -> [u32; COUNT] {
+    let mut factors = [power_of_x(PERIOD - 33); COUNT];
     let step = power_of_x(8 * unit);
     let mut index = 1;
     while index < factors.len() {

@@ -55,7 +55,9 @@ impl WindowRequest {
         table: &PartitionTable,
         read: &mut LogRead,
     ) -> Result<(), PartitionError> {
-        let (mut parts, mut cuts, mut rest) = (Vec::new(), Vec::new(), Vec::new());
+        let mut parts = Vec::with_capacity(self.command.ranges.len());
+        let mut cuts = Vec::with_capacity(self.command.ranges.len());
+        let mut rest = Vec::new();
         let mut left = self.command.bytes_max;
         for range in &self.command.ranges {
             // After a range that is not read to its end, nothing may follow.
@@ -65,15 +67,22 @@ impl WindowRequest {
             }
             let wanted = range.first(range.length.min(left));
             let log = log_of(context.store, table, range)?;
-            let located = match source_of(&wanted) {
+            let mut length = 0;
+            let mut add = |(part, bytes): (Part, Range<usize>)| {
+                let cut = wanted.after(length).first(bytes.len() as u32);
+                length += cut.length;
+                parts.push(part);
+                cuts.push((bytes, cut));
+            };
+            match source_of(&wanted) {
                 Some(RangeSource::Extent(stretch, skip)) if stretch.slot() == log => {
-                    vec![(Part::Device(stretch), skip..skip + wanted.length as usize)]
+                    add((Part::Device(stretch), skip..skip + wanted.length as usize));
                 }
                 Some(RangeSource::Log(position)) => {
                     match context.store.relocate(context.now, log, position, wanted.length as usize) {
-                        Relocated::Found(found) => found,
+                        Relocated::Found(found) => found.into_iter().for_each(add),
                         // The window ends before a range whose index has to be read.
-                        Relocated::NeedsRead(_) if !parts.is_empty() => Vec::new(),
+                        Relocated::NeedsRead(_) if !parts.is_empty() => {}
                         Relocated::NeedsRead(plan) => {
                             read.read_index(context, plan);
                             return Ok(());
@@ -82,13 +91,6 @@ impl WindowRequest {
                     }
                 }
                 _ => return Err(PartitionError::Storage),
-            };
-            let mut length = 0;
-            for (part, bytes) in located {
-                let cut = wanted.after(length).first(bytes.len() as u32);
-                length += cut.length;
-                parts.push(part);
-                cuts.push((bytes, cut));
             }
             left -= length;
             if length < range.length {

@@ -35,7 +35,7 @@ pub fn take_ranges(parts: &mut VecDeque<ResponsePart>, window: u32) -> (RecordsT
     });
     let wanted = in_window.enumerate().filter(|(_, part)| is_wanted(part));
     let (last, _) = wanted.take(WINDOW_RANGES_MAX).last().expect("the first part is wanted");
-    let mut read = RecordsToRead { ranges: Vec::new(), bytes_max: window };
+    let mut read = RecordsToRead { ranges: Vec::with_capacity(WINDOW_RANGES_MAX.min(last + 1)), bytes_max: window };
     let mut between = PartsBetween::default();
     let mut bytes = 0;
     for part in parts.drain(..=last) {
@@ -64,7 +64,7 @@ impl PartsBetween {
     ) {
         let read = read.into_iter().map(|(bytes, stored)| ResponsePart::Cached(bytes, stored));
         let mut between = self.0.into_iter().peekable();
-        let mut front = Vec::new();
+        let mut front = Vec::with_capacity(read.len() + rest.len() + between.len());
         let mut bytes = 0;
         for records in read.chain(rest.into_iter().map(ResponsePart::Stored)) {
             bytes += records.len();

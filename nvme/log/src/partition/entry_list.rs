@@ -30,6 +30,12 @@ impl<'a> EntryList<'a> {
         self.get(self.partition_point(holds).checked_sub(1)?)
     }
 
+    /// Returns the index of the next entry with a higher offset, or the length. The entries of one batch share their offset.
+    pub fn end_of_group(&self, index: usize) -> usize {
+        let offset_at = |index| self.get(index).map(|entry| entry.offset);
+        (index + 1..self.len()).find(|next| offset_at(*next) > offset_at(index)).unwrap_or(self.len())
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = &'a IndexEntry> {
         self.head.iter().chain(self.tail)
     }

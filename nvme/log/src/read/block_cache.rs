@@ -2,9 +2,11 @@
 //! (nvme/READING.md#caches). A block is written once per tenancy, so nothing here gets out of date. Nothing is checked
 //! either: a reader compares the checksum of its stretch, as after a read from the device.
 
+use super::span_map::{Span, SpanKey, SpanMap};
+use crate::lists::chunked_list::ChunkedList;
 use arena::BufferRef;
 use base::{BLOCK_SIZE, Monotonic, Tenancy};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -15,38 +17,30 @@ const SPAN_OVERHEAD: usize = BLOCK_SIZE;
 /// Spans that one call drops.
 const EVICTIONS: usize = 32;
 
-/// A span of blocks: the tenancy of its extent, and the number of its first block there.
-type SpanKey = (Tenancy, u32);
-
-struct Span {
-    bytes: BufferRef,
-    /// It was read ahead, and its reader has not come to its end yet.
-    is_awaited: bool,
+/// The bytes that a span counts for.
+fn size_of_span(span: &Span) -> usize {
+    span.bytes.len() + SPAN_OVERHEAD
 }
 
-impl Span {
-    fn blocks(&self) -> u32 {
-        (self.bytes.len() / BLOCK_SIZE) as u32
-    }
-
-    fn size(&self) -> usize {
-        self.bytes.len() + SPAN_OVERHEAD
-    }
-}
-
-/// Spans that may be dropped, oldest first. A tree never has to move all its entries at once.
+/// Spans that may be dropped, oldest first.
 #[derive(Default)]
 struct DropOrder {
-    keys: BTreeMap<u64, SpanKey>,
-    next: u64,
+    keys: ChunkedList<SpanKey>,
     bytes: usize,
 }
 
 impl DropOrder {
     fn push(&mut self, key: SpanKey, size: usize) {
-        self.keys.insert(self.next, key);
-        self.next += 1;
+        self.keys.push_back(key);
         self.bytes += size;
+    }
+
+    /// Returns false if there is no span to drop.
+    fn drop_oldest(&mut self, spans: &mut SpanMap) -> bool {
+        let Some(key) = self.keys.get(0) else { return false };
+        self.bytes -= size_of_span(&spans.remove(*key).expect("each span is in one order"));
+        self.keys.drop_front(1);
+        true
     }
 }
 
@@ -67,7 +61,7 @@ pub struct BlockCacheUse {
 
 #[derive(Default)]
 pub struct BlockCache {
-    spans: BTreeMap<SpanKey, Span>,
+    spans: SpanMap,
     written: DropOrder,
     read: DropOrder,
     /// Spans that were read ahead, each with the time from which it is not awaited any more.
@@ -131,14 +125,14 @@ impl BlockCache {
 
     /// These bytes are being written to the blocks of an extent from `first` on.
     pub fn add_written(&mut self, tenancy: Tenancy, first: u32, bytes: BufferRef) {
-        if let Some(size) = self.insert((tenancy, first), Span { bytes, is_awaited: false }) {
+        if let Some(size) = self.insert(tenancy, Span { first, bytes, is_awaited: false }) {
             self.written.push((tenancy, first), size);
             self.written_total += size as u64;
         }
     }
 
     pub fn add_read_ahead(&mut self, now: Monotonic, tenancy: Tenancy, first: u32, bytes: BufferRef) {
-        if let Some(size) = self.insert((tenancy, first), Span { bytes, is_awaited: true }) {
+        if let Some(size) = self.insert(tenancy, Span { first, bytes, is_awaited: true }) {
             self.awaited_bytes += size;
             self.missed += size as u64;
             self.expiries.push_back((now + AWAITED_TIME, (tenancy, first)));
@@ -146,32 +140,16 @@ impl BlockCache {
     }
 
     /// Returns the size of the span, or `None` if the cache has some of its blocks already.
-    fn insert(&mut self, key: SpanKey, span: Span) -> Option<usize> {
-        debug_assert!(!span.bytes.is_empty() && span.bytes.len().is_multiple_of(BLOCK_SIZE));
-        let (numbers, size) = (key.1..key.1 + span.blocks(), span.size());
-        if self.first_missing(key.0, numbers.clone()) != numbers {
-            return None;
-        }
-        self.spans.insert(key, span);
-        self.uses += 1;
-        Some(size)
-    }
-
-    fn span_with(&self, tenancy: Tenancy, number: u32) -> Option<(u32, &Span)> {
-        let (key, span) = self.spans.range((tenancy, 0)..=(tenancy, number)).next_back()?;
-        (number < key.1 + span.blocks()).then_some((key.1, span))
+    fn insert(&mut self, tenancy: Tenancy, span: Span) -> Option<usize> {
+        let size = size_of_span(&span);
+        let is_new = self.spans.insert(tenancy, span);
+        self.uses += u64::from(is_new);
+        is_new.then_some(size)
     }
 
     /// The first run of these blocks that the cache lacks. It is empty if the cache has all.
     pub fn first_missing(&self, tenancy: Tenancy, numbers: Range<u32>) -> Range<u32> {
-        let mut start = numbers.start;
-        while start < numbers.end
-            && let Some((first, span)) = self.span_with(tenancy, start)
-        {
-            start = (first + span.blocks()).min(numbers.end);
-        }
-        let next = self.spans.range((tenancy, start)..(tenancy, numbers.end)).next();
-        start..next.map_or(numbers.end, |(key, _)| key.1)
+        self.spans.first_missing(tenancy, numbers)
     }
 
     /// Returns these blocks if the cache has all of them. Blocks of several spans are copied into a buffer from
@@ -183,12 +161,12 @@ impl BlockCache {
         allocate: impl FnOnce(usize) -> Option<arena::Buffer>,
     ) -> Option<BufferRef> {
         self.uses += 1;
-        let (first, span) = self.span_with(tenancy, numbers.start)?;
-        let (skipped, len) = ((numbers.start - first) as usize * BLOCK_SIZE, numbers.len() * BLOCK_SIZE);
+        let span = self.spans.containing(tenancy, numbers.start)?;
+        let (skipped, len) = ((numbers.start - span.first) as usize * BLOCK_SIZE, numbers.len() * BLOCK_SIZE);
         if skipped + len <= span.bytes.len() {
             let blocks = span.bytes.slice(skipped..skipped + len);
             if skipped + len == span.bytes.len() && span.is_awaited {
-                self.stop_awaiting((tenancy, first));
+                self.stop_awaiting((tenancy, span.first));
             }
             return Some(blocks);
         }
@@ -198,13 +176,13 @@ impl BlockCache {
         let mut joined = allocate(len)?;
         let mut number = numbers.start;
         while number < numbers.end {
-            let (first, span) = self.span_with(tenancy, number).expect("no block is missing");
-            let end = first + span.blocks();
+            let span = self.spans.containing(tenancy, number).expect("no block is missing");
+            let end = span.end();
             let count = (end.min(numbers.end) - number) as usize * BLOCK_SIZE;
-            let from = &span.bytes[(number - first) as usize * BLOCK_SIZE..][..count];
+            let from = &span.bytes[(number - span.first) as usize * BLOCK_SIZE..][..count];
             joined[(number - numbers.start) as usize * BLOCK_SIZE..][..count].copy_from_slice(from);
             if end <= numbers.end {
-                self.stop_awaiting((tenancy, first));
+                self.stop_awaiting((tenancy, span.first));
             }
             number = end;
         }
@@ -212,10 +190,10 @@ impl BlockCache {
     }
 
     fn stop_awaiting(&mut self, key: SpanKey) {
-        if let Some(span) = self.spans.get_mut(&key).filter(|span| span.is_awaited) {
+        if let Some(span) = self.spans.get_mut(key).filter(|span| span.is_awaited) {
             span.is_awaited = false;
-            self.awaited_bytes -= span.size();
-            self.read.push(key, span.size());
+            self.awaited_bytes -= size_of_span(span);
+            self.read.push(key, size_of_span(span));
         }
     }
 
@@ -249,8 +227,9 @@ impl BlockCache {
             }
             let has_read_most = self.read.bytes + self.awaited_bytes > self.base && self.read.bytes > 0;
             let order = if has_read_most || self.written.bytes == 0 { &mut self.read } else { &mut self.written };
-            let Some((_, key)) = order.keys.pop_first() else { return };
-            order.bytes -= self.spans.remove(&key).expect("each span is in one order").size();
+            if !order.drop_oldest(&mut self.spans) {
+                return;
+            }
         }
     }
 
@@ -302,7 +281,8 @@ mod tests {
         cache.poll(Monotonic(2));
         assert!(!has(&mut cache, 0..1) && has(&mut cache, 4..5));
         cache.poll(Monotonic::ZERO + AWAITED_TIME);
-        assert_eq!((cache.bytes(), cache.spans.len()), (0, 0));
+        assert_eq!(cache.bytes(), 0);
+        assert_eq!(cache.first_missing(EXTENT, 0..u32::MAX), 0..u32::MAX);
     }
 
     #[test]

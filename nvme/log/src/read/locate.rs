@@ -393,7 +393,7 @@ impl<'a> Search<'a> {
     /// have the same offset, and are handled together.
     fn search_extent(&mut self, extent: &Extent, entries: EntryList<'_>, mut index: usize) -> Result<bool, ReadPlan> {
         while let Some(first) = entries.get(index).copied() {
-            let end = entries.partition_point(|entry| entry.offset <= first.offset);
+            let end = entries.end_of_group(index);
             let base = extent.offset_at(first.offset);
             if base >= self.upper {
                 return Ok(false);
@@ -483,21 +483,21 @@ impl<'a> Search<'a> {
     /// Adds whole stretches. Those that cannot be read yet come from memory. Returns false if they are not there
     /// either.
     fn add_all(&mut self, extent: &Extent, entries: EntryList<'_>, group: Range<usize>) -> bool {
-        let mut parts = Vec::new();
+        let earlier = self.parts.len();
         let mut start = None;
         for entry in group.filter_map(|index| entries.get(index)) {
             let position = extent.position() + u64::from(entry.position);
             start.get_or_insert(position);
             if entry.end() <= extent.written() {
-                parts.push(Part::Device(extent.stretch(self.source.slot, entry)));
+                self.parts.push(Part::Device(extent.stretch(self.source.slot, entry)));
             } else if let Some(pieces) = self.memory_range(position, entry.length) {
-                parts.extend(pieces);
+                self.parts.extend(pieces);
             } else {
+                self.parts.truncate(earlier);
                 return false;
             }
         }
-        self.count(start.expect("the group is not empty"), parts.iter().map(Part::len).sum());
-        self.parts.append(&mut parts);
+        self.count(start.expect("the group is not empty"), self.parts[earlier..].iter().map(Part::len).sum());
         true
     }
 
