@@ -210,6 +210,11 @@ pub(crate) fn offset(range: BlockRange) -> u64 {
     range.start.0 * BLOCK_SIZE as u64
 }
 
+/// Returns the length of an eviction for the kernel, to which 0 means the rest of the file.
+pub(crate) fn evicted_bytes(count: Option<std::num::NonZeroU32>) -> u64 {
+    count.map_or(0, |count| u64::from(count.get()) * BLOCK_SIZE as u64)
+}
+
 /// Tries `fallocate` on the first block. Other errors than a missing `fallocate` do not matter here.
 fn has_fallocate(file: &File) -> bool {
     !sys::allocate(file, 0, BLOCK_SIZE as u64).is_err_and(|error| sys::lacks_allocation(&error))

@@ -5,7 +5,7 @@
 
 use crate::check::range_of;
 use crate::counts::Counts;
-use crate::file::{FILL_STEP, NamespaceFile, offset};
+use crate::file::{FILL_STEP, NamespaceFile, evicted_bytes, offset};
 use crate::in_flight::{InFlight, Slot};
 use crate::sys;
 use crate::wake::{Sleeper, Wake};
@@ -56,7 +56,7 @@ enum Task {
     Write { at: u64, bytes: Bytes, promise: Promise },
     Read { at: u64, into: Bytes },
     Flush,
-    Evict { at: u64 },
+    Evict { at: u64, bytes: u64 },
     WriteZeroes { at: u64, bytes: u64 },
     Trim { at: u64, bytes: u64 },
     Grow { at: u64, bytes: u64 },
@@ -212,7 +212,7 @@ fn carry_out(file: &NamespaceFile, flusher: &File, task: Task) -> Outcome {
         // SAFETY: the queue keeps the request until the thread answers.
         Task::Read { at, mut into } => file.descriptor().read_exact_at(unsafe { into.as_mut_slice() }, at),
         Task::Flush => flusher.sync_data(),
-        Task::Evict { at } => sys::evict(file.descriptor(), at),
+        Task::Evict { at, bytes } => sys::evict(file.descriptor(), at, bytes),
         Task::WriteZeroes { at, bytes } => sys::write_pieces(file.descriptor(), &zero_pieces(bytes), at, false),
         Task::Trim { at, bytes } => sys::trim(file.descriptor(), at, bytes),
         Task::Grow { at, bytes } => {
@@ -241,7 +241,9 @@ fn task_of(operation: &mut Operation, fills: bool) -> Task {
             Task::Read { at, into: Bytes { start: into.as_mut_ptr(), len } }
         }
         Operation::Flush => Task::Flush,
-        Operation::Evict { from } => Task::Evict { at: from.0 * BLOCK_SIZE as u64 },
+        Operation::Evict { from, count } => {
+            Task::Evict { at: from.0 * BLOCK_SIZE as u64, bytes: evicted_bytes(*count) }
+        }
         Operation::WriteZeroes { range } => Task::WriteZeroes { at, bytes: range.bytes() },
         Operation::Trim { range } => Task::Trim { at, bytes: range.bytes() },
         // For file systems without `fallocate`.

@@ -166,6 +166,11 @@ impl RegionMap {
         Block(self.rings.0 + self.ring_blocks * u64::from(self.lanes))
     }
 
+    /// A journal that does not fit between the superblocks lies after them. Then up to 1 GiB before it holds data.
+    pub fn has_data_before_rings(&self) -> bool {
+        self.rings.0 > ALIGNMENT
+    }
+
     /// The numbers of the blocks that cannot hold data, while the first `lanes` rings are needed.
     pub fn regions(&self, lanes: u16) -> [std::ops::Range<u64>; 4] {
         [

@@ -17,6 +17,7 @@ use arena::{Buffer, BufferRef, Dma};
 use base::{Block, BlockRange, Monotonic, Now};
 use std::collections::VecDeque;
 use std::fmt;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 /// Identifies a request. The sender chooses it, and the completion has the same.
@@ -85,10 +86,12 @@ pub enum Operation {
     Trim {
         range: BlockRange,
     },
-    /// Removes the flushed blocks at or after `from` from the kernel's page cache (POSIX_FADV_DONTNEED).
+    /// Removes the flushed blocks of a range from the kernel's page cache (POSIX_FADV_DONTNEED).
     /// This hint changes no contents. A device without a page cache does nothing.
     Evict {
         from: Block,
+        /// `None` reaches to the end of the file. Otherwise the range has less than 4 GiB, which is the limit of io_uring.
+        count: Option<NonZeroU32>,
     },
     /// Grows a file by this range, which begins at its present end. When the request is complete, the new size is
     /// durable, and writes into the range need no more space in the file system.

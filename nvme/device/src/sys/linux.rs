@@ -72,9 +72,9 @@ pub(crate) fn write_pieces(file: &File, pieces: &[&[u8]], mut at: u64, durable: 
     Ok(())
 }
 
-/// Drops the flushed pages from byte `at` on from the page cache.
-pub(crate) fn evict(file: &File, at: u64) -> io::Result<()> {
-    Ok(rustix::fs::fadvise(file, at, None, rustix::fs::Advice::DontNeed)?)
+/// Drops the flushed pages of a range from the page cache. The length 0 stands for the rest of the file.
+pub(crate) fn evict(file: &File, at: u64, bytes: u64) -> io::Result<()> {
+    Ok(rustix::fs::fadvise(file, at, std::num::NonZero::new(bytes), rustix::fs::Advice::DontNeed)?)
 }
 
 /// Frees the space of the bytes. They read as zeroes from then on.

@@ -44,7 +44,7 @@ pub(crate) fn write_pieces(file: &File, pieces: &[&[u8]], mut at: u64, durable: 
     if durable { file.sync_data() } else { Ok(()) }
 }
 
-pub(crate) fn evict(_file: &File, _at: u64) -> io::Result<()> {
+pub(crate) fn evict(_file: &File, _at: u64, _bytes: u64) -> io::Result<()> {
     Ok(())
 }
 

@@ -6,7 +6,7 @@
 #![allow(unsafe_code)]
 
 use crate::check::range_of;
-use crate::file::{FILL_STEP, offset};
+use crate::file::{FILL_STEP, evicted_bytes, offset};
 use crate::zeroes::zero_pieces;
 use base::BLOCK_SIZE;
 use io_uring::types::{Fixed, FsyncFlags};
@@ -174,9 +174,11 @@ impl Transfer {
                 opcode::Writev::new(TRANSFERS, pieces, count).offset(at).rw_flags(libc::RWF_DSYNC).build()
             }
             Operation::Grow { range } => opcode::Fallocate::new(TRANSFERS, range.bytes()).offset(at).build(),
-            Operation::Evict { from } => {
-                // The length 0 stands for the rest of the file.
-                opcode::Fadvise::new(TRANSFERS, 0, libc::POSIX_FADV_DONTNEED).offset(from.0 * BLOCK_SIZE as u64).build()
+            Operation::Evict { from, count } => {
+                let len = evicted_bytes(*count) as libc::off_t;
+                opcode::Fadvise::new(TRANSFERS, len, libc::POSIX_FADV_DONTNEED)
+                    .offset(from.0 * BLOCK_SIZE as u64)
+                    .build()
             }
             Operation::Trim { .. } => unreachable!("`SeparateTrims` gives trims to a thread"),
         }

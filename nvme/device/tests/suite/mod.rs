@@ -155,7 +155,9 @@ fn single_operations(rig: &mut Rig) {
 
 fn promises(rig: &mut Rig) {
     rig.write(range(8, 2), 3, Promise::Cached);
-    assert_eq!(rig.run(Operation::Evict { from: Block(0) }).1, Ok(()));
+    for count in [std::num::NonZero::new(9), None] {
+        assert_eq!(rig.run(Operation::Evict { from: Block(0), count }).1, Ok(()));
+    }
     assert_eq!(&rig.read(range(8, 2))[..], &rig.pattern(range(8, 2), 3)[..], "an eviction loses no unflushed data");
     rig.write(range(1, 3), 4, Promise::Cached);
     assert_eq!(&rig.read(range(1, 3))[..], &rig.pattern(range(1, 3), 4)[..], "a read sees what the cache holds");

@@ -6,6 +6,7 @@ use base::{BLOCK_SIZE, Block, BlockRange, IdMap, Monotonic, Now, SlotToken, Slot
 use nvme_format::blob::IndexPlace;
 use nvme_format::record::Version;
 use nvme_plan::{Class, DeviceError, DeviceRequest, Operation, Plan, Promise, Token};
+use std::num::NonZeroU32;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -200,8 +201,8 @@ impl DeviceRequests {
         self.push(Purpose::Trim, Class::Background, None, Operation::Trim { range });
     }
 
-    pub fn evict(&mut self, from: Block) {
-        self.push(Purpose::Eviction, Class::Background, None, Operation::Evict { from });
+    pub fn evict(&mut self, from: Block, count: Option<NonZeroU32>) {
+        self.push(Purpose::Eviction, Class::Background, None, Operation::Evict { from, count });
     }
 
     pub fn read(

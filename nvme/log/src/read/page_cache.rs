@@ -6,7 +6,9 @@
 
 use crate::device::device_requests::DeviceRequests;
 use base::{Block, Durability};
+use nvme_format::region::RegionMap;
 use nvme_plan::Promise;
+use std::num::NonZeroU32;
 
 /// Bytes that may wait in the page cache for a flush: one half for the present flush, and one for the next. The cores
 /// share them, because each flush writes what all cores have there. Large batches wait at this limit, because the
@@ -23,7 +25,9 @@ const EVICT_AFTER_BYTES: u64 = 4 << 20;
 pub struct PageCache {
     /// This core's share of the bytes of one flush. `None` if nothing is written to the page cache.
     flush_max: Option<u64>,
-    /// The first block after the rings. They stay in the page cache, since commits reuse them.
+    /// The rings stay in the page cache, since commits reuse them. These are the blocks before them, if any hold data.
+    before_rings: Option<NonZeroU32>,
+    /// The first block after the rings.
     rings_end: Block,
     /// Bytes that were written since the last flush began.
     written: u64,
@@ -32,13 +36,15 @@ pub struct PageCache {
     /// Bytes that were flushed since the last eviction began.
     flushed: u64,
     is_flushing: bool,
-    is_evicting: bool,
+    /// Requests in flight that evict.
+    evictions: u8,
 }
 
 impl PageCache {
-    pub fn new(durability: Durability, cores: u16, rings_end: Block) -> PageCache {
+    pub fn new(durability: Durability, cores: u16, map: &RegionMap) -> PageCache {
         let flush_max = (durability == Durability::Cache).then(|| UNFLUSHED_MAX / 2 / u64::from(cores.max(1)));
-        PageCache { flush_max, rings_end, ..PageCache::default() }
+        let before_rings = NonZeroU32::new(map.rings.0 as u32).filter(|_| map.has_data_before_rings());
+        PageCache { flush_max, before_rings, rings_end: map.rings_end(), ..PageCache::default() }
     }
 
     pub fn is_used(&self) -> bool {
@@ -73,23 +79,64 @@ impl PageCache {
     pub fn on_flushed(&mut self, requests: &mut DeviceRequests) {
         self.is_flushing = false;
         self.flushed += std::mem::take(&mut self.flushing);
-        if self.flushed >= EVICT_AFTER_BYTES && !self.is_evicting {
-            (self.flushed, self.is_evicting) = (0, true);
-            requests.evict(self.rings_end);
+        if self.flushed < EVICT_AFTER_BYTES || self.evictions > 0 {
+            return;
+        }
+        self.flushed = 0;
+        let front = self.before_rings.map(|count| (Block(0), Some(count)));
+        for (from, count) in front.into_iter().chain([(self.rings_end, None)]) {
+            requests.evict(from, count);
+            self.evictions += 1;
         }
     }
 
-    /// The eviction has ended. If it has failed, the pages stay until the next one.
+    /// An eviction has ended. If it has failed, the pages stay until the next one.
     pub fn on_evicted(&mut self) {
-        self.is_evicting = false;
+        self.evictions -= 1;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use nvme_format::region::FormatPlan;
     use nvme_plan::{Operation, Plan};
     use std::time::Duration;
+
+    /// A namespace of 32 GiB with four rings.
+    fn map(ring_mib: u64) -> RegionMap {
+        let blocks = 8 << 20;
+        let plan = FormatPlan { blocks, blocks_max: blocks, cpus: 4, ring_bytes: ring_mib << 20, slab_bytes: None };
+        RegionMap::compute(plan).expect("it is large enough")
+    }
+
+    /// Returns the ranges of blocks that are evicted after a flush.
+    fn flush(cache: &mut PageCache) -> Vec<std::ops::Range<u64>> {
+        let (mut requests, mut plan) = (DeviceRequests::new(1, Duration::ZERO), Plan::new());
+        cache.on_flush_begun();
+        cache.on_flushed(&mut requests);
+        requests.submit(&mut plan);
+        let range = |operation| match operation {
+            Operation::Evict { from, count } => from.0..count.map_or(u64::MAX, |count| from.0 + u64::from(count.get())),
+            _ => panic!("only evictions follow a flush"),
+        };
+        plan.into_iter().map(|request| range(request.operation)).collect()
+    }
+
+    #[test]
+    fn data_on_both_sides_of_a_large_journal_is_evicted() {
+        let map = map(256);
+        assert!(map.is_for_data(base::BlockRange::new(Block(1000), 1), map.blocks_max) && map.rings > Block(1000));
+        let mut cache = PageCache::new(Durability::Cache, 1, &map);
+        for _ in 0..2 {
+            fill(&mut cache);
+            assert_eq!(flush(&mut cache), [0..map.rings.0, map.rings_end().0..u64::MAX]);
+            cache.on_evicted();
+            fill(&mut cache);
+            assert!(flush(&mut cache).is_empty(), "one eviction has not ended");
+            cache.on_evicted();
+        }
+    }
 
     /// Returns the bytes that were written.
     fn fill(cache: &mut PageCache) -> u64 {
@@ -103,25 +150,19 @@ mod tests {
 
     #[test]
     fn a_core_fills_one_half_of_its_share_while_the_other_is_flushed() {
-        let mut cache = PageCache::new(Durability::Cache, 4, Block(9));
+        let mut cache = PageCache::new(Durability::Cache, 4, &map(1));
         assert_eq!(cache.promise(WRITE_MAX + 1), Promise::Accepted);
         assert_eq!(fill(&mut cache), UNFLUSHED_MAX / 8);
         cache.on_flush_begun();
         assert_eq!(fill(&mut cache), UNFLUSHED_MAX / 8);
-        let mut unused = PageCache::new(Durability::Flush, 1, Block(9));
+        let mut unused = PageCache::new(Durability::Flush, 1, &map(1));
         assert_eq!((unused.promise(1), unused.is_full()), (Promise::Accepted, false));
     }
 
     #[test]
     fn flushed_data_is_evicted_by_one_request_at_a_time() {
-        let mut cache = PageCache::new(Durability::Cache, 1, Block(9));
-        let evicts = |cache: &mut PageCache| {
-            let (mut requests, mut plan) = (DeviceRequests::new(1, Duration::ZERO), Plan::new());
-            cache.on_flush_begun();
-            cache.on_flushed(&mut requests);
-            requests.submit(&mut plan);
-            plan.iter().any(|request| matches!(request.operation, Operation::Evict { from: Block(9) }))
-        };
+        let mut cache = PageCache::new(Durability::Cache, 1, &map(1));
+        let evicts = |cache: &mut PageCache| !flush(cache).is_empty();
         cache.promise(WRITE_MAX);
         assert!(!evicts(&mut cache), "too little is flushed");
         fill(&mut cache);

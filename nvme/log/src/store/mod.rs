@@ -69,7 +69,7 @@ impl Store {
     pub fn from_seed(mut seed: StoreSeed, options: StoreOptions, arena: Arena, random: Random) -> Store {
         let (cores, map, new_ring, geometry) = (seed.cores, seed.map, seed.new_ring, seed.geometry.clone());
         let LoadedStore { mut resources, checkpointer, tail_cache } = load(&mut seed, &options, arena);
-        resources.page_cache = PageCache::new(options.durability, cores, map.rings_end());
+        resources.page_cache = PageCache::new(options.durability, cores, &map);
         let ring_zeroes = RingZeroes::new(new_ring, &mut resources.journal);
         Store {
             scrub: Scrub::new(seed.namespace, map, resources.numbers, &options),
