@@ -16,6 +16,7 @@ use perf::topics::{delete_topic, prepare_topic};
 use perf::workloads::WorkloadsArguments;
 use std::cell::Cell;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -44,6 +45,9 @@ struct Arguments {
     /// `durability = "cache"`
     #[arg(long)]
     steady: bool,
+    /// Compare with this executable of Pollux instead of Kafka or the device. The targets do not apply then
+    #[arg(long, value_name = "OLD")]
+    against: Option<PathBuf>,
 }
 
 /// Scenarios that have options of their own, and run only if their group is named.
@@ -68,8 +72,8 @@ enum Load {
 /// With what Pollux is compared.
 #[derive(Clone, Copy, PartialEq)]
 enum Reference {
-    /// Kafka, with these settings of the topic.
-    Kafka(&'static [(&'static str, &'static str)]),
+    /// `BrokerPair::reference`, with these settings of the topic.
+    Broker(&'static [(&'static str, &'static str)]),
     /// Sequential writes to the device without a broker. A flush follows every `flush_mib` MiB, and the last write.
     Device { flush_mib: Option<u64> },
 }
@@ -112,8 +116,8 @@ const CACHE: &[&str] = &["durability=\"cache\""];
 const FLUSH: &[&str] = &["durability=\"flush\""];
 const COALESCED: &[&str] = &[CACHE[0], "coalesce_us=400"];
 const COALESCED_FLUSH: &[&str] = &[FLUSH[0], COALESCED[1]];
-const DEFAULTS: Reference = Reference::Kafka(&[]);
-const FLUSHED: Reference = Reference::Kafka(&[("flush.messages", "1")]);
+const DEFAULTS: Reference = Reference::Broker(&[]);
+const FLUSHED: Reference = Reference::Broker(&[("flush.messages", "1")]);
 const SMALL: Load = Load::Highest { connections: 64, size: 1024, in_flight: 1 };
 /// Batches of 64 KiB with their headers. Kafka's producers have five requests in flight.
 const fn large(connections: usize) -> Load {
@@ -232,7 +236,8 @@ fn produce(broker: SocketAddr, topic: &str, load: Load, seconds: u64, kafkas_hig
 
 /// Both brokers of a run.
 struct BrokerPair {
-    kafka: Kafka,
+    /// Kafka, or the executable of `--against`.
+    reference: Box<dyn BrokerProcess>,
     pollux: Pollux,
     /// Stops when the brokers stop.
     steady: AwakeCores,
@@ -249,6 +254,8 @@ const WARMING_MAX: usize = 24;
 const SETTLED: f64 = 1.05;
 /// The warm-up ends after so many windows without a rise.
 const SETTLED_WINDOWS: usize = 3;
+/// Stands for the highest rate of Kafka in a run without Kafka.
+const ASSUMED_HIGHEST: f64 = 25_000.0;
 const PARTITIONS: i32 = 4;
 /// How long the device is written to before and after each window.
 const DEVICE_TIME: Duration = Duration::from_secs(4);
@@ -277,14 +284,20 @@ impl BrokerPair {
             .into(),
             ..BrokerOptions::default()
         };
-        let (kafka, pollux) = (Kafka::start_new(&options)?, Pollux::start_new(&options)?);
-        let mut pair = BrokerPair { kafka, pollux, steady, kafkas_highest: 0.0, windows: Cell::new(0) };
-        pair.warm(arguments)?;
+        let reference: Box<dyn BrokerProcess> = match &arguments.against {
+            Some(old) => Box::new(Pollux::start_new(&BrokerOptions { program: Some(old.clone()), ..options.clone() })?),
+            None => Box::new(Kafka::start_new(&options)?),
+        };
+        let pollux = Pollux::start_new(&options)?;
+        let mut pair = BrokerPair { reference, pollux, steady, kafkas_highest: ASSUMED_HIGHEST, windows: Cell::new(0) };
+        if arguments.against.is_none() {
+            pair.warm(arguments)?;
+        }
         Ok(pair)
     }
 
     fn pids(&self) -> Result<Vec<u32>> {
-        Ok([self.kafka.pids()?, self.pollux.pids()?].concat())
+        Ok([self.reference.pids()?, self.pollux.pids()?].concat())
     }
 
     /// `configs` are the settings of the topic.
@@ -308,7 +321,11 @@ impl BrokerPair {
             window.figures().iter().map(|(name, value)| format!("{name} {value:.*}", decimals(*value))).collect();
         println!(
             "  {:6} {}; others took {:.1} % of a core{}",
-            broker.name(),
+            if arguments.against.is_some() && broker.address() == self.reference.address() {
+                "old"
+            } else {
+                broker.name()
+            },
             figures.join(", "),
             window.others * 100.0,
             if window.is_disturbed() { " (disturbed)" } else { "" },
@@ -319,7 +336,7 @@ impl BrokerPair {
     fn warm(&mut self, arguments: &Arguments) -> Result<()> {
         let (mut best, mut settled) = (0.0, 0);
         for number in 1..=WARMING_MAX {
-            let window = self.window(arguments, &self.kafka, &[], (SMALL, arguments.duration))?;
+            let window = self.window(arguments, &*self.reference, &[], (SMALL, arguments.duration))?;
             let rate = window.sent.records_per_second;
             settled = if rate > best * SETTLED { 0 } else { settled + 1 };
             best = rate.max(best);
@@ -352,7 +369,7 @@ impl BrokerPair {
     }
 
     fn stop(mut self) -> Result<()> {
-        self.kafka.stop()?;
+        self.reference.stop()?;
         self.pollux.stop()
     }
 }
@@ -361,25 +378,27 @@ fn decimals(value: f64) -> usize {
     if value < 10.0 { 3 } else { 1 }
 }
 
-/// Measures all pairs. Kafka goes first in every other pair. The device is measured before and after Pollux.
+/// Measures all pairs. The reference goes first in every other pair. The device is measured before and after Pollux.
 fn measure(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -> Result<Vec<Comparison>> {
     let seconds = scenario.duration.unwrap_or(arguments.duration);
     let ours = || pair.window(arguments, &pair.pollux, &[], (scenario.load, seconds));
     let (mut kept, mut speeds, mut dropped) = (Vec::new(), Vec::new(), 0);
     let mut ideals = Vec::new();
     for number in 0..arguments.pairs {
-        if let Load::Share(share) = scenario.load {
+        if let Load::Share(share) = scenario.load
+            && arguments.against.is_none()
+        {
             ideals.push(pair.ideal_p99(arguments, durability(scenario.settings), share)?);
         }
-        match scenario.reference {
-            Reference::Kafka(configs) => {
-                let kafka = || pair.window(arguments, &pair.kafka, configs, (scenario.load, seconds));
+        match if arguments.against.is_some() { DEFAULTS } else { scenario.reference } {
+            Reference::Broker(configs) => {
+                let reference = || pair.window(arguments, &*pair.reference, configs, (scenario.load, seconds));
                 let (theirs, ours) = if number % 2 == 0 {
-                    let theirs = kafka()?;
+                    let theirs = reference()?;
                     (theirs, ours()?)
                 } else {
                     let ours = ours()?;
-                    (kafka()?, ours)
+                    (reference()?, ours)
                 };
                 if !arguments.keep_disturbed && (theirs.is_disturbed() || ours.is_disturbed()) {
                     dropped += 1;
@@ -420,7 +439,7 @@ fn run_scenario(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -
     let rows = measure(arguments, scenario, pair)?;
     rows.iter().for_each(|row| println!("  {row}"));
     let mut missed = 0;
-    for target in scenario.targets {
+    for target in scenario.targets.iter().filter(|_| arguments.against.is_none()) {
         let (text, held) = target.check(&rows).unwrap_or_else(|| ("no undisturbed pair to judge by".to_owned(), false));
         println!("  {}: {text}", if held { "held" } else { "MISSED" });
         missed += usize::from(!held);
