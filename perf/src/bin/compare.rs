@@ -38,7 +38,7 @@ struct Arguments {
     broker_core: usize,
     #[arg(long, default_value_t = 1)]
     client_core: usize,
-    /// Compare with Kafka also when other processes or the hypervisor took more than 1 % of a core
+    /// Keep a pair also when other processes or the hypervisor took more than 1 % of a core
     #[arg(long)]
     keep_disturbed: bool,
     /// Keep both cores awake, and run brokers and client before the services of the machine (needs root). Only for
@@ -241,7 +241,7 @@ struct BrokerPair {
     pollux: Pollux,
     /// Stops when the brokers stop.
     steady: AwakeCores,
-    /// Requests a second that Kafka answers when its code is compiled.
+    /// Requests a second that Kafka answers when its code is compiled, or `ASSUMED_HIGHEST`.
     kafkas_highest: f64,
     /// Windows so far. Each has a topic of its own.
     windows: Cell<usize>,
@@ -292,6 +292,10 @@ impl BrokerPair {
         let mut pair = BrokerPair { reference, pollux, steady, kafkas_highest: ASSUMED_HIGHEST, windows: Cell::new(0) };
         if arguments.against.is_none() {
             pair.warm(arguments)?;
+        } else {
+            for broker in [&*pair.reference, &pair.pollux] {
+                pair.window(arguments, broker, &[], (SMALL, arguments.duration))?;
+            }
         }
         Ok(pair)
     }
@@ -310,7 +314,9 @@ impl BrokerPair {
     ) -> Result<MeasuredWindow> {
         self.windows.set(self.windows.get() + 1);
         let topic = format!("window-{}", self.windows.get());
-        let with_log = |fault: &dyn std::fmt::Display| format!("{}: {fault}\n{}", broker.name(), broker.log_tail());
+        let is_old = arguments.against.is_some() && broker.address() == self.reference.address();
+        let name = if is_old { "old" } else { broker.name() };
+        let with_log = |fault: &dyn std::fmt::Display| format!("{name}: {fault}\n{}", broker.log_tail());
         prepare_topic(broker.address(), &topic, PARTITIONS, configs).map_err(|fault| with_log(&fault))?;
         let window = compare::window(broker, &self.pids()?, arguments.broker_core, &self.steady, |address| {
             produce(address, &topic, load, seconds, self.kafkas_highest)
@@ -320,12 +326,7 @@ impl BrokerPair {
         let figures: Vec<String> =
             window.figures().iter().map(|(name, value)| format!("{name} {value:.*}", decimals(*value))).collect();
         println!(
-            "  {:6} {}; others took {:.1} % of a core{}",
-            if arguments.against.is_some() && broker.address() == self.reference.address() {
-                "old"
-            } else {
-                broker.name()
-            },
+            "  {name:6} {}; others took {:.1} % of a core{}",
             figures.join(", "),
             window.others * 100.0,
             if window.is_disturbed() { " (disturbed)" } else { "" },
@@ -438,8 +439,11 @@ fn run_scenario(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -
     println!("{} ({})", scenario.name, scenario.settings.join(", "));
     let rows = measure(arguments, scenario, pair)?;
     rows.iter().for_each(|row| println!("  {row}"));
+    if arguments.against.is_some() {
+        return if rows.is_empty() { Err("no pair was undisturbed: add --keep-disturbed".into()) } else { Ok(0) };
+    }
     let mut missed = 0;
-    for target in scenario.targets.iter().filter(|_| arguments.against.is_none()) {
+    for target in scenario.targets {
         let (text, held) = target.check(&rows).unwrap_or_else(|| ("no undisturbed pair to judge by".to_owned(), false));
         println!("  {}: {text}", if held { "held" } else { "MISSED" });
         missed += usize::from(!held);

@@ -23,7 +23,7 @@ pub(super) enum LogFile {
     Flushed(SequentialFile),
 }
 
-/// Flushes a cached file until that is dropped. It sleeps while nothing is written.
+/// Flushes a cached file until the broker ends. It sleeps while nothing is written.
 pub(super) struct Flusher {
     /// Shares its position with the writer.
     file: File,
@@ -54,7 +54,7 @@ impl LogFile {
                     fallocate(&*file, FallocateFlags::empty(), allocated, SPACE)?;
                 }
                 write_pieces(file, pieces)?;
-                // A full channel has the wish already. A flusher that has failed reports its own error.
+                // If the channel is full, a flush is already requested. A flusher that has failed reports its own error.
                 let _ = flush_wanted.try_send(());
                 Ok(())
             }

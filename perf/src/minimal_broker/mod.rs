@@ -1,7 +1,8 @@
 //! A broker that does only the work that Pollux cannot leave out: it receives, checks, writes and answers. Its figures
 //! estimate what a machine allows. `perf/WORKLOADS.md#the-minimal-broker` lists what it lacks.
 //!
-//! It serves one topic to `pollux perf`, and runs in two threads of the measuring process.
+//! It runs in threads of the measuring process, and serves one topic to `pollux perf`. It relies on that client: each
+//! connection has one fetch at a time, and each produce request wants a response.
 
 mod connection;
 mod discovery;

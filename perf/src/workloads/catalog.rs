@@ -34,7 +34,8 @@ pub(super) struct Workload {
     pub name: &'static str,
     pub partitions: i32,
     pub load: Load,
-    /// The main requirements. They replace the usual ones of `Workload::limit`, and the minimal broker runs for them.
+    /// These *main requirements* replace the usual ones of `Workload::limit`. Each has a row in the table of the minimal
+    /// broker, so one may repeat a usual requirement.
     pub limits: &'static [(Side, Figure, Limit)],
 }
 

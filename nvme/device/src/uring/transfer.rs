@@ -176,6 +176,7 @@ impl Transfer {
             Operation::Grow { range } => opcode::Fallocate::new(TRANSFERS, range.bytes()).offset(at).build(),
             Operation::Evict { from, count } => {
                 let len = evicted_bytes(*count) as libc::off_t;
+                debug_assert!(u32::try_from(len).is_ok(), "an entry has 32 bits for the length");
                 opcode::Fadvise::new(TRANSFERS, len, libc::POSIX_FADV_DONTNEED)
                     .offset(from.0 * BLOCK_SIZE as u64)
                     .build()

@@ -163,9 +163,9 @@ impl Round {
         self.is_pausing
     }
 
-    /// Returns false while a pause lasts. `position` is that of the journal.
-    pub fn is_due(&self, now: Monotonic, position: u64) -> bool {
-        !self.is_pausing || self.blobs < self.blobs_due(now, position)
+    /// Returns false while a pause lasts.
+    pub fn is_due(&self, now: Monotonic, journal_position: u64) -> bool {
+        !self.is_pausing || self.blobs < self.blobs_due(now, journal_position)
     }
 
     /// When a pause ends at the latest.
@@ -173,8 +173,8 @@ impl Round {
         self.pace.map(|pace| pace.next_due(self.blobs))
     }
 
-    fn blobs_due(&self, now: Monotonic, position: u64) -> u64 {
-        self.pace.map_or(u64::MAX, |pace| pace.blobs_due(now, position))
+    fn blobs_due(&self, now: Monotonic, journal_position: u64) -> u64 {
+        self.pace.map_or(u64::MAX, |pace| pace.blobs_due(now, journal_position))
     }
 
     pub fn scope(&self) -> Scope {

@@ -25,8 +25,8 @@ const EVICT_AFTER_BYTES: u64 = 4 << 20;
 pub struct PageCache {
     /// This core's share of the bytes of one flush. `None` if nothing is written to the page cache.
     flush_max: Option<u64>,
-    /// The rings stay in the page cache, since commits reuse them. These are the blocks before them, if any hold data.
-    before_rings: Option<NonZeroU32>,
+    /// The rings stay in the page cache, since commits reuse them. `None` if no data lies before them.
+    blocks_before_rings: Option<NonZeroU32>,
     /// The first block after the rings.
     rings_end: Block,
     /// Bytes that were written since the last flush began.
@@ -43,8 +43,8 @@ pub struct PageCache {
 impl PageCache {
     pub fn new(durability: Durability, cores: u16, map: &RegionMap) -> PageCache {
         let flush_max = (durability == Durability::Cache).then(|| UNFLUSHED_MAX / 2 / u64::from(cores.max(1)));
-        let before_rings = NonZeroU32::new(map.rings.0 as u32).filter(|_| map.has_data_before_rings());
-        PageCache { flush_max, before_rings, rings_end: map.rings_end(), ..PageCache::default() }
+        let blocks_before_rings = NonZeroU32::new(map.rings.0 as u32).filter(|_| map.has_data_before_rings());
+        PageCache { flush_max, blocks_before_rings, rings_end: map.rings_end(), ..PageCache::default() }
     }
 
     pub fn is_used(&self) -> bool {
@@ -83,7 +83,7 @@ impl PageCache {
             return;
         }
         self.flushed = 0;
-        let front = self.before_rings.map(|count| (Block(0), Some(count)));
+        let front = self.blocks_before_rings.map(|count| (Block(0), Some(count)));
         for (from, count) in front.into_iter().chain([(self.rings_end, None)]) {
             requests.evict(from, count);
             self.evictions += 1;

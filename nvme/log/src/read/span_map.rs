@@ -1,6 +1,7 @@
 //! Finds the spans of the block cache by their extent and block. A *span* is a buffer with consecutive blocks.
 //!
 //! Spans mostly join at the end of an extent's list and leave at its front. Neither takes a search through that list.
+//! Other changes move a part of the list. The size of an extent limits that work, however large the cache is.
 
 use arena::BufferRef;
 use base::{BLOCK_SIZE, Tenancy};
