@@ -1,6 +1,6 @@
 //! A client of the minimal broker: its requests and responses. The socket blocks when it is full.
 
-use super::discovery::{self, TOPIC_ID};
+use super::discovery::{self, TOPIC_ID, VERSION};
 use super::log_file::write_pieces;
 use super::topic::Topic;
 use crate::nodes::Result;
@@ -14,8 +14,7 @@ use wire::messages::fetch_request::FetchPartition;
 use wire::messages::fetch_response::PartitionData;
 use wire::{ApiKey, Decoder, FetchResponseWriter, Message, ProduceResponseDraft, RequestHeaderView};
 
-/// Produce and Fetch have only this version. It names topics by id, and is flexible.
-pub(super) const VERSION: i16 = 13;
+/// The encoding of `VERSION`.
 const FLEXIBLE: bool = true;
 /// Twice the default `max.request.size` of producers.
 const REQUEST_BYTES_MAX: usize = 2 << 20;

@@ -1,6 +1,5 @@
 //! Answers what a client asks the minimal broker before it sends or reads records. Every name stands for the only topic.
 
-use super::connection::VERSION;
 use super::topic::Topic;
 use crate::nodes::Result;
 use crate::topics::{EARLIEST, LIST_OFFSETS_VERSION};
@@ -15,6 +14,8 @@ use wire::messages::{ListOffsetsRequest, ListOffsetsResponse, MetadataResponse};
 use wire::{ApiKey, Decoder, Message, RequestHeaderView, encode_response};
 
 pub(super) const TOPIC_ID: Uuid = Uuid(7);
+/// Produce and Fetch have only this version. It names topics by id, and is flexible.
+pub(super) const VERSION: i16 = 13;
 const VERSIONS: [(ApiKey, i16); 5] = [
     (ApiKey::Produce, VERSION),
     (ApiKey::Fetch, VERSION),

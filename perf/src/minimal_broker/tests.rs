@@ -1,5 +1,4 @@
-use super::connection::VERSION;
-use super::discovery::TOPIC_ID;
+use super::discovery::{TOPIC_ID, VERSION};
 use super::*;
 use crate::client::{Connection, fetch_request, produce_request};
 use crate::topics::{prepare_topic, summed_offsets};

@@ -19,7 +19,7 @@ const EVICTIONS: usize = 32;
 
 /// The bytes that a span counts for.
 fn size_of_span(span: &Span) -> usize {
-    span.bytes.len() + SPAN_OVERHEAD
+    span.bytes().len() + SPAN_OVERHEAD
 }
 
 /// Spans that may be dropped, oldest first.
@@ -125,14 +125,14 @@ impl BlockCache {
 
     /// These bytes are being written to the blocks of an extent from `first` on.
     pub fn add_written(&mut self, tenancy: Tenancy, first: u32, bytes: BufferRef) {
-        if let Some(size) = self.insert(tenancy, Span { first, bytes, is_awaited: false }) {
+        if let Some(size) = self.insert(tenancy, Span::written(first, bytes)) {
             self.written.push((tenancy, first), size);
             self.written_total += size as u64;
         }
     }
 
     pub fn add_read_ahead(&mut self, now: Monotonic, tenancy: Tenancy, first: u32, bytes: BufferRef) {
-        if let Some(size) = self.insert(tenancy, Span { first, bytes, is_awaited: true }) {
+        if let Some(size) = self.insert(tenancy, Span::read_ahead(first, bytes)) {
             self.awaited_bytes += size;
             self.missed += size as u64;
             self.expiries.push_back((now + AWAITED_TIME, (tenancy, first)));
@@ -162,11 +162,11 @@ impl BlockCache {
     ) -> Option<BufferRef> {
         self.uses += 1;
         let span = self.spans.containing(tenancy, numbers.start)?;
-        let (skipped, len) = ((numbers.start - span.first) as usize * BLOCK_SIZE, numbers.len() * BLOCK_SIZE);
-        if skipped + len <= span.bytes.len() {
-            let blocks = span.bytes.slice(skipped..skipped + len);
-            if skipped + len == span.bytes.len() && span.is_awaited {
-                self.stop_awaiting((tenancy, span.first));
+        let (skipped, len) = ((numbers.start - span.first()) as usize * BLOCK_SIZE, numbers.len() * BLOCK_SIZE);
+        if skipped + len <= span.bytes().len() {
+            let blocks = span.bytes().slice(skipped..skipped + len);
+            if skipped + len == span.bytes().len() && span.is_awaited() {
+                self.stop_awaiting((tenancy, span.first()));
             }
             return Some(blocks);
         }
@@ -179,10 +179,10 @@ impl BlockCache {
             let span = self.spans.containing(tenancy, number).expect("no block is missing");
             let end = span.end();
             let count = (end.min(numbers.end) - number) as usize * BLOCK_SIZE;
-            let from = &span.bytes[(number - span.first) as usize * BLOCK_SIZE..][..count];
+            let from = &span.bytes()[(number - span.first()) as usize * BLOCK_SIZE..][..count];
             joined[(number - numbers.start) as usize * BLOCK_SIZE..][..count].copy_from_slice(from);
             if end <= numbers.end {
-                self.stop_awaiting((tenancy, span.first));
+                self.stop_awaiting((tenancy, span.first()));
             }
             number = end;
         }
@@ -190,8 +190,8 @@ impl BlockCache {
     }
 
     fn stop_awaiting(&mut self, key: SpanKey) {
-        if let Some(span) = self.spans.get_mut(key).filter(|span| span.is_awaited) {
-            span.is_awaited = false;
+        if let Some(span) = self.spans.get_mut(key).filter(|span| span.is_awaited()) {
+            span.stop_awaiting();
             self.awaited_bytes -= size_of_span(span);
             self.read.push(key, size_of_span(span));
         }

@@ -12,14 +12,38 @@ use std::ops::Range;
 pub type SpanKey = (Tenancy, u32);
 
 pub struct Span {
-    /// The number of the first block in the extent.
-    pub first: u32,
-    pub bytes: BufferRef,
+    first: u32,
+    bytes: BufferRef,
     /// It was read ahead, and its reader has not come to its end yet.
-    pub is_awaited: bool,
+    is_awaited: bool,
 }
 
 impl Span {
+    /// `first` is the number of the first block in the extent.
+    pub fn written(first: u32, bytes: BufferRef) -> Span {
+        Span { first, bytes, is_awaited: false }
+    }
+
+    pub fn read_ahead(first: u32, bytes: BufferRef) -> Span {
+        Span { first, bytes, is_awaited: true }
+    }
+
+    pub fn first(&self) -> u32 {
+        self.first
+    }
+
+    pub fn bytes(&self) -> &BufferRef {
+        &self.bytes
+    }
+
+    pub fn is_awaited(&self) -> bool {
+        self.is_awaited
+    }
+
+    pub fn stop_awaiting(&mut self) {
+        self.is_awaited = false;
+    }
+
     /// The number of the block after the last one.
     pub fn end(&self) -> u32 {
         self.first + (self.bytes.len() / BLOCK_SIZE) as u32
@@ -119,7 +143,7 @@ mod tests {
                 continue;
             }
             let bytes = BufferRef::from_vec(vec![0; numbers.len() * BLOCK_SIZE]);
-            assert_eq!(map.insert(tenancy, Span { first, bytes, is_awaited: false }), missing == numbers);
+            assert_eq!(map.insert(tenancy, Span::written(first, bytes)), missing == numbers);
             if missing == numbers {
                 numbers.for_each(|number| owners[number as usize] = Some(first));
             }
