@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn slices_refuse_a_record_above_the_limit_and_one_beyond_the_count() {
         let good = batch(Codec::Lz4, 30, 1000);
-        // The length field of these records says 1010.
+        // Each record has 1,010 bytes: 1,000 for its value, and 10 for its key and its other fields.
         for record_bytes_max in 1008..1014 {
             let rules =
                 AppendRules { inflate: crate::InflateLimits { record_bytes_max, ..roomy().inflate }, ..roomy() };

@@ -58,8 +58,8 @@ struct Fields<'s, B> {
     left: usize,
 }
 
-/// Takes the next record if the window has all of it and it is well formed. Otherwise the stream stays as it is, and
-/// `next_skimmed` decompresses more or names the error.
+/// Takes the next record if the window has all of it and it is well formed. Otherwise it takes nothing.
+/// The caller then decompresses more, or gets the error from `next_skimmed`.
 #[inline]
 pub(crate) fn next_in_window<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Option<RecordSummary> {
     let (record, _) = RecordView::decode(stream.ready()).ok()?;

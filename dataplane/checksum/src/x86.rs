@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// `crc32` has a latency of three cycles, so three lanes of the input are read side by side, in steps of so many bytes.
 const STEP: usize = 32;
-/// The most steps of a lane before the lanes are combined. Three such lanes cover 64 KiB. The processor prefetches long
-/// lanes better, which matters for bytes that are in none of its caches.
+/// The CRCs of the three lanes are combined after at most this many steps, which cover about 64 KiB together. Long lanes
+/// help the processor to prefetch bytes from main memory.
 const STEPS_MAX: usize = (64 << 10) / (3 * STEP);
 /// Shorter inputs are read in one lane.
 const LANES_FROM: usize = 6 * STEP;

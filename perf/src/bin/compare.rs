@@ -254,7 +254,7 @@ const WARMING_MAX: usize = 24;
 const SETTLED: f64 = 1.05;
 /// The warm-up ends after so many windows without a rise.
 const SETTLED_WINDOWS: usize = 3;
-/// Stands for the highest rate of Kafka in a run without Kafka.
+/// With `--against`, Kafka does not run. The fixed rates are then shares of this many requests a second.
 const ASSUMED_HIGHEST: f64 = 25_000.0;
 const PARTITIONS: i32 = 4;
 /// How long the device is written to before and after each window.

@@ -1,4 +1,4 @@
-//! A client of the minimal broker: its requests and responses. The socket blocks when it is full.
+//! One connection of the minimal broker. The whole broker waits while a client does not read its responses.
 
 use super::discovery::{self, TOPIC_ID, VERSION};
 use super::log_file::write_pieces;
@@ -51,7 +51,7 @@ impl Connection {
         }
     }
 
-    /// Reads once, and handles all whole requests. Returns false if the client has left.
+    /// Reads from the socket once, and handles each complete request. Returns false if the connection has ended.
     pub fn receive(&mut self, topic: &mut Topic) -> Result<bool> {
         if self.received == REQUEST_BYTES_MAX {
             return Err(format!("a request has more than {REQUEST_BYTES_MAX} bytes").into());
@@ -135,7 +135,9 @@ impl Connection {
 
 /// Appends the batches of a request, and writes its response without an allocation.
 fn produce(id: i32, body: &mut Decoder<'_>, topic: &mut Topic, response: &mut ProduceResponseDraft) -> Result<()> {
-    let (_transaction, _acks, _timeout) = (body.nullable_text_bytes(FLEXIBLE)?, body.i16()?, body.i32()?);
+    let _transaction = body.nullable_text_bytes(FLEXIBLE)?;
+    let _acks = body.i16()?;
+    let _timeout = body.i32()?;
     if body.nullable_count(FLEXIBLE)? != Some(1) || body.uuid()? != TOPIC_ID {
         return Err("a produce request names another topic".into());
     }

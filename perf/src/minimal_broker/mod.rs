@@ -1,8 +1,8 @@
 //! A broker that does only the work that Pollux cannot leave out: it receives, checks, writes and answers. Its figures
 //! estimate what a machine allows. `perf/WORKLOADS.md#the-minimal-broker` lists what it lacks.
 //!
-//! It runs in threads of the measuring process, and serves one topic to `pollux perf`. It relies on that client: each
-//! connection has one fetch at a time, and each produce request wants a response.
+//! It runs in threads of the measuring process, and serves one topic to `pollux perf`. It assumes that the client
+//! sends one fetch at a time on each connection, and never uses `acks=0`.
 
 mod connection;
 mod discovery;

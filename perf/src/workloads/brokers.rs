@@ -1,4 +1,4 @@
-//! The brokers of a run. Each is measured from outside, and runs only in its own turn.
+//! Starts and measures the brokers that a run compares. Only one of them works at a time.
 
 use super::catalog::{Load, Workload};
 use super::figures::{ClientResult, Figure, Figures, Side};

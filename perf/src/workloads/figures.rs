@@ -12,8 +12,9 @@ pub(super) enum Side {
     Kafka,
     Cache,
     Flush,
-    /// The minimal broker with each durability.
+    /// The minimal broker with the durability `cache`.
     MinimalCache,
+    /// The minimal broker with the durability `flush`.
     MinimalFlush,
 }
 

@@ -12,7 +12,7 @@ use std::num::NonZeroUsize;
 use std::thread::sleep;
 use std::time::Duration;
 
-/// Windows that do not count. The JVM compiles Kafka's code in them. Every other broker has one.
+/// Kafka gets this many uncounted windows, in which the JVM compiles its code. The other brokers get one each.
 const KAFKA_WARM_UPS: usize = 4;
 /// After a stop, a broker gets this time for its overdue timers.
 const WAKING_TIME: Duration = Duration::from_millis(1500);

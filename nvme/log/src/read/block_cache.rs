@@ -162,7 +162,8 @@ impl BlockCache {
     ) -> Option<BufferRef> {
         self.uses += 1;
         let span = self.spans.containing(tenancy, numbers.start)?;
-        let (skipped, len) = ((numbers.start - span.first()) as usize * BLOCK_SIZE, numbers.len() * BLOCK_SIZE);
+        let skipped = (numbers.start - span.first()) as usize * BLOCK_SIZE;
+        let len = numbers.len() * BLOCK_SIZE;
         if skipped + len <= span.bytes().len() {
             let blocks = span.bytes().slice(skipped..skipped + len);
             if skipped + len == span.bytes().len() && span.is_awaited() {

@@ -112,7 +112,8 @@ mod tests {
 
     /// Returns the ranges of blocks that are evicted after a flush.
     fn flush(cache: &mut PageCache) -> Vec<std::ops::Range<u64>> {
-        let (mut requests, mut plan) = (DeviceRequests::new(1, Duration::ZERO), Plan::new());
+        let mut requests = DeviceRequests::new(1, Duration::ZERO);
+        let mut plan = Plan::new();
         cache.on_flush_begun();
         cache.on_flushed(&mut requests);
         requests.submit(&mut plan);
@@ -162,7 +163,7 @@ mod tests {
     #[test]
     fn flushed_data_is_evicted_by_one_request_at_a_time() {
         let mut cache = PageCache::new(Durability::Cache, 1, &map(1));
-        let evicts = |cache: &mut PageCache| !flush(cache).is_empty();
+        let evicts = |cache: &mut PageCache| flush(cache).contains(&(map(1).rings_end().0..u64::MAX));
         cache.promise(WRITE_MAX);
         assert!(!evicts(&mut cache), "too little is flushed");
         fill(&mut cache);
