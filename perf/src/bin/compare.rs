@@ -101,6 +101,7 @@ impl Target {
     }
 }
 
+#[derive(Clone, Copy)]
 struct Scenario {
     name: &'static str,
     /// The settings of Pollux.
@@ -234,9 +235,34 @@ fn produce(broker: SocketAddr, topic: &str, load: Load, seconds: u64, kafkas_hig
     }
 }
 
+/// The broker that runs beside Pollux.
+#[derive(Clone, Copy, PartialEq)]
+enum Rival {
+    Kafka,
+    /// The executable of `--against`.
+    OldPollux,
+}
+
+impl Rival {
+    fn name(self) -> &'static str {
+        match self {
+            Rival::Kafka => "kafka",
+            Rival::OldPollux => "old",
+        }
+    }
+
+    /// An old executable gets the same topic as the new one, and has no targets.
+    fn adapt(self, scenario: &Scenario) -> Scenario {
+        match self {
+            Rival::Kafka => *scenario,
+            Rival::OldPollux => Scenario { reference: DEFAULTS, targets: &[], ..*scenario },
+        }
+    }
+}
+
 /// Both brokers of a run.
 struct BrokerPair {
-    /// Kafka, or the executable of `--against`.
+    rival: Rival,
     reference: Box<dyn BrokerProcess>,
     pollux: Pollux,
     /// Stops when the brokers stop.
@@ -284,17 +310,19 @@ impl BrokerPair {
             .into(),
             ..BrokerOptions::default()
         };
-        let reference: Box<dyn BrokerProcess> = match &arguments.against {
-            Some(old) => Box::new(Pollux::start_new(&BrokerOptions { program: Some(old.clone()), ..options.clone() })?),
-            None => Box::new(Kafka::start_new(&options)?),
+        let (rival, reference): (Rival, Box<dyn BrokerProcess>) = match arguments.against.clone() {
+            None => (Rival::Kafka, Box::new(Kafka::start_new(&options)?)),
+            program => (Rival::OldPollux, Box::new(Pollux::start_new(&BrokerOptions { program, ..options.clone() })?)),
         };
         let pollux = Pollux::start_new(&options)?;
-        let mut pair = BrokerPair { reference, pollux, steady, kafkas_highest: ASSUMED_HIGHEST, windows: Cell::new(0) };
-        if arguments.against.is_none() {
-            pair.warm(arguments)?;
-        } else {
-            for broker in [&*pair.reference, &pair.pollux] {
-                pair.window(arguments, broker, &[], (SMALL, arguments.duration))?;
+        let mut pair =
+            BrokerPair { rival, reference, pollux, steady, kafkas_highest: ASSUMED_HIGHEST, windows: Cell::new(0) };
+        match rival {
+            Rival::Kafka => pair.warm(arguments)?,
+            Rival::OldPollux => {
+                for broker in [&*pair.reference, &pair.pollux] {
+                    pair.window(arguments, broker, &[], (SMALL, arguments.duration))?;
+                }
             }
         }
         Ok(pair)
@@ -314,8 +342,7 @@ impl BrokerPair {
     ) -> Result<MeasuredWindow> {
         self.windows.set(self.windows.get() + 1);
         let topic = format!("window-{}", self.windows.get());
-        let is_old = arguments.against.is_some() && broker.address() == self.reference.address();
-        let name = if is_old { "old" } else { broker.name() };
+        let name = if broker.address() == self.reference.address() { self.rival.name() } else { broker.name() };
         let with_log = |fault: &dyn std::fmt::Display| format!("{name}: {fault}\n{}", broker.log_tail());
         prepare_topic(broker.address(), &topic, PARTITIONS, configs).map_err(|fault| with_log(&fault))?;
         let window = compare::window(broker, &self.pids()?, arguments.broker_core, &self.steady, |address| {
@@ -387,11 +414,11 @@ fn measure(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -> Res
     let mut ideals = Vec::new();
     for number in 0..arguments.pairs {
         if let Load::Share(share) = scenario.load
-            && arguments.against.is_none()
+            && pair.rival == Rival::Kafka
         {
             ideals.push(pair.ideal_p99(arguments, durability(scenario.settings), share)?);
         }
-        match if arguments.against.is_some() { DEFAULTS } else { scenario.reference } {
+        match scenario.reference {
             Reference::Broker(configs) => {
                 let reference = || pair.window(arguments, &*pair.reference, configs, (scenario.load, seconds));
                 let (theirs, ours) = if number % 2 == 0 {
@@ -439,8 +466,8 @@ fn run_scenario(arguments: &Arguments, scenario: &Scenario, pair: &BrokerPair) -
     println!("{} ({})", scenario.name, scenario.settings.join(", "));
     let rows = measure(arguments, scenario, pair)?;
     rows.iter().for_each(|row| println!("  {row}"));
-    if arguments.against.is_some() {
-        return if rows.is_empty() { Err("no pair was undisturbed: add --keep-disturbed".into()) } else { Ok(0) };
+    if rows.is_empty() && pair.rival == Rival::OldPollux {
+        return Err("no pair was undisturbed: add --keep-disturbed".into());
     }
     let mut missed = 0;
     for target in scenario.targets {
@@ -467,7 +494,7 @@ fn run(arguments: &Arguments) -> Result<usize> {
     for scenarios in chosen.chunk_by(|a, b| a.settings == b.settings) {
         let pair = BrokerPair::start(arguments, scenarios[0].settings)?;
         for scenario in scenarios {
-            missed += run_scenario(arguments, scenario, &pair)?;
+            missed += run_scenario(arguments, &pair.rival.adapt(scenario), &pair)?;
         }
         pair.stop()?;
     }
