@@ -6,7 +6,7 @@ use crate::check::{AppendOrigin, AppendRules, BatchRefusal, INLINE_BYTES_MAX, Re
 use crate::check::{check_and_rebuild, check_batch, check_head, conclude, only_batch};
 use crate::compression::Codec;
 use crate::header::{BATCH_HEADER_SIZE, BatchHeader};
-use crate::record_summary::{next_in_window, next_skimmed};
+use crate::record_summary::next_skimmed;
 use crate::stream::{RecordStream, Walk};
 use crate::window::WINDOW_BYTES;
 use base::{WallMillis, Work};
@@ -154,13 +154,7 @@ impl Work for LongCheck {
 impl Reading {
     fn advance(&mut self, rules: &AppendRules, nanos: &mut usize) -> Result<CheckProgress, BatchRefusal> {
         while *nanos > 0 {
-            let index = self.stream.index();
-            let took = if let Some(record) = next_in_window(&mut self.stream) {
-                if self.records.visit(&self.header, rules, index, record) == Walk::Stop {
-                    return Ok(CheckProgress::Done);
-                }
-                RECORD_NANOS
-            } else if self.stream.has_next() {
+            let took = if self.stream.has_next() {
                 if self.visit_next(rules)? == Walk::Stop {
                     return Ok(CheckProgress::Done);
                 }

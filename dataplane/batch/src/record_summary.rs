@@ -59,9 +59,8 @@ struct Fields<'s, B> {
 }
 
 /// Takes the next record if the window has all of it and it is well formed. Otherwise it takes nothing.
-/// The caller then decompresses more, or gets the error from `next_skimmed`.
 #[inline]
-pub(crate) fn next_in_window<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Option<RecordSummary> {
+fn next_in_window<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Option<RecordSummary> {
     let (record, _) = RecordView::decode(stream.ready()).ok()?;
     if stream.is_at_end() || record.size > stream.record_bytes_max() as usize {
         return None;
@@ -72,7 +71,16 @@ pub(crate) fn next_in_window<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Op
     Some(summary)
 }
 
+#[inline]
 pub(crate) fn next_skimmed<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Result<Option<RecordSummary>, StreamError> {
+    match next_in_window(stream) {
+        Some(record) => Ok(Some(record)),
+        None => load_next(stream),
+    }
+}
+
+/// Decompresses the next record, or finds its error or the end of the batch.
+fn load_next<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Result<Option<RecordSummary>, StreamError> {
     if stream.is_at_end() {
         return stream.end().map(|()| None);
     }
