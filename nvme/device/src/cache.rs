@@ -109,7 +109,7 @@ impl Cache {
             Promise::Durable => false,
             Promise::Accepted | Promise::Flushed => self.volatile_write_cache,
             // The kernel's page cache is always lost with the power.
-            Promise::Cached => true,
+            Promise::Cached | Promise::Padded => true,
         };
         if is_volatile {
             let version = Version { contents, operation, index, reported: None, orphaned: false };

@@ -2,7 +2,7 @@
 //! it fails an assertion. A wrong place may come from damaged data, so it is an error.
 
 use base::{BLOCK_SIZE, BlockRange};
-use nvme_plan::{DeviceError, Geometry, Operation, Promise};
+use nvme_plan::{DeviceError, Geometry, Operation, Promise, padding};
 
 /// Error numbers of Linux, used on every system.
 pub(crate) const EINVAL: u32 = 22;
@@ -10,9 +10,12 @@ pub(crate) const EOPNOTSUPP: u32 = 95;
 pub(crate) const EIO: u32 = 5;
 pub(crate) const EROFS: u32 = 30;
 
-/// Returns the blocks of an operation. A flush and an eviction have none.
+/// Returns the blocks of an operation, with its padding. A flush and an eviction have none.
 pub(crate) fn range_of(operation: &Operation) -> Option<BlockRange> {
     match operation {
+        Operation::Write { range, promise: Promise::Padded, .. } => {
+            Some(BlockRange::new(range.start, range.count + padding(*range)))
+        }
         Operation::Write { range, .. }
         | Operation::Read { range, .. }
         | Operation::WriteZeroes { range }
@@ -39,6 +42,9 @@ pub(crate) fn check(operation: &Operation, geometry: &Geometry) -> Result<(), De
         _ if end > geometry.blocks => Err(DeviceError::Errno(EINVAL)),
         Operation::Trim { .. } if !geometry.trims => Err(DeviceError::Errno(EOPNOTSUPP)),
         Operation::Write { promise: Promise::Durable, .. } if !geometry.durable_writes => {
+            Err(DeviceError::Errno(EOPNOTSUPP))
+        }
+        Operation::Write { promise: Promise::Padded, .. } if !geometry.large_folios => {
             Err(DeviceError::Errno(EOPNOTSUPP))
         }
         _ => Ok(()),

@@ -6,10 +6,11 @@ use crate::file_options::{Access, FileOptions};
 use crate::first_space;
 use crate::open_error::{DeviceOpenError, open_error};
 use crate::sys;
+use crate::zeroes::zeroes;
 use base::{BLOCK_SIZE, BlockRange};
-use nvme_plan::{DeviceError, Geometry, Operation, Promise};
+use nvme_plan::{DeviceError, Geometry, Operation, Promise, padding};
 use std::fs::File;
-use std::io::{self, Seek, SeekFrom};
+use std::io::{self, IoSlice, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -198,11 +199,27 @@ impl NamespaceFile {
             self.tell_refusal(*range, DeviceError::NoSpace);
             return Some(Err(DeviceError::NoSpace));
         }
-        let Operation::Write { range, bytes, promise: Promise::Cached } = operation else { return None };
+        let Operation::Write { range, bytes, promise: promise @ (Promise::Cached | Promise::Padded) } = operation
+        else {
+            return None;
+        };
         let Some(cached) = &self.cached else { return Some(Err(DeviceError::Errno(EROFS))) };
-        let written = cached.write_all_at(bytes, offset(*range));
+        let written = match promise {
+            Promise::Padded => write_padded(cached, bytes, *range),
+            _ => cached.write_all_at(bytes, offset(*range)),
+        };
         Some(written.map_err(|error| sys::device_error(&error, operation)))
     }
+}
+
+/// Writes the bytes and their padding with one system call. If that is short, the rest follows without padding.
+fn write_padded(file: &File, bytes: &[u8], range: BlockRange) -> io::Result<()> {
+    let pieces = [bytes, &zeroes()[..padding(range) as usize * BLOCK_SIZE]].map(IoSlice::new);
+    let written = match rustix::io::pwritev(file, &pieces, offset(range)) {
+        Err(rustix::io::Errno::INTR) => 0,
+        result => result?.min(bytes.len()),
+    };
+    file.write_all_at(&bytes[written..], offset(range) + written as u64)
 }
 
 /// Returns the position of the range in bytes.
@@ -235,6 +252,7 @@ fn geometry(
         transfer_max: TRANSFER_MAX,
         in_flight_max: options.in_flight_max,
         durable_write_is_one_command: sys::forces_unit_access(file) != Some(false),
+        large_folios: direct && !is_device && sys::has_large_folios(file),
         ..Geometry::of_file(blocks)
     };
     if is_device {

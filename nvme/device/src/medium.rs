@@ -24,7 +24,12 @@ pub(crate) fn contents_of(bytes: &[u8]) -> Contents {
 #[cfg(feature = "sim")]
 pub(crate) fn written(operation: &Operation) -> Vec<Contents> {
     match operation {
-        Operation::Write { bytes, .. } => bytes.chunks_exact(BLOCK_SIZE).map(contents_of).collect(),
+        Operation::Write { bytes, .. } => {
+            let mut blocks: Vec<Contents> = bytes.chunks_exact(BLOCK_SIZE).map(contents_of).collect();
+            let with_padding = crate::check::range_of(operation).expect("a write has a range");
+            blocks.resize(with_padding.count as usize, None);
+            blocks
+        }
         Operation::WriteZeroes { range } | Operation::Trim { range } => vec![None; range.count as usize],
         Operation::Read { .. } | Operation::Flush | Operation::Evict { .. } | Operation::Grow { .. } => Vec::new(),
     }

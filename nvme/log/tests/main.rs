@@ -9,6 +9,7 @@ mod faults;
 mod journal_decay;
 mod limits;
 mod model;
+mod padding;
 mod reads;
 mod recording;
 mod scale;

@@ -5,12 +5,15 @@
 //! until it is complete. This crate knows neither files nor partitions.
 //!
 //! Invariant: a device may complete the requests in flight in any order. If one request must come after another, the
-//! log waits for the completion of the first. The one exception is the flush behind a write with `Promise::Flushed`.
+//! log waits for the completion of the first. The exceptions are the flush behind a write with `Promise::Flushed`,
+//! and the zeroes of `Promise::Padded`, which are written before `submit` returns.
 //! Tests: `nvme/device/tests` runs one suite over all implementations.
 #![forbid(unsafe_code)]
 
+mod folio;
 mod status;
 
+pub use folio::{FOLIO_BLOCKS, padding, place_in_folio};
 pub use status::NvmeStatus;
 
 use arena::{Buffer, BufferRef, Dma};
@@ -62,6 +65,16 @@ pub enum Promise {
     /// The data is in the kernel's page cache or in the device's volatile cache, for `durability = "cache"`. For a
     /// file, `submit` itself writes the data to the page cache (nvme/README.md#commit-policy).
     Cached,
+    /// As `Cached`, and `submit` also writes zeroes to the blocks of `padding` behind the range. They must be unused, and
+    /// the request that fills them must be submitted later. Only for devices with `Geometry::large_folios`.
+    Padded,
+}
+
+impl Promise {
+    /// Returns whether a file gets the write through the page cache.
+    pub fn is_cached(self) -> bool {
+        matches!(self, Promise::Cached | Promise::Padded)
+    }
 }
 
 /// An operation on a namespace. No range is empty, and the buffer is as long as the range. Its address and length are
@@ -179,6 +192,8 @@ pub struct Geometry {
     pub direct_write_from: usize,
     /// The first write to a block is slow, so new rings must be filled with zeroes (nvme/README.md rule 13).
     pub needs_zeroed_rings: bool,
+    /// `Promise::Padded` is supported, and makes the following writes cheaper (nvme/README.md#large-folios).
+    pub large_folios: bool,
 }
 
 impl Geometry {
@@ -196,6 +211,7 @@ impl Geometry {
             reads_beside_commits: false,
             direct_write_from: 16 * 1024,
             needs_zeroed_rings: true,
+            large_folios: false,
         }
     }
 

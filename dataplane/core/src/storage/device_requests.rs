@@ -83,7 +83,7 @@ impl<N: Namespace> DeviceRequests<N> {
         }
         let reads = self.plan.iter().filter(|request| matches!(request.operation, Operation::Read { .. }));
         self.reads.extend(reads.map(|request| (request.token, now.monotonic)));
-        let taken = self.namespace.submit_plan(now, &mut self.plan);
+        let taken = submit_plan(&mut self.namespace, now, &mut self.plan);
         self.in_flight += taken;
         taken
     }
@@ -91,7 +91,7 @@ impl<N: Namespace> DeviceRequests<N> {
     /// Submits background requests. A write of a copy-out costs its submitter 70 to 115 us in the kernel, which was the
     /// 99th percentile of a produce when these requests went before the answers.
     pub(crate) fn submit_background(&mut self, now: Now) -> usize {
-        let taken = self.namespace.submit_plan(now, &mut self.background);
+        let taken = submit_plan(&mut self.namespace, now, &mut self.background);
         self.in_flight += taken;
         taken
     }
@@ -167,14 +167,28 @@ impl<N: Namespace> DeviceRequests<N> {
     }
 }
 
+/// Returns how many requests the device took. A write that has to wait loses its padding: a later write in the other
+/// plan may overtake it, and the zeroes would then replace that one's bytes.
+fn submit_plan(namespace: &mut impl Namespace, now: Now, plan: &mut Plan) -> usize {
+    let taken = namespace.submit_plan(now, plan);
+    for request in plan {
+        if let Operation::Write { promise: promise @ Promise::Padded, .. } = &mut request.operation {
+            *promise = Promise::Cached;
+        }
+    }
+    taken
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use base::counters::heap_words;
-    use base::{CoreId, WallMillis};
+    use base::{BLOCK_SIZE, Block, BlockRange, CoreId, WallMillis};
     use nvme_plan::{Class, DeviceRequest, Geometry};
 
-    /// Takes every request and completes none.
+    const QUEUE_DEPTH: usize = 4;
+
+    /// Takes requests until its queue is full, and completes none.
     #[derive(Default)]
     struct Silent(Vec<Class>);
 
@@ -184,6 +198,9 @@ mod tests {
         }
 
         fn submit(&mut self, _: Now, request: DeviceRequest) -> Result<(), DeviceRequest> {
+            if self.0.len() == QUEUE_DEPTH {
+                return Err(request);
+            }
             self.0.push(request.class);
             Ok(())
         }
@@ -198,6 +215,24 @@ mod tests {
 
         fn next_deadline(&self) -> Option<Monotonic> {
             None
+        }
+    }
+
+    #[test]
+    fn a_write_that_waits_for_the_queue_loses_its_padding() {
+        let now = Now { monotonic: Monotonic(1), wall: WallMillis(1) };
+        let full = Silent(vec![Class::Commit; QUEUE_DEPTH]);
+        let mut requests = DeviceRequests::new(full, CoreCounters::new(heap_words(1), CoreId(0)));
+        let padded = || {
+            let bytes = arena::BufferRef::from_vec(vec![1; BLOCK_SIZE]);
+            let operation = Operation::Write { range: BlockRange::new(Block(0), 1), bytes, promise: Promise::Padded };
+            DeviceRequest { token: Token(0), class: Class::Commit, deadline: None, operation }
+        };
+        requests.plan().push_back(padded());
+        requests.background().push_back(padded());
+        assert_eq!(requests.submit(now) + requests.submit_background(now), 0);
+        for plan in [&requests.plan, &requests.background] {
+            assert!(matches!(plan[0].operation, Operation::Write { promise: Promise::Cached, .. }));
         }
     }
 

@@ -12,6 +12,7 @@ mod tests;
 pub use events::{EventKind, RecordedEvent, RecordedOperation, RecordedRun};
 pub use images::{CrashImage, CrashImages, ImageOptions};
 
+use crate::check::range_of;
 use crate::medium::written;
 use base::{Monotonic, Now};
 use nvme_plan::{Completion, DeviceError, DeviceRequest, Geometry, Namespace, Operation, Promise, Token};
@@ -71,7 +72,7 @@ fn recorded(operation: &Operation) -> Option<RecordedOperation> {
         Operation::Read { .. } | Operation::Evict { .. } => return None,
         Operation::Flush => return Some(RecordedOperation::Flush),
         Operation::Grow { range } => return Some(RecordedOperation::Grow { range: *range }),
-        Operation::Write { range, promise, .. } => (*range, *promise),
+        Operation::Write { promise, .. } => (range_of(operation)?, *promise),
         Operation::WriteZeroes { range } | Operation::Trim { range } => (*range, Promise::Accepted),
     };
     Some(RecordedOperation::Write { range, promise, contents: written(operation) })

@@ -84,6 +84,7 @@ impl State {
             grows: options.grows,
             transfer_max: options.transfer_max,
             in_flight_max: options.in_flight_max,
+            large_folios: true,
             ..Geometry::of_file(medium.blocks())
         };
         State {
@@ -157,7 +158,7 @@ impl State {
         self.advance(now.monotonic);
         let checked = check(&request.operation, &self.geometry);
         self.assert_disjoint(&request.operation);
-        let cached = matches!(request.operation, Operation::Write { promise: Promise::Cached, .. });
+        let cached = matches!(request.operation, Operation::Write { promise, .. } if promise.is_cached());
         let fate = match checked {
             Err(error) => Fate::Fails(error),
             Ok(()) => self.draw_fate(&request.operation),
@@ -203,7 +204,11 @@ impl State {
         // A commit that timed out is overwritten, although the device may still write it. The last one of the two may
         // win.
         for other in self.operating.iter().filter(|o| writes(&o.operation) && !o.abandoned) {
-            let in_flight = range_of(&other.operation).expect("a write has a range");
+            let in_flight = match &other.operation {
+                // Its padding was written when it was submitted.
+                Operation::Write { range, .. } => *range,
+                operation => range_of(operation).expect("a write has a range"),
+            };
             assert!(!range.overlaps(in_flight), "a write to {range} while {in_flight} is in flight");
         }
     }
@@ -233,8 +238,9 @@ impl State {
             Operation::Grow { .. } if faults.growth_refused.strikes(random) => {
                 (InjectedFault::GrowthRefused, DeviceError::NoSpace)
             }
-            Operation::Write { range, .. } | Operation::WriteZeroes { range } => {
-                return self.draw_write_fate(*range, flushes(operation));
+            Operation::Write { .. } | Operation::WriteZeroes { .. } => {
+                let range = range_of(operation).expect("a write has a range");
+                return self.draw_write_fate(range, flushes(operation));
             }
             _ => return Fate::Normal,
         };
@@ -444,10 +450,11 @@ impl State {
         if result.is_ok() {
             self.reported += 1;
             match &done.operation {
-                Operation::Write { range, .. } | Operation::WriteZeroes { range } => {
+                Operation::Write { .. } | Operation::WriteZeroes { .. } => {
+                    let range = range_of(&done.operation).expect("a write has a range");
                     let landed = match done.fate {
                         Fate::Misdirected(start) => BlockRange::new(start, range.count),
-                        _ => *range,
+                        _ => range,
                     };
                     self.cache.report(landed, done.id, self.reported);
                 }

@@ -80,6 +80,7 @@ impl Connection {
             reads_beside_commits: true,
             direct_write_from: DIRECT_WRITE_FROM,
             needs_zeroed_rings: false,
+            large_folios: false,
         }
     }
 

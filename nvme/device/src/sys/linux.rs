@@ -14,6 +14,9 @@ use std::path::{Path, PathBuf};
 /// Largest number of pieces in one call (UIO_MAXIOV).
 const PIECES_MAX: usize = 1024;
 
+/// The first version of Linux whose ext4 uses large folios. No interface tells whether a file has them.
+const EXT4_LARGE_FOLIOS_SINCE: (u32, u32) = (6, 16);
+
 /// A write can be durable by itself (RWF_DSYNC).
 pub(crate) const DURABLE_WRITES: bool = true;
 
@@ -188,6 +191,22 @@ fn one_command(base: &Path) -> Option<bool> {
     Some(fua == "1" || queue_attribute(base, "write_cache").as_deref() == Some("write through"))
 }
 
+/// Returns whether writes to the file get large folios, and never wait while the device reads such a folio. They do wait
+/// if the device needs *stable writes*, for example to compute a checksum.
+pub(crate) fn has_large_folios(file: &File) -> bool {
+    let Ok(metadata) = file.metadata() else { return false };
+    let is_ext4 = rustix::fs::fstatfs(file).is_ok_and(|facts| facts.f_type == libc::EXT4_SUPER_MAGIC);
+    let version = kernel_version(&rustix::system::uname().release().to_string_lossy());
+    let stable_writes = queue_attribute(&sysfs_folder(metadata.dev()), "stable_writes");
+    is_ext4 && version >= Some(EXT4_LARGE_FOLIOS_SINCE) && stable_writes.as_deref() == Some("0")
+}
+
+/// Parses the first two numbers of a release such as `6.16.3-1-generic`.
+fn kernel_version(release: &str) -> Option<(u32, u32)> {
+    let mut numbers = release.split(|letter: char| !letter.is_ascii_digit()).map(|number| number.parse().ok());
+    Some((numbers.next()??, numbers.next()??))
+}
+
 fn sysfs_folder(device: u64) -> PathBuf {
     format!("/sys/dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device)).into()
 }
@@ -213,6 +232,13 @@ mod tests {
         assert_eq!(find_holder(locks, "fe:00:99"), Some(13));
         assert_eq!(find_holder(locks, "fe:00:9"), None);
         assert_eq!(find_holder("garbage\n1: FLOCK\n", "fe:00:9"), None);
+    }
+
+    #[test]
+    fn versions_of_the_kernel_are_compared_as_numbers() {
+        assert!(kernel_version("6.8.0-45-generic") < Some(EXT4_LARGE_FOLIOS_SINCE));
+        assert_eq!(kernel_version("6.16-rc1"), Some((6, 16)));
+        assert_eq!(kernel_version("custom"), None);
     }
 
     #[test]

@@ -87,6 +87,10 @@ pub(crate) fn block_device(_file: &File) -> io::Result<BlockDevice> {
     Ok(BlockDevice { volatile_write_cache: true, trims: false, logical_block: 512 })
 }
 
+pub(crate) fn has_large_folios(_file: &File) -> bool {
+    false
+}
+
 pub(crate) fn forces_unit_access(_file: &File) -> Option<bool> {
     None
 }

@@ -127,6 +127,7 @@ pub fn range(start: u64, count: u32) -> BlockRange {
 pub fn run_all(open: impl Fn(u64) -> Rig) {
     single_operations(&mut open(64));
     promises(&mut open(64));
+    padding_ends_with_its_folio(&mut open(64));
     places_outside_are_refused(&mut open(64));
     growth(&mut open(64));
     a_full_device_gives_requests_back(&mut open(2048));
@@ -174,6 +175,18 @@ fn promises(rig: &mut Rig) {
         rig.write(range(1, 40), version, Promise::Flushed);
         assert_eq!(&rig.read(range(1, 40))[..], &rig.pattern(range(1, 40), version)[..]);
     }
+}
+
+fn padding_ends_with_its_folio(rig: &mut Rig) {
+    for block in [31, 32] {
+        rig.write(range(block, 1), 1, Promise::Accepted);
+    }
+    let bytes = rig.pattern(range(15, 3), 2);
+    let (_, result) = rig.run(Operation::Write { range: range(15, 3), bytes, promise: Promise::Padded });
+    assert_eq!(result.is_ok(), rig.namespace.geometry().large_folios, "{result:?}");
+    assert_eq!(rig.read(range(15, 3))[..] == rig.pattern(range(15, 3), 2)[..], result.is_ok());
+    assert_eq!(rig.read(range(31, 1)).iter().all(|byte| *byte == 0), result.is_ok());
+    assert_eq!(&rig.read(range(32, 1))[..], &rig.pattern(range(32, 1), 1)[..]);
 }
 
 fn places_outside_are_refused(rig: &mut Rig) {

@@ -175,6 +175,7 @@ impl DeviceRequests {
         mut purpose: impl FnMut(BlockRange) -> Purpose,
     ) -> u32 {
         assert!(bytes.len().is_multiple_of(BLOCK_SIZE) && !bytes.is_empty());
+        assert!(promise != Promise::Padded || class == Class::Commit, "later writes overtake other classes");
         let step = self.transfer_max as usize * BLOCK_SIZE;
         let mut count = 0;
         for from in (0..bytes.len()).step_by(step) {

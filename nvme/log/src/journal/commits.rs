@@ -18,12 +18,18 @@ pub struct CommitPolicy {
     pub volatile_write_cache: bool,
     /// A write that is durable by itself is possible, and faster than a write and a flush.
     pub durable_writes: bool,
+    pub large_folios: bool,
 }
 
 impl CommitPolicy {
     pub fn new(durability: Durability, geometry: &Geometry, durable_writes: bool) -> CommitPolicy {
         let (volatile_write_cache, possible) = (geometry.volatile_write_cache, geometry.durable_writes);
-        CommitPolicy { durability, volatile_write_cache, durable_writes: durable_writes && possible }
+        CommitPolicy {
+            durability,
+            volatile_write_cache,
+            durable_writes: durable_writes && possible,
+            large_folios: geometry.large_folios,
+        }
     }
 
     /// Number of commits that may be in flight.
@@ -53,6 +59,8 @@ pub struct ClosedCommit {
     pub bytes: BufferRef,
     pub effects: Vec<CommitEffect>,
     pub needs_flush: bool,
+    /// The commit begins a new folio, and the rest of that folio is unused.
+    pub can_pad: bool,
 }
 
 /// A commit that the device was given.
@@ -147,12 +155,13 @@ impl Commits {
     /// Gives the next commit to the device.
     pub fn submit_next(&mut self, now: Now, requests: &mut DeviceRequests) {
         let Some(commit) = self.closed.pop_front() else { return };
-        let ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush } = commit;
+        let ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, can_pad } = commit;
         let (promise, flush) = match self.policy.promise(needs_flush) {
             Promise::Flushed if wrap.is_none() && requests.is_one_transfer(&bytes) => {
                 (Promise::Flushed, Flush::WithWrite)
             }
             Promise::Flushed => (Promise::Accepted, Flush::Follows),
+            Promise::Cached if can_pad && self.policy.large_folios => (Promise::Padded, Flush::NotNeeded),
             promise => (promise, Flush::NotNeeded),
         };
         let mut write =
@@ -262,7 +271,7 @@ mod tests {
     use std::time::Duration;
 
     fn policy(durability: Durability, volatile_write_cache: bool, durable_writes: bool) -> CommitPolicy {
-        CommitPolicy { durability, volatile_write_cache, durable_writes }
+        CommitPolicy { durability, volatile_write_cache, durable_writes, large_folios: false }
     }
 
     #[test]
@@ -287,7 +296,15 @@ mod tests {
     fn commit(sequence: u64, blocks: usize, wraps: bool) -> ClosedCommit {
         let bytes = |blocks| BufferRef::from_vec(vec![0; blocks * BLOCK_SIZE]);
         let wrap = wraps.then(|| (Block(90), bytes(1)));
-        ClosedCommit { sequence, wrap, start: Block(10), bytes: bytes(blocks), effects: Vec::new(), needs_flush: true }
+        ClosedCommit {
+            sequence,
+            wrap,
+            start: Block(10),
+            bytes: bytes(blocks),
+            effects: Vec::new(),
+            needs_flush: true,
+            can_pad: false,
+        }
     }
 
     /// Returns the requests as (first block, promise). A flush has no promise.

@@ -386,8 +386,17 @@ impl Journal {
         self.buffers.on_closed(len, open.buffer);
         self.stated = header.flushed;
         let (sequence, effects, needs_flush) = (header.sequence, open.effects, open.needs_flush);
-        self.commits.push(ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush });
+        let can_pad = self.can_pad(BlockRange::new(start, blocks as u32));
+        self.commits.push(ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, can_pad });
         true
+    }
+
+    /// Returns whether the newest commit may be padded. That is so only in the first lap of the ring: nothing lies ahead
+    /// of it then, and the folios stay for later laps. The padding avoids the blocks that `ring_zeroes.rs` writes, and the
+    /// mark in the last one.
+    fn can_pad(&self, commit: BlockRange) -> bool {
+        let padding = u64::from(nvme_plan::padding(commit));
+        padding > 0 && self.next.position + padding < self.unwritten_from.unwrap_or(self.ring_blocks)
     }
 
     fn block(&self, at: u64) -> Block {

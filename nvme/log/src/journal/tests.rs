@@ -17,7 +17,12 @@ struct Fixture {
 
 impl Fixture {
     fn new(ring_blocks: u64) -> Fixture {
-        let policy = CommitPolicy { durability: Durability::Flush, volatile_write_cache: false, durable_writes: false };
+        let policy = CommitPolicy {
+            durability: Durability::Flush,
+            volatile_write_cache: false,
+            durable_writes: false,
+            large_folios: false,
+        };
         let start = JournalMark::first(LaneId(0), Generation(1), 10);
         let delay = Duration::from_millis(2);
         Fixture {

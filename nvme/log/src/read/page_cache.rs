@@ -4,7 +4,9 @@
 //! page cache wait for all O_DIRECT transfers of the file (`inode_dio_wait` in ext4). So a copy-out with O_DIRECT
 //! would stop the loop at its next commit, until the device has answered.
 
+use crate::api::LogSlot;
 use crate::device::device_requests::DeviceRequests;
+use crate::write::busy_logs::BusyLogs;
 use base::{Block, Durability};
 use nvme_format::region::RegionMap;
 use nvme_plan::Promise;
@@ -38,6 +40,8 @@ pub struct PageCache {
     is_flushing: bool,
     /// Requests in flight that evict.
     evictions: u8,
+    /// `None` without large folios.
+    busy_logs: Option<BusyLogs>,
 }
 
 impl PageCache {
@@ -45,6 +49,15 @@ impl PageCache {
         let flush_max = (durability == Durability::Cache).then(|| UNFLUSHED_MAX / 2 / u64::from(cores.max(1)));
         let blocks_before_rings = NonZeroU32::new(map.rings.0 as u32).filter(|_| map.has_data_before_rings());
         PageCache { flush_max, blocks_before_rings, rings_end: map.rings_end(), ..PageCache::default() }
+    }
+
+    /// For a device with `Geometry::large_folios`.
+    pub fn use_large_folios(&mut self) {
+        self.busy_logs = self.is_used().then(BusyLogs::new);
+    }
+
+    pub fn uses_large_folios(&self) -> bool {
+        self.busy_logs.is_some()
     }
 
     pub fn is_used(&self) -> bool {
@@ -60,6 +73,14 @@ impl PageCache {
         Promise::Cached
     }
 
+    /// As `promise`, for a direct write. Those of a busy log are padded.
+    pub fn promise_direct(&mut self, slot: LogSlot, len: usize) -> Promise {
+        match self.promise(len) {
+            Promise::Cached if self.busy_logs.as_mut().is_some_and(|logs| logs.on_write(slot, len)) => Promise::Padded,
+            promise => promise,
+        }
+    }
+
     /// Returns whether the next flush is due at once. Large batches wait until it has begun.
     pub fn is_full(&self) -> bool {
         self.flush_max.is_some_and(|max| self.written >= max)
@@ -67,6 +88,7 @@ impl PageCache {
 
     pub fn on_flush_begun(&mut self) {
         (self.flushing, self.is_flushing) = (std::mem::take(&mut self.written), true);
+        self.busy_logs.iter_mut().for_each(BusyLogs::on_flush_begun);
     }
 
     /// Returns whether the store's periodic flush is in flight.

@@ -70,6 +70,9 @@ impl Store {
         let (cores, map, new_ring, geometry) = (seed.cores, seed.map, seed.new_ring, seed.geometry.clone());
         let LoadedStore { mut resources, checkpointer, tail_cache } = load(&mut seed, &options, arena);
         resources.page_cache = PageCache::new(options.durability, cores, &map);
+        if geometry.large_folios {
+            resources.page_cache.use_large_folios();
+        }
         let ring_zeroes = RingZeroes::new(new_ring, &mut resources.journal);
         Store {
             scrub: Scrub::new(seed.namespace, map, resources.numbers, &options),

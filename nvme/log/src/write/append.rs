@@ -426,8 +426,8 @@ impl AppendCall<'_> {
         if let JournalRecord::Partition(_, JournalChange::AppendDirect { done, .. }) = record.record {
             self.appender.spare_entries = done.entries;
         }
-        let bytes =
-            ExtentBytes { slot, from: write.range.start, promise: page_cache.promise(direct.len()), bytes: &direct };
+        let promise = page_cache.promise_direct(slot, direct.len());
+        let bytes = ExtentBytes { slot, from: write.range.start, promise, bytes: &direct };
         bytes.keep_in(read_cache.blocks_mut(), tenancy, memory);
         let writes =
             bytes.submit(self.now, Class::Commit, extent, requests, |write| Purpose::DirectWrite(write, version));

@@ -3,12 +3,13 @@
 
 use crate::api::LogSlot;
 use crate::device::device_requests::{ExtentWrite, Purpose};
+use crate::partition::extent::Extent;
 use crate::partition::log_bytes::CopyOutStep;
 use crate::resources::Resources;
 use crate::write::extent_bytes::ExtentBytes;
 use base::{BLOCK_SIZE, Now};
 use nvme_format::blob::IndexPlace;
-use nvme_plan::Class;
+use nvme_plan::{Class, FOLIO_BLOCKS, place_in_folio};
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
 const IN_FLIGHT_MAX: u32 = 16;
@@ -16,7 +17,7 @@ const IN_FLIGHT_MAX: u32 = 16;
 const BYTES_A_TURN: usize = 256 << 10;
 /// A write to the page cache takes the loop's own time, mostly for new pages. So it has this length, or a multiple
 /// of it in a turn that has appended much.
-const CACHED_STEP: usize = 64 << 10;
+const CACHED_STEP: usize = FOLIO_BLOCKS as usize * BLOCK_SIZE;
 /// For each byte that a turn appends, it may copy out this many bytes. That lets the copy-outs catch up.
 const CATCH_UP: usize = 4;
 
@@ -64,8 +65,11 @@ impl CopyOut {
         let (tenancy, from, buffer, index) = match step {
             CopyOutStep::Nothing => return false,
             CopyOutStep::Data { tenancy, range } => {
+                let mut len = (range.end - range.start) as usize;
+                if len == len_max && page_cache.uses_large_folios() {
+                    len -= past_folio(log.extent(tenancy).expect("an extent of this partition"), range.end);
+                }
                 // A full arena gets its memory back only through copy-outs, so they must not wait for it.
-                let len = (range.end - range.start) as usize;
                 let Some(mut buffer) = memory.allocate_large(len, len) else { return true };
                 log.copy(tenancy, range.start, &mut buffer);
                 (tenancy, range.start, buffer, None)
@@ -103,6 +107,13 @@ impl CopyOut {
             None => resources.copy_outs.push(write.slot),
         }
     }
+}
+
+/// Returns the bytes between the last boundary of a folio and the position `end`. A step that leaves them out lets the
+/// next one write whole folios (nvme/README.md#large-folios).
+fn past_folio(extent: &Extent, end: u64) -> usize {
+    let last = extent.state().blocks.range_at((end / BLOCK - 1) as u32, 1);
+    place_in_folio(last.end()) as usize * BLOCK_SIZE
 }
 
 /// The most bytes of one copy-out in this turn. Short steps are of no use while producers wait for room.

@@ -6,14 +6,15 @@ use crate::memory::Memory;
 use crate::partition::extent::Extent;
 use crate::read::block_cache::BlockCache;
 use arena::BufferRef;
-use base::{BLOCK_SIZE, Now, Tenancy};
-use nvme_plan::{Class, Promise};
+use base::{BLOCK_SIZE, BlockRange, Now, Tenancy};
+use nvme_plan::{Class, Promise, padding};
 
 /// Bytes for an extent of a partition, from its position `from` on.
 pub struct ExtentBytes<'a> {
     pub slot: LogSlot,
     pub from: u64,
     pub bytes: &'a BufferRef,
+    /// `Padded` becomes `Cached` where the extent lacks the blocks for the padding.
     pub promise: Promise,
 }
 
@@ -43,8 +44,18 @@ impl ExtentBytes<'_> {
             let write = ExtentWrite { slot, tenancy, from: range.start, to: range.end };
             let part = bytes.slice(done..done + blocks.bytes() as usize);
             done += part.len();
+            let promise = match promise {
+                Promise::Padded if !can_pad(extent, write.from, blocks) => Promise::Cached,
+                promise => promise,
+            };
             count += requests.write(now, class, blocks.start, &part, promise, |_| purpose(write));
         }
         count
     }
+}
+
+/// Returns whether a write has padding, and the extent goes on with those blocks. `from` is its position in the extent.
+fn can_pad(extent: &Extent, from: u64, blocks: BlockRange) -> bool {
+    let wanted = blocks.count + padding(blocks);
+    wanted > blocks.count && extent.state().blocks.range_at((from / BLOCK_SIZE as u64) as u32, wanted).count == wanted
 }

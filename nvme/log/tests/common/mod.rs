@@ -108,6 +108,8 @@ pub struct Node {
     pub zeroed: u64,
     /// Number of writes of core 0 that bypassed the page cache.
     pub uncached: usize,
+    /// The writes of core 0 with `Promise::Padded`.
+    pub padded: Vec<BlockRange>,
     /// The writes of core 0 in the order of their submission.
     pub writes: Vec<(Class, BlockRange)>,
     /// Bytes that core 0 has read and written in the background.
@@ -210,6 +212,7 @@ impl Node {
             now,
             zeroed: 0,
             uncached: 0,
+            padded: Vec::new(),
             writes: Vec::new(),
             background_bytes: 0,
         }
@@ -248,8 +251,12 @@ impl Node {
         }
         slab_pool.poll(now, &mut cores[0].plan);
         superblock_writer.poll(now, &mut cores[0].plan);
-        let is_uncached = |request: &&DeviceRequest| matches!(request.operation, Operation::Write { promise, .. } if promise != Promise::Cached);
+        let is_uncached = |request: &&DeviceRequest| matches!(request.operation, Operation::Write { promise, .. } if !promise.is_cached());
         self.uncached += cores[0].plan.iter().filter(is_uncached).count();
+        self.padded.extend(cores[0].plan.iter().filter_map(|request| match request.operation {
+            Operation::Write { range, promise: Promise::Padded, .. } => Some(range),
+            _ => None,
+        }));
         writes.extend(cores[0].plan.iter().filter_map(|request| match request.operation {
             Operation::Write { range, .. } | Operation::WriteZeroes { range } => Some((request.class, range)),
             _ => None,

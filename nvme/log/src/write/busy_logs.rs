@@ -1,0 +1,47 @@
+//! Finds the logs whose direct writes are worth padding (nvme/README.md#large-folios). Padding that no later write
+//! replaces before the next flush goes to the device in vain.
+
+use crate::api::LogSlot;
+use base::BLOCK_SIZE;
+use nvme_plan::FOLIO_BLOCKS;
+
+/// A busy log writes so many bytes between two flushes. A flush finds less than one folio of its padding.
+const BUSY_BYTES: usize = 4 * FOLIO_BLOCKS as usize * BLOCK_SIZE;
+/// Logs that share a place of the table reset each other's count. Then their writes get no padding.
+const PLACES: usize = 64;
+
+#[derive(Clone, Copy, Default)]
+struct Writer {
+    slot: Option<LogSlot>,
+    /// Bytes since the last flush began.
+    bytes: usize,
+    /// It was busy between the last two flushes.
+    was_busy: bool,
+}
+
+pub struct BusyLogs {
+    writers: Box<[Writer; PLACES]>,
+}
+
+impl BusyLogs {
+    pub fn new() -> BusyLogs {
+        BusyLogs { writers: Box::new([Writer::default(); PLACES]) }
+    }
+
+    /// Counts a write. Returns whether the log was busy before it.
+    pub fn on_write(&mut self, slot: LogSlot, len: usize) -> bool {
+        let writer = &mut self.writers[slot.index() % PLACES];
+        if writer.slot != Some(slot) {
+            *writer = Writer { slot: Some(slot), ..Writer::default() };
+        }
+        let is_busy = writer.was_busy || writer.bytes >= BUSY_BYTES;
+        writer.bytes += len;
+        is_busy
+    }
+
+    pub fn on_flush_begun(&mut self) {
+        for writer in self.writers.iter_mut() {
+            writer.was_busy = std::mem::take(&mut writer.bytes) >= BUSY_BYTES;
+        }
+    }
+}
