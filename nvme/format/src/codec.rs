@@ -16,6 +16,7 @@ pub trait Sink {
 }
 
 impl Sink for Vec<u8> {
+    #[inline(always)]
     fn put(&mut self, bytes: &[u8]) {
         self.extend_from_slice(bytes);
     }
@@ -24,6 +25,7 @@ impl Sink for Vec<u8> {
 /// Fills the slice from its start, and becomes the rest of it. The caller has computed the length before, so writing
 /// past the end is a bug.
 impl Sink for &mut [u8] {
+    #[inline(always)]
     fn put(&mut self, bytes: &[u8]) {
         let (filled, rest) = std::mem::take(self).split_at_mut(bytes.len());
         filled.copy_from_slice(bytes);
@@ -35,6 +37,7 @@ impl Sink for &mut [u8] {
 pub(crate) struct Length(pub usize);
 
 impl Sink for Length {
+    #[inline(always)]
     fn put(&mut self, bytes: &[u8]) {
         self.0 += bytes.len();
     }

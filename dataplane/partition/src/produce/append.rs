@@ -322,6 +322,7 @@ impl Appender {
 
     /// Checks the batch against the state of its producer (dataplane/README.md rule 10), and appends it. Returns the
     /// number of new bytes in the log, which is 0 for a duplicate. `None` if the store has no room now.
+    #[inline(always)]
     fn append(
         &mut self,
         context: &mut Context<'_>,
@@ -378,7 +379,7 @@ impl Appender {
     }
 
     /// Gives a batch that has passed all checks to the store.
-    #[inline]
+    #[inline(always)]
     fn write(
         &mut self,
         now: Now,

@@ -337,6 +337,7 @@ impl AppendCall<'_> {
     }
 
     /// Appends a batch through the journal. Returns the position of the batch.
+    #[inline(always)]
     fn append_inline(&mut self, incoming: &Incoming<'_>, buffer: Option<Buffer>) -> u64 {
         let Resources { partitions, numbers, space, journal, copy_outs, .. } = &mut *self.resources;
         let (slot, random) = (self.slot, &mut self.appender.random);
@@ -386,6 +387,7 @@ impl AppendCall<'_> {
     /// Writes the whole blocks of a batch to its extent, with the bytes before it that were not written yet. The
     /// journal record follows when they are written. `buffer` is from `direct_buffer`. Returns the position of the
     /// batch.
+    #[inline(never)]
     fn append_direct(&mut self, incoming: &Incoming<'_>, mut buffer: Buffer) -> u64 {
         let Resources { partitions, numbers, space, journal, requests, page_cache, read_cache, memory, .. } =
             &mut *self.resources;
