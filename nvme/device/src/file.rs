@@ -35,7 +35,7 @@ pub(crate) struct NamespaceFile {
     /// Carries all transfers except cached writes, and holds the lock. The kernel keeps the file open, and so locked,
     /// until the last transfer of a killed process has ended.
     file: File,
-    /// For `Promise::Cached`, through the page cache. A direct read of the same blocks first writes the cache to the
+    /// For cached writes, through the page cache. A direct read of the same blocks first writes the cache to the
     /// device. So a recovery sees what a killed process had only cached.
     cached: Option<File>,
     direct: bool,

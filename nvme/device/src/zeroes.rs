@@ -3,6 +3,9 @@
 #[repr(align(4096))]
 struct Zeroes([u8; 64 << 10]);
 
+const _: () =
+    assert!(size_of::<Zeroes>() >= nvme_plan::FOLIO_BLOCKS as usize * base::BLOCK_SIZE, "padding is one piece");
+
 /// Returns block-aligned zeroes.
 pub(crate) fn zeroes() -> &'static [u8] {
     static ZEROES: Zeroes = Zeroes([0; 64 << 10]);

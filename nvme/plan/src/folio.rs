@@ -1,9 +1,9 @@
 //! A *folio* is a run of pages that Linux allocates, dirties and frees as one. A write to the page cache gets a large
-//! folio only if it covers all of it (nvme/README.md#large-folios).
+//! folio only if it covers all of it (nvme/FOLIOS.md).
 
 use base::{Block, BlockRange};
 
-/// The size and the alignment of the folios that the log aims at: 64 KiB. Larger ones were not faster.
+/// The size and the alignment of the folios that the log aims at: 64 KiB.
 pub const FOLIO_BLOCKS: u32 = 16;
 
 /// Returns how many blocks of its folio come before `block`.

@@ -192,7 +192,7 @@ pub struct Geometry {
     pub direct_write_from: usize,
     /// The first write to a block is slow, so new rings must be filled with zeroes (nvme/README.md rule 13).
     pub needs_zeroed_rings: bool,
-    /// `Promise::Padded` is supported, and makes the following writes cheaper (nvme/README.md#large-folios).
+    /// `Promise::Padded` is supported, and makes the following writes cheaper (nvme/FOLIOS.md).
     pub large_folios: bool,
 }
 
@@ -222,7 +222,7 @@ impl Geometry {
 }
 
 /// The device of one core. Its functions never block, with one exception: on a file, `submit` itself copies the data
-/// of a `Promise::Cached` write to the kernel's page cache. This copy may block.
+/// of a cached or padded write to the kernel's page cache. This copy may block.
 pub trait Namespace {
     fn geometry(&self) -> &Geometry;
 

@@ -128,6 +128,7 @@ pub fn run_all(open: impl Fn(u64) -> Rig) {
     single_operations(&mut open(64));
     promises(&mut open(64));
     padding_ends_with_its_folio(&mut open(64));
+    any_write_replaces_padding(&mut open(64));
     places_outside_are_refused(&mut open(64));
     growth(&mut open(64));
     a_full_device_gives_requests_back(&mut open(2048));
@@ -187,6 +188,15 @@ fn padding_ends_with_its_folio(rig: &mut Rig) {
     assert_eq!(rig.read(range(15, 3))[..] == rig.pattern(range(15, 3), 2)[..], result.is_ok());
     assert_eq!(rig.read(range(31, 1)).iter().all(|byte| *byte == 0), result.is_ok());
     assert_eq!(&rig.read(range(32, 1))[..], &rig.pattern(range(32, 1), 1)[..]);
+}
+
+fn any_write_replaces_padding(rig: &mut Rig) {
+    let first = if rig.namespace.geometry().large_folios { Promise::Padded } else { Promise::Cached };
+    rig.write(range(16, 2), 1, first);
+    rig.write(range(18, 2), 1, Promise::Accepted);
+    rig.write(range(20, 2), 1, Promise::Cached);
+    assert_eq!(rig.run(Operation::Flush).1, Ok(()));
+    assert_eq!(&rig.read(range(16, 6))[..], &rig.pattern(range(16, 6), 1)[..]);
 }
 
 fn places_outside_are_refused(rig: &mut Rig) {

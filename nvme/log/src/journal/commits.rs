@@ -18,6 +18,7 @@ pub struct CommitPolicy {
     pub volatile_write_cache: bool,
     /// A write that is durable by itself is possible, and faster than a write and a flush.
     pub durable_writes: bool,
+    /// The device supports `Promise::Padded`.
     pub large_folios: bool,
 }
 

@@ -17,7 +17,7 @@ pub struct Quarantine {
     extents: IdMap<Tenancy, FreedExtent>,
     /// Each extent with the sequence of the commit that freed it.
     queue: VecDeque<(u64, Tenancy)>,
-    /// The same for blocks that were never written. They only wait for that commit.
+    /// The same for blocks that never got data. They only wait for that commit, which follows any padding in them.
     unwritten: VecDeque<(u64, BlockMap)>,
     /// The freed blocks whose commit has not completed yet, and the unwritten ones among them.
     announced: u64,

@@ -133,6 +133,9 @@ impl Store {
 
     /// The part of a turn for which nobody waits. The owner calls it when the responses have been sent, since copying
     /// bytes takes longer than a produce request.
+    ///
+    /// The plan may get direct writes too. So the owner must submit it before the plan of the next `poll`, or else remove
+    /// their padding (nvme/FOLIOS.md).
     pub fn poll_background(&mut self, now: Now, plan: &mut Plan, events: &mut Vec<LogEvent>) {
         let resources = &mut self.resources;
         let had_staged = resources.journal.has_staged();

@@ -1,11 +1,11 @@
-//! Finds the logs whose direct writes are worth padding (nvme/README.md#large-folios). Padding that no later write
+//! Finds the logs whose direct writes are worth padding (nvme/FOLIOS.md). Padding that no later write
 //! replaces before the next flush goes to the device in vain.
 
 use crate::api::LogSlot;
 use base::BLOCK_SIZE;
 use nvme_plan::FOLIO_BLOCKS;
 
-/// A busy log writes so many bytes between two flushes. A flush finds less than one folio of its padding.
+/// A busy log writes so many bytes between two flushes. So the zeroes that reach the device add less than a quarter.
 const BUSY_BYTES: usize = 4 * FOLIO_BLOCKS as usize * BLOCK_SIZE;
 /// Logs that share a place of the table reset each other's count. Then their writes get no padding.
 const PLACES: usize = 64;

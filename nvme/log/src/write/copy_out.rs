@@ -15,8 +15,8 @@ const BLOCK: u64 = BLOCK_SIZE as u64;
 const IN_FLIGHT_MAX: u32 = 16;
 /// A turn begins no further copy-out after it has copied so many bytes (dataplane/README.md rule 1).
 const BYTES_A_TURN: usize = 256 << 10;
-/// A write to the page cache takes the loop's own time, mostly for new pages. So it has this length, or a multiple
-/// of it in a turn that has appended much.
+/// A write to the page cache takes the loop's own time, mostly for new pages. So it has at most this length, or a
+/// multiple of it in a turn that has appended much.
 const CACHED_STEP: usize = FOLIO_BLOCKS as usize * BLOCK_SIZE;
 /// For each byte that a turn appends, it may copy out this many bytes. That lets the copy-outs catch up.
 const CATCH_UP: usize = 4;
@@ -110,7 +110,7 @@ impl CopyOut {
 }
 
 /// Returns the bytes between the last boundary of a folio and the position `end`. A step that leaves them out lets the
-/// next one write whole folios (nvme/README.md#large-folios).
+/// next one write whole folios (nvme/FOLIOS.md).
 fn past_folio(extent: &Extent, end: u64) -> usize {
     let last = extent.state().blocks.range_at((end / BLOCK - 1) as u32, 1);
     place_in_folio(last.end()) as usize * BLOCK_SIZE

@@ -1,7 +1,7 @@
 //! An extent of a partition: its sparse index, and how far its blocks were written.
 //!
 //! All positions count from the start of the extent, except `position` and `end`, which count from the start of the
-//! log. The blocks are written in order and once (nvme/README.md#write-once-blocks). Behind the data, a sealed extent
+//! log. Blocks get their data in order and once (nvme/README.md#write-once-blocks). Behind the data, a sealed extent
 //! has index blocks.
 
 mod given_up;
