@@ -79,7 +79,7 @@ pub(crate) fn next_skimmed<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Resu
     }
 }
 
-/// Decompresses the next record, or finds its error or the end of the batch.
+/// Decompresses the next record. Returns `None` after the last record, and an error for a malformed one.
 fn load_next<B: AsRef<[u8]>>(stream: &mut RecordStream<B>) -> Result<Option<RecordSummary>, StreamError> {
     if stream.is_at_end() {
         return stream.end().map(|()| None);

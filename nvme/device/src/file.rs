@@ -212,7 +212,8 @@ impl NamespaceFile {
     }
 }
 
-/// Writes the bytes and their padding with one system call. If that is short, the rest follows without padding.
+/// Writes the bytes and their padding with one system call. If the call writes only some of the bytes, a plain write
+/// adds the others without padding. Unlike `sys::write_pieces`, this function allocates no memory, so it suits the loop.
 fn write_padded(file: &File, bytes: &[u8], range: BlockRange) -> io::Result<()> {
     let pieces = [bytes, &zeroes()[..padding(range) as usize * BLOCK_SIZE]].map(IoSlice::new);
     let written = match rustix::io::pwritev(file, &pieces, offset(range)) {

@@ -5,8 +5,8 @@
 //! until it is complete. This crate knows neither files nor partitions.
 //!
 //! Invariant: a device may complete the requests in flight in any order. If one request must come after another, the
-//! log waits for the completion of the first. The exceptions are the flush behind a write with `Promise::Flushed`,
-//! and the zeroes of `Promise::Padded`, which are written before `submit` returns.
+//! log waits for the completion of the first. The device keeps an order in only two cases. With `Promise::Flushed`, it
+//! flushes after the write. With `Promise::Padded`, it writes the zeroes before `submit` returns.
 //! Tests: `nvme/device/tests` runs one suite over all implementations.
 #![forbid(unsafe_code)]
 

@@ -73,7 +73,7 @@ impl PageCache {
         Promise::Cached
     }
 
-    /// As `promise`, for a direct write. Those of a busy log are padded.
+    /// Chooses the promise for a direct write, and counts its bytes. The write is padded if `BusyLogs` finds its log busy.
     pub fn promise_direct(&mut self, slot: LogSlot, len: usize) -> Promise {
         match self.promise(len) {
             Promise::Cached if self.busy_logs.as_mut().is_some_and(|logs| logs.on_write(slot, len)) => Promise::Padded,

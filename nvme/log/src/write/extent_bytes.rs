@@ -54,7 +54,8 @@ impl ExtentBytes<'_> {
     }
 }
 
-/// Returns whether a write has padding, and the extent goes on with those blocks. `from` is its position in the extent.
+/// Returns whether a write needs padding, and all of that padding lies in the same extent. `from` is the write's position
+/// in the extent.
 fn can_pad(extent: &Extent, from: u64, blocks: BlockRange) -> bool {
     let wanted = blocks.count + padding(blocks);
     wanted > blocks.count && extent.state().blocks.range_at((from / BLOCK_SIZE as u64) as u32, wanted).count == wanted
