@@ -4,7 +4,7 @@ use crate::device::Device;
 use crate::file::{NamespaceFile, offset};
 use crate::sys;
 use base::{BLOCK_SIZE, BlockRange, Work};
-use std::io;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -73,13 +73,13 @@ impl Calibration {
         let file = self.file.descriptor();
         if self.spent == Duration::ZERO {
             // Only the first write may have to allocate space, so it is not measured.
-            sys::write_pieces(file, &[piece], at, false)?;
+            sys::write_pieces(file, &mut [IoSlice::new(piece)], at, false)?;
             file.sync_data()?;
         }
         let start = Instant::now();
-        sys::write_pieces(file, &[piece], at, true)?;
+        sys::write_pieces(file, &mut [IoSlice::new(piece)], at, true)?;
         let middle = Instant::now();
-        sys::write_pieces(file, &[piece], at, false)?;
+        sys::write_pieces(file, &mut [IoSlice::new(piece)], at, false)?;
         file.sync_data()?;
         self.durable.push(middle - start);
         self.flushed.push(middle.elapsed());

@@ -205,22 +205,14 @@ impl NamespaceFile {
         };
         let Some(cached) = &self.cached else { return Some(Err(DeviceError::Errno(EROFS))) };
         let written = match promise {
-            Promise::Padded => write_padded(cached, bytes, *range),
+            Promise::Padded => {
+                let pieces = [bytes, &zeroes()[..padding(*range) as usize * BLOCK_SIZE]];
+                sys::write_pieces(cached, &mut pieces.map(IoSlice::new), offset(*range), false)
+            }
             _ => cached.write_all_at(bytes, offset(*range)),
         };
         Some(written.map_err(|error| sys::device_error(&error, operation)))
     }
-}
-
-/// Writes the bytes and their padding with one system call. If the call writes only some of the bytes, a plain write
-/// adds the others without padding. Unlike `sys::write_pieces`, this function allocates no memory, so it suits the loop.
-fn write_padded(file: &File, bytes: &[u8], range: BlockRange) -> io::Result<()> {
-    let pieces = [bytes, &zeroes()[..padding(range) as usize * BLOCK_SIZE]].map(IoSlice::new);
-    let written = match rustix::io::pwritev(file, &pieces, offset(range)) {
-        Err(rustix::io::Errno::INTR) => 0,
-        result => result?.min(bytes.len()),
-    };
-    file.write_all_at(&bytes[written..], offset(range) + written as u64)
 }
 
 /// Returns the position of the range in bytes.

@@ -9,7 +9,7 @@ use crate::zeroes::{zero_pieces, zeroes};
 use base::BLOCK_SIZE;
 use rustix::fs::SeekFrom;
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
@@ -119,12 +119,12 @@ fn fill(file: &File, path: &Path, present: u64, bytes: u64) -> io::Result<()> {
         bytes,
         "the file system has no fallocate, so the new namespace is filled with zeroes first, which may take a while"
     );
-    sys::write_pieces(file, &[UNFINISHED], 0, true)?;
+    sys::write_pieces(file, &mut [IoSlice::new(UNFINISHED)], 0, true)?;
     let mut at = (present / BLOCK_SIZE as u64).max(1) * BLOCK_SIZE as u64;
     while at < bytes {
         let step = STEP.min(bytes - at);
-        sys::write_pieces(file, &zero_pieces(step), at, true)?;
+        sys::write_pieces(file, &mut zero_pieces(step), at, true)?;
         at += step;
     }
-    sys::write_pieces(file, &[&zeroes()[..BLOCK_SIZE]], 0, true)
+    sys::write_pieces(file, &mut [IoSlice::new(&zeroes()[..BLOCK_SIZE])], 0, true)
 }

@@ -15,7 +15,7 @@ use nvme_plan::{Class, Completion, DeviceRequest, Geometry, Namespace, Operation
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSlice};
 use std::mem;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -206,14 +206,14 @@ fn carry_out(file: &NamespaceFile, flusher: &File, task: Task) -> Outcome {
         Task::Write { at, bytes, promise } => {
             // SAFETY: the queue keeps the request until the thread answers.
             let bytes = unsafe { bytes.as_slice() };
-            sys::write_pieces(file.descriptor(), &[bytes], at, promise == Promise::Durable)?;
+            sys::write_pieces(file.descriptor(), &mut [IoSlice::new(bytes)], at, promise == Promise::Durable)?;
             if promise == Promise::Flushed { flusher.sync_data() } else { Ok(()) }
         }
         // SAFETY: the queue keeps the request until the thread answers.
         Task::Read { at, mut into } => file.descriptor().read_exact_at(unsafe { into.as_mut_slice() }, at),
         Task::Flush => flusher.sync_data(),
         Task::Evict { at, bytes } => sys::evict(file.descriptor(), at, bytes),
-        Task::WriteZeroes { at, bytes } => sys::write_pieces(file.descriptor(), &zero_pieces(bytes), at, false),
+        Task::WriteZeroes { at, bytes } => sys::write_pieces(file.descriptor(), &mut zero_pieces(bytes), at, false),
         Task::Trim { at, bytes } => sys::trim(file.descriptor(), at, bytes),
         Task::Grow { at, bytes } => {
             sys::allocate(file.descriptor(), at, bytes)?;
@@ -222,7 +222,7 @@ fn carry_out(file: &NamespaceFile, flusher: &File, task: Task) -> Outcome {
         }
         Task::Fill { at, bytes } => {
             let step = bytes.min(FILL_STEP);
-            sys::write_pieces(file.descriptor(), &zero_pieces(step), at, true)?;
+            sys::write_pieces(file.descriptor(), &mut zero_pieces(step), at, true)?;
             if step < bytes {
                 return Ok(Some(Task::Fill { at: at + step, bytes: bytes - step }));
             }

@@ -1,5 +1,7 @@
 //! Blocks of zeroes, for writing.
 
+use std::io::IoSlice;
+
 #[repr(align(4096))]
 struct Zeroes([u8; 64 << 10]);
 
@@ -14,12 +16,12 @@ pub(crate) fn zeroes() -> &'static [u8] {
 
 /// Returns the pieces of one write that consists of zeroes. Written zeroes make later writes fast. In holes and merely
 /// allocated space, a small write with a flush takes up to six times as long.
-pub(crate) fn zero_pieces(bytes: u64) -> Vec<&'static [u8]> {
+pub(crate) fn zero_pieces(bytes: u64) -> Vec<IoSlice<'static>> {
     let zeroes = zeroes();
-    let mut pieces = vec![zeroes; (bytes / zeroes.len() as u64) as usize];
+    let mut pieces = vec![IoSlice::new(zeroes); (bytes / zeroes.len() as u64) as usize];
     let rest = (bytes % zeroes.len() as u64) as usize;
     if rest > 0 {
-        pieces.push(&zeroes[..rest]);
+        pieces.push(IoSlice::new(&zeroes[..rest]));
     }
     pieces
 }

@@ -57,10 +57,9 @@ pub(crate) fn refuses_direct(error: &io::Error) -> bool {
 }
 
 /// Writes the pieces one after the other, beginning at `at`. `durable`: they are on the medium when the call returns.
-pub(crate) fn write_pieces(file: &File, pieces: &[&[u8]], mut at: u64, durable: bool) -> io::Result<()> {
+pub(crate) fn write_pieces(file: &File, pieces: &mut [IoSlice<'_>], mut at: u64, durable: bool) -> io::Result<()> {
     let flags = if durable { ReadWriteFlags::DSYNC } else { ReadWriteFlags::empty() };
-    let mut slices: Vec<IoSlice<'_>> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
-    let mut rest = &mut slices[..];
+    let mut rest = pieces;
     while !rest.is_empty() {
         let count = rest.len().min(PIECES_MAX);
         let written = match rustix::io::pwritev2(file, &rest[..count], at, flags) {

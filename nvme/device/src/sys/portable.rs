@@ -36,7 +36,7 @@ pub(crate) fn refuses_direct(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::Unsupported
 }
 
-pub(crate) fn write_pieces(file: &File, pieces: &[&[u8]], mut at: u64, durable: bool) -> io::Result<()> {
+pub(crate) fn write_pieces(file: &File, pieces: &mut [io::IoSlice<'_>], mut at: u64, durable: bool) -> io::Result<()> {
     for piece in pieces {
         file.write_all_at(piece, at)?;
         at += piece.len() as u64;
@@ -49,7 +49,7 @@ pub(crate) fn evict(_file: &File, _at: u64, _bytes: u64) -> io::Result<()> {
 }
 
 pub(crate) fn punch_hole(file: &File, at: u64, bytes: u64) -> io::Result<()> {
-    write_pieces(file, &crate::zeroes::zero_pieces(bytes), at, false)
+    write_pieces(file, &mut crate::zeroes::zero_pieces(bytes), at, false)
 }
 
 pub(crate) use punch_hole as trim;
