@@ -16,7 +16,8 @@ pub(crate) fn log_summary(shared: &Shared, superblock: &Superblock) {
     } else {
         let directory = std::path::absolute(&data.directory).unwrap_or_else(|_| data.directory.clone());
         tracing::info!(?directory, device = shared.device.to_string(), size_limit, "opened the data");
-        tracing::info!("{}", promise(data.durability));
+        let large_folios = (data.durability == Durability::Cache).then_some(geometry.large_folios);
+        tracing::info!(large_folios, "{}", promise(data.durability));
     }
     tracing::info!(cores = shared.plan.data.len(), cpus = ?shared.plan.data, "starting the data cores");
 }

@@ -60,8 +60,8 @@ pub struct ClosedCommit {
     pub bytes: BufferRef,
     pub effects: Vec<CommitEffect>,
     pub needs_flush: bool,
-    /// The commit begins a new folio, and the rest of that folio is unused.
-    pub can_pad: bool,
+    /// The policy pads, the commit begins a new folio, and the rest of that folio is unused.
+    pub is_padded: bool,
 }
 
 /// A commit that the device was given.
@@ -119,6 +119,11 @@ impl Commits {
         self.policy.durable_writes = durable_writes;
     }
 
+    /// Returns whether commits are padded where the ring allows it (nvme/FOLIOS.md).
+    pub fn pads(&self) -> bool {
+        self.policy.durability == Durability::Cache && self.policy.large_folios
+    }
+
     pub fn push(&mut self, commit: ClosedCommit) {
         self.closed.push_back(commit);
     }
@@ -156,13 +161,13 @@ impl Commits {
     /// Gives the next commit to the device.
     pub fn submit_next(&mut self, now: Now, requests: &mut DeviceRequests) {
         let Some(commit) = self.closed.pop_front() else { return };
-        let ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, can_pad } = commit;
+        let ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, is_padded } = commit;
         let (promise, flush) = match self.policy.promise(needs_flush) {
             Promise::Flushed if wrap.is_none() && requests.is_one_transfer(&bytes) => {
                 (Promise::Flushed, Flush::WithWrite)
             }
             Promise::Flushed => (Promise::Accepted, Flush::Follows),
-            Promise::Cached if can_pad && self.policy.large_folios => (Promise::Padded, Flush::NotNeeded),
+            Promise::Cached if is_padded => (Promise::Padded, Flush::NotNeeded),
             promise => (promise, Flush::NotNeeded),
         };
         let mut write =
@@ -304,7 +309,7 @@ mod tests {
             bytes: bytes(blocks),
             effects: Vec::new(),
             needs_flush: true,
-            can_pad: false,
+            is_padded: false,
         }
     }
 

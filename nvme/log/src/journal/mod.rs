@@ -386,8 +386,8 @@ impl Journal {
         self.buffers.on_closed(len, open.buffer);
         self.stated = header.flushed;
         let (sequence, effects, needs_flush) = (header.sequence, open.effects, open.needs_flush);
-        let can_pad = self.can_pad(BlockRange::new(start, blocks as u32));
-        self.commits.push(ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, can_pad });
+        let is_padded = self.commits.pads() && self.can_pad(BlockRange::new(start, blocks as u32));
+        self.commits.push(ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, is_padded });
         true
     }
 
