@@ -318,3 +318,39 @@ fn a_reader_reads_by_itself_after_a_late_read_ahead() {
     assert!(events.is_empty(), "{events:?}");
     assert_eq!(begun(&mut node).len(), 1, "only this read can tell whether the stretch is damaged");
 }
+
+#[test]
+fn a_guess_is_dropped_when_its_reader_has_come_first() {
+    let (mut node, slots) = filled(1, 200, &options(1));
+    let len = node.store().partition(slots[0]).size() as usize / 10;
+    for response in 0..3 {
+        let (now, from) = (node.now, LogPosition((response * len) as u64));
+        node.store().read_ahead(now, slots[0], ResponseBytes { from, len, ready: len });
+    }
+    node.turns(500);
+    assert_eq!([50, 70].map(|offset| is_cached(&mut node, slots[0], offset)), [false, true]);
+}
+
+/// Some responses end inside a stretch, which the reader then gets from the device. The blocks before it must not keep
+/// their room.
+#[test]
+fn reading_ahead_goes_on_for_responses_that_are_larger_than_its_room() {
+    const BATCHES: usize = 20;
+    let mut options = options(1);
+    options.store.read_cache = 2 << 20;
+    let (mut node, slots) = filled(6, 10 * BATCHES, &options);
+    let len = node.store().partition(slots[0]).size() as usize / 10;
+    for first in (0..8).map(|response| response * BATCHES) {
+        let (now, from) = (node.now, LogPosition((first / BATCHES * len) as u64));
+        slots.iter().for_each(|slot| node.store().read_ahead(now, *slot, ResponseBytes { from, len, ready: 0 }));
+        for slot in &slots {
+            node.turns(50);
+            for offset in first..first + BATCHES {
+                let upper = node.store().partition(*slot).end();
+                node.fetch(0, *slot, Offset(offset as i64), upper, 1).expect("it is there");
+            }
+        }
+        node.turns(50);
+    }
+    assert!(is_cached(&mut node, slots[0], 8 * BATCHES as i64 + 5), "the next response begins in memory");
+}

@@ -171,6 +171,8 @@ impl BlockCache {
             }
             return Some(blocks);
         }
+        // The reader has reached the end of this span, also if it has to get the other blocks from the device.
+        self.stop_awaiting((tenancy, span.first()));
         if !self.first_missing(tenancy, numbers.clone()).is_empty() {
             return None;
         }

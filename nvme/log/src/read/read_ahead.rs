@@ -6,6 +6,7 @@ use super::block_cache::AWAITED_TIME;
 use super::wanted_read::{LEFT_TO_APPENDS, numbers_of};
 use crate::api::{LogPosition, LogSlot, Stretch};
 use crate::device::device_requests::{BlockSpan, Purpose};
+use crate::partition::log_bytes::LogBytes;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, IdMap, Monotonic, Tenancy};
 use nvme_plan::{Class, Completion, Operation};
@@ -26,6 +27,26 @@ struct Wish {
     tenancy: Tenancy,
     numbers: Range<u32>,
     expires: Monotonic,
+}
+
+impl Wish {
+    /// A reader has reached these bytes of an extent. If the wish has some of them, it keeps only what follows.
+    fn skip(&mut self, tenancy: Tenancy, bytes: Range<u64>) {
+        let numbers = numbers_of(bytes.clone());
+        if self.tenancy == tenancy && self.numbers.start < numbers.end && numbers.start < self.numbers.end {
+            // The next stretch may begin in the last block.
+            self.numbers.start = (bytes.end / BLOCK_SIZE as u64) as u32;
+        }
+    }
+}
+
+/// The extents that hold these positions of a log, each with the range of its bytes.
+fn extent_ranges(log: &LogBytes, positions: Range<u64>) -> impl Iterator<Item = (Tenancy, Range<u64>)> {
+    let Range { start, end } = positions;
+    log.extents_at(positions).filter(move |_| start < end).map(move |extent| {
+        let bytes = start.saturating_sub(extent.position())..end.min(extent.end()) - extent.position();
+        (extent.state().tenancy, bytes)
+    })
 }
 
 /// The records of one partition in a response.
@@ -62,19 +83,29 @@ impl ReadAhead {
         let is_sequential = self.note_reader(now, slot, bytes);
         let share = resources.read_cache.blocks().awaited_max() / 2 / self.readers.len().max(1);
         let end = from + bytes.len as u64;
+        self.drop_guesses(log, from..end);
         let distance = if is_sequential { bytes.len.max(DISTANCE.min(share)) } else { 0 };
         let on_device = log.tail().first().map_or(log.end(), |piece| piece.position);
         let guessed = end..(end + distance as u64).min(on_device);
         for (wishes, positions) in [(&mut self.named, from + bytes.ready as u64..end), (&mut self.guessed, guessed)] {
-            for extent in log.extents_at(positions.clone()).filter(|_| !positions.is_empty()) {
-                let start = positions.start.saturating_sub(extent.position());
-                let numbers = numbers_of(start..positions.end.min(extent.end()) - extent.position());
-                let tenancy = extent.state().tenancy;
+            for (tenancy, bytes) in extent_ranges(log, positions) {
+                let numbers = numbers_of(bytes);
                 let start = resources.read_cache.blocks().first_missing(tenancy, numbers.clone()).start;
                 if start < numbers.end && wishes.len() < WISHES_MAX {
                     wishes.push_back(Wish { slot, tenancy, numbers: start..numbers.end, expires });
                 }
             }
+        }
+    }
+
+    /// A response names these positions, so they are no guess any more. A guess that stayed would be read when the reader
+    /// has passed it. Its blocks would then take the room of useful guesses for `AWAITED_TIME`.
+    fn drop_guesses(&mut self, log: &LogBytes, positions: Range<u64>) {
+        for (tenancy, bytes) in extent_ranges(log, positions) {
+            self.guessed.retain_mut(|wish| {
+                wish.skip(tenancy, bytes.start..bytes.end.next_multiple_of(BLOCK_SIZE as u64));
+                !wish.numbers.is_empty()
+            });
         }
     }
 
@@ -93,12 +124,8 @@ impl ReadAhead {
 
     /// A reader has come before its blocks were read ahead, and reads this stretch itself.
     pub fn on_overtaken(&mut self, stretch: &Stretch) {
-        let numbers = numbers_of(stretch.bytes());
         for wish in self.named.iter_mut().chain(&mut self.guessed) {
-            if wish.tenancy == stretch.tenancy && wish.numbers.start < numbers.end && numbers.start < wish.numbers.end {
-                // The next stretch may begin in the last block.
-                wish.numbers.start = (stretch.bytes().end / BLOCK_SIZE as u64) as u32;
-            }
+            wish.skip(stretch.tenancy, stretch.bytes());
         }
     }
 
