@@ -75,8 +75,8 @@ fn pieces_with_data(file: &File, piece_bytes: usize) -> io::Result<Vec<u64>> {
     Ok(positions)
 }
 
-/// Makes a buffer in `memory` that begins at a block boundary.
-fn aligned(memory: &mut Vec<u8>, bytes: usize) -> &mut [u8] {
+/// Makes a buffer of zeroes in `memory` that begins at a block boundary.
+pub fn aligned(memory: &mut Vec<u8>, bytes: usize) -> &mut [u8] {
     *memory = vec![0; bytes + BLOCK_SIZE];
     let start = memory.as_ptr().align_offset(BLOCK_SIZE);
     &mut memory[start..start + bytes]

@@ -2,18 +2,25 @@
 //! seconds. `perf/WORKLOADS.md#new-nodes` has the method.
 
 use crate::setup::{Arguments, BROKER_CORE, CLIENT_CORE, PARTITIONS, SIDES, TOPIC, produce, turns};
-use perf::compare::Comparison;
+use perf::compare::{Comparison, spread};
+use perf::direct_reader::aligned;
 use perf::nodes::process::{Process, prefixed};
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BaseSettings, BrokerOptions, BrokerProcess, Result, scratch_folder};
 use perf::{process, topics};
-use std::io::{BufRead, BufReader};
+use rustix::fs::{FallocateFlags, Mode, OFlags};
+use settings::NodeConfig;
+use std::fs::File;
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// After this time, a node has returned the memory that it needed for its start.
 const SETTLING: Duration = Duration::from_secs(12);
 const QUICK_SETTLING: Duration = Duration::from_secs(1);
+
+/// Bytes of one write of the plain writer.
+const ZEROES_STEP: usize = 4 << 20;
 
 /// The values of one figure by side, in the order of the rounds.
 type Values = [Vec<f64>; SIDES];
@@ -23,6 +30,9 @@ pub fn compare(arguments: &Arguments) -> Result<bool> {
     println!("| figure | old | new | ratio | old against itself | required |\n|---|--:|--:|---|---|---|");
     // A first start fills the journal with zeroes, which an older executable may not do. So it has no requirement.
     print_row("first start until ready, in ms", &in_turns(arguments, first_start)?, false)?;
+    let zeroing = spread(&(0..arguments.rounds).map(|_| plain_zeroes()).collect::<Result<Vec<_>>>()?);
+    let zeroing = zeroing.ok_or("no round was measured")?;
+    println!("| a plain writer fills a ring with zeroes, in ms | | {zeroing:.0} | | | |");
     let mut holds = print_row("`--ephemeral` until ready, in ms", &in_turns(arguments, ephemeral_start)?, true)?;
     holds &= print_row("resident memory of an idle node, in MiB", &idle_memory(arguments)?, true)?;
     // A node would inherit this CPU, so the figures in which it may use all CPUs come first.
@@ -53,11 +63,35 @@ fn programs(arguments: &Arguments) -> [&Path; SIDES] {
 fn in_turns(arguments: &Arguments, measure: fn(&Arguments, &Path) -> Result<f64>) -> Result<Values> {
     let mut values = Values::default();
     for side in turns(arguments.rounds) {
-        // The file system frees the space of the previous node now, and not while this one is measured.
-        rustix::fs::sync();
+        settle_disk()?;
         values[side].push(measure(arguments, programs(arguments)[side])?);
     }
     Ok(values)
+}
+
+/// Lets the disk free the space of the previous measurement now. On a virtual disk, that can delay the next flush of new
+/// data by tens of milliseconds.
+fn settle_disk() -> Result<()> {
+    let mut file = tempfile::tempfile()?;
+    rustix::fs::sync();
+    file.write_all(b"new data")?;
+    Ok(file.sync_all()?)
+}
+
+/// The time that the disk needs for the zeroes of one ring of the built-in size.
+fn plain_zeroes() -> Result<f64> {
+    let bytes = NodeConfig::laptop(&[])?.data.lane_ring;
+    let scratch = scratch_folder("zeroes")?;
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::DIRECT | OFlags::CLOEXEC;
+    let mut file = File::from(rustix::fs::open(scratch.path().join("ring"), flags, Mode::WUSR)?);
+    rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes)?;
+    let mut memory = Vec::new();
+    let zeroes = aligned(&mut memory, ZEROES_STEP);
+    settle_disk()?;
+    let began = Instant::now();
+    (0..bytes).step_by(ZEROES_STEP).try_for_each(|_| file.write_all(zeroes))?;
+    file.sync_data()?;
+    Ok(millis_since(began))
 }
 
 fn node_options(arguments: &Arguments, program: &Path) -> BrokerOptions {
