@@ -331,6 +331,18 @@ fn a_guess_is_dropped_when_its_reader_has_come_first() {
     assert_eq!([50, 70].map(|offset| is_cached(&mut node, slots[0], offset)), [false, true]);
 }
 
+#[test]
+fn a_guess_stays_when_another_reader_is_further_ahead() {
+    let (mut node, slots) = filled(1, 200, &options(1));
+    let len = node.store().partition(slots[0]).size() as usize / 20;
+    for response in [0, 1, 3] {
+        let (now, from) = (node.now, LogPosition((response * len) as u64));
+        node.store().read_ahead(now, slots[0], ResponseBytes { from, len, ready: len });
+    }
+    node.turns(500);
+    assert!(is_cached(&mut node, slots[0], 25));
+}
+
 /// Some responses end inside a stretch, which the reader then gets from the device. The blocks before it must not keep
 /// their room.
 #[test]

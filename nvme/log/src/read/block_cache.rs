@@ -171,7 +171,7 @@ impl BlockCache {
             }
             return Some(blocks);
         }
-        // The reader has reached the end of this span, also if it has to get the other blocks from the device.
+        // The reader has reached the end of this span, even if it has to get the other blocks from the device.
         self.stop_awaiting((tenancy, span.first()));
         if !self.first_missing(tenancy, numbers.clone()).is_empty() {
             return None;

@@ -29,17 +29,6 @@ struct Wish {
     expires: Monotonic,
 }
 
-impl Wish {
-    /// A reader has reached these bytes of an extent. If the wish has some of them, it keeps only what follows.
-    fn skip(&mut self, tenancy: Tenancy, bytes: Range<u64>) {
-        let numbers = numbers_of(bytes.clone());
-        if self.tenancy == tenancy && self.numbers.start < numbers.end && numbers.start < self.numbers.end {
-            // The next stretch may begin in the last block.
-            self.numbers.start = (bytes.end / BLOCK_SIZE as u64) as u32;
-        }
-    }
-}
-
 /// The extents that hold these positions of a log, each with the range of its bytes.
 fn extent_ranges(log: &LogBytes, positions: Range<u64>) -> impl Iterator<Item = (Tenancy, Range<u64>)> {
     let Range { start, end } = positions;
@@ -98,12 +87,16 @@ impl ReadAhead {
         }
     }
 
-    /// A response names these positions, so they are no guess any more. A guess that stayed would be read when the reader
+    /// A response names these positions, so they are no longer guesses. A guess that stayed would be read when the reader
     /// has passed it. Its blocks would then take the room of useful guesses for `AWAITED_TIME`.
     fn drop_guesses(&mut self, log: &LogBytes, positions: Range<u64>) {
         for (tenancy, bytes) in extent_ranges(log, positions) {
+            let numbers = numbers_of(bytes);
             self.guessed.retain_mut(|wish| {
-                wish.skip(tenancy, bytes.start..bytes.end.next_multiple_of(BLOCK_SIZE as u64));
+                // A guess that begins earlier is for another reader.
+                if wish.tenancy == tenancy && numbers.contains(&wish.numbers.start) {
+                    wish.numbers.start = numbers.end;
+                }
                 !wish.numbers.is_empty()
             });
         }
@@ -124,8 +117,12 @@ impl ReadAhead {
 
     /// A reader has come before its blocks were read ahead, and reads this stretch itself.
     pub fn on_overtaken(&mut self, stretch: &Stretch) {
+        let numbers = numbers_of(stretch.bytes());
         for wish in self.named.iter_mut().chain(&mut self.guessed) {
-            wish.skip(stretch.tenancy, stretch.bytes());
+            if wish.tenancy == stretch.tenancy && wish.numbers.start < numbers.end && numbers.start < wish.numbers.end {
+                // The next stretch may begin in the last block.
+                wish.numbers.start = (stretch.bytes().end / BLOCK_SIZE as u64) as u32;
+            }
         }
     }
 
