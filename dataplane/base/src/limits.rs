@@ -6,8 +6,8 @@ use std::time::Duration;
 
 const KIB: usize = 1 << 10;
 
-/// Bytes of a fetch response that are read into memory at once. The rest of the response is read while the client takes
-/// these (dataplane/README.md rule 5).
+/// Most bytes of a fetch response that are read into memory at once. The rest of the response is read while the client
+/// takes these (dataplane/README.md rule 5).
 pub const RESPONSE_WINDOW: usize = 256 * KIB;
 
 /// Largest size of a compressed batch after decompression, for a produce request and for all that read stored batches.

@@ -9,9 +9,9 @@ pub const FETCH_SESSION_ID_CORE_BITS: u32 = 8;
 /// `min.incremental.fetch.session.eviction.ms`.
 pub(crate) const FETCH_SESSION_IDLE_BEFORE_EVICTION: Duration = Duration::from_secs(120);
 
-/// Linux sends up to 64 KiB of whole TCP segments as one packet (GSO), which is at least this many bytes on loopback and at
-/// an MTU of 1,500. Windows are multiples of this size. Otherwise the last few bytes of each would cost another packet.
-const PACKET_BYTES: u32 = 63 << 10;
+/// Linux joins whole TCP segments into packets of up to 64 KiB (GSO). This many bytes fit into one such packet, on loopback
+/// and at an MTU of 1,500. Windows are multiples of this size, because a few more bytes would cost another packet.
+const PACKET_BYTES: u32 = 62 << 10;
 
 /// Records of a response are read into memory in windows of this size.
 pub(crate) const WINDOW_BYTES: u32 = base::limits::RESPONSE_WINDOW as u32 / PACKET_BYTES * PACKET_BYTES;
@@ -26,8 +26,9 @@ pub(crate) const WINDOW_RANGES_MAX: usize = 64;
 /// The window for a client whose socket was full. Most of a larger one would have to be dropped again.
 pub(crate) const WINDOW_BYTES_SLOW: u32 = PACKET_BYTES;
 
-/// The network gets at most this many bytes of a connection before it has sent them.
-pub(crate) const SEND_AHEAD_BYTES: usize = WINDOW_BYTES as usize;
+/// The network gets at most this many bytes of a connection before it has sent them. That is a window, and some room for
+/// the header of its response.
+pub(crate) const SEND_AHEAD_BYTES: usize = base::limits::RESPONSE_WINDOW;
 
 /// While a socket is full, the network keeps a copy of the next bytes to send, at most this many.
 pub const FULL_SOCKET_BYTES: usize = 4 << 10;

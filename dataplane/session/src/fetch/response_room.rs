@@ -2,7 +2,7 @@
 //! so it applies the client's limits, in the order of the request.
 
 use crate::limits::STORED_RANGES_MAX;
-use base::limits::RESPONSE_WINDOW;
+use crate::limits::WINDOW_BYTES;
 use handoff::FetchedRecords;
 
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +30,7 @@ impl ResponseRoom {
     }
 
     pub fn ready_left(&self) -> u32 {
-        RESPONSE_WINDOW.saturating_sub(self.in_memory) as u32
+        (WINDOW_BYTES as usize).saturating_sub(self.in_memory) as u32
     }
 
     pub fn ranges_left(&self) -> u32 {
