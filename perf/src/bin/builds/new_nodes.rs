@@ -8,7 +8,7 @@ use perf::nodes::process::{Process, prefixed};
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BaseSettings, BrokerOptions, BrokerProcess, Result, scratch_folder};
 use perf::{process, topics};
-use rustix::fs::{FallocateFlags, Mode, OFlags};
+use rustix::fs::{Advice, FallocateFlags, Mode, OFlags};
 use settings::NodeConfig;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -134,6 +134,10 @@ fn ephemeral_start(arguments: &Arguments, program: &Path) -> Result<f64> {
 
 /// The three nodes of a round settle at the same time.
 fn idle_memory(arguments: &Arguments) -> Result<Values> {
+    // Linux maps more code of a file that it has cached in larger folios, as after a copy. So both are read from the disk.
+    for program in programs(arguments) {
+        rustix::fs::fadvise(File::open(program)?, 0, None, Advice::DontNeed)?;
+    }
     let mut values = Values::default();
     for _ in 0..arguments.rounds {
         let mut nodes = Vec::new();
