@@ -42,7 +42,7 @@ use system_calls::SystemCalls;
 /// settings of `durability`. Fails when something takes 10 % more than the budget file allows.
 ///
 /// Further cases count all threads of the data plane, with `durability = "cache"`: a request with 50 batches of 1 KiB
-/// for 50 partitions, on one core and on four, for each batch; batches of 128 KiB with lz4 and with zstd, for each MB
+/// for 50 partitions, on one core and on four, for each batch; batches of 128 KiB with gzip, lz4 and zstd, for each MB
 /// of uncompressed records; a fetch that waits at the end of a log, with the produce request that wakes it; and fetches
 /// from the device, for each MB.
 ///

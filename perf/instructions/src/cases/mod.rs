@@ -19,9 +19,10 @@ use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerOptions, BrokerProcess, Result, scratch_folder};
 use perf::topics::prepare_topic;
 
-pub const CASES: [Case; 6] = [
+pub const CASES: [Case; 7] = [
     many_batches::case("50 batches, one core", 1),
     many_batches::case("50 batches, four cores", 4),
+    compressed::case("MB of gzip, produced", |node| compressed::prepare(node, Codec::Gzip)),
     compressed::case("MB of lz4, produced", |node| compressed::prepare(node, Codec::Lz4)),
     compressed::case("MB of zstd, produced", |node| compressed::prepare(node, Codec::Zstd)),
     fetch::AT_THE_END,
