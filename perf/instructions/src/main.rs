@@ -41,10 +41,10 @@ use system_calls::SystemCalls;
 /// at the same time, with records of 1 KiB; and batches of 64 KiB from 4 connections, for each MB. All with both
 /// settings of `durability`. Fails when something takes 10 % more than the budget file allows.
 ///
-/// Further cases count all threads of the data plane, with `durability = "cache"`: a request with 50 batches of 1 KiB
-/// for 50 partitions, on one core and on four, for each batch; batches of 128 KiB with gzip, lz4 and zstd, for each MB
-/// of uncompressed records; a fetch that waits at the end of a log, with the produce request that wakes it; and fetches
-/// from the device, for each MB.
+/// Further cases count all threads of the data plane, with `durability = "cache"`. A request with 50 batches of 1 KiB
+/// for 50 partitions is counted per batch, on one core and on four. Batches of 128 KiB with gzip, lz4 and zstd are
+/// counted per MB of uncompressed records. A fetch that waits at the end of a log is counted with the produce request
+/// that wakes it. Fetches from the device are counted per MB.
 ///
 /// With --over, it counts a busy node on a port instead, which has no budget (perf/PORTS.md).
 #[derive(Parser)]

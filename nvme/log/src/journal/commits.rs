@@ -119,7 +119,7 @@ impl Commits {
         self.policy.durable_writes = durable_writes;
     }
 
-    /// Returns whether commits are padded where the ring allows it (nvme/FOLIOS.md).
+    /// Returns whether the durability and the device allow padded commits (nvme/FOLIOS.md).
     pub fn pads(&self) -> bool {
         self.policy.durability == Durability::Cache && self.policy.large_folios
     }

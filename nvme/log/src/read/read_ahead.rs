@@ -87,13 +87,13 @@ impl ReadAhead {
         }
     }
 
-    /// A response names these positions, so they are no longer guesses. A guess that stayed would be read when the reader
-    /// has passed it. Its blocks would then take the room of useful guesses for `AWAITED_TIME`.
+    /// Removes the positions of a response from the guesses. Otherwise the store could read their blocks after the reader
+    /// has passed them. Those blocks would take the room of useful guesses for `AWAITED_TIME`.
     fn drop_guesses(&mut self, log: &LogBytes, positions: Range<u64>) {
         for (tenancy, bytes) in extent_ranges(log, positions) {
             let numbers = numbers_of(bytes);
             self.guessed.retain_mut(|wish| {
-                // A guess that begins earlier is for another reader.
+                // A guess that begins before the response stays, because a reader further behind needs it.
                 if wish.tenancy == tenancy && numbers.contains(&wish.numbers.start) {
                     wish.numbers.start = numbers.end;
                 }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 const SETTLING: Duration = Duration::from_secs(12);
 const QUICK_SETTLING: Duration = Duration::from_secs(1);
 
-/// Bytes of one write of the plain writer.
+/// `plain_zeroes` writes this many bytes with each system call.
 const ZEROES_STEP: usize = 4 << 20;
 
 /// The values of one figure by side, in the order of the rounds.
@@ -78,7 +78,7 @@ fn settle_disk() -> Result<()> {
     Ok(file.sync_all()?)
 }
 
-/// The time that the disk needs for the zeroes of one ring of the built-in size.
+/// Fills a new file with zeroes, and returns the milliseconds. The file is as large as the built-in `lane_ring`.
 fn plain_zeroes() -> Result<f64> {
     let bytes = NodeConfig::laptop(&[])?.data.lane_ring;
     let scratch = scratch_folder("zeroes")?;
@@ -134,7 +134,8 @@ fn ephemeral_start(arguments: &Arguments, program: &Path) -> Result<f64> {
 
 /// The three nodes of a round settle at the same time.
 fn idle_memory(arguments: &Arguments) -> Result<Values> {
-    // Linux maps more code of a file that it has cached in larger folios, as after a copy. So both are read from the disk.
+    // The page cache may hold a freshly copied executable in larger folios, which raises its resident memory. Dropping
+    // both executables from that cache makes them comparable.
     for program in programs(arguments) {
         rustix::fs::fadvise(File::open(program)?, 0, None, Advice::DontNeed)?;
     }
