@@ -63,9 +63,9 @@ impl<'a> RecordView<'a> {
     /// Reads the first record of `bytes`, and returns it with the bytes after it.
     #[inline(always)]
     pub fn decode(bytes: &'a [u8]) -> Result<(RecordView<'a>, &'a [u8]), RecordError> {
-        let (length, fields) = varint::read_i32(bytes)?;
-        let Ok(length) = usize::try_from(length) else { return Err(RecordError::NegativeLength) };
-        let Some((fields, rest)) = fields.split_at_checked(length) else { return Err(RecordError::Short) };
+        let (length, fields) = varint::read_length(bytes)?;
+        let Some(length) = length else { return Err(RecordError::NegativeLength) };
+        let Some((fields, rest)) = fields.split_at_checked(length as usize) else { return Err(RecordError::Short) };
         let size = bytes.len() - rest.len();
 
         let Some((attributes, fields)) = fields.split_first() else { return Err(RecordError::Short) };
@@ -73,19 +73,11 @@ impl<'a> RecordView<'a> {
         let (offset_delta, fields) = varint::read_i32(fields)?;
         let (key, fields) = nullable(fields)?;
         let (value, fields) = nullable(fields)?;
-        let (count, headers) = varint::read_i32(fields)?;
-        // Each header has at least two bytes. This check limits the loop below.
-        let Ok(headers_count) = u32::try_from(count) else { return Err(RecordError::Headers) };
-        if headers_count as usize > headers.len() {
-            return Err(RecordError::Headers);
-        }
-        let mut after = headers;
-        for _ in 0..headers_count {
-            (_, after) = decode_header(after)?;
-        }
-        if !after.is_empty() {
-            return Err(RecordError::Length);
-        }
+        let (headers_count, headers) = match fields {
+            // Most records have no headers.
+            [0, none @ ..] if none.is_empty() => (0, none),
+            _ => check_headers(fields)?,
+        };
         let attributes = *attributes;
         let view = RecordView { attributes, timestamp_delta, offset_delta, key, value, size, headers_count, headers };
         Ok((view, rest))
@@ -123,12 +115,26 @@ impl<'a> RecordView<'a> {
 /// Reads a length and that many bytes. As in Kafka, any negative length means null.
 #[inline(always)]
 fn nullable(fields: &[u8]) -> Result<(Option<&[u8]>, &[u8]), RecordError> {
-    let (length, fields) = varint::read_i32(fields)?;
-    let Ok(length) = usize::try_from(length) else { return Ok((None, fields)) };
-    let Some((bytes, fields)) = fields.split_at_checked(length) else { return Err(RecordError::Short) };
+    let (length, fields) = varint::read_length(fields)?;
+    let Some(length) = length else { return Ok((None, fields)) };
+    let Some((bytes, fields)) = fields.split_at_checked(length as usize) else { return Err(RecordError::Short) };
     Ok((Some(bytes), fields))
 }
 
+/// Checks the last fields of a record. Returns the number of headers, and their bytes.
+#[inline(always)]
+fn check_headers(fields: &[u8]) -> Result<(u32, &[u8]), RecordError> {
+    let (count, headers) = varint::read_length(fields)?;
+    // Each header has at least two bytes. This check limits the loop below.
+    let Some(count) = count.filter(|count| *count as usize <= headers.len()) else { return Err(RecordError::Headers) };
+    let mut after = headers;
+    for _ in 0..count {
+        (_, after) = decode_header(after)?;
+    }
+    if after.is_empty() { Ok((count, headers)) } else { Err(RecordError::Length) }
+}
+
+#[inline(always)]
 fn decode_header(fields: &[u8]) -> Result<(HeaderView<'_>, &[u8]), RecordError> {
     let (key, fields) = nullable(fields)?;
     let key = key.ok_or(RecordError::Headers)?;

@@ -5,29 +5,44 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VarintError;
 
-/// Reads the first number of `bytes`, and returns it with the bytes after it. Almost all numbers of a record have one
-/// byte. The lengths of a record of 64 bytes to 8 KiB have two.
+/// Reads the first number of `bytes`, and returns it with the bytes after it.
 #[inline(always)]
 pub(crate) fn read_i32(bytes: &[u8]) -> Result<(i32, &[u8]), VarintError> {
-    match bytes {
-        [byte @ ..0x80, rest @ ..] => return Ok((unzigzag(u64::from(*byte)) as i32, rest)),
-        [low, high @ ..0x80, rest @ ..] => {
-            return Ok((unzigzag(u64::from(low & 0x7F) | u64::from(*high) << 7) as i32, rest));
-        }
-        _ => {}
-    }
-    // As in Kafka, higher bits are dropped.
-    let (value, rest) = read_long(bytes, 5)?;
-    Ok((unzigzag(value & u64::from(u32::MAX)) as i32, rest))
+    let (value, rest) = read_encoded_i32(bytes)?;
+    Ok((unzigzag(value.into()) as i32, rest))
+}
+
+/// As `read_i32`, but returns `None` for a negative number. The lowest bit is the sign, so this takes fewer steps.
+#[inline(always)]
+pub(crate) fn read_length(bytes: &[u8]) -> Result<(Option<u32>, &[u8]), VarintError> {
+    let (value, rest) = read_encoded_i32(bytes)?;
+    Ok(((value & 1 == 0).then_some(value >> 1), rest))
 }
 
 #[inline(always)]
 pub(crate) fn read_i64(bytes: &[u8]) -> Result<(i64, &[u8]), VarintError> {
-    if let [byte @ ..0x80, rest @ ..] = bytes {
-        return Ok((unzigzag(u64::from(*byte)), rest));
-    }
-    let (value, rest) = read_long(bytes, 10)?;
+    let (value, rest) = read_encoded(bytes, 10)?;
     Ok((unzigzag(value), rest))
+}
+
+#[inline(always)]
+fn read_encoded_i32(bytes: &[u8]) -> Result<(u32, &[u8]), VarintError> {
+    let (value, rest) = read_encoded(bytes, 5)?;
+    // As in Kafka, higher bits are dropped.
+    Ok((value as u32, rest))
+}
+
+/// Returns a number in its zig-zag encoding. Almost all numbers of a record have one or two bytes.
+#[inline(always)]
+fn read_encoded(bytes: &[u8], size_max: usize) -> Result<(u64, &[u8]), VarintError> {
+    match bytes {
+        [byte @ ..0x80, rest @ ..] => Ok((u64::from(*byte), rest)),
+        [low, high @ ..0x80, rest @ ..] => Ok((u64::from(low & 0x7F) | u64::from(*high) << 7, rest)),
+        _ => {
+            std::hint::cold_path();
+            read_long(bytes, size_max)
+        }
+    }
 }
 
 #[inline(always)]
@@ -85,6 +100,7 @@ mod tests {
             assert_eq!(read_i64(&out), Ok((value, &[][..])));
             if let Ok(small) = i32::try_from(value) {
                 assert_eq!(read_i32(&out), Ok((small, &[][..])));
+                assert_eq!(read_length(&out), Ok((u32::try_from(small).ok(), &[][..])));
             }
         }
     }
@@ -97,5 +113,7 @@ mod tests {
         assert_eq!(read_i64(&[0xFF; 11]), Err(VarintError));
         // Encodings that are longer than needed are accepted.
         assert_eq!(read_i32(&[0x82, 0x00]), Ok((1, &[][..])));
+        // Bits above the 32nd are dropped.
+        assert_eq!(read_length(&[0x82, 0x80, 0x80, 0x80, 0x70]), Ok((Some(1), &[][..])));
     }
 }
