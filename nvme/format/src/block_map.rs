@@ -15,6 +15,8 @@ pub const RANGE_BYTES: u64 = 12;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BlockMap {
     runs: Vec<Run>,
+    /// The blocks of all runs. Each append asks for it, and a look at the last run would be a cache miss.
+    count: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +31,8 @@ impl BlockMap {
     /// Adds blocks at the end.
     pub fn push(&mut self, range: BlockRange) {
         debug_assert!(range.count > 0);
-        let number = self.count();
+        let number = self.count;
+        self.count += range.count;
         match self.runs.last_mut() {
             Some(last) if last.start.0 + u64::from(last.count) == range.start.0 => last.count += range.count,
             _ => self.runs.push(Run { start: range.start, number, count: range.count }),
@@ -38,7 +41,7 @@ impl BlockMap {
 
     /// The number of blocks.
     pub fn count(&self) -> u32 {
-        self.runs.last().map_or(0, |last| last.number + last.count)
+        self.count
     }
 
     pub fn bytes(&self) -> u64 {
@@ -82,6 +85,7 @@ impl BlockMap {
         if let Some(last) = self.runs.last_mut() {
             last.count = last.count.min(count - last.number);
         }
+        self.count = self.count.min(count);
         rest
     }
 }

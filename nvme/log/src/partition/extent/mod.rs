@@ -426,6 +426,11 @@ impl Extent {
     /// The last bytes of an active extent, which cannot be read from the device even when all whole blocks are written.
     pub fn tail_len(&self) -> u64 {
         let whole = self.writable_until();
+        if let Some(open) = self.open.as_ref().filter(|open| open.start <= whole) {
+            // Each append asks, and a look at the index would be a cache miss.
+            debug_assert_eq!(open.start, self.state.entries.last().map_or(0, IndexEntry::end));
+            return self.state.len - open.start;
+        }
         let last = self.state.entries.iter().rev().find(|entry| entry.end() <= whole);
         self.state.len - last.map_or(0, IndexEntry::end)
     }
