@@ -184,7 +184,7 @@ impl BlockCache {
             let count = (end.min(numbers.end) - number) as usize * BLOCK_SIZE;
             let from = &span.bytes()[(number - span.first()) as usize * BLOCK_SIZE..][..count];
             joined[(number - numbers.start) as usize * BLOCK_SIZE..][..count].copy_from_slice(from);
-            if end <= numbers.end {
+            if number > numbers.start && end <= numbers.end {
                 self.stop_awaiting((tenancy, span.first()));
             }
             number = end;
