@@ -9,15 +9,15 @@ use std::time::Duration;
 use std::{fs, io};
 
 /// The counters of some processes at one moment.
-pub(crate) struct CpuSample(BTreeMap<u32, ProcessSample>);
+pub struct CpuSample(BTreeMap<u32, ProcessSample>);
 
 impl CpuSample {
-    pub(crate) fn take(pids: &[u32]) -> io::Result<CpuSample> {
+    pub fn take(pids: &[u32]) -> io::Result<CpuSample> {
         pids.iter().map(|pid| Ok((*pid, ProcessSample::take(*pid)?))).collect::<io::Result<_>>().map(CpuSample)
     }
 
     /// What the processes have used since this sample. Fails if one has ended.
-    pub(crate) fn spent_since(&self) -> io::Result<Duration> {
+    pub fn spent_since(&self) -> io::Result<Duration> {
         let tick = Duration::from_secs(1) / rustix::param::clock_ticks_per_second() as u32;
         self.0.iter().map(|(pid, before)| Ok(ProcessSample::take(*pid)?.since(before, tick))).sum()
     }

@@ -8,7 +8,7 @@
 pub mod awake_cores;
 pub mod committed;
 pub mod compare;
-mod cpu_time;
+pub mod cpu_time;
 pub mod direct_reader;
 pub mod floor;
 pub mod loads;

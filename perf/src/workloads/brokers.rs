@@ -39,7 +39,8 @@ impl NodeContender {
             Box::new(Kafka::start_new(options)?)
         } else {
             let mut options = options.clone();
-            options.own.push(format!("durability=\"{}\"", side.name()));
+            let durability = if side.flushes() { "flush" } else { "cache" };
+            options.own.push(format!("durability=\"{durability}\""));
             Box::new(Pollux::start_new(&options)?)
         };
         Ok(NodeContender { side, paused: Some(PausedProcesses::begin(node.pids()?)?), node })
@@ -107,7 +108,7 @@ pub(super) struct MinimalContender {
 impl MinimalContender {
     pub fn start(side: Side, workload: &Workload, core: usize) -> Result<MinimalContender> {
         let options = MinimalOptions {
-            durability: if side == Side::MinimalFlush { Durability::Flush } else { Durability::Cache },
+            durability: if side.flushes() { Durability::Flush } else { Durability::Cache },
             core,
             partitions: workload.partitions.try_into()?,
             kept_batches: match workload.load {

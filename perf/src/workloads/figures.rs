@@ -16,10 +16,13 @@ pub(super) enum Side {
     MinimalCache,
     /// The minimal broker with the durability `flush`.
     MinimalFlush,
+    /// The executable of `--against` with the durability `cache`.
+    OldCache,
+    /// The executable of `--against` with the durability `flush`.
+    OldFlush,
 }
 
 impl Side {
-    /// For Pollux, this is the value of `durability`.
     pub fn name(self) -> &'static str {
         match self {
             Side::Kafka => "kafka",
@@ -27,15 +30,19 @@ impl Side {
             Side::Flush => "flush",
             Side::MinimalCache => "minimal cache",
             Side::MinimalFlush => "minimal flush",
+            Side::OldCache => "old cache",
+            Side::OldFlush => "old flush",
         }
+    }
+
+    /// Whether this side acknowledges only flushed records.
+    pub fn flushes(self) -> bool {
+        matches!(self, Side::Flush | Side::MinimalFlush | Side::OldFlush)
     }
 
     /// The minimal broker that promises what this side promises.
     pub fn minimal(self) -> Side {
-        match self {
-            Side::Kafka | Side::Cache | Side::MinimalCache => Side::MinimalCache,
-            Side::Flush | Side::MinimalFlush => Side::MinimalFlush,
-        }
+        if self.flushes() { Side::MinimalFlush } else { Side::MinimalCache }
     }
 }
 

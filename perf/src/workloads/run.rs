@@ -4,11 +4,12 @@ use super::brokers::{Contender, MinimalContender, NodeContender};
 use super::catalog::{self, Load, Workload};
 use super::clients::Clients;
 use super::figures::{Figures, Side};
-use super::table::{COUNTERS_HEADER, MINIMAL_HEADER, RATIOS_HEADER, Rounds, number};
+use super::table::{COUNTERS_HEADER, MINIMAL_HEADER, OLD_HEADER, RATIOS_HEADER, Rounds, number};
 use crate::nodes::{BaseSettings, BrokerOptions, Result, java};
 use crate::process;
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -41,6 +42,9 @@ pub struct WorkloadsArguments {
     /// Also measure a minimal broker, which estimates what the machine allows
     #[arg(long)]
     minimal: bool,
+    /// Compare with this executable of Pollux instead of Kafka. That shows no requirement
+    #[arg(long, value_name = "OLD", conflicts_with = "minimal")]
+    against: Option<PathBuf>,
     #[arg(long, default_value_t = 0)]
     broker_core: usize,
     #[arg(long, default_value_t = 1)]
@@ -61,18 +65,17 @@ impl WorkloadsArguments {
         let mut counters_rows = Vec::new();
         let mut minimal_rows = Vec::new();
         let mut missed = 0;
-        println!("{RATIOS_HEADER}");
+        println!("{}", if self.against.is_some() { OLD_HEADER } else { RATIOS_HEADER });
         // Workloads with the same settings share their brokers.
         for workloads in workloads.chunk_by(|a, b| retention_check_millis(a) == retention_check_millis(b)) {
-            let options = self.broker_options(workloads[0]);
-            let start = |side| NodeContender::start(side, &options);
-            let mut brokers = [start(Side::Kafka)?, start(Side::Cache)?, start(Side::Flush)?];
+            let mut brokers = self.start_nodes(&self.broker_options(workloads[0]))?;
             for workload in workloads {
                 let rounds = self.measure(workload, &mut brokers, &clients)?;
                 for row in rounds.ratio_rows(workload) {
                     println!("{}", row.text);
                     missed += row.missed;
                 }
+                rounds.old_rows(workload).iter().for_each(|row| println!("{row}"));
                 counters_rows.push(rounds.counters_row(workload));
                 minimal_rows.extend(rounds.minimal_rows(workload));
             }
@@ -106,6 +109,16 @@ impl WorkloadsArguments {
             base_settings: BaseSettings::Server,
             ..BrokerOptions::default()
         }
+    }
+
+    fn start_nodes(&self, options: &BrokerOptions) -> Result<Vec<NodeContender>> {
+        let old = BrokerOptions { program: self.against.clone(), ..options.clone() };
+        let nodes: &[(Side, &BrokerOptions)] = if self.against.is_some() {
+            &[(Side::OldCache, &old), (Side::Cache, options), (Side::OldFlush, &old), (Side::Flush, options)]
+        } else {
+            &[(Side::Kafka, options), (Side::Cache, options), (Side::Flush, options)]
+        };
+        nodes.iter().map(|(side, options)| NodeContender::start(*side, options)).collect()
     }
 
     fn measure(&self, workload: &Workload, nodes: &mut [NodeContender], clients: &Clients) -> Result<Rounds> {

@@ -14,6 +14,9 @@ pub(super) const COUNTERS_HEADER: &str = "\
 pub(super) const MINIMAL_HEADER: &str = "\
     | workload | figure | minimal broker / Kafka | required | Pollux / minimal broker |\n\
     |---|---|---|---|---|";
+pub(super) const OLD_HEADER: &str = "\
+    | workload | figure | new / old, `cache` | new / old, `flush` |\n\
+    |---|---|---|---|";
 
 /// The windows of one workload. Those with the same index belong to one round.
 #[derive(Default)]
@@ -81,6 +84,16 @@ impl Rounds {
             Some(format!("| {subject} | {to_kafka} | {limit} | {of_pollux:.2} |"))
         };
         workload.limits.iter().filter_map(row).collect()
+    }
+
+    /// A row for each figure, if another executable has run. `counters_row` has those that only Pollux has.
+    pub fn old_rows(&self, workload: &Workload) -> Vec<String> {
+        let row = |figure: Figure| {
+            let cache = self.ratios(Side::Cache, Side::OldCache, figure)?;
+            let flush = self.ratios(Side::Flush, Side::OldFlush, figure)?;
+            Some(format!("| `{}` | {} | {cache:.2} | {flush:.2} |", workload.name, figure.name()))
+        };
+        [Figure::Cpu, Figure::Rate, Figure::P50, Figure::P99, Figure::CatchUp].into_iter().filter_map(row).collect()
     }
 
     /// The values of `side` divided by those of `reference`, round by round.
@@ -168,6 +181,16 @@ mod tests {
         rounds.add(Side::MinimalCache, Figures::from([(Figure::Cpu, 5.0)]));
         let row = rounds.minimal_rows(workload("keys-100")).concat();
         assert!(row.ends_with("| **0.50** (0.50 to 0.50) | at most 0.4 | 1.20 (1.20 to 1.20) |"), "{row}");
+    }
+
+    #[test]
+    fn each_durability_is_compared_with_the_same_of_the_old_executable() {
+        let mut rounds = rounds(Figure::P99, &[[10.0, 6.0, 9.0]]);
+        assert!(rounds.old_rows(workload("keys-100")).is_empty());
+        rounds.add(Side::OldCache, Figures::from([(Figure::P99, 12.0)]));
+        rounds.add(Side::OldFlush, Figures::from([(Figure::P99, 3.0)]));
+        let row = "| `keys-100` | p99 in ms | 0.50 (0.50 to 0.50) | 3.00 (3.00 to 3.00) |";
+        assert_eq!(rounds.old_rows(workload("keys-100")), [row]);
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //! `perf/WORKLOADS.md#a-backlog-on-the-device` has the method.
 
 use crate::setup::{READ_RATIO_MIN, Setup, drop_from_page_cache, in_mib, verdict};
-use perf::compare::Comparison;
+use perf::compare::{Comparison, spread};
+use perf::cpu_time::CpuSample;
 use perf::direct_reader::DirectReader;
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerProcess, Result};
@@ -47,6 +48,7 @@ pub struct ColdReadOptions {
 /// One pass of the consumer or of the plain reader.
 struct Pass {
     mib_per_second: f64,
+    cpu_seconds: f64,
     /// Bytes from the device for each byte that was read.
     read_ratio: f64,
 }
@@ -55,10 +57,12 @@ impl Pass {
     /// Measures what these processes read. `read` gets so many bytes, and returns its seconds.
     fn measure(name: &str, pids: &[u32], bytes: u64, read: impl FnOnce() -> Result<f64>) -> Result<Pass> {
         let before = device_bytes_read(pids)?;
+        let cpu = CpuSample::take(pids)?;
         let mib_per_second = in_mib(bytes) / read()?;
+        let cpu_seconds = cpu.spent_since()?.as_secs_f64();
         let read_ratio = (device_bytes_read(pids)? - before) as f64 / bytes as f64;
         println!("  {name:12} {mib_per_second:6.0} MiB/s, {read_ratio:.3} device bytes per byte");
-        Ok(Pass { mib_per_second, read_ratio })
+        Ok(Pass { mib_per_second, cpu_seconds, read_ratio })
     }
 }
 
@@ -95,6 +99,9 @@ impl ColdReadOptions {
         let speeds = |passes: &[Pass]| passes.iter().map(|pass| pass.mib_per_second).collect::<Vec<_>>();
         let speed = Comparison::of_pairs("MiB/s", &speeds(&plain), &speeds(&consumed)).ok_or("no pair was measured")?;
         println!("  MiB/s of the plain reader {:.0}, of the consumer {:.0}", speed.reference, speed.subject);
+        let of_one_cpu: Vec<f64> = consumed.iter().map(|pass| in_mib(backlog_bytes) / pass.cpu_seconds).collect();
+        let of_one_cpu = spread(&of_one_cpu).ok_or("no pair was measured")?;
+        println!("  MiB for each second of the node's CPU time {of_one_cpu:.0}");
         let finding =
             format!("the consumer reaches {:.2} of the plain reader, at least {SPEED_RATIO_MIN}", speed.ratio);
         Ok(verdict(speed.ratio.median >= SPEED_RATIO_MIN, &finding))
