@@ -367,30 +367,43 @@ fn reading_ahead_goes_on_for_responses_that_are_larger_than_its_room() {
     assert!(is_cached(&mut node, slots[0], 8 * BATCHES as i64 + 5), "the next response begins in memory");
 }
 
+/// Returns the lengths of the first reads ahead on a core without commits. So many responses have `len` bytes each, with
+/// gaps of the same length.
+fn first_reads_ahead(read_cache: usize, responses: usize, len: usize) -> Vec<u64> {
+    let mut options = options(1);
+    options.store.read_cache = read_cache;
+    let (mut node, _) = filled(0, 0, &options);
+    let slot = node.create(7, LogConfig::default());
+    let bytes = batch(&mut Random::from_seed(1), 1, 900_000, node.now.wall);
+    for _ in 0..10 {
+        node.append(slot, &bytes, 0).expect("appended");
+        node.settle();
+    }
+    for _ in 0..3 {
+        node.now = advance(node.now, Duration::from_secs(1));
+        node.turns(100);
+    }
+    for response in 0..responses {
+        let (now, from) = (node.now, LogPosition((2 * response * len) as u64));
+        node.store().read_ahead(now, slot, ResponseBytes { from, len, ready: 0 });
+    }
+    let length = |request: &DeviceRequest| match &request.operation {
+        Operation::Read { range, .. } => Some(range.bytes()),
+        _ => None,
+    };
+    begun(&mut node).iter().filter_map(length).collect()
+}
+
 #[test]
 fn a_larger_cache_gets_longer_reads_ahead_but_no_more_bytes_in_flight() {
     for (read_cache, longest) in [(10 << 20, 256 << 10), (20 << 20, 480 << 10), (64 << 20, 480 << 10)] {
-        let mut options = options(1);
-        options.store.read_cache = read_cache;
-        let (mut node, _) = filled(0, 0, &options);
-        let slot = node.create(7, LogConfig::default());
-        let bytes = batch(&mut Random::from_seed(1), 1, 900_000, node.now.wall);
-        for _ in 0..10 {
-            node.append(slot, &bytes, 0).expect("appended");
-            node.settle();
-        }
-        for _ in 0..3 {
-            node.now = advance(node.now, Duration::from_secs(1));
-            node.turns(100);
-        }
-        let now = node.now;
-        node.store().read_ahead(now, slot, ResponseBytes { from: LogPosition(0), len: 8 << 20, ready: 0 });
-        let length = |request: &DeviceRequest| match &request.operation {
-            Operation::Read { range, .. } => range.bytes(),
-            _ => 0,
-        };
-        let lengths: Vec<u64> = begun(&mut node).iter().map(length).collect();
+        let lengths = first_reads_ahead(read_cache, 1, 8 << 20);
         assert_eq!(lengths.iter().max(), Some(&longest), "{read_cache}: {lengths:?}");
-        assert_eq!(lengths.len() as u64 * longest, 3840 << 10, "{read_cache}: {lengths:?}");
+        assert!((3 << 20..=3840 << 10).contains(&lengths.iter().sum::<u64>()), "{read_cache}: {lengths:?}");
     }
+}
+
+#[test]
+fn short_reads_ahead_fill_the_whole_queue() {
+    assert_eq!(first_reads_ahead(64 << 20, 30, 64 << 10).len(), 15);
 }

@@ -184,6 +184,7 @@ impl BlockCache {
             let count = (end.min(numbers.end) - number) as usize * BLOCK_SIZE;
             let from = &span.bytes()[(number - span.first()) as usize * BLOCK_SIZE..][..count];
             joined[(number - numbers.start) as usize * BLOCK_SIZE..][..count].copy_from_slice(from);
+            // The first span is not awaited any more.
             if number > numbers.start && end <= numbers.end {
                 self.stop_awaiting((tenancy, span.first()));
             }

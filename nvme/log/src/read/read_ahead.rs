@@ -2,7 +2,7 @@
 //! response, and for a sequential reader what its next fetch will get. Nobody learns of a failure here. The reader's
 //! own read then finds it.
 
-use super::block_cache::AWAITED_TIME;
+use super::block_cache::{AWAITED_TIME, BlockCache};
 use super::wanted_read::{LEFT_TO_APPENDS, numbers_of};
 use crate::api::{LogPosition, LogSlot, Stretch};
 use crate::device::device_requests::{BlockSpan, Purpose};
@@ -20,6 +20,16 @@ const WISHES_MAX: usize = 256;
 const READERS_MAX: usize = 4096;
 /// Wishes that one call looks at.
 const STEPS_MAX: usize = 64;
+/// Each place of the queue allows so many blocks in flight. The next commit may have to wait for all of them.
+const BLOCKS_A_PLACE: usize = 64;
+/// A longer read takes less CPU time for each byte. Eight of these fill 15 places.
+const LONG_READ_BLOCKS_MAX: usize = 120;
+
+/// Returns the most blocks of one read on a core without commits. A small cache gets shorter reads, so that it has room for
+/// about `depth` of them.
+pub fn long_read_blocks(depth: usize, cache: &BlockCache) -> u32 {
+    (cache.awaited_max() / depth / BLOCK_SIZE).clamp(BLOCKS_A_PLACE, LONG_READ_BLOCKS_MAX) as u32
+}
 
 /// Blocks of an extent that somebody will probably read.
 struct Wish {
@@ -145,7 +155,13 @@ impl ReadAhead {
         !self.named.is_empty() || !self.guessed.is_empty()
     }
 
-    /// Begins reads of at most `blocks_max` blocks, until `depth` are in flight or enough bytes wait for their readers.
+    /// Whether a queue of `depth` places takes another read.
+    fn has_place(&self, depth: usize, limits: ReadLimits) -> bool {
+        let blocks = self.in_flight_bytes / BLOCK_SIZE + limits.blocks as usize;
+        self.in_flight.len() < depth && (self.in_flight.is_empty() || blocks <= depth * BLOCKS_A_PLACE)
+    }
+
+    /// Begins reads until a queue of `depth` places is full, or enough bytes wait for their readers.
     pub fn submit(&mut self, now: Monotonic, depth: usize, limits: ReadLimits, resources: &mut Resources) {
         for _ in 0..STEPS_MAX {
             let is_named = !self.named.is_empty();
@@ -156,7 +172,7 @@ impl ReadAhead {
             // Guesses leave room for the responses of other readers.
             let cache = resources.read_cache.blocks();
             let bytes_max = if is_named { cache.awaited_max() } else { cache.awaited_max() / 2 };
-            let has_room = self.in_flight.len() < depth && cache.awaited_bytes() + self.in_flight_bytes < bytes_max;
+            let has_room = self.has_place(depth, limits) && cache.awaited_bytes() + self.in_flight_bytes < bytes_max;
             let goes_on = has_room && self.advance(&mut wish, limits, resources);
             if !wish.numbers.is_empty() {
                 let wishes = if is_named { &mut self.named } else { &mut self.guessed };

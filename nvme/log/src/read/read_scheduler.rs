@@ -1,7 +1,7 @@
 //! Gives reads to the device (nvme/README.md rule 14). Reads near the end of a log go before others, and few are in
 //! flight while a commit is. Consecutive stretches share a request, because they share blocks.
 
-use super::read_ahead::{ReadAhead, ReadLimits, ResponseBytes};
+use super::read_ahead::{ReadAhead, ReadLimits, ResponseBytes, long_read_blocks};
 use super::wanted_read::{LEFT_TO_APPENDS, Outcome, Reader, WantedRead, cached_stretch, extent_blocks};
 use super::wanted_read::{numbers_of, report_unreadable, take_stretch};
 use crate::api::{LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
@@ -20,10 +20,6 @@ const BESIDE_COMMITS: usize = 2;
 const ALONE: usize = 16;
 /// For so long after a commit, the core reads ahead as if the next one were in flight.
 const NEXT_COMMIT_WITHIN: Duration = Duration::from_millis(100);
-/// The blocks of one read ahead on a core without commits. A longer read takes less CPU time for each byte, but many
-/// disks take only 126 pages in one request.
-const ALONE_BLOCKS_MIN: usize = 64;
-const ALONE_BLOCKS_MAX: usize = 120;
 /// Distance from the end of a log within which a read is a tail read.
 const TAIL_BYTES: u64 = 1 << 20;
 /// After this many tail reads, another read goes first, so that it is not delayed for ever.
@@ -201,13 +197,13 @@ impl ReadScheduler {
     fn submit_ahead(&mut self, now: Now, resources: &mut Resources) {
         let commits = resources.journal.commits();
         let expects_commit = !commits.is_idle() || now.monotonic < commits.last_activity() + NEXT_COMMIT_WITHIN;
-        // In a deep queue, one place stays free for a reader that cannot wait.
-        let free_of = |places: usize| places.min(ALONE - 1).saturating_sub(self.in_flight);
         let (depth, blocks) = if expects_commit {
-            (free_of(self.beside_commits), READ_BLOCKS)
+            (self.beside_commits, READ_BLOCKS)
         } else {
-            queue_alone(free_of(ALONE), resources.read_cache.blocks().awaited_max())
+            (ALONE, long_read_blocks(ALONE, resources.read_cache.blocks()))
         };
+        // In a deep queue, one place stays free for a reader that cannot wait.
+        let depth = depth.min(ALONE - 1).saturating_sub(self.in_flight);
         let limits = ReadLimits { blocks, deadline: now.monotonic + self.time_max };
         self.ahead.submit(now.monotonic, depth, limits, resources);
     }
@@ -339,15 +335,6 @@ impl ReadScheduler {
         let delayed = self.delayed.first().map(|(at, _)| *at);
         self.memory_retry.filter(|_| self.in_flight + self.ahead.in_flight() == 0).into_iter().chain(delayed).min()
     }
-}
-
-/// Returns how many reads ahead a core without commits has in flight, and the blocks of each. The queue has so many free
-/// `places`, and the block cache has `room` bytes.
-fn queue_alone(places: usize, room: usize) -> (usize, u32) {
-    // A small cache gets short reads, so that it still has room for many.
-    let blocks = (room / ALONE / BLOCK_SIZE).clamp(ALONE_BLOCKS_MIN, ALONE_BLOCKS_MAX);
-    // Longer reads add no bytes in flight, because the next commit may have to wait for all of them.
-    (places * ALONE_BLOCKS_MIN / blocks, blocks as u32)
 }
 
 fn class_of(target: &ReadTarget, resources: &Resources) -> Class {
