@@ -42,7 +42,7 @@ pub struct WorkloadsArguments {
     /// Also measure a minimal broker, which estimates what the machine allows
     #[arg(long)]
     minimal: bool,
-    /// Compare with this executable of Pollux instead of Kafka. That shows no requirement
+    /// Compare with this executable of Pollux instead of Kafka. No requirement is checked
     #[arg(long, value_name = "OLD", conflicts_with = "minimal")]
     against: Option<PathBuf>,
     #[arg(long, default_value_t = 0)]

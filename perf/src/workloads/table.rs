@@ -86,7 +86,7 @@ impl Rounds {
         workload.limits.iter().filter_map(row).collect()
     }
 
-    /// A row for each figure, if another executable has run. `counters_row` has those that only Pollux has.
+    /// A row for each figure except the counters, if the executable of `--against` has run.
     pub fn old_rows(&self, workload: &Workload) -> Vec<String> {
         let row = |figure: Figure| {
             let cache = self.ratios(Side::Cache, Side::OldCache, figure)?;
