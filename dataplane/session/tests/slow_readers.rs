@@ -143,12 +143,16 @@ impl World {
 }
 
 fn fetch(correlation: i32) -> Vec<u8> {
+    fetch_of_version(11, correlation)
+}
+
+fn fetch_of_version(version: i16, correlation: i32) -> Vec<u8> {
     let partition = fetch_request::FetchPartition { partition_max_bytes: i32::MAX, ..Default::default() };
     let topic =
         fetch_request::FetchTopic { topic: KafkaString::from("t"), partitions: vec![partition], ..Default::default() };
     let request = FetchRequest { max_bytes: i32::MAX, topics: vec![topic], ..Default::default() };
     let mut out = BytesMut::new();
-    encode_request(&mut out, 11, correlation, Some("c"), &request).unwrap();
+    encode_request(&mut out, version, correlation, Some("c"), &request).unwrap();
     out.to_vec()
 }
 
@@ -193,6 +197,34 @@ fn a_consumer_that_does_not_read_keeps_no_records_in_memory_and_can_go_on_later(
         read_whole(&mut world, peer, usize::MAX);
     }
     assert!(FULL_SOCKET_BYTES <= 4096 && world.ended.is_empty(), "{:?}", world.ended);
+}
+
+/// The records end a response of version 11. In version 12, other bytes follow them.
+#[test]
+fn a_slow_client_that_has_finished_sending_gets_its_whole_response() {
+    let mut incomplete = Vec::new();
+    for version in [11, 12] {
+        for length in [1000, 66_000, 100_000, 190_000, 700_000] {
+            for (crumbs, finishes_in_turn) in [(5000, 0), (5000, 9), (usize::MAX, 0), (usize::MAX, 2)] {
+                let mut world = World { length, ..World::new() };
+                let mut peer = world.connect();
+                peer.write(&fetch_of_version(version, 1));
+                let mut all = Vec::new();
+                for turn in 0..2000 {
+                    if turn == finishes_in_turn {
+                        peer.finish();
+                    }
+                    world.turn();
+                    all.extend(peer.read_some(crumbs));
+                }
+                assert_eq!(peer.state(), PeerState::Finished);
+                if all.len() != 4 + i32::from_be_bytes(*all.first_chunk().unwrap()) as usize {
+                    incomplete.push((version, length, crumbs, finishes_in_turn));
+                }
+            }
+        }
+    }
+    assert_eq!(incomplete, []);
 }
 
 /// A fetch begins only when the client has taken the response before. Otherwise its records would be dropped from

@@ -326,7 +326,8 @@ impl Connection {
         if resumed {
             context.net.resume(self.stream);
         }
-        if self.peer_finished && self.responses.pending() == 0 {
+        // A closed stream would not take the records again that a full socket gives back.
+        if self.peer_finished && self.responses.pending() == 0 && !self.responses.has_records_in_network() {
             self.close(context.net, Close::AfterSending);
         }
         ConnectionStep::Read { resumed }
@@ -425,7 +426,8 @@ impl Connection {
         self.responses.has_more_to_send() || self.is_held_up()
     }
 
-    /// Ends the connection from our side. Responses that the network has are still sent.
+    /// Ends the connection from our side. Responses that the network has are still sent, up to the first records that
+    /// find the socket full.
     pub fn end<S: Streams>(&mut self, context: &mut Context<'_, S>, reason: EndReason) {
         if !self.is_closing {
             self.next_request = None;

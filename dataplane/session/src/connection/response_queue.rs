@@ -188,7 +188,13 @@ impl ResponseQueue {
 
     /// Requests whose response the network does not have yet.
     pub fn pending(&self) -> usize {
-        self.queue.len() + usize::from(!self.returned.is_empty())
+        let reads_returned = matches!(self.reading, Some((ReadFor::Returned, _)));
+        self.queue.len() + usize::from(reads_returned || !self.returned.is_empty())
+    }
+
+    /// Whether the network has records that it gives back if the next flush finds the socket full.
+    pub fn has_records_in_network(&self) -> bool {
+        self.in_network.iter().any(ResponsePart::is_cached)
     }
 
     /// The reply to a request is ready.
@@ -261,7 +267,7 @@ impl ResponseQueue {
         let Some(Place { state: PlaceState::Ready(Reply::Produced(produce)), .. }) = self.pop() else {
             unreachable!("the first response was written by its request")
         };
-        if !self.in_network.iter().any(ResponsePart::is_cached) {
+        if !self.has_records_in_network() {
             return SendStep::SendCopy(produce);
         }
         // If the network has to give back the records before this response, it gives back the response as well.
@@ -292,7 +298,7 @@ impl ResponseQueue {
     /// How many of the unsent bytes the network may give back. None if no records are among them, since only records
     /// take memory of the log.
     pub fn returnable_bytes(&mut self) -> usize {
-        if !self.in_network.iter().any(ResponsePart::is_cached) {
+        if !self.has_records_in_network() {
             self.in_network.clear();
         }
         self.in_network.iter().map(ResponsePart::len).sum()
@@ -454,12 +460,13 @@ mod tests {
             let ResponsePart::Stored(whole) = stored(length, 0) else { unreachable!("it is stored") };
             let ready = length.min(random.below(u64::from(length)) as u32 + 1);
             let held = ResponsePart::Cached(BufferRef::from_vec(letters(&whole.first(ready))), whole.first(ready));
-            let mut parts = VecDeque::from([bytes("head"), held, bytes("tail")]);
+            let tail = (seed % 2 == 0).then_some("tail");
+            let mut parts: VecDeque<_> = [bytes("head"), held].into_iter().chain(tail.map(bytes)).collect();
             if ready < length {
                 parts.insert(2, ResponsePart::Stored(whole.after(ready)));
             }
             queue.complete(number, Reply::Response(parts));
-            let expected = [b"head", &letters(&whole)[..], b"tail"].concat();
+            let expected = [b"head", &letters(&whole)[..], tail.unwrap_or("").as_bytes()].concat();
             let (mut network, mut arrived): (Vec<u8>, Vec<u8>) = (Vec::new(), Vec::new());
             let mut rounds = 0;
             while arrived.len() < expected.len() {
@@ -472,6 +479,7 @@ mod tests {
                         continue;
                     }
                     SendStep::Read(RecordsToRead { ranges, bytes_max }) => {
+                        assert_ne!(queue.pending(), 0, "seed {seed}: the connection must neither close nor move now");
                         let first = ranges[0].first(ranges[0].length.min(bytes_max));
                         let left = ranges[0].after(first.length);
                         let rest = Some(left).filter(|left| left.length > 0).into_iter();
