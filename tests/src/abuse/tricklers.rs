@@ -116,14 +116,20 @@ type SlowClient = fn(SocketAddr, &Shared, usize) -> Result<()>;
 /// Runs all slow clients at once for a while. Returns the highest use of memory and descriptors.
 fn attack(plan: &Plan, node: &Pollux, behaved: &RegularClient, address: SocketAddr) -> Result<(Held, Arc<Shared>)> {
     let shared = Arc::new(Shared::default());
-    let acts: [SlowClient; 5] = [trickle, churn, half_close, reset, never_read];
-    let threads = acts.map(|act| {
+    let acts: [(&str, SlowClient); 5] = [
+        ("sends single bytes", trickle),
+        ("opens and closes connections", churn),
+        ("closes its sending side", half_close),
+        ("resets connections", reset),
+        ("never reads", never_read),
+    ];
+    let threads = acts.map(|(name, act)| {
         let (own, connections) = (shared.clone(), plan.connections);
         std::thread::spawn(move || {
             let ended = act(address, &own, connections);
             // If one client fails, all stop.
             own.stop.store(true, Ordering::Release);
-            ended
+            ended.map_err(|fault| format!("the client that {name}: {fault}").into())
         })
     });
     let until = Instant::now() + plan.duration;
@@ -214,10 +220,13 @@ fn half_close(address: SocketAddr, shared: &Shared, _: usize) -> Result<()> {
         }
         connection.send(12, &fetch_request("large", 0, 0, 4 << 20, Duration::from_millis(100)))?;
         connection.stream().shutdown(Shutdown::Write)?;
-        for number in 0..HALF_CLOSED_REQUESTS {
-            connection.receive_kind(ApiKey::ApiVersions, 3, number as i32 + 1)?;
+        let local = connection.stream().local_addr()?;
+        let expected = std::iter::repeat_n((ApiKey::ApiVersions, 3), HALF_CLOSED_REQUESTS).chain([(ApiKey::Fetch, 12)]);
+        for (number, (api, version)) in (1..).zip(expected) {
+            connection
+                .receive_kind(api, version, number)
+                .map_err(|fault| format!("{local}, answer {number}: {fault}"))?;
         }
-        connection.receive_kind(ApiKey::Fetch, 12, HALF_CLOSED_REQUESTS as i32 + 1)?;
         match connection.receive_frame() {
             Err(CallError::Closed) => {}
             other => return Err(format!("after the end of sending and all answers: {other:?}").into()),
