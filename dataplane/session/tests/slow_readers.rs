@@ -199,6 +199,47 @@ fn a_consumer_that_does_not_read_keeps_no_records_in_memory_and_can_go_on_later(
     assert!(FULL_SOCKET_BYTES <= 4096 && world.ended.is_empty(), "{:?}", world.ended);
 }
 
+fn is_one_frame(bytes: &[u8]) -> bool {
+    bytes.first_chunk().is_some_and(|size| bytes.len() == 4 + i32::from_be_bytes(*size) as usize)
+}
+
+/// Reads until the node has closed the connection.
+fn read_to_end(world: &mut World, peer: &mut SimPeer) -> Vec<u8> {
+    let mut all = Vec::new();
+    for _ in 0..2000 {
+        world.turn();
+        all.extend(peer.read_some(5000));
+    }
+    assert_ne!(peer.state(), PeerState::Open);
+    all
+}
+
+#[test]
+fn a_malformed_request_does_not_cut_the_response_before_it() {
+    for length in [66_000, 100_000, 190_000] {
+        let mut world = World { length, ..World::new() };
+        let mut peer = world.connect();
+        peer.write(&[fetch(1), vec![0xff; 4]].concat());
+        assert!(is_one_frame(&read_to_end(&mut world, &mut peer)), "{length}");
+        assert!(matches!(world.ended[..], [EndReason::InvalidRequestSize { .. }]));
+    }
+}
+
+#[test]
+fn a_client_that_has_finished_sending_may_pause_before_its_last_bytes() {
+    // The socket takes all but the last bytes.
+    let mut world = World { length: (64 << 10) + 1000, ..World::new() };
+    let mut peer = world.connect();
+    peer.write(&fetch(1));
+    peer.finish();
+    world.settle();
+    let first = peer.read_some(100);
+    world.settle();
+    world.now.monotonic = world.now.monotonic + Duration::from_secs(120);
+    world.settle();
+    assert!(is_one_frame(&[first, read_to_end(&mut world, &mut peer)].concat()));
+}
+
 /// The records end a response of version 11. In version 12, other bytes follow them.
 #[test]
 fn a_slow_client_that_has_finished_sending_gets_its_whole_response() {
@@ -218,7 +259,7 @@ fn a_slow_client_that_has_finished_sending_gets_its_whole_response() {
                     all.extend(peer.read_some(crumbs));
                 }
                 assert_eq!(peer.state(), PeerState::Finished);
-                if all.len() != 4 + i32::from_be_bytes(*all.first_chunk().unwrap()) as usize {
+                if !is_one_frame(&all) {
                     incomplete.push((version, length, crumbs, finishes_in_turn));
                 }
             }

@@ -317,7 +317,7 @@ impl Connection {
         self.next_request = Some(request);
     }
 
-    /// Reads on from the client. If the client has finished and all its requests are answered, the connection closes.
+    /// Reads on from the client. If the client has finished and the socket has all responses, the connection closes.
     fn read_on<S: Streams>(&mut self, context: &mut Context<'_, S>) -> ConnectionStep {
         if !self.assembler.is_at_boundary() {
             self.note_frame_part(context.now, &mut context.effects.timers);
@@ -326,8 +326,7 @@ impl Connection {
         if resumed {
             context.net.resume(self.stream);
         }
-        // A closed stream would not take the records again that a full socket gives back.
-        if self.peer_finished && self.responses.pending() == 0 && !self.responses.has_records_in_network() {
+        if self.peer_finished && self.responses.pending() == 0 && context.net.queued(self.stream) == 0 {
             self.close(context.net, Close::AfterSending);
         }
         ConnectionStep::Read { resumed }
@@ -414,9 +413,12 @@ impl Connection {
         self.awaits_flush = false;
         let queued = context.net.queued(self.stream);
         if queued > 0 {
+            // A closed stream takes no more bytes, so what it gives back is lost. It keeps as much as can be unsent
+            // when a malformed request is read.
+            let kept = if self.is_closing { UNREAD_BYTES_MAX } else { FULL_SOCKET_BYTES };
             let returned = match self.responses.returnable_bytes() {
                 0 => 0,
-                bytes => context.net.truncate_queue(self.stream, FULL_SOCKET_BYTES.max(queued.saturating_sub(bytes))),
+                bytes => context.net.truncate_queue(self.stream, kept.max(queued.saturating_sub(bytes))),
             };
             self.responses.on_socket_full(returned);
             return false;
@@ -426,8 +428,8 @@ impl Connection {
         self.responses.has_more_to_send() || self.is_held_up()
     }
 
-    /// Ends the connection from our side. Responses that the network has are still sent, up to the first records that
-    /// find the socket full.
+    /// Ends the connection from our side. Responses that the network has are still sent. If they contain records
+    /// and the socket is full, only the next `UNREAD_BYTES_MAX` bytes are.
     pub fn end<S: Streams>(&mut self, context: &mut Context<'_, S>, reason: EndReason) {
         if !self.is_closing {
             self.next_request = None;

@@ -192,11 +192,6 @@ impl ResponseQueue {
         self.queue.len() + usize::from(reads_returned || !self.returned.is_empty())
     }
 
-    /// Whether the network has records that it gives back if the next flush finds the socket full.
-    pub fn has_records_in_network(&self) -> bool {
-        self.in_network.iter().any(ResponsePart::is_cached)
-    }
-
     /// The reply to a request is ready.
     pub fn complete(&mut self, number: ResponseNumber, reply: Reply) {
         let place = self.place(number);
@@ -267,7 +262,7 @@ impl ResponseQueue {
         let Some(Place { state: PlaceState::Ready(Reply::Produced(produce)), .. }) = self.pop() else {
             unreachable!("the first response was written by its request")
         };
-        if !self.has_records_in_network() {
+        if !self.in_network.iter().any(ResponsePart::is_cached) {
             return SendStep::SendCopy(produce);
         }
         // If the network has to give back the records before this response, it gives back the response as well.
@@ -298,7 +293,7 @@ impl ResponseQueue {
     /// How many of the unsent bytes the network may give back. None if no records are among them, since only records
     /// take memory of the log.
     pub fn returnable_bytes(&mut self) -> usize {
-        if !self.has_records_in_network() {
+        if !self.in_network.iter().any(ResponsePart::is_cached) {
             self.in_network.clear();
         }
         self.in_network.iter().map(ResponsePart::len).sum()
