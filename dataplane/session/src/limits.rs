@@ -30,7 +30,8 @@ pub(crate) const WINDOW_BYTES_SLOW: u32 = PACKET_BYTES;
 /// the header of its response.
 pub(crate) const SEND_AHEAD_BYTES: usize = base::limits::RESPONSE_WINDOW;
 
-/// While a socket is full, the network keeps a copy of the next bytes to send, at most this many.
+/// While a socket is full, the network keeps a copy of the next bytes to send, at most this many. A closing
+/// connection keeps up to `UNREAD_BYTES_MAX`.
 pub const FULL_SOCKET_BYTES: usize = 4 << 10;
 
 /// While the network has this many unsent bytes of a connection, no further request of the connection begins. So a

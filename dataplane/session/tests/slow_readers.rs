@@ -184,12 +184,7 @@ fn a_consumer_that_does_not_read_keeps_no_records_in_memory_and_can_go_on_later(
     let mut whole: Option<Vec<u8>> = None;
     for (number, peer) in peers.iter_mut().enumerate().take(4) {
         let mut all = read_whole(&mut world, peer, [700, 5000, 64 << 10, usize::MAX][number]);
-        let mut d = Decoder::new(&all[4..]);
-        assert_eq!(wire::read_response_header(&mut d, ApiKey::Fetch, 11), Ok(1));
-        let response = ResponseKind::decode(ApiKey::Fetch, 11, &mut d).unwrap();
-        let ResponseKind::Fetch(response) = response else { panic!("a fetch response") };
-        let records = response.responses[0].partitions[0].records.clone().unwrap();
-        assert!(records[..] == pattern(0, LENGTH)[..]);
+        assert!(is_whole_response(&all, 11, LENGTH));
         all.drain(..8);
         assert!(whole.get_or_insert(all.clone()) == &all);
         // The next request of the connection is answered.
@@ -199,11 +194,19 @@ fn a_consumer_that_does_not_read_keeps_no_records_in_memory_and_can_go_on_later(
     assert!(FULL_SOCKET_BYTES <= 4096 && world.ended.is_empty(), "{:?}", world.ended);
 }
 
-fn is_one_frame(bytes: &[u8]) -> bool {
-    bytes.first_chunk().is_some_and(|size| bytes.len() == 4 + i32::from_be_bytes(*size) as usize)
+/// Whether the bytes are exactly one Fetch response, with the first `length` bytes of the pattern as its records.
+fn is_whole_response(bytes: &[u8], version: i16, length: u32) -> bool {
+    if bytes.first_chunk().is_none_or(|size| bytes.len() != 4 + i32::from_be_bytes(*size) as usize) {
+        return false;
+    }
+    let mut decoder = Decoder::new(&bytes[4..]);
+    assert_eq!(wire::read_response_header(&mut decoder, ApiKey::Fetch, version), Ok(1));
+    let response = ResponseKind::decode(ApiKey::Fetch, version, &mut decoder).unwrap();
+    let ResponseKind::Fetch(response) = response else { panic!("a fetch response") };
+    response.responses[0].partitions[0].records.as_ref().unwrap()[..] == pattern(0, length)[..]
 }
 
-/// Reads until the node has closed the connection.
+/// Reads slowly for 2,000 turns. By then, the node must have closed the connection.
 fn read_to_end(world: &mut World, peer: &mut SimPeer) -> Vec<u8> {
     let mut all = Vec::new();
     for _ in 0..2000 {
@@ -220,7 +223,7 @@ fn a_malformed_request_does_not_cut_the_response_before_it() {
         let mut world = World { length, ..World::new() };
         let mut peer = world.connect();
         peer.write(&[fetch(1), vec![0xff; 4]].concat());
-        assert!(is_one_frame(&read_to_end(&mut world, &mut peer)), "{length}");
+        assert!(is_whole_response(&read_to_end(&mut world, &mut peer), 11, length), "{length}");
         assert!(matches!(world.ended[..], [EndReason::InvalidRequestSize { .. }]));
     }
 }
@@ -237,10 +240,10 @@ fn a_client_that_has_finished_sending_may_pause_before_its_last_bytes() {
     world.settle();
     world.now.monotonic = world.now.monotonic + Duration::from_secs(120);
     world.settle();
-    assert!(is_one_frame(&[first, read_to_end(&mut world, &mut peer)].concat()));
+    assert!(is_whole_response(&[first, read_to_end(&mut world, &mut peer)].concat(), 11, world.length));
 }
 
-/// The records end a response of version 11. In version 12, other bytes follow them.
+/// In version 11, the records are the last bytes of the response. In version 12, other bytes follow them.
 #[test]
 fn a_slow_client_that_has_finished_sending_gets_its_whole_response() {
     let mut incomplete = Vec::new();
@@ -259,7 +262,7 @@ fn a_slow_client_that_has_finished_sending_gets_its_whole_response() {
                     all.extend(peer.read_some(crumbs));
                 }
                 assert_eq!(peer.state(), PeerState::Finished);
-                if !is_one_frame(&all) {
+                if !is_whole_response(&all, version, length) {
                     incomplete.push((version, length, crumbs, finishes_in_turn));
                 }
             }

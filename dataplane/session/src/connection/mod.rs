@@ -71,7 +71,7 @@ pub struct Connection {
     peer_finished: bool,
     /// Since when it is known that the client will send no more. Some of what it sent may still be unread.
     peer_finishing_since: Option<Monotonic>,
-    /// Nothing more is read. The stream closes when the responses before have been sent.
+    /// Nothing more is read. The stream closes when its send queue is empty, or after the network's time limit.
     is_closing: bool,
     last_active: Monotonic,
     /// When the first byte of the current, incomplete frame came.
@@ -317,7 +317,8 @@ impl Connection {
         self.next_request = Some(request);
     }
 
-    /// Reads on from the client. If the client has finished and the socket has all responses, the connection closes.
+    /// Reads on from the client. If the client has finished and all responses have left the send queue, the
+    /// connection closes.
     fn read_on<S: Streams>(&mut self, context: &mut Context<'_, S>) -> ConnectionStep {
         if !self.assembler.is_at_boundary() {
             self.note_frame_part(context.now, &mut context.effects.timers);
@@ -413,8 +414,9 @@ impl Connection {
         self.awaits_flush = false;
         let queued = context.net.queued(self.stream);
         if queued > 0 {
-            // A closed stream takes no more bytes, so what it gives back is lost. It keeps as much as can be unsent
-            // when a malformed request is read.
+            // A closed stream takes no more bytes, so what it gives back is lost. Requests are parsed only while fewer
+            // than `UNREAD_BYTES_MAX` bytes are queued. Keeping that many preserves the response before a request that
+            // is rejected at once.
             let kept = if self.is_closing { UNREAD_BYTES_MAX } else { FULL_SOCKET_BYTES };
             let returned = match self.responses.returnable_bytes() {
                 0 => 0,
@@ -428,8 +430,8 @@ impl Connection {
         self.responses.has_more_to_send() || self.is_held_up()
     }
 
-    /// Ends the connection from our side. Responses that the network has are still sent. If they contain records
-    /// and the socket is full, only the next `UNREAD_BYTES_MAX` bytes are.
+    /// Ends the connection from our side. The bytes in the send queue are still sent. If they contain records and the
+    /// socket is full, at most the next `UNREAD_BYTES_MAX` bytes are.
     pub fn end<S: Streams>(&mut self, context: &mut Context<'_, S>, reason: EndReason) {
         if !self.is_closing {
             self.next_request = None;
