@@ -156,11 +156,15 @@ fn fetch_of_version(version: i16, correlation: i32) -> Vec<u8> {
     out.to_vec()
 }
 
+fn is_one_frame(bytes: &[u8]) -> bool {
+    bytes.len() > 4 && bytes.len() == 4 + i32::from_be_bytes(bytes[..4].try_into().unwrap()) as usize
+}
+
 fn read_whole(world: &mut World, peer: &mut SimPeer, crumbs: usize) -> Vec<u8> {
     let mut all: Vec<u8> = Vec::new();
     for _ in 0..2_000_000 {
         all.extend(peer.read_some(crumbs));
-        if all.len() > 4 && all.len() == 4 + i32::from_be_bytes(all[..4].try_into().unwrap()) as usize {
+        if is_one_frame(&all) {
             return all;
         }
         world.turn();
@@ -196,7 +200,7 @@ fn a_consumer_that_does_not_read_keeps_no_records_in_memory_and_can_go_on_later(
 
 /// Whether the bytes are exactly one Fetch response, with the first `length` bytes of the pattern as its records.
 fn is_whole_response(bytes: &[u8], version: i16, length: u32) -> bool {
-    if bytes.first_chunk().is_none_or(|size| bytes.len() != 4 + i32::from_be_bytes(*size) as usize) {
+    if !is_one_frame(bytes) {
         return false;
     }
     let mut decoder = Decoder::new(&bytes[4..]);

@@ -71,7 +71,7 @@ pub struct Connection {
     peer_finished: bool,
     /// Since when it is known that the client will send no more. Some of what it sent may still be unread.
     peer_finishing_since: Option<Monotonic>,
-    /// Nothing more is read. The stream closes when its send queue is empty, or after the network's time limit.
+    /// Nothing more is read. The stream closes when its send queue is empty, or when sending takes too long.
     is_closing: bool,
     last_active: Monotonic,
     /// When the first byte of the current, incomplete frame came.
@@ -414,9 +414,9 @@ impl Connection {
         self.awaits_flush = false;
         let queued = context.net.queued(self.stream);
         if queued > 0 {
-            // A closed stream takes no more bytes, so what it gives back is lost. Requests are parsed only while fewer
-            // than `UNREAD_BYTES_MAX` bytes are queued. Keeping that many preserves the response before a request that
-            // is rejected at once.
+            // A closing connection cannot queue bytes again, so bytes that are cut from its send queue are lost. A
+            // request is parsed only while fewer than `UNREAD_BYTES_MAX` bytes are queued. So if parsing fails, keeping
+            // that many bytes leaves the previous response whole.
             let kept = if self.is_closing { UNREAD_BYTES_MAX } else { FULL_SOCKET_BYTES };
             let returned = match self.responses.returnable_bytes() {
                 0 => 0,
@@ -431,7 +431,7 @@ impl Connection {
     }
 
     /// Ends the connection from our side. The bytes in the send queue are still sent. If they contain records and the
-    /// socket is full, at most the next `UNREAD_BYTES_MAX` bytes are.
+    /// socket is full, at most the next `UNREAD_BYTES_MAX` bytes are sent.
     pub fn end<S: Streams>(&mut self, context: &mut Context<'_, S>, reason: EndReason) {
         if !self.is_closing {
             self.next_request = None;

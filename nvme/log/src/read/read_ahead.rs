@@ -25,8 +25,8 @@ const BLOCKS_A_PLACE: usize = 64;
 /// A longer read takes less CPU time for each byte. Eight of these fill 15 places.
 const LONG_READ_BLOCKS_MAX: usize = 120;
 
-/// Returns the most blocks of one read on a core without commits. A small cache gets shorter reads, so that it has
-/// room for about `depth` of them.
+/// Returns the maximum length of a read, in blocks, on a core that is not committing. With a small cache, reads are
+/// shorter, so that about `depth` of them fit into it.
 pub fn long_read_blocks(depth: usize, cache: &BlockCache) -> u32 {
     (cache.awaited_max() / depth / BLOCK_SIZE).clamp(BLOCKS_A_PLACE, LONG_READ_BLOCKS_MAX) as u32
 }
