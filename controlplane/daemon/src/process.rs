@@ -10,7 +10,7 @@ use crate::metrics::ProcessMetrics;
 use crate::metrics_server::{self, MetricsListener};
 use base::{NodeId, Now, Random, Uuid};
 use link::ToDataplane;
-use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason};
+use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, InitialVoter};
 use quorum::{DirectoryReader, LoadReport, MetadataDirectory};
 use settings::NodeConfig;
 use std::path::{Path, PathBuf};
@@ -49,6 +49,18 @@ pub fn format_control_plane(options: &DaemonOptions) -> Result<(), DaemonError> 
         Some(_) => Err(DaemonError::Formatted(options.directory.clone())),
         None => format_files(&mut files, options),
     }
+}
+
+/// Formats a new directory for one of several nodes. `node::format_member_steps` explains `voters`.
+pub fn format_cluster_member(options: &DaemonOptions, voters: &[InitialVoter]) -> Result<(), DaemonError> {
+    let mut files = directory::open(&options.directory)?;
+    if directory::formatted_ids(&options.directory)?.is_some() {
+        return Err(DaemonError::Formatted(options.directory.clone()));
+    }
+    let node = NodeId(options.config.node.id);
+    let now = Clock::start().now();
+    let steps = node::format_member_steps(&options.cluster_id, node, options.directory_id, voters, now);
+    files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
 }
 
 fn format_files(files: &mut MetadataDirectory, options: &DaemonOptions) -> Result<(), DaemonError> {
@@ -270,6 +282,7 @@ fn event_name(event: &ControlPlaneEvent) -> &'static str {
         ControlPlaneEvent::LinkLost => "link lost",
         ControlPlaneEvent::Quorum(_) => "disk",
         ControlPlaneEvent::RunStored(_) => "run stored",
+        ControlPlaneEvent::Network(_) => "network",
         ControlPlaneEvent::Stop => "stop",
         ControlPlaneEvent::Time => "time",
     }

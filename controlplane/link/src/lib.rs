@@ -8,6 +8,7 @@
 
 mod assignments;
 pub mod frame;
+mod isr;
 mod to_control_plane;
 mod to_dataplane;
 mod transactions;
@@ -15,13 +16,14 @@ mod view;
 
 pub use assignments::*;
 pub use frame::{Framer, LinkFrameError};
+pub use isr::*;
 pub use to_control_plane::*;
 pub use to_dataplane::*;
 pub use transactions::*;
 pub use view::*;
 
 /// Both ends must have the same version. Raise it with every change of a message.
-pub const PROTOCOL_VERSION: u16 = 3;
+pub const PROTOCOL_VERSION: u16 = 4;
 
 /// Largest message in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;

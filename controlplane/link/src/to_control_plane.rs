@@ -1,7 +1,8 @@
 //! Messages from the data plane to the control plane.
 
+use crate::isr::IsrProposal;
 use crate::transactions::VerificationMessage;
-use base::{ConnectionId, LeaderEpoch, ListenerId, NodeId, Offset, PartitionEpoch, PartitionId, Uuid};
+use base::{ConnectionId, LeaderEpoch, ListenerId, NodeId, Offset, PartitionId, Uuid};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -62,13 +63,8 @@ pub enum ToControlPlane {
     },
     /// The data plane has few producer ids left.
     RequestProducerIds,
-    /// The leader asks the controller to change the replicas in sync (Kafka's AlterPartition).
-    ProposeIsr {
-        partition: PartitionId,
-        epoch: LeaderEpoch,
-        partition_epoch: PartitionEpoch,
-        isr: Vec<NodeId>,
-    },
+    /// Leaders ask the controller to change their in-sync replicas. Answered by `ToDataplane::IsrAnswers`.
+    ProposeIsr(Vec<IsrProposal>),
     /// The namespace has failed, and its partitions are offline.
     DirectoryFailed {
         directory: Uuid,

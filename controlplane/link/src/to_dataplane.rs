@@ -1,6 +1,7 @@
 //! Messages from the control plane to the data plane.
 
 use crate::assignments::AssignmentsPart;
+use crate::isr::IsrAnswer;
 use crate::transactions::MarkersMessage;
 use crate::view::ViewPart;
 use base::{LeaderEpoch, NodeId, Offset, PartitionId, Uuid};
@@ -59,6 +60,10 @@ pub enum ToDataplane {
     },
     /// Answered by `ToControlPlane::MarkersWritten`.
     WriteMarkers(Box<MarkersMessage>),
+    /// Answers proposals of `ToControlPlane::ProposeIsr`, at most `IMAGE_ITEMS_MAX` in one message.
+    IsrAnswers(Vec<IsrAnswer>),
+    /// The controller has accepted a heartbeat, and the broker is not fenced. A node without peers does not send this.
+    SessionRenewed,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -116,12 +116,13 @@ impl ControlPlane {
                 self.fail(format!("the file dataplane-run cannot be written: {error}"));
             }
             ControlPlaneEvent::Stop => self.begin_stop(now),
-            ControlPlaneEvent::Time => {}
+            ControlPlaneEvent::Time | ControlPlaneEvent::Network(_) => {}
         }
         self.advance(now);
         ControlPlaneOutputs {
             messages: self.link.take_messages(),
             disk: std::mem::take(&mut self.disk),
+            network: Vec::new(),
             disconnect: self.link.take_refusal(),
             exit: self.exit.clone(),
         }
@@ -267,18 +268,21 @@ impl ControlPlane {
             ToControlPlane::InternalReadPart { id, bytes } => self.coordination.on_read_part(id, &bytes),
             ToControlPlane::InternalRead { id, result } => self.coordination.on_read(id, result, &mut self.link),
             ToControlPlane::RequestProducerIds => self.allocate_producer_ids(1, Requester::ProducerIds, now),
-            ToControlPlane::ProposeIsr { partition, epoch, partition_epoch, isr } => {
-                let Some(broker_epoch) = self.broker.epoch() else { return };
-                let proposal = PartitionData {
-                    partition_index: partition.index.0,
-                    leader_epoch: epoch.0,
-                    partition_epoch: partition_epoch.0,
-                    ..Default::default()
-                };
-                let cluster = &self.metadata.image().cluster;
-                let identity = self.broker.identity();
-                let request = identity.alter_partition(broker_epoch, partition, proposal, &isr, cluster);
-                self.ask_as_broker(&request.into(), Requester::Isr(partition), now);
+            ToControlPlane::ProposeIsr(proposals) => {
+                for link::IsrProposal { partition, leader_epoch: epoch, partition_epoch, members } in proposals {
+                    let isr: Vec<_> = members.iter().map(|member| member.node).collect();
+                    let Some(broker_epoch) = self.broker.epoch() else { return };
+                    let proposal = PartitionData {
+                        partition_index: partition.index.0,
+                        leader_epoch: epoch.0,
+                        partition_epoch: partition_epoch.0,
+                        ..Default::default()
+                    };
+                    let cluster = &self.metadata.image().cluster;
+                    let identity = self.broker.identity();
+                    let request = identity.alter_partition(broker_epoch, partition, proposal, &isr, cluster);
+                    self.ask_as_broker(&request.into(), Requester::Isr(partition), now);
+                }
             }
             ToControlPlane::DirectoryFailed { directory, reason } => {
                 tracing::error!(%directory, reason, "a directory of the data plane has failed");

@@ -1,5 +1,6 @@
 //! What the control plane is started with, the events that it handles, and what it returns for each.
 
+use crate::network::events::{NetworkEvent, NetworkWork};
 use base::NodeId;
 use bytes::Bytes;
 use link::{ToControlPlane, ToDataplane};
@@ -25,6 +26,8 @@ pub enum ControlPlaneEvent {
     Quorum(quorum::QuorumEvent),
     /// The result of `DiskWork::StoreRun`.
     RunStored(Result<(), String>),
+    /// Something has happened on a connection with another node.
+    Network(NetworkEvent),
     /// Stop cleanly. `ControlPlaneOutputs::exit` is set when this is done.
     Stop,
     /// A deadline has passed.
@@ -53,6 +56,7 @@ pub enum ExitReason {
 pub struct ControlPlaneOutputs {
     pub messages: Vec<ToDataplane>,
     pub disk: Vec<DiskWork>,
+    pub network: Vec<NetworkWork>,
     /// Send `messages`, and then close the connection to the data plane for this reason.
     pub disconnect: Option<String>,
     /// The control plane has ended and ignores further events.

@@ -27,13 +27,50 @@ pub enum ControlPlaneStartError {
     Records(image::MetadataLoadError),
 }
 
+/// One of the voters with which a cluster is formatted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InitialVoter {
+    pub node: NodeId,
+    pub directory_id: Uuid,
+    /// The name of the controller listener.
+    pub listener: String,
+    pub host: String,
+    pub port: u16,
+}
+
 /// The steps that format an empty directory for a cluster of one node. `directory_id` is the id of that directory.
 pub fn format_steps(cluster_id: &str, node_id: NodeId, directory_id: Uuid, now: Now) -> Vec<Step> {
+    let voters = VoterSet::new([sole_voter(ReplicaKey { id: node_id, directory: Some(directory_id) })]);
+    format_with(cluster_id, node_id, directory_id, voters, now)
+}
+
+/// The steps that format an empty directory for one of several nodes. Without `voters`, the node takes them from
+/// `controller.quorum.voters`, or from the log of the cluster that it joins.
+pub fn format_member_steps(
+    cluster_id: &str,
+    node_id: NodeId,
+    directory_id: Uuid,
+    voters: &[InitialVoter],
+    now: Now,
+) -> Vec<Step> {
+    let voter = |voter: &InitialVoter| Voter {
+        key: ReplicaKey { id: voter.node, directory: Some(voter.directory_id) },
+        endpoints: vec![VoterEndpoint {
+            listener: voter.listener.as_str().into(),
+            host: voter.host.as_str().into(),
+            port: voter.port,
+        }],
+        versions: KRaftVersionRange::OURS,
+    };
+    format_with(cluster_id, node_id, directory_id, VoterSet::new(voters.iter().map(voter)), now)
+}
+
+fn format_with(cluster_id: &str, node_id: NodeId, directory_id: Uuid, voters: VoterSet, now: Now) -> Vec<Step> {
     let options = QuorumFormatOptions {
         cluster_id: cluster_id.to_owned(),
         node_id,
         directory_id,
-        voters: VoterSet::new([sole_voter(ReplicaKey { id: node_id, directory: Some(directory_id) })]),
+        voters,
         bootstrap: own_bootstrap().iter().map(MetadataRecord::encode).collect(),
     };
     quorum::format_directory(&options, now)

@@ -16,7 +16,7 @@ pub struct QuorumFormatOptions {
     pub cluster_id: String,
     pub node_id: NodeId,
     pub directory_id: Uuid,
-    /// The first voters. Empty if this node joins a cluster that has voters.
+    /// The first voters. Empty if the configuration names them, or if this node joins a cluster that has voters.
     pub voters: VoterSet,
     /// Encoded metadata records that the first controller appends, such as feature levels and SCRAM credentials.
     pub bootstrap: Vec<Bytes>,
@@ -26,7 +26,8 @@ pub struct QuorumFormatOptions {
 /// formatted.
 pub fn format_directory(options: &QuorumFormatOptions, now: Now) -> Vec<Step> {
     let mut steps = vec![Step::CreateFolder, Step::SyncFolder(Folder::Root)];
-    let membership = Membership { kraft_version: KRAFT_VERSION, voters: options.voters.clone() };
+    let kraft_version = if options.voters.is_empty() { 0 } else { KRAFT_VERSION };
+    let membership = Membership { kraft_version, voters: options.voters.clone() };
     let mut snapshot = SnapshotFile::new(SnapshotId::BOOTSTRAP, now.wall, &membership, now.wall);
     snapshot.append(&options.bootstrap);
     steps.extend(snapshot.finish().0);

@@ -305,6 +305,8 @@ pub fn count_downs(downs: &[ToDataplane]) -> BTreeMap<&'static str, usize> {
             ToDataplane::View(_) => "view",
             ToDataplane::Answer { .. } => "answer",
             ToDataplane::AnswerPart { .. } => "part",
+            ToDataplane::IsrAnswers(_) => "ISR answers",
+            ToDataplane::SessionRenewed => "session renewed",
             ToDataplane::SendBody { .. } => "body wanted",
             ToDataplane::ReleaseCredit { .. } => "in hand",
             ToDataplane::InternalAppendPart { .. } => "part of an append",

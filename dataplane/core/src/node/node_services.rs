@@ -265,6 +265,7 @@ impl NodeServices {
             }
             ToDataplane::AnswerPart { id, bytes } => forward(core, id, ClientsMessage::ForwardPart { id, bytes }),
             ToDataplane::Answer { id, response } => forward(core, id, ClientsMessage::ForwardAnswer { id, response }),
+            ToDataplane::IsrAnswers(_) | ToDataplane::SessionRenewed => {}
             ToDataplane::SendBody { id } => forward(core, id, ClientsMessage::SendBody { id }),
             ToDataplane::ReleaseCredit { id } => forward(core, id, ClientsMessage::ReleaseCredit { id }),
             ToDataplane::InternalAppendPart { id, bytes } => self.link.begin_append(id, &bytes),

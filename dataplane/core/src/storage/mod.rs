@@ -298,7 +298,9 @@ impl Storage {
         for notice in outputs.notices.drain(..) {
             match notice {
                 PartitionNotice::ProposeIsr { partition, epoch, partition_epoch, isr } => {
-                    core.send_to_control_plane(ToControlPlane::ProposeIsr { partition, epoch, partition_epoch, isr });
+                    let members = isr.into_iter().map(|node| link::IsrMember { node, broker_epoch: None }).collect();
+                    let proposal = link::IsrProposal { partition, leader_epoch: epoch, partition_epoch, members };
+                    core.send_to_control_plane(ToControlPlane::ProposeIsr(vec![proposal]));
                 }
                 PartitionNotice::DirectoryFailed { reason } => {
                     core.send_to_control_plane(ToControlPlane::DirectoryFailed { directory: self.directory, reason });

@@ -198,12 +198,12 @@ pub fn link_up_seeds() -> Vec<Vec<u8>> {
         ToControlPlane::RequestProducerIds,
         ToControlPlane::VerifyTransaction(Box::new(verification())),
         ToControlPlane::MarkersWritten { id: 5, error_codes: vec![(partition_id(), 0)] },
-        ToControlPlane::ProposeIsr {
+        ToControlPlane::ProposeIsr(vec![IsrProposal {
             partition: partition_id(),
-            epoch: LeaderEpoch(1),
+            leader_epoch: LeaderEpoch(1),
             partition_epoch: PartitionEpoch(2),
-            isr: vec![NodeId(1), NodeId(2)],
-        },
+            members: vec![IsrMember { node: NodeId(1), broker_epoch: Some(BrokerEpoch(3)) }],
+        }]),
         ToControlPlane::DirectoryFailed { directory: Uuid(5), reason: "rot".into() },
         ToControlPlane::Stopped,
         ToControlPlane::Pong(9),

@@ -1,0 +1,50 @@
+//! The control plane's TCP connections, as events and as work for the caller. Both have whole Kafka frames, without the
+//! four bytes of their size.
+
+use bytes::Bytes;
+
+/// Names a connection. No number is used twice in one run of the control plane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum SocketId {
+    /// A peer has connected to a controller listener. The caller chooses the number.
+    Accepted(u64),
+    /// This node has connected to a controller or a broker. The control plane chooses the number.
+    Dialed(u64),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NetworkEvent {
+    /// `listener` is the name of the controller listener, and `peer_host` the peer's IP address.
+    Accepted {
+        socket: SocketId,
+        listener: String,
+        peer_host: String,
+    },
+    Frame {
+        socket: SocketId,
+        frame: Bytes,
+    },
+    /// The connection has ended, or could not be opened.
+    Closed {
+        socket: SocketId,
+        reason: String,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NetworkWork {
+    /// Frames may follow at once. They wait until the connection is open.
+    Connect {
+        socket: SocketId,
+        host: String,
+        port: u16,
+    },
+    Send {
+        socket: SocketId,
+        frame: Bytes,
+    },
+    /// Frames that are not sent yet may be dropped. The control plane ignores later events of the socket.
+    Close {
+        socket: SocketId,
+    },
+}
