@@ -11,7 +11,7 @@ use std::path::Path;
 /// A new connection and the address of its peer, if that has one.
 pub(crate) type Accepted<S> = io::Result<(S, Option<SocketAddr>)>;
 
-/// Listens, accepts, and says which sockets are ready. `Net` owns the sockets and moves their bytes.
+/// Listens, accepts, connects, and says which sockets are ready. `Net` owns the sockets and moves their bytes.
 pub trait Host {
     type Socket: Socket;
     /// A socket on its way to another core.
@@ -22,6 +22,10 @@ pub trait Host {
 
     /// As `Streams::listen_local`.
     fn listen_local(&mut self, listener: ListenerId, path: &Path) -> io::Result<()>;
+
+    /// As `Streams::connect`. The socket is reported as writable once the connection is established. If it fails, the
+    /// socket is reported as readable or over, and its `receive` returns the error.
+    fn connect(&mut self, address: SocketAddr, receive_buffer: Option<usize>) -> io::Result<Self::Socket>;
 
     /// As `Streams::set_listener_paused`.
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool);

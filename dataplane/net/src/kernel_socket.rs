@@ -16,7 +16,9 @@ use listener::Listener;
 pub use listener::{SharedListener, SocketOptions};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
+use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, Shutdown};
+use socket2::{Domain, Protocol, Type};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -177,6 +179,22 @@ impl Host for KernelHost {
 
     fn listen_local(&mut self, id: ListenerId, path: &Path) -> io::Result<()> {
         self.add_listener(id, Listener::bind_local(path)?)
+    }
+
+    fn connect(&mut self, address: SocketAddr, receive_buffer: Option<usize>) -> io::Result<OwnedFd> {
+        let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+        socket.set_nonblocking(true)?;
+        socket.set_tcp_nodelay(true)?;
+        socket.set_keepalive(true)?;
+        // Otherwise the source port of a closed connection could keep a node of this host from listening there.
+        socket.set_reuse_address(true)?;
+        receive_buffer.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(bytes))?;
+        match socket.connect(&address.into()) {
+            Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => Err(error),
+            // If nobody listens on a port of this host, the system may choose it as the source port.
+            _ if socket.local_addr()?.as_socket() == Some(address) => Err(io::ErrorKind::ConnectionRefused.into()),
+            _ => Ok(socket.into()),
+        }
     }
 
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool) {

@@ -58,6 +58,8 @@ pub enum StreamEvent {
     Opened { stream: StreamId, listener: ListenerId, peer: Option<SocketAddr> },
     /// Received bytes, at least one.
     Received { stream: StreamId, bytes: BufferRef },
+    /// A stream of `connect` may have bytes. Its owner takes them with `receive`.
+    Readable { stream: StreamId },
     /// The buffer that `set_target` gave to the stream is full.
     Filled { stream: StreamId, buffer: Buffer },
     /// The peer sends no more, and may still read. The owner of the stream sends the last answers and closes it.
@@ -114,6 +116,17 @@ pub trait Streams {
 
     /// Accepts processes of this host on a Unix socket. Replaces a socket that a dead process has left at the path.
     fn listen_local(&mut self, listener: ListenerId, path: &Path) -> io::Result<()>;
+
+    /// Begins a connection through the host's kernel. Bytes can be queued at once, and leave when it is established.
+    /// `Closed` reports a failure. The stream uses no receive memory: it reports `Readable` instead of `Received`.
+    /// `receive_buffer` is the size of the socket's buffer, if the system is not to choose it.
+    fn connect(&mut self, address: SocketAddr, receive_buffer: Option<usize>) -> io::Result<StreamId>;
+
+    /// Receives from a stream of `connect`, once after each `Readable`. Returns the number of bytes, which may be 0.
+    /// The stream ends when its peer has finished.
+    fn receive(&mut self, stream: StreamId, into: &mut [u8]) -> usize {
+        self.table_mut().receive(stream, into)
+    }
 
     /// A paused listener accepts no clients on this core. New clients wait in the system's queue.
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool);

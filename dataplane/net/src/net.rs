@@ -193,6 +193,12 @@ impl<H: Host> Streams for Net<H> {
         self.host.listen_local(listener, path)
     }
 
+    fn connect(&mut self, address: SocketAddr, receive_buffer: Option<usize>) -> io::Result<StreamId> {
+        let socket = self.host.connect(address, receive_buffer)?;
+        let stream = self.table.open_outgoing(AnySocket::Host(socket));
+        self.register(stream)
+    }
+
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool) {
         self.host.set_listener_paused(listener, paused);
         self.ports.set_listener_paused(listener, paused);

@@ -407,6 +407,10 @@ impl Host for SimHost {
         self.add_listener(listener, Address::Local(path.to_owned()))
     }
 
+    fn connect(&mut self, _: SocketAddr, _: Option<usize>) -> io::Result<SimSocket> {
+        Err(io::ErrorKind::NetworkUnreachable.into())
+    }
+
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool) {
         if let Some(listener) = self.listeners.get_mut(&listener) {
             listener.paused = paused;

@@ -90,6 +90,8 @@ pub(crate) struct Stream<S> {
     pub(crate) writable: bool,
     pub(crate) paused: bool,
     pub(crate) essential: bool,
+    /// This node has connected, and the owner receives into its own memory.
+    pub(crate) outgoing: bool,
     pub(crate) target: Option<Target>,
     pub(crate) next_receive: NextReceive,
     /// Bytes received without a target since the socket was empty, or since the stream had to wait for the next poll.
@@ -124,6 +126,7 @@ impl<S: Socket> Stream<S> {
             writable: true,
             paused: false,
             essential: false,
+            outgoing: false,
             target: None,
             next_receive: NextReceive::UpToReadAhead,
             read_ahead: 0,
@@ -132,6 +135,10 @@ impl<S: Socket> Stream<S> {
             in_sending: false,
             left_behind: false,
         }
+    }
+
+    pub(crate) fn outgoing(socket: S) -> Stream<S> {
+        Stream { outgoing: true, essential: true, writable: false, ..Stream::new(socket) }
     }
 
     /// Whether received bytes are wanted: for the owner, or to drop them until the peer has finished.

@@ -117,6 +117,32 @@ impl<S: Socket> StreamTable<S> {
         StreamId(self.streams.insert(Stream::new(socket)))
     }
 
+    /// Adds a socket whose connection is not established yet.
+    pub(crate) fn open_outgoing(&mut self, socket: S) -> StreamId {
+        let stream = Stream::outgoing(socket);
+        StreamId(self.streams.insert(stream))
+    }
+
+    pub(crate) fn receive(&mut self, id: StreamId, into: &mut [u8]) -> usize {
+        assert!(!into.is_empty(), "the buffer has room");
+        let Some(stream) = self.streams.get_mut(id.0) else { return 0 };
+        let mut count = 0;
+        match stream.socket.receive(into) {
+            Ok(0) => self.end(id, CloseReason::PeerReset),
+            Ok(received) => {
+                count = received;
+                if count < into.len() && !stream.finish_announced {
+                    stream.on_empty();
+                }
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.on_empty(),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => self.end(id, reason(&error)),
+        }
+        self.enlist(id);
+        count
+    }
+
     pub(crate) fn complete_polls(&self) -> u64 {
         self.complete_polls
     }
@@ -401,6 +427,10 @@ impl<S: Socket> StreamTable<S> {
         }
         if stream.phase != Phase::Open {
             self.discard_from(id);
+            return Received::Something;
+        }
+        if stream.outgoing {
+            events.push(StreamEvent::Readable { stream: id });
             return Received::Something;
         }
         let room = match &mut stream.target {

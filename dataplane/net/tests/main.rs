@@ -2,5 +2,6 @@
 
 mod common;
 mod kernel;
+mod outgoing;
 mod ports;
 mod simulated;

@@ -93,6 +93,11 @@ impl<S: Streams> Node<S> {
                 assert!(!bytes.is_empty() && !self.closed.contains_key(&stream));
                 self.received.entry(stream).or_default().extend_from_slice(&bytes);
             }
+            StreamEvent::Readable { stream } => {
+                let mut room = [0; 4096];
+                let count = self.streams.receive(stream, &mut room);
+                self.received.entry(stream).or_default().extend_from_slice(&room[..count]);
+            }
             StreamEvent::Filled { stream, buffer } => self.filled.push((stream, buffer)),
             StreamEvent::PeerFinished { stream } => assert!(self.finished.insert(stream), "reported once"),
             StreamEvent::PeerFinishing { stream } => {
