@@ -25,6 +25,21 @@ pub enum Mistake {
     StableOffsetPassesOpenTransaction,
     /// The group coordinator shows the offsets of a transaction without waiting for its marker.
     OffsetsBeforeMarker,
+    /// A leader counts a follower's fetch offset without checking that the follower's log agrees with its own.
+    DivergedFollowerCounts,
+    /// A new leader keeps the followers' offsets from the last time that it led.
+    FollowerOffsetsSurviveElection,
+    /// A new coordinator finishes loading at the high watermark, also if that has not reached the start of the epoch.
+    CoordinatorLoadsToStaleWatermark,
+    /// A truncation at the log end keeps a leader epoch that has no record.
+    EmptyEpochKept,
+    /// While an AlterPartition is open, the high watermark ignores the replicas that it would add to the ISR.
+    NoMaximalIsr,
+    /// An AlterPartition takes the members' broker epochs from the metadata, and not from their Fetch.
+    BrokerEpochFromMetadata,
+    /// After a restart of the data plane, the broker trusts its own image of the metadata. It serves without waiting
+    /// for an image that has its fence and its unfence.
+    RestartTrustsLocalImage,
 }
 
 #[cfg(feature = "possible")]

@@ -41,8 +41,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("offload", &["base"]),
     ("view", &["base", "settings", "link"]),
     ("session", &["base", "arena", "batch", "wire", "net", "handoff", "view", "settings", "link"]),
-    ("partition", &["base", "arena", "batch", "handoff", "settings", "nvme-log"]),
-    ("replication", &["base", "arena", "wire", "handoff", "view"]),
+    ("partition", &["base", "arena", "batch", "handoff", "mistakes", "settings", "nvme-log"]),
+    ("replication", &["base", "arena", "batch", "mistakes", "wire", "net", "handoff", "view", "settings"]),
     (
         "data-core",
         &[
@@ -82,7 +82,22 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("image", &["base", "wire", "settings", "link"]),
     ("controller", &["base", "batch", "wire", "image", "settings"]),
     ("coordinators", &["base", "batch", "mistakes", "wire", "image", "settings", "link"]),
-    ("node", &["base", "batch", "wire", "image", "settings", "link", "quorum", "controller", "coordinators", "view"]),
+    (
+        "node",
+        &[
+            "base",
+            "batch",
+            "mistakes",
+            "wire",
+            "image",
+            "settings",
+            "link",
+            "quorum",
+            "controller",
+            "coordinators",
+            "view",
+        ],
+    ),
     ("perf-tool", &["base", "batch", "settings", "wire"]),
     ("transaction-model", &["base", "batch", "wire"]),
     // The dataplane's counter pages are mapped by the arena's code.
