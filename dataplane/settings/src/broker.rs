@@ -81,7 +81,7 @@ impl BrokerSettings {
         loop {
             let (before, mut refused) = (left.len(), Vec::new());
             left.retain(|(layer, name, value)| {
-                let (mut cluster, mut own) = (settings.cluster().clone(), settings.own().clone());
+                let (mut cluster, mut own) = (settings.cluster_defaults().clone(), settings.own().clone());
                 let texts = if *layer == Layer::Own { &mut own } else { &mut cluster };
                 texts.insert((*name).clone(), (*value).clone());
                 match build(cluster, own) {
@@ -184,7 +184,7 @@ impl BrokerSettings {
     }
 
     /// The dynamic defaults of the cluster, without invalid ones.
-    pub fn cluster(&self) -> &SettingTexts {
+    pub fn cluster_defaults(&self) -> &SettingTexts {
         &self.inner.cluster
     }
 
@@ -385,6 +385,16 @@ broker_values! {
     broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms",
     broker_session_timeout_ms: i32 = "broker.session.timeout.ms",
     connections_max_idle_ms: i64 = "connections.max.idle.ms",
+    controlled_shutdown_enable: bool = "controlled.shutdown.enable",
+    controller_quorum_append_linger_ms: i32 = "controller.quorum.append.linger.ms",
+    controller_quorum_election_backoff_max_ms: i32 = "controller.quorum.election.backoff.max.ms",
+    controller_quorum_election_timeout_ms: i32 = "controller.quorum.election.timeout.ms",
+    controller_quorum_fetch_max_bytes: i32 = "controller.quorum.fetch.max.bytes",
+    controller_quorum_fetch_snapshot_max_bytes: i32 = "controller.quorum.fetch.snapshot.max.bytes",
+    controller_quorum_fetch_timeout_ms: i32 = "controller.quorum.fetch.timeout.ms",
+    controller_quorum_request_timeout_ms: i32 = "controller.quorum.request.timeout.ms",
+    controller_quorum_retry_backoff_ms: i32 = "controller.quorum.retry.backoff.ms",
+    controller_socket_timeout_ms: i32 = "controller.socket.timeout.ms",
     default_replication_factor: i32 = "default.replication.factor",
     delete_topic_enable: bool = "delete.topic.enable",
     fetch_max_bytes: i32 = "fetch.max.bytes",
@@ -392,6 +402,7 @@ broker_values! {
     group_max_session_timeout_ms: i32 = "group.max.session.timeout.ms",
     group_max_size: i32 = "group.max.size",
     group_min_session_timeout_ms: i32 = "group.min.session.timeout.ms",
+    initial_broker_registration_timeout_ms: i32 = "initial.broker.registration.timeout.ms",
     log_initial_task_delay_ms: i64 = "log.initial.task.delay.ms",
     log_retention_check_interval_ms: i64 = "log.retention.check.interval.ms",
     max_connection_creation_rate: i32 = "max.connection.creation.rate",
@@ -419,12 +430,22 @@ broker_values! {
     offsets_topic_segment_bytes: i32 = "offsets.topic.segment.bytes",
     producer_id_expiration_check_interval_ms: i32 = "producer.id.expiration.check.interval.ms",
     producer_id_expiration_ms: i32 = "producer.id.expiration.ms",
+    replica_fetch_backoff_ms: i32 = "replica.fetch.backoff.ms",
+    replica_fetch_max_bytes: i32 = "replica.fetch.max.bytes",
+    replica_fetch_min_bytes: i32 = "replica.fetch.min.bytes",
+    replica_fetch_response_max_bytes: i32 = "replica.fetch.response.max.bytes",
+    replica_fetch_wait_max_ms: i32 = "replica.fetch.wait.max.ms",
+    replica_high_watermark_checkpoint_interval_ms: i64 = "replica.high.watermark.checkpoint.interval.ms",
     replica_lag_time_max_ms: i64 = "replica.lag.time.max.ms",
+    replica_socket_receive_buffer_bytes: i32 = "replica.socket.receive.buffer.bytes",
+    replica_socket_timeout_ms: i32 = "replica.socket.timeout.ms",
     request_timeout_ms: i32 = "request.timeout.ms",
     share_state_topic_min_isr: i32 = "share.coordinator.state.topic.min.isr",
     share_state_topic_num_partitions: i32 = "share.coordinator.state.topic.num.partitions",
     share_state_topic_replication_factor: i32 = "share.coordinator.state.topic.replication.factor",
     share_state_topic_segment_bytes: i32 = "share.coordinator.state.topic.segment.bytes",
+    socket_connection_setup_timeout_max_ms: i64 = "socket.connection.setup.timeout.max.ms",
+    socket_connection_setup_timeout_ms: i64 = "socket.connection.setup.timeout.ms",
     socket_listen_backlog_size: i32 = "socket.listen.backlog.size",
     socket_receive_buffer_bytes: i32 = "socket.receive.buffer.bytes",
     socket_request_max_bytes: i32 = "socket.request.max.bytes",
@@ -487,7 +508,7 @@ mod tests {
         assert!(ignored[0].why.contains("log.retention.ms must be unlimited"), "{}", ignored[0].why);
         assert_eq!(dynamic.value("log.retention.ms"), Some(&Value::Null));
         assert_eq!(dynamic.value("log.cleaner.threads"), Some(&Value::Int(2)));
-        assert_eq!((dynamic.typed().message_max_bytes, dynamic.cluster().len()), (10_000, 2));
+        assert_eq!((dynamic.typed().message_max_bytes, dynamic.cluster_defaults().len()), (10_000, 2));
         assert_eq!(dynamic.invalid_topic_defaults(), ["retention.ms"]);
     }
 

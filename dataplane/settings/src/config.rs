@@ -6,13 +6,17 @@ use crate::input::environment::{cluster_id, listeners_for, read_variables, warn_
 use crate::input::file::read_file;
 use crate::input::findings::{ConfigError, Findings, Place};
 use crate::input::item::{Item, kafka_item, overlay};
-use crate::node::data_directory::{HostPaths, data_directory, report_only};
-use crate::node::kafka_settings::{add_defaults, broker_settings, item_named_in, kafka_texts, warn_of_missing_nodes};
+use crate::node::cluster_rules::{Member, ignore_peers, listen_as_voter};
+use crate::node::data_directory::{HostPaths, PathContents, data_directory, report_only};
+use crate::node::kafka_settings::{
+    add_defaults, add_lone_defaults, broker_settings, item_named_in, kafka_texts, warn_of_missing_nodes,
+};
 use crate::node::listeners::{Listener, ListenerPorts, listeners};
 use crate::node::options::{DataOptions, NetworkOptions, NodeOptions, OwnSettings};
 use crate::node::ports::{PortSettings, read_ports};
-use base::Uuid;
+use base::{NodeId, Uuid};
 use std::collections::BTreeMap;
+use std::path::Path;
 
 /// The configuration of a node without a file.
 /// The file is a link to that in `hw-configs`. A packaged crate gets a copy.
@@ -121,6 +125,7 @@ impl NodeConfig {
         if let Some(directory) = &directory {
             report_only(directory, &mut kafka);
         }
+        let lone_directory = directory.clone().filter(|path| (host.contents)(path) == PathContents::LoneNodeData);
         let data = own.data(directory, host, findings);
         let network = own.network(findings);
         let ports = read_ports(items, findings);
@@ -130,7 +135,11 @@ impl NodeConfig {
         // After an error, any id and address will do for the other checks.
         add_defaults(&mut kafka, node.as_ref().map_or(0, |node| node.id), listen.as_deref().unwrap_or(":0"));
         let broker = broker_settings(items, kafka, findings)?;
-        warn_of_missing_nodes(items, &broker, findings);
+        let broker = fitted_to_cluster(items, &broker, lone_directory.as_deref(), findings)?;
+        let cluster = broker.cluster();
+        if cluster.is_broker && !cluster.has_peers {
+            warn_of_missing_nodes(items, &broker, findings);
+        }
 
         let ports = ports.filter(|_| knows_listeners)?;
         let listener_ports = own.text("listener_ports").and_then(|text| {
@@ -141,9 +150,34 @@ impl NodeConfig {
             findings.refuse(listener_place(items, reason).says(reason));
         }
         let (listeners, advertised) = found.ok()?;
+        if cluster.has_peers && node.is_some() {
+            Member { items, broker: &broker, cluster: &cluster, open: &listeners, advertised: &advertised }
+                .check(findings);
+        }
         let warnings = Vec::new();
         Some(NodeConfig { node: node?, data: data?, network: network?, ports, listeners, advertised, broker, warnings })
     }
+}
+
+/// Adds the defaults that depend on whether the node has peers. `lone_directory` is the data directory, if that was
+/// formatted for a node without peers.
+fn fitted_to_cluster(
+    items: &[Item],
+    given: &BrokerSettings,
+    lone_directory: Option<&Path>,
+    findings: &mut Findings,
+) -> Option<BrokerSettings> {
+    let cluster = given.cluster();
+    let mut texts = given.file().clone();
+    if !cluster.has_peers {
+        add_lone_defaults(&mut texts);
+    } else if let Some(directory) = lone_directory {
+        ignore_peers(items, &mut texts, directory, findings);
+        add_lone_defaults(&mut texts);
+    } else if kafka_item(items, "listeners").is_none() {
+        listen_as_voter(&mut texts, &cluster, NodeId(given.typed().node_id));
+    }
+    broker_settings(items, texts, findings)
 }
 
 /// The place of an error about listeners: the setting that it names, or else the one that gives the listeners.

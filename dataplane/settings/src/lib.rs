@@ -42,6 +42,7 @@ pub use input::java_properties::{JavaProperty, MalformedEscape, java_properties}
 pub use input::text::read_settings_file;
 pub use kind::{ConfigSource, ConfigType, Importance, Mutability, Scope};
 pub use markdown::{pollux_settings_markdown, settings_markdown};
+pub use node::cluster::{ClusterSettings, ControllerListener, HostAndPort};
 pub use node::data_directory::{DEFAULT_DATA_DIRECTORY, HostPaths, PathContents};
 pub use node::listeners::{Listener, ListenerOnPort};
 pub use node::options::{Cores, DataOptions, IoEngine, NetworkOptions, NodeOptions, SyncMethod};

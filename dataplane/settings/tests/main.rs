@@ -1,5 +1,6 @@
 //! The integration tests of `dataplane/settings`. They are one executable, because linking several takes longer.
 
+mod cluster;
 mod compare;
 mod data_directory;
 mod golden;

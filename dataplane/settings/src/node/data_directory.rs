@@ -14,7 +14,9 @@ pub const DEFAULT_DATA_DIRECTORY: &str = "./pollux-data";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PathContents {
     Missing,
-    /// A data directory of Pollux, whatever else it holds.
+    /// A data directory of Pollux that was formatted for a node without peers.
+    LoneNodeData,
+    /// Any other data directory of Pollux, whatever else it holds.
     PolluxData,
     /// A log directory of Apache Kafka.
     KafkaLogs,
@@ -65,7 +67,7 @@ impl HostPaths<'_> {
     }
 
     fn holds_data(&self, directory: &Path) -> bool {
-        (self.contents)(directory) == PathContents::PolluxData
+        matches!((self.contents)(directory), PathContents::PolluxData | PathContents::LoneNodeData)
     }
 
     fn ensure_not_kafkas(&self, directory: &Path, place: &Place) -> Result<(), Finding> {

@@ -9,7 +9,7 @@ use crate::input::keys::Key;
 use crate::status::SettingStatus;
 use crate::value::{SettingTexts, Value};
 
-/// The nodes of a cluster.
+/// The nodes of a cluster whose settings name no peers.
 const NODES: i64 = 1;
 
 /// Numbers of replicas, and what fails if the cluster has fewer nodes. Kafka's defaults for the internal topics need
@@ -53,7 +53,7 @@ fn checked_text(item: &Item, setting: &Setting, name: &str) -> Result<String, Fi
     Ok(text)
 }
 
-/// Adds what Kafka requires, and what a single node needs, unless it is set.
+/// Adds what Kafka requires, unless it is set.
 pub(crate) fn add_defaults(texts: &mut SettingTexts, node_id: i32, listen: &str) {
     let id = texts.get("broker.id").cloned().unwrap_or_else(|| node_id.to_string());
     let mut provide = |name: &str, value: String| {
@@ -63,11 +63,15 @@ pub(crate) fn add_defaults(texts: &mut SettingTexts, node_id: i32, listen: &str)
     provide("process.roles", "broker,controller".to_owned());
     provide("controller.listener.names", "CONTROLLER".to_owned());
     provide("listeners", format!("PLAINTEXT://{listen}"));
+}
+
+/// Lowers the numbers of replicas that are not set to what a lone node can hold.
+pub(crate) fn add_lone_defaults(texts: &mut SettingTexts) {
     for (name, _) in REPLICAS {
         if let Some(Key::Kafka(setting, _)) = Key::of_kafka(name)
             && setting.default_value().as_integer() > Some(NODES)
         {
-            provide(name, NODES.to_string());
+            texts.entry(name.to_owned()).or_insert(NODES.to_string());
         }
     }
 }
@@ -107,7 +111,7 @@ pub(crate) fn item_named_in<'a>(reason: &str, items: impl Iterator<Item = &'a It
     items.filter_map(|item| Some((length(item)?, item))).max_by_key(|(length, _)| *length).map(|(_, item)| item)
 }
 
-/// Warns about settings that need more nodes than the cluster has.
+/// Warns a lone broker about settings that need more nodes.
 pub(crate) fn warn_of_missing_nodes(items: &[Item], broker: &BrokerSettings, findings: &mut Findings) {
     for (name, consequence) in REPLICAS {
         let replicas = broker.value(name).and_then(Value::as_integer).unwrap_or(NODES);
@@ -118,11 +122,7 @@ pub(crate) fn warn_of_missing_nodes(items: &[Item], broker: &BrokerSettings, fin
         }
     }
     if let Some(item) = kafka_item(items, "process.roles").filter(|_| broker.list("process.roles").len() == 1) {
-        findings.warn(item.place.says("process.roles has one role, but this node is both broker and controller"));
-    }
-    let voters = broker.list("controller.quorum.voters").len();
-    if let Some(item) = kafka_item(items, "controller.quorum.voters").filter(|_| voters as i64 > NODES) {
-        let text = format!("controller.quorum.voters lists {voters} nodes, but this node forms a cluster of its own");
+        let text = "process.roles has one role, but this node has no peers, so it is both broker and controller";
         findings.warn(item.place.says(text));
     }
 }

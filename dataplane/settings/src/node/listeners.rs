@@ -114,9 +114,8 @@ pub(crate) fn listeners(
     let mut open = parse_list(broker, "listeners", &mut errors);
     let has_all = errors.is_empty();
     errors.extend(repetitions(&open));
-    let protocols = broker.text("listener.security.protocol.map").unwrap_or_default();
-    let map_is_set = broker.file().contains_key("listener.security.protocol.map");
-    errors.extend(open.iter().filter_map(|listener| ensure_plaintext(listener, protocols, map_is_set).err()));
+    errors
+        .extend(open.iter().filter_map(|listener| ensure_plaintext(broker, &listener.name, listener.controller).err()));
     let mut advertised = parse_list(broker, "advertised.listeners", &mut errors);
     let is_derived = broker.list("advertised.listeners").is_empty();
     let has_all_advertised = advertised.len() == broker.list("advertised.listeners").len();
@@ -144,9 +143,10 @@ pub(crate) fn listeners(
             errors.push(format!("advertised.listeners has {}, which is missing in listeners", listener.name));
         }
     }
-    if has_all && open.iter().all(|listener| listener.controller) {
+    let is_broker = broker.cluster().is_broker;
+    if is_broker && has_all && open.iter().all(|listener| listener.controller) {
         errors.push("listeners has no listener for clients".to_owned());
-    } else if !is_derived && has_all_advertised && advertised.is_empty() {
+    } else if is_broker && !is_derived && has_all_advertised && advertised.is_empty() {
         errors.push("advertised.listeners has no listener for clients".to_owned());
     }
     errors.dedup();
@@ -154,7 +154,7 @@ pub(crate) fn listeners(
 }
 
 /// Returns the valid entries of a setting, and adds an error for each other one.
-fn parse_list(broker: &BrokerSettings, setting: &str, errors: &mut Vec<String>) -> Vec<Listener> {
+pub(crate) fn parse_list(broker: &BrokerSettings, setting: &str, errors: &mut Vec<String>) -> Vec<Listener> {
     let controllers: Vec<String> =
         broker.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect();
     let parsed = broker.list(setting).iter().map(|text| parse_listener(setting, text, &controllers));
@@ -192,19 +192,21 @@ fn repetitions(open: &[Listener]) -> impl Iterator<Item = String> {
     (0..open.len()).filter_map(move |at| open[..at].iter().find_map(|earlier| conflict(earlier, &open[at])))
 }
 
-fn ensure_plaintext(listener: &Listener, protocols: &str, map_is_set: bool) -> Result<(), String> {
+pub(crate) fn ensure_plaintext(broker: &BrokerSettings, listener: &str, for_controller: bool) -> Result<(), String> {
+    let protocols = broker.text("listener.security.protocol.map").unwrap_or_default();
+    let map_is_set = broker.file().contains_key("listener.security.protocol.map");
     let pair = |entry: &str| {
         entry.rsplit_once(':').map(|(name, protocol)| (name.trim().to_uppercase(), protocol.trim().to_uppercase()))
     };
-    let found = protocols.split(',').filter_map(pair).find(|(name, _)| *name == listener.name);
+    let found = protocols.split(',').filter_map(pair).find(|(name, _)| name == listener);
     match found {
         Some((_, protocol)) if protocol == "PLAINTEXT" => Ok(()),
         Some((name, protocol)) => {
             Err(format!("listener {name} needs {protocol}, but Pollux does not support TLS and SASL yet"))
         }
         // As in Kafka, a listener for the controller needs no protocol entry if the map has its default.
-        None if listener.controller && !map_is_set => Ok(()),
-        None => Err(format!("listener.security.protocol.map has no protocol for the listener {}", listener.name)),
+        None if for_controller && !map_is_set => Ok(()),
+        None => Err(format!("listener.security.protocol.map has no protocol for the listener {listener}")),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Turns the items of a configuration into the options of a node, and checks them.
 
+pub(crate) mod cluster;
+pub(crate) mod cluster_rules;
 pub(crate) mod data_directory;
 pub(crate) mod kafka_settings;
 pub(crate) mod listeners;

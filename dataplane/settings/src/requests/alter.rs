@@ -135,7 +135,7 @@ pub fn check_broker_change(
     changes: &[ConfigChange<'_>],
 ) -> Result<(), ConfigRefusal> {
     ensure_well_formed(changes)?;
-    let mut layer = if own { broker.own().clone() } else { broker.cluster().clone() };
+    let mut layer = if own { broker.own().clone() } else { broker.cluster_defaults().clone() };
     for change in changes {
         apply_to_layer(&mut layer, change)?;
     }
@@ -143,7 +143,7 @@ pub fn check_broker_change(
     for (name, value) in &layer {
         check_dynamic_value(name, value).map_err(|error| ConfigRefusal::request(error.0))?;
     }
-    let (cluster, mine) = if own { (broker.cluster().clone(), layer) } else { (layer, broker.own().clone()) };
+    let (cluster, mine) = if own { (broker.cluster_defaults().clone(), layer) } else { (layer, broker.own().clone()) };
     let tried = broker.tried_with(cluster, mine).map_err(|error| ConfigRefusal::request(error.0))?;
     ensure_reconfigurable(broker, &tried)?;
     ensure_within_pollux(broker, &tried)

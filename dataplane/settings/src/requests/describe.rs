@@ -132,7 +132,7 @@ pub fn describe_broker(broker: &BrokerSettings) -> Vec<ConfigEntry> {
 
 /// Describes the dynamic defaults of the cluster for brokers.
 pub fn describe_cluster_default(broker: &BrokerSettings) -> Vec<ConfigEntry> {
-    broker.cluster().iter().map(|(name, value)| raw_entry(name, value, broker, true)).collect()
+    broker.cluster_defaults().iter().map(|(name, value)| raw_entry(name, value, broker, true)).collect()
 }
 
 /// Describes a group that sets `overrides`. Its defaults are settings of the broker.
@@ -190,7 +190,7 @@ pub(crate) fn group_default(setting: &Setting, broker: &BrokerSettings) -> Value
 fn layers(broker: &BrokerSettings) -> [(&SettingTexts, ConfigSource); 3] {
     [
         (broker.own(), ConfigSource::DynamicBroker),
-        (broker.cluster(), ConfigSource::DynamicDefaultBroker),
+        (broker.cluster_defaults(), ConfigSource::DynamicDefaultBroker),
         (broker.file(), ConfigSource::StaticBroker),
     ]
 }
