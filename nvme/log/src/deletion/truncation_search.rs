@@ -9,7 +9,7 @@ use crate::partition::producers::{note_batch, note_marker, transaction_ended, un
 use crate::read::locate::SearchedLog;
 use base::{Offset, Position, WallMillis};
 use batch::{BatchHeader, BatchView, EndTransaction, NO_TIMESTAMP};
-use nvme_format::blob::EarlierState;
+use nvme_format::blob::{EarlierState, ProducerState};
 use nvme_format::crc;
 use nvme_format::index::IndexEntry;
 use nvme_format::place::PagePlace;
@@ -25,8 +25,8 @@ pub struct TruncationSearch {
     producers: EarlierStates,
     producers_from: Offset,
     /// The history has the states at `producers_from` among its items from this key on. So many of the sections with
-    /// those items were looked at.
-    history_from: Offset,
+    /// those items were looked at. `None` if the search has these states already.
+    history_from: Option<Offset>,
     history_done: usize,
     /// Largest timestamps in the segment and in the extent, up to `next`.
     segment_largest: (WallMillis, Offset),
@@ -61,20 +61,14 @@ impl TruncationSearch {
             position,
             producers: EarlierStates::new(to, partition.producers().pages()),
             producers_from: next,
-            history_from: Offset(i64::MIN),
+            history_from: Some(Offset(i64::MIN)),
             history_done: 0,
             segment_largest: nothing,
             extent_largest: nothing,
             stretch: None,
             last_whole: None,
         };
-        if let Some(boundary) = partition.history().boundary_at(to, partition.parts().appended_segments()) {
-            search.next = boundary.offset;
-            search.position = boundary.position.0;
-            search.producers_from = boundary.offset;
-            search.history_from = boundary.offset;
-            search.segment_largest = (boundary.largest_timestamp, boundary.offset_of_largest);
-        }
+        search.go_to_boundary(partition);
         let Some(extent) = log.index_of(to).and_then(|index| log.extents().get(index)) else { return Ok(search) };
         let entries = source.entries(extent)?;
         let largest =
@@ -105,6 +99,31 @@ impl TruncationSearch {
         Ok(search)
     }
 
+    /// Skips the batches before the last boundary that is not above the cut.
+    fn go_to_boundary(&mut self, partition: &Partition) {
+        let segments = partition.parts().appended_segments();
+        let boundary = if let Some((mark, states)) = partition.history().recent_boundary_at(self.to, segments) {
+            states.for_each(|state| self.add_earlier(partition, state));
+            self.history_from = None;
+            mark
+        } else if let Some(boundary) = partition.history().boundary_at(self.to, segments) {
+            self.history_from = Some(boundary.offset);
+            boundary
+        } else {
+            return;
+        };
+        self.next = boundary.offset;
+        self.position = boundary.position.0;
+        self.producers_from = boundary.offset;
+        self.segment_largest = (boundary.largest_timestamp, boundary.offset_of_largest);
+    }
+
+    fn add_earlier(&mut self, partition: &Partition, state: &ProducerState) {
+        if let Some(kept) = self.producers.entry(partition.producers().pages(), state.id, || unknown(state.id)) {
+            kept.clone_from(state);
+        }
+    }
+
     /// Takes the earlier states from the next section of the history. `page` has its bytes if it was read. Returns the
     /// number of its states, `None` if there is no section, or the page that has to be read.
     pub fn add_history<'a>(
@@ -112,7 +131,8 @@ impl TruncationSearch {
         partition: &'a Partition,
         page: Option<&[u8]>,
     ) -> Result<Option<usize>, &'a PagePlace> {
-        let mut sections = partition.history().states().sections_from(self.history_from);
+        let Some(from) = self.history_from else { return Ok(None) };
+        let mut sections = partition.history().states().sections_from(from);
         let Some(section) = sections.nth(self.history_done) else { return Ok(None) };
         let decoded;
         let items = match (section.items(), page.and_then(|page| section.decode(page).ok())) {
@@ -124,11 +144,9 @@ impl TruncationSearch {
                 &decoded
             }
         };
-        let earlier =
-            items.iter().filter(|it| it.replaced_at >= self.history_from && it.state.last_offset < self.producers_from);
-        for EarlierState { state, .. } in earlier {
-            if let Some(kept) = self.producers.entry(partition.producers().pages(), state.id, || unknown(state.id)) {
-                kept.clone_from(state);
+        for EarlierState { replaced_at, state } in items {
+            if *replaced_at >= from && state.last_offset < self.producers_from {
+                self.add_earlier(partition, state);
             }
         }
         self.history_done += 1;

@@ -3,9 +3,13 @@
 
 use crate::api::{ChangeError, LogEvent, LogSlot, TruncateError, TruncateOutcome};
 use crate::deletion::truncation::{Truncation, TruncationTurn};
+use crate::partition::epochs::NO_EPOCH;
 use crate::read::read_scheduler::ReadScheduler;
 use crate::resources::Resources;
+use crate::write::changes::change;
 use base::{Monotonic, Offset};
+use mistakes::Mistake;
+use nvme_format::record::JournalChange;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -50,6 +54,10 @@ impl Truncations {
             return Err(ChangeError::OutOfRange);
         }
         if !self.is_running(slot) && to >= partition.end() {
+            let has_empty_epoch = partition.epochs().latest().is_some_and(|latest| latest.offset >= to);
+            if has_empty_epoch && !Mistake::EmptyEpochKept.is_made() {
+                change(resources, slot, JournalChange::EpochStarted { epoch: NO_EPOCH, offset: to })?;
+            }
             return Ok(TruncateOutcome::Done);
         }
         if !partition.pending().is_empty() || self.is_running(slot) {

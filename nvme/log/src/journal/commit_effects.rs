@@ -12,6 +12,8 @@ pub enum CommitEffect {
     Appended { slot: LogSlot, version: Version, up_to: Offset },
     /// The truncation with this version is durable, and so are all records that were staged before it.
     Truncated { slot: LogSlot, version: Version },
+    /// The new log start is durable.
+    LogStartMoved { slot: LogSlot, to: Offset },
     /// The record with which a step of the cleaner ends is durable.
     Cleaned { slot: LogSlot },
     /// The extents can be used again when nothing refers to them any more.

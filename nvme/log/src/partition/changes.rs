@@ -1,6 +1,7 @@
 //! Applies the changes of a partition that are not appends.
 
 use super::Partition;
+use super::epochs::NO_EPOCH;
 use super::extent::Extent;
 use super::segments::empty_segment;
 use super::state_size::{EPOCH_BYTES, EXTENT_BYTES, INDEX_ENTRY_BYTES, SEGMENT_BYTES};
@@ -53,6 +54,7 @@ fn apply(partition: &mut Partition, change: &JournalChange<'_>) -> Vec<FreedExte
         JournalChange::Truncated(truncated) => return truncate(partition, truncated),
         JournalChange::LogStartMoved { to } => return move_log_start(partition, *to),
         JournalChange::Restarted { at } => return partition.restart(*at),
+        JournalChange::EpochStarted { epoch: NO_EPOCH, offset } => partition.epochs.truncate(*offset),
         JournalChange::EpochStarted { epoch, offset } => {
             partition.blob_size.add(if partition.epochs.start(*epoch, *offset) { EPOCH_BYTES } else { 0 });
         }
@@ -159,6 +161,7 @@ fn truncate(partition: &mut Partition, truncated: &Truncated) -> Vec<FreedExtent
     partition.producers.truncate(to, &truncated.producers);
     partition.transactions.truncate(to);
     partition.high_watermark = partition.high_watermark.min(to);
+    partition.journaled_high_watermark = partition.journaled_high_watermark.min(to);
     partition.dirty_offset = partition.dirty_offset.map(|dirty| dirty.min(to));
     let freed = partition.parts.truncate(truncated);
     partition.history.truncate(to, partition.parts.appended_segments());
@@ -193,6 +196,7 @@ pub fn growth_of_lists(partition: &Partition, change: &JournalChange<'_>) -> u64
 fn growth_by(change: &JournalChange<'_>) -> u64 {
     let len = || change.encoded_len() as u64;
     match change {
+        JournalChange::EpochStarted { epoch: NO_EPOCH, .. } => EPOCH_BYTES,
         JournalChange::HighWatermark { .. } | JournalChange::EpochStarted { .. } => 0,
         JournalChange::ExtentShrunk { .. } | JournalChange::Created { .. } | JournalChange::Deleted => 0,
         JournalChange::TransactionEnded(_) => ENDED_BYTES,

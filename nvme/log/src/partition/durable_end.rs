@@ -39,6 +39,11 @@ impl DurableEnd {
         self.truncations.push((version, to));
     }
 
+    /// Whether a truncation is not durable yet.
+    pub fn has_truncations(&self) -> bool {
+        !self.truncations.is_empty()
+    }
+
     pub fn on_truncation_durable(&mut self, version: Version) {
         self.truncations.retain(|(truncation, _)| *truncation > version);
     }

@@ -8,6 +8,8 @@ use nvme_format::pages::{StateList, StatePage, encode_page};
 use std::collections::VecDeque;
 
 const EPOCHS_PER_PAGE: u64 = 2048;
+/// A journal record that starts this epoch removes the epoch that starts at its offset, and adds none.
+pub(crate) const NO_EPOCH: LeaderEpoch = LeaderEpoch(-1);
 
 #[derive(Clone, Debug, Default)]
 pub struct EpochTable {

@@ -3,6 +3,7 @@
 //! A *boundary* is the base of a segment, or a mark within one. When a producer writes for the first time after a
 //! boundary, the history gets its state from before. So a new boundary costs nothing, however many producers there are.
 
+use super::recent_history::RecentHistory;
 use super::segments::Segments;
 use super::state_size::PRODUCER_BYTES;
 use crate::lists::archived_list::{Archived, ArchivedList};
@@ -35,11 +36,19 @@ pub struct History {
     /// The newest boundary.
     boundary: Offset,
     boundary_position: u64,
+    /// Only in a log with other replicas.
+    recent: Option<Box<RecentHistory>>,
 }
 
 fn mark_at(segment: &Segment) -> HistoryMark {
     let (offset, position) = (segment.base, segment.position);
     HistoryMark { offset, position, largest_timestamp: NO_TIMESTAMP, offset_of_largest: offset }
+}
+
+/// A mark before the next batch, which has this offset and position.
+fn mark_at_end(offset: Offset, position: u64, segments: &Segments) -> HistoryMark {
+    let Segment { largest_timestamp, offset_of_largest, .. } = *segments.active();
+    HistoryMark { offset, position: Position(position), largest_timestamp, offset_of_largest }
 }
 
 impl History {
@@ -70,6 +79,21 @@ impl History {
         Some(self.any_boundary_at(offset, segments)).filter(|boundary| boundary.offset >= self.complete_from)
     }
 
+    pub fn keep_recent(&mut self) {
+        self.recent.get_or_insert_default();
+    }
+
+    /// A boundary in memory that is nearer to the offset than `boundary_at`, with the states of producers there.
+    pub fn recent_boundary_at(
+        &self,
+        offset: Offset,
+        segments: &Segments,
+    ) -> Option<(HistoryMark, impl Iterator<Item = &ProducerState>)> {
+        let recent = self.recent.as_ref()?;
+        let mark = recent.mark_at(offset).filter(|mark| mark.offset > self.any_boundary_at(offset, segments).offset)?;
+        Some((mark, recent.states_at(mark.offset)))
+    }
+
     fn any_boundary_at(&self, offset: Offset, segments: &Segments) -> HistoryMark {
         let segment = segments.containing(offset);
         let mark = self.marks.iter().rev().find(|mark| (segment.base..=offset).contains(&mark.offset));
@@ -84,20 +108,25 @@ impl History {
     }
 
     /// A batch with this offset and position comes next. Returns the bytes by which a blob has grown.
-    pub fn before_batch(&mut self, offset: Offset, position: u64, segments: &Segments) -> u64 {
+    pub fn before_batch(&mut self, offset: Offset, position: u64, segments: &Segments, high_watermark: Offset) -> u64 {
         debug_assert!(self.boundary <= offset && self.boundary_position <= position);
+        if let Some(recent) = self.recent.as_mut().filter(|recent| recent.is_mark_due(position)) {
+            recent.add_mark(mark_at_end(offset, position, segments), high_watermark);
+        }
         if position - self.boundary_position < MARK_INTERVAL {
             return 0;
         }
-        let Segment { largest_timestamp, offset_of_largest, .. } = *segments.active();
         self.marks.drain(..self.marks.len().saturating_sub(MARKS_MAX - 1));
-        self.marks.push(HistoryMark { offset, position: Position(position), largest_timestamp, offset_of_largest });
+        self.marks.push(mark_at_end(offset, position, segments));
         self.find_boundary(segments);
         size_of::<HistoryMark>() as u64
     }
 
     /// The batch at this offset replaces the state of a producer. Returns the bytes by which a blob has grown.
     pub fn on_replaced(&mut self, state: &ProducerState, replaced_at: Offset) -> u64 {
+        if let Some(recent) = &mut self.recent {
+            recent.on_replaced(state, replaced_at);
+        }
         if state.last_offset >= self.boundary {
             return 0;
         }
@@ -122,6 +151,7 @@ impl History {
 
     pub fn truncate(&mut self, to: Offset, segments: &Segments) {
         self.states.truncate(to);
+        self.recent.iter_mut().for_each(|recent| recent.truncate(to));
         self.marks.retain(|mark| mark.offset <= to && mark.offset > segments.first().base);
         self.complete_from = self.complete_from.min(to.plus(1));
         self.find_boundary(segments);
@@ -130,6 +160,7 @@ impl History {
     /// Forgets everything. The history begins again with the active segment.
     pub fn clear(&mut self, segments: &Segments) {
         self.states.truncate(Offset(i64::MIN));
+        self.recent.iter_mut().for_each(|recent| recent.truncate(Offset(i64::MIN)));
         self.marks.clear();
         self.complete_from = segments.active().base;
         self.find_boundary(segments);

@@ -15,6 +15,7 @@ pub mod parts;
 pub mod pending_records;
 pub mod producer_pages;
 pub mod producers;
+pub mod recent_history;
 pub mod rollback;
 pub mod segments;
 pub mod state_size;
@@ -78,6 +79,8 @@ pub struct Partition {
     /// The partition has changed since its newest blob. A blob is the partition's state in a checkpoint.
     changed: bool,
     blob_size: BlobSize,
+    /// Changes of the log start whose records are not durable yet.
+    staged_log_starts: u32,
     /// A coordinator writes the log.
     is_internal: bool,
     growth: ExtentGrowth,
@@ -122,6 +125,24 @@ impl Partition {
 
     pub fn durable_end(&self) -> Offset {
         self.durable.offset()
+    }
+
+    /// Whether all records and the log start are durable.
+    pub fn is_durable(&self) -> bool {
+        self.durable_end() == self.end && self.staged_log_starts == 0
+    }
+
+    pub(crate) fn on_log_start_staged(&mut self) {
+        self.staged_log_starts += 1;
+    }
+
+    pub(crate) fn on_log_start_durable(&mut self) {
+        self.staged_log_starts -= 1;
+    }
+
+    /// False while an append beyond `at` may be on its way. It would pass for the new records at its offsets.
+    pub(crate) fn may_restart_at(&self, at: Offset) -> bool {
+        self.pending.is_empty() && !self.durable.has_truncations() && (at >= self.end || self.durable_end() == self.end)
     }
 
     /// The last high watermark that was recorded or recovered. The true one may be higher.
@@ -239,6 +260,10 @@ impl Partition {
         self.is_internal = true;
     }
 
+    pub(crate) fn mark_replicated(&mut self) {
+        self.history.keep_recent();
+    }
+
     pub(crate) fn growth(&self) -> &ExtentGrowth {
         &self.growth
     }
@@ -331,7 +356,12 @@ impl Partition {
             history.find_boundary(parts.appended_segments());
             blob_size.add(SEGMENT_BYTES);
         }
-        blob_size.add(history.before_batch(header.base_offset, position, parts.appended_segments()));
+        blob_size.add(history.before_batch(
+            header.base_offset,
+            position,
+            parts.appended_segments(),
+            self.high_watermark,
+        ));
         parts.appended_segments_mut().note_batch(header, appended_at);
         if self.epochs.start(header.partition_leader_epoch, header.base_offset) {
             blob_size.add(EPOCH_BYTES);
@@ -490,6 +520,7 @@ impl Partition {
         self.log_start = at;
         self.end = at;
         self.high_watermark = at;
+        self.journaled_high_watermark = at;
         self.durable.reset(at);
         self.staged = None;
         self.dirty_offset = None;

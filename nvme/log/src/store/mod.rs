@@ -1,6 +1,7 @@
 //! The log of one core. `Store` composes the components that do the work: it gives each its turn, and hands every
 //! completion to the right one.
 
+mod following;
 mod reading;
 pub mod reindexing;
 
@@ -450,23 +451,6 @@ impl Store {
         }
         // The record of the present log start may not be durable yet. This one will be durable after it.
         self.change(slot, JournalChange::LogStartMoved { to: to.max(log_start) })
-    }
-
-    /// Removes all records, and goes on at an offset behind the end of the log, where the leader's log starts.
-    pub fn restart_at(&mut self, slot: LogSlot, at: Offset) -> Result<(), ChangeError> {
-        if !self.resources.partitions.get(slot).ok_or(ChangeError::Unknown)?.pending().is_empty() {
-            self.resources.backpressure.on_refused();
-            return Err(ChangeError::Pressure);
-        }
-        self.change(slot, JournalChange::Restarted { at })
-    }
-
-    /// Removes the records from an offset on, and the batch that contains it.
-    pub fn truncate(&mut self, now: Now, slot: LogSlot, to: Offset) -> Result<TruncateOutcome, ChangeError> {
-        let Store { resources, reads, truncations, checkpointer, .. } = self;
-        let outcome = truncations.start(slot, to, TruncationTurn::new(now, resources, reads, checkpointer));
-        reads.poll(now, resources);
-        outcome
     }
 
     /// Notes the partition's high watermark. The journal gets it from time to time.

@@ -139,6 +139,12 @@ fn carry_out(effect: CommitEffect, resources: &mut Resources) {
                 partition.on_truncation_durable(version);
             }
         }
+        CommitEffect::LogStartMoved { slot, to } => {
+            if let Some(partition) = partitions.get_mut(slot) {
+                partition.on_log_start_durable();
+            }
+            events.push(LogEvent::LogStartMoved { slot, to });
+        }
         CommitEffect::Cleaned { slot } => {
             if let Some(partition) = partitions.get_mut(slot) {
                 partition.parts_mut().on_step_durable();

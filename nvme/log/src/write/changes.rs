@@ -97,7 +97,8 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
         }
         JournalChange::CleanerStep(_) => (None, Some(CommitEffect::Cleaned { slot })),
         JournalChange::LogStartMoved { to } | JournalChange::Restarted { at: to } => {
-            (None, Some(CommitEffect::Event(LogEvent::LogStartMoved { slot, to: *to })))
+            partition.on_log_start_staged();
+            (None, Some(CommitEffect::LogStartMoved { slot, to: *to }))
         }
         JournalChange::Deleted => (None, Some(CommitEffect::Event(LogEvent::Deleted { partition: partition.id() }))),
         _ => (None, None),
