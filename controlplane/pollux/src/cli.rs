@@ -1,11 +1,12 @@
 //! The arguments of the command line, and the configuration that they give a node.
 
+use crate::cluster::membership::{InitialController, ensure_knows_peers};
 use crate::directories::contents;
 use crate::namespace_tools::{CheckArgs, DumpArgs, ExportArgs, PartitionArgs, RepairArgs};
 use crate::node_ids::ensure_same_cluster;
 use crate::port_tools::{CaptureArgs, ConnectionsArgs};
 use crate::start_error::StartError;
-use base::DeviceName;
+use base::{DeviceName, Uuid};
 use clap::{Args, Parser, Subcommand};
 use perf_tool::PerfCommand;
 use settings::{
@@ -26,6 +27,7 @@ const AFTER_HELP: &str = "\
 First steps:
   pollux start                start a node on 127.0.0.1:9092 that stores its data in ./pollux-data
   pollux start --ephemeral    start a node for tests: it keeps its data in memory, and prints its address as JSON
+  pollux start --nodes 3      start a cluster of three nodes on the ports 9092 to 9094
   pollux start --set durability=cache --set cores=[0]
   pollux start --config server.properties
 
@@ -34,9 +36,12 @@ Then connect any Kafka client to that address. README.md explains durability and
 #[derive(Subcommand, Debug)]
 pub enum Command {
     /// Start a node. This formats a new data directory, runs the node's two processes, and restarts them if they fail.
-    Start(NodeArgs),
-    /// Format a data directory and its device without starting the node. `start` does this too, but only for a file.
+    Start(StartArgs),
+    /// Format a data directory and its device without starting the node. `start` does this too, but only for a file,
+    /// and never for one of several voters.
     Format(FormatArgs),
+    /// Print a random id, for a new cluster or for the directory of one of its initial controllers.
+    RandomUuid,
     /// Run only the data plane, which serves clients. Use this to run each process as its own service.
     Dataplane(ProcessArgs),
     /// Run only the control plane, which manages topics and groups. Use this to run each process as its own service.
@@ -100,19 +105,43 @@ pub struct NodeArgs {
     pub chosen_data: Option<PathBuf>,
 }
 
+/// The most nodes of `start --nodes`. Each of them is a voter.
+const LOCAL_NODES_MAX: i64 = 9;
+
+#[derive(Args, Debug, Clone)]
+pub struct StartArgs {
+    #[command(flatten)]
+    pub node: NodeArgs,
+    /// Run a cluster of so many nodes on this host, at most 9. They use consecutive ports, and DIR/node-1 and so on.
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=LOCAL_NODES_MAX))]
+    pub nodes: u16,
+    /// The cluster of this node. With it, a new node that is no voter joins a cluster without `pollux format`.
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    pub cluster_id: Option<Uuid>,
+    /// The process id of the `start --nodes` that runs this node. The node ends when that process ends.
+    #[arg(long, hide = true, value_name = "PID")]
+    pub launcher: Option<i32>,
+}
+
 #[derive(Args, Debug, Clone)]
 pub struct FormatArgs {
     #[command(flatten)]
     pub node: NodeArgs,
-    /// The cluster id: 22 characters of URL-safe Base64 [default: a random id].
+    /// The cluster id: 22 characters of URL-safe Base64, the same for all nodes [default: a random id for a lone node].
     #[arg(long, value_name = "ID")]
     pub cluster_id: Option<String>,
+    /// The voters of a new cluster, as ID@HOST:PORT:DIRECTORY-ID with commas between them. Give each voter the same list.
+    #[arg(long, value_name = "VOTERS", value_delimiter = ',')]
+    pub initial_controllers: Vec<InitialController>,
+    /// Format a node that joins a cluster without a vote.
+    #[arg(long, conflicts_with = "initial_controllers")]
+    pub no_initial_controllers: bool,
     /// Format a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
     #[arg(long, value_name = "SERIAL")]
     pub erase: Option<String>,
 }
 
-#[derive(Args, Debug, Clone)]
+#[derive(Args, Debug, Clone, Default)]
 pub struct ProcessArgs {
     #[command(flatten)]
     pub node: NodeArgs,
@@ -160,13 +189,20 @@ impl DoctorArgs {
 }
 
 impl NodeArgs {
+    /// The file of `--config`, or else `pollux.toml` in the data directory if that exists.
+    pub fn config_file(&self) -> Option<PathBuf> {
+        let home = std::env::home_dir();
+        let host = HostPaths { home: home.as_deref(), contents, chosen: None };
+        let expanded = |path: &Path| host.expanded(path).unwrap_or_else(|| path.to_owned());
+        let in_data = expanded(self.data.as_deref().unwrap_or(Path::new(DEFAULT_DATA_DIRECTORY))).join("pollux.toml");
+        self.config.as_deref().map(expanded).or_else(|| in_data.is_file().then_some(in_data))
+    }
+
     /// Reads the node's configuration and chooses its data directory. Every refusal of a configuration happens here.
     pub fn config(&self) -> Result<NodeConfig, StartError> {
         let home = std::env::home_dir();
         let mut host = HostPaths { home: home.as_deref(), contents, chosen: self.chosen_data.as_deref() };
-        let expanded = |path: &Path| host.expanded(path).unwrap_or_else(|| path.to_owned());
-        let in_data = expanded(self.data.as_deref().unwrap_or(Path::new(DEFAULT_DATA_DIRECTORY))).join("pollux.toml");
-        let path = self.config.as_deref().map(expanded).or_else(|| in_data.is_file().then_some(in_data));
+        let path = self.config_file();
         let text = path.as_ref().map(|path| read_settings_file("reading the configuration", path));
         let text = text.transpose().map_err(StartError::ConfigFile)?;
         let name = path.map(|path| path.display().to_string());
@@ -183,7 +219,8 @@ impl NodeArgs {
             host,
         })?;
         if !self.ephemeral {
-            ensure_same_cluster(&config)?;
+            ensure_same_cluster(&config, "CLUSTER_ID")?;
+            ensure_knows_peers(&config)?;
         }
         Ok(config)
     }
@@ -249,19 +286,19 @@ mod tests {
     fn options_reach_the_configuration() {
         let cli =
             Cli::parse_from(["pollux", "start", "--data", "/x y", "--listen", "127.0.0.1:7", "--set", "cores=[0]"]);
-        let Command::Start(args) = cli.command else { panic!("start") };
+        let Command::Start(StartArgs { node: args, .. }) = cli.command else { panic!("start") };
         let config = args.config().unwrap();
         assert_eq!(config.data.directory, PathBuf::from("/x y"));
         assert_eq!(config.listeners[0].port, 7);
         let again = Cli::parse_from(["pollux".to_owned(), "start".to_owned()].into_iter().chain(args.to_args()));
         let Command::Start(again) = again.command else { panic!("start") };
-        assert_eq!(again.config().unwrap().data.directory, PathBuf::from("/x y"));
+        assert_eq!(again.node.config().unwrap().data.directory, PathBuf::from("/x y"));
     }
 
     #[test]
     fn an_unknown_key_is_refused_with_its_name() {
         let cli = Cli::parse_from(["pollux", "start", "--set", "durabilty=cache"]);
-        let Command::Start(args) = cli.command else { panic!("start") };
+        let Command::Start(StartArgs { node: args, .. }) = cli.command else { panic!("start") };
         let error = args.config().unwrap_err().to_string();
         assert!(error.contains("durabilty"), "{error}");
     }

@@ -1,6 +1,7 @@
 //! Which device a node uses, and whether it may be formatted.
 
-use crate::directories::{controlplane_path, namespace_path};
+use crate::cluster::local_nodes::ensure_no_local_cluster;
+use crate::directories::{controlplane_path, member_path, namespace_path};
 use crate::start_error::StartError;
 use base::{DeviceName, FileError, NodeId};
 use nvme_format::contents::DeviceContents;
@@ -27,7 +28,13 @@ pub fn configured(config: &NodeConfig) -> Result<DeviceName, StartError> {
 /// The device that the argument of a tool means. A directory stands for the device of its node.
 pub fn named(name: &DeviceName) -> Result<DeviceName, StartError> {
     match name {
-        DeviceName::Path(data) if data.is_dir() => of_directory(data),
+        DeviceName::Path(data) if data.is_dir() => match of_directory(data)? {
+            device if !exists(&device) && member_path(data).exists() => Err(StartError::Invalid(format!(
+                "{device} does not exist. A node that is only a controller stores no records; `pollux doctor` with its \
+                 configuration checks its metadata"
+            ))),
+            device => Ok(device),
+        },
         _ => Ok(name.clone()),
     }
 }
@@ -72,20 +79,21 @@ pub fn remember(data: &Path, device: &DeviceName) -> Result<(), FileError> {
     write().map_err(FileError::on("writing", &path))
 }
 
-fn is_formatted(config: &NodeConfig) -> Result<bool, StartError> {
+pub fn is_formatted(config: &NodeConfig) -> Result<bool, StartError> {
     Ok(daemon::formatted_ids(&controlplane_path(&config.data.directory))?.is_some())
 }
 
 /// Returns whether the device may hold anything. A missing or empty file cannot.
-fn exists(device: &DeviceName) -> bool {
+pub fn exists(device: &DeviceName) -> bool {
     device.is_raw() || matches!(device, DeviceName::Path(path) if fs::metadata(path).is_ok_and(|file| file.len() > 0))
 }
 
 /// Refuses a first start on a raw device. It does so before the control plane formats the data directory, since
 /// `pollux format` would refuse that directory afterwards.
 pub fn ensure_startable(config: &NodeConfig) -> Result<(), StartError> {
+    ensure_no_local_cluster(&config.data.directory)?;
     let device = configured(config)?;
-    if device.is_raw() && !is_formatted(config)? {
+    if device.is_raw() && config.broker.cluster().is_broker && !is_formatted(config)? {
         return Err(StartError::Invalid(format!(
             "{} has no metadata, and a start never formats a raw device such as {device}: for a new node, run `pollux \
              format` with the same options; otherwise put the node's controlplane directory back",
@@ -104,7 +112,8 @@ pub fn ensure_formattable(config: &NodeConfig, serial: Option<&str>) -> Result<(
             "{data} is formatted already; to give up that node and its records, delete the directory"
         ));
     }
-    if !exists(&device) {
+    ensure_no_local_cluster(&config.data.directory)?;
+    if !exists(&device) || !config.broker.cluster().is_broker {
         return Ok(());
     }
     let found = nvme_tools::inspect(&device)?;

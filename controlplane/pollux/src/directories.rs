@@ -17,6 +17,16 @@ pub fn controlplane_path(data: &Path) -> PathBuf {
     data.join("controlplane")
 }
 
+/// An empty file in the directory of a node that was formatted with peers.
+pub fn member_path(data: &Path) -> PathBuf {
+    controlplane_path(data).join("member")
+}
+
+/// In the directory of `start --nodes`. It has the number of nodes, and is written when all of them are formatted.
+pub fn local_cluster_path(data: &Path) -> PathBuf {
+    data.join("local-cluster")
+}
+
 pub fn namespace_path(data: &Path) -> PathBuf {
     data.join("namespace")
 }
@@ -51,6 +61,8 @@ pub fn contents(path: &Path) -> PathContents {
     let has = |name: &str| path.join(name).exists();
     if !path.exists() {
         PathContents::Missing
+    } else if has("controlplane/meta.properties") && matches!(member_path(path).try_exists(), Ok(false)) {
+        PathContents::LoneNodeData
     } else if controlplane_path(path).is_dir() || namespace_path(path).exists() || has("device") {
         PathContents::PolluxData
     } else if KAFKAS_FILES.into_iter().any(has) || has_partition_folder(path) {

@@ -24,7 +24,8 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
         None => {
             let host = HostFiles::new(Path::new("/"));
             let config = args.node_config()?;
-            let mut findings = check_host(&host, &config);
+            // Only a data plane has demands on the hardware.
+            let mut findings = if config.broker.cluster().is_broker { check_host(&host, &config) } else { Vec::new() };
             if args.names_configuration() {
                 findings.extend(HostFinding::of_start(start_obstacles(&config)));
             }

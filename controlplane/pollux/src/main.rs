@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod cli;
+mod cluster;
 mod device;
 mod directories;
 mod doctor;
@@ -25,7 +26,8 @@ mod topic_names;
 mod version;
 
 use clap::Parser;
-use cli::{Cli, Command, FormatArgs, NodeArgs, ProcessArgs};
+use cli::{Cli, Command, FormatArgs, ProcessArgs, StartArgs};
+use cluster::membership::{NewMember, join_if_new};
 use directories::RunDirectory;
 use start_error::{StartError, system};
 use std::process::ExitCode;
@@ -44,6 +46,7 @@ fn main() -> ExitCode {
 
 fn run(command: Command) -> Result<ExitCode, StartError> {
     match command {
+        Command::Start(args) if args.nodes > 1 => cluster::launcher::start(&args),
         Command::Start(args) => start(args),
         Command::Format(args) => format(args),
         Command::Dataplane(args) => processes::dataplane(&prepared(args)?),
@@ -60,6 +63,10 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
             true => ExitCode::SUCCESS,
             false => ExitCode::from(start_error::EXIT_FAILURE),
         }),
+        Command::RandomUuid => {
+            println!("{}", base::Uuid::random(&mut directories::random()?));
+            Ok(ExitCode::SUCCESS)
+        }
         Command::Version => {
             println!("{}", version::line());
             Ok(ExitCode::SUCCESS)
@@ -87,6 +94,10 @@ fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
         return Ok(args);
     }
     let config = args.node.config_with_warnings()?;
+    if !args.node.ephemeral {
+        device::ensure_startable(&config)?;
+    }
+    join_if_new(&config)?;
     let data = config.data.directory;
     if let Some(cluster_id) = config.node.cluster_id {
         let run_dir =
@@ -97,22 +108,31 @@ fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
     Ok(args)
 }
 
-fn start(mut args: NodeArgs) -> Result<ExitCode, StartError> {
-    let config = args.config_with_warnings()?;
+fn start(StartArgs { node: mut args, cluster_id, launcher, .. }: StartArgs) -> Result<ExitCode, StartError> {
+    launcher.map(processes::end_with).transpose()?;
+    let mut config = args.config_with_warnings()?;
+    config.node.cluster_id = cluster_id.or(config.node.cluster_id);
     let temporary = args.ephemeral.then(RunDirectory::temporary).transpose()?;
     let _lock = match &temporary {
         Some(directory) => {
             args.data = Some(directory.path().to_owned());
+            config.data.directory = directory.path().to_owned();
             processes::end_with_parent()?;
             None
         }
         None => {
+            node_ids::ensure_same_cluster(&config, "--cluster-id")?;
             let lock = directories::lock_data(&config.data.directory)?;
             device::ensure_startable(&config)?;
             lock
         }
     };
-    let data = temporary.as_ref().map_or(config.data.directory.as_path(), RunDirectory::path);
+    match cluster_id.filter(|_| launcher.is_some() && args.ephemeral) {
+        // The launcher starts each voter of a temporary cluster only once.
+        Some(cluster_id) => processes::format_member_metadata(&config, NewMember::of_cluster(cluster_id)?)?,
+        None => join_if_new(&config)?,
+    }
+    let data = config.data.directory.as_path();
     args.chosen_data = Some(data.to_owned());
     let run_dir = RunDirectory::of(data)?;
     if let Some(cluster_id) = config.node.cluster_id {
@@ -129,6 +149,7 @@ fn start(mut args: NodeArgs) -> Result<ExitCode, StartError> {
             }
             tracing::warn!("the node runs without metrics: {reason}");
         }
-        supervisor::Supervisor::new(args, run_dir.path().to_owned(), &config.node.cores)?.run().await
+        let prints_address = args.ephemeral || launcher.is_some();
+        supervisor::Supervisor::new(args, run_dir.path().to_owned(), &config, prints_address)?.run().await
     })
 }

@@ -10,6 +10,7 @@ use std::str::FromStr;
 /// In the run directory. It has the ids of a node that is not formatted yet.
 const IDS_FILE: &str = "ids.json";
 
+#[derive(Clone)]
 pub struct NodeIds {
     pub cluster_id: String,
     pub directory_id: Uuid,
@@ -55,12 +56,12 @@ impl NodeIds {
     }
 }
 
-/// Refuses a data directory of another cluster than the configured one.
-pub fn ensure_same_cluster(config: &NodeConfig) -> Result<(), StartError> {
+/// Refuses a data directory of another cluster than the configured one. `source` is the variable or flag with that id.
+pub fn ensure_same_cluster(config: &NodeConfig, source: &str) -> Result<(), StartError> {
     let Some(wanted) = config.node.cluster_id else { return Ok(()) };
     match daemon::formatted_ids(&controlplane_path(&config.data.directory))? {
         Some((found, _)) if found != wanted.to_string() => Err(StartError::Invalid(format!(
-            "CLUSTER_ID is {wanted}, but {} belongs to the cluster {found}: correct or remove the variable, or name \
+            "{source} is {wanted}, but {} belongs to the cluster {found}: correct or remove {source}, or name \
              another directory",
             config.data.directory.display()
         ))),

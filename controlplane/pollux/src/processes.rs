@@ -1,6 +1,7 @@
 //! The subcommands `dataplane`, `controlplane` and `format`: they work out the options of a process, and run it.
 
 use crate::cli::{FormatArgs, ProcessArgs};
+use crate::cluster::membership::{NewMember, mark_as_member};
 use crate::device;
 use crate::directories::{
     RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random, run_path,
@@ -14,7 +15,11 @@ use std::process::ExitCode;
 
 pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let _cleanup = end_with_supervisor(args)?;
-    let environment = Environment::for_start(args)?;
+    let environment = Environment::prepare(args, None)?;
+    if !environment.config.broker.cluster().is_broker {
+        let reason = "this node is only a controller, so it has no data plane; run only `pollux controlplane`";
+        return Err(StartError::Invalid(reason.to_owned()));
+    }
     let options = environment.dataplane_options(args.node.ephemeral)?;
     // A supervisor claims the CPUs itself, so that its node keeps them over a restart of this process.
     let claimed = match args.cpus {
@@ -34,7 +39,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
 
 pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let _cleanup = end_with_supervisor(args)?;
-    let environment = Environment::for_start(args)?;
+    let environment = Environment::prepare(args, None)?;
     let leave_data_cores =
         || args.cpus.as_ref().map_or_else(data_core::keep_off_data_cores, data_core::CpuPlan::keep_off);
     leave_data_cores()?;
@@ -50,17 +55,36 @@ pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
 
 /// Formats namespace and metadata of a data directory. Fails if the directory is in use or already formatted.
 pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
-    let process = ProcessArgs { node: args.node.clone(), run_dir: None, supervisor: None, cpus: None, served: false };
+    let config = args.node.config()?;
     if !args.node.ephemeral {
-        device::ensure_formattable(&args.node.config()?, args.erase.as_deref())?;
+        device::ensure_formattable(&config, args.erase.as_deref())?;
     }
-    let environment = Environment::prepare(&process, args.cluster_id.as_deref())?;
-    let options = environment.dataplane_options(args.node.ephemeral)?;
-    data_core::format_namespace(options.clone(), args.erase.is_some())?;
-    device::remember(&environment.data, &options.namespace)?;
-    daemon::format_control_plane(&environment.controlplane_options(&process)?)?;
+    let member = NewMember::of_format(args, &config)?;
+    let process = ProcessArgs { node: args.node.clone(), ..ProcessArgs::default() };
+    let environment = match &member {
+        Some(member) => Environment::of_new_member(&config, member.ids.clone())?,
+        None => Environment::prepare(&process, args.cluster_id.as_deref())?,
+    };
+    if config.broker.cluster().is_broker {
+        let options = environment.dataplane_options(args.node.ephemeral)?;
+        data_core::format_namespace(options.clone(), args.erase.is_some())?;
+        device::remember(&environment.data, &options.namespace)?;
+    }
+    match member {
+        Some(member) => format_member_metadata(&config, member)?,
+        None => daemon::format_control_plane(&environment.controlplane_options(&process)?)?,
+    }
     println!("formatted {} for cluster {}", environment.data.display(), environment.ids.cluster_id);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Formats the metadata of a member. Its first start creates a namespace that is missing.
+pub fn format_member_metadata(config: &NodeConfig, member: NewMember) -> Result<(), StartError> {
+    let environment = Environment::of_new_member(config, member.ids)?;
+    if config.broker.cluster().has_peers {
+        mark_as_member(&environment.data)?;
+    }
+    Ok(daemon::format_cluster_member(&environment.controlplane_options(&ProcessArgs::default())?, &member.voters)?)
 }
 
 /// The options that a start would give the data plane. Creates no file.
@@ -97,15 +121,19 @@ pub fn end_with_parent() -> Result<(), StartError> {
     thread.map(drop).map_err(system("a thread that watches the parent process"))
 }
 
+/// Lets this process end with its parent, which has this process id.
+pub fn end_with(parent: i32) -> Result<(), StartError> {
+    end_with_parent()?;
+    // The parent may have ended before that call.
+    if rustix::process::Pid::as_raw(rustix::process::getppid()) != parent {
+        return Err(StartError::Invalid(format!("process {parent}, which started this one, has ended")));
+    }
+    Ok(())
+}
+
 /// Lets this process end with its supervisor, if it has one.
 fn end_with_supervisor(args: &ProcessArgs) -> Result<TemporaryData, StartError> {
-    if let Some(supervisor) = args.supervisor {
-        end_with_parent()?;
-        // The supervisor may have ended before that call.
-        if rustix::process::Pid::as_raw(rustix::process::getppid()) != supervisor {
-            return Err(StartError::Invalid(format!("process {supervisor}, which started this one, has ended")));
-        }
-    }
+    args.supervisor.map(end_with).transpose()?;
     let is_temporary = args.supervisor.is_some() && args.node.ephemeral;
     let directories = is_temporary.then(|| args.node.data.iter().chain(&args.run_dir).cloned().collect());
     Ok(TemporaryData { supervisor: rustix::process::getppid(), directories: directories.unwrap_or_default() })
@@ -151,12 +179,15 @@ struct Environment {
 }
 
 impl Environment {
-    fn for_start(args: &ProcessArgs) -> Result<Environment, StartError> {
-        // A supervisor has checked this.
-        if args.supervisor.is_none() && !args.node.ephemeral {
-            device::ensure_startable(&args.node.config()?)?;
-        }
-        Environment::prepare(args, None)
+    /// The ids of a member never pass through the run directory, where they would outlive the loss of its metadata.
+    fn of_new_member(config: &NodeConfig, ids: NodeIds) -> Result<Environment, StartError> {
+        survive_file_size_limit()?;
+        let data = config.data.directory.clone();
+        create(&data)?;
+        let run_dir = RunDirectory::of(&data)?;
+        // This refuses a node that has run before, and has lost only its ids.
+        NodeIds::stored(&data, run_dir.path())?;
+        Ok(Environment { config: config.clone(), data, run_dir, ids })
     }
 
     fn prepare(args: &ProcessArgs, cluster_id: Option<&str>) -> Result<Environment, StartError> {
@@ -166,7 +197,9 @@ impl Environment {
         if args.served {
             // This node has served clients, so its metadata must exist. Without it, the node would start as a new one.
             let metadata = controlplane_path(&data);
-            if !daemon::has_run(&metadata) {
+            let is_broker = config.broker.cluster().is_broker;
+            let is_there = if is_broker { daemon::has_run(&metadata) } else { device::is_formatted(&config)? };
+            if !is_there {
                 return Err(StartError::TakenAway(if data.is_dir() { metadata } else { data }));
             }
             args.run_dir.iter().try_for_each(|run_dir| create(run_dir))?;

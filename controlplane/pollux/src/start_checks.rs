@@ -1,5 +1,6 @@
 //! Finds out why `pollux start` would fail with a configuration, apart from the hardware that `host_checks.rs` looks at.
 
+use crate::cluster::membership::cluster_to_join;
 use crate::device;
 use crate::directories::{controlplane_path, run_path};
 use crate::processes::planned_options;
@@ -9,7 +10,7 @@ use data_core::{DataplaneError, DataplaneOptions};
 use nvme_tools::{OpenError, StoredTopics, ToolError};
 use rustix::fs::Access;
 use rustix::process::{Resource, getrlimit};
-use settings::{NodeConfig, PortDeviceName};
+use settings::{ControllerListener, NodeConfig, PortDeviceName};
 use std::net::TcpListener;
 use std::path::Path;
 
@@ -43,6 +44,15 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     if let Some((address, Err(error))) = &metrics {
         obstacles.push(format!("metrics on {address}: {error}; choose another port, or set metrics to \"off\""));
     }
+    obstacles.extend(cluster_to_join(config).err().map(|error| error.to_string()));
+    let cluster = config.broker.cluster();
+    obstacles.extend(cluster.controller_listeners.iter().filter_map(unusable_address));
+    if !cluster.is_broker {
+        let metadata = controlplane_path(&config.data.directory);
+        obstacles.extend(unusable_folder(&metadata).filter(|_| metadata.exists()));
+        obstacles.extend(daemon::check_control_plane(config, &metadata, None).err().map(|error| error.to_string()));
+        return obstacles;
+    }
     let options = match planned_options(config) {
         Ok(options) => options,
         Err(error) => return [obstacles, vec![error.to_string()]].concat(),
@@ -56,6 +66,12 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
         });
     }
     obstacles
+}
+
+fn unusable_address(ControllerListener { name, bind, .. }: &ControllerListener) -> Option<String> {
+    let host = if bind.host.is_empty() { "0.0.0.0" } else { &bind.host };
+    let error = TcpListener::bind((host, bind.port)).err()?;
+    Some(format!("the listener {name} cannot use {bind}: {error}; give it another address in listeners"))
 }
 
 /// Recovers the namespace in memory.

@@ -1,9 +1,10 @@
 //! The supervisor, `pollux start`. It runs data plane and control plane, restarts a process that has failed, and stops
-//! both when it ends.
+//! both when it ends. A node that is only a controller has no data plane.
 
 use crate::cli::NodeArgs;
 use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_DEVICE_LOST, EXIT_FAILURE, StartError, system};
 use base::FileError;
+use settings::NodeConfig;
 use std::io::IsTerminal;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
@@ -16,6 +17,8 @@ use tokio::sync::mpsc;
 
 const RESTART_PAUSE_FIRST: Duration = Duration::from_millis(100);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// In a cluster, so many of the longest pauses fit into a session. A restart then does not get the broker fenced.
+const PAUSES_PER_SESSION: u32 = 8;
 /// After a process has run for this long, its next restart has the first pause again.
 const RESTART_PAUSE_RESET: Duration = Duration::from_secs(60);
 /// A process ends early if it has run for less than this, and has not listened for clients.
@@ -23,7 +26,9 @@ const EARLY_END: Duration = Duration::from_secs(10);
 /// Deadline for a clean stop of both processes. It is shorter than the 10 s after which `docker stop` kills a
 /// container. A killed node loses no acknowledged record.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
-/// The part of `STOP_TIMEOUT` that is reserved for the data plane. The control plane is killed before.
+/// The same for a node with peers, which first hands its partitions to other brokers.
+const MEMBER_STOP_TIMEOUT: Duration = Duration::from_secs(18);
+/// The part of a clean stop that is reserved for the data plane. The control plane is killed before.
 const DATAPLANE_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,14 +55,23 @@ struct Process {
     has_listened: bool,
     /// The pause before the next restart.
     pause: Duration,
+    pause_max: Duration,
     /// When to start the process again, if it does not run.
     restart_at: Instant,
 }
 
 impl Process {
-    fn new(role: Role, child: Option<Child>) -> Process {
+    fn new(role: Role, child: Option<Child>, pause_max: Duration) -> Process {
         let now = Instant::now();
-        Process { role, child, started: now, has_listened: false, pause: RESTART_PAUSE_FIRST, restart_at: now }
+        Process {
+            role,
+            child,
+            started: now,
+            has_listened: false,
+            pause: RESTART_PAUSE_FIRST,
+            pause_max,
+            restart_at: now,
+        }
     }
 
     fn pause_ms(&self) -> u64 {
@@ -72,11 +86,19 @@ impl Process {
         }
     }
 
-    /// Plans a restart. Each pause is twice as long as the one before, up to `RESTART_PAUSE_MAX`.
+    /// Plans a restart. Each pause is twice as long as the one before, up to `pause_max`.
     fn schedule_restart(&mut self) {
         self.restart_at = Instant::now() + self.pause;
-        self.pause = (self.pause * 2).min(RESTART_PAUSE_MAX);
+        self.pause = (self.pause * 2).min(self.pause_max);
     }
+}
+
+fn restart_pause_max(config: &NodeConfig) -> Duration {
+    if !config.broker.cluster().has_peers {
+        return RESTART_PAUSE_MAX;
+    }
+    let session = Duration::from_millis(config.broker.typed().broker_session_timeout_ms.try_into().unwrap_or(0));
+    (session / PAUSES_PER_SESSION).clamp(RESTART_PAUSE_FIRST, RESTART_PAUSE_MAX)
 }
 
 enum ProcessEvent {
@@ -121,7 +143,12 @@ impl Placement {
 
 pub struct Supervisor {
     args: NodeArgs,
-    cpus: Placement,
+    /// `None` if the node has no data plane.
+    cpus: Option<Placement>,
+    pause_max: Duration,
+    stop_timeout: Duration,
+    /// The address for clients is printed as JSON when the node is ready.
+    prints_address: bool,
     run_dir: PathBuf,
     reports: mpsc::UnboundedSender<Report>,
     inbox: mpsc::UnboundedReceiver<Report>,
@@ -133,13 +160,22 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    pub fn new(args: NodeArgs, run_dir: PathBuf, cores: &settings::Cores) -> Result<Supervisor, StartError> {
+    pub fn new(
+        args: NodeArgs,
+        run_dir: PathBuf,
+        config: &NodeConfig,
+        prints_address: bool,
+    ) -> Result<Supervisor, StartError> {
         tracing::info!("starting {}", crate::version::line());
         let (reports, inbox) = mpsc::unbounded_channel();
-        let cpus = Placement::claim(cores)?;
+        let cluster = config.broker.cluster();
+        let cpus = cluster.is_broker.then(|| Placement::claim(&config.node.cores)).transpose()?;
         Ok(Supervisor {
             args,
             cpus,
+            pause_max: restart_pause_max(config),
+            stop_timeout: if cluster.has_peers { MEMBER_STOP_TIMEOUT } else { STOP_TIMEOUT },
+            prints_address,
             run_dir,
             reports,
             inbox,
@@ -158,7 +194,7 @@ impl Supervisor {
             .arg("--run-dir")
             .arg(&self.run_dir)
             .args(["--supervisor", &std::process::id().to_string()])
-            .args(["--cpus", &self.cpus.claimed.plan.to_string()])
+            .args(self.cpus.iter().flat_map(|cpus| ["--cpus".to_owned(), cpus.claimed.plan.to_string()]))
             .args(self.has_served.then_some("--served"))
             // In its own group, the process gets no signals from the terminal. The supervisor gets them, and stops both
             // processes in order.
@@ -166,7 +202,11 @@ impl Supervisor {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .kill_on_drop(true);
-        let mut child = self.cpus.spawn(&mut command).map_err(FileError::on("starting", &executable))?;
+        let spawned = match &self.cpus {
+            Some(cpus) => cpus.spawn(&mut command),
+            None => command.spawn(),
+        };
+        let mut child = spawned.map_err(FileError::on("starting", &executable))?;
         let lines = child.stdout.take().expect("the standard output is piped");
         let reports = self.reports.clone();
         tokio::spawn(async move {
@@ -184,32 +224,31 @@ impl Supervisor {
     }
 
     fn process(&self, role: Role) -> Result<Process, StartError> {
-        Ok(Process::new(role, Some(self.spawn(role)?)))
+        Ok(Process::new(role, Some(self.spawn(role)?), self.pause_max))
     }
 
     /// Runs the node until a signal comes, or until a process fails in a way that a restart cannot mend.
     pub async fn run(mut self) -> Result<ExitCode, StartError> {
-        let handled = |kind| signal(kind).map_err(system("a signal handler"));
-        let mut terminate = handled(SignalKind::terminate())?;
-        let mut interrupt = handled(SignalKind::interrupt())?;
-        let mut hangup = hangup().map_err(system("a signal handler"))?;
-        let mut dataplane = self.process(Role::Dataplane)?;
+        let mut signals = StopSignals::new()?;
+        let has_dataplane = self.cpus.is_some();
+        let mut dataplane = match has_dataplane {
+            true => self.process(Role::Dataplane)?,
+            false => Process::new(Role::Dataplane, None, self.pause_max),
+        };
         let mut controlplane = self.process(Role::ControlPlane)?;
         loop {
             tokio::select! {
-                _ = terminate.recv() => break,
-                _ = interrupt.recv() => break,
-                () = hung_up(&mut hangup) => break,
+                () = signals.received() => break,
                 Some(report) = self.inbox.recv() => self.on_report(&report, &mut dataplane),
-                event = next_event(&mut dataplane) => {
+                event = next_event(&mut dataplane), if has_dataplane => {
                     if let Some(code) = self.on_process_event(&mut dataplane, event)? {
-                        stop(&mut controlplane, Instant::now() + STOP_TIMEOUT).await;
+                        stop(&mut controlplane, Instant::now() + self.stop_timeout).await;
                         return Ok(code);
                     }
                 }
                 event = next_event(&mut controlplane) => {
                     if let Some(code) = self.on_process_event(&mut controlplane, event)? {
-                        stop(&mut dataplane, Instant::now() + STOP_TIMEOUT).await;
+                        stop(&mut dataplane, Instant::now() + self.stop_timeout).await;
                         return Ok(code);
                     }
                 }
@@ -217,7 +256,7 @@ impl Supervisor {
         }
         // The control plane stops the data plane cleanly. The signal to the data plane is for the case that the control
         // plane does not run.
-        let deadline = Instant::now() + STOP_TIMEOUT;
+        let deadline = Instant::now() + self.stop_timeout;
         stop(&mut controlplane, deadline - DATAPLANE_STOP_TIMEOUT).await;
         stop(&mut dataplane, deadline).await;
         tracing::info!("the node has stopped");
@@ -233,12 +272,13 @@ impl Supervisor {
             (Role::ControlPlane, Some("ready")) => self.controlplane_is_ready = true,
             _ => tracing::debug!(process = role.subcommand(), %value, "a process printed an unknown report"),
         }
-        let Some(address) = self.address.as_ref().filter(|_| self.controlplane_is_ready && !self.has_served) else {
+        if self.has_served || !self.controlplane_is_ready || (self.cpus.is_some() && self.address.is_none()) {
             return;
-        };
+        }
+        let address = self.address.clone().unwrap_or_default();
         self.has_served = true;
         tracing::info!(bootstrap = address.as_str(), "ready");
-        if self.args.ephemeral {
+        if self.prints_address {
             println!("{}", serde_json::json!({ "bootstrap": address }));
         }
     }
@@ -303,6 +343,32 @@ impl Supervisor {
     }
 }
 
+/// The signals that stop a node.
+pub struct StopSignals {
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Option<Signal>,
+}
+
+impl StopSignals {
+    pub fn new() -> Result<StopSignals, StartError> {
+        let handled = |kind| signal(kind).map_err(system("a signal handler"));
+        Ok(StopSignals {
+            terminate: handled(SignalKind::terminate())?,
+            interrupt: handled(SignalKind::interrupt())?,
+            hangup: hangup().map_err(system("a signal handler"))?,
+        })
+    }
+
+    pub async fn received(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+            () = hung_up(&mut self.hangup) => {}
+        }
+    }
+}
+
 /// SIGHUP, the end of the terminal, stops the node. `None` if the node was started with `nohup`, which ignores SIGHUP.
 fn hangup() -> std::io::Result<Option<Signal>> {
     if ignores_hangup() { Ok(None) } else { signal(SignalKind::hangup()).map(Some) }
@@ -333,13 +399,18 @@ async fn next_event(process: &mut Process) -> ProcessEvent {
     }
 }
 
-/// Stops a process with SIGTERM, and kills it after the deadline.
-async fn stop(process: &mut Process, deadline: Instant) {
-    let Some(child) = &mut process.child else { return };
+/// Sends SIGTERM.
+pub fn terminate(child: &Child) {
     if let Some(pid) = child.id().and_then(|pid| rustix::process::Pid::from_raw(pid as i32)) {
         // The process may have ended already.
         let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
     }
+}
+
+/// Stops a process with SIGTERM, and kills it after the deadline.
+async fn stop(process: &mut Process, deadline: Instant) {
+    let Some(child) = &mut process.child else { return };
+    terminate(child);
     if tokio::time::timeout_at(deadline.into(), child.wait()).await.is_err() {
         tracing::error!(
             process = process.role.subcommand(),
@@ -354,8 +425,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_member_restarts_well_within_its_session() {
+        let longest_pause = |set: &[String]| {
+            let pause_max = restart_pause_max(&NodeConfig::laptop(set).unwrap());
+            let mut process = Process::new(Role::ControlPlane, None, pause_max);
+            (0..20).for_each(|_| process.schedule_restart());
+            process.pause_ms()
+        };
+        assert_eq!(longest_pause(&[]), 10_000);
+        assert_eq!(longest_pause(&["controller.quorum.voters=1@a:1,2@b:1".to_owned()]), 1125);
+    }
+
+    #[test]
     fn the_pause_grows_while_each_start_loses_the_device() {
-        let mut process = Process::new(Role::Dataplane, None);
+        let mut process = Process::new(Role::Dataplane, None, RESTART_PAUSE_MAX);
         let pauses = [true, true, false, false, false, true].map(|has_listened| {
             process.has_listened |= has_listened;
             process.on_end(Some(EXIT_DEVICE_LOST), Duration::ZERO);

@@ -1,0 +1,148 @@
+//! `pollux start --nodes`: runs one `pollux start` for each node of a cluster on this host, and merges their logs.
+//! The nodes never outlive this process.
+
+use super::local_nodes::LocalNodes;
+use crate::cli::{NodeArgs, StartArgs};
+use crate::directories::{lock_data, random};
+use crate::processes::end_with_parent;
+use crate::start_error::{EXIT_FAILURE, StartError, system};
+use crate::supervisor::{StopSignals, terminate};
+use base::{FileError, Uuid};
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, Write};
+use std::process::{ExitCode, Stdio};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::{Child, Command};
+use tokio::sync::{mpsc, watch};
+
+/// How long the last lines of the nodes may wait for the standard error.
+const LOG_TIMEOUT: Duration = Duration::from_secs(1);
+
+enum NodeEvent {
+    Ready { node: u16, address: String },
+    Ended { node: u16, code: Option<i32> },
+}
+
+pub fn start(args: &StartArgs) -> Result<ExitCode, StartError> {
+    // Each node logs the warnings about its own configuration.
+    let config = args.node.config()?;
+    let local = LocalNodes::plan(&args.node, &config, args.nodes)?;
+    let mut cluster_id = args.cluster_id.or(config.node.cluster_id);
+    let _lock = if args.node.ephemeral {
+        end_with_parent()?;
+        cluster_id.get_or_insert(Uuid::random(&mut random()?));
+        None
+    } else {
+        let lock = lock_data(&config.data.directory)?;
+        local.found_once(&config.data.directory, cluster_id)?;
+        lock
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(system("a runtime"))?;
+    runtime.block_on(async {
+        let mut signals = StopSignals::new()?;
+        let (events, mut inbox) = mpsc::unbounded_channel();
+        // Dropping the sender stops all nodes.
+        let (running, stopped) = watch::channel(());
+        let mut logs = Vec::new();
+        for (node, node_args) in (1..).zip(&local.nodes) {
+            let (log, thread) = prefixed_log(node).map_err(system("a pipe and a thread for the log of a node"))?;
+            logs.push(thread);
+            tokio::spawn(watch_node(node, spawn(node_args, cluster_id, log)?, events.clone(), stopped.clone()));
+        }
+        drop(events);
+        let code = tokio::select! {
+            () = signals.received() => ExitCode::SUCCESS,
+            code = follow(&mut inbox, args) => code,
+        };
+        drop(running);
+        while inbox.recv().await.is_some() {}
+        let deadline = Instant::now() + LOG_TIMEOUT;
+        while !logs.iter().all(JoinHandle::is_finished) && Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        tracing::info!("the cluster has stopped");
+        Ok(code)
+    })
+}
+
+/// Announces the cluster when all nodes are ready. Returns if a node ends before that, or when the last one has ended.
+async fn follow(inbox: &mut mpsc::UnboundedReceiver<NodeEvent>, args: &StartArgs) -> ExitCode {
+    let count = usize::from(args.nodes);
+    let mut addresses = BTreeMap::new();
+    while let Some(event) = inbox.recv().await {
+        match event {
+            NodeEvent::Ready { node, address } => {
+                addresses.insert(node, address);
+                if addresses.len() == count {
+                    let bootstrap = addresses.values().cloned().collect::<Vec<_>>().join(",");
+                    tracing::info!(bootstrap, "the cluster is ready");
+                    if args.node.ephemeral {
+                        println!("{}", serde_json::json!({ "bootstrap": bootstrap }));
+                    }
+                }
+            }
+            NodeEvent::Ended { node, code } if addresses.len() < count => {
+                tracing::error!(node, code, "a node could not start, and its log says why; stopping the others");
+                let code = code.and_then(|code| u8::try_from(code).ok()).filter(|code| *code != 0);
+                return ExitCode::from(code.unwrap_or(EXIT_FAILURE));
+            }
+            NodeEvent::Ended { node, code } => {
+                tracing::warn!(node, code, "a node has ended; it stays down until the cluster is started again");
+            }
+        }
+    }
+    ExitCode::from(EXIT_FAILURE)
+}
+
+fn spawn(args: &NodeArgs, cluster_id: Option<Uuid>, log: io::PipeWriter) -> Result<Child, StartError> {
+    let executable = std::env::current_exe().map_err(system("the path of its executable"))?;
+    let mut command = Command::new(&executable);
+    command.arg("start").args(args.to_args()).arg(format!("--launcher={}", std::process::id()));
+    command.args(cluster_id.map(|id| format!("--cluster-id={id}")));
+    // Only this process gets the signals of the terminal.
+    command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
+    Ok(command.spawn().map_err(FileError::on("starting", &executable))?)
+}
+
+/// A pipe whose lines appear on the standard error, after the name of the node.
+fn prefixed_log(node: u16) -> io::Result<(io::PipeWriter, JoinHandle<()>)> {
+    let (reader, writer) = io::pipe()?;
+    let copy = move || {
+        for line in io::BufReader::new(reader).split(b'\n').map_while(Result::ok) {
+            let line = format!("node-{node} {}\n", String::from_utf8_lossy(&line));
+            // The cluster also runs without a standard error.
+            let _ = io::stderr().write_all(line.as_bytes());
+        }
+    };
+    Ok((writer, std::thread::Builder::new().name("node-log".into()).spawn(copy)?))
+}
+
+async fn watch_node(
+    node: u16,
+    mut child: Child,
+    events: mpsc::UnboundedSender<NodeEvent>,
+    mut stopped: watch::Receiver<()>,
+) {
+    let mut lines = BufReader::new(child.stdout.take().expect("the standard output is piped")).lines();
+    // Without a receiver, this process is about to end.
+    let report = |event| drop(events.send(event));
+    let status = loop {
+        tokio::select! {
+            Ok(Some(line)) = lines.next_line() => {
+                let value: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
+                if let Some(address) = value["bootstrap"].as_str() {
+                    report(NodeEvent::Ready { node, address: address.to_owned() });
+                }
+            }
+            status = child.wait() => break status,
+            _ = stopped.changed() => {
+                // The node's supervisor limits the time of its stop.
+                terminate(&child);
+                break child.wait().await;
+            }
+        }
+    };
+    report(NodeEvent::Ended { node, code: status.ok().and_then(|status| status.code()) });
+}

@@ -1,0 +1,183 @@
+//! The nodes of `pollux start --nodes`: their addresses, their settings and their directories.
+
+use super::membership::NewMember;
+use crate::cli::NodeArgs;
+use crate::directories::{contents, controlplane_path, local_cluster_path, random};
+use crate::processes::format_member_metadata;
+use crate::start_error::{StartError, system};
+use base::{FileError, Uuid};
+use settings::{Cores, HostAndPort, NodeConfig, PathContents};
+use std::io::{self, Write};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use tokio::net::TcpSocket;
+
+/// Each node gets its own value of these settings, derived from the user's.
+const DERIVED: [&str; 7] =
+    ["directory", "data.directory", "listen", "network.listen", "listeners", "metrics", "node.metrics"];
+
+/// A voter on the same host answers within a flush of its vote.
+const ELECTION_TIMEOUT_MS: u16 = 250;
+
+pub struct LocalNodes {
+    /// The arguments of the nodes, whose ids count from 1.
+    pub nodes: Vec<NodeArgs>,
+    /// These sockets are bound and do not listen. Linux lets a controller listen on such a port, and gives it to no
+    /// other program that asks for a free one.
+    _controller_ports: Vec<TcpSocket>,
+}
+
+impl LocalNodes {
+    /// `config` is what `args` would give a lone node.
+    pub fn plan(args: &NodeArgs, config: &NodeConfig, count: u16) -> Result<LocalNodes, StartError> {
+        ensure_shareable(config)?;
+        let mut sockets = Vec::new();
+        let mut voters = Vec::new();
+        for id in 1..=count {
+            let (socket, address) = reserve_port().map_err(system("a port for a controller"))?;
+            sockets.push(socket);
+            voters.push(format!("{id}@{address}"));
+        }
+        if !cfg!(target_os = "linux") {
+            sockets.clear();
+        }
+        let mut shared = NodeArgs { config: args.config_file(), ..args.clone() };
+        shared.set.retain(|set| set.split_once('=').is_none_or(|(key, _)| !DERIVED.contains(&key.trim())));
+        shared.set.push(format!("controller.quorum.voters={}", voters.join(",")));
+        if config.node.cores == Cores::Auto {
+            let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+            shared.set.retain(|set| !set.trim_start_matches("node.").starts_with("cores"));
+            shared.set.push(format!("cores={}", ((cpus - 1) / usize::from(count)).max(1)));
+        }
+        let given = node_args(&shared, config, 0)?.config()?.broker;
+        let missing = defaults(count).into_iter().filter(|(name, _)| !given.file().contains_key(*name));
+        shared.set.extend(missing.map(|(name, value)| format!("{name}={value}")));
+        let nodes = (0..count).map(|index| node_args(&shared, config, index)).collect::<Result<_, _>>()?;
+        Ok(LocalNodes { nodes, _controller_ports: sockets })
+    }
+
+    /// Formats all voters before the first one runs, and never again. `data` holds the directories of the nodes.
+    pub fn found_once(&self, data: &Path, mut cluster_id: Option<Uuid>) -> Result<(), StartError> {
+        let count = self.nodes.len().to_string();
+        if let Some(stored) = stored_count(data)? {
+            return if stored == count { Ok(()) } else { Err(other_count(data, &stored)) };
+        }
+        if matches!(contents(data), PathContents::PolluxData | PathContents::LoneNodeData) {
+            return Err(other_count(data, "1"));
+        }
+        let mut new = Vec::new();
+        for node in &self.nodes {
+            let config = node.config()?;
+            let metadata = controlplane_path(&config.data.directory);
+            if daemon::has_run(&metadata) {
+                return Err(StartError::Invalid(format!(
+                    "{} is missing, but the nodes have run before; write their number into that file",
+                    local_cluster_path(data).display()
+                )));
+            }
+            // An earlier start may have ended half way.
+            match daemon::formatted_ids(&metadata)? {
+                Some((found, _)) => cluster_id = found.parse().ok(),
+                None => new.push(config),
+            }
+        }
+        let cluster_id = cluster_id.unwrap_or(Uuid::random(&mut random()?));
+        new.iter().try_for_each(|config| format_member_metadata(config, NewMember::of_cluster(cluster_id)?))?;
+        let path = local_cluster_path(data);
+        let write = || {
+            let mut file = tempfile::NamedTempFile::new_in(data)?;
+            writeln!(file, "{count}")?;
+            file.as_file().sync_all()?;
+            file.persist(&path)?;
+            std::fs::File::open(data)?.sync_all()
+        };
+        Ok(write().map_err(FileError::on("writing", &path))?)
+    }
+}
+
+/// Refuses to run one node in the directory of several. It would look as if their topics were lost.
+pub fn ensure_no_local_cluster(data: &Path) -> Result<(), StartError> {
+    stored_count(data)?.map_or(Ok(()), |stored| Err(other_count(data, &stored)))
+}
+
+fn stored_count(data: &Path) -> Result<Option<String>, FileError> {
+    let path = local_cluster_path(data);
+    let text = path.is_file().then(|| std::fs::read_to_string(&path)).transpose();
+    Ok(text.map_err(FileError::on("reading", &path))?.map(|text| text.trim().to_owned()))
+}
+
+fn other_count(data: &Path, stored: &str) -> StartError {
+    StartError::Invalid(format!(
+        "{} was formatted for another number of nodes; start it with --nodes {stored}, or name another directory with \
+         --data",
+        data.display()
+    ))
+}
+
+/// Refuses settings that can hold for only one of the nodes.
+fn ensure_shareable(config: &NodeConfig) -> Result<(), StartError> {
+    let cluster = config.broker.cluster();
+    let conflicts = [
+        (cluster.has_peers, "quorum settings that name other nodes"),
+        (!cluster.is_broker || config.broker.list("process.roles").len() == 1, "a single role in process.roles"),
+        (config.data.device.is_some(), "data.device"),
+        (!config.ports.is_empty(), "a [[port]]"),
+        (config.advertised.len() > 1, "several listeners for clients"),
+        (!config.broker.list("advertised.listeners").is_empty(), "advertised.listeners"),
+    ];
+    match conflicts.into_iter().find(|(holds, _)| *holds) {
+        Some((_, what)) => Err(StartError::Invalid(format!(
+            "--nodes does not work with {what}; remove that, or start each node with its own configuration"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn reserve_port() -> io::Result<(TcpSocket, SocketAddr)> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    let address = socket.local_addr()?;
+    Ok((socket, address))
+}
+
+/// Settings of Kafka that the nodes get unless the user sets them.
+fn defaults(count: u16) -> [(&'static str, String); 8] {
+    let replicas = count.min(3);
+    let in_sync = replicas - 1;
+    [
+        ("default.replication.factor", replicas.to_string()),
+        ("min.insync.replicas", in_sync.to_string()),
+        ("offsets.topic.replication.factor", replicas.to_string()),
+        ("transaction.state.log.replication.factor", replicas.to_string()),
+        ("transaction.state.log.min.isr", in_sync.to_string()),
+        ("controller.quorum.election.timeout.ms", ELECTION_TIMEOUT_MS.to_string()),
+        ("controller.quorum.election.backoff.max.ms", ELECTION_TIMEOUT_MS.to_string()),
+        // The nodes stop together, so nobody could take over their partitions.
+        ("controlled.shutdown.enable", false.to_string()),
+    ]
+}
+
+fn node_args(shared: &NodeArgs, config: &NodeConfig, index: u16) -> Result<NodeArgs, StartError> {
+    let port_after = |first: u16| match first {
+        0 => Ok(0),
+        _ => first.checked_add(index).ok_or_else(|| {
+            StartError::Invalid(format!("the nodes use consecutive ports, and {first} is too high for the first one"))
+        }),
+    };
+    let id = index + 1;
+    let mut args = shared.clone();
+    args.data = Some(config.data.directory.join(format!("node-{id}")));
+    let first = &config.advertised[0];
+    args.listen = Some(HostAndPort { host: first.host.clone(), port: port_after(first.port)? }.to_string());
+    args.set.push(format!("id={id}"));
+    let mut metrics = "off".to_owned();
+    if let Some(mut address) = config.node.metrics {
+        address.set_port(port_after(address.port())?);
+        if config.node.metrics_required || std::net::TcpListener::bind(address).is_ok() {
+            metrics = address.to_string();
+        }
+    }
+    args.set.push(format!("metrics=\"{metrics}\""));
+    Ok(args)
+}

@@ -1,0 +1,181 @@
+//! How a data directory becomes a member of a cluster.
+//!
+//! A voter that has lost its files has forgotten its votes and the records that it acknowledged. So only an explicit
+//! step creates a voter. A start on an empty directory at most creates an observer, with a new directory id.
+
+use crate::cli::FormatArgs;
+use crate::device;
+use crate::directories::{controlplane_path, create, member_path, random};
+use crate::node_ids::NodeIds;
+use crate::processes::format_member_metadata;
+use crate::start_error::StartError;
+use base::{FileError, NodeId, Uuid};
+use daemon::InitialVoter;
+use settings::{HostAndPort, NodeConfig};
+use std::fs::File;
+use std::path::Path;
+use std::str::FromStr;
+
+const MANUAL: &str = "controlplane/pollux/docs/cluster.md";
+
+/// An entry of `--initial-controllers`.
+#[derive(Clone, Debug)]
+pub struct InitialController {
+    node: NodeId,
+    address: HostAndPort,
+    directory_id: Uuid,
+}
+
+impl FromStr for InitialController {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<InitialController, &'static str> {
+        let parse = || {
+            let (node, rest) = text.trim().split_once('@')?;
+            let (address, directory_id) = rest.rsplit_once(':')?;
+            Some(InitialController {
+                node: NodeId(node.parse().ok().filter(|id| *id >= 0)?),
+                address: HostAndPort::parse(address).filter(|address| address.port != 0)?,
+                directory_id: directory_id.parse().ok().filter(|id| *id != Uuid::ZERO)?,
+            })
+        };
+        parse().ok_or("write ID@HOST:PORT:DIRECTORY-ID; `pollux random-uuid` prints a new directory id")
+    }
+}
+
+/// What a member is formatted with.
+pub struct NewMember {
+    pub ids: NodeIds,
+    /// Empty if the settings name the voters, or if the node is an observer.
+    pub voters: Vec<InitialVoter>,
+}
+
+impl NewMember {
+    /// A member that is no initial controller.
+    pub fn of_cluster(cluster_id: Uuid) -> Result<NewMember, StartError> {
+        let ids = NodeIds { cluster_id: cluster_id.to_string(), directory_id: Uuid::random(&mut random()?) };
+        Ok(NewMember { ids, voters: Vec::new() })
+    }
+
+    /// What the arguments of `pollux format` ask for. `None` for a lone node.
+    pub fn of_format(args: &FormatArgs, config: &NodeConfig) -> Result<Option<NewMember>, StartError> {
+        let cluster = config.broker.cluster();
+        if !cluster.has_peers && args.initial_controllers.is_empty() && !args.no_initial_controllers {
+            return Ok(None);
+        }
+        let refusal = |reason: &str| StartError::Invalid(format!("nothing was changed: {reason}"));
+        ensure_voters_fit(args, config).map_err(|reason| refusal(&reason))?;
+        let cluster_id = args.cluster_id.as_deref().ok_or_else(|| {
+            refusal("all nodes of a cluster need the same --cluster-id; `pollux random-uuid` prints a new one")
+        })?;
+        let cluster_id = cluster_id.parse().map_err(|error| refusal(&format!("--cluster-id: {error}")))?;
+        let mut member = NewMember::of_cluster(cluster_id)?;
+        for InitialController { node, address, directory_id } in args.initial_controllers.iter().cloned() {
+            if node.0 == config.node.id {
+                member.ids.directory_id = directory_id;
+            }
+            let listener = cluster.controller_listener_name.clone();
+            member.voters.push(InitialVoter { node, directory_id, listener, host: address.host, port: address.port });
+        }
+        Ok(Some(member))
+    }
+}
+
+fn ensure_voters_fit(args: &FormatArgs, config: &NodeConfig) -> Result<(), String> {
+    let cluster = config.broker.cluster();
+    let initial = &args.initial_controllers;
+    if !cluster.has_peers && initial.len() != 1 {
+        return Err(
+            "the settings name no other node; list all controllers in controller.quorum.bootstrap.servers".into()
+        );
+    }
+    if initial.is_empty() {
+        if cluster.is_controller && cluster.voters.is_empty() && !args.no_initial_controllers {
+            return Err(
+                "without controller.quorum.voters, a controller needs --initial-controllers to found a cluster, \
+                        or --no-initial-controllers to observe one"
+                    .into(),
+            );
+        }
+        return Ok(());
+    }
+    if !cluster.voters.is_empty() {
+        return Err("--initial-controllers and controller.quorum.voters both name the voters; give only one".into());
+    }
+    for (at, one) in initial.iter().enumerate() {
+        let collides = |other: &&InitialController| {
+            other.node == one.node || other.address == one.address || other.directory_id == one.directory_id
+        };
+        if let Some(other) = initial[..at].iter().find(collides) {
+            return Err(format!(
+                "the initial controllers {} and {} share an id, an address or a directory id; give each its own",
+                other.node.0, one.node.0
+            ));
+        }
+    }
+    let id = config.node.id;
+    if !cluster.is_controller || initial.iter().all(|voter| voter.node.0 != id) {
+        return Err(format!(
+            "node {id} is no controller that --initial-controllers lists; correct node.id or process.roles, or give \
+             --no-initial-controllers instead"
+        ));
+    }
+    Ok(())
+}
+
+/// Notes that the directory is for a node with peers. This is durable before the directory is formatted.
+pub fn mark_as_member(data: &Path) -> Result<(), StartError> {
+    let folder = controlplane_path(data);
+    create(&folder)?;
+    let path = member_path(data);
+    let write = || {
+        File::create(&path)?.sync_all()?;
+        File::open(&folder)?.sync_all()?;
+        File::open(data)?.sync_all()
+    };
+    Ok(write().map_err(FileError::on("writing", &path))?)
+}
+
+/// Refuses to run a member without its peers. It would elect itself, and write a second history of its cluster.
+pub fn ensure_knows_peers(config: &NodeConfig) -> Result<(), StartError> {
+    if member_path(&config.data.directory).exists() && !config.broker.cluster().has_peers {
+        return Err(StartError::Invalid(format!(
+            "{} belongs to a cluster of several nodes, but the settings name no other node; set \
+             controller.quorum.voters or controller.quorum.bootstrap.servers as when it was formatted",
+            config.data.directory.display()
+        )));
+    }
+    Ok(())
+}
+
+/// The cluster that a start would join as a new observer. `None` if the node is formatted or has no peers.
+pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<Uuid>, StartError> {
+    let cluster = config.broker.cluster();
+    let data = &config.data.directory;
+    if !cluster.has_peers || device::is_formatted(config)? {
+        return Ok(None);
+    }
+    let reason = if daemon::has_run(&controlplane_path(data)) || device::exists(&device::configured(config)?) {
+        "but it has other data of a node. Put its controlplane directory back, or replace the node"
+    } else if cluster.voter(NodeId(config.node.id)).is_some() {
+        "and a start never formats a voter. For a new cluster, run `pollux format --cluster-id ID` with the same \
+         options on each voter. A voter that has lost its data needs more care"
+    } else if config.node.cluster_id.is_none() {
+        "and the settings name other nodes. To join their cluster as an observer, give its id with --cluster-id. To \
+         found a cluster, run `pollux format` on each voter"
+    } else {
+        return Ok(config.node.cluster_id);
+    };
+    Err(StartError::Invalid(format!("{} is not formatted, {reason}; see {MANUAL}", data.display())))
+}
+
+/// Formats the empty directory of a node with peers as that of an observer.
+pub fn join_if_new(config: &NodeConfig) -> Result<(), StartError> {
+    let join = || {
+        let Some(cluster_id) = cluster_to_join(config)? else { return Ok(()) };
+        tracing::info!(cluster = %cluster_id, "the data directory is new, so this node joins its cluster without a vote");
+        format_member_metadata(config, NewMember::of_cluster(cluster_id)?)
+    };
+    // Without a supervisor, the other process of the node may have been faster.
+    join().or_else(|error| if device::is_formatted(config)? { Ok(()) } else { Err(error) })
+}
