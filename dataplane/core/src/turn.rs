@@ -416,7 +416,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
 
     fn submit(&mut self) -> usize {
         let core = &mut self.context;
-        self.storage.poll(core.now, self.device.plan());
+        self.storage.poll(core, self.device.plan());
         if let Some(services) = &mut self.services {
             services.poll(core, self.device.plan());
         }

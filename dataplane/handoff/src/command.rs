@@ -2,10 +2,12 @@
 //! core, except on the spread path of Produce. Entries keep the order of the request.
 
 use crate::entry::{EntryIndex, Produced};
+use crate::leading::FollowerFetch;
 use crate::refused_batch::RefusedBatch;
 use arena::Parcel;
 use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The request that waits for the outcome: its core, and its slot there (a `base::SlotToken`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -26,6 +28,12 @@ pub enum Command {
     /// The request does not wait any longer, so its partitions forget it. This command has no outcome. An earlier
     /// command of the request still has one.
     Cancel(PendingRequestId),
+    /// Goes to every core: a follower has sent a Fetch, which also counts for the partitions that its session only
+    /// watches. This command has no outcome.
+    FollowerAlive {
+        node: NodeId,
+        max_wait: Duration,
+    },
     ListOffsets(ListOffsets),
     EpochEnds(EpochEnds),
     DeleteRecords(DeleteRecords),
@@ -91,8 +99,8 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-/// Who reads. A consumer reads up to the high watermark or the last stable offset, and a follower up to the end of the
-/// log.
+/// Who reads. A consumer reads up to the high watermark or the last stable offset, and a follower all records of
+/// closed journal commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReaderKind {
     Consumer(Isolation),
@@ -105,6 +113,7 @@ pub enum ReaderKind {
 pub struct Fetch {
     pub request_id: PendingRequestId,
     pub reader: ReaderKind,
+    pub follower: Option<Box<FollowerFetch>>,
     /// What earlier commands have left of the response's limit. No core knows what the others find, so the session cuts
     /// the answers to this limit and to those of the entries.
     pub bytes_max: u32,
@@ -133,6 +142,8 @@ pub struct FetchEntry {
     pub current_epoch: Option<LeaderEpoch>,
     pub last_fetched_epoch: Option<LeaderEpoch>,
     pub offset: Offset,
+    /// The log start of a follower. Negative for a consumer.
+    pub log_start: Offset,
     /// `None` if the client sent a negative limit. That is an error if there are records.
     pub bytes_max: Option<u32>,
 }

@@ -3,6 +3,7 @@
 use crate::command::{PendingRequestId, ProduceEntry, StoredRange};
 use crate::entry::{EntryIndex, Produced};
 use crate::error::*;
+use crate::leading::{FollowerNews, FollowerSessionId};
 use arena::Parcel;
 use base::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
 
@@ -25,6 +26,11 @@ pub enum Outcome {
     FetchProgress {
         request_id: PendingRequestId,
         entries: Vec<FetchProgress>,
+    },
+    /// Partitions that the session of a follower watches have changed. This answers no command.
+    FollowerNews {
+        session: FollowerSessionId,
+        entries: Vec<(PartitionId, FollowerNews)>,
     },
     Window {
         request_id: PendingRequestId,
@@ -100,6 +106,8 @@ pub struct FetchedRecords {
     pub first_batch: u32,
     /// The fetch must not wait for more bytes, because these begin in an older segment than the last visible record.
     pub ends_wait: bool,
+    /// The follower's session gets `Outcome::FollowerNews` when the partition changes.
+    pub is_watched: bool,
 }
 
 /// News about one partition of a waiting fetch.

@@ -1,18 +1,19 @@
 //! News of a core's partitions for the control plane, or for all cores.
 
+use crate::leading::ProposedIsr;
 use crate::refused_batch::RefusedBatch;
-use base::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId, ProducerEpoch, ProducerId};
+use base::{PartitionId, ProducerEpoch, ProducerId};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartitionNotice {
-    /// Asks for another set of in-sync replicas (AlterPartition, KIP-497).
+    /// For the control plane of this link (`ClusterNews::LinkUp`), and for no later one.
     ProposeIsr {
-        partition: PartitionId,
-        epoch: LeaderEpoch,
-        partition_epoch: PartitionEpoch,
-        isr: Vec<NodeId>,
+        link: u64,
+        proposals: Vec<ProposedIsr>,
     },
+    /// For all cores: this core has begun or ceased to lead partitions that are cut off from the cluster.
+    CutOff(bool),
     /// The namespace has stopped, so its partitions are offline.
     DirectoryFailed {
         reason: String,

@@ -2,6 +2,7 @@
 //! `Effects` remembers which request a job, a read or a timer belongs to.
 
 use crate::changes::retries::RetryQueue;
+use crate::leader::unannounced::Unannounced;
 use crate::tokens::{QueuedBatchId, RequestToken};
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
 use handoff::{DirectAnswer, Outcome, PartitionNotice, Verification};
@@ -68,6 +69,20 @@ pub struct TransactionGauges {
     pub late_partitions: u64,
 }
 
+/// The partitions with followers that a core leads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LeaderMetrics {
+    pub under_replicated: u64,
+    pub under_min_isr: u64,
+    pub cut_off: u64,
+    /// Batches that wait for the high watermark.
+    pub waiting_batches: u64,
+    /// Totals of the ISR changes that the core has asked for.
+    pub shrinks: u64,
+    pub expansions: u64,
+    pub failed_updates: u64,
+}
+
 /// Names a job that a helper thread runs. The finished job comes back with the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct JobId(pub u64);
@@ -109,6 +124,9 @@ pub(crate) enum Timer {
     WatchTransactions,
     UpdateSettings,
     RetryRefused,
+    Review,
+    /// More followers have to be woken than one turn may.
+    Announce,
 }
 
 pub(crate) struct Effects {
@@ -121,6 +139,7 @@ pub(crate) struct Effects {
     jobs: IdMap<JobId, JobOwner>,
     next_job: u64,
     reads: IdMap<ReadTicket, (ReadOwner, Option<usize>)>,
+    unannounced: Unannounced,
     /// What the store refused for lack of room.
     pub(crate) retries: RetryQueue,
 }
@@ -135,12 +154,17 @@ impl Effects {
             jobs: IdMap::default(),
             next_job: 0,
             reads: IdMap::default(),
+            unannounced: Unannounced::default(),
             retries: RetryQueue::default(),
         }
     }
 
     pub(crate) fn outputs(&mut self) -> &mut PartitionOutputs {
         &mut self.outputs
+    }
+
+    pub(crate) fn unannounced(&mut self) -> &mut Unannounced {
+        &mut self.unannounced
     }
 
     pub(crate) fn counts(&mut self) -> &mut PartitionCounts {

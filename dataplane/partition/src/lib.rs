@@ -4,17 +4,18 @@
 //! outcomes for other cores, jobs for helper threads, and messages for core 0. This crate does not know sockets,
 //! correlation ids or extents, and does no I/O: each call gets the store as an argument.
 //!
-//! Invariants: each command but `Cancel` has exactly one outcome. Nothing is acknowledged, counted or shown to a
-//! consumer before it is durable on this node. The appends of a partition keep the order of their commands. A refused
-//! append uses no offset and changes nothing.
+//! Invariants: each command but `Cancel` and `FollowerAlive` has exactly one outcome. Nothing is acknowledged, counted
+//! or shown to a consumer before it is durable on this node. The appends of a partition keep the order of their
+//! commands. A refused append uses no offset and changes nothing.
 //!
-//! Start with `partitions.rs`, then `produce/mod.rs`. Tests are beside the code, and in `tests/` with a real store on a
+//! Start with `partitions/mod.rs`, then `produce/mod.rs`. Tests are beside the code, and in `tests/` with a real store on a
 //! simulated device.
 #![forbid(unsafe_code)]
 
 mod changes;
 mod effects;
 mod fetch;
+mod leader;
 mod partition_table;
 mod partitions;
 mod produce;
@@ -27,5 +28,5 @@ mod transactions;
 
 pub use changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
 pub use changes::stray_search::{DROPPED_PER_TURN, SEARCHED_PER_TURN, StraySearch};
-pub use effects::{JobId, PartitionCounts, PartitionOutputs, TransactionCounts, TransactionGauges};
+pub use effects::{JobId, LeaderMetrics, PartitionCounts, PartitionOutputs, TransactionCounts, TransactionGauges};
 pub use partitions::{PartitionOptions, Partitions};

@@ -19,7 +19,7 @@ pub(crate) struct Partition {
     pub acknowledgements: Acknowledgements,
     /// Fetches that wait for records. `WaitingFetches` owns them.
     pub fetch_waiters: Vec<FetchWaiter>,
-    /// DeleteRecords entries that wait until the new log start is durable.
+    /// DeleteRecords entries that wait until the new log start is durable, and the followers have it.
     pub deletions: Vec<WaitingDeletion>,
     pub byte_count: ByteCount,
 }
@@ -35,6 +35,9 @@ pub(crate) struct FetchWaiter {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WaitingDeletion {
     pub log_start: Offset,
+    /// What the request has asked for. The log may have started after it already.
+    pub wanted: Offset,
+    pub is_durable: bool,
     pub request: RequestToken,
     pub index: EntryIndex,
 }

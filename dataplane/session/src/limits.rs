@@ -9,6 +9,18 @@ pub const FETCH_SESSION_ID_CORE_BITS: u32 = 8;
 /// `min.incremental.fetch.session.eviction.ms`.
 pub(crate) const FETCH_SESSION_IDLE_BEFORE_EVICTION: Duration = Duration::from_secs(120);
 
+/// Partitions in the sessions of all followers on one core, at about 250 bytes each. A session that exceeds this ends.
+pub(crate) const FOLLOWED_PARTITIONS_MAX: usize = 1_000_000;
+
+/// Partitions of a follower's request that a core enters into the session at once. It takes about 0.1 us for each.
+pub(crate) const FOLLOWER_ITEMS_A_STEP: usize = 1024;
+
+/// A new high watermark or log start waits this long for records, with which it reaches a follower at no cost.
+pub(crate) const FOLLOWER_OFFSETS_DELAY: Duration = Duration::from_millis(10);
+
+/// A session tells all cores at most this often that its follower fetches.
+pub(crate) const FOLLOWER_ALIVE_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Linux joins whole TCP segments into packets of up to 64 KiB (GSO). This many bytes fit into one such packet, on loopback
 /// and at an MTU of 1,500. Windows are multiples of this size, because a few more bytes would cost another packet.
 const PACKET_BYTES: u32 = 62 << 10;

@@ -10,7 +10,7 @@
 
 use crate::api::{api_versions, init_producer_id};
 use crate::cluster::recent_topics::RecentTopics;
-use crate::cluster::view_requests::{self, Thread, ViewResponse, is_about_cluster};
+use crate::cluster::view_requests::{self, Thread, ViewResponse};
 use crate::connection::Connection;
 use crate::connection::admission::{Admission, Gate};
 use crate::connection::connections::{Connections, NextRequest};
@@ -113,6 +113,11 @@ impl Sessions {
 
     pub fn on_settings(&mut self, settings: BrokerSettings) {
         self.node.settings = settings;
+    }
+
+    /// A core has begun or ceased to lead partitions that are cut off (dataplane/REPLICATION.md).
+    pub fn on_cut_off(&mut self, is_cut_off: bool) {
+        self.admission.on_cut_off(is_cut_off);
     }
 
     pub fn on_producer_ids(&mut self, first: i64, count: u32) {
@@ -261,6 +266,10 @@ impl Sessions {
             | Outcome::ProducersDescribed { request_id, .. }
             | Outcome::LogsDescribed { request_id, .. } => {
                 let answer = self.pending.on_outcome(context, request_id, outcome);
+                self.reply_and_advance(turn, answer);
+            }
+            Outcome::FollowerNews { session, entries } => {
+                let answer = self.pending.on_follower_news(context, session, entries);
                 self.reply_and_advance(turn, answer);
             }
             Outcome::InternalAppended { .. } | Outcome::InternalRead { .. } | Outcome::MarkersWritten { .. } => {
@@ -472,8 +481,8 @@ impl Sessions {
                 response_bytes(info, &response)
             }
             api => {
-                if is_about_cluster(api) && self.node.client_view(info.listener).endpoints().next().is_none() {
-                    return Ok(Begun::Here(Some(Answer { slot, reply: Err(EndReason::NoBrokerInService(api)) })));
+                if let Some(reason) = self.admission.refusal(self.node.client_view(info.listener), api) {
+                    return Ok(Begun::Here(Some(Answer { slot, reply: Err(reason) })));
                 }
                 match view_requests::respond(&self.node, info, request.body(), Thread::Loop)? {
                     ViewResponse::Ready { bytes, create } => {

@@ -174,6 +174,7 @@ impl Clients {
                 return;
             }
             ClientsMessage::NameRefusedTopic(batch) => return self.spread_refusal(core, *batch),
+            ClientsMessage::CutOff(is_cut_off) => return self.sessions.on_cut_off(is_cut_off),
             ClientsMessage::LinkUp => self.sessions.on_link_up(&mut turn),
             ClientsMessage::LinkDown => self.sessions.on_link_down(&mut turn),
             ClientsMessage::ForwardAnswer { id, response } => self.sessions.on_forward_answer(&mut turn, id, response),

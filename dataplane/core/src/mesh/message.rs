@@ -2,7 +2,7 @@
 
 use arena::Parcel;
 use base::{CoreId, ListenerId, PartitionId};
-use handoff::{Command, Internal, Outcome, RefusedBatch};
+use handoff::{ClusterNews, Command, Internal, Outcome, ProposedIsr, RefusedBatch};
 use link::{PartitionAssignment, PartitionRemoval, StoredPartition, ToControlPlane, VerificationMessage};
 use net::StreamId;
 use nvme_log::{PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
@@ -60,7 +60,7 @@ pub struct MovedClient<D> {
     pub connection: MovingConnection,
 }
 
-/// To the sessions of one core. All but `NameRefusedTopic` come from core 0.
+/// To the sessions of one core. All but `NameRefusedTopic` and `CutOff` come from core 0.
 pub enum ClientsMessage {
     /// The answer to `NodeMessage::ClientArrived`.
     Verdict {
@@ -99,6 +99,8 @@ pub enum ClientsMessage {
     },
     /// The partitions of this core have refused a batch, and know only the id of its topic. The view has the name.
     NameRefusedTopic(Box<RefusedBatch>),
+    /// The sender has begun or ceased to lead partitions that are cut off from the cluster.
+    CutOff(bool),
     /// Forward all requests that clients have sent so far. Answered by `NodeMessage::SocketsDrained`.
     DrainSockets {
         drain: u64,
@@ -130,6 +132,7 @@ pub enum StorageMessage {
         reason: StopReason,
     },
     Cleaner(CleanerOrder),
+    Cluster(ClusterNews),
     /// The transaction coordinator's answer to a question of this core. Without error codes, no answer will come.
     TransactionVerified {
         id: u64,
@@ -194,6 +197,11 @@ pub enum NodeMessage {
     },
     /// A message to the control plane.
     ToControlPlane(Box<ToControlPlane>),
+    /// For the control plane of this link. Answered by `ClusterNews::IsrDecisions`.
+    ProposeIsr {
+        link: u64,
+        proposals: Vec<ProposedIsr>,
+    },
     /// Answered by `StorageMessage::TransactionVerified`.
     VerifyTransaction(Box<VerificationMessage>),
     /// The body of a large request, for the control plane.
@@ -225,6 +233,9 @@ pub enum NodeMessage {
 /// To describe the producers of one outcome takes about as long as to serve so many partitions.
 const PRODUCERS_WEIGHT: usize = handoff::PRODUCERS_AN_OUTCOME / 64;
 
+/// A follower's session takes so many news in the time that serving one partition takes.
+const NEWS_A_PARTITION: usize = 16;
+
 impl<D> CoreMessage<D> {
     /// What the message takes of a turn's budget: one for itself, and one for each partition in it.
     pub fn weight(&self) -> usize {
@@ -234,6 +245,7 @@ impl<D> CoreMessage<D> {
             CoreMessage::Node(NodeMessage::StoredPartitions { partitions, .. }) => partitions.len(),
             CoreMessage::Storage(StorageMessage::TransactionVerified { error_codes, .. }) => error_codes.len(),
             CoreMessage::Storage(StorageMessage::RefusalsSettled(batches)) => batches.len(),
+            CoreMessage::Storage(StorageMessage::Cluster(ClusterNews::IsrDecisions(decisions))) => decisions.len(),
             _ => 0,
         }
     }
@@ -251,7 +263,7 @@ fn partitions_asked(command: &Command) -> usize {
         Command::DescribeLogs(command) => command.partitions.len(),
         Command::ReadWindow(command) => command.ranges.len(),
         Command::Internal(Internal::WriteMarkers(command)) => command.partitions.len(),
-        Command::Cancel(_) | Command::Internal(_) => 0,
+        Command::Cancel(_) | Command::FollowerAlive { .. } | Command::Internal(_) => 0,
     }
 }
 
@@ -260,6 +272,7 @@ fn partitions_answered(outcome: &Outcome) -> usize {
         Outcome::Produced { entries, .. } => entries.len(),
         Outcome::Fetched { entries, .. } => entries.len(),
         Outcome::FetchProgress { entries, .. } => entries.len(),
+        Outcome::FollowerNews { entries, .. } => entries.len() / NEWS_A_PARTITION,
         Outcome::OffsetsListed { entries, .. } => entries.len(),
         Outcome::EpochEnds { entries, .. } => entries.len(),
         Outcome::RecordsDeleted { entries, .. } => entries.len(),

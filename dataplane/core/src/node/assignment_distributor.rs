@@ -111,6 +111,10 @@ impl AssignmentDistributor {
         }
     }
 
+    pub(crate) fn core_of(&self, partition: PartitionId) -> Option<CoreId> {
+        self.placements.get(&partition).copied()
+    }
+
     /// The core that has the partition. A new partition goes to the core with the fewest.
     fn core_for(&mut self, partition: PartitionId) -> CoreId {
         *self.placements.entry(partition).or_insert_with(|| self.partitions.add_to_least())

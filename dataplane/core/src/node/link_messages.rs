@@ -26,6 +26,7 @@ pub(crate) fn send_verified(core: &mut CoreContext<impl Streams, impl Offload>, 
 pub(crate) fn items(message: &ToDataplane) -> usize {
     match message {
         ToDataplane::Assignments(part) => part.assignments.len() + part.removals.len(),
+        ToDataplane::IsrAnswers(answers) => answers.len(),
         ToDataplane::View(part) => part.changes.len(),
         ToDataplane::WriteMarkers(markers) => markers.partitions.len() / MARKERS_AN_ITEM,
         ToDataplane::AnswerPart { bytes, .. } | ToDataplane::InternalAppendPart { bytes, .. } => {

@@ -12,6 +12,7 @@ use crate::node::connection_quotas::ConnectionLimits;
 use crate::node::control_plane_link::ControlPlaneLink;
 use crate::node::coordinator_requests::{CoordinatorRequests, append_answer, markers_answer, read_refusal};
 use crate::node::effective_settings::EffectiveSettings;
+use crate::node::leader_link::{LeaderLink, send_answers, tell_all};
 use crate::node::link_messages::{forward, items, send_verified};
 use crate::node::producer_id_supply::ProducerIdSupply;
 use crate::startup::calibration::{FlushCalibration, Measurement};
@@ -21,7 +22,7 @@ use arena::Arena;
 use base::counters::Counter;
 use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, RepeatedEvents, Work};
 use bytes::Bytes;
-use handoff::{InternalSlice, Outcome};
+use handoff::{ClusterNews, InternalSlice, Outcome};
 use link::{
     DataplaneHello, InternalAppendRefusal, InternalReadRefusal, InternalSliceMessage, ToControlPlane, ToDataplane,
 };
@@ -61,6 +62,7 @@ pub struct NodeServices {
     hello: DataplaneHello,
     link: ControlPlaneLink,
     coordinator_requests: CoordinatorRequests,
+    leaders: LeaderLink,
     view: ViewUpdater,
     settings: EffectiveSettings,
     acceptor: Acceptor,
@@ -95,6 +97,7 @@ impl NodeServices {
         NodeServices {
             link: ControlPlaneLink::default(),
             coordinator_requests: CoordinatorRequests::default(),
+            leaders: LeaderLink::default(),
             view: ViewUpdater::new(ViewBuilder::new(hello.cluster_id.clone(), options.view)),
             cleaner: CleanerSchedule::new(hello.cores, CleanerSettings::of(&options.settings)),
             settings: EffectiveSettings::new(hello.node_id, options.settings),
@@ -253,6 +256,7 @@ impl NodeServices {
             }
             ToDataplane::Hello(_) => {
                 self.link.on_hello();
+                self.leaders.on_link_up(core);
                 core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::LinkUp));
             }
             ToDataplane::Assignments(part) => {
@@ -265,7 +269,8 @@ impl NodeServices {
             }
             ToDataplane::AnswerPart { id, bytes } => forward(core, id, ClientsMessage::ForwardPart { id, bytes }),
             ToDataplane::Answer { id, response } => forward(core, id, ClientsMessage::ForwardAnswer { id, response }),
-            ToDataplane::IsrAnswers(_) | ToDataplane::SessionRenewed => {}
+            ToDataplane::IsrAnswers(answers) => send_answers(core, &self.assignments, answers),
+            ToDataplane::SessionRenewed => tell_all(core, &ClusterNews::SessionRenewed),
             ToDataplane::SendBody { id } => forward(core, id, ClientsMessage::SendBody { id }),
             ToDataplane::ReleaseCredit { id } => forward(core, id, ClientsMessage::ReleaseCredit { id }),
             ToDataplane::InternalAppendPart { id, bytes } => self.link.begin_append(id, &bytes),
@@ -326,6 +331,10 @@ impl NodeServices {
                 }
             }
             NodeMessage::ToControlPlane(message) => self.link.stage(&message),
+            NodeMessage::ProposeIsr { link, proposals } => {
+                let message = self.leaders.message(link, proposals).filter(|_| self.link.takes_questions());
+                message.iter().for_each(|message| self.link.stage(message));
+            }
             NodeMessage::VerifyTransaction(question) if self.link.takes_questions() => {
                 self.link.stage(&ToControlPlane::VerifyTransaction(question));
             }
@@ -441,6 +450,7 @@ impl NodeServices {
         // A stored view may lack a setting of the cluster that keeps records.
         if view.is_confirmed() {
             self.cleaner.start(core.now.monotonic);
+            self.leaders.on_view(core, view);
         }
         self.may_have_requests = true;
         core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::View(Arc::clone(view))));

@@ -157,6 +157,7 @@ fn translate(assignment: link::PartitionAssignment) -> ReplicaAssignment {
         partition_epoch: assignment.partition_epoch,
         replicas: assignment.replicas,
         isr: assignment.isr,
+        recovering: assignment.recovering,
         config: assignment.config,
     }
 }

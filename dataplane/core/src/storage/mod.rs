@@ -5,6 +5,7 @@ pub(crate) mod cache_growth;
 pub(crate) mod cleaner_report;
 pub(crate) mod device_requests;
 pub(crate) mod host_memory;
+mod leader_report;
 pub(crate) mod log_event_queue;
 pub(crate) mod partition_report;
 pub(crate) mod scrub_report;
@@ -15,6 +16,7 @@ use crate::mesh::message::{CleanerNews, CleanerOrder, ClientsMessage, CoreMessag
 use crate::storage::assignments_in_progress::{AssignmentsInProgress, LocalPartitions};
 use crate::storage::cache_growth::CacheGrowth;
 use crate::storage::cleaner_report::{count_pass, count_survey};
+use crate::storage::leader_report::{count_leaders, log_cut_off};
 use crate::storage::log_event_queue::LogEventQueue;
 use crate::storage::partition_report::PartitionReport;
 use arena::{Arena, Buffer};
@@ -148,6 +150,7 @@ impl Storage {
             StorageMessage::TransactionVerified { id, error_codes } => {
                 self.partitions.on_verified(now, &mut self.store, id - first_id_of(core.id), &error_codes);
             }
+            StorageMessage::Cluster(news) => self.partitions.on_cluster_news(now, &mut self.store, news),
             StorageMessage::LinkDown => self.partitions.on_link_down(now, &mut self.store),
             StorageMessage::Refused(batch) => self.partitions.on_refused(now, *batch),
             StorageMessage::RefusalsSettled(batches) => self.partitions.on_refusals_settled(&batches),
@@ -191,9 +194,13 @@ impl Storage {
         self.store.on_completion(now, completion, self.events.newest());
     }
 
-    /// Puts the next journal commit and reads into the plan.
-    pub(crate) fn poll(&mut self, now: Now, plan: &mut Plan) {
-        self.store.poll(now, plan, self.events.newest());
+    /// Puts the next journal commit and reads into the plan. Followers may read that commit while it is written.
+    #[inline]
+    pub(crate) fn poll(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, plan: &mut Plan) {
+        self.store.poll(core.now, plan, self.events.newest());
+        if self.partitions.wake_followers(&self.store) {
+            self.send_outputs(core);
+        }
     }
 
     pub(crate) fn poll_background(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, plan: &mut Plan) {
@@ -297,10 +304,12 @@ impl Storage {
         }
         for notice in outputs.notices.drain(..) {
             match notice {
-                PartitionNotice::ProposeIsr { partition, epoch, partition_epoch, isr } => {
-                    let members = isr.into_iter().map(|node| link::IsrMember { node, broker_epoch: None }).collect();
-                    let proposal = link::IsrProposal { partition, leader_epoch: epoch, partition_epoch, members };
-                    core.send_to_control_plane(ToControlPlane::ProposeIsr(vec![proposal]));
+                PartitionNotice::ProposeIsr { link, proposals } => {
+                    core.send_to_node(NodeMessage::ProposeIsr { link, proposals });
+                }
+                PartitionNotice::CutOff(is_cut_off) => {
+                    log_cut_off(core.id, is_cut_off);
+                    core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::CutOff(is_cut_off)));
                 }
                 PartitionNotice::DirectoryFailed { reason } => {
                     core.send_to_control_plane(ToControlPlane::DirectoryFailed { directory: self.directory, reason });
@@ -415,6 +424,7 @@ impl Storage {
     }
 
     pub(crate) fn set_gauges(&self, counters: &CoreCounters) {
+        count_leaders(counters, self.partitions.leader_metrics());
         let block = base::BLOCK_SIZE as u64;
         let (journal_used, journal) = self.store.journal_use();
         for (gauge, value) in [

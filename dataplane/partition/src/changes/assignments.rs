@@ -14,6 +14,8 @@ pub struct ReplicaAssignment {
     pub partition_epoch: PartitionEpoch,
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
+    /// The leader was elected from outside the ISR, and has not yet reported its recovery (KIP-704).
+    pub recovering: bool,
     /// Settings that the topic sets itself, by Kafka's names. The broker's settings apply to all others.
     pub config: Vec<(String, String)>,
 }

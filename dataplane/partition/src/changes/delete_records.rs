@@ -1,11 +1,12 @@
 //! DeleteRecords: moves the start of logs, at most up to their high watermarks. An entry is answered when the new start
-//! is durable.
+//! is durable, and all unfenced followers have reported it.
 
 use crate::changes::retries::Retry;
 use crate::effects::{Context, Effects, Timer};
 use crate::partition_table::{Partition, PartitionTable, WaitingDeletion};
+use crate::replica::peers::Peers;
 use crate::tokens::RequestToken;
-use base::{Offset, Slots, TimerToken};
+use base::{Offset, PartitionId, Slots, TimerToken};
 use handoff::{
     DeleteRecords, DeleteRecordsEntry, DeleteRecordsError, EntryIndex, Outcome, PartitionError, PendingRequestId,
 };
@@ -24,6 +25,8 @@ struct DeleteRequest {
     unanswered: usize,
     /// Entries whose log start has to be moved. The store may have no room for them yet.
     to_delete: Vec<DeleteRecordsEntry>,
+    partitions: Vec<PartitionId>,
+    /// `None` after the deadline.
     deadline: Option<TimerToken>,
 }
 
@@ -45,7 +48,8 @@ impl Deletions {
             return context.effects.answer(request_id.core, outcome);
         }
         let (answers, unanswered) = (Vec::with_capacity(entries.len()), entries.len());
-        let request = DeleteRequest { request_id, answers, unanswered, to_delete: entries, deadline: None };
+        let partitions = entries.iter().map(|entry| entry.partition).collect();
+        let request = DeleteRequest { request_id, answers, unanswered, to_delete: entries, partitions, deadline: None };
         let token = self.requests.insert(request);
         self.delete(context, table, token);
         if let Some(request) = self.requests.get_mut(token) {
@@ -72,22 +76,57 @@ impl Deletions {
         }
     }
 
-    /// The time that the request gives replicas is over. Entries that the store refused get an error. The others wait
-    /// for the device of this node, whose time does not count: Kafka answers without writing the log start.
-    pub(crate) fn on_deadline(&mut self, effects: &mut Effects, token: RequestToken) {
+    /// The time that the request gives replicas is over. Entries that the store refused get an error, and so do those that
+    /// wait for followers. The time of this node's device does not count: Kafka answers without writing the log start.
+    pub(crate) fn on_deadline(
+        &mut self,
+        effects: &mut Effects,
+        table: &mut PartitionTable,
+        peers: &Peers,
+        token: RequestToken,
+    ) {
         let Some(request) = self.requests.get_mut(token) else { return };
         request.deadline = None;
+        let partitions = std::mem::take(&mut request.partitions);
         for entry in std::mem::take(&mut request.to_delete) {
             self.answer_entry(effects, token, entry.index, Err(DeleteRecordsError::TimedOut));
+        }
+        for id in partitions {
+            if let Some((_, partition)) = table.find_mut(id) {
+                self.answer_due(effects, partition, peers);
+            }
         }
     }
 
     /// The log starts at `log_start` now, and that is durable.
-    pub(crate) fn on_log_start_moved(&mut self, effects: &mut Effects, partition: &mut Partition, log_start: Offset) {
-        let done: Vec<_> = partition.deletions.extract_if(.., |waiting| waiting.log_start <= log_start).collect();
-        for waiting in done {
-            self.answer_entry(effects, waiting.request, waiting.index, Ok(log_start));
+    pub(crate) fn on_log_start_moved(
+        &mut self,
+        effects: &mut Effects,
+        partition: &mut Partition,
+        peers: &Peers,
+        log_start: Offset,
+    ) {
+        for waiting in partition.deletions.iter_mut().filter(|waiting| waiting.log_start <= log_start) {
+            waiting.log_start = log_start;
+            waiting.is_durable = true;
         }
+        self.answer_due(effects, partition, peers);
+    }
+
+    /// Answers the durable entries that the followers have reached, or whose time is over.
+    pub(crate) fn answer_due(&mut self, effects: &mut Effects, partition: &mut Partition, peers: &Peers) {
+        let followers = partition.replica.leadership().followers();
+        partition.deletions.retain(|waiting| {
+            let own = waiting.log_start;
+            let low_watermark = followers.map_or(Some(own), |followers| followers.smallest_start(own, peers));
+            let reached = low_watermark.filter(|start| *start >= waiting.wanted);
+            let is_late = self.requests.get(waiting.request).is_none_or(|request| request.deadline.is_none());
+            let is_due = waiting.is_durable && (reached.is_some() || is_late);
+            if is_due {
+                self.answer_entry(effects, waiting.request, waiting.index, reached.ok_or(DeleteRecordsError::TimedOut));
+            }
+            !is_due
+        });
     }
 
     /// Answers all entries that wait for a partition with an error.
@@ -138,7 +177,13 @@ fn move_log_start(
     match store.set_log_start(log, to) {
         Ok(()) => {
             let partition = table.get_mut(token).expect("it was just found");
-            partition.deletions.push(WaitingDeletion { log_start, request, index: entry.index });
+            partition.deletions.push(WaitingDeletion {
+                log_start,
+                wanted: to,
+                is_durable: false,
+                request,
+                index: entry.index,
+            });
             Ok(true)
         }
         Err(ChangeError::Pressure) => Ok(false),

@@ -31,6 +31,8 @@ pub(crate) struct FetchRequest {
     core: CoreId,
     request_id: PendingRequestId,
     reader: ReaderKind,
+    /// The session of a follower that takes news.
+    session: Option<FollowerSessionId>,
     /// The fetch may wait if it gets less than `bytes_min`.
     may_wait: bool,
     bytes_min: u32,
@@ -63,12 +65,13 @@ struct Entry {
 impl FetchRequest {
     pub(crate) fn new(core: CoreId, command: Fetch) -> FetchRequest {
         let limits = Limits::new(&command);
-        let Fetch { request_id, reader, wait, bytes_min, entries, .. } = command;
+        let Fetch { request_id, reader, follower, wait, bytes_min, entries, .. } = command;
         let count = entries.len();
         FetchRequest {
             core,
             request_id,
             reader,
+            session: follower.and_then(|follower| follower.round).map(|round| round.session),
             may_wait: wait,
             bytes_min,
             limits,
@@ -202,22 +205,24 @@ impl FetchRequest {
         read: &mut LogRead,
     ) -> Result<(), FetchError> {
         let number = read.owner().entry;
-        let FetchRequest { reader, limits, entries, .. } = self;
+        let FetchRequest { reader, session, limits, entries, .. } = self;
         let entry = &mut entries[number];
         read.count_locate().map_err(FetchError::Partition)?;
         let FetchEntry { index, partition, current_epoch, offset, bytes_max, .. } = entry.asked;
         let store = &*context.store;
         let (token, replica) = table.leader(partition, current_epoch).map_err(FetchError::Partition)?;
+        let watcher = check_reader(replica, *reader, current_epoch).map_err(FetchError::Partition)?;
         let (log, visible_end) = (replica.log(), replica.visible_end(store, *reader));
         entry.answer = FetchedRecords {
             high_watermark: replica.high_watermark(),
             last_stable_offset: replica.last_stable_offset(store),
             log_start: store.partition(log).log_start(),
+            is_watched: watcher.is_some() && watcher == *session,
             diverging: check_offset(store, replica, &entry.asked)?,
             ..FetchedRecords::default()
         };
         let is_full = limits.room(number) == 0 && !limits.may_be_first(number) && bytes_max.is_some();
-        if entry.answer.diverging.is_some() || is_full {
+        if entry.answer.diverging.is_some() || is_full || entry.answer.is_watched {
             read.read_parts(context, Vec::new());
             return Ok(());
         }
@@ -299,9 +304,24 @@ impl Entry {
     }
 }
 
+/// Checks that the leader serves this reader. Returns the session that watches the partition for a follower.
+fn check_reader(
+    replica: &Replica,
+    reader: ReaderKind,
+    epoch: Option<LeaderEpoch>,
+) -> Result<Option<FollowerSessionId>, PartitionError> {
+    let leadership = replica.leadership();
+    let ReaderKind::Follower(node) = reader else {
+        return if leadership.is_cut_off() { Err(PartitionError::NotLeader) } else { Ok(None) };
+    };
+    // A new replica may learn of its assignment before the leader does. With this error it tries again, as in Kafka.
+    let unknown = if epoch.is_some() { PartitionError::UnknownEpoch } else { PartitionError::NotLeader };
+    Ok(leadership.followers().and_then(|followers| followers.get(node)).ok_or(unknown)?.watcher())
+}
+
 /// Checks that the fetch offset lies in the log. Returns an epoch and its end offset if the reader's log diverges from
 /// this one (KIP-595).
-fn check_offset(
+pub(crate) fn check_offset(
     store: &Store,
     replica: &Replica,
     asked: &FetchEntry,

@@ -14,7 +14,7 @@ pub(crate) struct PendingAck {
     pub end: Offset,
     pub answer: AppendedBatch,
     pub appended_at: Monotonic,
-    /// The request's time for replicas is over: the producer gets an error as soon as the batch is durable here.
+    /// The request's time for replicas is over: when the batch is durable here, it is committed or gets an error.
     pub late: bool,
 }
 
@@ -46,32 +46,15 @@ impl Acknowledgements {
         pop_reached(&mut self.until_committed, high_watermark)
     }
 
-    /// The deadline of a Produce request has passed. Its batches wait no longer for other replicas. Returns those that
-    /// are durable on this node.
-    pub(crate) fn expire(&mut self, request: ProduceId, durable: Offset) -> Vec<PendingAck> {
-        for pending in &mut self.until_committed {
-            pending.late |= pending.owner.produce_id() == Some(request);
-        }
-        self.take_late(durable)
+    /// The deadline of a Produce request has passed. Takes out its first batch that waits for other replicas. Requests
+    /// expire about in the order of their batches, so the search is short however many wait.
+    pub(crate) fn take_expired(&mut self, request: ProduceId) -> Option<PendingAck> {
+        let place = self.until_committed.iter().position(|pending| pending.owner.produce_id() == Some(request))?;
+        self.until_committed.remove(place)
     }
 
-    /// Whether the deadline of a waiting batch has passed.
-    #[inline]
-    pub(crate) fn any_late(&self) -> bool {
-        !self.until_committed.is_empty() && self.until_committed.iter().any(|pending| pending.late)
-    }
-
-    /// The batches whose deadline has passed and that are durable on this node.
-    pub(crate) fn take_late(&mut self, durable: Offset) -> Vec<PendingAck> {
-        let mut late = Vec::new();
-        self.until_committed.retain(|pending| {
-            let is_late = pending.late && pending.end <= durable;
-            if is_late {
-                late.push(*pending);
-            }
-            !is_late
-        });
-        late
+    pub(crate) fn awaiting_followers(&self) -> usize {
+        self.until_committed.len()
     }
 
     /// Drops the append of a coordinator, which gets no acknowledgement any more.
@@ -135,16 +118,14 @@ mod tests {
     }
 
     #[test]
-    fn after_the_deadline_a_batch_waits_only_until_it_is_durable_here() {
+    fn each_batch_of_an_expired_request_is_taken_out_once() {
         let mut acks = Acknowledgements::default();
         for (end, request) in [(10, 1), (20, 2), (30, 1)] {
             acks.await_committed(pending(end, request));
         }
         let one = ProduceId::Command(SlotToken::from_bits(1));
-        let ends = |late: Vec<PendingAck>| late.iter().map(|pending| pending.end.0).collect::<Vec<_>>();
-        assert_eq!(ends(acks.expire(one, Offset(20))), [10]);
-        assert_eq!(ends(acks.take_late(Offset(29))), []);
-        assert_eq!(ends(acks.take_late(Offset(30))), [30]);
+        let ends: Vec<i64> = std::iter::from_fn(|| acks.take_expired(one)).map(|pending| pending.end.0).collect();
+        assert_eq!(ends, [10, 30]);
         assert_eq!(acks.take_all().len(), 1);
     }
 }

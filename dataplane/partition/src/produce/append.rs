@@ -84,7 +84,7 @@ impl Appender {
             };
             partition.append_queue.unblock();
             partition.append_queue.remove_first();
-            self.on_appended(context, partition, owner, result);
+            self.on_appended(context, token, partition, owner, result);
         }
     }
 
@@ -103,7 +103,7 @@ impl Appender {
             && partition.append_queue.is_empty()
             && let Some(result) = self.append(context, &partition.replica, owner, (&mut bytes, checked))
         {
-            return self.on_appended(context, partition, owner, result);
+            return self.on_appended(context, token, partition, owner, result);
         }
         self.queue(context, (token, partition), owner, bytes, rules, checked.copied());
     }
@@ -162,6 +162,7 @@ impl Appender {
     fn on_appended(
         &mut self,
         context: &mut Context<'_>,
+        token: PartitionToken,
         partition: &mut Partition,
         owner: AppendOwner,
         result: Result<(PendingAck, usize), ProduceError>,
@@ -172,6 +173,9 @@ impl Appender {
         };
         if bytes > 0 {
             partition.byte_count.append(pending.end, bytes);
+            if partition.replica.leadership_mut().followers_mut().is_some_and(|them| them.set_unannounced(true)) {
+                context.effects.unannounced().add(token);
+            }
         }
         if bytes > 0 && owner.origin() == AppendOrigin::Client {
             context.effects.counts().batches += 1;
@@ -209,18 +213,15 @@ impl Appender {
         let moved = replica.advance_high_watermark(context.now, context.store, durable);
         while let Some(pending) = acknowledgements.pop_durable(durable) {
             count_append_time(context, &pending);
-            self.finish(context, replica, pending.owner, Ok(pending.answer));
+            let is_timed_out = pending.late && pending.end > replica.high_watermark();
+            let result = if is_timed_out { Err(ProduceError::TimedOut) } else { Ok(pending.answer) };
+            self.finish(context, replica, pending.owner, result);
         }
         while let Some(pending) = acknowledgements.pop_committed(replica.high_watermark()) {
             count_append_time(context, &pending);
             let has_min_isr = replica.has_min_isr();
             let result = if has_min_isr { Ok(pending.answer) } else { Err(ProduceError::NotEnoughReplicasAfterAppend) };
             self.finish(context, replica, pending.owner, result);
-        }
-        if acknowledgements.any_late() {
-            for pending in acknowledgements.take_late(durable) {
-                self.finish(context, replica, pending.owner, Err(ProduceError::TimedOut));
-            }
         }
         moved
     }
@@ -295,13 +296,17 @@ impl Appender {
         }
     }
 
-    /// The deadline of a Produce request has passed, of which the partition may have a batch.
+    /// The deadline of a Produce request has passed, of which the partition may have a batch. This is called once for
+    /// each batch of the request.
     pub(crate) fn expire(&mut self, context: &mut Context<'_>, partition: &mut Partition, request: ProduceId) {
         let Partition { replica, acknowledgements, append_queue, .. } = partition;
         let durable = context.store.partition(replica.log()).durable_end();
         self.parked.note_overdue(replica.id(), request);
-        let late = acknowledgements.expire(request, durable).into_iter().map(|pending| pending.owner);
-        for owner in late.chain(append_queue.take_blocked(request)) {
+        let mut late = acknowledgements.take_expired(request);
+        if let Some(pending) = late.take_if(|pending| pending.end > durable) {
+            acknowledgements.await_durable(PendingAck { late: true, ..pending });
+        }
+        for owner in late.map(|pending| pending.owner).into_iter().chain(append_queue.take_blocked(request)) {
             self.finish(context, replica, owner, Err(ProduceError::TimedOut));
         }
     }

@@ -193,7 +193,7 @@ fn append_batch(
     (token, partition): (PartitionToken, &mut Partition),
     batch: ClientBatch,
 ) {
-    if let Err(error) = partition.replica.check_leader(None) {
+    if let Err(error) = partition.replica.check_producer() {
         note_unready(context, appender, partition.replica.id(), &batch);
         return appender.finish(context, &partition.replica, batch.owner, Err(ProduceError::Partition(error)));
     }

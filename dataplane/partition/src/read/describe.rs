@@ -61,7 +61,7 @@ pub(crate) fn on_describe_logs(
 
 fn log_facts(store: &Store, table: &PartitionTable, partition: PartitionId, log: LogSlot) -> LogFacts {
     let follower = table.replica(partition).filter(|replica| !replica.leadership().is_leader());
-    let lag = follower.map_or(0, |replica| replica.high_watermark().0 - store.partition(log).end().0);
+    let lag = follower.map_or(0, |_| store.partition(log).high_watermark().0 - store.partition(log).end().0);
     LogFacts { partition, size: store.partition(log).size(), lag: lag.max(0).unsigned_abs(), future: false }
 }
 

@@ -1,8 +1,12 @@
 //! The role of this node for one partition, and the high watermark that follows from it.
 
 use crate::changes::assignments::ReplicaAssignment;
-use base::{LeaderEpoch, NodeId, Offset, PartitionEpoch};
-use std::collections::BTreeMap;
+use crate::replica::follower_progress::FollowerProgress;
+use crate::replica::followers::{Followers, SyncFacts};
+use crate::replica::peers::Peers;
+use base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionEpoch, PartitionId};
+use handoff::{IsrDecision, IsrVerdict, ProposedIsr};
+use mistakes::Mistake;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -25,13 +29,18 @@ pub(crate) enum Role {
 #[derive(Debug)]
 pub(crate) struct Leadership {
     role: Role,
+    /// The partition epoch of the last assignment.
+    assigned_epoch: PartitionEpoch,
+    /// The partition epoch of `isr`. The controller's answer to a proposal may come before its assignment.
     partition_epoch: PartitionEpoch,
     replica_count: usize,
     /// The in-sync replicas. A leader that resigned alone keeps itself here, although the controller may have moved it
     /// to the eligible leader replicas (KIP-966).
     isr: Vec<NodeId>,
-    /// The log end of each other member of the ISR, as its last fetch told.
-    follower_ends: BTreeMap<NodeId, Offset>,
+    /// Set while this node leads, if there are other replicas or the controller waits for its recovery.
+    followers: Option<Box<Followers>>,
+    /// Another node has probably taken over, and this one has not been told. Clients are sent away.
+    is_cut_off: bool,
     /// The log end when this node began to lead under the present epoch.
     epoch_start: Offset,
     high_watermark: Offset,
@@ -41,10 +50,12 @@ impl Leadership {
     pub(crate) fn new(epoch: LeaderEpoch, log_end: Offset, high_watermark: Offset) -> Leadership {
         Leadership {
             role: Role::Follower { epoch },
+            assigned_epoch: PartitionEpoch(0),
             partition_epoch: PartitionEpoch(0),
             replica_count: 0,
             isr: Vec::new(),
-            follower_ends: BTreeMap::new(),
+            followers: None,
+            is_cut_off: false,
             epoch_start: log_end,
             high_watermark,
         }
@@ -74,25 +85,59 @@ impl Leadership {
     }
 
     pub(crate) fn is_newer_than(&self, assignment: &ReplicaAssignment) -> bool {
-        (self.partition_epoch, self.epoch()) > (assignment.partition_epoch, assignment.leader_epoch)
+        (self.assigned_epoch, self.epoch()) > (assignment.partition_epoch, assignment.leader_epoch)
     }
 
-    /// Takes the replicas of an assignment. The role changes by `lead` and `follow`.
-    pub(crate) fn set_replicas(&mut self, node: NodeId, assignment: &ReplicaAssignment) {
-        self.partition_epoch = assignment.partition_epoch;
+    /// Takes the replicas of an assignment. The role changes by `lead` and `follow`. If the assignment has the ISR of the
+    /// open proposal, returns by how many members the ISR has grown.
+    pub(crate) fn set_replicas(&mut self, node: NodeId, assignment: &ReplicaAssignment) -> isize {
+        self.assigned_epoch = assignment.partition_epoch;
         self.replica_count = assignment.replicas.len();
-        if !self.resigns_alone(node, assignment) {
-            self.isr.clone_from(&assignment.isr);
+        let keeps_epoch = assignment.leader_epoch == self.epoch();
+        let mut growth = 0;
+        if assignment.partition_epoch >= self.partition_epoch || !keeps_epoch {
+            if self.followers().is_some_and(|followers| followers.has_proposed(&assignment.isr)) {
+                growth = assignment.isr.len() as isize - self.isr.len() as isize;
+            }
+            if !self.resigns_alone(node, assignment) {
+                self.isr.clone_from(&assignment.isr);
+            }
+            let before = std::mem::replace(&mut self.partition_epoch, assignment.partition_epoch);
+            if let Some(followers) = self.followers_mut().filter(|_| before != assignment.partition_epoch) {
+                followers.on_new_state(assignment.recovering);
+            }
         }
-        let others = assignment.isr.iter().filter(|member| **member != node);
-        // The log end of a new member is unknown until it fetches.
-        self.follower_ends =
-            others.map(|member| (*member, self.follower_ends.get(member).copied().unwrap_or(Offset::ZERO))).collect();
+        if self.is_leader() && keeps_epoch {
+            self.set_followers(node, assignment);
+        }
+        growth
     }
 
-    pub(crate) fn lead(&mut self, epoch: LeaderEpoch, log_end: Offset) {
-        self.role = Role::Leader { epoch };
+    /// Begins a leader epoch. What followers have told under an earlier one does not count: they may have cut their logs
+    /// since. `recorded` is the high watermark that the store has, which this node has moved while it followed.
+    pub(crate) fn lead(&mut self, node: NodeId, assignment: &ReplicaAssignment, log_end: Offset, recorded: Offset) {
+        if matches!(self.role, Role::Follower { .. }) {
+            self.high_watermark = recorded.min(log_end);
+        }
+        self.role = Role::Leader { epoch: assignment.leader_epoch };
         self.epoch_start = log_end;
+        self.forget_followers();
+        self.set_followers(node, assignment);
+    }
+
+    fn set_followers(&mut self, node: NodeId, assignment: &ReplicaAssignment) {
+        if assignment.replicas.len() <= 1 && !assignment.recovering {
+            return self.forget_followers();
+        }
+        let followers = self.followers.get_or_insert_with(|| Box::new(Followers::new(assignment.recovering)));
+        followers.set_nodes(node, &assignment.replicas);
+    }
+
+    fn forget_followers(&mut self) {
+        self.is_cut_off = false;
+        if !Mistake::FollowerOffsetsSurviveElection.is_made() {
+            self.followers = None;
+        }
     }
 
     /// Takes the role for an assignment under which this node does not lead.
@@ -103,17 +148,23 @@ impl Leadership {
         } else {
             Role::Follower { epoch }
         };
+        self.forget_followers();
     }
 
     /// This node is to lead under `epoch`, but the store has not noted the epoch. No append may come before that note.
     pub(crate) fn wait_to_lead(&mut self, epoch: LeaderEpoch) {
         self.role = Role::Follower { epoch };
+        self.forget_followers();
     }
 
     /// True if this node led with no other replica in sync, and nobody leads under the assignment.
     fn resigns_alone(&self, node: NodeId, assignment: &ReplicaAssignment) -> bool {
         let led_alone = !matches!(self.role, Role::Follower { .. }) && self.isr == [node];
-        led_alone && assignment.leader.is_none() && assignment.isr.iter().all(|member| *member == node)
+        let may_have_grown = self.followers().is_some_and(Followers::has_open_proposal);
+        led_alone
+            && !may_have_grown
+            && assignment.leader.is_none()
+            && assignment.isr.iter().all(|member| *member == node)
     }
 
     /// `min.insync.replicas` counts for no more than the number of replicas (KIP-966).
@@ -121,10 +172,91 @@ impl Leadership {
         self.isr.len() >= (min_insync_replicas as usize).min(self.replica_count)
     }
 
-    /// Notes that a follower has everything below `log_end`. Returns false if it is not in the ISR.
-    pub(crate) fn set_follower_end(&mut self, follower: NodeId, log_end: Offset) -> bool {
-        let known = self.follower_ends.get_mut(&follower);
-        known.map(|end| *end = log_end).is_some()
+    pub(crate) fn isr(&self) -> &[NodeId] {
+        &self.isr
+    }
+
+    pub(crate) fn is_under_replicated(&self) -> bool {
+        self.isr.len() < self.replica_count
+    }
+
+    pub(crate) fn has_followers(&self) -> bool {
+        self.followers.is_some() && self.is_leader()
+    }
+
+    pub(crate) fn followers(&self) -> Option<&Followers> {
+        self.followers.as_deref()
+    }
+
+    pub(crate) fn followers_mut(&mut self) -> Option<&mut Followers> {
+        self.followers.as_deref_mut()
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off
+    }
+
+    /// Followers stop fetching when they learn of another leader. That is the only sign for a node without a controller.
+    pub(crate) fn check_contact(&mut self, now: Monotonic, may_be_fenced: bool, peers: &Peers) {
+        let is_abandoned = || self.isr.len() > 1 && !self.isr.iter().any(|node| peers.is_fetching(now, *node));
+        self.is_cut_off = may_be_fenced && is_abandoned();
+    }
+
+    /// Proposes to remove lagging members, and decides anew for whom the high watermark waits.
+    pub(crate) fn review(&mut self, facts: SyncFacts<'_>) {
+        let Some(followers) = &mut self.followers else { return };
+        followers.weigh(&self.isr, facts);
+        followers.review(&self.isr, facts);
+    }
+
+    /// A replica outside the ISR has fetched. Proposes to add it if it may join.
+    pub(crate) fn on_outsider_fetch(&mut self, node: NodeId, facts: SyncFacts<'_>) {
+        let joins = self.candidates(facts.peers).any(|candidate| candidate.node() == node);
+        let Some(followers) = &mut self.followers else { return };
+        if joins {
+            followers.propose(self.isr.iter().copied().chain([node]), facts.peers);
+        }
+        followers.weigh(&self.isr, facts);
+    }
+
+    /// Whether a follower that only watches would join the ISR if it asked again.
+    pub(crate) fn has_candidate(&self, peers: &Peers) -> bool {
+        self.candidates(peers).any(|candidate| candidate.watcher().is_some())
+    }
+
+    /// A new member needs all committed records. Those of earlier epochs may be committed though the high watermark of
+    /// this leader has not reached them.
+    fn candidates(&self, peers: &Peers) -> impl Iterator<Item = &FollowerProgress> {
+        let needed = Some(self.high_watermark.max(self.epoch_start));
+        let all = self.followers().filter(|followers| followers.may_grow()).map_or(&[][..], Followers::all);
+        all.iter().filter(move |one| !self.isr.contains(&one.node()) && one.end() >= needed && one.is_eligible(peers))
+    }
+
+    /// The open proposal, unless this link has carried it.
+    pub(crate) fn take_unsent_proposal(&mut self, partition: PartitionId, link: u64) -> Option<ProposedIsr> {
+        let members = self.followers_mut()?.take_unsent(link)?;
+        Some(ProposedIsr { partition, leader_epoch: self.epoch(), partition_epoch: self.partition_epoch, members })
+    }
+
+    /// Takes the controller's answer, unless an assignment has overtaken it. Returns by how many members the ISR has grown.
+    pub(crate) fn on_decision(&mut self, decision: IsrDecision, facts: SyncFacts<'_>) -> isize {
+        let is_current = decision.leader_epoch == self.epoch() && decision.partition_epoch == self.partition_epoch;
+        let Some(followers) = self.followers.as_mut().filter(|them| is_current && them.has_open_proposal()) else {
+            return 0;
+        };
+        let before = self.isr.len();
+        match decision.verdict {
+            IsrVerdict::Committed { partition_epoch, isr } if partition_epoch >= self.partition_epoch => {
+                self.partition_epoch = partition_epoch;
+                self.isr = isr;
+                followers.on_new_state(false);
+            }
+            IsrVerdict::Refused => followers.on_refused(),
+            IsrVerdict::Superseded => {}
+            IsrVerdict::Committed { .. } | IsrVerdict::Unknown => followers.send_again(),
+        }
+        followers.weigh(&self.isr, facts);
+        self.isr.len() as isize - before as isize
     }
 
     /// Moves the high watermark to the smallest durable log end of the in-sync replicas (dataplane/README.md rule 18).
@@ -133,8 +265,7 @@ impl Leadership {
         if matches!(self.role, Role::Follower { .. }) || !self.has_min_isr(min_insync_replicas) {
             return false;
         }
-        let ends = &self.follower_ends;
-        let smallest = if ends.is_empty() { durable } else { ends.values().copied().fold(durable, Offset::min) };
+        let smallest = self.followers().map_or(durable, |followers| followers.smallest_end(durable));
         let moved = smallest > self.high_watermark;
         self.high_watermark = self.high_watermark.max(smallest);
         moved
@@ -150,7 +281,7 @@ impl Leadership {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::{PartitionId, PartitionIndex, TopicId, Uuid};
+    use base::{PartitionIndex, TopicId, Uuid};
 
     const NODE: NodeId = NodeId(1);
 
@@ -164,6 +295,7 @@ mod tests {
             partition_epoch: PartitionEpoch(7),
             replicas: vec![NODE, NodeId(2), NodeId(3)],
             isr: isr.iter().map(|node| NodeId(*node)).collect(),
+            recovering: false,
             config: Vec::new(),
         }
     }
@@ -171,25 +303,8 @@ mod tests {
     fn leader(isr: &[i32]) -> Leadership {
         let mut leadership = Leadership::new(LeaderEpoch(4), Offset(10), Offset(10));
         leadership.set_replicas(NODE, &assignment(Some(1), isr));
-        leadership.lead(LeaderEpoch(5), Offset(10));
+        leadership.lead(NODE, &assignment(Some(1), isr), Offset(10), Offset(10));
         leadership
-    }
-
-    #[test]
-    fn the_high_watermark_is_the_smallest_log_end_in_sync_and_never_falls() {
-        let mut leadership = leader(&[1, 2]);
-        assert!(!leadership.advance_high_watermark(Offset(20), 1), "nothing is known of the follower");
-        assert!(leadership.set_follower_end(NodeId(2), Offset(15)));
-        assert!(!leadership.set_follower_end(NodeId(3), Offset(15)), "it is not in sync");
-        assert!(leadership.advance_high_watermark(Offset(20), 1));
-        assert_eq!(leadership.high_watermark(), Offset(15));
-        leadership.set_follower_end(NodeId(2), Offset(12));
-        assert!(!leadership.advance_high_watermark(Offset(20), 1));
-        assert_eq!(leadership.high_watermark(), Offset(15));
-        assert!(!leadership.advance_high_watermark(Offset(20), 3), "the ISR is smaller than its minimum");
-        leadership.set_replicas(NODE, &assignment(Some(1), &[1]));
-        assert!(leadership.advance_high_watermark(Offset(20), 1));
-        assert_eq!(leadership.high_watermark(), Offset(20));
     }
 
     #[test]

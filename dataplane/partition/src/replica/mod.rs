@@ -1,7 +1,10 @@
 //! The replica of one partition on this node: its log, its role, its settings, and which records a reader may see.
 
 pub(crate) mod epochs;
+pub(crate) mod follower_progress;
+pub(crate) mod followers;
 pub(crate) mod leadership;
+pub(crate) mod peers;
 pub(crate) mod topic_config;
 
 use crate::changes::assignments::{AssignmentError, ReplicaAssignment};
@@ -9,7 +12,7 @@ use crate::replica::leadership::{Leadership, Role};
 use crate::replica::topic_config::TopicConfig;
 use base::{LeaderEpoch, NodeId, Now, Offset, PartitionId};
 use batch::AppendRules;
-use handoff::{Isolation, PartitionError, ReaderKind};
+use handoff::{Isolation, LeaderOffsets, PartitionError, ReaderKind};
 use nvme_log::{ChangeError, LogSlot, Store};
 use settings::TopicSettings;
 use std::sync::Arc;
@@ -76,6 +79,11 @@ impl Replica {
         &self.leadership
     }
 
+    pub(crate) fn leadership_mut(&mut self) -> &mut Leadership {
+        &mut self.leadership
+    }
+
+    /// The high watermark of a leader. That of a follower is only in the store.
     pub(crate) fn high_watermark(&self) -> Offset {
         self.leadership.high_watermark()
     }
@@ -116,6 +124,20 @@ impl Replica {
         }
     }
 
+    /// As `check_leader`, for a producer.
+    pub(crate) fn check_producer(&self) -> Result<(), PartitionError> {
+        self.check_leader(None)?;
+        if self.leadership.is_cut_off() { Err(PartitionError::NotLeader) } else { Ok(()) }
+    }
+
+    pub(crate) fn offsets(&self, store: &Store) -> LeaderOffsets {
+        LeaderOffsets {
+            high_watermark: self.high_watermark(),
+            last_stable_offset: self.last_stable_offset(store),
+            log_start: store.partition(self.log).log_start(),
+        }
+    }
+
     pub(crate) fn has_min_isr(&self) -> bool {
         self.leadership.has_min_isr(self.config.min_insync_replicas())
     }
@@ -125,7 +147,7 @@ impl Replica {
         match reader {
             ReaderKind::Consumer(Isolation::ReadUncommitted) => self.high_watermark(),
             ReaderKind::Consumer(Isolation::ReadCommitted) => self.last_stable_offset(store),
-            ReaderKind::Follower(_) => store.partition(self.log).end(),
+            ReaderKind::Follower(_) => store.partition(self.log).readable_end(),
             ReaderKind::Debugging => store.partition(self.log).durable_end(),
         }
     }
@@ -145,21 +167,22 @@ impl Replica {
         moved
     }
 
-    /// A follower fetched from `offset`, so everything before it is durable there (dataplane/README.md rule 18).
-    /// Returns whether the high watermark may move by that.
-    pub(crate) fn on_follower_fetch(&mut self, follower: NodeId, offset: Offset) -> bool {
-        self.leadership.set_follower_end(follower, offset)
-    }
-
     pub(crate) fn on_log_start_moved(&mut self, log_start: Offset) {
         self.leadership.raise_high_watermark(log_start);
     }
 
-    /// Takes what an assignment says of the partition, apart from the role of this node.
-    pub(crate) fn assign(&mut self, store: &mut Store, node: NodeId, image: u64, assignment: &ReplicaAssignment) {
+    /// Takes what an assignment says of the partition, apart from the role of this node. Returns what
+    /// `Leadership::set_replicas` does.
+    pub(crate) fn assign(
+        &mut self,
+        store: &mut Store,
+        node: NodeId,
+        image: u64,
+        assignment: &ReplicaAssignment,
+    ) -> isize {
         self.image = image;
-        self.leadership.set_replicas(node, assignment);
         store.configure(self.log, self.config.log_config()).expect("the log of a replica is open");
+        self.leadership.set_replicas(node, assignment)
     }
 
     pub(crate) fn set_config(&mut self, config: TopicConfig) {
@@ -199,7 +222,9 @@ impl Replica {
         let log_end = store.partition(self.log).end();
         match store.start_epoch(self.log, epoch, log_end) {
             Ok(()) => {
-                self.leadership.lead(epoch, log_end);
+                let stored = store.partition(self.log);
+                self.leadership.lead(node, assignment, log_end, stored.high_watermark().max(stored.log_start()));
+                tracing::debug!(partition = %self.id, epoch = epoch.0, from = log_end.0, isr = ?assignment.isr, "leading");
                 Ok(RoleChange::BeganToLead)
             }
             Err(ChangeError::Stopped) => Err(AssignmentError::Stopped),

@@ -122,6 +122,7 @@ impl Node {
         Fetch {
             request_id: self.request_id(),
             reader: ReaderKind::Consumer(Isolation::ReadUncommitted),
+            follower: None,
             bytes_max: 50 << 20,
             ready_max: base::limits::RESPONSE_WINDOW as u32,
             ranges_max: 512,
@@ -231,6 +232,7 @@ pub fn entry(partition: PartitionId, offset: i64, bytes_max: u32) -> FetchEntry 
         current_epoch: None,
         last_fetched_epoch: None,
         offset: Offset(offset),
+        log_start: Offset(-1),
         bytes_max: Some(bytes_max),
     }
 }

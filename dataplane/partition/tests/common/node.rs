@@ -133,6 +133,7 @@ impl Node {
     pub fn turn(&mut self) {
         let now = self.now;
         self.store.poll(now, &mut self.plan, &mut self.events);
+        self.partitions.wake_followers(&self.store);
         self.store.poll_background(now, &mut self.plan, &mut self.events);
         if let Some(mut work) = self.store.take_cleaner_job() {
             work.run();
@@ -215,6 +216,7 @@ pub fn assignment(partition: PartitionId, epoch: i32, config: &[(&str, &str)]) -
         partition_epoch: PartitionEpoch(epoch),
         replicas: vec![NODE],
         isr: vec![NODE],
+        recovering: false,
         config: config.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
     }
 }

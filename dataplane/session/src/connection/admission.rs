@@ -5,7 +5,9 @@
 //! the saved view may have no broker, since a clean stop fences the node, and it may lack the newest topics. Clients
 //! that got such responses waited for minutes.
 
+use crate::cluster::client_view::ClientView;
 use crate::cluster::view_requests::is_about_cluster;
+use crate::connection::end_reason::EndReason;
 use crate::forward::link_credit::LinkCredit;
 use crate::limits::UNFENCED_TIME_MAX;
 use crate::outputs::Timer;
@@ -44,18 +46,35 @@ pub struct Admission {
     /// Armed while requests about the cluster wait.
     startup_timer: Option<TimerToken>,
     credit: LinkCredit,
+    /// Cores that lead partitions which are cut off from the cluster.
+    cut_off_cores: u16,
 }
 
 impl Admission {
     pub fn new(now: Monotonic, cores: u16, timers: &mut TimerWheel<Timer>) -> Admission {
         let startup_timer = Some(timers.insert(now + UNFENCED_TIME_MAX, Timer::Startup));
-        Admission { gate: Gate::Open, startup_timer, credit: LinkCredit::new(cores) }
+        Admission { gate: Gate::Open, startup_timer, credit: LinkCredit::new(cores), cut_off_cores: 0 }
     }
 
     /// Whether the request may begin now.
     pub fn admits(&mut self, stream: StreamId, request: &Request) -> bool {
         let api = request.info.api;
         self.gate.admits(api) && !self.awaits_startup(api) && (!may_go_up(api) || self.has_credit(stream, request))
+    }
+
+    pub fn on_cut_off(&mut self, is_cut_off: bool) {
+        self.cut_off_cores = if is_cut_off { self.cut_off_cores + 1 } else { self.cut_off_cores - 1 };
+    }
+
+    /// Why the view must not answer a request. The client then asks another broker.
+    pub fn refusal(&self, cluster: ClientView<'_>, api: ApiKey) -> Option<EndReason> {
+        if !is_about_cluster(api) {
+            return None;
+        }
+        if self.cut_off_cores > 0 {
+            return Some(EndReason::CutOff(api));
+        }
+        cluster.endpoints().next().is_none().then_some(EndReason::NoBrokerInService(api))
     }
 
     /// Whether a request that may not begin now may have to wait for seconds.

@@ -68,6 +68,11 @@ pub enum EndReason {
          than after a response without brokers"
     )]
     NoBrokerInService(ApiKey),
+    #[error(
+        "the client sent {0}, and this node's metadata may be stale, because it has lost contact with the controller and \
+         with its followers. The client has to ask another broker"
+    )]
+    CutOff(ApiKey),
 }
 
 impl EndReason {

@@ -2,8 +2,9 @@
 
 use crate::fetch::fetch_session::{PartitionFetch, PartitionFetches, PartitionKey, TopicKey};
 use crate::fetch::fetch_session_cache::{FINAL_EPOCH, FetchMetadata, NO_SESSION};
-use base::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, Uuid};
-use handoff::{Isolation, ReaderKind};
+use base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, Uuid};
+use handoff::{FollowerFetch, Isolation, ReaderKind};
+use std::time::Duration;
 use wire::messages::fetch_request::FetchRequestView;
 use wire::{DecodeError, Decoder, MessageView};
 
@@ -23,6 +24,7 @@ pub struct DecodedFetch {
     /// Partitions that the session drops.
     pub forgotten: Vec<PartitionKey>,
     pub reader: ReaderKind,
+    pub follower: Option<FollowerFetch>,
     pub is_isolation_level_valid: bool,
     pub min_bytes: i32,
     pub max_bytes: i32,
@@ -51,6 +53,11 @@ impl DecodedFetch {
                 _ if request.isolation_level == READ_COMMITTED => ReaderKind::Consumer(Isolation::ReadCommitted),
                 _ => ReaderKind::Consumer(Isolation::ReadUncommitted),
             },
+            follower: (replica >= 0).then(|| FollowerFetch {
+                broker_epoch: Some(BrokerEpoch(request.replica_state.replica_epoch)).filter(|epoch| epoch.0 >= 0),
+                max_wait: Duration::from_millis(request.max_wait_ms.max(0) as u64),
+                round: None,
+            }),
             is_isolation_level_valid: (0..=READ_COMMITTED).contains(&request.isolation_level),
             min_bytes: request.min_bytes,
             max_bytes: request.max_bytes,
@@ -72,6 +79,7 @@ fn fetches(request: &FetchRequestView<'_>, by_id: bool) -> PartitionFetches {
                     bytes_max: u32::try_from(partition.partition_max_bytes).ok(),
                     current_epoch: epoch(partition.current_leader_epoch),
                     last_fetched_epoch: epoch(partition.last_fetched_epoch),
+                    log_start: Offset(partition.log_start_offset),
                 },
             ));
         }

@@ -11,6 +11,7 @@ use crate::fetch::fetch_session::{
     FetchSession, PartitionKey, RequestedPartition, ResponseSummary, SentOffsets, TopicKey,
 };
 use crate::fetch::fetch_session_cache::NO_SESSION;
+use crate::fetch::follower_sessions::FollowerResponse;
 use crate::fetch::pending_fetch::PendingFetch;
 use crate::limits::{COPIED_RECORDS_MAX, ITEMS_ON_THE_LOOP_MAX};
 use crate::request::RequestInfo;
@@ -19,7 +20,7 @@ use arena::{Arena, BufferRef, Parcel};
 use base::limits::RESPONSE_WINDOW;
 use base::{Monotonic, NodeId, Uuid};
 use bytes::BytesMut;
-use handoff::{FetchedRecords, Isolation, ReaderKind, StoredRange};
+use handoff::{FetchedRecords, Isolation, LeaderOffsets, ReaderKind, StoredRange};
 use std::collections::VecDeque;
 use wire::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -100,12 +101,35 @@ impl FetchResponse {
             }
             partitions.push((located.requested, partition));
         }
-        let endpoints = leader_endpoints(cluster, &partitions);
+        let endpoints = leader_endpoints(cluster, partitions.iter().map(|(_, partition)| partition));
         let (session_id, session) = update_session(session, options.uses_topic_ids, &mut partitions);
         let partitions = partitions.into_iter().map(|(requested, partition)| (requested.key.topic, partition));
         let (bytes, records) = encode(info, 0, session_id, group_by_topic(partitions), &endpoints);
         let session = session.map(|session| (session_id, session));
         let response = FetchResponse { bytes, records, record_bytes, failed, session };
+        if is_long { response.with_small_records_copied() } else { response }
+    }
+
+    /// A follower learns of new leaders from the metadata log, so its errors name none.
+    pub fn for_follower(info: RequestInfo, response: FollowerResponse) -> FetchResponse {
+        let FollowerResponse { session_id, answers, offsets } = response;
+        let is_long = answers.len() > ITEMS_ON_THE_LOOP_MAX;
+        let without_records = |(id, LeaderOffsets { high_watermark, last_stable_offset, log_start })| {
+            (id, Ok(FetchedRecords { high_watermark, last_stable_offset, log_start, ..FetchedRecords::default() }))
+        };
+        let mut record_bytes = 0;
+        let mut failed = false;
+        let partitions = answers.into_iter().chain(offsets.into_iter().map(without_records)).map(|(id, answer)| {
+            failed |= answer.is_err();
+            let partition = match answer {
+                Ok(records) => PartitionResponse::new(id.index.0, records, false),
+                Err(error) => PartitionResponse::error(id.index.0, error),
+            };
+            record_bytes += partition.record_bytes as u64;
+            (TopicKey::Id(id.topic), partition)
+        });
+        let (bytes, records) = encode(info, 0, session_id, group_by_topic(partitions), &Vec::new());
+        let response = FetchResponse { bytes, records, record_bytes, failed, session: None };
         if is_long { response.with_small_records_copied() } else { response }
     }
 
@@ -253,11 +277,11 @@ impl PartitionResponse {
 }
 
 /// The addresses of the leaders that `add_leader` has named.
-fn leader_endpoints(
+fn leader_endpoints<'a>(
     cluster: ClientView<'_>,
-    partitions: &[(RequestedPartition, PartitionResponse)],
+    partitions: impl Iterator<Item = &'a PartitionResponse>,
 ) -> Vec<NodeEndpoint> {
-    let leaders = partitions.iter().map(|(_, partition)| NodeId(partition.data.current_leader.leader_id));
+    let leaders = partitions.map(|partition| NodeId(partition.data.current_leader.leader_id));
     let endpoints = cluster.endpoints_of(leaders.filter(|leader| leader.0 >= 0));
     let endpoint = |endpoint: BrokerEndpoint| NodeEndpoint {
         node_id: endpoint.node.0,

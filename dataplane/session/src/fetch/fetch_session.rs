@@ -38,6 +38,8 @@ pub struct PartitionFetch {
     pub bytes_max: Option<u32>,
     pub current_epoch: Option<LeaderEpoch>,
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// The log start of a follower. Negative for a consumer.
+    pub log_start: Offset,
 }
 
 /// The partitions that a request names, in its order.
@@ -230,6 +232,7 @@ pub(crate) mod tests {
             bytes_max: Some(1 << 20),
             current_epoch: None,
             last_fetched_epoch: None,
+            log_start: Offset(-1),
         }
     }
 

@@ -9,7 +9,7 @@ use wire::ErrorCode;
 /// The id in a request or a response without a session.
 pub const NO_SESSION: i32 = 0;
 /// The epoch of a request that asks for a new session.
-const INITIAL_EPOCH: i32 = 0;
+pub const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that wants no session, or ends the one it names.
 pub const FINAL_EPOCH: i32 = -1;
 

@@ -4,5 +4,8 @@ pub(crate) mod fetch_request;
 pub(crate) mod fetch_response;
 pub(crate) mod fetch_session;
 pub(crate) mod fetch_session_cache;
+mod followed_partitions;
+mod follower_request;
+pub(crate) mod follower_sessions;
 pub(crate) mod pending_fetch;
 mod response_room;

@@ -14,7 +14,7 @@ use crate::outputs::{Effects, drop_on_helper};
 use crate::request::entry_queue::{group_by_core, send_batch};
 use base::{CoreId, PartitionId, PartitionIndex, TimerToken};
 use handoff::{
-    Command, EntryIndex, Fetch, FetchEntry, FetchError, FetchProgress, FetchedPartition, FetchedRecords,
+    Command, EntryIndex, Fetch, FetchEntry, FetchError, FetchProgress, FetchedPartition, FetchedRecords, FollowerFetch,
     PendingRequestId, ReaderKind, counted_bytes,
 };
 use std::sync::Arc;
@@ -38,6 +38,7 @@ pub struct FetchOptions {
 #[derive(Debug)]
 pub struct PendingFetch {
     options: FetchOptions,
+    follower: Option<Box<FollowerFetch>>,
     partitions: Vec<LocatedPartition>,
     /// The cores of the partitions.
     cores: Vec<CoreId>,
@@ -135,6 +136,7 @@ impl PendingFetch {
                 max_bytes: bytes_max,
                 is_size_negative: fetch.max_bytes < 0,
             },
+            follower: fetch.follower.map(Box::new),
             is_urgent: partitions.iter().all(LocatedPartition::is_unknown) || partitions.iter().any(has_error),
             partitions,
             cores,
@@ -298,6 +300,7 @@ impl PendingFetch {
                 Command::Fetch(Fetch {
                     request_id: id,
                     reader: self.options.reader,
+                    follower: self.follower.clone(),
                     bytes_max: self.room.bytes_left(),
                     ready_max: self.room.ready_left(),
                     ranges_max,
@@ -342,13 +345,14 @@ impl PendingFetch {
     }
 }
 
-fn fetch_entry(index: usize, partition: PartitionId, fetch: &PartitionFetch, is_size_negative: bool) -> FetchEntry {
+pub fn fetch_entry(index: usize, partition: PartitionId, fetch: &PartitionFetch, is_size_negative: bool) -> FetchEntry {
     FetchEntry {
         index: EntryIndex(index as u32),
         partition,
         current_epoch: fetch.current_epoch,
         last_fetched_epoch: fetch.last_fetched_epoch,
         offset: fetch.offset,
+        log_start: fetch.log_start,
         bytes_max: fetch.bytes_max.filter(|_| !is_size_negative),
     }
 }
@@ -412,6 +416,7 @@ mod tests {
             fetches: vec![(key(0), fetch_from(0))],
             forgotten: vec![],
             reader: ReaderKind::Consumer(Isolation::ReadUncommitted),
+            follower: None,
             is_isolation_level_valid: true,
             min_bytes,
             max_bytes: 1000,

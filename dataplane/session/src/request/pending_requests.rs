@@ -7,6 +7,7 @@ use crate::context::{Context, NodeContext};
 use crate::fetch::fetch_request::DecodedFetch;
 use crate::fetch::fetch_response::{FetchResponse, ResponseSession};
 use crate::fetch::fetch_session_cache::{FetchContext, FetchSessionCache, FetchSessionCounts};
+use crate::fetch::follower_sessions::FollowerSessions;
 use crate::fetch::pending_fetch::PendingFetch;
 use crate::limits::ITEMS_ON_THE_LOOP_MAX;
 use crate::outputs::{AnsweredRequest, Effects, HelperJob, NO_REQUEST, Timer, drop_on_helper, to_id, to_token};
@@ -15,11 +16,11 @@ use crate::produce::{direct_path, spread_path};
 use crate::request::helper_tasks::{TaskResult, read_request};
 use crate::request::partition_request::PartitionRequest;
 use crate::request::response::{Answer, reply};
-use crate::request::{Request, RequestInfo};
+use crate::request::{PRINCIPAL, Request, RequestInfo};
 use arena::BufferRef;
-use base::{Call, CoreId, Monotonic, Slots, Work};
-use handoff::{Acks, Outcome, PendingRequestId};
-use net::StreamId;
+use base::{AclOperation, AclResource, Call, CoreId, Monotonic, PartitionId, SlotToken, Slots, Work, authorize};
+use handoff::{Acks, FollowerNews, FollowerSessionId, Outcome, PendingRequestId, ReaderKind};
+use net::{StreamId, Streams};
 use std::time::Duration;
 use wire::{ApiKey, DecodeError, ErrorCode};
 
@@ -28,6 +29,7 @@ pub struct PendingRequests {
     core: CoreId,
     requests: Slots<PendingRequest>,
     fetch_sessions: FetchSessionCache,
+    followers: FollowerSessions,
 }
 
 #[derive(Debug)]
@@ -48,6 +50,8 @@ enum State {
     /// An ordinary Produce, all of whose commands are sent.
     Spread(Box<OrdinaryProduce>),
     Fetch(PendingFetch),
+    /// This session of a follower has the request.
+    Follower(SlotToken),
     /// A helper thread works on the request.
     Helper,
 }
@@ -63,16 +67,17 @@ pub enum HelperOutcome {
 impl PendingRequests {
     pub fn new(core: CoreId, fetch_sessions_max: usize) -> PendingRequests {
         let fetch_sessions = FetchSessionCache::new(core, fetch_sessions_max);
-        PendingRequests { core, requests: Slots::default(), fetch_sessions }
+        PendingRequests { core, requests: Slots::default(), fetch_sessions, followers: FollowerSessions::default() }
     }
 
     pub fn fetch_session_counts(&self) -> FetchSessionCounts {
-        self.fetch_sessions.counts()
+        let counts = self.fetch_sessions.counts();
+        FetchSessionCounts { sessions: counts.sessions + self.followers.len(), ..counts }
     }
 
     /// Begins a request that partitions answer. Returns the reply if no core has to be asked. Fails with
     /// `ElementLimitReached` if the request is too long for the loop: `begin_on_helper` has to follow.
-    pub fn begin<S>(
+    pub fn begin<S: Streams>(
         &mut self,
         context: &mut Context<'_, S>,
         slot: ResponseSlot,
@@ -152,6 +157,10 @@ impl PendingRequests {
             (State::Fetch(fetch), Outcome::FetchProgress { entries, .. }) => {
                 fetch.on_news(id, context.effects, &entries)
             }
+            (State::Follower(session), Outcome::Fetched { entries, .. }) => {
+                self.followers.on_fetched(*session, entries);
+                return self.advance_follower(context, id);
+            }
             // A helper thread makes the response already, so the news come too late.
             (State::Helper, Outcome::FetchProgress { .. }) => false,
             (state, outcome) => panic!("{outcome:?} is no answer for {state:?}"),
@@ -159,16 +168,33 @@ impl PendingRequests {
         if is_complete { self.finish_fetch(context, id) } else { None }
     }
 
+    /// Partitions that the session of a follower watches have changed.
+    pub fn on_follower_news<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        session: FollowerSessionId,
+        news: Vec<(PartitionId, FollowerNews)>,
+    ) -> Option<Answer> {
+        let id = self.followers.on_news(session, news)?;
+        self.advance_follower(context, id)
+    }
+
     /// A fetch waits no longer for records.
     pub fn end_wait<S>(&mut self, context: &mut Context<'_, S>, id: PendingRequestId) -> Option<Answer> {
-        let State::Fetch(fetch) = &mut self.requests.get_mut(to_token(id))?.state else { return None };
+        let state = &mut self.requests.get_mut(to_token(id))?.state;
+        if let State::Follower(session) = state {
+            self.followers.end_wait(context.effects, *session);
+            return self.advance_follower(context, id);
+        }
+        let State::Fetch(fetch) = state else { return None };
         if fetch.end_wait(id, context.effects) { self.finish_fetch(context, id) } else { None }
     }
 
     /// The fetch that the connection waits for.
     pub fn fetch_of(&self, stream: StreamId) -> Option<PendingRequestId> {
-        let is_its =
-            |request: &PendingRequest| request.slot.stream == stream && matches!(request.state, State::Fetch(_));
+        let is_its = |request: &PendingRequest| {
+            request.slot.stream == stream && matches!(request.state, State::Fetch(_) | State::Follower(_))
+        };
         self.requests.iter().find(|(_, request)| is_its(request)).map(|(token, _)| to_id(self.core, token))
     }
 
@@ -179,6 +205,7 @@ impl PendingRequests {
 
     /// Forgets the requests of a connection that has ended.
     pub fn on_connection_closed(&mut self, effects: &mut Effects, stream: StreamId) {
+        self.followers.close(effects, stream);
         let its = self.requests.iter().filter(|(_, request)| request.slot.stream == stream);
         let tokens: Vec<_> = its.map(|(token, _)| token).collect();
         for token in tokens {
@@ -190,7 +217,7 @@ impl PendingRequests {
                     fetch.cancel_reports(to_id(self.core, token), effects);
                     fetch.partition_count()
                 }
-                State::Spread(_) | State::Helper => 0,
+                State::Spread(_) | State::Follower(_) | State::Helper => 0,
             };
             if count > ITEMS_ON_THE_LOOP_MAX {
                 drop_on_helper(&mut effects.outputs, state);
@@ -199,7 +226,7 @@ impl PendingRequests {
     }
 
     /// A helper thread has finished its work. Returns `None` if the request still waits, or its connection has ended.
-    pub fn on_work<S>(
+    pub fn on_work<S: Streams>(
         &mut self,
         context: &mut Context<'_, S>,
         id: PendingRequestId,
@@ -300,8 +327,59 @@ impl PendingRequests {
         Some(self.answer(context, id, reply_to(bytes, failed), failed))
     }
 
+    /// Tells the fetches of other brokers from those of clients.
+    fn begin_fetch<S: Streams>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        id: PendingRequestId,
+        fetch: DecodedFetch,
+    ) -> Option<Answer> {
+        let ReaderKind::Follower(node) = fetch.reader else { return self.begin_client_fetch(context, id, fetch) };
+        let request = self.requests.get_mut(to_token(id))?;
+        let begun = if authorize(PRINCIPAL, AclOperation::ClusterAction, AclResource::Cluster) {
+            let is_peer = node != context.node.facts.node && context.node.view.broker(node).is_some();
+            if is_peer {
+                // Producers may hold all other receive memory while they wait for this follower.
+                context.net.set_essential(request.slot.stream);
+            }
+            if !is_peer || !FollowerSessions::suit(&fetch) {
+                return self.begin_client_fetch(context, id, fetch);
+            }
+            self.followers.begin(context, id, request.slot.stream, node, fetch)
+        } else {
+            Err(ErrorCode::ClusterAuthorizationFailed)
+        };
+        match begun {
+            Ok(session) => {
+                request.state = State::Follower(session);
+                self.advance_follower(context, id)
+            }
+            Err(error) => {
+                let bytes = FetchResponse::refusal(request.info, error, std::iter::empty());
+                Some(self.answer(context, id, reply(bytes), false))
+            }
+        }
+    }
+
+    /// Continues a follower's request. Makes its response when it is due, or has a helper thread make a long one.
+    fn advance_follower<S>(&mut self, context: &mut Context<'_, S>, id: PendingRequestId) -> Option<Answer> {
+        let request = self.requests.get_mut(to_token(id))?;
+        let State::Follower(session) = request.state else { panic!("the request is a follower's") };
+        let cluster = context.node.client_view(request.info.listener);
+        let response = self.followers.advance(context.now, cluster, context.effects, session)?;
+        request.state = State::Helper;
+        if response.answers.len() + response.offsets.len() > ITEMS_ON_THE_LOOP_MAX {
+            self.start_task(context, id, |_, info| {
+                TaskResult::FetchResponse(FetchResponse::for_follower(info, response))
+            });
+            return None;
+        }
+        let response = FetchResponse::for_follower(request.info, response);
+        Some(self.answer_fetch(context, id, response))
+    }
+
     /// Finds the session of a fetch and the cores of its partitions.
-    fn begin_fetch<S>(
+    fn begin_client_fetch<S>(
         &mut self,
         context: &mut Context<'_, S>,
         id: PendingRequestId,

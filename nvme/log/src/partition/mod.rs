@@ -123,6 +123,11 @@ impl Partition {
         self.end
     }
 
+    /// The end of the records that can be located: all before those of the commit that is being built.
+    pub fn readable_end(&self) -> Offset {
+        self.bytes().tail().first_staged().unwrap_or(self.end)
+    }
+
     pub fn durable_end(&self) -> Offset {
         self.durable.offset()
     }

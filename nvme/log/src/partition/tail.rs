@@ -96,6 +96,12 @@ impl Tail {
         (index < self.pieces.len()).then_some(index)
     }
 
+    /// The base offset of the first batch in the commit that is being built.
+    pub fn first_staged(&self) -> Option<Offset> {
+        let later = self.staged.checked_sub(1)?;
+        self.pieces.iter().rev().filter(|piece| piece.ready().is_none()).nth(later).map(|piece| piece.base)
+    }
+
     /// The commit that was being built is closed. `bytes_at` returns the bytes of a range of it.
     #[inline]
     pub fn on_commit_closed(&mut self, mut bytes_at: impl FnMut(Range<usize>) -> BufferRef) {

@@ -21,6 +21,11 @@ impl Store {
         locate(slot, from..upper, max_bytes, Partition::log_start, expires, &mut self.resources)
     }
 
+    /// The sequence number of the journal commit that is being built. It rises when that commit's records become readable.
+    pub fn open_commit(&self) -> u64 {
+        self.resources.journal.mark().next_sequence
+    }
+
     /// As `locate`, also for deleted records that are still there.
     pub fn locate_all(&mut self, now: Now, slot: LogSlot, from: Offset, upper: Offset, max_bytes: usize) -> Located {
         let expires = now.monotonic + self.lease_time;

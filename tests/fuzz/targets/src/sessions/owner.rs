@@ -53,6 +53,7 @@ impl Owner {
             }
             Command::Fetch(fetch) => self.fetched(fetch, arena, random),
             Command::ReadWindow(window) => vec![read_window(window, arena, random)],
+            Command::FollowerAlive { .. } => Vec::new(),
             Command::Cancel(request_id) => {
                 self.waiting.remove(&request_id);
                 Vec::new()

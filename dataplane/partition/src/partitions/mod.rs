@@ -1,6 +1,8 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
+mod leading;
+
 use crate::changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
 use crate::changes::delete_records::Deletions;
 use crate::changes::retries::Retry;
@@ -8,9 +10,12 @@ use crate::changes::settings_updates::SettingsUpdates;
 use crate::changes::stray_search::StraySearch;
 use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, ReadOwner, Timer};
 use crate::fetch::FetchRequest;
+use crate::fetch::byte_count::ByteCount;
 use crate::fetch::read_window::WindowRequest;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
-use crate::partition_table::PartitionTable;
+use crate::leader::held_reads::HeldReads;
+use crate::leader::{Leader, tell_offsets};
+use crate::partition_table::{Partition, PartitionTable};
 use crate::produce::append::Appender;
 use crate::produce::append_queue::ProduceId;
 use crate::produce::coordinator_append::on_coordinator_append;
@@ -54,6 +59,8 @@ pub struct Partitions {
     reads: ReadRequests,
     waiting_fetches: WaitingFetches,
     deletions: Deletions,
+    leader: Leader,
+    held_reads: HeldReads,
     settings: SettingsUpdates,
     producer_expiry: ProducerExpiry,
     effects: Effects,
@@ -81,6 +88,8 @@ impl Partitions {
             reads: ReadRequests::default(),
             waiting_fetches: WaitingFetches::default(),
             deletions: Deletions::default(),
+            leader: Leader::new(&broker),
+            held_reads: HeldReads::default(),
             producer_expiry: ProducerExpiry::new(now, &broker, &mut effects),
             settings: SettingsUpdates::new(broker, options.inflate_max),
             effects,
@@ -93,7 +102,7 @@ impl Partitions {
         }
     }
 
-    /// Begins a command. Each command but `Cancel` gets exactly one outcome, now or later.
+    /// Begins a command. Each command but `Cancel` and `FollowerAlive` gets exactly one outcome, now or later.
     pub fn on_command(&mut self, now: Now, store: &mut Store, command: Command) {
         let Partitions { table, appender, effects, .. } = self;
         let context = &mut Context { now, store, effects };
@@ -106,6 +115,7 @@ impl Partitions {
                 self.waiting_fetches.end(table, request_id);
                 self.reads.cancel_wait(request_id);
             }
+            Command::FollowerAlive { node, max_wait } => self.leader.on_follower_alive(now.monotonic, node, max_wait),
             Command::ListOffsets(list) => {
                 let lookup = OffsetLookup::new(store, table, list);
                 self.read(now, store, ReadRequest::ListOffsets(lookup));
@@ -115,7 +125,7 @@ impl Partitions {
             Command::DescribeProducers(describe) => on_describe_producers(context, table, describe),
             Command::DescribeLogs(describe) => on_describe_logs(context, table, self.space, describe),
             Command::Internal(Internal::Append(append)) => on_coordinator_append(context, table, appender, append),
-            Command::Internal(Internal::Read(read)) => self.read(now, store, ReadRequest::Coordinator(read)),
+            Command::Internal(Internal::Read(read)) => self.on_coordinator_read(now, store, read),
             Command::Internal(Internal::WriteMarkers(markers)) => on_write_markers(context, table, appender, markers),
         }
     }
@@ -139,6 +149,7 @@ impl Partitions {
 
     /// The control plane is gone, and answers no `Verification` that it got.
     pub fn on_link_down(&mut self, now: Now, store: &mut Store) {
+        self.held_reads.refuse(&mut self.effects, None, PartitionError::Busy);
         for number in self.appender.parked.open_questions() {
             self.on_verified(now, store, number, &[]);
         }
@@ -237,14 +248,14 @@ impl Partitions {
         let mut expired = std::mem::take(&mut self.expired);
         self.effects.take_expired_timers(now, TIMERS_PER_TURN, &mut expired);
         for timer in expired.drain(..) {
-            let Partitions { table, appender, effects, settings, .. } = self;
+            let Partitions { table, appender, effects, settings, deletions, leader, .. } = self;
             let context = &mut Context { now, store, effects };
             match timer {
                 Timer::ProduceDeadline(request) => appender.on_produce_deadline(context, table, request),
                 Timer::CoordinatorAppendDeadline(request) => appender.on_coordinator_deadline(effects, table, request),
                 Timer::MarkersDeadline(request) => on_markers_deadline(context, table, appender, request),
                 Timer::VerificationDeadline(number) => on_verified(context, table, appender, number, &[]),
-                Timer::DeleteRecordsDeadline(request) => self.deletions.on_deadline(effects, request),
+                Timer::DeleteRecordsDeadline(request) => deletions.on_deadline(effects, table, leader.peers(), request),
                 Timer::ContinueSearch(owner) => self.continue_entry(now, store, owner),
                 Timer::ExpireProducers => {
                     appender.refused.expire(now.monotonic);
@@ -255,6 +266,8 @@ impl Partitions {
                     appender.transaction_watch.look_at_some(context, table, timeout_max_ms);
                 }
                 Timer::UpdateSettings => settings.update_some(context, table),
+                Timer::Review => self.review_some(now, store),
+                Timer::Announce => _ = self.wake_followers(store),
                 Timer::RetryRefused => self.retry_some(now, store),
             }
         }
@@ -345,10 +358,15 @@ impl Partitions {
         token: PartitionToken,
         assignment: ReplicaAssignment,
     ) -> Result<(), AssignmentError> {
-        let replica = &mut self.table.get_mut(token).expect("it was just found or created").replica;
+        let Partition { replica, byte_count, .. } = self.table.get_mut(token).expect("it was just found or created");
         let led = replica.leadership().is_leader();
-        replica.assign(store, self.node, self.image, &assignment);
+        if !led {
+            *byte_count = ByteCount::default();
+        }
+        self.leader.wake_all(&mut self.effects, replica);
+        self.leader.count_change(replica.assign(store, self.node, self.image, &assignment));
         let change = replica.take_role(store, self.node, &assignment);
+        self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, replica);
         self.leaders = self.leaders + usize::from(replica.leadership().is_leader()) - usize::from(led);
         if store.partition(replica.log()).producers().first_open().is_some() {
             self.appender.transaction_watch.watch(now.monotonic, &mut self.effects, assignment.partition);
@@ -356,7 +374,7 @@ impl Partitions {
         let epoch = assignment.leader_epoch;
         match change? {
             RoleChange::None => {}
-            RoleChange::StillLeads => self.advance(now, store, token),
+            RoleChange::StillLeads => self.advance_watermarks(now, store, token),
             RoleChange::BeganToLead => {
                 // Waiting fetches learn the new epoch. Batches that are in the log keep waiting for their
                 // acknowledgement.
@@ -420,7 +438,8 @@ impl Partitions {
 
     /// Commands without an outcome.
     pub fn pending(&self) -> usize {
-        self.appender.requests.len() + self.appender.markers.len() + self.reads.len() + self.deletions.len()
+        let reads = self.reads.len() + self.held_reads.len();
+        self.appender.requests.len() + self.appender.markers.len() + reads + self.deletions.len()
     }
 
     /// Fetches that wait for records.
@@ -433,13 +452,7 @@ impl Partitions {
             self.waiting_fetches.end(&mut self.table, fetch.request_id);
         }
         if let ReaderKind::Follower(follower) = fetch.reader {
-            for entry in &fetch.entries {
-                let Ok((token, _)) = self.table.leader(entry.partition, entry.current_epoch) else { continue };
-                let partition = self.table.get_mut(token).expect("it was just found");
-                if partition.replica.on_follower_fetch(follower, entry.offset) {
-                    self.advance(now, store, token);
-                }
-            }
+            self.count_fetch(now, store, follower, &fetch);
         }
         self.read(now, store, ReadRequest::Fetch(FetchRequest::new(self.core, fetch)));
     }
@@ -470,14 +483,18 @@ impl Partitions {
             }
             let seen_by_all = partition.replica.last_stable_offset(store);
             partition.byte_count.forget_below(seen_by_all);
+            if partition.replica.leadership().has_followers() || self.held_reads.len() > 0 {
+                self.spread_high_watermark(now, store, token);
+            }
         }
     }
 
     fn on_log_start_moved(&mut self, store: &Store, log: LogSlot, to: Offset) {
         let Some(token) = self.table.token_of_log(log) else { return };
         let Some(partition) = self.table.get_mut(token) else { return };
-        partition.replica.on_log_start_moved(to);
-        self.deletions.on_log_start_moved(&mut self.effects, partition, to);
+        partition.replica.on_log_start_moved(to.min(store.partition(log).log_start()));
+        tell_offsets(store, &mut self.effects, &partition.replica);
+        self.deletions.on_log_start_moved(&mut self.effects, partition, self.leader.peers(), to);
         self.notify_fetches(store, token, Change::LogStart(to));
     }
 
@@ -547,6 +564,8 @@ impl Partitions {
     /// Ends the requests that wait for a partition, apart from those whose changes are in the log already.
     fn refuse_new_requests(&mut self, now: Now, store: &mut Store, token: PartitionToken, error: PartitionError) {
         let Some(partition) = self.table.get_mut(token) else { return };
+        self.leader.wake_all(&mut self.effects, &mut partition.replica);
+        self.held_reads.refuse(&mut self.effects, Some(partition.replica.id()), error);
         self.appender.refuse_queue(&mut Context { now, store, effects: &mut self.effects }, partition, error);
         self.notify_fetches(store, token, Change::Role);
     }

@@ -1,0 +1,31 @@
+//! Tells the operator how the partitions that a core leads are replicated.
+
+use base::CoreId;
+use base::counters::{CoreCounters, Counter};
+use partition::LeaderMetrics;
+
+pub(crate) fn count_leaders(counters: &CoreCounters, metrics: LeaderMetrics) {
+    counters.set(Counter::UnderReplicated, metrics.under_replicated);
+    counters.set(Counter::UnderMinIsr, metrics.under_min_isr);
+    counters.set(Counter::CutOffLeaders, metrics.cut_off);
+    counters.set(Counter::ProduceWaiting, metrics.waiting_batches);
+    for (total, value) in [
+        (Counter::IsrShrinks, metrics.shrinks),
+        (Counter::IsrExpansions, metrics.expansions),
+        (Counter::IsrUpdatesFailed, metrics.failed_updates),
+    ] {
+        counters.add(total, value - counters.get(total));
+    }
+}
+
+pub(crate) fn log_cut_off(core: CoreId, is_cut_off: bool) {
+    if is_cut_off {
+        tracing::warn!(
+            core = core.0,
+            "no heartbeat has reached the controller for broker.session.timeout.ms, and followers have stopped fetching; \
+             other brokers probably lead now, so this node sends clients away. Check its control plane and the network"
+        );
+    } else {
+        tracing::info!(core = core.0, "this node is in contact with the cluster again, and serves clients");
+    }
+}

@@ -1,0 +1,267 @@
+//! What a core does for the followers of the partitions that it leads: it counts their fetches, wakes them, and asks the
+//! controller to change the ISR (dataplane/REPLICATION.md). The state of one partition is in `replica/followers.rs`.
+
+pub(crate) mod held_reads;
+mod news;
+mod review;
+pub(crate) mod unannounced;
+
+use crate::effects::{Context, Effects, LeaderMetrics, Timer};
+use crate::fetch::check_offset;
+use crate::fetch::waiting_fetches::{Change, WaitingFetches};
+use crate::leader::news::tell;
+use crate::leader::review::Review;
+use crate::partition_table::PartitionTable;
+use crate::replica::Replica;
+use crate::replica::follower_progress::FollowerProgress;
+use crate::replica::followers::SyncFacts;
+use crate::replica::peers::Peers;
+use crate::tokens::PartitionToken;
+use base::{Monotonic, NodeId, PartitionId};
+use handoff::{ClusterNews, FetchEntry, FollowerFetch, FollowerNews, IsrDecision, IsrVerdict, PartitionNotice};
+use mistakes::Mistake;
+use nvme_log::Store;
+use settings::BrokerSettings;
+use std::time::Duration;
+
+/// Partitions whose followers one turn wakes.
+const ANNOUNCED_PER_TURN: usize = 512;
+/// Proposals in one message to the control plane.
+const PROPOSALS_A_NOTICE: usize = 64;
+
+#[derive(Debug)]
+pub(crate) struct Leader {
+    peers: Peers,
+    review: Review,
+    /// The number of the last link to a control plane.
+    link: u64,
+    /// `broker.session.timeout.ms`.
+    session_timeout: Duration,
+    /// From when the controller may have fenced this node. `None` without a cluster.
+    session_end: Option<Monotonic>,
+    metrics: LeaderMetrics,
+}
+
+impl Leader {
+    pub(crate) fn new(broker: &BrokerSettings) -> Leader {
+        let millis = |value: i64| Duration::from_millis(value.clamp(0, i32::MAX.into()).unsigned_abs());
+        let lag_max = millis(broker.typed().replica_lag_time_max_ms);
+        Leader {
+            peers: Peers::new(lag_max),
+            review: Review::new(lag_max),
+            link: 0,
+            session_timeout: millis(broker.typed().broker_session_timeout_ms.into()),
+            session_end: None,
+            metrics: LeaderMetrics::default(),
+        }
+    }
+
+    pub(crate) fn metrics(&self) -> LeaderMetrics {
+        self.metrics
+    }
+
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    pub(crate) fn on_follower_alive(&mut self, now: Monotonic, node: NodeId, max_wait: Duration) {
+        self.peers.on_fetch(now, node, max_wait);
+    }
+
+    /// Returns the partitions whose high watermark may move.
+    pub(crate) fn on_news(
+        &mut self,
+        context: &mut Context<'_>,
+        table: &mut PartitionTable,
+        news: ClusterNews,
+    ) -> Vec<PartitionToken> {
+        match news {
+            ClusterNews::Brokers(brokers) => self.peers.set_brokers(&brokers),
+            ClusterNews::LinkUp(number) => self.link = number,
+            ClusterNews::SessionRenewed => {
+                let now = context.now.monotonic;
+                if self.session_end.replace(now + self.session_timeout).is_none_or(|end| now < end) {
+                    return Vec::new();
+                }
+            }
+            ClusterNews::IsrDecisions(decisions) => {
+                return decisions.into_iter().filter_map(|one| self.on_decision(context, table, one)).collect();
+            }
+        }
+        self.review.hasten(context.effects);
+        Vec::new()
+    }
+
+    /// The replica has taken an assignment. This has to come before its high watermark moves.
+    pub(crate) fn on_assigned(&mut self, context: &mut Context<'_>, replica: &mut Replica) {
+        if replica.leadership().has_followers() {
+            self.review.keep_running(context.now.monotonic, context.effects);
+            self.review_isr(context, replica);
+        }
+    }
+
+    /// Takes a follower's fetch offset as its durable end, unless the fetch gets an error or the logs diverge. Returns
+    /// the partition if its high watermark or low watermark may move.
+    pub(crate) fn count_fetch(
+        &mut self,
+        context: &mut Context<'_>,
+        table: &mut PartitionTable,
+        node: NodeId,
+        fetch: &FollowerFetch,
+        entry: &FetchEntry,
+    ) -> Option<PartitionToken> {
+        let (token, partition) = table.find_mut(entry.partition)?;
+        let replica = &mut partition.replica;
+        replica.check_leader(entry.current_epoch).ok()?;
+        if check_offset(context.store, replica, entry) != Ok(None) && !Mistake::DivergedFollowerCounts.is_made() {
+            return None;
+        }
+        let facts = self.facts(context, replica);
+        let leadership = replica.leadership_mut();
+        let follower =
+            leadership.followers_mut()?.get_mut(node).filter(|follower| !follower.is_outdated(fetch, &self.peers))?;
+        let own_session = fetch.round.map(|round| round.session);
+        if let Some(other) = follower.end_watch(&self.peers).filter(|watcher| Some(*watcher) != own_session) {
+            tell(context.effects, other, entry.partition, FollowerNews::AskAgain);
+        }
+        let has_moved = follower.end() != Some(entry.offset) || follower.log_start() != Some(entry.log_start);
+        follower.on_fetch(facts.now, facts.leader_end, fetch, entry);
+        if !leadership.isr().contains(&node) {
+            leadership.on_outsider_fetch(node, facts);
+            self.send_proposal(context.effects, replica);
+        }
+        has_moved.then_some(token)
+    }
+
+    /// Wakes the followers of partitions whose new records have become readable.
+    #[inline(never)]
+    pub(crate) fn announce(
+        &self,
+        store: &Store,
+        effects: &mut Effects,
+        table: &mut PartitionTable,
+        waiting: &mut WaitingFetches,
+    ) {
+        effects.unannounced().set_open_commit(store.open_commit());
+        for _ in 0..ANNOUNCED_PER_TURN {
+            let Some(token) = effects.unannounced().pop_due() else { return };
+            let Some(partition) = table.get_mut(token) else { continue };
+            let (id, log) = (partition.replica.id(), store.partition(partition.replica.log()));
+            let Some(followers) = partition.replica.leadership_mut().followers_mut() else { continue };
+            let readable_end = log.readable_end();
+            if readable_end < log.end() {
+                effects.unannounced().await_commit(token);
+            } else {
+                followers.set_unannounced(false);
+            }
+            for follower in followers.all_mut().iter_mut().filter(|follower| follower.end() < Some(readable_end)) {
+                self.wake(effects, id, follower);
+            }
+            if followers.all().iter().any(FollowerProgress::waits_like_consumer) {
+                waiting.notify(store, token, partition, Change::MoreRecords);
+            }
+        }
+        if effects.unannounced().has_due() {
+            effects.set_timer(Monotonic::ZERO, Timer::Announce);
+        }
+    }
+
+    /// Has the sessions that watch the partition ask again, because their answer may be another one now.
+    pub(crate) fn wake_all(&self, effects: &mut Effects, replica: &mut Replica) {
+        let id = replica.id();
+        let Some(followers) = replica.leadership_mut().followers_mut() else { return };
+        followers.all_mut().iter_mut().for_each(|follower| self.wake(effects, id, follower));
+    }
+
+    /// Continues the review. Returns the partitions that it has looked at.
+    pub(crate) fn review_some(&mut self, context: &mut Context<'_>, table: &mut PartitionTable) -> Vec<PartitionToken> {
+        let now = context.now.monotonic;
+        let may_be_fenced = self.session_end.is_some_and(|end| end <= now);
+        let tokens = self.review.begin_turn(table);
+        for token in &tokens {
+            let partition = table.get_mut(*token).expect("it was just found");
+            self.review_isr(context, &mut partition.replica);
+            partition.replica.leadership_mut().check_contact(now, may_be_fenced, &self.peers);
+            self.review.count(partition);
+        }
+        if let Some(gauges) = self.review.end_turn(now, context.effects) {
+            if (gauges.cut_off > 0) != (self.metrics.cut_off > 0) {
+                context.effects.notify(PartitionNotice::CutOff(gauges.cut_off > 0));
+            }
+            let LeaderMetrics { shrinks, expansions, failed_updates, .. } = self.metrics;
+            self.metrics = LeaderMetrics { shrinks, expansions, failed_updates, ..gauges };
+        }
+        tokens
+    }
+
+    /// Only a fetch lets a follower join the ISR. So one that may join and only watches is made to ask again.
+    fn review_isr(&self, context: &mut Context<'_>, replica: &mut Replica) {
+        let facts = self.facts(context, replica);
+        replica.leadership_mut().review(facts);
+        self.send_proposal(context.effects, replica);
+        if replica.leadership().has_candidate(&self.peers) {
+            self.wake_all(context.effects, replica);
+        }
+    }
+
+    fn on_decision(
+        &mut self,
+        context: &mut Context<'_>,
+        table: &mut PartitionTable,
+        decision: IsrDecision,
+    ) -> Option<PartitionToken> {
+        let is_committed = matches!(decision.verdict, IsrVerdict::Committed { .. });
+        self.metrics.failed_updates += u64::from(!is_committed);
+        let (token, partition) = table.find_mut(decision.partition)?;
+        let replica = &mut partition.replica;
+        tracing::debug!(partition = %replica.id(), verdict = ?decision.verdict, "the controller has answered a proposal");
+        let facts = self.facts(context, replica);
+        let change = replica.leadership_mut().on_decision(decision, facts);
+        self.count_change(change);
+        if is_committed {
+            self.review_isr(context, replica);
+        }
+        Some(token)
+    }
+
+    /// Counts a proposal that has changed the size of an ISR by this number. The assignment may tell so before the
+    /// controller's answer does.
+    pub(crate) fn count_change(&mut self, members: isize) {
+        self.metrics.shrinks += u64::from(members < 0);
+        self.metrics.expansions += u64::from(members > 0);
+    }
+
+    fn send_proposal(&self, effects: &mut Effects, replica: &mut Replica) {
+        let id = replica.id();
+        let Some(proposal) = replica.leadership_mut().take_unsent_proposal(id, self.link) else { return };
+        tracing::debug!(partition = %id, from = ?replica.leadership().isr(), to = ?proposal.members, "proposing an ISR");
+        match effects.outputs().notices.last_mut() {
+            Some(PartitionNotice::ProposeIsr { link, proposals })
+                if *link == self.link && proposals.len() < PROPOSALS_A_NOTICE =>
+            {
+                proposals.push(proposal);
+            }
+            _ => effects.notify(PartitionNotice::ProposeIsr { link: self.link, proposals: vec![proposal] }),
+        }
+    }
+
+    fn wake(&self, effects: &mut Effects, partition: PartitionId, follower: &mut FollowerProgress) {
+        if let Some(session) = follower.end_watch(&self.peers) {
+            tell(effects, session, partition, FollowerNews::AskAgain);
+        }
+    }
+
+    fn facts(&self, context: &Context<'_>, replica: &Replica) -> SyncFacts<'_> {
+        let leader_end = context.store.partition(replica.log()).readable_end();
+        SyncFacts { now: context.now.monotonic, leader_end, peers: &self.peers }
+    }
+}
+
+/// Tells the sessions that watch a partition its new high watermark or log start.
+#[inline(never)]
+pub(crate) fn tell_offsets(store: &Store, effects: &mut Effects, replica: &Replica) {
+    let Some(followers) = replica.leadership().followers() else { return };
+    for session in followers.all().iter().filter_map(FollowerProgress::watcher) {
+        tell(effects, session, replica.id(), FollowerNews::Offsets(replica.offsets(store)));
+    }
+}

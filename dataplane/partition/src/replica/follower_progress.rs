@@ -1,0 +1,139 @@
+//! How far one follower has copied a partition, as its fetches under the present leader epoch have told the leader.
+
+use crate::replica::peers::Peers;
+use base::{BrokerEpoch, Monotonic, NodeId, Offset};
+use handoff::{FetchEntry, FollowerFetch, FollowerRound, FollowerSessionId};
+use mistakes::Mistake;
+
+#[derive(Debug)]
+pub(crate) struct FollowerProgress {
+    node: NodeId,
+    /// The follower's durable end. `None` until it fetches.
+    end: Option<Offset>,
+    log_start: Option<Offset>,
+    broker_epoch: Option<BrokerEpoch>,
+    /// The follower has all records that the leader had at this time.
+    caught_up_at: Option<Monotonic>,
+    /// The time of the last fetch, and the leader's end at that time.
+    last_fetch: Option<(Monotonic, Offset)>,
+    /// The request of the last fetch, if it came in a session that gets news.
+    round: Option<FollowerRound>,
+    /// The follower has all readable records, and that session does not ask again until it gets news.
+    is_watching: bool,
+    /// The high watermark waits for this follower.
+    holds_watermark: bool,
+}
+
+impl FollowerProgress {
+    pub(crate) fn new(node: NodeId) -> FollowerProgress {
+        FollowerProgress {
+            node,
+            end: None,
+            log_start: None,
+            broker_epoch: None,
+            caught_up_at: None,
+            last_fetch: None,
+            round: None,
+            is_watching: false,
+            holds_watermark: true,
+        }
+    }
+
+    pub(crate) fn node(&self) -> NodeId {
+        self.node
+    }
+
+    pub(crate) fn end(&self) -> Option<Offset> {
+        self.end
+    }
+
+    pub(crate) fn log_start(&self) -> Option<Offset> {
+        self.log_start
+    }
+
+    /// The epoch under which the follower has the records up to its `end`.
+    pub(crate) fn broker_epoch(&self, peers: &Peers) -> Option<BrokerEpoch> {
+        if Mistake::BrokerEpochFromMetadata.is_made() { peers.epoch(self.node) } else { self.broker_epoch }
+    }
+
+    pub(crate) fn is_eligible(&self, peers: &Peers) -> bool {
+        peers.is_eligible(self.node, self.broker_epoch(peers))
+    }
+
+    /// The offset that the high watermark must not pass because of this follower.
+    pub(crate) fn watermark_limit(&self) -> Option<Offset> {
+        self.holds_watermark.then(|| self.end.unwrap_or(Offset::ZERO))
+    }
+
+    /// Whether the fetch comes from an earlier run of the broker, or a later request has been counted. An earlier one may
+    /// still wait on a connection that the follower has given up.
+    pub(crate) fn is_outdated(&self, fetch: &FollowerFetch, peers: &Peers) -> bool {
+        let is_of_earlier_run = fetch.broker_epoch.is_some() && fetch.broker_epoch < peers.epoch(self.node);
+        let is_overtaken = fetch.round.is_some() && fetch.round < self.round;
+        is_overtaken || is_of_earlier_run && !Mistake::BrokerEpochFromMetadata.is_made()
+    }
+
+    /// Counts a fetch whose log is a part of the leader's.
+    pub(crate) fn on_fetch(&mut self, now: Monotonic, leader_end: Offset, fetch: &FollowerFetch, entry: &FetchEntry) {
+        debug_assert!(!self.is_watching, "a fetch ends the watch");
+        // Under steady load a follower never reaches the end, but it reaches where the end was at its last fetch.
+        let reached = self.last_fetch.filter(|(_, end)| entry.offset >= *end).map(|(at, _)| at);
+        self.caught_up_at = if entry.offset >= leader_end { Some(now) } else { self.caught_up_at.max(reached) };
+        self.last_fetch = Some((now, leader_end));
+        self.end = Some(entry.offset);
+        self.log_start = Some(entry.log_start);
+        self.broker_epoch = fetch.broker_epoch;
+        self.round = fetch.round;
+        self.is_watching = fetch.round.is_some() && entry.offset >= leader_end;
+    }
+
+    pub(crate) fn watcher(&self) -> Option<FollowerSessionId> {
+        self.round.filter(|_| self.is_watching).map(|round| round.session)
+    }
+
+    /// Returns the session that has watched.
+    pub(crate) fn end_watch(&mut self, peers: &Peers) -> Option<FollowerSessionId> {
+        let session = self.watcher()?;
+        self.caught_up_at = self.caught_up_at(peers);
+        self.is_watching = false;
+        Some(session)
+    }
+
+    /// Whether the follower's requests wait for records in the same lists as those of consumers.
+    pub(crate) fn waits_like_consumer(&self) -> bool {
+        self.end.is_some() && self.round.is_none()
+    }
+
+    /// As in Kafka, a follower that has all records is caught up however long it is silent.
+    pub(crate) fn is_caught_up(&self, now: Monotonic, leader_end: Offset, peers: &Peers) -> bool {
+        self.end == Some(leader_end) || self.caught_up_at(peers).is_some_and(|at| now.since(at) <= peers.lag_max())
+    }
+
+    /// The follower is in the maximal ISR. If it has never caught up, its time to do so begins now.
+    pub(crate) fn count_as_member(&mut self, now: Monotonic) {
+        self.caught_up_at.get_or_insert(now);
+        self.holds_watermark = true;
+    }
+
+    /// The follower is outside the maximal ISR. The high watermark waits for it while it is caught up and may join.
+    /// Otherwise it could never reach a high watermark that keeps moving.
+    pub(crate) fn count_as_outsider(&mut self, now: Monotonic, leader_end: Offset, peers: &Peers) {
+        let is_eligible = self.is_eligible(peers);
+        if !is_eligible {
+            // A broker that comes back has to catch up again before producers wait for it.
+            self.caught_up_at = None;
+            self.last_fetch = None;
+        }
+        self.holds_watermark = is_eligible && self.last_fetch.is_some() && self.is_caught_up(now, leader_end, peers);
+    }
+
+    /// The mistake of a leader that has no maximal ISR.
+    pub(crate) fn ignore_for_watermark(&mut self) {
+        self.holds_watermark = false;
+    }
+
+    /// Each request of a session also fetches the partitions that it only watches.
+    fn caught_up_at(&self, peers: &Peers) -> Option<Monotonic> {
+        if self.is_watching { self.caught_up_at.max(peers.last_fetch(self.node)) } else { self.caught_up_at }
+    }
+}

@@ -1,0 +1,173 @@
+//! The fetch sessions of followers (dataplane/REPLICATION.md). On the wire they are those of KIP-227, but a request
+//! costs only what has changed. A connection has at most one, which ends with it and takes no slot of the consumers.
+
+use crate::cluster::client_view::ClientView;
+use crate::context::Context;
+use crate::fetch::fetch_request::DecodedFetch;
+use crate::fetch::fetch_session_cache::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION};
+use crate::fetch::followed_partitions::FollowedPartitions;
+use crate::fetch::follower_request::{FollowerAnswers, FollowerRequest};
+use crate::limits::{FOLLOWED_PARTITIONS_MAX, FOLLOWER_ALIVE_INTERVAL};
+use crate::outputs::Effects;
+use base::{BrokerEpoch, CoreId, IdMap, Monotonic, NodeId, PartitionId, SlotToken, Slots};
+use handoff::{
+    Command, FetchedPartition, FollowerNews, FollowerRound, FollowerSessionId, LeaderOffsets, PendingRequestId,
+};
+use net::StreamId;
+use wire::ErrorCode;
+
+#[derive(Debug, Default)]
+pub struct FollowerSessions {
+    sessions: Slots<FollowerSession>,
+    by_connection: IdMap<StreamId, SlotToken>,
+    /// The partitions of all sessions.
+    partition_count: usize,
+}
+
+#[derive(Debug)]
+struct FollowerSession {
+    id: i32,
+    /// The epoch that the next request has to have.
+    epoch: i32,
+    stream: StreamId,
+    node: NodeId,
+    broker_epoch: Option<BrokerEpoch>,
+    /// When the cores are told again that the follower fetches.
+    next_alive: Monotonic,
+    partitions: FollowedPartitions,
+    request: Option<FollowerRequest>,
+}
+
+/// What the response to a follower says.
+#[derive(Debug)]
+pub struct FollowerResponse {
+    pub session_id: i32,
+    pub answers: FollowerAnswers,
+    /// Further partitions, which have only new offsets.
+    pub offsets: Vec<(PartitionId, LeaderOffsets)>,
+}
+
+impl FollowerSessions {
+    pub fn len(&self) -> usize {
+        self.sessions.len()
+    }
+
+    /// Whether a follower's request can have such a session. Others are served like those of consumers.
+    pub fn suit(fetch: &DecodedFetch) -> bool {
+        let is_usual = fetch.min_bytes <= 1 && fetch.max_bytes >= 0 && fetch.is_isolation_level_valid;
+        is_usual && fetch.metadata.uses_topic_ids && fetch.metadata.epoch != FINAL_EPOCH
+    }
+
+    /// Begins a request of the broker `node`, and returns its session. `advance` has to follow.
+    pub fn begin<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        id: PendingRequestId,
+        stream: StreamId,
+        node: NodeId,
+        mut fetch: DecodedFetch,
+    ) -> Result<SlotToken, ErrorCode> {
+        if fetch.metadata.epoch == INITIAL_EPOCH {
+            fetch.metadata.session_id = self.open(context, stream, node);
+            fetch.forgotten.clear();
+        }
+        let token = *self.by_connection.get(&stream).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let session = self.sessions.get_mut(token).expect("both tables have the same sessions");
+        let at_least_added = fetch.fetches.len().saturating_sub(session.partitions.len());
+        let is_too_large = self.partition_count + at_least_added > FOLLOWED_PARTITIONS_MAX;
+        if session.id != fetch.metadata.session_id || session.node != node || is_too_large {
+            self.close(context.effects, stream);
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
+        if session.epoch != fetch.metadata.epoch {
+            return Err(ErrorCode::InvalidFetchSessionEpoch);
+        }
+        session.epoch = session.epoch.checked_add(1).unwrap_or(1);
+        let follower = fetch.follower.as_mut().expect("the request is a follower's");
+        let session_id = FollowerSessionId { core: id.core, slot: token.to_bits() };
+        follower.round = Some(FollowerRound { began: context.now, session: session_id });
+        if std::mem::replace(&mut session.broker_epoch, follower.broker_epoch) != follower.broker_epoch {
+            session.partitions.make_all_due();
+        }
+        if context.now >= session.next_alive {
+            session.next_alive = context.now + FOLLOWER_ALIVE_INTERVAL;
+            let alive = |core| (CoreId(core), Command::FollowerAlive { node, max_wait: follower.max_wait });
+            context.effects.outputs.commands.extend((0..context.node.cores).map(alive));
+        }
+        let bytes_max = context.node.settings.typed().fetch_max_bytes.min(fetch.max_bytes).max(0) as u32;
+        debug_assert!(session.request.is_none(), "a connection has one Fetch at a time");
+        session.request = Some(FollowerRequest::new(context.now, id, fetch, bytes_max));
+        Ok(token)
+    }
+
+    pub fn on_fetched(&mut self, token: SlotToken, entries: Vec<FetchedPartition>) {
+        if let Some(FollowerSession { request: Some(request), partitions, .. }) = self.sessions.get_mut(token) {
+            request.on_fetched(partitions, entries);
+        }
+    }
+
+    /// Returns the request that may go on now.
+    pub fn on_news(
+        &mut self,
+        id: FollowerSessionId,
+        news: Vec<(PartitionId, FollowerNews)>,
+    ) -> Option<PendingRequestId> {
+        let session = self.sessions.get_mut(SlotToken::from_bits(id.slot))?;
+        news.into_iter().for_each(|(partition, news)| session.partitions.on_news(partition, news));
+        session.request.as_ref().map(FollowerRequest::id)
+    }
+
+    pub fn end_wait(&mut self, effects: &mut Effects, token: SlotToken) {
+        if let Some(FollowerSession { request: Some(request), .. }) = self.sessions.get_mut(token) {
+            request.end_wait(effects);
+        }
+    }
+
+    /// Continues the request of a session. Returns its response, unless it has to wait.
+    pub fn advance(
+        &mut self,
+        now: Monotonic,
+        cluster: ClientView<'_>,
+        effects: &mut Effects,
+        token: SlotToken,
+    ) -> Option<FollowerResponse> {
+        let FollowerSession { id, stream, partitions, request, .. } = self.sessions.get_mut(token)?;
+        self.partition_count -= partitions.len();
+        let done = request.take_if(|request| request.advance(now, cluster, effects, partitions));
+        self.partition_count += partitions.len();
+        let answers = done?.into_answers();
+        let mut response = FollowerResponse { session_id: *id, answers, offsets: partitions.end_request() };
+        if partitions.len() == 0 {
+            let stream = *stream;
+            self.close(effects, stream);
+            response.session_id = NO_SESSION;
+        }
+        Some(response)
+    }
+
+    /// Ends the session of a connection. Its partitions are not told: their news finds no session.
+    pub fn close(&mut self, effects: &mut Effects, stream: StreamId) {
+        let Some(token) = self.by_connection.remove(&stream) else { return };
+        self.end_wait(effects, token);
+        let session = self.sessions.remove(token).expect("both tables have the same sessions");
+        self.partition_count -= session.partitions.len();
+    }
+
+    /// Returns the id of the new session.
+    fn open<S>(&mut self, context: &mut Context<'_, S>, stream: StreamId, node: NodeId) -> i32 {
+        self.close(context.effects, stream);
+        let id = 1 + context.random.below(i32::MAX as u64) as i32;
+        let token = self.sessions.insert(FollowerSession {
+            id,
+            epoch: INITIAL_EPOCH,
+            stream,
+            node,
+            broker_epoch: None,
+            next_alive: Monotonic::ZERO,
+            partitions: FollowedPartitions::default(),
+            request: None,
+        });
+        self.by_connection.insert(stream, token);
+        id
+    }
+}
