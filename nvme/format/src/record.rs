@@ -159,10 +159,11 @@ pub enum JournalChange<'a> {
     LogStartMoved {
         to: Offset,
     },
-    /// Removes all records. The log goes on at an offset behind its end.
+    /// Removes all records. The log goes on at this offset.
     Restarted {
         at: Offset,
     },
+    /// The epoch -1 removes the epoch that starts at the offset, and adds none.
     EpochStarted {
         epoch: LeaderEpoch,
         offset: Offset,

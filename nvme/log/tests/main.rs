@@ -6,6 +6,7 @@ mod common;
 mod cost;
 mod cuts;
 mod faults;
+mod following;
 mod journal_decay;
 mod limits;
 mod model;

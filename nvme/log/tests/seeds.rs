@@ -15,7 +15,7 @@ const FAILED_BEFORE: [u64; 15] = [
 ];
 
 /// Kinds of events that must happen in a run over several seeds.
-const KINDS: [&str; 24] = [
+const KINDS: [&str; 25] = [
     "appends",
     "appends of a follower",
     "appends refused for want of room or time",
@@ -25,6 +25,7 @@ const KINDS: [&str; 24] = [
     "creations",
     "deletions",
     "epochs",
+    "empty epochs removed",
     "high watermarks",
     "log starts",
     "openings under another number of cores",

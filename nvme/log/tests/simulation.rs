@@ -235,6 +235,9 @@ impl Simulation {
         let node = self.node.as_mut().expect("it runs");
         let now = node.now;
         let store = &mut node.cores[core].store;
+        if slot.index().is_multiple_of(2) {
+            store.mark_replicated(slot);
+        }
         let base = Offset(store.partition(slot).end().0 + if follows { self.random.below(3) as i64 } else { 0 });
         let stamped = stamped(&bytes, base, epoch);
         let (bytes, mode) = match follows {
@@ -265,7 +268,12 @@ impl Simulation {
         let history = self.histories.get_mut(&id).expect("known");
         let (start, durable, end) =
             (store.partition(slot).log_start(), store.partition(slot).durable_end(), store.partition(slot).end());
+        let has_empty_epoch = store.partition(slot).epochs().latest().is_some_and(|latest| latest.offset == end);
         let done = match what {
+            0..=2 if has_empty_epoch => store.truncate(now, slot, end).is_ok().then(|| {
+                history.push(Op::Truncate(end.0));
+                "empty epochs removed"
+            }),
             0..=2 if end > start => {
                 let span = (end.0 - start.0) as u64;
                 let back = if pick.is_multiple_of(4) { pick % span + 1 } else { (pick % 8 + 1).min(span) };
@@ -305,7 +313,7 @@ impl Simulation {
                 "deletions"
             }),
             8 if pick.is_multiple_of(4) => {
-                let at = end.0 + (pick >> 8) as i64 % 50;
+                let at = (end.0 - 25 + (pick >> 8) as i64 % 50).max(0);
                 store.restart_at(slot, Offset(at)).is_ok().then(|| {
                     history.push(Op::Restart(at));
                     "restarts at an offset"

@@ -144,6 +144,9 @@ impl ModelledNode {
         let (Some((core, slot)), now) = (self.find(id), self.now()) else { return false };
         let bytes = stamped(batch, Offset(self.store(core).partition(slot).end().0 + gap), 0);
         let mode = if gap > 0 { AppendMode::Follower } else { AppendMode::Leader { epoch: LeaderEpoch(0) } };
+        if slot.index().is_multiple_of(2) {
+            self.store(core).mark_replicated(slot);
+        }
         match self.store(core).append_batch(now, slot, &checked(&bytes), mode) {
             Ok(appended) => {
                 self.history(id).change(Step::Append(Offset(appended.last.0 + 1)), |log| log.append(&bytes))

@@ -114,6 +114,8 @@ pub struct Node {
     pub writes: Vec<(Class, BlockRange)>,
     /// Bytes that core 0 has read and written in the background.
     pub background_bytes: u64,
+    /// Bytes that core 0 has read.
+    pub read_bytes: u64,
 }
 
 pub fn options(cores: u16) -> OpenOptions {
@@ -215,6 +217,7 @@ impl Node {
             padded: Vec::new(),
             writes: Vec::new(),
             background_bytes: 0,
+            read_bytes: 0,
         }
     }
 
@@ -261,6 +264,11 @@ impl Node {
             Operation::Write { range, .. } | Operation::WriteZeroes { range } => Some((request.class, range)),
             _ => None,
         }));
+        for request in cores[0].plan.iter() {
+            if let Operation::Read { range, .. } = request.operation {
+                self.read_bytes += range.bytes();
+            }
+        }
         for request in cores[0].plan.iter().filter(|request| request.class == Class::Background) {
             if let Operation::Read { range, .. } | Operation::Write { range, .. } = request.operation {
                 self.background_bytes += range.bytes();
