@@ -39,4 +39,4 @@ pub use indexed_image::IndexedImage;
 pub use options::{ControllerOptions, RECORDS_MAX};
 pub use placement::Choices;
 pub use request_context::RequestContext;
-pub use requests::{CONTROLLER_APIS, timeout_response};
+pub use requests::{CONTROLLER_APIS, error_response, timeout_response};

@@ -101,8 +101,12 @@ impl Coordinators {
                 turn.transactions.on_read(&mut turn.context, id, &result);
             }
             CoordinatorEvent::MarkersWritten { id, error_codes } => markers.on_written(&mut turn, id, error_codes),
+            CoordinatorEvent::VerifiedByBroker { id, error_codes } => {
+                calls.on_remote_answer(&mut turn, id, &error_codes)
+            }
             CoordinatorEvent::LinkLost => markers.on_link_lost(&mut turn),
             CoordinatorEvent::Topic(CoordinatorKind::Group, event) => {
+                calls.on_groups_moved();
                 turn.groups.on_topic_event(&mut turn.context, event);
             }
             CoordinatorEvent::Topic(CoordinatorKind::Transaction, event) => {
@@ -173,6 +177,9 @@ fn deliver(turn: &mut CoordinatorTurn<'_>, calls: &mut TransactionCalls, markers
                 Reply::Marker(id, partition, error) => markers.on_group_marker(turn, id, partition, error),
             }
         }
-        orders.into_iter().for_each(|order| markers.write_for_coordinator(turn, order));
+        for order in orders {
+            calls.on_marker(order.producer.id);
+            markers.write_for_coordinator(turn, order);
+        }
     }
 }

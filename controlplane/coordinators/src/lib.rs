@@ -15,6 +15,7 @@ mod deleted_topics;
 mod group;
 mod marker_writes;
 mod messages;
+mod remote_calls;
 mod requests;
 mod response;
 mod runtime;
@@ -29,6 +30,6 @@ mod turn;
 pub use coordinators::{CoordinatorOptions, Coordinators};
 pub use group::MEMBERS_BYTES_MAX;
 pub use messages::{
-    AppendId, AppendResult, Authorize, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, LogSlice, Output,
-    ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup,
+    AppendId, AppendResult, Authorize, BrokerQuestion, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest,
+    LogSlice, Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup,
 };

@@ -1,12 +1,13 @@
 //! Brings transaction markers to their partitions, and collects the results. The data plane appends most markers. Those
 //! of `__consumer_offsets` go through the group coordinator, which then commits or drops the transaction's offsets.
+//! A coordinator of this node sends the markers of other leaders' partitions to those brokers.
 
 use crate::group::end_transaction;
-use crate::messages::{CoordinatorKind, Output};
+use crate::messages::{BrokerQuestion, CoordinatorKind, Output};
 use crate::response::{CombinedId, Reply, ResponsePart};
 use crate::transaction_terms::{MarkerResults, MarkersId, MarkersOrder, PartitionName, PartitionNames};
 use crate::turn::CoordinatorTurn;
-use base::{PartitionId, PartitionIndex};
+use base::{NodeId, PartitionId, PartitionIndex};
 use link::{MarkersMessage, TRANSACTION_PARTITIONS_MAX, TransactionMarker};
 use std::collections::BTreeMap;
 use wire::{ErrorCode, KafkaString};
@@ -77,10 +78,13 @@ impl MarkerWrites {
             return write.finish(turn, id);
         }
         let has_current_epoch = matches!(write.writer, MarkerWriter::Coordinator { is_repeated: false, .. });
-        let mut of_data_plane = Vec::new();
+        // The sender of a request has chosen this node. If that was wrong, the sender has to learn it.
+        let may_pass_on = matches!(write.writer, MarkerWriter::Coordinator { .. });
+        let mut by_leader: BTreeMap<Option<NodeId>, Vec<PartitionId>> = BTreeMap::new();
         for (partition, name) in &write.waiting {
-            if name.topic != CoordinatorKind::Group.topic() {
-                of_data_plane.push(*partition);
+            let other_leader = turn.topics.other_leader(*partition).filter(|_| may_pass_on);
+            if other_leader.is_some() || name.topic != CoordinatorKind::Group.topic() {
+                by_leader.entry(other_leader).or_default().push(*partition);
             } else if let Some(shard) = turn.groups.active(name.index) {
                 let reply = Reply::Marker(id, name.index, ErrorCode::None);
                 shard.run(&mut turn.context, |groups, _| end_transaction(groups, marker, has_current_epoch, reply));
@@ -88,15 +92,20 @@ impl MarkerWrites {
                 turn.context.replies.push(Reply::Marker(id, name.index, ErrorCode::NotCoordinator));
             }
         }
-        for partitions in of_data_plane.chunks(TRANSACTION_PARTITIONS_MAX) {
-            let message = MarkersMessage { id: id.0, marker, partitions: partitions.to_vec() };
-            turn.context.outputs.push(Output::WriteMarkers(Box::new(message)));
+        for (other_leader, partitions) in by_leader {
+            for partitions in partitions.chunks(TRANSACTION_PARTITIONS_MAX) {
+                let message = Box::new(MarkersMessage { id: id.0, marker, partitions: partitions.to_vec() });
+                turn.context.outputs.push(match other_leader {
+                    Some(to) => Output::AskBroker { to, question: BrokerQuestion::Markers(message) },
+                    None => Output::WriteMarkers(message),
+                });
+            }
         }
         self.under_way += write.waiting.len();
         self.writes.insert(id, write);
     }
 
-    /// Takes results from the data plane.
+    /// Takes results from the data plane or from another broker.
     pub fn on_written(&mut self, turn: &mut CoordinatorTurn<'_>, id: u64, error_codes: Vec<(PartitionId, i16)>) {
         for (partition, code) in error_codes {
             let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::RequestTimedOut);

@@ -1,7 +1,7 @@
 //! The events that the coordinators handle, and the work that they ask for.
 
 use base::{
-    AclOperation, AclResource, GROUP_TOPIC, LeaderEpoch, Monotonic, Offset, PartitionId, PartitionIndex,
+    AclOperation, AclResource, GROUP_TOPIC, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex,
     TRANSACTION_TOPIC, TopicId,
 };
 use bytes::Bytes;
@@ -77,7 +77,12 @@ pub enum CoordinatorEvent {
         id: ReadId,
         result: ReadResult,
     },
-    /// Results of `WriteMarkers`.
+    /// The answer to `BrokerQuestion::Verification`: the codes of AddPartitionsToTxn.
+    VerifiedByBroker {
+        id: u64,
+        error_codes: Vec<(PartitionId, i16)>,
+    },
+    /// Results of `WriteMarkers` or of `BrokerQuestion::Markers`.
     MarkersWritten {
         id: u64,
         error_codes: Vec<(PartitionId, i16)>,
@@ -118,6 +123,15 @@ pub enum TopicEvent {
     BatchBytesMax(u32),
 }
 
+/// A request to another broker. Each partition gets an error code, also if the broker does not answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BrokerQuestion {
+    /// The broker leads these partitions.
+    Markers(Box<MarkersMessage>),
+    /// The broker coordinates this transaction.
+    Verification(Box<VerificationMessage>),
+}
+
 /// What the caller has to do.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
@@ -131,6 +145,10 @@ pub enum Output {
         error_codes: Vec<i16>,
     },
     WriteMarkers(Box<MarkersMessage>),
+    AskBroker {
+        to: NodeId,
+        question: BrokerQuestion,
+    },
     /// Append record batches, but only if the partition still has this leader epoch.
     Append {
         id: AppendId,
@@ -186,6 +204,8 @@ pub trait TopicLookup {
     fn name(&self, id: TopicId) -> Option<KafkaString>;
     /// The number of partitions. `None` if the topic does not exist.
     fn partitions(&self, name: &str) -> Option<u32>;
+    /// The leader of a partition, if that is another node.
+    fn other_leader(&self, partition: PartitionId) -> Option<NodeId>;
 
     fn has_partition(&self, topic: &str, index: i32) -> bool {
         u32::try_from(index).is_ok_and(|index| index < self.partitions(topic).unwrap_or(0))

@@ -3,14 +3,16 @@
 
 use crate::group::{TransactionalCommit, commit_transactional_offsets};
 use crate::messages::{Output, RequestToken};
+use crate::remote_calls::{RemoteCalls, remote_answer};
 use crate::response::{CombinedId, Reply, ResponsePart, WaitingClient};
 use crate::runtime::{ShardContext, Timers};
 use crate::transaction::TransactionCall;
 use crate::transaction_terms::{CallAnswer, CallId, PartitionName, ProducerIdentity};
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, PartitionId};
+use base::{Monotonic, PartitionId, ProducerId};
 use link::VerificationMessage;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 use wire::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
@@ -24,6 +26,9 @@ const INIT_KNOWS_FENCED_SINCE: i16 = 4;
 const KNOWS_FENCED_SINCE: i16 = 2;
 /// From this version on, TxnOffsetCommit may get TRANSACTION_ABORTABLE (KIP-890).
 const COMMIT_KNOWS_ABORTABLE_SINCE: i16 = 4;
+/// Another broker does not tell when its markers are written. So the first repetition of a call to it comes this soon,
+/// and the pause doubles up to `add.partitions.to.txn.retry.backoff.ms`.
+const REMOTE_PAUSE_MIN: Duration = Duration::from_millis(1);
 /// Kafka's values for a response without a producer.
 const NO_PRODUCER: (i64, i16) = (-1, -1);
 
@@ -54,6 +59,8 @@ pub(crate) struct PartitionsQuestion {
     partitions: Vec<Option<PartitionName>>,
     /// Until then, CONCURRENT_TRANSACTIONS is not passed on. The call is repeated instead.
     retry_until: Monotonic,
+    /// The last pause before a repetition, if another broker coordinates the transaction.
+    remote_pause: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -63,11 +70,17 @@ pub(crate) struct TransactionCalls {
     retries: Timers<CallId>,
     /// The calls in `retries`, each with its transactional id.
     waiting: BTreeSet<(KafkaString, CallId)>,
+    remote: RemoteCalls,
 }
 
 impl TransactionCalls {
     pub fn new() -> TransactionCalls {
-        TransactionCalls { callers: BTreeMap::new(), retries: Timers::new(), waiting: BTreeSet::new() }
+        TransactionCalls {
+            callers: BTreeMap::new(),
+            retries: Timers::new(),
+            waiting: BTreeSet::new(),
+            remote: RemoteCalls::default(),
+        }
     }
 
     /// Calls the coordinator of a transactional id.
@@ -79,8 +92,11 @@ impl TransactionCalls {
         call: &TransactionCall,
     ) {
         let call_id = CallId(turn.context.next_id());
+        match caller {
+            TransactionCaller::Offsets(_) => send_verification(&mut self.remote, turn, call_id, id, call),
+            _ => send(turn, call_id, id, call),
+        }
         self.callers.insert(call_id, caller);
-        send(turn, call_id, id, call);
     }
 
     /// Answers the question of partitions whether they belong to a transaction.
@@ -102,8 +118,9 @@ impl TransactionCalls {
         };
         let transactional_id = KafkaString::from(verification.transactional_id);
         let call_id = CallId(turn.context.next_id());
-        send(turn, call_id, &transactional_id, &call);
-        let question = PartitionsQuestion { token, transactional_id, call, partitions: named, retry_until };
+        send_verification(&mut self.remote, turn, call_id, &transactional_id, &call);
+        let question =
+            PartitionsQuestion { token, transactional_id, call, partitions: named, retry_until, remote_pause: None };
         self.callers.insert(call_id, TransactionCaller::Partitions(Box::new(question)));
     }
 
@@ -113,11 +130,40 @@ impl TransactionCalls {
             && answer.error() == ErrorCode::ConcurrentTransactions
             && now < question.retry_until
         {
-            let at = now + turn.transactions.settings().add_retry_backoff;
+            let backoff = turn.transactions.settings().add_retry_backoff;
+            let at = now + question.remote_pause.map_or(backoff, |pause| pause.min(backoff));
             self.waiting.insert((question.transactional_id.clone(), id));
             return self.retries.set(id, at.min(question.retry_until));
         }
         answer_caller(turn, self.callers.remove(&id).expect("a call has one answer"), answer);
+    }
+
+    /// Takes the answer of a coordinator on another broker.
+    pub fn on_remote_answer(&mut self, turn: &mut CoordinatorTurn<'_>, id: u64, error_codes: &[(PartitionId, i16)]) {
+        let id = CallId(id);
+        let Some(answered) = self.remote.finish(id) else { return };
+        let answer = remote_answer(error_codes, turn.topics);
+        // A partition of the data plane has a guard of its own against outdated answers.
+        if let Some(TransactionCaller::Partitions(question)) = self.callers.get_mut(&id) {
+            question.remote_pause = Some(question.remote_pause.map_or(REMOTE_PAUSE_MIN, |last| last.saturating_mul(2)));
+            return self.on_answer(turn, id, &answer);
+        }
+        if answered.is_outdated {
+            return send_verification(&mut self.remote, turn, id, &answered.transactional_id, &answered.call);
+        }
+        let Some(TransactionCaller::Offsets(commit)) = self.callers.remove(&id) else {
+            unreachable!("only verifications go to other brokers")
+        };
+        commit_offsets(turn, *commit, &answer, false);
+    }
+
+    /// A marker of this producer is about to be written on this node.
+    pub fn on_marker(&mut self, producer: ProducerId) {
+        self.remote.on_marker(producer);
+    }
+
+    pub fn on_groups_moved(&mut self) {
+        self.remote.on_groups_moved();
     }
 
     /// The last transaction of this id has its markers. The calls that wait for that are repeated at once.
@@ -141,11 +187,24 @@ impl TransactionCalls {
             unreachable!("only the calls of partitions are repeated")
         };
         self.waiting.remove(&(question.transactional_id.clone(), id));
-        send(turn, id, &question.transactional_id, &question.call);
+        send_verification(&mut self.remote, turn, id, &question.transactional_id, &question.call);
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
         self.retries.next()
+    }
+}
+
+/// Asks the coordinator of the id, on this node or on another.
+fn send_verification(
+    remote: &mut RemoteCalls,
+    turn: &mut CoordinatorTurn<'_>,
+    call_id: CallId,
+    id: &str,
+    call: &TransactionCall,
+) {
+    if !remote.send(turn, call_id, id, call) {
+        send(turn, call_id, id, call);
     }
 }
 
@@ -183,7 +242,7 @@ pub(crate) fn answer_caller(turn: &mut CoordinatorTurn<'_>, caller: TransactionC
                 |partition: &PartitionName| fenced_as(answer.error_of(partition), version >= KNOWS_FENCED_SINCE);
             add_result(&mut turn.context, (response, position), &request, error);
         }
-        TransactionCaller::Offsets(commit) => commit_offsets(turn, *commit, answer),
+        TransactionCaller::Offsets(commit) => commit_offsets(turn, *commit, answer, true),
         TransactionCaller::Partitions(question) => {
             let error = |partition: &Option<PartitionName>| match partition {
                 Some(partition) => answer.error_of(partition).code(),
@@ -216,8 +275,14 @@ pub(crate) fn add_result(
     context.replies.push(Reply::Part(response, ResponsePart::Added(position, result)));
 }
 
-/// Commits offsets if their partition of `__consumer_offsets` belongs to the transaction.
-fn commit_offsets(turn: &mut CoordinatorTurn<'_>, mut commit: TransactionalCommit, answer: &CallAnswer) {
+/// Commits offsets if their partition of `__consumer_offsets` belongs to the transaction. Only the answer of this
+/// node's coordinator is recent enough for `has_current_epoch`.
+fn commit_offsets(
+    turn: &mut CoordinatorTurn<'_>,
+    mut commit: TransactionalCommit,
+    answer: &CallAnswer,
+    has_current_epoch: bool,
+) {
     commit.refuse_deleted(turn.topics);
     let shard = match answer {
         CallAnswer::Refused(error) => Err(fenced_as(*error, false)),
@@ -228,7 +293,8 @@ fn commit_offsets(turn: &mut CoordinatorTurn<'_>, mut commit: TransactionalCommi
         CallAnswer::Done(_) | CallAnswer::Outside(_) => turn.groups.of_key(&commit.request.group_id),
     };
     match shard {
-        Ok(at) => turn.run_groups(at, |groups, context| commit_transactional_offsets(context, groups, commit, true)),
+        Ok(at) => turn
+            .run_groups(at, |groups, context| commit_transactional_offsets(context, groups, commit, has_current_epoch)),
         Err(error) => turn.context.replies.push(commit.refused_with(error)),
     }
 }

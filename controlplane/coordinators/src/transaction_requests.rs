@@ -300,6 +300,7 @@ impl TransactionHandler<'_, '_> {
                 coordinator_epoch: entry.coordinator_epoch,
                 raises_epoch: i16::from(entry.transaction_version) >= TRANSACTION_VERSION_2,
             };
+            self.calls.on_marker(marker.producer_id);
             markers.write_for_request(self.turn, response, marker, names);
         }
     }

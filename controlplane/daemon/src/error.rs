@@ -30,6 +30,8 @@ pub enum DaemonError {
          'metrics=\"off\"')"
     )]
     Metrics { address: SocketAddr, error: std::io::Error },
+    #[error("the controller listener on {address:?}: {error}; choose another address or port in `listeners`")]
+    ControllerListener { address: String, error: std::io::Error },
     #[error("the system refused {what}: {error}")]
     System { what: &'static str, error: std::io::Error },
     #[error("{0}")]

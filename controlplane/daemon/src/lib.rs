@@ -15,6 +15,7 @@ mod error;
 mod link_client;
 mod metrics;
 mod metrics_server;
+mod network;
 mod process;
 mod prometheus;
 

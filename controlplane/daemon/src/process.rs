@@ -1,4 +1,4 @@
-//! The main loop of the process. It passes events from files, socket, signals and timers to the control plane, and
+//! The main loop of the process. It passes events from files, sockets, signals and timers to the control plane, and
 //! carries out what the control plane returns.
 
 use crate::clock::{Clock, WAIT_MAX};
@@ -8,6 +8,7 @@ use crate::error::{DaemonError, system};
 use crate::link_client::{self, LinkEvent, Writer};
 use crate::metrics::ProcessMetrics;
 use crate::metrics_server::{self, MetricsListener};
+use crate::network::Network;
 use base::{NodeId, Now, Random, Uuid};
 use link::ToDataplane;
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, InitialVoter};
@@ -16,7 +17,7 @@ use settings::NodeConfig;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc::Receiver;
+use tokio::sync::mpsc::{self, Receiver};
 
 /// Events that are handled before their messages are sent. Sending several messages at once is cheaper.
 const BURST: usize = 64;
@@ -114,12 +115,16 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
         node,
         clock,
         disk,
+        network: Network::new(&options.config.broker),
         writer: None,
         messages: Vec::new(),
         metrics: ProcessMetrics::default(),
         exit: None,
     };
-    runtime.block_on(process.serve(options, on_ready))
+    let result = runtime.block_on(process.serve(options, on_ready));
+    // A name lookup that hangs must not delay the end of the process.
+    runtime.shutdown_background();
+    result
 }
 
 /// Fails if a start could not load the metadata in this directory, or if that ends before the offset `applied`, which
@@ -149,6 +154,7 @@ struct Process {
     node: ControlPlane,
     clock: Clock,
     disk: DiskThread,
+    network: Network,
     /// The connection to the data plane.
     writer: Option<Writer>,
     /// Messages to the data plane that are not sent yet.
@@ -159,7 +165,9 @@ struct Process {
 
 impl Process {
     async fn serve(mut self, options: DaemonOptions, on_ready: impl FnOnce()) -> Result<(), DaemonError> {
-        let mut link = link_client::start(options.link.clone());
+        self.network.listen(&options.config.broker).await?;
+        let has_dataplane = options.config.broker.cluster().is_broker;
+        let mut link = if has_dataplane { link_client::start(options.link.clone()) } else { mpsc::channel(1).1 };
         let mut status_requests = metrics_server::start(options.metrics.clone(), options.counters.clone()).await?;
         let mut terminate = signal(SignalKind::terminate()).map_err(system("a signal handler"))?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(system("a signal handler"))?;
@@ -174,6 +182,8 @@ impl Process {
                 _ = terminate.recv() => self.handle(ControlPlaneEvent::Stop),
                 _ = interrupt.recv() => self.handle(ControlPlaneEvent::Stop),
                 Some(event) = self.disk.results().recv() => self.handle(event),
+                // The quorum comes before clients, so that their load causes no election.
+                event = self.network.next() => self.handle(ControlPlaneEvent::Network(event)),
                 Some(event) = link.recv() => self.on_link(event),
                 Some(request) = status_requests.recv() => {
                     let status = self.node.status(self.clock.now());
@@ -247,6 +257,7 @@ impl Process {
             );
         }
         self.messages.extend(outputs.messages);
+        outputs.network.into_iter().for_each(|work| self.network.carry_out(work));
         for work in outputs.disk {
             if !self.disk.submit(work) {
                 self.exit = Some(ExitReason::Fault("the thread for the metadata files has ended".to_owned()));

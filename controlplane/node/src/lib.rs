@@ -1,7 +1,7 @@
 //! The whole control plane without I/O: each event and the time go in, and messages, disk work and the next deadline
 //! come out. `ControlPlane` composes the components of this crate with `quorum`, `controller` and `coordinators`.
 //!
-//! `daemon` calls it and connects it to the socket and the files. This crate knows neither sockets nor files nor
+//! `daemon` calls it and connects it to the sockets and the files. This crate knows neither sockets nor files nor
 //! clocks.
 //!
 //! Invariants: a client's response leaves only when its records are committed and the data plane has applied them. A
@@ -11,39 +11,23 @@
 //! Tests: next to each component, and `tests/` for the whole node with a disk in memory and a simulated data plane.
 #![forbid(unsafe_code)]
 
+mod admin;
 mod broker;
-mod broker_requests;
-mod client_request;
-mod config_changes;
 mod control_plane;
 mod coordination;
-mod coordinator_topic;
-mod dataplane_link;
-mod effective_settings;
+mod dataplane;
 mod events;
-mod features;
-mod find_coordinator;
-mod large_requests;
-mod metadata_pipeline;
-mod metadata_startup;
+mod metadata;
 mod network;
-mod pending_responses;
-mod refusal_log;
-mod registration_decision;
-mod request_barrier;
-mod run_record;
 mod shutdown;
 mod status;
-mod stored_image;
-mod stray_partitions;
-mod topic_creation;
-mod unserved_tail;
+mod surroundings;
 
-pub use broker::BrokerPhase;
+pub use broker::life_cycle::BrokerPhase;
 pub use control_plane::ControlPlane;
-pub use dataplane_link::LinkOffsets;
+pub use dataplane::link_end::LinkOffsets;
 pub use events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason, RUN_FILE};
-pub use metadata_startup::{ControlPlaneStartError, InitialVoter, format_member_steps, format_steps};
+pub use metadata::startup::{ControlPlaneStartError, InitialVoter, format_member_steps, format_steps};
+pub use metadata::stored_image::stored_image;
 pub use network::events::{NetworkEvent, NetworkWork, SocketId};
 pub use status::ControlPlaneStatus;
-pub use stored_image::stored_image;

@@ -1,6 +1,6 @@
 //! A clean stop, in three steps. The broker leaves the cluster as Kafka's does, so that other brokers take over its
 //! partitions. The data plane makes all records durable. The quorum writes the rest of its log. Each step has a
-//! deadline, and together they end before the supervisor kills this process after 6 s.
+//! deadline, and together they end before the supervisor kills this process: within 5.5 s, or 13.5 s in a cluster.
 
 use crate::events::ExitReason;
 use base::Monotonic;
@@ -8,6 +8,8 @@ use std::time::Duration;
 
 /// For the controller to move leaderships to other brokers.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same in a cluster, where the quorum may have to elect a controller first.
+const CLUSTER_LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the data plane. It may continue after this process has ended.
 const DATAPLANE_TIMEOUT: Duration = Duration::from_millis(2500);
 /// For the quorum's last writes.
@@ -48,9 +50,10 @@ pub(crate) struct Shutdown {
 
 impl Shutdown {
     /// Returns false if the stop has already begun.
-    pub fn begin(&mut self, now: Monotonic) -> bool {
+    pub fn begin(&mut self, now: Monotonic, has_peers: bool) -> bool {
         let begins = !self.has_begun();
-        self.stage.get_or_insert((Stage::LeavingCluster, now + LEAVE_TIMEOUT));
+        let timeout = if has_peers { CLUSTER_LEAVE_TIMEOUT } else { LEAVE_TIMEOUT };
+        self.stage.get_or_insert((Stage::LeavingCluster, now + timeout));
         begins
     }
 
@@ -108,7 +111,7 @@ mod tests {
     fn each_step_follows_when_the_one_before_is_done() {
         let mut shutdown = Shutdown::default();
         assert_eq!(shutdown.advance(Monotonic::ZERO, SERVING), None);
-        assert!(shutdown.begin(Monotonic::ZERO) && !shutdown.begin(Monotonic::ZERO));
+        assert!(shutdown.begin(Monotonic::ZERO, false) && !shutdown.begin(Monotonic::ZERO, false));
         assert_eq!(shutdown.advance(Monotonic::ZERO, SERVING), None);
         let left = ShutdownProgress { broker_has_left: true, ..SERVING };
         assert_eq!(shutdown.advance(Monotonic::ZERO, left), Some(ShutdownStep::StopDataplane));
@@ -122,7 +125,7 @@ mod tests {
     #[test]
     fn a_stop_ends_in_time_though_nothing_answers() {
         let mut shutdown = Shutdown::default();
-        shutdown.begin(Monotonic::ZERO);
+        shutdown.begin(Monotonic::ZERO, false);
         let mut steps = Vec::new();
         let mut now = Monotonic::ZERO;
         while !matches!(steps.last(), Some(ShutdownStep::Exit(_))) {

@@ -1,8 +1,8 @@
 //! The state of the control plane for metrics and readiness.
 
-use crate::broker::BrokerPhase;
-use crate::dataplane_link::{DataplaneLink, LinkOffsets};
-use crate::metadata_pipeline::MetadataPipeline;
+use crate::broker::life_cycle::BrokerPhase;
+use crate::dataplane::link_end::{DataplaneLink, LinkOffsets};
+use crate::metadata::pipeline::MetadataPipeline;
 use base::Now;
 use quorum::StateName;
 use std::time::Duration;

@@ -12,6 +12,8 @@ pub const BATCHES_WAITING_MAX: usize = 10;
 pub const FETCH_BYTES_MAX: u32 = 8 << 20;
 /// How long the leader may keep a Fetch request waiting for new records.
 pub const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
+/// How long a leader that stops waits for the other voters to confirm its resignation.
+pub const FAREWELL_WAIT_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
@@ -25,6 +27,8 @@ pub struct Timing {
     pub request_timeout: Duration,
     /// `controller.quorum.retry.backoff.ms`
     pub retry_backoff: Duration,
+    /// After a start, a voter that hears no leader asks for pre-votes this early. They disturb no working leader.
+    pub first_election_wait: Option<Duration>,
 }
 
 impl Default for Timing {
@@ -35,6 +39,7 @@ impl Default for Timing {
             fetch_timeout: Duration::from_millis(2000),
             request_timeout: Duration::from_millis(2000),
             retry_backoff: Duration::from_millis(20),
+            first_election_wait: None,
         }
     }
 }

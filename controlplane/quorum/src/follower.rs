@@ -36,8 +36,10 @@ pub(crate) struct Follower {
     timing: Timing,
     /// If the leader has not answered until then, a voter starts an election.
     leader_deadline: Monotonic,
-    /// The leader has answered at least one fetch.
+    /// The leader has answered at least one fetch, and has not resigned.
     has_fetched: bool,
+    /// A response that the leader sent before may still arrive on another connection.
+    leader_has_resigned: bool,
     /// A fetch is on its way.
     is_fetching: bool,
     next_fetch: Monotonic,
@@ -54,11 +56,18 @@ impl Follower {
             timing: *timing,
             leader_deadline: now.monotonic + timing.fetch_timeout,
             has_fetched: false,
+            leader_has_resigned: false,
             is_fetching: false,
             next_fetch: now.monotonic,
             leader_high_watermark: None,
             download: None,
         }
+    }
+
+    /// Follows the leader that the files name. That node may have stopped, too.
+    pub(crate) fn after_start(leader: NodeId, endpoints: Vec<VoterEndpoint>, timing: &Timing, now: Now) -> Follower {
+        let leader_deadline = now.monotonic + timing.first_election_wait.unwrap_or(timing.fetch_timeout);
+        Follower { leader_deadline, ..Follower::new(leader, endpoints, timing, now) }
     }
 
     pub(crate) fn leader(&self) -> (NodeId, &[VoterEndpoint]) {
@@ -76,6 +85,8 @@ impl Follower {
     /// The leader has resigned: a voter starts an election after `backoff`.
     pub(crate) fn on_leader_resigned(&mut self, backoff: Duration, now: Now) {
         self.leader_deadline = self.leader_deadline.min(now.monotonic + backoff);
+        self.leader_has_resigned = true;
+        self.has_fetched = false;
     }
 
     /// Whether the next fetch may be sent. A fetch tells the leader that everything before its offset is on disk here.
@@ -107,8 +118,10 @@ impl Follower {
 
     fn on_leader_answered(&mut self, now: Now) {
         self.is_fetching = false;
-        self.leader_deadline = now.monotonic + self.timing.fetch_timeout;
-        self.has_fetched = true;
+        if !self.leader_has_resigned {
+            self.leader_deadline = now.monotonic + self.timing.fetch_timeout;
+            self.has_fetched = true;
+        }
     }
 
     /// Appends what the leader has sent, cuts off what the leader does not have, or begins to fetch a snapshot.
@@ -153,7 +166,11 @@ impl Follower {
         log: &ReplicatedLog,
     ) -> (QuorumRequest, RequestPurpose) {
         let Some(download) = &self.download else {
-            return (QuorumRequest::Fetch(fetch_request(local, epoch, log)), RequestPurpose::Fetch);
+            let mut request = fetch_request(local, epoch, log);
+            // The response of an idle leader has to come well before this replica gives up on it.
+            let patience = self.timing.fetch_timeout.min(self.timing.request_timeout);
+            request.wait_ms = FETCH_WAIT_MAX.min(patience / 2).as_millis() as u32;
+            return (QuorumRequest::Fetch(request), RequestPurpose::Fetch);
         };
         let request = FetchSnapshotRequest {
             replica: Some(local),

@@ -221,7 +221,8 @@ impl Leader {
         QuorumDescription {
             leader: self.local.id,
             epoch,
-            high_watermark: log.high_watermark(),
+            // Until this epoch has a committed record, the last leader may have committed more than this replica knows.
+            high_watermark: log.high_watermark().filter(|offset| *offset > self.epoch_start),
             voters: voters.iter().map(|voter| describe(voter.key)).collect(),
             observers: self.replicas.keys().filter(|key| !voters.contains(key)).map(|key| describe(*key)).collect(),
             nodes: voters.iter().map(|voter| (voter.key.id, voter.endpoints.clone())).collect(),

@@ -5,8 +5,6 @@
 //! disk jobs, on a thread of `daemon`. The quorum knows nothing of topics and groups: it only decodes its own control
 //! records. The rules that it keeps are in controlplane/README.md#quorum.
 //!
-//! The code for several voters has no user yet, because a node has one voter. It stays, because clusters need it.
-//!
 //! Tests: beside the modules, and in `tests/`: `single` (one voter), `crash` (power cuts at every step), `rules` (the
 //! protocol, rule by rule), `cluster` (simulated replicas), `full_disk` (needs root), `reference` (Apache Kafka).
 #![forbid(unsafe_code)]

@@ -11,7 +11,9 @@ use crate::ids::{ReplicaKey, SnapshotId};
 use crate::log::{SnapshotInfo, StoredLog};
 use crate::records::{self, BatchInfo};
 use crate::snapshot_file::SnapshotHeader;
-use crate::state_files::{ElectionState, MetaProperties, StoredFileError, encode_epochs, encode_partition_metadata};
+use crate::state_files::{
+    ElectionState, MetaProperties, StoredFileError, decode_static_voters, encode_epochs, encode_partition_metadata,
+};
 use crate::voter_history::VoterHistory;
 use base::{FileError, LeaderEpoch, Offset, WallMillis};
 use batch::{BATCH_HEADER_SIZE, BatchError, BatchView};
@@ -31,6 +33,11 @@ const SYNC_TIME_MAX_MS: i64 = 60_000;
 pub enum QuorumLoadError {
     #[error("the directory is not formatted: it has no meta.properties")]
     NotFormatted,
+    #[error(
+        "this node has run with the voters {found:?}, but its settings give the voters {configured:?}; other voters could \
+         elect a second leader, so set controller.quorum.voters as before"
+    )]
+    VotersChanged { found: Vec<i32>, configured: Vec<i32> },
     #[error("{file}: {error}")]
     Format { file: FileName, error: StoredFileError },
     #[error(
@@ -86,12 +93,25 @@ pub(crate) fn load_directory(config: &Config, source: &dyn DirectoryReader) -> R
     let (log, report) = load_log(&files, snapshots, config, &mut voters, &mut repairs)?;
     // Without the file, the replica has never voted, and has never known a leader.
     let election = files.decoded(StateFile::QuorumState, ElectionState::decode)?.unwrap_or_default();
+    check_static_voters(config, &files, &voters)?;
     if !files.sizes.contains_key(&FileName::State(StateFile::PartitionMetadata)) {
         replace(StateFile::PartitionMetadata, encode_partition_metadata(), &mut repairs);
     }
     let unfinished = files.sizes.keys().filter(|file| matches!(file, FileName::NewState(_)));
     repairs.extend(unfinished.map(|file| Step::Remove(*file)));
     Ok(Loaded { log, voters, election, bootstrap, report, repairs })
+}
+
+/// With kraft.version 0, only the settings name the voters. A voter must keep those with which it has run.
+fn check_static_voters(config: &Config, files: &Files, voters: &VoterHistory) -> Result<(), QuorumLoadError> {
+    let Some(found) = files.decoded(StateFile::QuorumState, decode_static_voters)? else { return Ok(()) };
+    let found: Vec<i32> = found.iter().map(|id| id.0).collect();
+    let configured: Vec<i32> = config.static_voters.iter().map(|voter| voter.key.id.0).collect();
+    let is_static_voter = voters.latest().kraft_version == 0 && config.static_voters.contains(&config.local);
+    if is_static_voter && found != configured {
+        return Err(QuorumLoadError::VotersChanged { found, configured });
+    }
+    Ok(())
 }
 
 /// Reads `meta.properties`, if the directory is formatted.

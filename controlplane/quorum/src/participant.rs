@@ -2,7 +2,7 @@
 //!
 //! A single voter elects itself without a message. The rest is for clusters: see controlplane/README.md rule 9.
 
-use crate::config::Config;
+use crate::config::{Config, FAREWELL_WAIT_MAX};
 use crate::context::Context;
 use crate::disk::{DiskLane, FileName, StateFile, Step, Ticket, replace};
 use crate::election::{ElectionTimer, VoterPoll};
@@ -39,9 +39,10 @@ impl Participant {
     /// Chooses the first role by the stored election state and by the log.
     pub(crate) fn new(config: Config, stored: ElectionState, random: Random, cx: &mut Context) -> Participant {
         let mut timer = ElectionTimer::new(config.timing, random);
+        let wait = config.timing.first_election_wait.unwrap_or_else(|| timer.election_timeout());
         let mut participant = Participant {
             election: stored,
-            role: Role::Unattached(Unattached::new(cx.now.monotonic + timer.election_timeout(), cx.now)),
+            role: Role::Unattached(Unattached::new(cx.now.monotonic + wait, cx.now)),
             timer,
             peers: Peers::new(&config),
             fetches: FetchServer::default(),
@@ -174,6 +175,10 @@ impl Participant {
     /// The node is shutting down. Records that were accepted are still written.
     pub(crate) fn on_stop(&mut self, cx: &mut Context) {
         self.is_stopping = true;
+        if let Role::Resigned { successors, .. } = &mut self.role {
+            let successors = std::mem::take(successors);
+            self.role = self.resigned(successors, cx.now);
+        }
         cx.log.flush(self.election.epoch, cx.out);
     }
 
@@ -192,6 +197,12 @@ impl Participant {
 
     pub(crate) fn election(&self) -> ElectionState {
         self.election
+    }
+
+    pub(crate) fn leader_endpoint(&self) -> Option<VoterEndpoint> {
+        let Role::Follower(follower) = &self.role else { return None };
+        let (leader, endpoints) = follower.leader();
+        self.peers.destination(leader, endpoints).map(|to| to.endpoint)
     }
 
     pub(crate) fn local(&self) -> ReplicaKey {
@@ -239,7 +250,7 @@ impl Participant {
         } else if let Some(leader) = leader
             && let Some(endpoints) = cx.log.voters().endpoints(leader)
         {
-            self.role = Role::Follower(Follower::new(leader, endpoints, &self.config.timing, cx.now));
+            self.role = Role::Follower(Follower::after_start(leader, endpoints, &self.config.timing, cx.now));
         }
     }
 
@@ -257,7 +268,8 @@ impl Participant {
     /// `successors` are the other voters, best first.
     fn resigned(&mut self, successors: Vec<ReplicaKey>, now: Now) -> Role {
         let others = successors.iter().copied();
-        Role::Resigned { poll: VoterPoll::new(self.config.local, others, self.next_election(now), now), successors }
+        let until = if self.is_stopping { now.monotonic + FAREWELL_WAIT_MAX } else { self.next_election(now) };
+        Role::Resigned { poll: VoterPoll::new(self.config.local, others, until, now), successors }
     }
 
     /// Changes the role, and stores the epoch, leader and vote that belong to the new one. Ends the work of the old
@@ -442,8 +454,10 @@ impl Participant {
             Some((id, endpoints.or_else(|| cx.log.voters().endpoints(id))?))
         });
         let is_new_epoch = epoch > self.election.epoch;
+        // After a start, an observer may know the id of the leader, but not its address.
+        let is_sought = |id| self.election.leader.is_none_or(|it| it == id && matches!(self.role, Role::Unattached(_)));
         match leader {
-            Some((leader, endpoints)) if is_new_epoch || self.election.leader.is_none() => {
+            Some((leader, endpoints)) if is_new_epoch || is_sought(leader) => {
                 self.peers.remember_leader(leader, endpoints.clone());
                 self.timer.on_leader_elected();
                 let voted = self.election.voted.filter(|_| !is_new_epoch);

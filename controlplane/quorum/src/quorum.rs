@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::context::Context;
 use crate::disk::{DirectoryReader, Ticket};
 use crate::event::{DiskFailed, QuorumEvent, QuorumOutputs};
-use crate::ids::{OffsetAndEpoch, ReplicaKey, SnapshotId, VoterSet};
+use crate::ids::{OffsetAndEpoch, ReplicaKey, SnapshotId, VoterEndpoint, VoterSet};
 use crate::load::{LoadReport, QuorumLoadError, load_directory};
 use crate::message::QuorumDescription;
 use crate::outbox::{JobPurpose, Outbox};
@@ -148,6 +148,11 @@ impl Quorum {
     /// The leader of the epoch, if known.
     pub fn leader(&self) -> Option<NodeId> {
         self.participant.election().leader
+    }
+
+    /// Where the leader listens, while this replica follows one.
+    pub fn leader_endpoint(&self) -> Option<VoterEndpoint> {
+        self.participant.leader_endpoint()
     }
 
     pub fn high_watermark(&self) -> Option<Offset> {

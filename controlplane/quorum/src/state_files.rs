@@ -81,6 +81,16 @@ impl ElectionState {
     }
 }
 
+/// The ids of the voters that `quorum-state` names, in their order. It names none from kraft.version 1 on.
+pub(crate) fn decode_static_voters(bytes: &[u8]) -> Result<Vec<NodeId>, StoredFileError> {
+    let value: Value = serde_json::from_slice(bytes).or_else(|error| bad(format!("not JSON: {error}")))?;
+    let voters = value["currentVoters"].as_array().into_iter().flatten();
+    let mut ids: Vec<NodeId> =
+        voters.filter_map(|it| i32::try_from(it["voterId"].as_i64()?).ok()).map(NodeId).collect();
+    ids.sort_unstable();
+    Ok(ids)
+}
+
 /// The content of `meta.properties`, version 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {

@@ -110,6 +110,11 @@ pub(crate) fn refusal(version: i16, request: &RequestKind, error: &ApiError) -> 
     }
 }
 
+/// The response in which a request of one of the `CONTROLLER_APIS` fails as a whole.
+pub fn error_response(version: i16, request: &RequestKind, error: ErrorCode) -> ResponseKind {
+    refusal(version, request, &ApiError::code_only(error))
+}
+
 /// The response to a request whose own timeout is 0 or less. Kafka answers such a request without looking at it,
 /// because the time has passed when it arrives. `None` if the request has time left, or has no timeout.
 pub fn timeout_response(version: i16, request: &RequestKind) -> Option<ResponseKind> {
@@ -121,7 +126,7 @@ pub fn timeout_response(version: i16, request: &RequestKind) -> Option<ResponseK
         RequestKind::AlterPartitionReassignments(r) => r.timeout_ms,
         _ => return None,
     };
-    (timeout_ms <= 0).then(|| refusal(version, request, &ApiError::code_only(ErrorCode::RequestTimedOut)))
+    (timeout_ms <= 0).then(|| error_response(version, request, ErrorCode::RequestTimedOut))
 }
 
 #[cfg(test)]

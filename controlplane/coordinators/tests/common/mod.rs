@@ -2,15 +2,16 @@
 //! Requests and responses are encoded and decoded, so a field that a version lacks fails the test.
 
 use base::{
-    AclOperation, AclResource, LeaderEpoch, Monotonic, Now, Offset, PartitionId, PartitionIndex, Random, TopicId, Uuid,
-    WallMillis,
+    AclOperation, AclResource, LeaderEpoch, Monotonic, NodeId, Now, Offset, PartitionId, PartitionIndex, Random,
+    TopicId, Uuid, WallMillis,
 };
 use batch::{BatchView, Batches, Records};
 use bytes::{Bytes, BytesMut};
 use link::{MarkersMessage, TransactionMarker};
 use pollux_coordinators::{
-    AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions, CoordinatorRequest,
-    Coordinators, LogSlice, MEMBERS_BYTES_MAX, Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup,
+    AppendId, AppendResult, BrokerQuestion, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions,
+    CoordinatorRequest, Coordinators, LogSlice, MEMBERS_BYTES_MAX, Output, ReadId, ReadResult, RequestToken,
+    TopicEvent, TopicLookup,
 };
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, VecDeque};
@@ -22,8 +23,9 @@ pub const TRANSACTIONS_TOPIC: TopicId = TopicId(Uuid(79));
 pub const ORDERS: TopicId = TopicId(Uuid(1001));
 pub const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
+/// The topics, and the partitions that other nodes lead.
 #[derive(Clone, Debug, Default)]
-pub struct FakeTopics(pub BTreeMap<KafkaString, (TopicId, u32)>);
+pub struct FakeTopics(pub BTreeMap<KafkaString, (TopicId, u32)>, pub BTreeMap<PartitionId, NodeId>);
 
 impl TopicLookup for FakeTopics {
     fn id(&self, name: &str) -> Option<TopicId> {
@@ -34,6 +36,9 @@ impl TopicLookup for FakeTopics {
     }
     fn partitions(&self, name: &str) -> Option<u32> {
         self.0.get(name).map(|(_, count)| *count)
+    }
+    fn other_leader(&self, partition: PartitionId) -> Option<NodeId> {
+        self.1.get(&partition).copied()
     }
 }
 
@@ -68,6 +73,8 @@ pub struct World {
     pub holding_markers: bool,
     pub written_markers: Vec<(PartitionId, TransactionMarker)>,
     pub verified: BTreeMap<RequestToken, Vec<ErrorCode>>,
+    /// What other brokers were asked, oldest first.
+    pub questions: VecDeque<(NodeId, BrokerQuestion)>,
     pub principal: &'static str,
     /// Appends without a result, oldest first. They succeed at once unless `holding` is true.
     pub appends: VecDeque<Waiting>,
@@ -147,6 +154,7 @@ impl World {
             holding_markers: false,
             written_markers: Vec::new(),
             verified: BTreeMap::new(),
+            questions: VecDeque::new(),
             principal: "User:ANONYMOUS",
             appends: VecDeque::new(),
             reads: VecDeque::new(),
@@ -216,6 +224,7 @@ impl World {
                 Output::Verified { token, error_codes } => {
                     self.verified.insert(token, error_codes.into_iter().map(error).collect());
                 }
+                Output::AskBroker { to, question } => self.questions.push_back((to, question)),
                 Output::WriteMarkers(markers) => self.markers.push_back(*markers),
                 Output::Read { id, partition, expected_epoch, offset, .. } => {
                     assert!([OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&partition.topic) && expected_epoch == EPOCH);

@@ -15,20 +15,11 @@ pub enum SocketId {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NetworkEvent {
     /// `listener` is the name of the controller listener, and `peer_host` the peer's IP address.
-    Accepted {
-        socket: SocketId,
-        listener: String,
-        peer_host: String,
-    },
-    Frame {
-        socket: SocketId,
-        frame: Bytes,
-    },
+    Accepted { socket: SocketId, listener: String, peer_host: String },
+    /// On an accepted socket, the caller passes a request only after the response to the one before.
+    Frame { socket: SocketId, frame: Bytes },
     /// The connection has ended, or could not be opened.
-    Closed {
-        socket: SocketId,
-        reason: String,
-    },
+    Closed { socket: SocketId, reason: String },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

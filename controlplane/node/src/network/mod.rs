@@ -1,3 +1,68 @@
-//! The control plane's connections to other nodes, without I/O.
+//! The control plane's connections to other nodes, without I/O. controlplane/CLUSTER.md describes them.
 
+pub(crate) mod controller_client;
+mod controller_descriptions;
+mod controller_listener;
+mod controller_registration;
+pub(crate) mod envelope;
 pub(crate) mod events;
+mod frames;
+pub(crate) mod peer_client;
+mod quorum_client;
+pub(crate) mod sockets;
+
+use crate::metadata::pipeline::MetadataPipeline;
+use crate::surroundings::Surroundings;
+use base::{Monotonic, Random, Uuid};
+use controller_listener::ControllerListener;
+use controller_registration::ControllerRegistration;
+use events::{NetworkEvent, SocketId};
+use quorum_client::QuorumClient;
+use settings::BrokerSettings;
+
+/// What this node's quorum replica and controller say to other nodes, and hear from them.
+pub(crate) struct Network {
+    listener: ControllerListener,
+    quorum: QuorumClient,
+    /// `None` on a node that is no voter, or the only one.
+    registration: Option<ControllerRegistration>,
+}
+
+impl Network {
+    pub fn new(metadata: &MetadataPipeline, settings: &BrokerSettings, mut random: Random) -> Network {
+        let node = metadata.quorum().local().id;
+        let cluster = settings.cluster();
+        let registers = metadata.quorum().voters().contains(&metadata.quorum().local()) && !metadata.is_sole_voter();
+        Network {
+            listener: ControllerListener::default(),
+            quorum: QuorumClient::new(node, metadata.cluster_id(), settings),
+            registration: registers.then(|| ControllerRegistration::new(node, Uuid::random(&mut random), &cluster)),
+        }
+    }
+
+    pub fn on_event(&mut self, event: NetworkEvent, node: &mut Surroundings<'_>) {
+        match event {
+            NetworkEvent::Accepted { socket, listener, peer_host } => {
+                let SocketId::Accepted(id) = socket else { unreachable!("a dialed socket is not accepted") };
+                self.listener.on_accepted(id, listener, peer_host);
+            }
+            NetworkEvent::Frame { socket: SocketId::Accepted(id), frame } => self.listener.on_frame(id, &frame, node),
+            NetworkEvent::Closed { socket: SocketId::Accepted(id), .. } => self.listener.on_closed(id),
+            NetworkEvent::Frame { socket, frame } => node.sockets.on_arrival(socket, Ok(frame)),
+            NetworkEvent::Closed { socket, reason } => node.sockets.on_arrival(socket, Err(reason)),
+        }
+    }
+
+    /// Returns true if another component may have got work.
+    pub fn advance(&mut self, node: &mut Surroundings<'_>) -> bool {
+        self.listener.advance(node);
+        let Surroundings { metadata, sockets, now, .. } = node;
+        let has_work = self.registration.as_mut().is_some_and(|it| it.advance(metadata, sockets, *now));
+        self.quorum.advance(metadata, sockets, *now) || has_work
+    }
+
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        let registration = self.registration.as_ref().and_then(ControllerRegistration::next_deadline);
+        Monotonic::earliest([self.quorum.next_deadline(), registration])
+    }
+}

@@ -158,7 +158,7 @@ impl Plane {
         self.heard.push(down.clone());
         match down {
             ToDataplane::Hello(hello) => {
-                assert_eq!((hello.cluster_id.as_str(), hello.node_id), (CLUSTER, NODE));
+                assert_eq!((hello.cluster_id.as_str(), hello.node_id), (CLUSTER, self.hello.node_id));
                 assert!(self.incarnation.is_none() || self.heard.len() == 1, "hello comes first, once");
                 self.incarnation = Some(hello.incarnation);
             }
@@ -208,7 +208,7 @@ impl Plane {
                 Some(body) => self.ups.extend(cut(&body).map(|bytes| ToControlPlane::BodyPart { id, bytes })),
                 None => self.ups.push_back(ToControlPlane::BodyCancelled { id }),
             },
-            ToDataplane::ReleaseCredit { .. } => {}
+            ToDataplane::ReleaseCredit { .. } | ToDataplane::IsrAnswers(_) | ToDataplane::SessionRenewed => {}
             ToDataplane::InternalAppendPart { id, bytes } => {
                 self.appends.entry(id).or_default().extend_from_slice(&bytes)
             }
@@ -292,7 +292,7 @@ impl Plane {
 
     fn leads(&self, partition: PartitionId) -> Option<LeaderEpoch> {
         let assignment = self.assignments.get(&partition)?;
-        (assignment.leader == Some(NODE)).then_some(assignment.leader_epoch)
+        (assignment.leader == Some(self.hello.node_id)).then_some(assignment.leader_epoch)
     }
 
     fn read(

@@ -42,6 +42,10 @@ impl TopicLookup for SomeTopics {
     fn partitions(&self, name: &str) -> Option<u32> {
         KNOWN_TOPICS.iter().find(|known| known.0 == name).map(|known| known.2)
     }
+
+    fn other_leader(&self, _: base::PartitionId) -> Option<base::NodeId> {
+        None
+    }
 }
 
 /// Both coordinators with one partition each, and a data plane below them that now and then fails.
@@ -139,6 +143,7 @@ impl CoordinatorFixture {
                 let error_codes = markers.partitions.into_iter().map(result).collect();
                 events.push_back(CoordinatorEvent::MarkersWritten { id: markers.id, error_codes });
             }
+            Output::AskBroker { .. } => unreachable!("this node leads all partitions"),
             Output::Verified { .. } => unreachable!("no partition has asked"),
         }
     }

@@ -1,6 +1,6 @@
 //! The metadata of a stopped node, for tools.
 
-use crate::metadata_startup::ControlPlaneStartError;
+use crate::metadata::startup::ControlPlaneStartError;
 use image::{MetadataImage, MetadataLoader, MetadataProvenance};
 use quorum::{DirectoryReader, StoredRecords};
 

@@ -1,6 +1,6 @@
 //! The control plane's end of the link: which data plane is connected, what it has applied, and the messages to it.
 
-use crate::large_requests::LargeRequests;
+use crate::dataplane::large_requests::LargeRequests;
 use base::{Monotonic, NodeId};
 use bytes::{Bytes, BytesMut};
 use image::assignments::{all_assignments, changed_assignments, removed_replicas};

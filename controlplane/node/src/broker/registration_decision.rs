@@ -1,7 +1,7 @@
 //! Decides how to register a run of the data plane, so that it never leads a partition under an epoch of another run
 //! (controlplane/README.md rule 3).
 
-use crate::run_record::RunRecord;
+use crate::broker::run_record::RunRecord;
 use base::Uuid;
 use image::BrokerRegistration;
 use link::DataplaneHello;
@@ -48,6 +48,12 @@ pub(crate) fn decide(
         (Some(_), Some(last)) if is_same_run => {
             Decision::Register { chosen: Some(last.incarnation), previous_epoch: last.previous_epoch }
         }
+        // As before, and the data plane has restarted since without a loss. The stop of the old registration stays clean.
+        (Some(registered), Some(last))
+            if last.previous_epoch == Some(registered.epoch.0) && !may_have_lost(last, hello) =>
+        {
+            Decision::Register { chosen: Some(last.incarnation), previous_epoch: last.previous_epoch }
+        }
         // The broker is new, or its registration belongs to an unknown one, perhaps one of Apache Kafka.
         _ => Decision::Register { chosen: None, previous_epoch: None },
     }
@@ -56,13 +62,14 @@ pub(crate) fn decide(
 /// The last run may have lost acknowledged records. Its replicas then have to leave the ISR and the eligible leader
 /// replicas.
 fn may_have_lost(last: &RunRecord, hello: &DataplaneHello) -> bool {
-    hello.damaged || (hello.durability_cache && !hello.clean_stop && hello.boot_id != last.boot_id)
+    let was_unflushed = last.is_unflushed || (hello.durability_cache && !hello.clean_stop);
+    hello.damaged || (was_unflushed && hello.boot_id != last.boot_id)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dataplane_link::tests::hello;
+    use crate::dataplane::link_end::tests::hello;
     use wire::messages::RegisterBrokerRecord;
 
     const EPOCH: i64 = 40;
@@ -78,7 +85,30 @@ mod tests {
 
     fn last(run: u128, incarnation: u128) -> RunRecord {
         let boot_id = "boot".to_owned();
-        RunRecord { run: Uuid(run), boot_id, incarnation: Uuid(incarnation), previous_epoch: Some(7), unserved: None }
+        RunRecord {
+            run: Uuid(run),
+            boot_id,
+            incarnation: Uuid(incarnation),
+            previous_epoch: Some(7),
+            unserved: None,
+            is_unflushed: false,
+        }
+    }
+
+    #[test]
+    fn a_clean_stop_of_a_run_that_never_registered_hides_no_power_cut() {
+        let hello = DataplaneHello { boot_id: "later".to_owned(), durability_cache: true, clean_stop: true, ..run(3) };
+        let decision =
+            |is_unflushed| decide(Some(&registered(9, false)), Some(&RunRecord { is_unflushed, ..last(1, 9) }), &hello);
+        assert_eq!(decision(true), Decision::Register { chosen: None, previous_epoch: None });
+        assert_eq!(decision(false), Decision::Fence);
+    }
+
+    #[test]
+    fn a_crash_before_the_registration_keeps_a_clean_stop_clean() {
+        let last = RunRecord { previous_epoch: Some(EPOCH), ..last(2, 10) };
+        let expected = Decision::Register { chosen: Some(Uuid(10)), previous_epoch: Some(EPOCH) };
+        assert_eq!(decide(Some(&registered(9, true)), Some(&last), &run(3)), expected);
     }
 
     fn run(id: u128) -> DataplaneHello {

@@ -2,7 +2,7 @@
 //! control plane that restarts knows whether the data plane has restarted too (controlplane/README.md rule 3).
 //! From a start until the broker registers, the file also says where the unserved tail of the metadata log begins.
 
-use crate::unserved_tail::UnservedTail;
+use crate::broker::unserved_tail::UnservedTail;
 use base::{Offset, Uuid, WallMillis};
 use bytes::Bytes;
 
@@ -16,6 +16,9 @@ pub(crate) struct RunRecord {
     /// may have lost acknowledged records. The node reads it again if it failed before it registered the broker.
     pub previous_epoch: Option<i64>,
     pub unserved: Option<UnservedTail>,
+    /// A power cut may lose records that this run has acknowledged. The next run cannot always tell: a run between the
+    /// two may have stopped cleanly without ever registering. Only a node with peers sets this.
+    pub is_unflushed: bool,
 }
 
 impl RunRecord {
@@ -23,8 +26,9 @@ impl RunRecord {
         let previous = self.previous_epoch.unwrap_or(-1);
         let lines = |tail: UnservedTail| format!("unserved.start={}\nunserved.since={}\n", tail.start.0, tail.since.0);
         let unserved = self.unserved.map(lines).unwrap_or_default();
+        let unflushed = if self.is_unflushed { "unflushed=true\n" } else { "" };
         Bytes::from(format!(
-            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}",
+            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}{unflushed}",
             self.run,
             self.boot_id.replace(['\n', '\r'], " "),
             self.incarnation,
@@ -42,6 +46,7 @@ impl RunRecord {
                 incarnation: unknown,
                 previous_epoch: None,
                 unserved: None,
+                is_unflushed: false,
             }
         })
     }
@@ -68,6 +73,7 @@ impl RunRecord {
             incarnation: id("incarnation")?,
             previous_epoch: (previous >= 0).then_some(previous),
             unserved,
+            is_unflushed: value("unflushed").is_ok(),
         })
     }
 }
@@ -81,11 +87,15 @@ mod tests {
         for previous_epoch in [None, Some(17)] {
             let boot_id = "6f1c-8\n=x".to_owned();
             let incarnation = Uuid(u128::MAX);
-            let record = RunRecord { run: Uuid(500), boot_id, incarnation, previous_epoch, unserved: None };
+            let record =
+                RunRecord { run: Uuid(500), boot_id, incarnation, previous_epoch, unserved: None, is_unflushed: false };
             let read = RunRecord::decode(&record.encode()).unwrap();
             assert_eq!(read, RunRecord { boot_id: "6f1c-8 =x".to_owned(), ..record.clone() });
-            let starting =
-                RunRecord { unserved: Some(UnservedTail { start: Offset(3), since: WallMillis(9) }), ..read };
+            let starting = RunRecord {
+                unserved: Some(UnservedTail { start: Offset(3), since: WallMillis(9) }),
+                is_unflushed: true,
+                ..read
+            };
             assert_eq!(RunRecord::decode(&starting.encode()).unwrap(), starting);
             let whole = record.encode();
             for cut in 0..whole.len() - 3 {

@@ -1,24 +1,8 @@
-//! Decodes the requests that the data plane forwards, and knows which of them the controller answers.
+//! Decodes the requests that the data plane forwards.
 
-use crate::dataplane_link::Caller;
+use crate::dataplane::link_end::Caller;
 use link::ForwardedRequest;
 use wire::{ApiKey, Decoder, RequestKind};
-
-/// The APIs of the controller that clients may use. Its other APIs are for brokers.
-const CONTROLLER_APIS: [ApiKey; 8] = [
-    ApiKey::CreateTopics,
-    ApiKey::DeleteTopics,
-    ApiKey::CreatePartitions,
-    ApiKey::ElectLeaders,
-    ApiKey::AlterPartitionReassignments,
-    ApiKey::ListPartitionReassignments,
-    ApiKey::UpdateFeatures,
-    ApiKey::UnregisterBroker,
-];
-
-pub(crate) fn is_for_controller(api: ApiKey) -> bool {
-    CONTROLLER_APIS.contains(&api)
-}
 
 /// Fails if the bytes are not a request in a version that Pollux supports.
 pub(crate) fn decode(forwarded: &ForwardedRequest) -> Result<(Caller, RequestKind), String> {

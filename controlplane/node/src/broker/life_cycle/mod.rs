@@ -1,14 +1,17 @@
 //! The life cycle of this node's broker, from the connection of a data plane to its heartbeats. The broker does nothing
 //! itself: it returns actions, and later gets their results.
 
-use crate::broker_requests::{BrokerIdentity, is_registered_as};
-use crate::registration_decision::{Decision, decide};
-use crate::run_record::RunRecord;
-use crate::unserved_tail::UnservedTail;
+use crate::broker::heartbeats::Heartbeats;
+use crate::broker::registration_decision::{Decision, decide};
+use crate::broker::requests::{BrokerIdentity, is_of_other_node, is_registered_as};
+use crate::broker::run_record::RunRecord;
+use crate::broker::unserved_tail::UnservedTail;
+use crate::network::controller_client::describe_quorum;
 use base::{Monotonic, Random, Uuid};
 use bytes::Bytes;
-use image::MetadataImage;
+use image::{BrokerRegistration, MetadataImage};
 use link::DataplaneHello;
+use mistakes::Mistake;
 use settings::BrokerSettings;
 use std::time::Duration;
 use wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse};
@@ -22,11 +25,13 @@ const LEAVING_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 /// What the caller has to do for the broker.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum BrokerAction {
-    /// Ask the controller, and pass its response to `on_response` with this step.
+    /// Ask the controller, and pass its response to `on_result` with this step. It replaces an open request.
     Request(BrokerStep, Box<RequestKind>),
     /// Replace the file of the data plane's run, and call `on_run_stored` when it is durable.
     StoreRun(Bytes),
     PingDataplane,
+    /// Tell the data plane that the controller has accepted a heartbeat.
+    RenewSession,
     /// Send the data plane hello and its images, and from then on every change.
     Serve {
         incarnation: Uuid,
@@ -36,12 +41,16 @@ pub(crate) enum BrokerAction {
     Fail(String),
 }
 
-/// A request to the controller.
+/// A request to the controller. Except for `Heartbeat`, the image has its records when the response comes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BrokerStep {
+    /// Makes no records. Afterwards, the image has everything that an earlier run can have seen.
+    CatchUp,
     Fence,
     Register,
     Heartbeat,
+    /// A heartbeat that asks the controller to release the broker.
+    Leave,
 }
 
 /// How far the broker is, for metrics and readiness.
@@ -55,13 +64,14 @@ pub enum BrokerPhase {
 }
 
 /// The state of other components that the broker's decisions depend on.
+#[derive(Clone, Copy)]
 pub(crate) struct BrokerContext<'a> {
     pub now: Monotonic,
     pub hello: &'a DataplaneHello,
     pub image: &'a MetadataImage,
     pub settings: &'a BrokerSettings,
-    /// All records of the controller are committed and published.
-    pub is_settled: bool,
+    /// The cluster has another voter or another broker.
+    pub has_peers: bool,
     /// The image includes everything that is committed.
     pub has_caught_up: bool,
     /// The data plane has not answered for a whole session timeout.
@@ -72,6 +82,8 @@ pub(crate) struct BrokerContext<'a> {
 enum State {
     /// Nothing is decided for this connection yet.
     New,
+    CatchingUp,
+    CaughtUp,
     /// A heartbeat asks the controller to fence the old registration.
     Fencing,
     StoringRun,
@@ -79,18 +91,18 @@ enum State {
     Registering,
     /// Heartbeats ask the controller to unfence the broker.
     Unfencing,
-    /// Unfenced. The data plane gets its images when the metadata has caught up.
+    /// Unfenced. The data plane gets its images when they say so too.
     Unfenced,
     Serving,
 }
 
 #[derive(Debug)]
-pub(crate) struct Broker {
+pub(crate) struct LifeCycle {
     identity: BrokerIdentity,
     random: Random,
     /// The content of the run file, including a write that is not finished yet.
     record: Option<RunRecord>,
-    /// `None` once a data plane is served.
+    /// `None` once a data plane is served, and if another node can append to the metadata log.
     unserved: Option<UnservedTail>,
     state: State,
     /// The registration that was chosen for this connection. The run file has it before the broker registers.
@@ -98,27 +110,30 @@ pub(crate) struct Broker {
     /// The broker epoch of this connection's registration.
     epoch: Option<i64>,
     retry_at: Option<Monotonic>,
-    next_heartbeat: Option<Monotonic>,
-    awaits_heartbeat: bool,
+    heartbeats: Heartbeats,
     failed_directories: Vec<Uuid>,
     /// Heartbeats ask the controller to release the broker.
     is_leaving: bool,
     has_left: bool,
 }
 
-impl Broker {
-    pub fn new(identity: BrokerIdentity, record: Option<RunRecord>, unserved: UnservedTail, random: Random) -> Broker {
-        Broker {
+impl LifeCycle {
+    pub fn new(
+        identity: BrokerIdentity,
+        record: Option<RunRecord>,
+        unserved: Option<UnservedTail>,
+        random: Random,
+    ) -> LifeCycle {
+        LifeCycle {
             identity,
             random,
             record,
-            unserved: Some(unserved),
+            unserved,
             state: State::New,
             registration: None,
             epoch: None,
             retry_at: None,
-            next_heartbeat: None,
-            awaits_heartbeat: false,
+            heartbeats: Heartbeats::default(),
             failed_directories: Vec::new(),
             is_leaving: false,
             has_left: false,
@@ -133,36 +148,59 @@ impl Broker {
         Some(record.encode())
     }
 
-    /// Takes the next step that is possible. Call this only while a data plane is connected and this node is the
-    /// controller.
+    /// The new content of the run file after the data plane has made all records durable.
+    pub fn record_flush(&mut self) -> Option<Bytes> {
+        let record = self.record.as_mut().filter(|record| record.is_unflushed && self.state == State::Serving)?;
+        record.is_unflushed = false;
+        Some(record.encode())
+    }
+
+    /// Takes the next step that is possible. Call this only while a data plane is connected.
     pub fn advance(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
         match self.state {
-            State::New => self.begin(context),
+            State::New => self.catch_up(context.now),
+            State::CaughtUp => self.choose_registration(context),
             State::RunStored => self.register(context),
-            State::Unfenced if context.has_caught_up => {
+            State::Unfenced if context.has_caught_up && self.image_shows(context, |own| !own.fenced) => {
                 self.state = State::Serving;
                 self.unserved = None;
                 let registration = self.registration.as_ref().expect("the broker has registered");
                 vec![BrokerAction::Serve { incarnation: registration.incarnation }]
             }
-            State::Serving => self.heartbeat_if_due(context),
+            State::Unfencing | State::Unfenced | State::Serving => self.heartbeat_if_due(context),
             _ => Vec::new(),
         }
     }
 
-    /// Takes the controller's response, after its records are committed.
-    pub fn on_response(
+    /// Takes the controller's response, or `None` if none has come in time.
+    pub fn on_result(
         &mut self,
         step: BrokerStep,
-        response: &ResponseKind,
+        response: Option<&ResponseKind>,
         context: &BrokerContext<'_>,
     ) -> Vec<BrokerAction> {
+        let is_awaited = match step {
+            BrokerStep::CatchUp => self.state == State::CatchingUp,
+            BrokerStep::Fence => self.state == State::Fencing,
+            BrokerStep::Register => self.state == State::Registering,
+            BrokerStep::Heartbeat | BrokerStep::Leave => self.heartbeats.on_ended(),
+        };
         match (step, response) {
-            (BrokerStep::Fence, ResponseKind::BrokerHeartbeat(response)) => self.on_fenced(response, context),
-            (BrokerStep::Register, ResponseKind::BrokerRegistration(response)) => self.on_registered(response, context),
-            (BrokerStep::Heartbeat, ResponseKind::BrokerHeartbeat(response)) => self.on_heartbeat(response, context),
-            (step, response) => unreachable!("{:?} is no response to {step:?}", response.api()),
+            _ if !is_awaited => {}
+            (BrokerStep::Heartbeat | BrokerStep::Leave, None) => {
+                self.has_left |= self.is_leaving;
+                self.heartbeats.hasten();
+            }
+            (_, None) => self.start_over(),
+            (BrokerStep::CatchUp, Some(_)) => self.state = State::CaughtUp,
+            (BrokerStep::Fence, Some(ResponseKind::BrokerHeartbeat(response))) => {
+                return self.on_fenced(response, context);
+            }
+            (_, Some(ResponseKind::BrokerHeartbeat(response))) => return self.on_heartbeat(response, context),
+            (_, Some(ResponseKind::BrokerRegistration(response))) => return self.on_registered(response, context),
+            (step, Some(response)) => unreachable!("{:?} is no response to {step:?}", response.api()),
         }
+        Vec::new()
     }
 
     pub fn on_run_stored(&mut self) {
@@ -177,26 +215,37 @@ impl Broker {
         self.start_over();
     }
 
+    /// The data plane has disconnected. If other brokers can take over, they need not wait for the session to end.
+    pub fn on_link_lost(&mut self, image: &MetadataImage) -> Vec<BrokerAction> {
+        let epoch = self.epoch.filter(|_| !self.has_left && image.cluster.brokers.len() > 1);
+        self.on_connection_changed();
+        epoch.map(|epoch| self.ask_for_fence(epoch, image)).unwrap_or_default()
+    }
+
     /// Chooses a registration again, after the old one or a request for it was lost.
-    pub fn start_over(&mut self) {
+    fn start_over(&mut self) {
         // The file is being written, and its result will come.
         if self.state != State::StoringRun {
             self.state = State::New;
         }
-        (self.registration, self.epoch, self.next_heartbeat, self.awaits_heartbeat) = (None, None, None, false);
+        self.registration = None;
+        self.epoch = None;
+        self.heartbeats = Heartbeats::default();
     }
 
     pub fn on_directory_failed(&mut self, directory: Uuid) {
         if !self.failed_directories.contains(&directory) {
             self.failed_directories.push(directory);
-            self.hasten_heartbeat();
+            self.heartbeats.hasten();
         }
     }
 
-    /// Asks the controller to move this broker's leaderships, so that it can stop.
-    pub fn leave(&mut self) {
+    /// Asks the controller to move this broker's leaderships, so that it can stop. Without a controlled
+    /// shutdown, they move when the session ends.
+    pub fn leave(&mut self, is_controlled: bool) {
+        self.has_left |= !is_controlled;
         self.is_leaving = true;
-        self.hasten_heartbeat();
+        self.heartbeats.hasten();
     }
 
     /// The broker may stop: the controller has released it, or it was not active.
@@ -206,6 +255,11 @@ impl Broker {
 
     pub fn is_unfenced(&self) -> bool {
         matches!(self.state, State::Unfenced | State::Serving)
+    }
+
+    /// The image has reached what was committed when the data plane connected.
+    pub fn has_caught_up(&self) -> bool {
+        self.state == State::CaughtUp || self.registration.is_some()
     }
 
     pub fn identity(&self) -> &BrokerIdentity {
@@ -218,7 +272,7 @@ impl Broker {
 
     pub fn phase(&self) -> BrokerPhase {
         match self.state {
-            State::New => BrokerPhase::Waiting,
+            State::New | State::CatchingUp | State::CaughtUp => BrokerPhase::Waiting,
             State::Fencing | State::StoringRun | State::RunStored | State::Registering => BrokerPhase::Registering,
             State::Unfencing | State::Unfenced => BrokerPhase::Unfencing,
             State::Serving => BrokerPhase::Serving,
@@ -227,8 +281,8 @@ impl Broker {
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
         match self.state {
-            State::New => self.retry_at,
-            State::Serving if !self.awaits_heartbeat => self.next_heartbeat,
+            State::New if !self.is_leaving => self.retry_at,
+            State::Unfencing | State::Unfenced | State::Serving if !self.has_left => self.heartbeats.next_deadline(),
             _ => None,
         }
     }
@@ -244,21 +298,24 @@ impl Broker {
         ))
     }
 
-    fn hasten_heartbeat(&mut self) {
-        if self.state == State::Serving {
-            self.next_heartbeat = Some(Monotonic::ZERO);
-        }
+    /// The image of a node that does not lead the quorum may lag, so a response alone proves nothing about it.
+    fn image_shows(&self, context: &BrokerContext<'_>, is_true: impl Fn(&BrokerRegistration) -> bool) -> bool {
+        let own = context.image.cluster.broker(self.identity.node());
+        let is_current = |own: &&BrokerRegistration| self.epoch.is_none_or(|epoch| epoch == own.epoch.0);
+        own.filter(is_current).is_some_and(is_true) || Mistake::RestartTrustsLocalImage.is_made()
     }
 
-    /// Chooses how to register this run of the data plane.
-    fn begin(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
-        if self.retry_at.is_some_and(|at| at > context.now) || self.is_leaving {
+    fn catch_up(&mut self, now: Monotonic) -> Vec<BrokerAction> {
+        if self.retry_at.is_some_and(|at| at > now) || self.is_leaving {
             return Vec::new();
         }
         self.retry_at = None;
-        if !context.is_settled {
-            return Vec::new();
-        }
+        self.state = State::CatchingUp;
+        ask(BrokerStep::CatchUp, describe_quorum())
+    }
+
+    /// Chooses how to register this run of the data plane.
+    fn choose_registration(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
         let applied = context.hello.assignments_offset.max(context.hello.view_offset);
         if let Some(reason) = self.missing_metadata(applied, context.image) {
             return vec![BrokerAction::RefuseDataplane(reason)];
@@ -276,23 +333,25 @@ impl Broker {
             (_, Some(last)) => (last.incarnation, last.previous_epoch),
             (_, None) => unreachable!("only the registration of a recorded run is kept or fenced"),
         };
-        self.registration = Some(RunRecord { run, boot_id, incarnation, previous_epoch, unserved: None });
-        match known {
+        let is_unflushed = context.hello.durability_cache && context.has_peers;
+        self.registration = Some(RunRecord { run, boot_id, incarnation, previous_epoch, unserved: None, is_unflushed });
+        // Another node may run under the same id. Its session has to end by itself.
+        match known.filter(|known| !context.has_peers || !is_of_other_node(known, context.hello)) {
             Some(known) if decision != Decision::Keep && !known.fenced => {
                 self.state = State::Fencing;
-                let heartbeat = self.identity.heartbeat(known.epoch.0, context.image.provenance.offset);
-                let request = BrokerHeartbeatRequest { want_fence: true, ..heartbeat };
-                ask(BrokerStep::Fence, request)
+                self.ask_for_fence(known.epoch.0, context.image)
             }
             _ => self.store_run(context),
         }
     }
 
+    fn ask_for_fence(&self, epoch: i64, image: &MetadataImage) -> Vec<BrokerAction> {
+        let heartbeat = self.identity.heartbeat(epoch, image.provenance.offset);
+        ask(BrokerStep::Fence, BrokerHeartbeatRequest { want_fence: true, ..heartbeat })
+    }
+
     fn on_fenced(&mut self, response: &BrokerHeartbeatResponse, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
-        if self.state != State::Fencing {
-            return Vec::new();
-        }
-        if response.error_code != 0 || !response.is_fenced {
+        if response.error_code != 0 || !response.is_fenced || !self.image_shows(context, |own| own.fenced) {
             return self.retry(BrokerStep::Fence, response.error_code, context.now);
         }
         self.store_run(context)
@@ -333,9 +392,6 @@ impl Broker {
         response: &BrokerRegistrationResponse,
         context: &BrokerContext<'_>,
     ) -> Vec<BrokerAction> {
-        if self.state != State::Registering {
-            return Vec::new();
-        }
         if response.error_code == ErrorCode::UnsupportedVersion.code() {
             let levels = &context.image.features.levels;
             let error = format!("this version does not support the cluster's feature levels: {levels:?}");
@@ -351,46 +407,49 @@ impl Broker {
     }
 
     fn retry(&mut self, step: BrokerStep, code: i16, now: Monotonic) -> Vec<BrokerAction> {
-        tracing::warn!(code, ?step, "the controller refused a request of this node's broker; trying again in 1 s");
+        if code == ErrorCode::DuplicateBrokerRegistration.code() {
+            tracing::warn!("another broker has a session under this node.id; if that lasts, give each node its own id");
+        } else {
+            tracing::warn!(code, ?step, "the controller refused a request of this node's broker; trying again in 1 s");
+        }
         self.start_over();
         self.retry_at = Some(now + RETRY_PAUSE);
         Vec::new()
     }
 
     fn heartbeat_if_due(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
-        if self.awaits_heartbeat || self.next_heartbeat.is_none_or(|at| at > context.now) {
+        if self.has_left || !self.heartbeats.is_due(self.identity.node(), context.image, context.now) {
             return Vec::new();
         }
-        let mut actions = vec![BrokerAction::PingDataplane];
-        if context.dataplane_is_silent {
-            // Without heartbeats the broker's session ends, and other brokers can lead its partitions.
+        let mut actions = Vec::from_iter((self.state == State::Serving).then_some(BrokerAction::PingDataplane));
+        if context.dataplane_is_silent && !context.has_peers {
             tracing::warn!("the data plane has not answered for a session timeout; its broker sends no heartbeats");
-            self.next_heartbeat = Some(context.now + heartbeat_interval(context.settings));
-        } else {
-            actions.extend(self.heartbeat(context));
+            self.heartbeats.on_sent(context.image.provenance.offset, context.now, heartbeat_interval(context.settings));
+            self.heartbeats.on_ended();
+            return actions;
         }
+        if context.dataplane_is_silent && self.image_shows(context, |own| !own.fenced) {
+            tracing::warn!("the data plane has not answered for a session timeout; its broker asks to be fenced");
+        }
+        actions.extend(self.heartbeat(context));
         actions
     }
 
     fn heartbeat(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
         let Some(epoch) = self.epoch else { return Vec::new() };
-        let is_leaving = self.is_leaving && self.state == State::Serving;
+        let offset = context.image.provenance.offset;
         let request = BrokerHeartbeatRequest {
-            want_shut_down: is_leaving,
+            want_shut_down: self.is_leaving,
+            want_fence: context.dataplane_is_silent,
             offline_log_dirs: self.failed_directories.clone(),
-            ..self.identity.heartbeat(epoch, context.image.provenance.offset)
+            ..self.identity.heartbeat(epoch, offset)
         };
-        self.awaits_heartbeat = true;
-        let interval = if is_leaving { LEAVING_HEARTBEAT_INTERVAL } else { heartbeat_interval(context.settings) };
-        self.next_heartbeat = Some(context.now + interval);
-        ask(BrokerStep::Heartbeat, request)
+        let interval = if self.is_leaving { LEAVING_HEARTBEAT_INTERVAL } else { heartbeat_interval(context.settings) };
+        self.heartbeats.on_sent(offset, context.now, interval);
+        ask(if self.is_leaving { BrokerStep::Leave } else { BrokerStep::Heartbeat }, request)
     }
 
     fn on_heartbeat(&mut self, response: &BrokerHeartbeatResponse, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
-        if !self.awaits_heartbeat {
-            return Vec::new();
-        }
-        self.awaits_heartbeat = false;
         if response.error_code != 0 {
             self.on_heartbeat_refused(response.error_code, context.now);
             return Vec::new();
@@ -398,8 +457,7 @@ impl Broker {
         self.has_left |= response.should_shut_down;
         match self.state {
             State::Unfencing if !response.is_fenced => self.state = State::Unfenced,
-            // The controller unfences a broker only when the broker has the record of its registration.
-            State::Unfencing => return self.heartbeat(context),
+            State::Serving if !response.is_fenced && context.has_peers => return vec![BrokerAction::RenewSession],
             _ => {}
         }
         Vec::new()
@@ -430,81 +488,4 @@ fn heartbeat_interval(settings: &BrokerSettings) -> Duration {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::dataplane_link::tests::hello;
-    use base::{NodeId, Offset, WallMillis};
-
-    /// Calls the test with a new broker, and with the context of a node that has no registration.
-    fn with_broker(test: impl FnOnce(&mut Broker, &mut BrokerContext<'_>)) {
-        let settings = settings::NodeConfig::laptop(&[]).unwrap().broker;
-        let identity = BrokerIdentity::new(NodeId(1), "cluster", &settings);
-        let mut context = BrokerContext {
-            now: Monotonic::ZERO,
-            hello: &hello(),
-            image: &MetadataImage::default(),
-            settings: &settings,
-            is_settled: true,
-            has_caught_up: true,
-            dataplane_is_silent: false,
-        };
-        let unserved = UnservedTail { start: Offset::ZERO, since: WallMillis(0) };
-        test(&mut Broker::new(identity, None, unserved, Random::from_seed(1)), &mut context);
-    }
-
-    fn requested(actions: &[BrokerAction]) -> Vec<BrokerStep> {
-        let step = |action: &BrokerAction| if let BrokerAction::Request(step, _) = action { Some(*step) } else { None };
-        actions.iter().filter_map(step).collect()
-    }
-
-    fn serve(broker: &mut Broker, context: &mut BrokerContext<'_>) {
-        assert!(matches!(broker.advance(context)[..], [BrokerAction::StoreRun(_)]));
-        assert_eq!(broker.advance(context), [], "the file is being written");
-        broker.on_run_stored();
-        assert_eq!(requested(&broker.advance(context)), [BrokerStep::Register]);
-        let registered = BrokerRegistrationResponse { broker_epoch: 7, ..Default::default() }.into();
-        let actions = broker.on_response(BrokerStep::Register, &registered, context);
-        assert_eq!(requested(&actions), [BrokerStep::Heartbeat]);
-        let unfenced = BrokerHeartbeatResponse { is_fenced: false, ..Default::default() }.into();
-        assert_eq!(broker.on_response(BrokerStep::Heartbeat, &unfenced, context), []);
-        context.has_caught_up = false;
-        assert_eq!(broker.advance(context), [], "the images are not complete yet");
-        context.has_caught_up = true;
-        assert!(matches!(broker.advance(context)[..], [BrokerAction::Serve { .. }]));
-    }
-
-    #[test]
-    fn a_broker_registers_before_it_serves() {
-        with_broker(|broker, context| {
-            serve(broker, context);
-            assert_eq!((broker.phase(), broker.epoch()), (BrokerPhase::Serving, Some(7)));
-        });
-    }
-
-    #[test]
-    fn a_broker_without_its_data_plane_sends_no_heartbeats() {
-        with_broker(|broker, context| {
-            serve(broker, context);
-            context.now = broker.next_deadline().unwrap();
-            context.dataplane_is_silent = true;
-            assert_eq!(broker.advance(context), [BrokerAction::PingDataplane]);
-            context.now = broker.next_deadline().unwrap();
-            context.dataplane_is_silent = false;
-            assert_eq!(requested(&broker.advance(context)), [BrokerStep::Heartbeat]);
-        });
-    }
-
-    #[test]
-    fn a_refused_registration_is_repeated_after_a_pause() {
-        with_broker(|broker, context| {
-            broker.advance(context);
-            broker.on_run_stored();
-            broker.advance(context);
-            let refused = BrokerRegistrationResponse { error_code: 1, ..Default::default() }.into();
-            assert_eq!(broker.on_response(BrokerStep::Register, &refused, context), []);
-            assert_eq!(broker.advance(context), []);
-            context.now = broker.next_deadline().unwrap();
-            assert_ne!(broker.advance(context), []);
-        });
-    }
-}
+mod tests;

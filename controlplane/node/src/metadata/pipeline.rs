@@ -2,14 +2,19 @@
 //! images of what is committed.
 
 use crate::events::DiskWork;
-use base::{LeaderEpoch, Monotonic, NodeId, Now, Random, WallMillis};
+use base::{LeaderEpoch, Monotonic, Now, Random, WallMillis};
 use bytes::Bytes;
 use controller::{Controller, ControllerOutcome, MetadataAppend, RequestContext};
 use image::{
     ImageOrigin, MetadataImage, MetadataLoader, MetadataProvenance, MetadataRecord, Publication, RemovedTopic,
 };
-use quorum::{CommittedBatch, Delivery, Leadership, Quorum, QuorumAppendError, QuorumEvent, QuorumOutputs, SnapshotId};
+use quorum::protocol::describe_quorum_response;
+use quorum::{
+    CommittedBatch, Delivery, IncomingRequestId, Leadership, Quorum, QuorumAppendError, QuorumEvent, QuorumOutputs,
+    Reply, SentRequest, SnapshotId, VoterEndpoint,
+};
 use std::collections::VecDeque;
+use wire::messages::DescribeQuorumRequest;
 use wire::{RequestKind, ResponseKind};
 
 /// Records that are encoded at a time when the quorum writes a snapshot.
@@ -21,9 +26,39 @@ pub(crate) struct MetadataOutputs {
     pub disk: Vec<DiskWork>,
     /// The quorum delivered a snapshot, and this is its image.
     pub snapshot: Option<Publication>,
-    /// Records that were not committed are lost. The requests that made them have failed.
-    pub uncommitted_lost: bool,
     pub fault: Option<String>,
+}
+
+/// Where the active controller is, as far as this node knows.
+pub(crate) enum ControllerPlace {
+    Here,
+    At(VoterEndpoint),
+    Unknown,
+}
+
+/// A response of this node's controller. `MetadataPipeline::fate` says when it is valid.
+pub(crate) struct Uncommitted {
+    /// The last record that the response depends on.
+    offset: i64,
+    /// `MetadataPipeline::deactivations` when the controller decided.
+    deactivations: u64,
+    response: ResponseKind,
+}
+
+impl Uncommitted {
+    pub fn into_response(self) -> ResponseKind {
+        self.response
+    }
+}
+
+/// What has become of the records of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Published,
+    /// This node no longer leads. The next leader may or may not have the records.
+    Resigned,
+    /// The log has refused a batch of this request, or of one that was open at the same time.
+    Dropped,
 }
 
 /// A batch of the controller's that the quorum has not taken yet.
@@ -36,13 +71,14 @@ struct UnsentBatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Running,
-    /// This node no longer becomes the controller and writes no snapshots.
+    /// This node writes no snapshots. It becomes the controller only if it has peers that need one.
     Stopping,
     /// The quorum takes no more records.
     Closing,
 }
 
 pub(crate) struct MetadataPipeline {
+    cluster_id: String,
     quorum: Quorum,
     controller: Controller,
     loader: MetadataLoader,
@@ -59,17 +95,24 @@ pub(crate) struct MetadataPipeline {
     /// Why the records that formatting left cannot start a new cluster.
     bootstrap_error: Option<String>,
     stage: Stage,
+    /// How often the controller has given up its uncommitted records, and why it did so last.
+    deactivations: u64,
+    last_deactivation: Fate,
+    quorum_requests: Vec<SentRequest>,
+    quorum_replies: Vec<(IncomingRequestId, Reply)>,
     outputs: MetadataOutputs,
 }
 
 impl MetadataPipeline {
     pub fn new(
+        cluster_id: String,
         quorum: Quorum,
         controller: Controller,
         bootstrap_error: Option<String>,
         random: Random,
     ) -> MetadataPipeline {
         MetadataPipeline {
+            cluster_id,
             quorum,
             controller,
             loader: MetadataLoader::default(),
@@ -81,6 +124,10 @@ impl MetadataPipeline {
             leader_epoch: None,
             bootstrap_error,
             stage: Stage::Running,
+            deactivations: 0,
+            last_deactivation: Fate::Resigned,
+            quorum_requests: Vec::new(),
+            quorum_replies: Vec::new(),
             outputs: MetadataOutputs::default(),
         }
     }
@@ -109,8 +156,14 @@ impl MetadataPipeline {
         has_work
     }
 
-    /// Lets the controller handle a request. The response is valid when the record at the returned offset is published.
-    pub fn request(&mut self, version: i16, request: &RequestKind, now: Now) -> (i64, ResponseKind) {
+    /// Lets the active controller handle a request of its APIs, or DescribeQuorum.
+    pub fn request(&mut self, version: i16, request: &RequestKind, now: Now) -> Uncommitted {
+        assert!(self.is_controller(), "only the active controller decides");
+        let deactivations = self.deactivations;
+        if let RequestKind::DescribeQuorum(request) = request {
+            let response = self.describe_quorum(version, request, now);
+            return Uncommitted { offset: self.controller.next_offset() - 1, deactivations, response };
+        }
         loop {
             let kraft_version = self.quorum.kraft_version();
             let context = RequestContext { now, version, choices: &mut self.random, kraft_version };
@@ -118,10 +171,30 @@ impl MetadataPipeline {
                 ControllerOutcome::Again { append } => self.append(append),
                 ControllerOutcome::Done { append, answer_at, response } => {
                     self.append(append);
-                    return (answer_at, response);
+                    return Uncommitted { offset: answer_at, deactivations, response };
                 }
             }
         }
+    }
+
+    /// `None` while the records are on their way.
+    pub fn fate(&self, decided: &Uncommitted) -> Option<Fate> {
+        if decided.deactivations != self.deactivations {
+            return Some(self.last_deactivation);
+        }
+        (decided.offset <= self.image().provenance.offset).then_some(Fate::Published)
+    }
+
+    pub fn describe_quorum(&self, version: i16, request: &DescribeQuorumRequest, now: Now) -> ResponseKind {
+        describe_quorum_response(request, self.quorum.describe(now).as_ref(), version).into()
+    }
+
+    pub fn take_quorum_requests(&mut self) -> Vec<SentRequest> {
+        std::mem::take(&mut self.quorum_requests)
+    }
+
+    pub fn take_quorum_replies(&mut self) -> Vec<(IncomingRequestId, Reply)> {
+        std::mem::take(&mut self.quorum_replies)
     }
 
     /// The next image, once it includes everything that the quorum has committed.
@@ -134,7 +207,8 @@ impl MetadataPipeline {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.quorum.next_deadline().into_iter().chain(self.controller.next_deadline()).min()
+        let controller = self.controller.next_deadline().filter(|_| self.stage < Stage::Closing);
+        Monotonic::earliest([self.quorum.next_deadline(), controller])
     }
 
     /// The last published image.
@@ -148,18 +222,34 @@ impl MetadataPipeline {
     }
 
     /// What messages to the data plane say about the quorum.
-    pub fn image_origin(&self, cluster_id: &str, node: NodeId) -> ImageOrigin {
+    pub fn image_origin(&self) -> ImageOrigin {
         ImageOrigin {
-            cluster_id: cluster_id.to_owned(),
+            cluster_id: self.cluster_id.clone(),
             caught_up: self.has_caught_up(),
             kraft_version: self.quorum.kraft_version(),
-            controller: self.is_controller().then_some(node),
+            // Clients send their admin requests there, and every broker forwards them.
+            controller: Some(self.quorum.local().id),
         }
     }
 
-    /// All records of the controller are committed and published.
-    pub fn is_settled(&self) -> bool {
-        self.image().provenance.offset + 1 == self.controller.next_offset()
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    pub fn is_sole_voter(&self) -> bool {
+        self.quorum.voters().is_only(&self.quorum.local())
+    }
+
+    /// The cluster has another voter or another broker.
+    pub fn has_peers(&self) -> bool {
+        !self.is_sole_voter() || self.image().cluster.brokers.keys().any(|id| *id != self.quorum.local().id)
+    }
+
+    pub fn controller_place(&self) -> ControllerPlace {
+        if self.is_controller() {
+            return ControllerPlace::Here;
+        }
+        self.quorum.leader_endpoint().map_or(ControllerPlace::Unknown, ControllerPlace::At)
     }
 
     /// This node is the active controller.
@@ -199,15 +289,15 @@ impl MetadataPipeline {
         self.quorum.is_stopped(now)
     }
 
-    /// Writes a snapshot of the published image if the quorum asks for one.
-    pub fn write_snapshot_if_due(&mut self, now: Now) {
+    /// Writes a snapshot of the published image if the quorum asks for one. Returns true if it has begun one.
+    pub fn write_snapshot_if_due(&mut self, now: Now) -> bool {
         let is_blocked = self.stage > Stage::Running || self.loader.in_transaction();
         if is_blocked || !self.quorum.is_snapshot_due(now) {
-            return;
+            return false;
         }
-        let Some((id, last_time)) = self.last_batch else { return };
+        let Some((id, last_time)) = self.last_batch else { return false };
         if self.image().provenance.offset + 1 != id.offset.0 {
-            return;
+            return false;
         }
         let image = self.image().clone();
         let mut records = image::snapshot_records(&image).map(|record| record.encode());
@@ -217,10 +307,9 @@ impl MetadataPipeline {
         });
         if let Err(error) = self.quorum.write_snapshot(id, last_time, parts, now) {
             tracing::debug!(%error, "no snapshot of the metadata can be written now");
-            return;
+            return false;
         }
-        let outputs = self.quorum.poll(now);
-        self.on_quorum_outputs(outputs, now);
+        true
     }
 
     /// Returns true if there were any outputs.
@@ -228,7 +317,8 @@ impl MetadataPipeline {
         let has_any = !outputs.jobs.is_empty() || !outputs.reads.is_empty() || !outputs.deliveries.is_empty();
         self.outputs.disk.extend(outputs.jobs.into_iter().map(DiskWork::Job));
         self.outputs.disk.extend(outputs.reads.into_iter().map(DiskWork::Read));
-        assert!(outputs.requests.is_empty() && outputs.replies.is_empty(), "a single voter has no peers");
+        self.quorum_requests.extend(outputs.requests);
+        self.quorum_replies.extend(outputs.replies);
         for delivery in outputs.deliveries {
             if self.outputs.fault.is_none() {
                 self.on_delivery(delivery, now);
@@ -255,9 +345,14 @@ impl MetadataPipeline {
             }
             Delivery::Leadership(Leadership::Resigned { .. }) => {
                 self.leader_epoch = None;
-                self.deactivate_controller();
+                self.deactivate_controller(Fate::Resigned);
             }
-            Delivery::Leadership(Leadership::Follower { .. }) => self.leader_epoch = None,
+            Delivery::Leadership(Leadership::Follower { epoch, leader }) => {
+                self.leader_epoch = None;
+                if let Some(leader) = leader {
+                    tracing::info!(%epoch, %leader, "another node leads the quorum");
+                }
+            }
             Delivery::SnapshotWritten { id } => tracing::info!(%id, "wrote a snapshot of the metadata"),
         }
     }
@@ -308,7 +403,8 @@ impl MetadataPipeline {
     fn activate_controller(&mut self, now: Now) -> bool {
         let Some(epoch) = self.leader_epoch else { return false };
         let end = self.quorum.log_end().offset.0;
-        if self.controller.is_active() || self.loaded + 1 != end || self.stage > Stage::Running {
+        let last_stage = if self.is_sole_voter() { Stage::Running } else { Stage::Stopping };
+        if self.controller.is_active() || self.loaded + 1 != end || self.stage > last_stage {
             return false;
         }
         if self.controller.image().features.metadata_version.is_none()
@@ -319,7 +415,9 @@ impl MetadataPipeline {
         }
         match self.controller.claim(end, now) {
             Ok(append) => {
-                tracing::debug!(%epoch, end, "this node is the active controller");
+                if !self.is_sole_voter() {
+                    tracing::info!(%epoch, end, "this node is the active controller");
+                }
                 self.append(append);
             }
             Err(error) => self.fail(error.message.unwrap_or_else(|| error.code.name().to_owned())),
@@ -327,12 +425,13 @@ impl MetadataPipeline {
         true
     }
 
-    fn deactivate_controller(&mut self) {
+    fn deactivate_controller(&mut self, cause: Fate) {
         if self.controller.is_active() {
             self.controller.renounce();
         }
         self.unsent.clear();
-        self.outputs.uncommitted_lost = true;
+        self.deactivations += 1;
+        self.last_deactivation = cause;
     }
 
     fn append(&mut self, append: MetadataAppend) {
@@ -360,7 +459,7 @@ impl MetadataPipeline {
                 Err(error @ (QuorumAppendError::TooLarge { .. } | QuorumAppendError::NotLeader(_))) => {
                     // The controller drops what is not committed and starts again from the committed state.
                     tracing::error!(%error, "a metadata change cannot be appended; the requests for it fail");
-                    self.deactivate_controller();
+                    self.deactivate_controller(Fate::Dropped);
                 }
             }
             has_sent = true;

@@ -1,10 +1,14 @@
 //! Connects the coordinators to the rest of the node. It tells them which partitions of their topics this node leads,
-//! passes their appends, reads and markers to the data plane, and passes requests and responses.
+//! passes their appends, reads and markers to the data plane or to other brokers, and passes requests and responses.
 
-use crate::coordinator_topic::CoordinatorTopic;
-use crate::dataplane_link::{Caller, DataplaneLink};
-use crate::request_barrier::{RequestBarrier, TimerStep};
-use base::{Monotonic, NodeId, Now, Offset, PartitionId, Random, RepeatedEvents, TopicId, authorize};
+mod coordinator_topic;
+mod other_brokers;
+mod request_barrier;
+
+use crate::dataplane::link_end::{Caller, DataplaneLink};
+use crate::surroundings::Surroundings;
+use base::{Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents, TopicId, authorize};
+use coordinator_topic::CoordinatorTopic;
 use coordinators::{
     AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, Coordinators, LogSlice,
     Output, ReadId, ReadResult, RequestToken,
@@ -14,6 +18,8 @@ use link::{
     ForwardedRequest, InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal,
     InternalSliceMessage, PART_BYTES, ToDataplane, VerificationMessage,
 };
+use other_brokers::OtherBrokers;
+use request_barrier::{RequestBarrier, TimerStep};
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, VecDeque};
 use wire::{ErrorCode, KafkaString, RequestKind};
@@ -22,19 +28,26 @@ use wire::{ErrorCode, KafkaString, RequestKind};
 const READS_MAX: usize = 4;
 
 /// What the coordinators look up in the metadata.
-struct Topics<'a>(&'a MetadataImage);
+struct Topics<'a> {
+    image: &'a MetadataImage,
+    node: NodeId,
+}
 
 impl coordinators::TopicLookup for Topics<'_> {
     fn id(&self, name: &str) -> Option<TopicId> {
-        self.0.topics.id(name)
+        self.image.topics.id(name)
     }
 
     fn name(&self, id: TopicId) -> Option<KafkaString> {
-        self.0.topics.get(id).map(|topic| topic.name.clone())
+        self.image.topics.get(id).map(|topic| topic.name.clone())
     }
 
     fn partitions(&self, name: &str) -> Option<u32> {
-        self.0.topics.named(name).map(|topic| topic.partitions.len() as u32)
+        self.image.topics.named(name).map(|topic| topic.partitions.len() as u32)
+    }
+
+    fn other_leader(&self, partition: PartitionId) -> Option<NodeId> {
+        self.image.topics.partition(partition)?.leader.filter(|leader| *leader != self.node)
     }
 }
 
@@ -57,7 +70,9 @@ struct InFlight {
 }
 
 pub(crate) struct Coordination {
+    node: NodeId,
     coordinators: Coordinators,
+    other_brokers: OtherBrokers,
     /// For the coordinators, in order.
     events: VecDeque<CoordinatorEvent>,
     topics: [CoordinatorTopic; 2],
@@ -73,9 +88,12 @@ pub(crate) struct Coordination {
 impl Coordination {
     pub fn new(node: NodeId, settings: BrokerSettings, random: Random) -> Coordination {
         let members_bytes_max = coordinators::MEMBERS_BYTES_MAX;
+        let other_brokers = OtherBrokers::new(node, &settings);
         let options = coordinators::CoordinatorOptions { settings, random, members_bytes_max, authorize };
         Coordination {
+            node,
             coordinators: Coordinators::new(options),
+            other_brokers,
             events: VecDeque::new(),
             topics: [CoordinatorKind::Group, CoordinatorKind::Transaction]
                 .map(|kind| CoordinatorTopic::new(kind, node)),
@@ -121,10 +139,9 @@ impl Coordination {
         asks
     }
 
-    /// Takes the first id and the length of a block. `None` if the allocation has failed.
-    pub fn on_producer_ids(&mut self, block: Option<(i64, u32)>) {
+    pub fn on_producer_ids(&mut self, first: i64, count: u32) {
         self.awaits_producer_ids = false;
-        self.events.extend(block.map(|(first, count)| CoordinatorEvent::ProducerIds { first, count }));
+        self.events.push_back(CoordinatorEvent::ProducerIds { first, count });
     }
 
     /// Clients' requests wait until it is known which partitions this node leads.
@@ -144,11 +161,15 @@ impl Coordination {
     }
 
     /// Lets the coordinators handle everything that has come. Returns true if there was anything.
-    pub fn advance(&mut self, now: Now, image: &MetadataImage, link: &mut DataplaneLink) -> bool {
+    pub fn advance(&mut self, node: &mut Surroundings<'_>) -> bool {
+        let now = node.now;
+        let image = node.metadata.image();
+        let link = &mut *node.link;
         let mut is_up_to_date = true;
         for topic in &mut self.topics {
             is_up_to_date &= topic.follow_leadership(image, link.assignments_in_force(), &mut self.events);
         }
+        self.events.extend(self.other_brokers.advance(image, node.sockets, now.monotonic));
         if is_up_to_date {
             let requests = std::mem::take(&mut self.in_flight.requests);
             requests.iter().for_each(|request| self.release_credit(request, link));
@@ -158,7 +179,7 @@ impl Coordination {
         let mut outputs = Vec::new();
         let has_events = !self.events.is_empty();
         while let Some(event) = self.events.pop_front() {
-            self.coordinators.handle(now, event, &Topics(image), &mut outputs);
+            self.coordinators.handle(now, event, &Topics { image, node: self.node }, &mut outputs);
         }
         self.coordinators.end_turn(now, &mut outputs);
         let has_outputs = !outputs.is_empty();
@@ -169,7 +190,7 @@ impl Coordination {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.barrier.timeout_at().or(self.next_timer())
+        Monotonic::earliest([self.barrier.timeout_at().or(self.next_timer()), self.other_brokers.next_deadline()])
     }
 
     pub fn on_settings_changed(&mut self, settings: BrokerSettings) {
@@ -272,6 +293,7 @@ impl Coordination {
                     link.send(ToDataplane::TransactionVerified { id, error_codes });
                 }
             }
+            Output::AskBroker { to, question } => self.other_brokers.ask(to, question),
             // After `on_link_lost` the coordinators expect no results.
             Output::Append { .. } | Output::Read { .. } | Output::WriteMarkers(_) if !link.is_connected() => {}
             Output::WriteMarkers(markers) => link.send(ToDataplane::WriteMarkers(markers)),

@@ -1,18 +1,14 @@
 //! The requests that this node's broker sends to the controller, as Kafka's brokers do.
 
-use crate::features::supported_features;
-use crate::run_record::RunRecord;
-use base::{NodeId, PartitionId};
-use image::{BrokerRegistration, ClusterImage, FeatureRange};
+use crate::broker::run_record::RunRecord;
+use crate::metadata::features::supported_features;
+use base::NodeId;
+use image::{BrokerRegistration, FeatureRange};
 use link::{BoundListener, DataplaneHello};
 use settings::BrokerSettings;
-use wire::KafkaString;
-use wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use wire::messages::broker_registration_request::{Feature, Listener};
-use wire::messages::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest, AlterPartitionResponse,
-    BrokerHeartbeatRequest, BrokerRegistrationRequest,
-};
+use wire::messages::{AllocateProducerIdsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest};
+use wire::{KafkaString, ResponseKind};
 
 /// Producer ids in a block that the controller allocates.
 const PRODUCER_ID_BLOCK: u32 = 1_000;
@@ -75,26 +71,6 @@ impl BrokerIdentity {
     pub fn producer_ids(&self, epoch: i64) -> AllocateProducerIdsRequest {
         AllocateProducerIdsRequest { broker_id: self.node.0, broker_epoch: epoch, ..Default::default() }
     }
-
-    /// Proposes a new ISR. `proposal` has the partition's index and epochs.
-    pub fn alter_partition(
-        &self,
-        epoch: i64,
-        partition: PartitionId,
-        proposal: PartitionData,
-        isr: &[NodeId],
-        cluster: &ClusterImage,
-    ) -> AlterPartitionRequest {
-        let member = |id: &NodeId| BrokerState {
-            broker_id: id.0,
-            // The controller refuses -1, the epoch of a broker that is not registered.
-            broker_epoch: cluster.broker(*id).map_or(-1, |broker| broker.epoch.0),
-            ..Default::default()
-        };
-        let proposal = PartitionData { new_isr_with_epochs: isr.iter().map(member).collect(), ..proposal };
-        let topic = TopicData { topic_id: partition.topic.0, partitions: vec![proposal], ..Default::default() };
-        AlterPartitionRequest { broker_id: self.node.0, broker_epoch: epoch, topics: vec![topic], ..Default::default() }
-    }
 }
 
 /// The metadata already has this registration.
@@ -117,25 +93,24 @@ pub(crate) fn is_registered_as(known: &BrokerRegistration, request: &BrokerRegis
         && known.directories == directories
 }
 
+/// The registration has directories, and none of them is this data plane's.
+pub(crate) fn is_of_other_node(known: &BrokerRegistration, hello: &DataplaneHello) -> bool {
+    !known.directories.is_empty() && !known.directories.iter().any(|directory| hello.directories.contains(directory))
+}
+
 /// The blocks to allocate for a data plane that has this many producer ids left.
 pub(crate) fn missing_producer_id_blocks(left: u32) -> u32 {
     (PRODUCER_ID_BLOCKS * PRODUCER_ID_BLOCK).saturating_sub(left) / PRODUCER_ID_BLOCK
 }
 
 /// The first id and the length of the block. `None` if the controller has refused.
-pub(crate) fn producer_id_block(response: &AllocateProducerIdsResponse) -> Option<(i64, u32)> {
+pub(crate) fn producer_id_block(response: &ResponseKind) -> Option<(i64, u32)> {
+    let ResponseKind::AllocateProducerIds(response) = response else {
+        unreachable!("a response has the API of its request")
+    };
     if response.error_code != 0 {
         tracing::warn!(code = response.error_code, "the controller refused to allocate producer ids");
         return None;
     }
     Some((response.producer_id_start, u32::try_from(response.producer_id_len).unwrap_or(0)))
-}
-
-/// The data plane needs no answer: the next assignment has the partition's real state.
-pub(crate) fn log_isr_error(partition: PartitionId, response: &AlterPartitionResponse) {
-    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let codes = std::iter::once(response.error_code).chain(partitions.map(|partition| partition.error_code));
-    if let Some(code) = codes.into_iter().find(|code| *code != 0) {
-        tracing::warn!(%partition, code, "the controller refused to change the ISR of a partition");
-    }
 }

@@ -1,17 +1,17 @@
 //! Formats the metadata directory of a new node, and builds the metadata pipeline from the files of a formatted one.
 
 use crate::events::ControlPlaneOptions;
-use crate::features::{highest_levels, supported_features};
-use crate::metadata_pipeline::MetadataPipeline;
+use crate::metadata::features::{highest_levels, supported_features};
+use crate::metadata::pipeline::MetadataPipeline;
+use crate::metadata::quorum_config::{milliseconds, quorum_config, sole_voter};
 use base::{NodeId, Now, Random, Uuid};
 use bytes::Bytes;
 use controller::{Controller, ControllerOptions};
 use image::{FeatureRange, MetadataRecord, MetadataVersion};
 use quorum::{
-    Config, DirectoryReader, KRaftVersionRange, LoadReport, MetaProperties, Quorum, QuorumFormatOptions,
-    QuorumLoadError, ReplicaKey, SnapshotPolicy, Step, Voter, VoterEndpoint, VoterSet,
+    DirectoryReader, KRaftVersionRange, LoadReport, Quorum, QuorumFormatOptions, QuorumLoadError, ReplicaKey, Step,
+    Voter, VoterEndpoint, VoterSet,
 };
-use std::time::Duration;
 use wire::MetadataRecordKind;
 
 /// Why the control plane cannot start from a directory.
@@ -20,7 +20,13 @@ pub enum ControlPlaneStartError {
     #[error(transparent)]
     Load(#[from] QuorumLoadError),
     #[error(
-        "the metadata log names the voters {0}, but this version runs a quorum of one voter: this node and directory"
+        "this node is one of the voters {0}, but it is not configured as a controller with peers: give it the role \
+         controller in process.roles, a controller listener, and the quorum settings of its cluster"
+    )]
+    VoterWithoutListener(String),
+    #[error(
+        "the metadata log names the voters {0}, and this node and directory are none of them: set \
+         controller.quorum.bootstrap.servers, or put back the meta.properties that belongs to this log"
     )]
     OtherVoters(String),
     #[error(transparent)]
@@ -76,17 +82,24 @@ fn format_with(cluster_id: &str, node_id: NodeId, directory_id: Uuid, voters: Vo
     quorum::format_directory(&options, now)
 }
 
-/// Returns the pipeline, the cluster id, and what was found in the files.
+/// Returns the pipeline, and what was found in the files.
 pub(crate) fn load_metadata(
     options: &ControlPlaneOptions,
     directory: &dyn DirectoryReader,
     now: Now,
     random: &mut Random,
-) -> Result<(MetadataPipeline, String, LoadReport), ControlPlaneStartError> {
+) -> Result<(MetadataPipeline, LoadReport), ControlPlaneStartError> {
     let meta = quorum::read_meta(directory)?.ok_or(QuorumLoadError::NotFormatted)?;
     let seed = Random::from_seed(random.next_u64());
     let (quorum, report) = Quorum::load(quorum_config(options, &meta), directory, now, seed)?;
-    if !quorum.voters().is_only(&quorum.local()) {
+    let voters: Vec<NodeId> = quorum.voters().iter().map(|voter| voter.key.id).collect();
+    let cluster = options.settings.cluster();
+    let is_reachable = cluster.is_controller && !cluster.controller_listeners.is_empty();
+    if voters.len() > 1 && quorum.voters().contains(&quorum.local()) && !is_reachable {
+        let voters: Vec<String> = voters.iter().map(NodeId::to_string).collect();
+        return Err(ControlPlaneStartError::VoterWithoutListener(voters.join(", ")));
+    }
+    if !cluster.has_peers && !quorum.voters().contains(&quorum.local()) {
         let voters: Vec<String> = quorum.voters().iter().map(|voter| voter.key.to_string()).collect();
         return Err(ControlPlaneStartError::OtherVoters(voters.join(", ")));
     }
@@ -94,51 +107,15 @@ pub(crate) fn load_metadata(
         Ok(records) => (records, None),
         Err(error) => (Vec::new(), Some(error)),
     };
-    let controller = Controller::new(controller_options(options, &meta.cluster_id, bootstrap));
+    let controller = Controller::new(controller_options(options, &meta.cluster_id, voters, bootstrap));
     let random = Random::from_seed(random.next_u64());
-    Ok((MetadataPipeline::new(quorum, controller, bootstrap_error, random), meta.cluster_id, report))
-}
-
-fn milliseconds(value: i64) -> Duration {
-    Duration::from_millis(u64::try_from(value).unwrap_or(0))
-}
-
-fn quorum_config(options: &ControlPlaneOptions, meta: &MetaProperties) -> Config {
-    let local = ReplicaKey { id: options.node, directory: Some(meta.directory_id) };
-    let values = options.settings.typed();
-    let voter = sole_voter(local);
-    let mut config = Config::voter(&meta.cluster_id, local, voter.endpoints.clone());
-    // With kraft.version 0 the metadata log does not name the voters. A single node is its own voter.
-    config.static_voters = VoterSet::new([voter]);
-    config.snapshots = SnapshotPolicy {
-        bytes_between: u64::try_from(values.metadata_log_max_record_bytes_between_snapshots).unwrap_or(u64::MAX),
-        interval: match values.metadata_log_max_snapshot_interval_ms {
-            // In Kafka, 0 means no snapshots by age.
-            0 => Duration::MAX,
-            interval => milliseconds(interval),
-        },
-        retention_bytes: u64::try_from(values.metadata_max_retention_bytes).unwrap_or(u64::MAX),
-        retention: match values.metadata_max_retention_ms {
-            // In Kafka, -1 means no deletion by age.
-            negative if negative < 0 => Duration::MAX,
-            age => milliseconds(age),
-        },
-    };
-    config.log.segment_bytes = u64::try_from(values.metadata_log_segment_bytes).unwrap_or(u64::MAX);
-    config.log.segment_age_ms = values.metadata_log_segment_ms;
-    config
-}
-
-/// The only voter of the quorum. Each voter needs an address for other controllers, although a single node listens to
-/// no others.
-fn sole_voter(key: ReplicaKey) -> Voter {
-    let address = VoterEndpoint { listener: "CONTROLLER".into(), host: "localhost".into(), port: 9093 };
-    Voter { key, endpoints: vec![address], versions: KRaftVersionRange::OURS }
+    Ok((MetadataPipeline::new(meta.cluster_id, quorum, controller, bootstrap_error, random), report))
 }
 
 fn controller_options(
     options: &ControlPlaneOptions,
     cluster_id: &str,
+    quorum_nodes: Vec<NodeId>,
     bootstrap: Vec<MetadataRecord>,
 ) -> ControllerOptions {
     let setting = |name: &str| options.settings.value(name);
@@ -149,7 +126,7 @@ fn controller_options(
     ControllerOptions {
         node: options.node,
         cluster_id: cluster_id.to_owned(),
-        quorum_nodes: vec![options.node],
+        quorum_nodes,
         settings: options.settings.clone(),
         supported_features: supported_features(),
         bootstrap,

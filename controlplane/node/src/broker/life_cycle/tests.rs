@@ -1,0 +1,88 @@
+//! The steps of the life cycle, one at a time.
+
+use super::*;
+use crate::dataplane::link_end::tests::hello;
+use base::NodeId;
+use std::sync::Arc;
+use wire::messages::{DescribeQuorumResponse, RegisterBrokerRecord};
+
+/// Calls the test with a broker that has asked for its first registration.
+fn with_broker(test: impl FnOnce(&mut LifeCycle, BrokerContext<'_>)) {
+    let settings = settings::NodeConfig::laptop(&[]).unwrap().broker;
+    let identity = BrokerIdentity::new(NodeId(1), "cluster", &settings);
+    let context = BrokerContext {
+        now: Monotonic::ZERO,
+        hello: &hello(),
+        image: &MetadataImage::default(),
+        settings: &settings,
+        has_peers: false,
+        has_caught_up: true,
+        dataplane_is_silent: false,
+    };
+    let mut broker = LifeCycle::new(identity, None, None, Random::from_seed(1));
+    assert_eq!(requested(&broker.advance(&context)), [BrokerStep::CatchUp]);
+    broker.on_result(BrokerStep::CatchUp, Some(&DescribeQuorumResponse::default().into()), &context);
+    assert!(matches!(broker.advance(&context)[..], [BrokerAction::StoreRun(_)]));
+    assert_eq!(broker.advance(&context), [], "the file is being written");
+    broker.on_run_stored();
+    assert_eq!(requested(&broker.advance(&context)), [BrokerStep::Register]);
+    test(&mut broker, context);
+}
+
+fn requested(actions: &[BrokerAction]) -> Vec<BrokerStep> {
+    let step = |action: &BrokerAction| if let BrokerAction::Request(step, _) = action { Some(*step) } else { None };
+    actions.iter().filter_map(step).collect()
+}
+
+fn image(broker_epoch: i64, fenced: bool) -> MetadataImage {
+    let record = RegisterBrokerRecord { broker_id: 1, broker_epoch, fenced, ..Default::default() };
+    let mut image = MetadataImage::default();
+    image.cluster.brokers.insert(NodeId(1), Arc::new(BrokerRegistration::from_record(&record)));
+    image
+}
+
+fn serve(broker: &mut LifeCycle, context: BrokerContext<'_>) {
+    let registered = BrokerRegistrationResponse { broker_epoch: 7, ..Default::default() }.into();
+    let actions = broker.on_result(BrokerStep::Register, Some(&registered), &context);
+    assert_eq!(requested(&actions), [BrokerStep::Heartbeat]);
+    let unfenced = BrokerHeartbeatResponse { is_fenced: false, ..Default::default() }.into();
+    assert_eq!(broker.on_result(BrokerStep::Heartbeat, Some(&unfenced), &context), []);
+    for image in [&image(6, false), &image(7, true)] {
+        assert_eq!(broker.advance(&BrokerContext { image, ..context }), [], "the image lags");
+    }
+    let image = &image(7, false);
+    assert_eq!(broker.advance(&BrokerContext { image, has_caught_up: false, ..context }), []);
+    assert!(matches!(broker.advance(&BrokerContext { image, ..context })[..], [BrokerAction::Serve { .. }]));
+}
+
+#[test]
+fn a_broker_serves_when_its_image_has_the_registration_and_the_unfence() {
+    with_broker(|broker, context| {
+        serve(broker, context);
+        assert_eq!((broker.phase(), broker.epoch()), (BrokerPhase::Serving, Some(7)));
+    });
+}
+
+#[test]
+fn a_broker_without_its_data_plane_sends_no_heartbeats() {
+    with_broker(|broker, mut context| {
+        serve(broker, context);
+        context.now = broker.next_deadline().unwrap();
+        context.dataplane_is_silent = true;
+        assert_eq!(broker.advance(&context), [BrokerAction::PingDataplane]);
+        context.now = broker.next_deadline().unwrap();
+        context.dataplane_is_silent = false;
+        assert_eq!(requested(&broker.advance(&context)), [BrokerStep::Heartbeat]);
+    });
+}
+
+#[test]
+fn a_refused_registration_is_repeated_after_a_pause() {
+    with_broker(|broker, mut context| {
+        let refused = BrokerRegistrationResponse { error_code: 1, ..Default::default() }.into();
+        assert_eq!(broker.on_result(BrokerStep::Register, Some(&refused), &context), []);
+        assert_eq!(broker.advance(&context), []);
+        context.now = broker.next_deadline().unwrap();
+        assert_ne!(broker.advance(&context), []);
+    });
+}

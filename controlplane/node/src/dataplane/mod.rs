@@ -1,0 +1,5 @@
+//! What the control plane knows of its data plane.
+
+mod large_requests;
+pub(crate) mod link_end;
+pub(crate) mod stray_partitions;

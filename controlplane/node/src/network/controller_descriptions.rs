@@ -1,0 +1,93 @@
+//! What every controller, active or not, says about itself and the quorum: ApiVersions and DescribeCluster (KIP-919).
+
+use crate::metadata::features::supported_features;
+use crate::metadata::pipeline::MetadataPipeline;
+use controller::CONTROLLER_APIS;
+use image::{FEATURE_KRAFT, MetadataVersion};
+use wire::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
+use wire::messages::describe_cluster_response::DescribeClusterBroker;
+use wire::messages::{ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse};
+use wire::{ApiKey, ErrorCode, KafkaString};
+
+pub(crate) const QUORUM_APIS: [ApiKey; 5] =
+    [ApiKey::Fetch, ApiKey::Vote, ApiKey::BeginQuorumEpoch, ApiKey::EndQuorumEpoch, ApiKey::FetchSnapshot];
+const OTHER_APIS: [ApiKey; 5] =
+    [ApiKey::ApiVersions, ApiKey::DescribeConfigs, ApiKey::DescribeQuorum, ApiKey::Envelope, ApiKey::DescribeCluster];
+
+/// From this version of ApiVersions on, clients accept a feature whose lowest level is 0.
+const ZERO_LEVELS_SINCE: i16 = 4;
+/// The endpoint types of DescribeCluster.
+const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
+
+pub(crate) fn is_served(api: ApiKey) -> bool {
+    QUORUM_APIS.contains(&api) || OTHER_APIS.contains(&api) || CONTROLLER_APIS.contains(&api)
+}
+
+fn versions_of(api: ApiKey) -> ApiVersion {
+    let versions = api.stable_versions();
+    ApiVersion { api_key: api.code(), min_version: versions.min, max_version: versions.max, ..Default::default() }
+}
+
+/// The response to a version of ApiVersions that is too new. It has to be encoded as version 0.
+pub(crate) fn unsupported_api_versions() -> ApiVersionsResponse {
+    let api_keys = vec![versions_of(ApiKey::ApiVersions)];
+    ApiVersionsResponse { error_code: ErrorCode::UnsupportedVersion.code(), api_keys, ..Default::default() }
+}
+
+pub(crate) fn api_versions(metadata: &MetadataPipeline, version: i16) -> ApiVersionsResponse {
+    let supported = supported_features().into_iter().filter(|(_, range)| range.min > 0 || version >= ZERO_LEVELS_SINCE);
+    let supported = supported.map(|(name, range)| SupportedFeatureKey {
+        name: name.into(),
+        min_version: range.min,
+        max_version: range.max,
+        ..Default::default()
+    });
+    let image = metadata.image();
+    let mut levels: Vec<(KafkaString, i16)> = vec![(FEATURE_KRAFT.into(), metadata.quorum().kraft_version())];
+    levels.extend(image.features.metadata_version.map(|level| (MetadataVersion::FEATURE.into(), level.0)));
+    levels.extend(image.features.levels.iter().map(|(name, level)| (name.clone(), *level)));
+    let finalized = levels.into_iter().filter(|(_, level)| *level > 0).map(|(name, level)| FinalizedFeatureKey {
+        name,
+        max_version_level: level,
+        min_version_level: level,
+        ..Default::default()
+    });
+    ApiVersionsResponse {
+        api_keys: ApiKey::ALL.iter().copied().filter(|api| is_served(*api)).map(versions_of).collect(),
+        supported_features: supported.collect(),
+        finalized_features_epoch: image.provenance.offset,
+        finalized_features: finalized.collect(),
+        ..Default::default()
+    }
+}
+
+/// Lists the voters with their addresses on the listener that got the request.
+pub(crate) fn describe_cluster(
+    metadata: &MetadataPipeline,
+    request: &DescribeClusterRequest,
+    listener: &str,
+) -> DescribeClusterResponse {
+    if request.endpoint_type != CONTROLLERS {
+        let is_known = request.endpoint_type == BROKERS;
+        let error = if is_known { ErrorCode::MismatchedEndpointType } else { ErrorCode::UnsupportedEndpointType };
+        let error_message = Some("This is a controller listener. Connect to the listener of a broker.".into());
+        return DescribeClusterResponse { error_code: error.code(), error_message, ..Default::default() };
+    }
+    let voters = metadata.quorum().voters().iter().filter_map(|voter| {
+        let endpoint = voter.endpoints.iter().find(|endpoint| endpoint.listener == listener)?;
+        Some(DescribeClusterBroker {
+            broker_id: voter.key.id.0,
+            host: endpoint.host.clone(),
+            port: endpoint.port.into(),
+            ..Default::default()
+        })
+    });
+    DescribeClusterResponse {
+        endpoint_type: CONTROLLERS,
+        cluster_id: metadata.cluster_id().into(),
+        controller_id: metadata.quorum().leader().map_or(-1, |leader| leader.0),
+        brokers: voters.collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,319 @@
+//! Sends requests to other nodes, each in the highest version that both sides support.
+//!
+//! A connection carries one request at a time, because a Kafka server answers in order: a request that waits would hold
+//! up those after it. Each request gets exactly one result, and is never repeated here.
+
+use crate::network::events::SocketId;
+use crate::network::frames::FrameHead;
+use crate::network::sockets::{PeerAddress, Sockets};
+use base::Monotonic;
+use bytes::Bytes;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+use wire::messages::ApiVersionsRequest;
+use wire::messages::api_versions_response::ApiVersion;
+use wire::{ApiKey, RequestKind, ResponseKind};
+
+/// Connections of one client to one address. Further requests wait for a free one.
+pub(crate) const CONNECTIONS_MAX: usize = 8;
+/// An unused connection is closed after this time, well before the peer or a firewall would close it.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+/// The log names a peer whose requests have failed for this long. Shorter gaps are normal while nodes start.
+const FAILING_TO_REPORT: Duration = Duration::from_secs(3);
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// Every Kafka with KRaft supports this version.
+const NEGOTIATION: FrameHead = FrameHead { api: ApiKey::ApiVersions, version: 3, correlation_id: 0 };
+
+pub(crate) trait PeerRequest {
+    fn api(&self) -> ApiKey;
+    fn in_version(&self, version: i16) -> Result<RequestKind, String>;
+}
+
+/// A request with its response. Without a response, the peer may or may not have carried it out.
+pub(crate) type PeerResult<T> = (T, Option<ResponseKind>);
+
+pub(crate) struct PeerClient<T> {
+    client_id: String,
+    timeout: Duration,
+    peers: BTreeMap<PeerAddress, Peer<T>>,
+}
+
+struct Peer<T> {
+    connections: Vec<Connection<T>>,
+    /// In the order of their deadlines.
+    waiting: VecDeque<(T, Monotonic)>,
+    /// Set while requests fail: when the log next says so.
+    report_at: Option<Monotonic>,
+}
+
+struct Connection<T> {
+    socket: SocketId,
+    /// What the peer supports. `None` until it has answered ApiVersions.
+    versions: Option<Vec<ApiVersion>>,
+    /// Of the last frame that was sent.
+    head: FrameHead,
+    request: Option<T>,
+    /// When the request times out, or when an unused connection is closed.
+    deadline: Monotonic,
+}
+
+impl<T: PeerRequest> PeerClient<T> {
+    pub fn new(client_id: String, timeout: Duration) -> PeerClient<T> {
+        PeerClient { client_id, timeout, peers: BTreeMap::new() }
+    }
+
+    /// The request leaves in `advance`.
+    pub fn send(&mut self, to: PeerAddress, request: T, now: Monotonic) {
+        let new = || Peer { connections: Vec::new(), waiting: VecDeque::new(), report_at: None };
+        self.peers.entry(to).or_insert_with(new).waiting.push_back((request, now + self.timeout));
+    }
+
+    /// Whether a further request to this address would leave at once.
+    pub fn has_room(&self, to: &PeerAddress) -> bool {
+        let busy = |peer: &Peer<T>| peer.connections.iter().filter(|one| one.request.is_some()).count();
+        self.peers.get(to).is_none_or(|peer| busy(peer) + peer.waiting.len() < CONNECTIONS_MAX)
+    }
+
+    /// Takes responses, ends what has timed out, and sends what waits.
+    pub fn advance(&mut self, sockets: &mut Sockets, now: Monotonic) -> Vec<PeerResult<T>> {
+        let mut results = Vec::new();
+        for (address, peer) in &mut self.peers {
+            let mut turn = PeerTurn { address, client_id: &self.client_id, sockets, results: &mut results, now };
+            peer.receive(&mut turn);
+            peer.send_waiting(&mut turn);
+        }
+        results
+    }
+
+    /// Gives up some requests, and returns them. They get no result.
+    pub fn abandon(&mut self, sockets: &mut Sockets, is_meant: impl Fn(&T) -> bool) -> Vec<T> {
+        let mut abandoned = Vec::new();
+        for peer in self.peers.values_mut() {
+            for connection in peer.connections.extract_if(.., |one| one.request.as_ref().is_some_and(&is_meant)) {
+                sockets.close(connection.socket);
+                abandoned.extend(connection.request);
+            }
+            for (request, deadline) in std::mem::take(&mut peer.waiting) {
+                if is_meant(&request) {
+                    abandoned.push(request);
+                } else {
+                    peer.waiting.push_back((request, deadline));
+                }
+            }
+        }
+        abandoned
+    }
+
+    /// A waiting request has no earlier deadline than those that occupy the connections.
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.peers.values().flat_map(|peer| &peer.connections).map(|connection| connection.deadline).min()
+    }
+}
+
+struct PeerTurn<'a, T> {
+    address: &'a PeerAddress,
+    client_id: &'a str,
+    sockets: &'a mut Sockets,
+    results: &'a mut Vec<PeerResult<T>>,
+    now: Monotonic,
+}
+
+impl<T: PeerRequest> Peer<T> {
+    fn receive(&mut self, turn: &mut PeerTurn<'_, T>) {
+        let mut at = 0;
+        let mut has_failed = false;
+        while let Some(connection) = self.connections.get_mut(at) {
+            match connection.receive(turn) {
+                Ok(has_response) => {
+                    self.report_at = self.report_at.filter(|_| !has_response);
+                    at += 1;
+                }
+                Err(reason) => {
+                    has_failed |= connection.request.is_some();
+                    self.close(at, &reason, turn);
+                }
+            }
+        }
+        // If the peer has lost its power, each unused connection would cost another timeout.
+        for unused in self.connections.extract_if(.., |one| has_failed && one.request.is_none()) {
+            turn.sockets.close(unused.socket);
+        }
+    }
+
+    fn send_waiting(&mut self, turn: &mut PeerTurn<'_, T>) {
+        while let Some((request, _)) = self.waiting.pop_front_if(|(_, deadline)| *deadline <= turn.now) {
+            turn.results.push((request, None));
+        }
+        loop {
+            let at = self.connections.iter().position(|one| one.request.is_none()).unwrap_or(self.connections.len());
+            let Some((request, deadline)) = self.waiting.pop_front_if(|_| at < CONNECTIONS_MAX) else { return };
+            if at == self.connections.len() {
+                let socket = turn.sockets.connect(turn.address);
+                self.connections.push(Connection {
+                    socket,
+                    versions: None,
+                    head: NEGOTIATION,
+                    request: None,
+                    deadline,
+                });
+            }
+            let connection = &mut self.connections[at];
+            connection.request = Some(request);
+            connection.deadline = deadline;
+            if let Err(reason) = connection.send(turn) {
+                self.close(at, &reason, turn);
+            }
+        }
+    }
+
+    fn close(&mut self, at: usize, reason: &str, turn: &mut PeerTurn<'_, T>) {
+        let connection = self.connections.remove(at);
+        turn.sockets.close(connection.socket);
+        let Some(request) = connection.request else { return };
+        if turn.now >= *self.report_at.get_or_insert(turn.now + FAILING_TO_REPORT) {
+            self.report_at = Some(turn.now + REPORT_INTERVAL);
+            tracing::warn!(
+                address = %turn.address,
+                api = %request.api(),
+                reason,
+                "requests to another node fail; this node keeps trying. Check that the other node runs and listens there"
+            );
+        }
+        turn.results.push((request, None));
+    }
+}
+
+impl<T: PeerRequest> Connection<T> {
+    /// Sends the request, or first asks for the versions.
+    fn send(&mut self, turn: &mut PeerTurn<'_, T>) -> Result<(), String> {
+        let request = self.request.as_ref().expect("only a connection with a request sends");
+        let body = match &self.versions {
+            Some(versions) => {
+                let api = request.api();
+                let correlation_id = self.head.correlation_id.wrapping_add(1);
+                self.head = FrameHead { api, version: common_version(api, versions)?, correlation_id };
+                request.in_version(self.head.version)?
+            }
+            None => RequestKind::from(ApiVersionsRequest {
+                client_software_name: "pollux".into(),
+                client_software_version: env!("CARGO_PKG_VERSION").into(),
+                ..Default::default()
+            }),
+        };
+        turn.sockets.send(self.socket, self.head.encode_request(Some(turn.client_id), &body)?);
+        Ok(())
+    }
+
+    /// Returns whether the request was answered, or why the connection has to be closed.
+    fn receive(&mut self, turn: &mut PeerTurn<'_, T>) -> Result<bool, String> {
+        let had_request = self.request.is_some();
+        while let Some(arrival) = turn.sockets.next_arrival(self.socket) {
+            self.on_frame(&arrival?, turn)?;
+        }
+        if turn.now >= self.deadline {
+            return Err("no response came in time".to_owned());
+        }
+        Ok(had_request && self.request.is_none())
+    }
+
+    fn on_frame(&mut self, frame: &Bytes, turn: &mut PeerTurn<'_, T>) -> Result<(), String> {
+        match self.head.decode_response(frame)? {
+            ResponseKind::ApiVersions(response) if response.error_code != 0 => {
+                Err(format!("the node refused ApiVersions with error code {}", response.error_code))
+            }
+            ResponseKind::ApiVersions(response) => {
+                self.versions = Some(response.api_keys);
+                self.send(turn)
+            }
+            response => {
+                let request = self.request.take().ok_or("the node sent a response twice")?;
+                turn.results.push((request, Some(response)));
+                self.deadline = turn.now + IDLE_MAX;
+                Ok(())
+            }
+        }
+    }
+}
+
+fn common_version(api: ApiKey, theirs: &[ApiVersion]) -> Result<i16, String> {
+    let ours = api.stable_versions();
+    let Some(theirs) = theirs.iter().find(|one| one.api_key == api.code()) else {
+        return Err(format!("this listener does not serve {api}; the ports of broker and controller may be mixed up"));
+    };
+    let version = ours.max.min(theirs.max_version);
+    if version < ours.min.max(theirs.min_version) {
+        return Err(format!("the node supports no version of {api} that this release supports"));
+    }
+    Ok(version)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::network::events::NetworkWork;
+    use crate::network::frames::decode_request;
+    use wire::messages::{ApiVersionsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    const FIRST: SocketId = SocketId::Dialed(1);
+
+    impl PeerRequest for usize {
+        fn api(&self) -> ApiKey {
+            ApiKey::BrokerHeartbeat
+        }
+
+        fn in_version(&self, _: i16) -> Result<RequestKind, String> {
+            Ok(BrokerHeartbeatRequest::default().into())
+        }
+    }
+
+    fn sending(requests: usize) -> (PeerClient<usize>, Sockets) {
+        let mut client = PeerClient::new("test".to_owned(), TIMEOUT);
+        let mut sockets = Sockets::default();
+        for request in 0..requests {
+            client.send(PeerAddress { host: "peer".into(), port: 1 }, request, Monotonic::ZERO);
+        }
+        assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), []);
+        (client, sockets)
+    }
+
+    fn versions(min_version: i16, max_version: i16) -> Bytes {
+        let api =
+            ApiVersion { api_key: ApiKey::BrokerHeartbeat.code(), min_version, max_version, ..Default::default() };
+        NEGOTIATION.encode_response(&ApiVersionsResponse { api_keys: vec![api], ..Default::default() }.into()).unwrap()
+    }
+
+    #[test]
+    fn a_request_has_the_highest_version_of_an_older_peer() {
+        let (mut client, mut sockets) = sending(1);
+        sockets.on_arrival(FIRST, Ok(versions(0, 1)));
+        assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), []);
+        let Some(NetworkWork::Send { frame, .. }) = sockets.take_work().pop() else { panic!("nothing was sent") };
+        let (head, _) = decode_request(&frame, |_| true).unwrap();
+        assert_eq!(head.version, 1);
+        let response = ResponseKind::from(BrokerHeartbeatResponse::default());
+        sockets.on_arrival(FIRST, head.encode_response(&response));
+        sockets.on_arrival(FIRST, head.encode_response(&response));
+        assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), [(0, Some(response))]);
+        assert_eq!(sockets.take_work(), [NetworkWork::Close { socket: FIRST }], "the second response is an error");
+    }
+
+    #[test]
+    fn a_peer_that_cannot_be_understood_fails_the_request() {
+        for arrival in [Ok(versions(90, 99)), Ok(Bytes::from_static(b"HTTP/1.1 400")), Err("reset".to_owned())] {
+            let (mut client, mut sockets) = sending(1);
+            sockets.on_arrival(FIRST, arrival);
+            assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), [(0, None)]);
+            assert_eq!(client.next_deadline(), None);
+        }
+    }
+
+    #[test]
+    fn a_silent_peer_gets_few_connections_and_all_requests_time_out() {
+        let (mut client, mut sockets) = sending(100);
+        let connects = sockets.take_work().into_iter().filter(|work| matches!(work, NetworkWork::Connect { .. }));
+        assert_eq!(connects.count(), CONNECTIONS_MAX);
+        assert_eq!(client.next_deadline(), Some(Monotonic::ZERO + TIMEOUT));
+        assert_eq!(client.advance(&mut sockets, Monotonic::ZERO + TIMEOUT).len(), 100);
+    }
+}

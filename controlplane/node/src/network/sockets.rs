@@ -1,0 +1,71 @@
+//! The sockets that the components share. It collects their work for the caller, and keeps what has arrived until the
+//! component that has opened the socket takes it.
+
+use crate::network::events::{NetworkWork, SocketId};
+use bytes::Bytes;
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use wire::KafkaString;
+
+/// Where another node listens.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PeerAddress {
+    pub host: KafkaString,
+    pub port: u16,
+}
+
+impl From<quorum::VoterEndpoint> for PeerAddress {
+    fn from(endpoint: quorum::VoterEndpoint) -> PeerAddress {
+        PeerAddress { host: endpoint.host, port: endpoint.port }
+    }
+}
+
+impl fmt::Display for PeerAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.host.escape_debug(), self.port)
+    }
+}
+
+/// A frame, or why the connection has ended.
+pub(crate) type Arrival = Result<Bytes, String>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Sockets {
+    dialed: u64,
+    /// Has an entry for each open socket that this node has dialed.
+    arrivals: BTreeMap<SocketId, VecDeque<Arrival>>,
+    work: Vec<NetworkWork>,
+}
+
+impl Sockets {
+    pub fn connect(&mut self, to: &PeerAddress) -> SocketId {
+        self.dialed += 1;
+        let socket = SocketId::Dialed(self.dialed);
+        self.arrivals.insert(socket, VecDeque::new());
+        self.work.push(NetworkWork::Connect { socket, host: to.host.to_string(), port: to.port });
+        socket
+    }
+
+    pub fn send(&mut self, socket: SocketId, frame: Bytes) {
+        self.work.push(NetworkWork::Send { socket, frame });
+    }
+
+    pub fn close(&mut self, socket: SocketId) {
+        self.arrivals.remove(&socket);
+        self.work.push(NetworkWork::Close { socket });
+    }
+
+    pub fn on_arrival(&mut self, socket: SocketId, arrival: Arrival) {
+        if let Some(arrivals) = self.arrivals.get_mut(&socket) {
+            arrivals.push_back(arrival);
+        }
+    }
+
+    pub fn next_arrival(&mut self, socket: SocketId) -> Option<Arrival> {
+        self.arrivals.get_mut(&socket)?.pop_front()
+    }
+
+    pub fn take_work(&mut self) -> Vec<NetworkWork> {
+        std::mem::take(&mut self.work)
+    }
+}

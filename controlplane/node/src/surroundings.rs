@@ -1,0 +1,32 @@
+//! What the components of the control plane share.
+
+use crate::dataplane::link_end::DataplaneLink;
+use crate::metadata::effective_settings::EffectiveSettings;
+use crate::metadata::pipeline::MetadataPipeline;
+use crate::network::sockets::Sockets;
+use base::Now;
+use settings::BrokerSettings;
+
+pub(crate) struct SharedParts {
+    pub metadata: MetadataPipeline,
+    pub link: DataplaneLink,
+    pub sockets: Sockets,
+    pub settings: EffectiveSettings,
+}
+
+impl SharedParts {
+    pub fn lend(&mut self, now: Now) -> Surroundings<'_> {
+        let SharedParts { metadata, link, sockets, settings } = self;
+        Surroundings { metadata, link, sockets, settings: settings.current(), now }
+    }
+}
+
+/// The rest of the node, lent to a component for one call.
+pub(crate) struct Surroundings<'a> {
+    pub metadata: &'a mut MetadataPipeline,
+    pub link: &'a mut DataplaneLink,
+    pub sockets: &'a mut Sockets,
+    /// With the settings that are stored in the cluster.
+    pub settings: &'a BrokerSettings,
+    pub now: Now,
+}
