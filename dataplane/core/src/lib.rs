@@ -11,6 +11,7 @@
 mod clients;
 mod context;
 mod core_memory;
+mod core_parts;
 mod driver;
 mod mesh;
 mod node;
@@ -18,6 +19,7 @@ mod startup;
 mod storage;
 mod turn;
 
+pub use core_parts::CoreParts;
 pub use driver::watchdog::WatchdogClocks;
 pub use mesh::{Mesh, meshes};
 pub use node::node_services::{LINK_LISTENER, NodeServices, NodeServicesOptions};
@@ -28,4 +30,4 @@ pub use startup::open::format_namespace;
 pub use startup::options::{DataplaneError, DataplaneOptions};
 pub use startup::rehearsal::rehearse_start;
 pub use startup::start::run_dataplane;
-pub use turn::{Core, CoreParts};
+pub use turn::Core;

@@ -4,23 +4,22 @@
 use crate::clients::Clients;
 use crate::context::CoreContext;
 use crate::core_memory::CoreMemory;
-use crate::driver::watchdog::{Step, Watchdog, WatchdogClocks};
-use crate::mesh::Mesh;
+use crate::core_parts::CoreParts;
+use crate::driver::watchdog::{Step, Watchdog};
 use crate::mesh::jobs::{JobOwner, Jobs};
 use crate::mesh::message::CoreMessage;
 use crate::node::node_services::NodeServices;
 use crate::storage::Storage;
 use crate::storage::device_requests::DeviceRequests;
-use arena::Arena;
-use base::counters::{CoreCounters, Counter};
-use base::{CoreId, Monotonic, Now, Offset, PartitionId, Random, Uuid, WallMillis};
+use crate::storage::following::FollowStep;
+use base::counters::Counter;
+use base::{Monotonic, Now, Offset, PartitionId, WallMillis};
 use handoff::{Command, Outcome};
 use net::{StreamEvent, Streams};
 use nvme_log::{LogEvent, PressureLevel, ReadError, StopReason, Store};
 use nvme_plan::Namespace;
 use offload::Offload;
-use partition::Partitions;
-use session::{Gate, Sessions};
+use session::Gate;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,16 +55,16 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             // The batch before has to be appended first, because it decides where the next one lies in the log.
             work += self.exchange() + self.receive();
         }
-        // 3. Finished jobs, batches, commands and outcomes. Appends are staged here.
-        work += self.take_jobs() + self.exchange() + self.apply_assignments();
+        // 3. Finished jobs, batches, commands, outcomes, and what leaders have sent. Appends are staged here.
+        work += self.take_jobs() + self.exchange() + self.apply_assignments() + self.follow(FollowStep::Append);
         // 4. All appends of the turn share one journal commit.
         work += self.submit();
         // 5. A device that completes within the submission (the page cache) is answered in the same turn.
         work += self.take_completions() + self.exchange();
         // 6. Timers come after completions, so that an answer that came in time is not called late.
         self.fire_timers();
-        // 7. All answers of the turn leave together.
-        work += self.send();
+        // 7. All answers of the turn leave together, with the fetches that tell leaders what is durable.
+        work += self.follow(FollowStep::Fetch) + self.send();
         if work > 0 {
             self.context.watchdog.end_step(Step::Net);
         }
@@ -101,30 +100,6 @@ const GAUGES_INTERVAL: Duration = Duration::from_millis(250);
 pub const STOPPED_ANSWERS_FOR: Duration = Duration::from_millis(500);
 
 const TO_CORE_0: &str = "these messages are sent to core 0";
-
-/// What a core is made of.
-pub struct CoreParts<S: Streams, N, O> {
-    pub id: CoreId,
-    pub net: S,
-    pub namespace: N,
-    pub offload: O,
-    /// Receive memory.
-    pub arena: Arena,
-    /// The memory of the log.
-    pub store_arena: Arena,
-    /// The id of the namespace as Kafka's log directory.
-    pub directory: Uuid,
-    pub random: Random,
-    pub store: Store,
-    pub partitions: Partitions,
-    pub sessions: Sessions,
-    pub mesh: Mesh<S::Detached>,
-    /// On core 0 only.
-    pub services: Option<NodeServices>,
-    pub counters: CoreCounters,
-    /// `None` in the simulator.
-    pub clocks: Option<WatchdogClocks>,
-}
 
 /// What is left of the budgets of steps that one turn takes twice.
 #[derive(Clone, Copy, Debug)]
@@ -271,7 +246,9 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             self.runs_again = true;
             return services.on_event(core, event);
         }
-        self.clients.on_event(core, event);
+        if !self.storage.following().takes(core, &event) {
+            self.clients.on_event(core, event);
+        }
     }
 
     fn take_jobs(&mut self) -> usize {
@@ -283,6 +260,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             match (owner, &mut self.services) {
                 (JobOwner::Partitions(id), _) => self.storage.on_job(core.now, id, work),
                 (JobOwner::Sessions(request_id), _) => self.clients.on_job(core, request_id, work),
+                (JobOwner::HostOfLeader(leader), _) => self.storage.following().on_resolved(leader, work),
                 (JobOwner::Cleaner, _) => self.storage.on_cleaner_job(work),
                 (JobOwner::CacheGrowth, _) => {
                     if self.storage.on_cache_job(work, core.mesh.cores()) {
@@ -412,6 +390,11 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             core.watchdog.end_step(Step::Partition);
         }
         count
+    }
+
+    #[inline]
+    fn follow(&mut self, step: FollowStep) -> usize {
+        self.storage.follow(step, &mut self.context, self.clients.view())
     }
 
     fn submit(&mut self) -> usize {
@@ -581,6 +564,11 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         if let Some(services) = &mut self.services {
             services.stop(&mut self.context);
         }
+    }
+
+    /// The logs of this core, which the simulator checks.
+    pub fn store(&self) -> &Store {
+        self.storage.store()
     }
 
     /// For the driver, which puts the core to sleep.

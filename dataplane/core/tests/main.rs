@@ -10,6 +10,7 @@ mod dataplane;
 mod direct_path;
 mod fetch_limits;
 mod first_sequence;
+mod follower;
 mod link;
 #[path = "../../partition/tests/common/node.rs"]
 mod partitions;

@@ -15,6 +15,7 @@
 mod changes;
 mod effects;
 mod fetch;
+mod follower;
 mod leader;
 mod partition_table;
 mod partitions;
@@ -29,4 +30,5 @@ mod transactions;
 pub use changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
 pub use changes::stray_search::{DROPPED_PER_TURN, SEARCHED_PER_TURN, StraySearch};
 pub use effects::{JobId, LeaderMetrics, PartitionCounts, PartitionOutputs, TransactionCounts, TransactionGauges};
+pub use follower::{Cut, FetchPosition, FollowChange, FollowError, FollowedLog};
 pub use partitions::{PartitionOptions, Partitions};

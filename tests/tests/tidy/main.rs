@@ -42,7 +42,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("view", &["base", "settings", "link"]),
     ("session", &["base", "arena", "batch", "wire", "net", "handoff", "view", "settings", "link"]),
     ("partition", &["base", "arena", "batch", "handoff", "mistakes", "settings", "nvme-log"]),
-    ("replication", &["base", "arena", "batch", "mistakes", "wire", "net", "handoff", "view", "settings"]),
+    ("replication", &["base", "wire", "net", "view", "settings", "partition", "nvme-log"]),
     (
         "data-core",
         &[

@@ -1,7 +1,7 @@
 //! The jobs that a core has given to helper threads, and who gets the result of each.
 
 use base::counters::{CoreCounters, Counter, Histogram};
-use base::{IdMap, Monotonic, Work};
+use base::{IdMap, Monotonic, NodeId, Work};
 use handoff::PendingRequestId;
 use offload::{Job, JobClass, JobToken, Offload};
 use partition::JobId;
@@ -16,6 +16,8 @@ pub(crate) enum JobOwner {
     Calibration,
     Cleaner,
     CacheGrowth,
+    /// The lookup of the host name of this broker.
+    HostOfLeader(NodeId),
 }
 
 pub(crate) struct Jobs<O> {
@@ -51,7 +53,9 @@ impl<O: Offload> Jobs<O> {
             let class = match owner {
                 JobOwner::Partitions(_) | JobOwner::Sessions(_) => JobClass::Request,
                 JobOwner::View => JobClass::Image,
-                JobOwner::Calibration | JobOwner::Cleaner | JobOwner::CacheGrowth => JobClass::Background,
+                JobOwner::Calibration | JobOwner::Cleaner | JobOwner::CacheGrowth | JobOwner::HostOfLeader(_) => {
+                    JobClass::Background
+                }
             };
             let token = JobToken(self.next_token);
             if let Err(work) = self.offload.submit(class, token, work) {

@@ -1,6 +1,7 @@
 //! Builds each core on its own thread, from what `start` has prepared.
 
 use crate::clients::port_monitor::PortMonitor;
+use crate::core_parts::CoreParts;
 use crate::driver::clock::{self, WATCHDOG_CLOCKS};
 use crate::driver::{DrivenCore, run_core};
 use crate::mesh::Mesh;
@@ -10,7 +11,7 @@ use crate::startup::listeners::bind_listeners;
 use crate::startup::open::{MIB, Shared, boot_id, map_memory, may_have_lost};
 use crate::startup::options::{DataplaneError, system};
 use crate::startup::ports::CorePorts;
-use crate::turn::{Core, CoreParts};
+use crate::turn::Core;
 use arena::{Arena, ArenaSize};
 use base::counters::CoreCounters;
 use base::limits::INFLATE_BYTES_MAX;

@@ -115,6 +115,7 @@ impl Shared {
     pub(crate) fn store_options(&self) -> StoreOptions {
         let network = &self.options.config.network;
         let retention_interval = self.options.config.broker.typed().log_retention_check_interval_ms.max(1);
+        let watermark_interval = self.options.config.broker.typed().replica_high_watermark_checkpoint_interval_ms;
         StoreOptions {
             durability: self.options.config.data.durability,
             durable_writes: self.prefers_durable_writes && self.device.geometry().durable_writes,
@@ -123,6 +124,7 @@ impl Shared {
             read_cache: self.share(network.read_cache),
             index_cache: self.share(network.index_budget),
             retention_interval: Duration::from_millis(retention_interval as u64),
+            high_watermark_interval: Duration::from_millis(watermark_interval.clamp(1, i32::MAX.into()) as u64),
             bytes_max: self.options.config.data.size.filter(|_| self.device.geometry().grows).unwrap_or(0),
             scrub_interval: self.options.config.data.scrub_interval,
             scrub_bytes_per_second: self.options.config.data.scrub_rate,

@@ -4,6 +4,7 @@ pub(crate) mod assignments_in_progress;
 pub(crate) mod cache_growth;
 pub(crate) mod cleaner_report;
 pub(crate) mod device_requests;
+pub(crate) mod following;
 pub(crate) mod host_memory;
 mod leader_report;
 pub(crate) mod log_event_queue;
@@ -16,6 +17,7 @@ use crate::mesh::message::{CleanerNews, CleanerOrder, ClientsMessage, CoreMessag
 use crate::storage::assignments_in_progress::{AssignmentsInProgress, LocalPartitions};
 use crate::storage::cache_growth::CacheGrowth;
 use crate::storage::cleaner_report::{count_pass, count_survey};
+use crate::storage::following::{FollowStep, Following};
 use crate::storage::leader_report::{count_leaders, log_cut_off};
 use crate::storage::log_event_queue::LogEventQueue;
 use crate::storage::partition_report::PartitionReport;
@@ -34,6 +36,7 @@ use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
 use std::sync::Arc;
 use std::time::Duration;
+use view::View;
 
 /// How long a core still runs after its namespace has failed. In this time it answers waiting requests, tells the
 /// control plane, and withdraws commits that were not flushed.
@@ -45,6 +48,7 @@ pub(crate) struct Storage {
     directory: Uuid,
     store: Store,
     partitions: Partitions,
+    following: Following,
     /// `None` if the caches have fixed sizes.
     cache_growth: Option<CacheGrowth>,
     /// What the store has told and the loop has not handled yet.
@@ -71,6 +75,7 @@ impl Storage {
             directory,
             store,
             partitions,
+            following: Following::default(),
             events: LogEventQueue::default(),
             assignments: None,
             report: None,
@@ -81,6 +86,28 @@ impl Storage {
             stopped_at: None,
             failed: None,
         }
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        &self.store
+    }
+
+    pub(crate) fn following(&mut self) -> &mut Following {
+        &mut self.following
+    }
+
+    /// Returns the work done.
+    #[inline]
+    pub(crate) fn follow(
+        &mut self,
+        step: FollowStep,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        view: &View,
+    ) -> usize {
+        if !self.following.is_active() && !self.partitions.has_follow_changes() {
+            return 0;
+        }
+        self.following.run(step, core, &mut self.partitions, &mut self.store, view)
     }
 
     pub(crate) fn scrub_report_mut(&mut self) -> &mut ScrubReport {
@@ -156,6 +183,7 @@ impl Storage {
             StorageMessage::RefusalsSettled(batches) => self.partitions.on_refusals_settled(&batches),
             StorageMessage::Stop if !self.is_stopping => {
                 self.is_stopping = true;
+                self.following.stop(&mut core.net);
                 self.store.stop();
             }
             StorageMessage::Stop => {}
@@ -235,12 +263,14 @@ impl Storage {
                 page.record(Histogram::Commit, *took + core.watchdog.elapsed());
             }
             LogEvent::ReadDone { result: Err(ReadError::Corrupt), .. } => core.counters.add(Counter::ReadsCorrupt, 1),
+            LogEvent::Room => self.following.on_room(),
             _ => {}
         }
         match event {
             LogEvent::NamespaceStopped { reason } => {
                 tracing::error!(core = core.id.0, %reason, "the namespace stopped; its partitions are offline");
                 core.counters.set(Counter::NamespaceStopped, 1);
+                self.following.stop(&mut core.net);
                 let answers_for =
                     if reason.error() == DeviceError::Gone { GONE_ANSWERS_FOR } else { FAILED_ANSWERS_FOR };
                 self.failed.get_or_insert((core.now.monotonic + answers_for, reason));
@@ -420,11 +450,17 @@ impl Storage {
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         let look = self.cache_growth.as_ref().and_then(CacheGrowth::next_deadline);
-        Monotonic::earliest([self.store.next_deadline(), self.partitions.next_deadline(), look])
+        Monotonic::earliest([
+            self.store.next_deadline(),
+            self.partitions.next_deadline(),
+            self.following.next_deadline(),
+            look,
+        ])
     }
 
     pub(crate) fn set_gauges(&self, counters: &CoreCounters) {
         count_leaders(counters, self.partitions.leader_metrics());
+        self.following.set_gauges(counters);
         let block = base::BLOCK_SIZE as u64;
         let (journal_used, journal) = self.store.journal_use();
         for (gauge, value) in [

@@ -13,6 +13,7 @@ use crate::fetch::FetchRequest;
 use crate::fetch::byte_count::ByteCount;
 use crate::fetch::read_window::WindowRequest;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
+use crate::follower::{FollowChange, FollowedLeaders};
 use crate::leader::held_reads::HeldReads;
 use crate::leader::{Leader, tell_offsets};
 use crate::partition_table::{Partition, PartitionTable};
@@ -59,6 +60,7 @@ pub struct Partitions {
     reads: ReadRequests,
     waiting_fetches: WaitingFetches,
     deletions: Deletions,
+    followed: FollowedLeaders,
     leader: Leader,
     held_reads: HeldReads,
     settings: SettingsUpdates,
@@ -88,6 +90,7 @@ impl Partitions {
             reads: ReadRequests::default(),
             waiting_fetches: WaitingFetches::default(),
             deletions: Deletions::default(),
+            followed: FollowedLeaders::default(),
             leader: Leader::new(&broker),
             held_reads: HeldReads::default(),
             producer_expiry: ProducerExpiry::new(now, &broker, &mut effects),
@@ -367,6 +370,7 @@ impl Partitions {
         self.leader.count_change(replica.assign(store, self.node, self.image, &assignment));
         let change = replica.take_role(store, self.node, &assignment);
         self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, replica);
+        self.followed.on_assigned(store, self.node, replica, &assignment);
         self.leaders = self.leaders + usize::from(replica.leadership().is_leader()) - usize::from(led);
         if store.partition(replica.log()).producers().first_open().is_some() {
             self.appender.transaction_watch.watch(now.monotonic, &mut self.effects, assignment.partition);
@@ -424,6 +428,19 @@ impl Partitions {
     pub fn set_broker_settings(&mut self, broker: BrokerSettings) {
         self.appender.set_verifies(broker.typed().transaction_partition_verification_enable);
         self.settings.set_broker(broker, &self.table, &mut self.effects);
+    }
+
+    pub fn broker_settings(&self) -> &BrokerSettings {
+        self.settings.broker()
+    }
+
+    pub fn has_follow_changes(&self) -> bool {
+        self.followed.has_changes()
+    }
+
+    /// Any input may cause such changes. The caller takes them before it uses a `FollowedLog` again.
+    pub fn take_follow_changes(&mut self) -> Vec<FollowChange> {
+        self.followed.take_changes()
     }
 
     /// Tells the space of the namespace, for DescribeLogDirs.
@@ -530,6 +547,7 @@ impl Partitions {
         self.refuse_all(now, store, token, PartitionError::Unknown);
         if let Some(partition) = self.table.remove(token) {
             self.leaders -= usize::from(partition.replica.leadership().is_leader());
+            self.followed.stop(partition.replica.id());
             self.waiting_fetches.on_partition_removed(partition);
         }
     }

@@ -1,7 +1,6 @@
 //! The log of one core. `Store` composes the components that do the work: it gives each its turn, and hands every
 //! completion to the right one.
 
-mod following;
 mod reading;
 pub mod reindexing;
 
@@ -453,6 +452,34 @@ impl Store {
         self.change(slot, JournalChange::LogStartMoved { to: to.max(log_start) })
     }
 
+    /// The log has other replicas. It keeps in memory what makes a truncation above its high watermark fast.
+    pub fn mark_replicated(&mut self, slot: LogSlot) {
+        self.resources.partitions.get_mut(slot).into_iter().for_each(Partition::mark_replicated);
+    }
+
+    /// Removes all records, producers and leader epochs. The log continues at the offset, which may also lie before its
+    /// start. `LogEvent::LogStartMoved` follows when that is durable.
+    pub fn restart_at(&mut self, slot: LogSlot, at: Offset) -> Result<(), ChangeError> {
+        if !self.resources.partitions.get(slot).ok_or(ChangeError::Unknown)?.may_restart_at(at) {
+            self.resources.backpressure.on_refused();
+            return Err(ChangeError::Pressure);
+        }
+        self.change(slot, JournalChange::Restarted { at })
+    }
+
+    /// Removes the records from an offset on, the batch that contains it, and the leader epochs that start there or later.
+    pub fn truncate(&mut self, now: Now, slot: LogSlot, to: Offset) -> Result<TruncateOutcome, ChangeError> {
+        let Store { resources, reads, truncations, checkpointer, .. } = self;
+        let outcome = truncations.start(slot, to, TruncationTurn::new(now, resources, reads, checkpointer));
+        reads.poll(now, resources);
+        outcome
+    }
+
+    /// Whether a truncation for which `truncate` returned `Reading` is still under way.
+    pub fn is_truncating(&self, slot: LogSlot) -> bool {
+        self.truncations.is_running(slot)
+    }
+
     /// Notes the partition's high watermark. The journal gets it from time to time.
     pub fn record_high_watermark(&mut self, now: Now, slot: LogSlot, offset: Offset) {
         self.high_watermarks.advance(now, slot, offset, &mut self.resources.partitions);
@@ -540,36 +567,5 @@ impl Store {
     /// Sets whether commits are written durably or followed by a flush, whichever the node has measured to be faster.
     pub fn set_durable_writes(&mut self, durable: bool) {
         self.resources.journal.commits_mut().set_durable_writes(durable);
-    }
-
-    pub fn is_open(&self, slot: LogSlot) -> bool {
-        self.resources.partitions.get(slot).is_some()
-    }
-
-    /// Returns the state of an open partition.
-    pub fn partition(&self, slot: LogSlot) -> &Partition {
-        self.resources.partitions.get(slot).expect("a slot is used only while its partition is open")
-    }
-
-    /// The partitions whose records may be lost, and from which offset on.
-    pub fn suspects(&self) -> Vec<(PartitionId, Offset)> {
-        self.resources.partitions.suspects()
-    }
-
-    pub fn find(&self, partition: PartitionId) -> Option<LogSlot> {
-        self.resources.partitions.find(partition)
-    }
-
-    pub fn slots(&self) -> impl Iterator<Item = (LogSlot, PartitionId)> {
-        self.slots_from(None)
-    }
-
-    /// The partitions from a slot on, in an order that does not change while none is created or deleted.
-    pub fn slots_from(&self, first: Option<LogSlot>) -> impl Iterator<Item = (LogSlot, PartitionId)> {
-        self.resources.partitions.iter_from(first).map(|(slot, partition)| (slot, partition.id()))
-    }
-
-    pub fn partition_count(&self) -> usize {
-        self.resources.partitions.len()
     }
 }

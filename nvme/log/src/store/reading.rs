@@ -9,11 +9,42 @@ use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
 use crate::read::read_ahead::ResponseBytes;
 use crate::read::wanted_read::cached_stretch;
 use arena::BufferRef;
-use base::{Now, Offset, WallMillis};
+use base::{Now, Offset, PartitionId, WallMillis};
 use nvme_format::blob::AbortedRange;
 use std::ops::Range;
 
 impl Store {
+    pub fn is_open(&self, slot: LogSlot) -> bool {
+        self.resources.partitions.get(slot).is_some()
+    }
+
+    /// Returns the state of an open partition.
+    pub fn partition(&self, slot: LogSlot) -> &Partition {
+        self.resources.partitions.get(slot).expect("a slot is used only while its partition is open")
+    }
+
+    /// The partitions whose records may be lost, and from which offset on.
+    pub fn suspects(&self) -> Vec<(PartitionId, Offset)> {
+        self.resources.partitions.suspects()
+    }
+
+    pub fn find(&self, partition: PartitionId) -> Option<LogSlot> {
+        self.resources.partitions.find(partition)
+    }
+
+    pub fn slots(&self) -> impl Iterator<Item = (LogSlot, PartitionId)> {
+        self.slots_from(None)
+    }
+
+    /// The partitions from a slot on, in an order that does not change while none is created or deleted.
+    pub fn slots_from(&self, first: Option<LogSlot>) -> impl Iterator<Item = (LogSlot, PartitionId)> {
+        self.resources.partitions.iter_from(first).map(|(slot, partition)| (slot, partition.id()))
+    }
+
+    pub fn partition_count(&self) -> usize {
+        self.resources.partitions.len()
+    }
+
     /// Returns the batches from the one that contains `from`, all below `upper`, of at most `max_bytes`. The first
     /// batch is returned whole, however large it is.
     pub fn locate(&mut self, now: Now, slot: LogSlot, from: Offset, upper: Offset, max_bytes: usize) -> Located {

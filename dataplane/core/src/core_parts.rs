@@ -1,0 +1,35 @@
+//! What a core is made of. The start of the data plane and the simulator each make these parts in their own way.
+
+use crate::driver::watchdog::WatchdogClocks;
+use crate::mesh::Mesh;
+use crate::node::node_services::NodeServices;
+use arena::Arena;
+use base::counters::CoreCounters;
+use base::{CoreId, Random, Uuid};
+use net::Streams;
+use nvme_log::Store;
+use partition::Partitions;
+use session::Sessions;
+
+pub struct CoreParts<S: Streams, N, O> {
+    pub id: CoreId,
+    pub net: S,
+    pub namespace: N,
+    pub offload: O,
+    /// Receive memory.
+    pub arena: Arena,
+    /// The memory of the log.
+    pub store_arena: Arena,
+    /// The id of the namespace as Kafka's log directory.
+    pub directory: Uuid,
+    pub random: Random,
+    pub store: Store,
+    pub partitions: Partitions,
+    pub sessions: Sessions,
+    pub mesh: Mesh<S::Detached>,
+    /// On core 0 only.
+    pub services: Option<NodeServices>,
+    pub counters: CoreCounters,
+    /// `None` in the simulator.
+    pub clocks: Option<WatchdogClocks>,
+}

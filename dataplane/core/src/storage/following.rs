@@ -1,0 +1,100 @@
+//! Joins `replication` to the loop (dataplane/FOLLOWERS.md).
+
+use crate::context::CoreContext;
+use crate::driver::watchdog::Step;
+use crate::mesh::jobs::JobOwner;
+use base::counters::CoreCounters;
+use base::{Call, Monotonic, NodeId, Work};
+use net::{StreamEvent, Streams};
+use nvme_log::Store;
+use offload::Offload;
+use partition::Partitions;
+use replication::{HostLookup, Replication, Turn};
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use view::View;
+
+type Resolved = io::Result<Vec<SocketAddr>>;
+
+/// The two steps of a turn in which a core works as a follower.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FollowStep {
+    /// Append what leaders have sent.
+    Append,
+    /// Ask the leaders for more.
+    Fetch,
+}
+
+#[derive(Default)]
+pub(crate) struct Following {
+    /// `None` until the core follows a partition, so a node without peers pays one comparison for each step.
+    replication: Option<Box<Replication>>,
+    has_stopped: bool,
+}
+
+impl Following {
+    pub(crate) fn is_active(&self) -> bool {
+        self.replication.is_some()
+    }
+
+    /// Returns whether the event is about a connection to a leader.
+    #[inline]
+    pub(crate) fn takes(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, event: &StreamEvent) -> bool {
+        self.replication.as_mut().is_some_and(|it| it.on_event(core.now.monotonic, &mut core.net, event))
+    }
+
+    /// Returns the work done.
+    #[inline(never)]
+    pub(crate) fn run(
+        &mut self,
+        step: FollowStep,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        partitions: &mut Partitions,
+        store: &mut Store,
+        view: &View,
+    ) -> usize {
+        for change in partitions.take_follow_changes().into_iter().filter(|_| !self.has_stopped) {
+            let new = || Box::new(Replication::new(partitions.broker_settings()));
+            self.replication.get_or_insert_with(new).on_change(core.now.monotonic, &mut core.net, change);
+        }
+        let Some(replication) = &mut self.replication else { return 0 };
+        let turn = &mut Turn { now: core.now, net: &mut core.net, store, view, counters: &core.counters };
+        let count = match step {
+            FollowStep::Append => replication.apply_responses(turn),
+            FollowStep::Fetch => replication.send_requests(turn),
+        };
+        while let Some(HostLookup { leader, host, port }) = replication.take_lookup() {
+            let job = Call::<Resolved>::boxed(move || (host, port).to_socket_addrs().map(Vec::from_iter));
+            core.jobs.submit(core.now.monotonic, JobOwner::HostOfLeader(leader), job);
+        }
+        if count > 0 {
+            core.watchdog.end_step(Step::Partition);
+        }
+        count
+    }
+
+    pub(crate) fn on_resolved(&mut self, leader: NodeId, work: Box<dyn Work>) {
+        if let Some(replication) = &mut self.replication {
+            replication.on_resolved(leader, Call::<Resolved>::result(work));
+        }
+    }
+
+    pub(crate) fn on_room(&mut self) {
+        self.replication.iter_mut().for_each(|replication| replication.on_room());
+    }
+
+    /// The store takes no more appends in this run.
+    pub(crate) fn stop(&mut self, net: &mut impl Streams) {
+        self.has_stopped = true;
+        self.replication.take().into_iter().for_each(|replication| replication.stop(net));
+    }
+
+    #[inline]
+    pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
+        self.replication.as_ref()?.next_deadline()
+    }
+
+    pub(crate) fn set_gauges(&self, counters: &CoreCounters) {
+        self.replication.iter().for_each(|replication| replication.set_gauges(counters));
+    }
+}

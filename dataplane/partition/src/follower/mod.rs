@@ -1,0 +1,81 @@
+//! The partitions that this core copies from other brokers (dataplane/FOLLOWERS.md). `Partitions` says which they are.
+//! `dataplane/replication` fetches them, and changes their logs through `FollowedLog`.
+
+mod follow_error;
+mod followed_log;
+
+pub use follow_error::FollowError;
+pub use followed_log::{Cut, FetchPosition, FollowedLog};
+
+use crate::changes::assignments::ReplicaAssignment;
+use crate::replica::Replica;
+use base::{IdMap, LeaderEpoch, NodeId, PartitionId};
+use nvme_log::Store;
+
+/// A change of what this core follows. A new leader epoch is a `Stop` and then a `Start`.
+#[derive(Debug)]
+pub enum FollowChange {
+    Start {
+        leader: NodeId,
+        log: FollowedLog,
+    },
+    /// The `FollowedLog` of this partition must not be used any more.
+    Stop {
+        leader: NodeId,
+        partition: PartitionId,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Leader {
+    node: NodeId,
+    epoch: LeaderEpoch,
+}
+
+/// The leader of each followed partition.
+#[derive(Debug, Default)]
+pub(crate) struct FollowedLeaders {
+    leaders: IdMap<PartitionId, Leader>,
+    changes: Vec<FollowChange>,
+}
+
+impl FollowedLeaders {
+    /// The replica on `node` has taken the role of this assignment.
+    pub(crate) fn on_assigned(
+        &mut self,
+        store: &mut Store,
+        node: NodeId,
+        replica: &Replica,
+        assignment: &ReplicaAssignment,
+    ) {
+        if assignment.replicas.len() > 1 {
+            store.mark_replicated(replica.log());
+        }
+        let leader = assignment.leader.filter(|leader| *leader != node && !replica.has_failed());
+        let leader = leader.map(|node| Leader { node, epoch: assignment.leader_epoch });
+        if self.leaders.get(&replica.id()) == leader.as_ref() {
+            return;
+        }
+        self.stop(replica.id());
+        let Some(leader) = leader else { return };
+        if base::is_internal_topic(replica.topic_name()) {
+            store.mark_internal(replica.log());
+        }
+        self.leaders.insert(replica.id(), leader);
+        self.changes.push(FollowChange::Start { leader: leader.node, log: FollowedLog::new(replica) });
+    }
+
+    pub(crate) fn stop(&mut self, partition: PartitionId) {
+        if let Some(leader) = self.leaders.remove(&partition) {
+            self.changes.push(FollowChange::Stop { leader: leader.node, partition });
+        }
+    }
+
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    pub(crate) fn take_changes(&mut self) -> Vec<FollowChange> {
+        std::mem::take(&mut self.changes)
+    }
+}

@@ -1,0 +1,249 @@
+//! The connection to one leader: it connects, carries one request at a time, and pauses after a failure.
+
+use crate::addresses::{Addresses, HostLookup};
+use crate::options::Options;
+use crate::response_buffer::{FrameError, ResponseBuffer};
+use crate::setback::Trouble;
+use crate::turn::Turn;
+use base::{Monotonic, NodeId};
+use bytes::{Bytes, BytesMut};
+use net::{Close, CloseReason, StreamId, Streams};
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+use wire::{DecodeError, Decoder, ErrorCode, Request, Response};
+
+/// Kafka's number for the security protocol PLAINTEXT.
+const PLAINTEXT: i16 = 0;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConnectionError {
+    #[error("the cluster's metadata has no registration of broker {0}; check the connection to the controller")]
+    Unregistered(NodeId),
+    #[error("it has no PLAINTEXT listener named {0}; give all brokers the same inter.broker.listener.name")]
+    NoListener(String),
+    #[error("{0}; check that the broker runs, and that this host can reach its advertised listener")]
+    Network(io::Error),
+    #[error("it has not answered within replica.socket.timeout.ms; check the broker and the network")]
+    TimedOut,
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error("its response is malformed ({0}); check that a Kafka broker listens there")]
+    Malformed(#[from] DecodeError),
+    #[error("it refuses the request with {}; look at its log", ErrorCode::name_of(*.0))]
+    Refused(i16),
+}
+
+enum State {
+    Closed {
+        retry_at: Monotonic,
+    },
+    /// The lookup stays here until the core takes it.
+    Resolving(Option<HostLookup>),
+    Open(StreamId),
+}
+
+pub(crate) struct Connection {
+    leader: NodeId,
+    options: Rc<Options>,
+    state: State,
+    addresses: Addresses,
+    request: BytesMut,
+    /// Of the last request.
+    correlation_id: i32,
+    version: i16,
+    /// When the request in flight fails, unless more of its response arrives.
+    times_out_at: Option<Monotonic>,
+    buffer: ResponseBuffer,
+    response: Option<Bytes>,
+    /// What an event has reported, until `check` returns it.
+    error: Option<ConnectionError>,
+    trouble: Option<Trouble>,
+}
+
+impl Connection {
+    pub(crate) fn new(leader: NodeId, options: Rc<Options>) -> Connection {
+        Connection {
+            leader,
+            options,
+            state: State::Closed { retry_at: Monotonic::ZERO },
+            addresses: Addresses::default(),
+            request: BytesMut::new(),
+            correlation_id: 0,
+            version: 0,
+            times_out_at: None,
+            buffer: ResponseBuffer::default(),
+            response: None,
+            error: None,
+            trouble: None,
+        }
+    }
+
+    pub(crate) fn stream(&self) -> Option<StreamId> {
+        if let State::Open(stream) = self.state { Some(stream) } else { None }
+    }
+
+    /// When `open` can succeed. `None` while a helper thread resolves the name.
+    pub(crate) fn usable_at(&self) -> Option<Monotonic> {
+        match self.state {
+            State::Closed { retry_at } => Some(retry_at),
+            State::Resolving(_) => None,
+            State::Open(_) => Some(Monotonic::ZERO),
+        }
+    }
+
+    pub(crate) fn times_out_at(&self) -> Option<Monotonic> {
+        self.times_out_at
+    }
+
+    /// Whether a request is in flight, and no byte of its response has arrived.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        self.times_out_at.is_some() && self.buffer.is_empty()
+    }
+
+    pub(crate) fn has_trouble(&self) -> bool {
+        self.trouble.is_some()
+    }
+
+    /// Connects if that is needed and due. Returns whether `send` may follow.
+    pub(crate) fn open(&mut self, turn: &mut Turn<'_, impl Streams>) -> Result<bool, ConnectionError> {
+        if matches!(self.state, State::Closed { retry_at } if retry_at <= turn.now.monotonic) {
+            let broker = turn.view.broker(self.leader).ok_or(ConnectionError::Unregistered(self.leader))?;
+            let wanted = &self.options.listener;
+            let listener = broker.listeners.iter().find(|(name, ..)| name.eq_ignore_ascii_case(wanted));
+            let Some((_, host, port, PLAINTEXT)) = listener else {
+                return Err(ConnectionError::NoListener(wanted.clone()));
+            };
+            let advertised = HostLookup { leader: self.leader, host: host.clone(), port: *port };
+            self.state = match self.addresses.choose(&advertised) {
+                Some(address) => {
+                    let stream = turn.net.connect(address, self.options.receive_buffer);
+                    State::Open(stream.map_err(ConnectionError::Network)?)
+                }
+                None => State::Resolving(Some(advertised)),
+            };
+        }
+        Ok(self.stream().is_some())
+    }
+
+    pub(crate) fn take_lookup(&mut self) -> Option<HostLookup> {
+        if let State::Resolving(lookup) = &mut self.state { lookup.take() } else { None }
+    }
+
+    pub(crate) fn on_resolved(&mut self, result: io::Result<Vec<SocketAddr>>) {
+        debug_assert!(matches!(self.state, State::Resolving(None)));
+        self.state = State::Closed { retry_at: Monotonic::ZERO };
+        match result {
+            Ok(addresses) if !addresses.is_empty() => self.addresses.on_resolved(addresses),
+            Ok(_) => self.error = Some(ConnectionError::Network(io::ErrorKind::AddrNotAvailable.into())),
+            Err(error) => self.error = Some(ConnectionError::Network(error)),
+        }
+    }
+
+    /// Sends a request that the leader may hold back for `wait`.
+    pub(crate) fn send(
+        &mut self,
+        turn: &mut Turn<'_, impl Streams>,
+        version: i16,
+        body: &impl Request,
+        wait: Duration,
+    ) {
+        debug_assert!(self.times_out_at.is_none() && self.response.is_none(), "one request at a time");
+        self.correlation_id = self.correlation_id.checked_add(1).unwrap_or(0);
+        self.version = version;
+        self.times_out_at = Some(turn.now.monotonic + wait + self.options.socket_timeout);
+        self.request.clear();
+        wire::encode_request(&mut self.request, version, self.correlation_id, Some(&self.options.client_id), body)
+            .expect("a request has only fields of its version");
+        turn.net.send_copied(self.stream().expect("`open` has succeeded"), &self.request);
+    }
+
+    pub(crate) fn on_readable(&mut self, now: Monotonic, net: &mut impl Streams, stream: StreamId) {
+        if self.times_out_at.is_none() || self.error.is_some() {
+            if net.receive(stream, &mut [0]) > 0 {
+                self.error.get_or_insert(FrameError::Unasked.into());
+            }
+            return;
+        }
+        let count = net.receive(stream, self.buffer.room());
+        match self.buffer.on_received(count, self.options.frame_bytes_max) {
+            Ok(None) if count == 0 => {}
+            Ok(None) => self.times_out_at = Some(now + self.options.socket_timeout),
+            Ok(response) => {
+                self.response = response;
+                self.times_out_at = None;
+            }
+            Err(error) => self.error = Some(error.into()),
+        }
+    }
+
+    pub(crate) fn on_closed(&mut self, reason: CloseReason) {
+        let error = match reason {
+            CloseReason::Failed(Some(number)) => io::Error::from_raw_os_error(number),
+            CloseReason::TimedOut => io::ErrorKind::TimedOut.into(),
+            _ => io::ErrorKind::ConnectionReset.into(),
+        };
+        self.error.get_or_insert(ConnectionError::Network(error));
+    }
+
+    /// Returns the reason if the connection has failed. `fail` has to follow.
+    pub(crate) fn check(&mut self, now: Monotonic) -> Result<(), ConnectionError> {
+        if self.times_out_at.is_some_and(|at| at <= now) {
+            return Err(ConnectionError::TimedOut);
+        }
+        self.error.take().map_or(Ok(()), Err)
+    }
+
+    /// The response to the last request, once it is complete. Its records share the memory of the connection.
+    pub(crate) fn take_response<R: Response>(&mut self) -> Result<Option<R>, ConnectionError> {
+        let Some(frame) = self.response.take() else { return Ok(None) };
+        let mut decoder = Decoder::shared(&frame);
+        if wire::read_response_header(&mut decoder, R::API, self.version)? != self.correlation_id {
+            return Err(FrameError::Unasked.into());
+        }
+        Ok(Some(R::decode(&mut decoder, self.version)?))
+    }
+
+    /// The leader has served a request.
+    pub(crate) fn on_served(&mut self) {
+        if self.trouble.take().is_some_and(|trouble| trouble.is_logged()) {
+            tracing::info!(leader = self.leader.0, "fetching from the leader again");
+        }
+    }
+
+    pub(crate) fn fail(&mut self, now: Monotonic, net: &mut impl Streams, error: &ConnectionError) {
+        self.close(net);
+        let trouble = self.trouble.get_or_insert(Trouble::new(now));
+        if trouble.takes_warning(now) || (matches!(error, ConnectionError::TimedOut) && !trouble.is_logged()) {
+            let address = self.addresses.describe();
+            tracing::warn!(leader = self.leader.0, address, "cannot fetch from the leader: {error}");
+        }
+        if !self.addresses.on_failed()
+            && let State::Closed { retry_at } = &mut self.state
+        {
+            *retry_at = now + trouble.growing_pause(now, self.options.backoff);
+        }
+    }
+
+    /// Drops the request in flight, and frees the memory. The next `open` connects at once.
+    pub(crate) fn close(&mut self, net: &mut impl Streams) {
+        if let Some(stream) = self.stream() {
+            net.close(stream, Close::Now);
+            self.state = State::Closed { retry_at: Monotonic::ZERO };
+        }
+        self.times_out_at = None;
+        self.request = BytesMut::new();
+        self.buffer = ResponseBuffer::default();
+        self.response = None;
+        self.error = None;
+    }
+
+    /// The broker was elected for a partition, so earlier failures no longer tell whether it runs.
+    pub(crate) fn forget_trouble(&mut self) {
+        self.trouble = None;
+        if let State::Closed { retry_at } = &mut self.state {
+            *retry_at = Monotonic::ZERO;
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! The rounds with one leader: send a Fetch, append its answers, wait until they are durable, and send the next.
+
+use crate::connection::{Connection, ConnectionError};
+use crate::followed_partitions::{Applied, FollowedPartitions};
+use crate::options::Options;
+use crate::requests::{LIST_OFFSETS_VERSION, fetch_request, fetch_version};
+use crate::turn::{Budget, Turn};
+use base::counters::Counter;
+use base::{Monotonic, NodeId, PartitionId, PartitionIndex, TopicId};
+use net::Streams;
+use partition::{FollowError, FollowedLog};
+use std::rc::Rc;
+use std::time::Duration;
+use wire::ErrorCode;
+use wire::messages::FetchResponse;
+use wire::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+
+/// How long a new partition waits for a Fetch that the leader holds back. The protocol cannot cancel a request, so the
+/// follower then opens a new connection.
+const NEW_PARTITION_WAITS: Duration = Duration::from_millis(5);
+/// New partitions come in bursts. For this long after one, a Fetch waits so briefly that it need not be given up.
+const BURST_TIME: Duration = Duration::from_millis(100);
+/// A partition for which the store has no room holds up the rest of a response for this long.
+const PRESSURE_WAIT_MAX: Duration = Duration::from_millis(100);
+
+enum Round {
+    /// No request is in flight. The next one leaves when the logs are durable.
+    Settling,
+    Fetching {
+        wait: Duration,
+        gives_up_at: Option<Monotonic>,
+    },
+    ListingOffsets {
+        asked: Vec<PartitionId>,
+    },
+    Applying(Answers),
+}
+
+/// What is left of a Fetch response.
+struct Answers {
+    topics: Vec<FetchableTopicResponse>,
+    /// The indexes of the next answer.
+    topic: usize,
+    partition: usize,
+    /// The store has refused the next batch. At this time its partition is paused.
+    gives_up_at: Option<Monotonic>,
+    waits_for_room: bool,
+}
+
+impl Answers {
+    fn new(topics: Vec<FetchableTopicResponse>) -> Answers {
+        Answers { topics, topic: 0, partition: 0, gives_up_at: None, waits_for_room: false }
+    }
+
+    fn first(&mut self) -> Option<(PartitionId, &mut PartitionData)> {
+        while self.partition == self.topics.get(self.topic)?.partitions.len() {
+            self.topic += 1;
+            self.partition = 0;
+        }
+        let topic = &mut self.topics[self.topic];
+        let answer = &mut topic.partitions[self.partition];
+        Some((PartitionId { topic: TopicId(topic.topic_id), index: PartitionIndex(answer.partition_index) }, answer))
+    }
+
+    fn continues_at(&self) -> Monotonic {
+        self.gives_up_at.filter(|_| self.waits_for_room).unwrap_or(Monotonic::ZERO)
+    }
+
+    /// Returns whether all answers are applied.
+    fn apply<S>(&mut self, turn: &mut Turn<'_, S>, partitions: &mut FollowedPartitions, budget: &mut Budget) -> bool {
+        let now = turn.now.monotonic;
+        while !budget.is_spent() && self.continues_at() <= now {
+            let Some((id, answer)) = self.first() else { return true };
+            let before = budget.items();
+            let applied = partitions.apply(turn, id, answer, budget);
+            if budget.items() > before {
+                self.gives_up_at = None;
+            }
+            match applied {
+                Applied::All => {}
+                Applied::Partly => break,
+                Applied::UntilPressure if now < *self.gives_up_at.get_or_insert(now + PRESSURE_WAIT_MAX) => {
+                    self.waits_for_room = true;
+                    break;
+                }
+                Applied::UntilPressure => partitions.pause(now, id, FollowError::Pressure.into()),
+            }
+            budget.spend(0);
+            self.gives_up_at = None;
+            self.partition += 1;
+        }
+        false
+    }
+}
+
+pub(crate) struct Fetcher {
+    leader: NodeId,
+    options: Rc<Options>,
+    connection: Connection,
+    partitions: FollowedPartitions,
+    round: Round,
+    burst_ends_at: Monotonic,
+}
+
+impl Fetcher {
+    pub(crate) fn new(leader: NodeId, options: &Rc<Options>) -> Fetcher {
+        Fetcher {
+            leader,
+            options: Rc::clone(options),
+            connection: Connection::new(leader, Rc::clone(options)),
+            partitions: FollowedPartitions::new(leader, Rc::clone(options)),
+            round: Round::Settling,
+            burst_ends_at: Monotonic::ZERO,
+        }
+    }
+
+    pub(crate) fn leader(&self) -> NodeId {
+        self.leader
+    }
+
+    pub(crate) fn connection(&mut self) -> &mut Connection {
+        &mut self.connection
+    }
+
+    pub(crate) fn partitions(&self) -> &FollowedPartitions {
+        &self.partitions
+    }
+
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.partitions.count() > 0 && self.connection.has_trouble()
+    }
+
+    pub(crate) fn follow(&mut self, now: Monotonic, log: FollowedLog) {
+        self.partitions.add(log);
+        self.connection.forget_trouble();
+        self.burst_ends_at = now + BURST_TIME;
+        if let Round::Fetching { wait, gives_up_at } = &mut self.round
+            && *wait > NEW_PARTITION_WAITS
+        {
+            gives_up_at.get_or_insert(now + NEW_PARTITION_WAITS);
+        }
+    }
+
+    pub(crate) fn unfollow(&mut self, net: &mut impl Streams, partition: PartitionId) {
+        self.partitions.remove(partition);
+        if self.partitions.count() == 0 {
+            self.disconnect(net);
+        }
+    }
+
+    pub(crate) fn on_room(&mut self) {
+        if let Round::Applying(answers) = &mut self.round {
+            answers.waits_for_room = false;
+        }
+    }
+
+    /// Appends what the leader has sent. Called before the turn's journal commit is submitted.
+    pub(crate) fn apply_response(&mut self, turn: &mut Turn<'_, impl Streams>, budget: &mut Budget) {
+        if let Err(error) = self.take_response(turn) {
+            self.fail(turn, &error);
+        }
+        if let Round::Applying(answers) = &mut self.round
+            && answers.apply(turn, &mut self.partitions, budget)
+        {
+            self.round = Round::Settling;
+        }
+    }
+
+    fn take_response(&mut self, turn: &mut Turn<'_, impl Streams>) -> Result<(), ConnectionError> {
+        match &mut self.round {
+            Round::Fetching { gives_up_at, .. } => {
+                if let Some(response) = self.connection.take_response()? {
+                    self.on_fetched(response)?;
+                } else if gives_up_at.take_if(|at| *at <= turn.now.monotonic).is_some()
+                    && self.connection.is_unanswered()
+                {
+                    self.disconnect(turn.net);
+                }
+            }
+            Round::ListingOffsets { asked } => {
+                if let Some(response) = self.connection.take_response()? {
+                    self.partitions.on_offsets(turn, asked, &response);
+                    self.round = Round::Settling;
+                }
+            }
+            Round::Settling | Round::Applying(_) => {}
+        }
+        self.connection.check(turn.now.monotonic)
+    }
+
+    fn on_fetched(&mut self, response: FetchResponse) -> Result<(), ConnectionError> {
+        let session = self.partitions.session();
+        self.round = Round::Settling;
+        match ErrorCode::from_code(response.error_code) {
+            Some(ErrorCode::None) => {
+                session.on_response(response.session_id);
+                self.connection.on_served();
+                self.round = Round::Applying(Answers::new(response.responses));
+            }
+            // The same request would fail again, so it has to pause.
+            _ if session.is_full() => return Err(ConnectionError::Refused(response.error_code)),
+            Some(ErrorCode::FetchSessionIdNotFound) => session.on_evicted(),
+            _ => session.restart(),
+        }
+        Ok(())
+    }
+
+    /// Sends the next request if the logs are durable. Called after the turn has taken the device's completions.
+    pub(crate) fn send_request(&mut self, turn: &mut Turn<'_, impl Streams>, budget: &mut Budget) {
+        if !matches!(self.round, Round::Settling) {
+            return;
+        }
+        self.partitions.settle(turn, budget);
+        if self.partitions.has_request()
+            && let Err(error) = self.connect_and_send(turn)
+        {
+            self.fail(turn, &error);
+        }
+    }
+
+    fn connect_and_send(&mut self, turn: &mut Turn<'_, impl Streams>) -> Result<(), ConnectionError> {
+        if !self.connection.open(turn)? {
+            return Ok(());
+        }
+        if let Some((request, asked)) = self.partitions.offsets_request() {
+            self.connection.send(turn, LIST_OFFSETS_VERSION, &request, Duration::ZERO);
+            self.round = Round::ListingOffsets { asked };
+            return Ok(());
+        }
+        let node = self.options.node;
+        let broker_epoch = turn.view.broker(node).ok_or(ConnectionError::Unregistered(node))?.epoch;
+        let version = fetch_version(turn.view);
+        let session = self.partitions.session().next_request();
+        let wait = self.longest_wait(turn.now.monotonic);
+        self.connection.send(turn, version, &fetch_request(&self.options, version, broker_epoch, wait, session), wait);
+        turn.counters.add(Counter::FollowerFetches, 1);
+        self.round = Round::Fetching { wait, gives_up_at: None };
+        Ok(())
+    }
+
+    /// How long the leader may hold back a Fetch without delaying a partition that is not in it.
+    fn longest_wait(&mut self, now: Monotonic) -> Duration {
+        if self.partitions.session().has_changes() {
+            return Duration::ZERO;
+        }
+        let until_retry = self.partitions.next_retry().map_or(Duration::MAX, |at| at.since(now));
+        let in_burst = if now < self.burst_ends_at { NEW_PARTITION_WAITS } else { Duration::MAX };
+        self.options.wait_max.min(until_retry).min(in_burst)
+    }
+
+    fn fail(&mut self, turn: &mut Turn<'_, impl Streams>, error: &ConnectionError) {
+        self.disconnect(turn.net);
+        self.connection.fail(turn.now.monotonic, turn.net, error);
+    }
+
+    /// Gives up the request in flight. A response that has arrived is still applied.
+    pub(crate) fn disconnect(&mut self, net: &mut impl Streams) {
+        self.connection.close(net);
+        self.partitions.session().restart();
+        if !matches!(self.round, Round::Applying(_)) {
+            self.round = Round::Settling;
+        }
+    }
+
+    /// When there is work though neither the leader nor the device answers.
+    pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
+        match &self.round {
+            Round::Settling => {
+                let sends_at = self.connection.usable_at().filter(|_| self.partitions.has_request());
+                Monotonic::earliest([sends_at, self.partitions.next_retry()])
+            }
+            Round::Fetching { gives_up_at, .. } => Monotonic::earliest([*gives_up_at, self.connection.times_out_at()]),
+            Round::ListingOffsets { .. } => self.connection.times_out_at(),
+            Round::Applying(answers) => Some(answers.continues_at()),
+        }
+    }
+}

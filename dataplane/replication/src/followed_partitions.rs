@@ -1,0 +1,344 @@
+//! The partitions that a core follows from one leader, and what the leader's answers do to them.
+//!
+//! A partition is in the fetch session, or paused after a setback, or out of range. No step visits a partition that has
+//! not changed.
+
+use crate::fetch_session::FetchSession;
+use crate::options::Options;
+use crate::requests::{LogBound, list_offsets_request};
+use crate::setback::{Setback, Trouble};
+use crate::turn::{Budget, Turn};
+use base::counters::{CoreCounters, Counter};
+use base::{IdMap, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, RepeatedEvents};
+use bytes::Buf;
+use partition::{Cut, FollowError, FollowedLog};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use wire::ErrorCode;
+use wire::messages::fetch_response::PartitionData;
+use wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
+
+/// Partitions of one ListOffsets request. Its response is applied in one turn.
+const QUESTIONS_MAX: usize = 128;
+/// What a truncation takes from the budget of a turn, in bytes. It looks at the batches before the cut.
+const CUT_WEIGHT: usize = 32 << 10;
+
+struct Followed {
+    log: FollowedLog,
+    paused_until: Option<Monotonic>,
+    /// Set from a setback until an answer is stored.
+    trouble: Option<Trouble>,
+}
+
+/// How far the answer for a partition was applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Applied {
+    All,
+    /// The budget of the turn is spent.
+    Partly,
+    /// The store has no room for the next batch.
+    UntilPressure,
+}
+
+pub(crate) struct FollowedPartitions {
+    leader: NodeId,
+    options: Rc<Options>,
+    all: IdMap<PartitionId, Followed>,
+    session: FetchSession,
+    /// Partitions whose position the session has to learn before the next Fetch.
+    unsettled: Vec<PartitionId>,
+    /// Those of them that were not durable when they were looked at.
+    not_durable: Vec<PartitionId>,
+    paused: BTreeSet<(Monotonic, PartitionId)>,
+    out_of_range: BTreeMap<PartitionId, LogBound>,
+    failed: BTreeSet<PartitionId>,
+    /// The lag of each partition that has one.
+    lags: BTreeMap<PartitionId, u64>,
+    /// A leader often gives one error for all its partitions. Only the first is logged.
+    warnings: RepeatedEvents<Setback>,
+}
+
+impl FollowedPartitions {
+    pub(crate) fn new(leader: NodeId, options: Rc<Options>) -> FollowedPartitions {
+        FollowedPartitions {
+            leader,
+            options,
+            all: IdMap::default(),
+            session: FetchSession::default(),
+            unsettled: Vec::new(),
+            not_durable: Vec::new(),
+            paused: BTreeSet::new(),
+            out_of_range: BTreeMap::new(),
+            failed: BTreeSet::new(),
+            lags: BTreeMap::new(),
+            warnings: RepeatedEvents::default(),
+        }
+    }
+
+    pub(crate) fn add(&mut self, log: FollowedLog) {
+        self.unsettled.push(log.id());
+        let former = self.all.insert(log.id(), Followed { log, paused_until: None, trouble: None });
+        debug_assert!(former.is_none(), "a partition is followed under one epoch at a time");
+    }
+
+    pub(crate) fn remove(&mut self, id: PartitionId) {
+        if let Some(until) = self.all.remove(&id).and_then(|followed| followed.paused_until) {
+            self.paused.remove(&(until, id));
+        }
+        self.session.remove(id);
+        self.out_of_range.remove(&id);
+        self.failed.remove(&id);
+        self.lags.remove(&id);
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(crate) fn failed_count(&self) -> usize {
+        self.failed.len()
+    }
+
+    pub(crate) fn lag_max(&self) -> u64 {
+        self.lags.values().copied().max().unwrap_or(0)
+    }
+
+    pub(crate) fn session(&mut self) -> &mut FetchSession {
+        &mut self.session
+    }
+
+    /// When the first pause ends.
+    pub(crate) fn next_retry(&self) -> Option<Monotonic> {
+        self.paused.first().map(|(until, _)| *until)
+    }
+
+    /// Whether a request can be sent: there is something to ask, and all positions are durable.
+    pub(crate) fn has_request(&self) -> bool {
+        let is_settled = self.unsettled.is_empty() && self.not_durable.is_empty();
+        is_settled && !(self.session.is_empty() && self.out_of_range.is_empty())
+    }
+
+    /// Ends the pauses that are over, and gives the session the positions that have become durable.
+    pub(crate) fn settle<S>(&mut self, turn: &mut Turn<'_, S>, budget: &mut Budget) {
+        while self.next_retry().is_some_and(|at| at <= turn.now.monotonic)
+            && let Some((_, id)) = self.paused.pop_first()
+        {
+            self.all.get_mut(&id).expect("`remove` ends a pause").paused_until = None;
+            self.unsettled.push(id);
+        }
+        // Each partition is looked at once without waiting, so that the new log starts of all share one journal commit.
+        while !budget.is_spent()
+            && let Some(id) = self.unsettled.pop()
+        {
+            budget.spend(0);
+            if !self.settle_one(turn, id) {
+                self.not_durable.push(id);
+            }
+        }
+        while !budget.is_spent()
+            && let Some(&id) = self.not_durable.last()
+            && self.settle_one(turn, id)
+        {
+            budget.spend(0);
+            self.not_durable.pop();
+        }
+    }
+
+    /// Returns false if the partition is not durable yet.
+    fn settle_one<S>(&mut self, turn: &mut Turn<'_, S>, id: PartitionId) -> bool {
+        let followed = self.all.get_mut(&id).filter(|followed| followed.paused_until.is_none());
+        let Some(followed) = followed.filter(|_| !self.out_of_range.contains_key(&id)) else { return true };
+        match followed.log.settle(turn.now, turn.store) {
+            Ok(None) => return false,
+            Ok(Some(position)) => self.session.set(id, position),
+            Err(error) => self.pause(turn.now.monotonic, id, error.into()),
+        }
+        true
+    }
+
+    /// Applies what a Fetch response says about a partition. The appended batches are taken out of `answer`.
+    pub(crate) fn apply<S>(
+        &mut self,
+        turn: &mut Turn<'_, S>,
+        id: PartitionId,
+        answer: &mut PartitionData,
+        budget: &mut Budget,
+    ) -> Applied {
+        let Some(followed) = self.all.get_mut(&id).filter(|_| self.session.expects(id)) else { return Applied::All };
+        let diverging = &answer.diverging_epoch;
+        if answer.error_code == ErrorCode::OffsetOutOfRange.code() {
+            self.session.remove(id);
+            self.out_of_range.insert(id, LogBound::Start);
+        } else if answer.error_code != ErrorCode::None.code() {
+            self.pause(turn.now.monotonic, id, Setback::Leader(answer.error_code));
+        } else if diverging.epoch >= 0 {
+            let leader_end = Offset(diverging.end_offset);
+            let cut = followed.log.on_diverging(turn.now, turn.store, LeaderEpoch(diverging.epoch), leader_end);
+            budget.spend(CUT_WEIGHT);
+            self.on_cut(turn, id, cut);
+        } else {
+            if answer.records.as_ref().is_some_and(|records| !records.is_empty()) {
+                self.session.on_records(id);
+            }
+            let appended = append(turn, &mut followed.log, answer, budget);
+            match followed.log.lag(turn.store) {
+                0 => self.lags.remove(&id),
+                lag => self.lags.insert(id, lag),
+            };
+            match appended {
+                Ok(Applied::All) => {
+                    if followed.trouble.take().is_some() && self.failed.remove(&id) {
+                        let topic = followed.log.topic_name();
+                        tracing::info!(topic, partition = id.index.0, "the replica follows its leader again");
+                    }
+                    self.unsettled.push(id);
+                }
+                Ok(unfinished) => return unfinished,
+                Err(error) => self.pause(turn.now.monotonic, id, error.into()),
+            }
+        }
+        Applied::All
+    }
+
+    fn on_cut<S>(&mut self, turn: &mut Turn<'_, S>, id: PartitionId, cut: Result<Cut, FollowError>) {
+        match cut {
+            Ok(cut) => {
+                report_cut(turn.counters, self.leader, &self.all[&id].log, cut);
+                self.session.remove(id);
+                self.unsettled.push(id);
+            }
+            Err(error) => self.pause(turn.now.monotonic, id, error.into()),
+        }
+    }
+
+    /// Takes a partition out of the session for a while, so that the others go on.
+    pub(crate) fn pause(&mut self, now: Monotonic, id: PartitionId, setback: Setback) {
+        let followed = self.all.get_mut(&id).expect("only a followed partition has a setback");
+        debug_assert!(followed.paused_until.is_none());
+        let trouble = followed.trouble.get_or_insert(Trouble::new(now));
+        let until = now + setback.pause(now, trouble, self.options.backoff);
+        let warns = match setback.is_failure() {
+            true => self.failed.insert(id),
+            false => trouble.takes_warning(now) && self.warnings.begins(now, setback.clone()),
+        };
+        if warns {
+            let topic = followed.log.topic_name();
+            tracing::warn!(
+                topic,
+                partition = id.index.0,
+                leader = self.leader.0,
+                "the replica falls behind: {setback}"
+            );
+        }
+        followed.paused_until = Some(until);
+        self.paused.insert((until, id));
+        self.session.remove(id);
+    }
+
+    /// The request that finds out why partitions are out of range, with those partitions.
+    pub(crate) fn offsets_request(&self) -> Option<(ListOffsetsRequest, Vec<PartitionId>)> {
+        if self.out_of_range.is_empty() {
+            return None;
+        }
+        let asked: Vec<_> = self.out_of_range.keys().take(QUESTIONS_MAX).copied().collect();
+        let questions = asked.iter().map(|id| (&self.all[id].log, self.out_of_range[id]));
+        Some((list_offsets_request(self.options.node, questions), asked))
+    }
+
+    pub(crate) fn on_offsets<S>(
+        &mut self,
+        turn: &mut Turn<'_, S>,
+        asked: &[PartitionId],
+        response: &ListOffsetsResponse,
+    ) {
+        let now = turn.now;
+        for &id in asked {
+            let Some(bound) = self.out_of_range.remove(&id) else { continue };
+            let log = &mut self.all.get_mut(&id).expect("`remove` ends a question").log;
+            let cut = match (offset_in(response, log), bound) {
+                (Ok(start), LogBound::Start) => log.on_leader_start(turn.store, start),
+                (Ok(end), LogBound::End) => log.on_leader_end(now, turn.store, end),
+                (Err(setback), _) => {
+                    self.pause(now.monotonic, id, setback);
+                    continue;
+                }
+            };
+            match (cut.transpose(), bound) {
+                (Some(cut), _) => self.on_cut(turn, id, cut),
+                (None, LogBound::Start) => drop(self.out_of_range.insert(id, LogBound::End)),
+                // The leader's log has grown past the fetch offset meanwhile.
+                (None, LogBound::End) => {
+                    self.pause(now.monotonic, id, Setback::Leader(ErrorCode::OffsetOutOfRange.code()));
+                }
+            }
+        }
+    }
+}
+
+fn append<S>(
+    turn: &mut Turn<'_, S>,
+    log: &mut FollowedLog,
+    answer: &mut PartitionData,
+    budget: &mut Budget,
+) -> Result<Applied, FollowError> {
+    log.on_accepted(Offset(answer.high_watermark), Offset(answer.log_start_offset));
+    let Some(records) = &mut answer.records else { return Ok(Applied::All) };
+    while !records.is_empty() {
+        if budget.is_spent() {
+            return Ok(Applied::Partly);
+        }
+        let size = match log.append(turn.now, turn.store, records) {
+            Ok(Some(size)) => size,
+            Ok(None) => break,
+            Err(FollowError::Pressure) => return Ok(Applied::UntilPressure),
+            Err(error) => return Err(error),
+        };
+        records.advance(size);
+        budget.spend(size);
+        turn.counters.add(Counter::FollowerBytes, size as u64);
+    }
+    Ok(Applied::All)
+}
+
+fn offset_in(response: &ListOffsetsResponse, log: &FollowedLog) -> Result<Offset, Setback> {
+    let topics = response.topics.iter().filter(|topic| &*topic.name == log.topic_name());
+    match topics.flat_map(|topic| &topic.partitions).find(|answer| answer.partition_index == log.id().index.0) {
+        Some(answer) if answer.error_code != ErrorCode::None.code() => Err(Setback::Leader(answer.error_code)),
+        Some(answer) if (0..i64::MAX).contains(&answer.offset) => Ok(Offset(answer.offset)),
+        _ => Err(FollowError::Unfitting.into()),
+    }
+}
+
+fn report_cut(counters: &CoreCounters, leader: NodeId, log: &FollowedLog, cut: Cut) {
+    let topic = log.topic_name();
+    let partition = log.id().index.0;
+    let leader = leader.0;
+    match cut {
+        Cut::EmptyEpoch => counters.add(Counter::FollowerEmptyEpochs, 1),
+        Cut::Records { to, former_end, were_committed } => {
+            counters.add(Counter::FollowerTruncations, 1);
+            let offsets = to.0..former_end.0;
+            if were_committed {
+                tracing::warn!(
+                    topic,
+                    partition,
+                    leader,
+                    ?offsets,
+                    "removing committed records that the leader does not have; this follows an unclean election"
+                );
+            } else {
+                tracing::info!(topic, partition, leader, ?offsets, "removing records that the leader does not have");
+            }
+        }
+        Cut::Everything { at } => {
+            counters.add(Counter::FollowerRestarts, 1);
+            tracing::info!(
+                topic,
+                partition,
+                leader,
+                at = at.0,
+                "emptied the replica: the leader has none of its records"
+            );
+        }
+    }
+}
