@@ -11,6 +11,7 @@ pub mod applications;
 pub mod cases;
 #[cfg(test)]
 mod ci_skips;
+pub mod cluster;
 mod compacted;
 pub mod crash;
 pub mod differential;

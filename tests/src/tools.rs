@@ -89,8 +89,12 @@ pub(crate) fn need(finished: FinishedProcess, what: &str) -> Result<FinishedProc
 }
 
 fn create(context: &CaseContext<'_>, topic: &str, partitions: u32) -> Result<()> {
-    let count = partitions.to_string();
-    let words = ["--create", "--topic", topic, "--partitions", &count];
+    let brokers: Vec<String> = topics::broker_ids(&mut context.raw())?.iter().map(i32::to_string).collect();
+    let (option, value) = match brokers.len() {
+        1 => ("--partitions", partitions.to_string()),
+        _ => ("--replica-assignment", vec![brokers.join(":"); partitions as usize].join(",")),
+    };
+    let words = ["--create", "--topic", topic, option, &value];
     need(tool(context, TOPICS, &words, "")?, "kafka-topics --create")?;
     told_of(context, topic, partitions as i32)
 }

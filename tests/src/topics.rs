@@ -6,12 +6,28 @@ use base::Uuid;
 use perf::topics::creation;
 use serde_json::Value;
 use std::time::Duration;
+use wire::messages::MetadataRequest;
+use wire::messages::create_topics_request::CreatableReplicaAssignment;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Creates a topic and waits until every partition accepts requests. Returns the topic id.
+/// Creates a topic and waits until every partition accepts requests. Returns the topic id. In a cluster, each broker
+/// gets a replica, and the first one leads.
 pub fn create(raw: &mut RawConnection, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<Uuid> {
-    let created = raw.ask(7, &creation(name, partitions, configs).into())?;
+    let mut request = creation(name, partitions, configs);
+    let brokers = broker_ids(raw)?;
+    if brokers.len() > 1 {
+        let placed = |partition_index| CreatableReplicaAssignment {
+            partition_index,
+            broker_ids: brokers.clone(),
+            ..Default::default()
+        };
+        let topic = &mut request.topics[0];
+        topic.assignments = (0..partitions).map(placed).collect();
+        topic.num_partitions = -1;
+        topic.replication_factor = -1;
+    }
+    let created = raw.ask(7, &request.into())?;
     if created == crate::raw::SILENT {
         return Err(wait::TimedOut(format!("the creation of topic {name} got no answer in time")).into());
     }
@@ -22,6 +38,14 @@ pub fn create(raw: &mut RawConnection, name: &str, partitions: i32, configs: &[(
     let id = told["TopicId"].as_str().and_then(|id| id.parse::<Uuid>().ok()).ok_or("a topic has an id")?;
     wait_until_usable(raw, name, partitions)?;
     Ok(id)
+}
+
+/// The ids of the live brokers, in ascending order.
+pub fn broker_ids(raw: &mut RawConnection) -> Result<Vec<i32>> {
+    let known = raw.connection()?.call(12, &MetadataRequest { topics: Some(Vec::new()), ..Default::default() })?;
+    let mut ids: Vec<i32> = known.brokers.iter().map(|broker| broker.node_id).collect();
+    ids.sort_unstable();
+    Ok(ids)
 }
 
 /// Metadata may name a leader before that leader accepts requests, so this asks each partition for its end offset.

@@ -18,7 +18,7 @@ const READY: Duration = Duration::from_secs(90);
 pub const NODE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Settings for both brokers. They make responses comparable and avoid long waits.
-pub(crate) fn common_settings() -> BTreeMap<String, String> {
+pub fn common_settings() -> BTreeMap<String, String> {
     let settings = [
         ("offsets.topic.replication.factor", "1"),
         ("offsets.topic.num.partitions", "8"),

@@ -13,7 +13,7 @@ pub mod wait;
 pub mod wiring;
 
 pub use broker::{
-    BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, TargetFault, free_ports,
-    scratch_folder, scratch_folder_in, wait_until_ready,
+    BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, TargetFault, common_settings,
+    free_ports, scratch_folder, scratch_folder_in, wait_until_ready,
 };
 pub use error::{Fault, Result, succeeded};

@@ -66,7 +66,7 @@ impl NetworkNamespace {
     }
 
     /// A path by which other processes find the namespace.
-    pub(super) fn path(&self) -> String {
+    pub fn path(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.file.as_raw_fd())
     }
 }

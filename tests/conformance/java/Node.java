@@ -160,7 +160,15 @@ public final class Node implements AutoCloseable {
         for (int i = 0; i < settings.length; i += 2) {
             configs.put(settings[i], settings[i + 1]);
         }
-        get(admin().createTopics(List.of(new NewTopic(name(plain), partitions, (short) 1).configs(configs))).all());
+        NewTopic topic = new NewTopic(name(plain), partitions, (short) 1);
+        List<Integer> brokers = get(admin().describeCluster().nodes()).stream().map(one -> one.id()).sorted().toList();
+        if (brokers.size() > 1) {
+            // A controller places replicas at random. With these, the results of two clusters can be compared.
+            Map<Integer, List<Integer>> replicas = new HashMap<>();
+            partitions(name(plain), partitions).forEach(one -> replicas.put(one.partition(), brokers));
+            topic = new NewTopic(name(plain), replicas);
+        }
+        get(admin().createTopics(List.of(topic.configs(configs))).all());
         return name(plain);
     }
 

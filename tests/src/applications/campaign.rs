@@ -1,5 +1,6 @@
 //! Feeds an application, kills its instances inside their transactions, starts them again, and checks the output.
 
+use super::RunningApplication;
 use super::instance::Instance;
 use super::records::{Output, Values, count};
 use crate::cases::CaseContext;
@@ -147,11 +148,8 @@ impl<A: Application> Campaign<A> {
     fn wait_for_output(&mut self) -> Result<Value> {
         let expected = self.application.expected();
         wait::until("the rest of the output", STAGE_PATIENCE, || {
-            let (finished, mut is_complete) = (self.finished()?, true);
-            for (output, expected) in self.outputs.iter_mut().zip(&expected) {
-                output.read()?;
-                is_complete &= output.is_complete(expected)?;
-            }
+            let finished = self.finished()?;
+            let is_complete = self.has_all_output(&expected)?;
             if !is_complete && finished.len() == A::INSTANCES {
                 self.instances = finished.into_iter().map(|number| self.launch(number)).collect::<Result<_>>()?;
             }
@@ -164,5 +162,61 @@ impl<A: Application> Campaign<A> {
         let records: Vec<usize> = expected.iter().map(count).collect();
         let aside = json!({ "kills": self.kills, "starts": self.starts, "records": records, "aborted": aborted });
         Ok(json!({ "aside": aside }))
+    }
+
+    fn has_all_output(&mut self, expected: &[Values]) -> Result<bool> {
+        let mut is_complete = true;
+        for (output, expected) in self.outputs.iter_mut().zip(expected) {
+            output.read()?;
+            is_complete &= output.is_complete(expected)?;
+        }
+        Ok(is_complete)
+    }
+
+    /// Starts the instances again that have ended. One whose transaction has timed out in an outage ends with an error.
+    fn replace_ended(&mut self) -> Result<()> {
+        for number in 0..A::INSTANCES {
+            let finished = self.instances[number].has_finished();
+            if let Err(fault) = &finished {
+                println!("     {fault}, and said last:\n{}", self.instances[number].log_tail());
+            }
+            if finished.unwrap_or(true) {
+                self.instances[number] = self.launch(number)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<A: Application> RunningApplication for Campaign<A> {
+    fn work(&mut self) -> Result<()> {
+        let due = self.committed_steps() + STEPS_BETWEEN_KILLS;
+        let worked = wait::until("more committed output", STAGE_PATIENCE, || {
+            std::thread::sleep(PORTION_INTERVAL);
+            self.replace_ended()?;
+            self.outputs[0].read()?;
+            if self.steps < due + LEAD_MAX {
+                self.feed(PORTION)?;
+            }
+            Ok((self.committed_steps() >= due).then_some(()))
+        });
+        worked.and_then(|()| self.feed(STEPS_BETWEEN_KILLS)).map_err(|fault| self.explain(&fault))
+    }
+
+    fn reconnect(&mut self) -> Result<()> {
+        self.outputs.iter_mut().try_for_each(Output::read_again)
+    }
+
+    fn finish(&mut self) -> Result<Value> {
+        self.work()?;
+        let expected = self.application.expected();
+        let waited = wait::until("the rest of the output", STAGE_PATIENCE, || {
+            self.replace_ended()?;
+            Ok(self.has_all_output(&expected)?.then_some(()))
+        });
+        waited.map_err(|fault| self.explain(&fault))?;
+        let records: Vec<usize> = expected.iter().map(count).collect();
+        let aborted: u64 = self.outputs.iter().map(Output::aborted_records).sum();
+        Ok(json!({ "starts": self.starts, "records": records, "aborted": aborted }))
     }
 }

@@ -4,7 +4,6 @@ use super::campaign::{Application, Campaign};
 use super::records::{Input, Order, Output, Values};
 use crate::cases::CaseContext;
 use crate::{Result, jvm};
-use serde_json::Value;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::process::Command;
@@ -22,18 +21,18 @@ pub(super) enum Assignment {
     ByGroup,
 }
 
-struct Copiers {
+pub(super) struct Copiers {
     broker: SocketAddr,
     prefix: String,
     assignment: Assignment,
     input: Input,
 }
 
-pub(super) fn copy(context: &mut CaseContext<'_>, assignment: Assignment) -> Result<Value> {
+pub(super) fn start(context: &CaseContext<'_>, assignment: Assignment) -> Result<Campaign<Copiers>> {
     let input = Input::create(context, "input", PARTITIONS)?;
     let output = Output::create(context, "output", PARTITIONS, Order::Fixed)?;
     let copiers = Copiers { broker: context.address(), prefix: context.prefix.clone(), assignment, input };
-    Campaign::start(context, copiers, vec![output])?.run()
+    Campaign::start(context, copiers, vec![output])
 }
 
 impl Copiers {

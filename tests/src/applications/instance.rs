@@ -23,19 +23,19 @@ pub(super) fn sources(name: &str) -> PathBuf {
 }
 
 /// A Java application that is compiled into a folder.
-pub(super) struct JavaProgram {
+pub(crate) struct JavaProgram {
     sources: PathBuf,
     classes: PathBuf,
 }
 
 impl JavaProgram {
-    pub(super) fn compile(name: &str, scratch: &Path) -> Result<JavaProgram> {
+    pub(crate) fn compile(name: &str, scratch: &Path) -> Result<JavaProgram> {
         let program = JavaProgram { sources: sources(name), classes: scratch.join("classes") };
         compile(&program.sources, &program.classes)?;
         Ok(program)
     }
 
-    pub(super) fn command(&self, class: &str) -> Result<Command> {
+    pub(crate) fn command(&self, class: &str) -> Result<Command> {
         // The sources are on the class path for their resources.
         let mut command = java_with_classes(&jvm::quick_options(), &[], &[&self.classes, &self.sources])?;
         command.arg(class);

@@ -10,15 +10,44 @@ mod libraries;
 mod records;
 mod streams;
 
-use crate::cases::Case;
+use crate::Result;
+use crate::cases::{Case, CaseContext};
+pub(crate) use instance::JavaProgram;
+use serde_json::Value;
+
+/// The applications that also run through the faults of a cluster.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub enum ExactlyOnce {
+    /// Kafka's TransactionalMessageCopier
+    Copier,
+    /// Kafka Streams with exactly_once_v2
+    Streams,
+}
+
+/// An application whose brokers fail between these calls. During a call, the first broker leads its input and output.
+pub(crate) trait RunningApplication {
+    /// Feeds the application until it has committed more output. Returns while it has input left.
+    fn work(&mut self) -> Result<()>;
+    /// Connects again, and reads the output from its start.
+    fn reconnect(&mut self) -> Result<()>;
+    /// Waits until the output is complete and right. Returns some counts.
+    fn finish(&mut self) -> Result<Value>;
+}
+
+pub(crate) fn start(context: &CaseContext<'_>, which: ExactlyOnce) -> Result<Box<dyn RunningApplication>> {
+    Ok(match which {
+        ExactlyOnce::Copier => Box::new(copier::start(context, copier::Assignment::ByGroup)?),
+        ExactlyOnce::Streams => Box::new(streams::start(context)?),
+    })
+}
 
 /// Returns the cases, the longest first.
 pub fn cases() -> Vec<Case> {
     vec![
-        Case::new("app/streams", streams::count_and_join),
-        Case::new("app/copier/group", |context| copier::copy(context, copier::Assignment::ByGroup)),
+        Case::new("app/streams", |context| streams::start(context)?.run()),
+        Case::new("app/copier/group", |context| copier::start(context, copier::Assignment::ByGroup)?.run()),
         Case::new("app/connect", connect::file_to_file),
-        Case::new("app/copier/assigned", |context| copier::copy(context, copier::Assignment::Fixed)),
+        Case::new("app/copier/assigned", |context| copier::start(context, copier::Assignment::Fixed)?.run()),
         Case::new("app/python", libraries::python),
         Case::new("app/go", libraries::go),
     ]

@@ -9,6 +9,7 @@ use batch::BatchBuilder;
 use perf::client::{Connection, produce_request};
 use perf::committed::CommittedReader;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::SystemTime;
 
 /// The newest version that names topics.
@@ -23,7 +24,7 @@ pub(super) fn now() -> Result<WallMillis> {
 
 /// A topic that the test writes, without transactions.
 pub(super) struct Input {
-    connection: Connection,
+    broker: SocketAddr,
     topic: String,
     partitions: i32,
     written: Values,
@@ -31,9 +32,9 @@ pub(super) struct Input {
 
 impl Input {
     pub(super) fn create(context: &CaseContext<'_>, plain: &str, partitions: i32) -> Result<Input> {
-        let (connection, topic) = (Connection::open(context.address(), NODE_PATIENCE)?, context.name(plain));
+        let topic = context.name(plain);
         create(&mut context.raw(), &topic, partitions, &[])?;
-        Ok(Input { connection, topic, partitions, written: Values::new() })
+        Ok(Input { broker: context.address(), topic, partitions, written: Values::new() })
     }
 
     /// Writes records of key and value. The key decides the partition.
@@ -44,9 +45,11 @@ impl Input {
             batch.append(time, Some(key.to_string().as_bytes()), Some(value.as_bytes()), &[]);
             self.written.entry(key.to_string()).or_default().push(value);
         }
+        // The broker may have restarted since the last call.
+        let mut connection = Connection::open(self.broker, NODE_PATIENCE)?;
         for (partition, batch) in batches {
             let request = produce_request(&self.topic, partition, batch.build().into(), -1, NODE_PATIENCE);
-            let response = self.connection.call(PRODUCE_VERSION, &request)?;
+            let response = connection.call(PRODUCE_VERSION, &request)?;
             let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
             succeeded("Produce", result.map(|result| result.error_code))?;
         }
@@ -67,6 +70,7 @@ pub(super) enum Order {
 
 /// A topic that the application writes. The test reads its committed records.
 pub(super) struct Output {
+    broker: SocketAddr,
     reader: CommittedReader,
     topic: String,
     partitions: i32,
@@ -79,7 +83,7 @@ impl Output {
         let topic = context.name(plain);
         create(&mut context.raw(), &topic, partitions, &[])?;
         let reader = CommittedReader::new(context.address(), &topic, partitions)?;
-        Ok(Output { reader, topic, partitions, order, found: Values::new() })
+        Ok(Output { broker: context.address(), reader, topic, partitions, order, found: Values::new() })
     }
 
     pub(super) fn topic(&self) -> &str {
@@ -102,6 +106,13 @@ impl Output {
     pub(super) fn read(&mut self) -> Result<()> {
         let text = |bytes: Option<&[u8]>| String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned();
         self.reader.read(|record| self.found.entry(text(record.key)).or_default().push(text(record.value)))
+    }
+
+    /// Reads everything again, on a new connection.
+    pub(super) fn read_again(&mut self) -> Result<()> {
+        self.reader = CommittedReader::new(self.broker, &self.topic, self.partitions)?;
+        self.found.clear();
+        self.read()
     }
 
     /// Returns whether all expected records were read. Fails if another record was read.

@@ -7,7 +7,6 @@ use crate::Result;
 use crate::cases::CaseContext;
 use crate::node::scratch_folder;
 use base::Random;
-use serde_json::Value;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::process::Command;
@@ -16,7 +15,7 @@ const PARTITIONS: i32 = 2;
 const WORDS: u64 = 500;
 const WORDS_PER_LINE: usize = 2;
 
-struct CountAndJoin {
+pub(super) struct CountAndJoin {
     program: JavaProgram,
     broker: SocketAddr,
     prefix: String,
@@ -27,7 +26,7 @@ struct CountAndJoin {
     payments: Input,
 }
 
-pub(super) fn count_and_join(context: &mut CaseContext<'_>) -> Result<Value> {
+pub(super) fn start(context: &CaseContext<'_>) -> Result<Campaign<CountAndJoin>> {
     let scratch = scratch_folder("streams")?;
     let application = CountAndJoin {
         program: JavaProgram::compile("streams", scratch.path())?,
@@ -41,7 +40,7 @@ pub(super) fn count_and_join(context: &mut CaseContext<'_>) -> Result<Value> {
     };
     let counts = Output::create(context, "counts", PARTITIONS, Order::Fixed)?;
     let pairs = Output::create(context, "pairs", PARTITIONS, Order::Any)?;
-    Campaign::start(context, application, vec![counts, pairs])?.run()
+    Campaign::start(context, application, vec![counts, pairs])
 }
 
 impl Application for CountAndJoin {

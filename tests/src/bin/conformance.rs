@@ -5,6 +5,7 @@ use clap::{Parser, ValueEnum};
 use pollux_tests::cases::known::KnownDifferences;
 use pollux_tests::cases::run::{ComparedBrokers, Detail, Queue};
 use pollux_tests::cases::{self, Case};
+use pollux_tests::cluster::{Cluster, Product};
 use pollux_tests::differential::{self, mask};
 use pollux_tests::jvm::{Classes, Runner};
 use pollux_tests::node::BrokerOptions;
@@ -51,6 +52,9 @@ struct Arguments {
     /// Store the records of Pollux on SPDK's target for NVMe over TCP (nvme/SPDK.md)
     #[arg(long, conflicts_with = "over")]
     nvme_tcp: bool,
+    /// Compare clusters of three nodes. Cases that start a node of their own are skipped
+    #[arg(long, conflicts_with_all = ["over", "nvme_tcp"])]
+    cluster: bool,
     /// Run so many cases at the same time, each on its own nodes
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -78,17 +82,21 @@ struct Arguments {
     known: Option<std::path::PathBuf>,
 }
 
-fn start(against: Brokers, options: &BrokerOptions) -> Result<Vec<Box<dyn BrokerProcess>>> {
-    let mut brokers: Vec<Box<dyn BrokerProcess>> = Vec::new();
-    if against != Brokers::Pollux {
-        brokers.push(Box::new(Kafka::start_new(options)?));
-    }
-    match against {
-        Brokers::Kafka => {}
-        Brokers::KafkaTwice => brokers.push(Box::new(Kafka::start_new(options)?)),
-        Brokers::Pollux | Brokers::Both => brokers.push(Box::new(Pollux::start_new(options)?)),
-    }
-    Ok(brokers)
+fn start(arguments: &Arguments, options: &BrokerOptions) -> Result<Vec<Box<dyn BrokerProcess>>> {
+    let products: &[Product] = match arguments.against {
+        Brokers::Kafka => &[Product::Kafka],
+        Brokers::KafkaTwice => &[Product::Kafka, Product::Kafka],
+        Brokers::Pollux => &[Product::Pollux],
+        Brokers::Both => &[Product::Kafka, Product::Pollux],
+    };
+    let start_one = |product: &Product| -> Result<Box<dyn BrokerProcess>> {
+        Ok(match product {
+            _ if arguments.cluster => Box::new(Cluster::for_conformance(*product, options)?),
+            Product::Kafka => Box::new(Kafka::start_new(options)?),
+            Product::Pollux => Box::new(Pollux::start_new(options)?),
+        })
+    };
+    products.iter().map(start_one).collect()
 }
 
 fn chosen(arguments: &Arguments, cases: Vec<Case>) -> Vec<Case> {
@@ -113,7 +121,7 @@ fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &tempfile::Temp
         nvme_tcp: arguments.nvme_tcp,
         ..BrokerOptions::default()
     };
-    Ok(ComparedBrokers { brokers: start(arguments.against, &options)?, java })
+    Ok(ComparedBrokers { brokers: start(arguments, &options)?, java })
 }
 
 fn run(arguments: &Arguments) -> Result<bool> {

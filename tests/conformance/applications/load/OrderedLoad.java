@@ -1,0 +1,151 @@
+// Writes numbered records with acks=all, and meanwhile reads them and commits the offsets. When the input of the process
+// ends, it reads the whole topic again. It ends with the code 1 if a send fails, if a record is missing, doubled or out of
+// order, or if a committed offset goes back.
+// Arguments: the bootstrap addresses, the topic, its partitions, and the records per second.
+
+import java.nio.ByteBuffer;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Random;
+import java.util.concurrent.atomic.AtomicLongArray;
+import java.util.concurrent.locks.LockSupport;
+import java.util.stream.IntStream;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.serialization.ByteArrayDeserializer;
+import org.apache.kafka.common.serialization.ByteArraySerializer;
+
+public final class OrderedLoad {
+    /** The most records of a partition that wait for their answer. So a stalled partition does not hold up the others. */
+    private static final int WAITING_MAX = 500;
+    private static final int PATIENCE_MS = 180_000;
+    private static final int REQUEST_TIMEOUT_MS = 5000;
+    private static final Duration STEP = Duration.ofMillis(100);
+
+    private final String bootstrap;
+    private final String topic;
+    private final List<TopicPartition> partitions;
+    private final AtomicLongArray acknowledged;
+    private volatile boolean isEnding;
+    private volatile boolean hasSentAll;
+
+    private OrderedLoad(String bootstrap, String topic, int count) {
+        this.bootstrap = bootstrap;
+        this.topic = topic;
+        partitions = IntStream.range(0, count).mapToObj(index -> new TopicPartition(topic, index)).toList();
+        acknowledged = new AtomicLongArray(count);
+    }
+
+    private static void fail(String reason) {
+        System.err.println("FAILED: " + reason);
+        Runtime.getRuntime().halt(1);
+    }
+
+    /** Most values are small. A few are large enough for a broker to write them apart from its journal. */
+    private static byte[] value(int partition, long number) {
+        Random random = new Random(number * 1009 + partition);
+        byte[] value = new byte[Long.BYTES + random.nextInt(number % 500 == 499 ? 40_000 : 100)];
+        random.nextBytes(value);
+        return ByteBuffer.wrap(value).putLong(number).array();
+    }
+
+    /** The only producer numbers its records from 0. So each record is there once and in order if its offset is its number. */
+    private static void check(ConsumerRecord<byte[], byte[]> record, long offset) {
+        if (record.offset() != offset || !Arrays.equals(record.value(), value(record.partition(), offset))) {
+            fail("partition %d has record %d at offset %d, where record %d belongs"
+                .formatted(record.partition(), ByteBuffer.wrap(record.value()).getLong(), record.offset(), offset));
+        }
+    }
+
+    private Map<String, Object> settings() {
+        return new HashMap<>(Map.of("bootstrap.servers", bootstrap, "request.timeout.ms", REQUEST_TIMEOUT_MS));
+    }
+
+    private void produce(int rate) {
+        Map<String, Object> settings = settings();
+        settings.putAll(Map.of("acks", "all", "delivery.timeout.ms", PATIENCE_MS, "max.block.ms", PATIENCE_MS));
+        long[] sent = new long[partitions.size()];
+        try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+            long start = System.nanoTime();
+            for (long turn = 0; !isEnding; turn++) {
+                LockSupport.parkNanos(start + turn * 1_000_000_000L / rate - System.nanoTime());
+                int partition = (int) (turn % sent.length);
+                if (sent[partition] - acknowledged.get(partition) >= WAITING_MAX) {
+                    continue;
+                }
+                long number = sent[partition]++;
+                producer.send(new ProducerRecord<>(topic, partition, null, value(partition, number)), (stored, error) -> {
+                    if (error != null || stored.offset() != number) {
+                        fail("record " + number + " was answered with " + stored + " and " + error);
+                    }
+                    acknowledged.incrementAndGet(partition);
+                });
+            }
+        }
+        hasSentAll = true;
+    }
+
+    private KafkaConsumer<byte[], byte[]> consumer() {
+        Map<String, Object> settings = settings();
+        settings.putAll(Map.of("group.id", topic, "enable.auto.commit", false, "default.api.timeout.ms", PATIENCE_MS));
+        // A log that has lost records which were read is then an error.
+        settings.put("auto.offset.reset", "none");
+        settings.put("max.poll.records", 100_000);
+        var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        consumer.assign(partitions);
+        partitions.forEach(partition -> consumer.seek(partition, 0));
+        return consumer;
+    }
+
+    /** Reads all acknowledged records, and returns their number. */
+    private long consume(boolean commits) {
+        long[] next = new long[partitions.size()];
+        Map<TopicPartition, OffsetAndMetadata> committed = new HashMap<>();
+        try (var consumer = consumer()) {
+            while (!hasSentAll || IntStream.range(0, next.length).anyMatch(at -> next[at] < acknowledged.get(at))) {
+                consumer.poll(STEP).forEach(record -> check(record, next[record.partition()]++));
+                if (commits) {
+                    consumer.committed(committed.keySet()).forEach((partition, found) -> {
+                        if (found == null || found.offset() < committed.get(partition).offset()) {
+                            fail(partition + " has the offset " + found + " after a commit of " + committed.get(partition));
+                        }
+                    });
+                    partitions.forEach(one -> committed.put(one, new OffsetAndMetadata(next[one.partition()])));
+                    consumer.commitSync(committed);
+                    LockSupport.parkNanos(STEP.toNanos());
+                }
+            }
+            consumer.endOffsets(partitions).forEach((partition, end) -> {
+                if (end != acknowledged.get(partition.partition())) {
+                    fail(partition + " ends at " + end + ", and the acknowledged records are " + acknowledged);
+                }
+            });
+        }
+        return Arrays.stream(next).sum();
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        Thread.setDefaultUncaughtExceptionHandler((thread, thrown) -> {
+            thrown.printStackTrace();
+            fail(thrown.toString());
+        });
+        OrderedLoad load = new OrderedLoad(arguments[0], arguments[1], Integer.parseInt(arguments[2]));
+        new Thread(() -> load.produce(Integer.parseInt(arguments[3]))).start();
+        Thread reader = new Thread(() -> load.consume(true));
+        reader.start();
+        // Each byte of the input asks for the acknowledged records of all partitions.
+        while (System.in.read() >= 0) {
+            System.out.println(load.acknowledged);
+        }
+        load.isEnding = true;
+        reader.join();
+        System.out.println(load.consume(false));
+    }
+}

@@ -1,0 +1,123 @@
+//! `cluster` runs three nodes through faults, and measures them beside three nodes of Apache Kafka.
+#![forbid(unsafe_code)]
+
+use clap::{Parser, Subcommand};
+use pollux_tests::applications::ExactlyOnce;
+use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims};
+use pollux_tests::cluster::{Cluster, ClusterOptions, Product, admin_tools, failover, throughput};
+use pollux_tests::{Result, jvm};
+use std::process::ExitCode;
+
+/// Tests and measures a cluster of three nodes, with three replicas and min.insync.replicas=2.
+#[derive(Parser)]
+struct Arguments {
+    #[command(subcommand)]
+    campaign: Campaign,
+    /// What the three nodes run. With pollux,kafka the campaign runs for one after the other
+    #[arg(long, global = true, value_enum, value_delimiter = ',', default_value = "pollux")]
+    against: Vec<Product>,
+    /// Add a broker of Apache Kafka as node 4. It takes every second kill
+    #[arg(long, global = true)]
+    kafka_broker: bool,
+    /// Name the voters in controller.quorum.voters, instead of formatting with --initial-controllers
+    #[arg(long, global = true)]
+    static_voters: bool,
+    /// A setting of all nodes as KEY=VALUE
+    #[arg(long, global = true)]
+    set: Vec<String>,
+    /// Records per second of the load
+    #[arg(long, global = true, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: u32,
+    /// Decides which nodes are killed
+    #[arg(long, global = true, default_value_t = 1)]
+    seed: u64,
+}
+
+#[derive(Clone, Copy, Subcommand)]
+enum Campaign {
+    /// Kill random nodes under load, then all at once, and then restart one after the other
+    Kills {
+        #[arg(long, default_value_t = 100)]
+        kills: u32,
+        /// How often all nodes are killed at once
+        #[arg(long, default_value_t = 3)]
+        all_at_once: u32,
+    },
+    /// Cut every combination of links between three network namespaces, under load. Needs root
+    Cuts {
+        /// Also cut links in only one direction: 63 combinations instead of 7
+        #[arg(long)]
+        one_way: bool,
+    },
+    /// Kill nodes beneath an application with transactions
+    Application {
+        #[arg(value_enum)]
+        which: ExactlyOnce,
+        #[arg(long, default_value_t = 20)]
+        kills: u32,
+    },
+    /// Run Kafka's tools for the quorum, features, reassignments and elections, under load
+    Tools,
+    /// Measure the time from a failure to the first acknowledged record, with the default timeouts
+    Failover {
+        #[arg(long, default_value_t = 1000)]
+        partitions: i32,
+        #[arg(long, default_value_t = 3)]
+        rounds: usize,
+    },
+    /// Measure records per second, CPU time and latencies
+    Throughput {
+        /// Use durability=flush and Kafka's flush.messages=1, instead of durability=cache and Kafka's default
+        #[arg(long)]
+        flush: bool,
+        /// The length of each warm-up and of each measurement
+        #[arg(long, default_value_t = 15)]
+        seconds: u64,
+    },
+}
+
+fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
+    let mut options = ClusterOptions::of(product);
+    options.kafka_broker = arguments.kafka_broker;
+    options.static_voters = arguments.static_voters;
+    options.namespaces = matches!(arguments.campaign, Campaign::Cuts { .. });
+    match arguments.campaign {
+        Campaign::Failover { .. } | Campaign::Throughput { .. } => options.jvm_options = jvm::kafka_options(),
+        _ => options.settings.extend(SHORT_TIMEOUTS.map(str::to_owned)),
+    }
+    if let Campaign::Throughput { flush: false, .. } = arguments.campaign {
+        options.settings.push("durability=cache".to_owned());
+    }
+    options.settings.extend(arguments.set.iter().cloned());
+    options
+}
+
+fn run(arguments: &Arguments, product: Product) -> Result<()> {
+    let cluster = &mut Cluster::start_new(&options(arguments, product))?;
+    let victims = Victims::new(arguments.seed);
+    let rate = arguments.rate;
+    let outcome = match arguments.campaign {
+        Campaign::Kills { kills, all_at_once } => LoadedCluster::run(cluster, rate, |loaded| {
+            loaded.kill_nodes(kills, victims)?;
+            (0..all_at_once).try_for_each(|_| loaded.kill_all())?;
+            loaded.restart_in_turn()
+        }),
+        Campaign::Cuts { one_way } => LoadedCluster::run(cluster, rate, |loaded| loaded.cut_links(one_way)),
+        Campaign::Application { which, kills } => faults::application(cluster, which, kills, victims),
+        Campaign::Tools => admin_tools::run(cluster, rate),
+        Campaign::Failover { partitions, rounds } => failover::measure(cluster, partitions, rounds),
+        Campaign::Throughput { flush, seconds } => throughput::measure(cluster, flush, seconds, rate),
+    };
+    outcome.map_err(|fault| cluster.explain(&fault))
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    match arguments.against.iter().try_for_each(|product| run(&arguments, *product)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(fault) => {
+            println!("{fault}\nFAILED; with POLLUX_KEEP=1, the logs and the data stay in the temporary folder");
+            ExitCode::FAILURE
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Measures the time from the failure of a leader until other nodes acknowledge records with acks=all.
+//!
+//! The probe asks the surviving nodes in turn, so the times have no backoff or timeout of a client in them.
+
+use super::member::Product;
+use super::nodes::{Cluster, RECOVERY, VOTERS};
+use crate::node::NODE_PATIENCE;
+use crate::{Result, process, wait};
+use base::WallMillis;
+use batch::BatchBuilder;
+use perf::client::{Connection, produce_request};
+use rustix::process::Signal;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use wire::messages::produce_request::PartitionProduceData;
+
+const TOPIC: &str = "failover";
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Failure {
+    CleanStop,
+    DataplaneDeath,
+    NodeDeath,
+    ActiveControllerDeath,
+}
+
+/// The times from a failure to an acknowledged record, for the partitions that the node has led.
+struct Outage {
+    first_partition: Duration,
+    all_partitions: Duration,
+}
+
+pub fn measure(cluster: &mut Cluster, partitions: i32, rounds: usize) -> Result<()> {
+    cluster.create_topic(TOPIC, partitions, &[])?;
+    let product = cluster.members[0].product;
+    for failure in [Failure::CleanStop, Failure::DataplaneDeath, Failure::NodeDeath, Failure::ActiveControllerDeath] {
+        if failure == Failure::DataplaneDeath && product == Product::Kafka {
+            continue;
+        }
+        let outages = (0..rounds).map(|_| fail_once(cluster, failure)).collect::<Result<Vec<_>>>()?;
+        let first: Vec<_> = outages.iter().map(|outage| outage.first_partition.as_millis()).collect();
+        let all: Vec<_> = outages.iter().map(|outage| outage.all_partitions.as_millis()).collect();
+        println!("{product:?}, {failure:?}: first record after {first:?} ms, all partitions after {all:?} ms");
+    }
+    Ok(())
+}
+
+fn fail_once(cluster: &mut Cluster, failure: Failure) -> Result<Outage> {
+    let partitions = cluster.partitions(TOPIC)?;
+    let connections = cluster.members.iter().map(|member| Ok(Connection::open(member.address, NODE_PATIENCE)?));
+    let mut connections = connections.collect::<Result<Vec<_>>>()?;
+    write_to_each(&mut connections, (0..partitions.len() as i32).collect())?;
+    let active = cluster.active_controller()?;
+    let id = if failure == Failure::ActiveControllerDeath { active } else { active % VOTERS + 1 };
+    connections.remove(id as usize - 1);
+    let led = partitions.iter().filter(|partition| partition.leader_id == id);
+    let mut led: BTreeSet<i32> = led.map(|partition| partition.partition_index).collect();
+    let probed = led.pop_first().ok_or("the node leads no partition")?;
+    let victim = cluster.member(id);
+    let dataplane = victim.dataplane();
+    let began = Instant::now();
+    match failure {
+        Failure::CleanStop => victim.begin_stop()?,
+        Failure::DataplaneDeath => process::signal(dataplane?, Signal::KILL)?,
+        Failure::NodeDeath | Failure::ActiveControllerDeath => victim.kill()?,
+    }
+    write_to_each(&mut connections, [probed].into())?;
+    let first_partition = began.elapsed();
+    write_to_each(&mut connections, led)?;
+    let all_partitions = began.elapsed();
+    if failure == Failure::CleanStop {
+        victim.wait_for_end()?;
+    }
+    cluster.recover()?;
+    Ok(Outage { first_partition, all_partitions })
+}
+
+/// Offers the nodes a record for each partition, until one of them has acknowledged it.
+fn write_to_each(nodes: &mut [Connection], mut partitions: BTreeSet<i32>) -> Result<()> {
+    let mut batch = BatchBuilder::new();
+    batch.append(WallMillis(1), None, Some(b"probe"), &[]);
+    let mut request = produce_request(TOPIC, 0, batch.build().into(), -1, NODE_PATIENCE / 2);
+    let record = request.topic_data[0].partition_data[0].clone();
+    wait::until("a leader of each partition", RECOVERY, || {
+        for node in nodes.iter_mut() {
+            let records = partitions.iter().map(|index| PartitionProduceData { index: *index, ..record.clone() });
+            request.topic_data[0].partition_data = records.collect();
+            let answers = node.call(12, &request)?.responses.into_iter().flat_map(|topic| topic.partition_responses);
+            for answer in answers.filter(|answer| answer.error_code == 0) {
+                partitions.remove(&answer.index);
+            }
+            if partitions.is_empty() {
+                return Ok(Some(()));
+            }
+        }
+        Ok(None)
+    })
+}

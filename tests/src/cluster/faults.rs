@@ -1,0 +1,177 @@
+//! Kills, restarts and cut links, under load or beneath an application with transactions.
+
+use super::load::{Load, TOPIC};
+use super::member::{Member, Product};
+use super::network::{Link, all_cuts};
+use super::nodes::{Cluster, VOTERS, eventually};
+use crate::Result;
+use crate::applications::{self, ExactlyOnce};
+use crate::cases::CaseContext;
+use crate::jvm::{Classes, Runner};
+use base::Random;
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Timeouts that let many faults fit into a run.
+pub const SHORT_TIMEOUTS: [&str; 4] = [
+    "broker.heartbeat.interval.ms=500",
+    "broker.session.timeout.ms=3000",
+    "replica.lag.time.max.ms=4000",
+    "replica.socket.timeout.ms=5000",
+];
+/// A cut outlasts an election and each of these timeouts.
+const CUT_TIME: Duration = Duration::from_secs(10);
+
+/// Chooses the nodes to kill.
+pub struct Victims {
+    random: Random,
+    kills: u32,
+    controller_kills: u32,
+    kafka_kills: u32,
+}
+
+impl Victims {
+    pub fn new(seed: u64) -> Victims {
+        Victims { random: Random::from_seed(seed), kills: 0, controller_kills: 0, kafka_kills: 0 }
+    }
+
+    /// Kills a random node, but the active controller first. A broker that is no voter takes every second kill.
+    fn kill_next(&mut self, cluster: &mut Cluster) -> Result<i32> {
+        let active = cluster.active_controller()?;
+        let last = cluster.members.len() as i32;
+        let id = match self.kills {
+            0 => active,
+            kills if last > VOTERS && kills % 2 == 1 => last,
+            _ => 1 + self.random.below(VOTERS as u64) as i32,
+        };
+        cluster.member(id).kill()?;
+        self.kills += 1;
+        self.controller_kills += u32::from(id == active);
+        self.kafka_kills += u32::from(cluster.member(id).product == Product::Kafka);
+        println!("kill {}: node {id}{}", self.kills, if id == active { ", the active controller" } else { "" });
+        Ok(id)
+    }
+
+    /// Half of the nodes are back before their session has ended.
+    fn stays_down(&mut self) -> bool {
+        self.random.below(2) == 0
+    }
+
+    fn print(&self) {
+        let Victims { kills, controller_kills, kafka_kills, .. } = self;
+        println!("{kills} kills: {controller_kills} of the active controller, {kafka_kills} of Apache Kafka");
+    }
+}
+
+/// A cluster under the load of the Java client.
+pub struct LoadedCluster<'a> {
+    cluster: &'a mut Cluster,
+    load: Load,
+}
+
+impl<'a> LoadedCluster<'a> {
+    /// Runs `faults` under a load of `rate` records per second, and then checks all records and replicas.
+    pub fn run(cluster: &'a mut Cluster, rate: u32, faults: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let mut loaded = LoadedCluster { load: Load::start(cluster, rate)?, cluster };
+        ensure_all_lead_and_follow(loaded.cluster, &[TOPIC, "__consumer_offsets"])?;
+        faults(&mut loaded)?;
+        loaded.load.verify(loaded.cluster)
+    }
+
+    fn recover(&mut self) -> Result<()> {
+        let began = Instant::now();
+        self.cluster.recover()?;
+        self.load.wait_for_progress()?;
+        println!("  whole again after {:.1?}", began.elapsed());
+        self.cluster.members.iter().try_for_each(Member::ensure_no_crash)
+    }
+
+    pub fn kill_nodes(&mut self, count: u32, mut victims: Victims) -> Result<()> {
+        for _ in 0..count {
+            victims.kill_next(self.cluster)?;
+            if victims.stays_down() {
+                self.load.wait_for_progress()?;
+            }
+            self.recover()?;
+        }
+        victims.print();
+        Ok(())
+    }
+
+    pub fn kill_all(&mut self) -> Result<()> {
+        println!("killing all nodes at once");
+        self.cluster.kill_all()?;
+        self.recover()
+    }
+
+    pub fn restart_in_turn(&mut self) -> Result<()> {
+        for id in 1..=self.cluster.members.len() as i32 {
+            let began = Instant::now();
+            self.cluster.member(id).begin_stop()?;
+            self.cluster.member(id).wait_for_end()?;
+            println!("node {id} has stopped after {:.1?}", began.elapsed());
+            self.load.wait_for_progress()?;
+            self.recover()?;
+        }
+        Ok(())
+    }
+
+    pub fn cut_links(&mut self, one_way: bool) -> Result<()> {
+        for links in all_cuts(one_way) {
+            let names: Vec<String> = links.iter().map(|Link { from, to }| format!("{from}>{to}")).collect();
+            println!("cutting {}; the active controller is {}", names.join(" "), self.cluster.active_controller()?);
+            let network = self.cluster.network.as_ref().ok_or("the nodes have no network namespaces")?;
+            network.cut(&links)?;
+            std::thread::sleep(CUT_TIME);
+            // If one node is cut off and the others reach each other, they have to serve all partitions.
+            let is_cut_off = |id| links.len() == 4 && links.iter().all(|link| link.from == id || link.to == id);
+            if (1..=VOTERS).any(is_cut_off) {
+                self.load.wait_for_progress()?;
+            }
+            network.mend(&links)?;
+            self.recover()?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs an application with transactions through kills of nodes, and checks that its output is exact.
+pub fn application(cluster: &mut Cluster, which: ExactlyOnce, kills: u32, mut victims: Victims) -> Result<()> {
+    let java = RefCell::new(Runner::start(&Arc::new(Classes::compile()?), &cluster.scratch.path().join("java.log"))?);
+    let context = CaseContext { broker: cluster, java: &java, prefix: String::new(), served: &[], long: false };
+    let mut running = applications::start(&context, which)?;
+    for _ in 0..kills {
+        running.work()?;
+        let id = victims.kill_next(cluster)?;
+        if victims.stays_down() {
+            eventually(|| match cluster.partitions("__transaction_state")?.iter().any(|one| one.leader_id == id) {
+                true => Err(format!("node {id} is dead, and still a coordinator").into()),
+                false => Ok(()),
+            })?;
+        }
+        cluster.recover()?;
+        eventually(|| running.reconnect())?;
+    }
+    println!("the output is exact: {}", running.finish()?);
+    victims.print();
+    ensure_all_lead_and_follow(cluster, &["__consumer_offsets", "__transaction_state"])?;
+    cluster.members.iter().try_for_each(Member::ensure_no_crash)
+}
+
+/// Shows that a run tests each node in both roles.
+fn ensure_all_lead_and_follow(cluster: &mut Cluster, topics: &[&str]) -> Result<()> {
+    for topic in topics {
+        eventually(|| cluster.partitions(topic))?;
+        cluster.recover()?;
+        let partitions = cluster.partitions(topic)?;
+        for Member { id, .. } in &cluster.members {
+            let leads = partitions.iter().any(|one| one.leader_id == *id);
+            let follows = partitions.iter().any(|one| one.leader_id != *id && one.isr_nodes.contains(id));
+            if !leads || !follows {
+                return Err(format!("node {id} does not both lead and follow in {topic}: {partitions:?}").into());
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,168 @@
+//! One node of a cluster. Pollux and Apache Kafka read the same `server.properties`.
+
+use crate::node::{NODE_PATIENCE, java, wait_until_ready};
+use crate::process::{self, Process, prefixed};
+use crate::reference::FEATURES;
+use crate::tools::need;
+use crate::{Result, subject, wait};
+use rustix::process::Signal;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::Command;
+
+const CLUSTER_ID: &str = "cG9sbHV4LXRlc3QtMDAwMA";
+/// Lines in the log of Pollux that show a process which has ended or hung by itself.
+const CRASH_LINES: [&str; 3] = ["panicked", "a process of the node has", "did not stop in time"];
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Product {
+    Pollux,
+    Kafka,
+}
+
+pub(super) struct Member {
+    pub id: i32,
+    pub product: Product,
+    pub address: SocketAddr,
+    /// Holds the settings, the log and the data.
+    pub folder: PathBuf,
+    /// Words before the command.
+    pub prefix: Vec<String>,
+    pub jvm_options: Vec<String>,
+    pub process: Option<Process>,
+}
+
+impl Member {
+    fn settings_path(&self) -> PathBuf {
+        self.folder.join("server.properties")
+    }
+
+    fn data(&self) -> PathBuf {
+        self.folder.join("data")
+    }
+
+    fn pollux(&self, subcommand: &str) -> Result<Command> {
+        let mut command = prefixed(&self.prefix, subject::program()?.as_os_str());
+        command.arg(subcommand);
+        Ok(command)
+    }
+
+    /// `settings` are lines of `server.properties`. `flags` say who the voters are.
+    pub(super) fn format(&self, settings: &[String], flags: &[String]) -> Result<()> {
+        fs::create_dir_all(&self.folder)?;
+        let text = format!("node.id={}\nlog.dirs={}\n{}\n", self.id, self.data().display(), settings.join("\n"));
+        fs::write(self.settings_path(), text)?;
+        let mut command = match self.product {
+            Product::Pollux => self.pollux("format")?,
+            Product::Kafka => {
+                let mut command = java::java(&java::quick_options(), &[])?;
+                command.args(["kafka.tools.StorageTool", "format"]);
+                command.args(FEATURES.iter().flat_map(|feature| ["--feature", feature]));
+                command
+            }
+        };
+        command.args(["--cluster-id", CLUSTER_ID, "--config"]).arg(self.settings_path()).args(flags);
+        need(process::run(command, "format", b"", NODE_PATIENCE)?, "format").map(drop)
+    }
+
+    /// Starts the node unless it runs, and returns at once.
+    pub(super) fn launch(&mut self) -> Result<()> {
+        if self.process.is_some() {
+            return Ok(());
+        }
+        let (mut command, before_settings) = match self.product {
+            Product::Pollux => (self.pollux("start")?, "--config"),
+            Product::Kafka => (java::java(&self.jvm_options, &self.prefix)?, "kafka.Kafka"),
+        };
+        command.arg(before_settings).arg(self.settings_path());
+        self.process = Some(Process::start(command, "a node", &self.folder.join("log"), false)?);
+        Ok(())
+    }
+
+    pub(super) fn wait_until_ready(&mut self) -> Result<()> {
+        wait_until_ready(self.address, self.process.as_mut().ok_or("the node was not launched")?)
+    }
+
+    /// The process that was started comes first.
+    pub(super) fn pids(&self) -> Result<Vec<u32>> {
+        let Some(first) = self.process.as_ref().map(Process::id) else { return Ok(Vec::new()) };
+        let mut pids = perf::process::tree(first)?;
+        pids.sort_by_key(|pid| *pid != first);
+        Ok(pids)
+    }
+
+    pub(super) fn dataplane(&self) -> Result<u32> {
+        let is_dataplane = |pid: &u32| {
+            let words = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            words.split('\0').nth(1) == Some("dataplane")
+        };
+        Ok(self.pids()?.into_iter().find(is_dataplane).ok_or("the node has no data plane")?)
+    }
+
+    /// Halts all processes, so that none of them reacts to the death of another.
+    pub(super) fn freeze(&self) -> Result<()> {
+        self.pids()?.into_iter().try_for_each(|pid| process::signal(pid, Signal::STOP))
+    }
+
+    /// Kills all processes with SIGKILL.
+    pub(super) fn kill(&mut self) -> Result<()> {
+        self.freeze()?;
+        let pids = self.pids()?;
+        pids.iter().rev().try_for_each(|pid| process::signal(*pid, Signal::KILL))?;
+        self.wait_for_end()?;
+        // The files and ports of a process are free only when its last thread has ended.
+        let threads = |pid: u32| fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
+        let is_gone = |pid: &u32| !process::is_alive(*pid) && threads(*pid) <= 1;
+        wait::until("the end of a killed node", NODE_PATIENCE, || Ok(pids.iter().all(is_gone).then_some(())))
+    }
+
+    /// Sends SIGTERM, and returns at once.
+    pub(super) fn begin_stop(&self) -> Result<()> {
+        self.process.iter().try_for_each(|running| process::signal(running.id(), Signal::TERM))
+    }
+
+    pub(super) fn wait_for_end(&mut self) -> Result<()> {
+        if let Some(running) = &mut self.process {
+            wait::until("the end of a node", NODE_PATIENCE, || running.ended())?;
+        }
+        self.process = None;
+        Ok(())
+    }
+
+    pub(super) fn ensure_no_crash(&self) -> Result<()> {
+        let log = fs::read_to_string(self.folder.join("log"))?;
+        let crash = log.lines().find(|line| CRASH_LINES.iter().any(|words| line.contains(words)));
+        crash.map_or(Ok(()), |line| Err(format!("node {} has logged: {line}", self.id).into()))
+    }
+
+    pub(super) fn log_tail(&self) -> String {
+        format!("--- node {} ({:?})\n{}\n", self.id, self.product, process::tail(&self.folder.join("log")))
+    }
+
+    /// The batches of a replica, such as `orders-0`. The node must not run.
+    pub(super) fn stored_batches(&self, partition: &str) -> Result<Vec<u8>> {
+        if self.product == Product::Kafka {
+            let files = fs::read_dir(self.data().join(partition))?.flatten().map(|entry| entry.path());
+            let mut segments: Vec<_> = files.filter(|path| path.extension().is_some_and(|end| end == "log")).collect();
+            segments.sort();
+            return Ok(segments.iter().map(fs::read).collect::<std::io::Result<Vec<_>>>()?.concat());
+        }
+        let file = self.folder.join("exported.log");
+        let mut command = self.pollux("export")?;
+        command.arg(self.data()).arg(partition).arg(&file);
+        need(process::run(command, "export", b"", NODE_PATIENCE)?, "pollux export")?;
+        let batches = fs::read(&file)?;
+        fs::remove_file(file)?;
+        Ok(batches)
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        // The children of a killed supervisor would take their time for a clean stop. The node may have ended already.
+        if self.process.as_mut().is_some_and(|running| matches!(running.ended(), Ok(None))) {
+            let _ = self.kill();
+        }
+    }
+}

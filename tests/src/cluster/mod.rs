@@ -1,0 +1,15 @@
+//! Runs clusters of real processes of Pollux and Apache Kafka through faults, and measures them. `bin/cluster.rs` has
+//! the command line.
+
+pub mod admin_tools;
+mod as_broker;
+pub mod failover;
+pub mod faults;
+mod load;
+mod member;
+mod network;
+mod nodes;
+pub mod throughput;
+
+pub use member::Product;
+pub use nodes::{Cluster, ClusterOptions};
