@@ -434,7 +434,7 @@ fn request_id_of(command: &Command) -> Option<PendingRequestId> {
         Command::DescribeProducers(command) => Some(command.request_id),
         Command::NoteRefusals(command) => Some(command.request_id),
         Command::DescribeLogs(command) => Some(command.request_id),
-        Command::Cancel(_) | Command::Internal(_) => None,
+        Command::Cancel(_) | Command::Internal(_) | Command::FollowerAlive { .. } => None,
     }
 }
 
