@@ -390,7 +390,7 @@ fn nothing_is_published_before_the_metadata_log_is_read() {
 }
 
 #[test]
-fn a_directory_of_several_voters_is_refused() {
+fn a_directory_of_several_voters_is_refused_without_a_controller_listener() {
     let voter = |id: i32| quorum::Voter {
         key: quorum::ReplicaKey { id: NodeId(id), directory: Some(Uuid(0x5000 + id as u128 - 1)) },
         endpoints: vec![quorum::VoterEndpoint { listener: "C".into(), host: "localhost".into(), port: 9093 }],
@@ -406,7 +406,7 @@ fn a_directory_of_several_voters_is_refused() {
     let mut disk = common::disk::MemoryDisk::default();
     disk.files.apply(&quorum::format_directory(&options, base::Now::default()));
     let refused = World::start(common::options(&[]), disk, base::Now::default()).err().expect("an error");
-    assert!(refused.to_string().contains("this version runs a quorum of one voter"), "{refused}");
+    assert!(refused.to_string().contains("this node is one of the voters 1, 2"), "{refused}");
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! The integration tests of `controlplane/node`: one executable, which links faster than several.
 
 mod chaos;
+mod cluster;
 mod common;
+mod controller_listener;
 mod groups;
 mod large;
 mod life;

@@ -1,5 +1,6 @@
 //! Runs a control plane with a disk in memory and a simulated data plane.
 
+pub mod cluster;
 pub mod disk;
 pub mod plane;
 
@@ -10,7 +11,7 @@ use link::{ForwardedRequest, ToControlPlane, ToDataplane};
 use plane::Plane;
 use pollux_node::{
     ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, ControlPlaneStartError,
-    ControlPlaneStatus, DiskWork, ExitReason, format_steps,
+    ControlPlaneStatus, DiskWork, ExitReason, NetworkWork, format_steps,
 };
 use settings::NodeConfig;
 use std::collections::{BTreeMap, VecDeque};
@@ -43,6 +44,8 @@ pub struct World {
     pub refused: Option<String>,
     /// While this is set, no disk work is done.
     pub disk_stalls: bool,
+    /// What the node wants done on its sockets.
+    pub network: VecDeque<NetworkWork>,
     disk_work: VecDeque<DiskWork>,
     forwards: u64,
     options: ControlPlaneOptions,
@@ -72,6 +75,7 @@ impl World {
             end: None,
             refused: None,
             disk_stalls: false,
+            network: VecDeque::new(),
             disk_work: VecDeque::new(),
             forwards: 0,
             options,
@@ -136,6 +140,7 @@ impl World {
 
     fn take(&mut self, outputs: ControlPlaneOutputs) {
         self.disk_work.extend(outputs.disk);
+        self.network.extend(outputs.network);
         if let Some(plane) = &mut self.plane {
             outputs.messages.into_iter().for_each(|down| plane.take(down));
         }

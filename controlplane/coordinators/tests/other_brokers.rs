@@ -1,0 +1,117 @@
+//! Transactions whose partitions, offsets and coordinator are on different brokers.
+
+use crate::common::transactions::{MOMENT, Producer, add_offsets, commit_offset, errors, orders};
+use crate::common::{EPOCH, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, World};
+use base::{GROUP_TOPIC, NodeId, PartitionId, PartitionIndex, TRANSACTION_TOPIC};
+use pollux_coordinators::{BrokerQuestion, CoordinatorEvent, CoordinatorKind, TopicEvent};
+use std::time::Duration;
+use wire::ErrorCode;
+use wire::messages::WriteTxnMarkersRequest;
+use wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+
+const OTHER: NodeId = NodeId(2);
+const PRODUCER: Producer = (7, 0);
+const OFFSETS: PartitionId = PartitionId { topic: OFFSETS_TOPIC, index: PartitionIndex(0) };
+
+fn with_remote_coordinator() -> World {
+    let mut world = World::with_transactions(&[]);
+    world.transaction_topic(TopicEvent::Resigned { partition: PartitionIndex(0), epoch: None });
+    world.topics.0.insert(TRANSACTION_TOPIC.into(), (TRANSACTIONS_TOPIC, 1));
+    world.topics.1.insert(PartitionId { topic: TRANSACTIONS_TOPIC, index: PartitionIndex(0) }, OTHER);
+    world
+}
+
+/// Answers the oldest question. Returns whom it has asked about which partitions.
+fn answer(world: &mut World, error: ErrorCode) -> (NodeId, Vec<PartitionId>) {
+    let (to, question) = world.questions.pop_front().expect("another broker was asked");
+    let codes = |partitions: &[PartitionId]| partitions.iter().map(|partition| (*partition, error.code())).collect();
+    let (event, partitions) = match question {
+        BrokerQuestion::Markers(it) => {
+            (CoordinatorEvent::MarkersWritten { id: it.id, error_codes: codes(&it.partitions) }, it.partitions)
+        }
+        BrokerQuestion::Verification(it) => {
+            (CoordinatorEvent::VerifiedByBroker { id: it.id, error_codes: codes(&it.partitions) }, it.partitions)
+        }
+    };
+    world.event(event);
+    (to, partitions)
+}
+
+fn abort_marker(topic: &str) -> WriteTxnMarkersRequest {
+    let topics = vec![WritableTxnMarkerTopic { name: topic.into(), partition_indexes: vec![0], ..Default::default() }];
+    let marker = WritableTxnMarker { producer_id: PRODUCER.0, topics, ..Default::default() };
+    WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() }
+}
+
+#[test]
+fn markers_follow_the_leaders_of_their_partitions() {
+    let mut world = World::with_transactions(&[]);
+    let producer = world.begin();
+    assert_eq!(errors(world.call(3, add_offsets(producer))), [ErrorCode::None]);
+    world.topics.1.extend([(OFFSETS, OTHER), (orders(1), OTHER)]);
+    world.end(producer, true).unwrap();
+    assert!(world.written_markers.iter().map(|(partition, _)| *partition).eq([orders(0)]));
+    assert_eq!(answer(&mut world, ErrorCode::NotLeaderOrFollower), (OTHER, vec![OFFSETS, orders(1)]));
+    world.topics.1 = [(OFFSETS, NodeId(3))].into();
+    world.pass(MOMENT);
+    assert_eq!(world.written_markers.len(), 2, "the other partition has moved here");
+    assert_eq!(world.transaction_state(), "PrepareCommit");
+    assert_eq!(answer(&mut world, ErrorCode::None), (NodeId(3), vec![OFFSETS]));
+    assert_eq!(world.transaction_state(), "CompleteCommit");
+}
+
+#[test]
+fn the_marker_of_a_request_is_not_passed_on() {
+    let mut world = with_remote_coordinator();
+    world.topics.1.insert(orders(0), OTHER);
+    world.holding_markers = true;
+    world.ask(1, abort_marker("orders"));
+    assert_eq!((world.questions.len(), world.markers.len()), (0, 1));
+}
+
+#[test]
+fn a_partition_asks_a_busy_coordinator_again_within_a_millisecond() {
+    let mut world = with_remote_coordinator();
+    let token = world.verify(PRODUCER, true, &[orders(2)]);
+    assert_eq!(answer(&mut world, ErrorCode::ConcurrentTransactions), (OTHER, vec![orders(2)]));
+    world.pass(Duration::from_millis(1));
+    answer(&mut world, ErrorCode::None);
+    assert_eq!(world.verified[&token], [ErrorCode::None]);
+}
+
+#[test]
+fn a_coordinator_that_lacks_a_new_topic_causes_an_error_that_clients_retry() {
+    let mut world = with_remote_coordinator();
+    let token = world.verify(PRODUCER, true, &[orders(2)]);
+    answer(&mut world, ErrorCode::OperationNotAttempted);
+    assert_eq!(world.verified[&token], [ErrorCode::CoordinatorNotAvailable]);
+}
+
+#[test]
+fn offsets_are_committed_when_the_other_broker_confirms_the_transaction() {
+    let mut world = with_remote_coordinator();
+    let token = world.ask(4, commit_offset(PRODUCER, 5));
+    assert!(!world.is_answered(token));
+    assert_eq!(answer(&mut world, ErrorCode::None), (OTHER, vec![OFFSETS]));
+    assert_eq!(errors(world.answer(token).unwrap()), [ErrorCode::None]);
+}
+
+#[test]
+fn a_confirmation_that_a_marker_may_have_overtaken_opens_no_transaction() {
+    for has_moved in [false, true] {
+        let mut world = with_remote_coordinator();
+        let token = world.ask(4, commit_offset(PRODUCER, 5));
+        if has_moved {
+            let resigned = TopicEvent::Resigned { partition: OFFSETS.index, epoch: Some(EPOCH) };
+            world.event(CoordinatorEvent::Topic(CoordinatorKind::Group, resigned));
+            world.lead(0);
+        } else {
+            assert_eq!(errors(world.call(1, abort_marker(GROUP_TOPIC))), [ErrorCode::None]);
+        }
+        let end = world.logs[&OFFSETS.index].end;
+        answer(&mut world, ErrorCode::None);
+        answer(&mut world, ErrorCode::TransactionAbortable);
+        assert_eq!(errors(world.answer(token).unwrap()), [ErrorCode::TransactionAbortable]);
+        assert_eq!(world.logs[&OFFSETS.index].end, end);
+    }
+}
