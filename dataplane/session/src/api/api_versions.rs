@@ -1,4 +1,4 @@
-//! ApiVersions (KIP-35, KIP-511, KIP-584): the APIs that this node serves, and the features of the cluster.
+//! ApiVersions (KIP-35, KIP-511, KIP-584, KIP-1242): the APIs that this node serves, and the features of the cluster.
 
 use crate::cluster::client_view::ClientView;
 use crate::route;
@@ -40,6 +40,9 @@ pub fn answer(cluster: ClientView<'_>, request: &ApiVersionsRequest, version: i1
     if version >= 3 && !(named(&request.client_software_name) && named(&request.client_software_version)) {
         return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
     }
+    if let Err(error) = check_destination(cluster, request) {
+        return ApiVersionsResponse { error_code: error.code(), ..Default::default() };
+    }
     let supported_features = SUPPORTED_FEATURES
         .iter()
         .filter(|(_, min, _)| *min > 0 || version >= ZERO_LEVELS_SINCE)
@@ -70,6 +73,16 @@ pub fn answer(cluster: ClientView<'_>, request: &ApiVersionsRequest, version: i1
     }
 }
 
+/// From version 5 on, a client may say which broker it expects at this address. Another one may have taken it over.
+fn check_destination(cluster: ClientView<'_>, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
+    match (request.cluster_id.as_deref(), request.node_id) {
+        (None, -1) => Ok(()),
+        (None, _) | (_, -1) => Err(ErrorCode::InvalidRequest),
+        (Some(id), node) if id == cluster.cluster_id && node == cluster.node.0 => Ok(()),
+        _ => Err(ErrorCode::RebootstrapRequired),
+    }
+}
+
 fn entry(api: ApiKey) -> ApiVersion {
     let versions = api.advertised_versions();
     ApiVersion { api_key: api.code(), min_version: versions.min, max_version: versions.max, ..Default::default() }
@@ -95,6 +108,29 @@ mod tests {
             request.client_software_name = KafkaString::from(bad);
             assert_eq!(answer(cluster, &request, 3).error_code, ErrorCode::InvalidRequest.code(), "{bad}");
             assert_eq!(answer(cluster, &request, 2).error_code, 0, "older requests have no name");
+        }
+    }
+
+    #[test]
+    fn a_client_that_expects_another_broker_has_to_bootstrap_again() {
+        let view = test_view::view(vec![]);
+        let cluster = ClientView { view: &view, node: NodeId(1), cluster_id: "c", listener_name: "PLAINTEXT" };
+        for (cluster_id, node_id, error) in [
+            (None, -1, ErrorCode::None),
+            (Some("c"), 1, ErrorCode::None),
+            (Some("c"), 2, ErrorCode::RebootstrapRequired),
+            (Some("d"), 1, ErrorCode::RebootstrapRequired),
+            (Some("c"), -1, ErrorCode::InvalidRequest),
+            (None, 1, ErrorCode::InvalidRequest),
+        ] {
+            let request = ApiVersionsRequest {
+                client_software_name: KafkaString::from_static("a"),
+                client_software_version: KafkaString::from_static("1"),
+                cluster_id: cluster_id.map(KafkaString::from_static),
+                node_id,
+                ..Default::default()
+            };
+            assert_eq!(answer(cluster, &request, 5).error_code, error.code(), "{request:?}");
         }
     }
 

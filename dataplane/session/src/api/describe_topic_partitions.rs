@@ -93,10 +93,8 @@ fn describe(
     let ids = |nodes: &[base::NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<i32>>();
     let shown = topic.partitions.get(range).unwrap_or_default();
     let partitions = shown.iter().map(|partition| {
-        let leader = partition.leader.filter(|leader| cluster.endpoint(*leader).is_some());
-        let error = if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
+        let leader = partition.leader.filter(|leader| cluster.is_reachable(*leader));
         DescribeTopicPartitionsResponsePartition {
-            error_code: error.code(),
             partition_index: partition.index.0,
             leader_id: leader.map_or(-1, |leader| leader.0),
             leader_epoch: partition.leader_epoch.0,
@@ -104,7 +102,7 @@ fn describe(
             isr_nodes: ids(&partition.isr),
             eligible_leader_replicas: Some(ids(&partition.eligible_leader_replicas)),
             last_known_elr: Some(ids(&partition.last_known_elr)),
-            offline_replicas: ids(&partition.offline),
+            offline_replicas: cluster.offline_replicas(partition),
             ..Default::default()
         }
     });

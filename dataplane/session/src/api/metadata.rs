@@ -166,21 +166,23 @@ fn missing_name(
 
 fn describe(cluster: ClientView<'_>, topic: &Topic, request: &MetadataRequest, version: i16) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter().map(|partition| {
-        let endpoint = partition.leader.map(|leader| cluster.endpoint(leader));
-        let error = match endpoint {
-            Some(Some(_)) => ErrorCode::None,
-            Some(None) if version >= LISTENER_ERROR_SINCE => ErrorCode::ListenerNotFound,
-            _ => ErrorCode::LeaderNotAvailable,
+        // Version 0 lists only the replicas that the client can reach.
+        let is_listed = |node: &&base::NodeId| version > 0 || cluster.is_reachable(**node);
+        let leader = partition.leader.filter(|leader| cluster.is_reachable(*leader));
+        let error = match leader {
+            Some(_) if partition.replicas.iter().all(|node| is_listed(&node)) => ErrorCode::None,
+            Some(_) => ErrorCode::ReplicaNotAvailable,
+            None if partition.leader.is_some() && version >= LISTENER_ERROR_SINCE => ErrorCode::ListenerNotFound,
+            None => ErrorCode::LeaderNotAvailable,
         };
-        let leader = partition.leader.filter(|_| !error.is_error());
         MetadataResponsePartition {
             error_code: error.code(),
             partition_index: partition.index.0,
             leader_id: leader.map_or(-1, |leader| leader.0),
             leader_epoch: partition.leader_epoch.0,
-            replica_nodes: partition.replicas.iter().map(|node| node.0).collect(),
-            isr_nodes: partition.isr.iter().map(|node| node.0).collect(),
-            offline_replicas: partition.offline.iter().map(|node| node.0).collect(),
+            replica_nodes: partition.replicas.iter().filter(is_listed).map(|node| node.0).collect(),
+            isr_nodes: partition.isr.iter().filter(is_listed).map(|node| node.0).collect(),
+            offline_replicas: cluster.offline_replicas(partition),
             ..Default::default()
         }
     });
@@ -223,13 +225,29 @@ mod tests {
     }
 
     #[test]
+    fn a_replica_on_a_fenced_broker_is_offline() {
+        let link::ViewChange::Topic(mut replicated) = topic(7, "t", &[Some(1), None]) else { unreachable!() };
+        replicated.partitions[0].replicas = vec![NodeId(1), NodeId(2)];
+        let view = view(vec![broker(1, false, &["A"]), broker(2, true, &["A"]), link::ViewChange::Topic(replicated)]);
+        let cluster = ClientView { view: &view, node: NodeId(1), cluster_id: "c", listener_name: "A" };
+        let first = |version| answer(cluster, &request(&["t"]), version).0.topics.remove(0).partitions.remove(0);
+        assert_eq!(first(12).offline_replicas, [2]);
+        assert_eq!(first(12).error_code, 0);
+        assert_eq!(first(0).replica_nodes, [1]);
+        assert_eq!(first(0).error_code, ErrorCode::ReplicaNotAvailable.code());
+        let described = crate::api::describe_topic_partitions::answer(cluster, &Default::default(), 10);
+        assert_eq!(described.topics[0].partitions[0].offline_replicas, [2]);
+        assert_eq!(described.topics[0].partitions[1].error_code, 0, "here a partition without a leader has no error");
+    }
+
+    #[test]
     fn the_controller_is_one_of_the_brokers_in_the_response() {
         let led_by_1 = link::ViewChange::Controller(Some(NodeId(1)));
         for (first, controller) in [
             (broker(1, false, &["A"]), 1),
-            (broker(1, true, &["A"]), -1),
-            (broker(1, false, &["B"]), -1),
-            (link::ViewChange::BrokerRemoved(NodeId(1)), -1),
+            (broker(1, true, &["A"]), 2),
+            (broker(1, false, &["B"]), 2),
+            (link::ViewChange::BrokerRemoved(NodeId(1)), 2),
         ] {
             let view = view(vec![first, broker(2, false, &["A"]), led_by_1.clone()]);
             let cluster = ClientView { view: &view, node: NodeId(2), cluster_id: "c", listener_name: "A" };

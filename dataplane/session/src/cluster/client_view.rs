@@ -81,9 +81,23 @@ impl ClientView<'_> {
         self.view.brokers().filter(|broker| !broker.fenced).filter_map(|broker| self.endpoint_of(broker))
     }
 
-    /// The controller's id, or -1 if `endpoints` does not have that broker.
+    /// The broker to which clients send admin requests. Each broker forwards them, so if the controller is not among
+    /// `endpoints`, this is the own node or another one. -1 if there is none.
     pub fn controller_id(&self) -> i32 {
-        self.view.controller().and_then(|node| self.endpoint(node)).map_or(-1, |endpoint| endpoint.node.0)
+        let preferred = self.view.controller().into_iter().chain([self.node]).find_map(|node| self.endpoint(node));
+        preferred.or_else(|| self.endpoints().next()).map_or(-1, |endpoint| endpoint.node.0)
+    }
+
+    /// Whether `endpoint` finds the broker.
+    pub fn is_reachable(&self, node: NodeId) -> bool {
+        let listens = |broker: &link::ViewBroker| broker.listeners.iter().any(|(name, ..)| name == self.listener_name);
+        self.view.broker(node).is_some_and(|broker| !broker.fenced && listens(broker))
+    }
+
+    /// As in Kafka, the replicas on brokers that the client cannot reach count too.
+    pub fn offline_replicas(&self, partition: &link::ViewPartition) -> Vec<i32> {
+        let is_offline = |node: &&NodeId| partition.offline.contains(node) || !self.is_reachable(**node);
+        partition.replicas.iter().filter(is_offline).map(|node| node.0).collect()
     }
 
     /// The error for a topic that the view does not have: `unknown`, or one that makes the client ask again if a saved
