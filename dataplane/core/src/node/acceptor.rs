@@ -41,6 +41,10 @@ impl Acceptor {
         self.quotas.set_limits(limits);
     }
 
+    pub(crate) fn set_broker_count(&mut self, brokers: usize) {
+        self.quotas.set_broker_count(brokers);
+    }
+
     /// A core has accepted a client. It gets a verdict now, or when there is room for the client.
     pub(crate) fn on_arrived(
         &mut self,

@@ -1,6 +1,9 @@
 //! Kafka's limits on connections: their number, their number from one address, and their rate. Core 0 asks here before
 //! a core serves a client. A client above a limit on the number or the rate waits, in the system's queue or here. A
 //! client whose address has reached its limit is refused: if it waited, that address could keep all other clients out.
+//!
+//! In a cluster with several listeners, the one between the brokers has only its own limits. So clients cannot keep
+//! followers out.
 
 use crate::mesh::message::NewClient;
 use base::{ListenerId, Monotonic};
@@ -35,6 +38,8 @@ pub(crate) struct ConnectionLimits {
     per_ip_overrides: HashMap<IpAddr, usize>,
     /// By listener id.
     listeners: Vec<Limits>,
+    /// The listener between the brokers, unless it is the only one.
+    inter_broker: Option<ListenerId>,
 }
 
 impl ConnectionLimits {
@@ -67,7 +72,11 @@ impl ConnectionLimits {
                 ),
             }
         }
+        let listeners: Vec<&str> = listeners.into_iter().collect();
+        let between_brokers = settings.cluster().inter_broker_listener;
+        let inter_broker = listeners.iter().position(|name| *name == between_brokers).filter(|_| listeners.len() > 1);
         ConnectionLimits {
+            inter_broker: inter_broker.map(|at| ListenerId(at as u16)),
             node: limits(Some(typed.max_connections.into()), Some(typed.max_connection_creation_rate.into())),
             per_ip: limit(typed.max_connections_per_ip.into()),
             per_ip_overrides,
@@ -154,6 +163,7 @@ pub(crate) struct ConnectionQuotas<S> {
     waiting: VecDeque<NewClient<S>>,
     /// By listener id: the listener accepts no clients for now.
     paused: Vec<bool>,
+    has_other_brokers: bool,
 }
 
 impl<S> ConnectionQuotas<S> {
@@ -165,12 +175,17 @@ impl<S> ConnectionQuotas<S> {
             by_ip: HashMap::new(),
             waiting: VecDeque::new(),
             paused: vec![false; listeners],
+            has_other_brokers: false,
         }
     }
 
     /// Sets new limits. Connections above them stay open.
     pub(crate) fn set_limits(&mut self, limits: ConnectionLimits) {
         self.limits = limits;
+    }
+
+    pub(crate) fn set_broker_count(&mut self, brokers: usize) {
+        self.has_other_brokers = brokers > 1;
     }
 
     /// Adds a new client, which waits here until `next_admitted` returns it.
@@ -219,20 +234,25 @@ impl<S> ConnectionQuotas<S> {
 
     /// When the limits on the rate admit the next client, if the limits on the number do.
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
-        if !self.is_restrained() || !self.node.is_below_count(self.limits.node) {
+        if !self.is_restrained() {
             return None;
         }
         let ready = |usage: &Usage, limits: Limits| match (usage.bucket, limits.rate) {
             (Some(bucket), Some(rate)) => bucket.ready_at(rate),
             _ => Monotonic::ZERO,
         };
-        let node = ready(&self.node, self.limits.node);
+        let node = self.node.is_below_count(self.limits.node).then(|| ready(&self.node, self.limits.node));
         let listeners = (0..self.paused.len()).filter(|at| self.paused[*at]).filter_map(|at| {
             let limits = self.limits.listener(ListenerId(at as u16));
             let usage = &self.listeners[at];
+            let node = if self.is_exempt(ListenerId(at as u16)) { Monotonic::ZERO } else { node? };
             usage.is_below_count(limits).then(|| ready(usage, limits).max(node))
         });
         listeners.min()
+    }
+
+    fn is_exempt(&self, listener: ListenerId) -> bool {
+        self.has_other_brokers && self.limits.inter_broker == Some(listener)
     }
 
     fn has_room(&mut self, now: Monotonic, listener: ListenerId) -> bool {
@@ -241,7 +261,7 @@ impl<S> ConnectionQuotas<S> {
         let usage = &mut self.listeners[usize::from(listener.0)];
         usage.refill(own, now);
         let listener_has = usage.is_below_count(own) && usage.is_below_rate();
-        listener_has && self.node.is_below_count(node) && self.node.is_below_rate()
+        listener_has && (self.is_exempt(listener) || self.node.is_below_count(node) && self.node.is_below_rate())
     }
 
     /// Counts a new client. False if its address has reached its limit. Such a client counts towards the rate, too.
@@ -250,6 +270,7 @@ impl<S> ConnectionQuotas<S> {
         self.listeners[usize::from(listener.0)].add();
         let Some(ip) = peer.map(|peer| peer.ip().to_canonical()) else { return true };
         let most = self.limits.per_ip_overrides.get(&ip).copied().or(self.limits.per_ip);
+        let most = most.filter(|_| !self.is_exempt(listener));
         let count = self.by_ip.entry(ip).or_insert(0);
         *count += 1;
         let is_refused = most.is_some_and(|most| *count > most);
@@ -307,6 +328,24 @@ mod tests {
 
     fn at(millis: u64) -> Monotonic {
         Monotonic(1_000_000_000 + millis * 1_000_000)
+    }
+
+    #[test]
+    fn clients_cannot_keep_other_brokers_out() {
+        let mut quotas = quotas(&[
+            ("listeners", "PLAIN://:1,OTHER://:2"),
+            ("listener.security.protocol.map", "PLAIN:PLAINTEXT,OTHER:PLAINTEXT,C:PLAINTEXT"),
+            ("inter.broker.listener.name", "OTHER"),
+            ("max.connections", "1"),
+            ("max.connections.per.ip", "1"),
+            ("max.connection.creation.rate", "0"),
+        ]);
+        assert_eq!(quotas.on_client(at(0), 1, PLAIN, peer("10.0.0.1")), Admission::Serve);
+        assert_eq!(quotas.change_of(at(0), OTHER), Some(false), "a lone node has only clients");
+        quotas.set_broker_count(3);
+        assert_eq!(quotas.change_of(at(0), OTHER), Some(true));
+        assert_eq!(quotas.on_client(at(0), 2, PLAIN, peer("10.0.0.2")), Admission::Wait);
+        assert_eq!(quotas.on_client(at(0), 3, OTHER, peer("10.0.0.1")), Admission::Serve);
     }
 
     #[test]

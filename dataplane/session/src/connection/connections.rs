@@ -2,13 +2,14 @@
 //! of requests in each turn, and memory, for which connections wait in lists.
 
 use crate::connection::admission::Admission;
+use crate::connection::client::Client;
 use crate::connection::end_reason::EndReason;
 use crate::connection::frame_assembler::FrameAssembler;
 use crate::connection::frame_assembler::FrameMemory;
 use crate::connection::paused_connections::PausedConnections;
 use crate::connection::response_queue::{ResponseNumber, ResponseSlot};
 use crate::connection::window_read::RecordsToRead;
-use crate::connection::{Client, Connection, ConnectionStep};
+use crate::connection::{Connection, ConnectionStep};
 use crate::context::Context;
 use crate::limits::{
     FRAME_TIME_MAX, FRAME_TIME_SHORT_MEMORY, PACED_REQUEST_BYTES_MIN, REQUESTS_A_TURN, SLOW_CLIENT_INTERVAL,

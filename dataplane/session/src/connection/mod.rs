@@ -4,6 +4,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod affinity;
+pub(crate) mod client;
 pub(crate) mod connections;
 pub(crate) mod end_reason;
 pub(crate) mod frame_assembler;
@@ -15,6 +16,7 @@ pub(crate) mod window_read;
 
 use crate::connection::admission::Admission;
 use crate::connection::affinity::Affinity;
+use crate::connection::client::Client;
 use crate::connection::end_reason::EndReason;
 use crate::connection::frame_assembler::{FrameAssembler, FrameMemory, ReceiveStep};
 use crate::connection::moving_connection::MovingConnection;
@@ -29,29 +31,11 @@ use crate::produce::arriving_batch::ArrivingBatch;
 use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::request::Request;
 use arena::{Arena, BufferRef};
-use base::{ConnectionId, CoreId, ListenerId, Monotonic, TimerToken, TimerWheel};
+use base::{CoreId, Monotonic, TimerToken, TimerWheel};
 use handoff::DirectRequestId;
 use net::{Close, StreamEvent, StreamId, Streams};
-use std::net::SocketAddr;
 use std::time::Duration;
 use wire::ApiKey;
-
-#[derive(Clone, Debug)]
-pub struct Client {
-    pub id: ConnectionId,
-    pub listener: ListenerId,
-    /// `None` for a process of this host that connected to a path.
-    pub address: Option<SocketAddr>,
-    /// Both are empty until the client sends ApiVersions.
-    pub software_name: String,
-    pub software_version: String,
-}
-
-impl Client {
-    pub fn host(&self) -> String {
-        self.address.map_or_else(|| "127.0.0.1".into(), |address| address.ip().to_string())
-    }
-}
 
 #[derive(Debug)]
 pub struct Connection {
@@ -258,6 +242,11 @@ impl Connection {
         if self.responses.pending() > self.responses.produces() {
             return Err(ConnectionStep::Pause { for_last: self.is_peer_finishing() });
         }
+        // The next request could not begin before followers have fetched, and would hold memory that they need for that.
+        let pending_max = if self.moves_to.is_some() { 1 } else { PIPELINED_PRODUCES_MAX };
+        if self.responses.produces() >= pending_max {
+            return Err(ConnectionStep::Pause { for_last: false });
+        }
         self.assembler.set_others_wait(others_wait);
         match self.assembler.next_step(context.arena).map_err(ConnectionStep::End)? {
             ReceiveStep::Frame(frame) => {
@@ -310,7 +299,10 @@ impl Connection {
     /// Keeps a request that may not begin yet. If it may wait for long, it is copied out of the receive memory. A large
     /// request to the control plane is outside already.
     fn keep(&mut self, admission: &Admission, mut request: Request) {
-        if admission.is_long_wait(self.stream, request.info.api) && !request.is_large_forward() {
+        let awaits_followers = request.info.api != ApiKey::Produce && self.responses.produces() > 0;
+        let is_long_wait =
+            awaits_followers && request.frame.is_in_arena() || admission.is_long_wait(self.stream, request.info.api);
+        if is_long_wait && !request.is_large_forward() {
             self.copied_bytes = request.frame.len();
             request.frame = BufferRef::from_vec(request.frame.to_vec());
         }

@@ -1,7 +1,7 @@
 //! A connection on its way to another core, without its stream.
 
-use crate::connection::Client;
 use crate::connection::affinity::Affinity;
+use crate::connection::client::Client;
 use arena::Parcel;
 use base::ListenerId;
 use std::net::SocketAddr;

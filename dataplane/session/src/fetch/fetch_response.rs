@@ -101,7 +101,7 @@ impl FetchResponse {
             }
             partitions.push((located.requested, partition));
         }
-        let endpoints = leader_endpoints(cluster, partitions.iter().map(|(_, partition)| partition));
+        let endpoints = leader_endpoints(cluster, &partitions);
         let (session_id, session) = update_session(session, options.uses_topic_ids, &mut partitions);
         let partitions = partitions.into_iter().map(|(requested, partition)| (requested.key.topic, partition));
         let (bytes, records) = encode(info, 0, session_id, group_by_topic(partitions), &endpoints);
@@ -277,11 +277,11 @@ impl PartitionResponse {
 }
 
 /// The addresses of the leaders that `add_leader` has named.
-fn leader_endpoints<'a>(
+fn leader_endpoints(
     cluster: ClientView<'_>,
-    partitions: impl Iterator<Item = &'a PartitionResponse>,
+    partitions: &[(RequestedPartition, PartitionResponse)],
 ) -> Vec<NodeEndpoint> {
-    let leaders = partitions.map(|partition| NodeId(partition.data.current_leader.leader_id));
+    let leaders = partitions.iter().map(|(_, partition)| NodeId(partition.data.current_leader.leader_id));
     let endpoints = cluster.endpoints_of(leaders.filter(|leader| leader.0 >= 0));
     let endpoint = |endpoint: BrokerEndpoint| NodeEndpoint {
         node_id: endpoint.node.0,

@@ -5,7 +5,7 @@
 //! A large request is announced first. Its body stays here until the control plane has memory for it, so it cannot have
 //! taken effect before, and is announced again after the link was down.
 
-use crate::connection::Client;
+use crate::connection::client::Client;
 use crate::connection::end_reason::EndReason;
 use crate::connection::response_queue::ResponseSlot;
 use crate::context::Context;
