@@ -320,6 +320,25 @@ fn loading_begins_at_the_log_start_and_is_repeated_after_an_error() {
 }
 
 #[test]
+fn loading_waits_until_the_rest_of_the_partition_is_committed() {
+    let mut world = World::new(&[]);
+    world.commit_errors(8, commit("g", "orders", &[(0, 7)]));
+    let mut next = World::unloaded(&[], 1);
+    next.holding = true;
+    next.lead(0);
+    let (id, ..) = next.reads.pop_front().expect("a read");
+    let slice = LogSlice { batches: Bytes::new(), high_watermark: Offset(1), next: Offset(0) };
+    next.raw_event(CoordinatorEvent::Read { id, result: ReadResult::Slice(slice) });
+    let token = next.ask(8, commit("g", "orders", &[(0, 4)]));
+    assert_eq!(commit_error(&mut next, token), ErrorCode::CoordinatorLoadInProgress);
+    assert!(next.reads.is_empty(), "other shards may read meanwhile");
+    next.logs = world.logs.clone();
+    next.holding = false;
+    next.pass(Duration::from_millis(50));
+    assert_eq!(next.committed("g", 0), 7);
+}
+
+#[test]
 fn offsets_of_a_topic_deleted_while_loading_are_deleted_afterwards() {
     let mut world = World::new(&[]);
     world.commit_errors(8, commit("g", "orders", &[(0, 1)]));

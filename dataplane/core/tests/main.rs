@@ -11,6 +11,7 @@ mod direct_path;
 mod fetch_limits;
 mod first_sequence;
 mod follower;
+mod leading;
 mod link;
 #[path = "../../partition/tests/common/node.rs"]
 mod partitions;

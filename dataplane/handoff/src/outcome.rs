@@ -178,6 +178,7 @@ pub struct LogFacts {
 #[derive(Debug)]
 pub struct InternalSlice {
     pub pieces: Vec<Parcel>,
+    /// The high watermark up to which the coordinator has to load. While followers lag, the present one is lower.
     pub high_watermark: Offset,
     pub log_start: Offset,
     /// The offset after the last record of the slice.

@@ -14,6 +14,8 @@ use wire::ErrorCode;
 
 /// The pause before a shard tries again to load its partition.
 const LOAD_RETRY_TIME: Duration = Duration::from_secs(1);
+/// The pause before a shard reads on, when the rest of its partition is not below the high watermark yet.
+const LAG_PAUSE: Duration = Duration::from_millis(40);
 /// How long records that nobody waits for may wait for later ones, with which they then share a commit of the device.
 const LINGER_TIME: Duration = Duration::from_millis(10);
 /// How long a shard is careful after an append whose result is unknown. A likely cause is that the partition refused a
@@ -57,6 +59,11 @@ enum ShardState {
     Loading {
         read: ReadId,
         position: Offset,
+    },
+    /// The same, but the records from `position` on are not committed yet.
+    AwaitsFollowers {
+        position: Offset,
+        retry: Monotonic,
     },
     Active,
     /// The partition could not be read, or it has a leader epoch that this shard does not know.
@@ -119,7 +126,9 @@ impl<M: StateMachine> Shard<M> {
     /// The error for requests that this shard cannot serve now. `None` if the shard is active.
     pub fn refusal(&self) -> Option<ErrorCode> {
         match self.state {
-            ShardState::Loading { .. } => Some(ErrorCode::CoordinatorLoadInProgress),
+            ShardState::Loading { .. } | ShardState::AwaitsFollowers { .. } => {
+                Some(ErrorCode::CoordinatorLoadInProgress)
+            }
             ShardState::Active => None,
             ShardState::Failed { .. } => Some(ErrorCode::NotCoordinator),
         }
@@ -275,7 +284,11 @@ impl<M: StateMachine> Shard<M> {
                     self.run(context, |machine, context| machine.on_loaded(context));
                 }
                 Ok(()) if slice.next > position => self.read(context, slice.next),
-                Ok(()) => self.fail_load(context, "a read returned no records"),
+                Ok(()) if slice.batches.is_empty() => {
+                    let retry = context.now.monotonic + LAG_PAUSE;
+                    self.transition_to(ShardState::AwaitsFollowers { position, retry });
+                }
+                Ok(()) => self.fail_load(context, "a read returned no new records"),
                 Err(why) => self.fail_load(context, &why),
             },
             ReadResult::OutOfRange { log_start } if log_start > position => {
@@ -309,6 +322,7 @@ impl<M: StateMachine> Shard<M> {
     pub fn next_deadline(&self) -> Option<Monotonic> {
         match self.state {
             ShardState::Loading { .. } => None,
+            ShardState::AwaitsFollowers { retry, .. } => Some(retry),
             ShardState::Failed { retry } => retry,
             ShardState::Active => self.writes.next_deadline().into_iter().chain(self.timers.next()).min(),
         }
@@ -317,7 +331,8 @@ impl<M: StateMachine> Shard<M> {
     /// Runs the timers that are due at `until`.
     pub fn on_time(&mut self, context: &mut ShardContext<'_>, until: Monotonic) {
         match self.state {
-            ShardState::Loading { .. } => {}
+            ShardState::AwaitsFollowers { position, retry } if retry <= until => self.read(context, position),
+            ShardState::Loading { .. } | ShardState::AwaitsFollowers { .. } => {}
             ShardState::Failed { retry } => {
                 if retry.is_some_and(|at| at <= until) {
                     self.reload(context);

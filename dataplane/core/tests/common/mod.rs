@@ -149,6 +149,15 @@ impl ControlPlane {
         self.socket.write_all(&bytes).unwrap();
     }
 
+    pub fn greet(&mut self) {
+        self.say(ToDataplane::Hello(ControlPlaneHello {
+            protocol_version: PROTOCOL_VERSION,
+            cluster_id: CLUSTER.into(),
+            node_id: NodeId(1),
+            incarnation: Uuid(5),
+        }));
+    }
+
     /// Sends assignments and metadata for one topic with `partitions` partitions, and waits until they are applied.
     pub fn state(&mut self, offset: i64, epoch: i32, partitions: i32) {
         self.state_with(offset, epoch, partitions, &[], &[]);
@@ -157,12 +166,7 @@ impl ControlPlane {
     /// As `state`, with settings of the topic and dynamic settings of all brokers.
     pub fn state_with(&mut self, offset: i64, epoch: i32, partitions: i32, topic: &Texts, cluster: &Texts) {
         let hello = self.hello.clone().unwrap();
-        self.say(ToDataplane::Hello(ControlPlaneHello {
-            protocol_version: PROTOCOL_VERSION,
-            cluster_id: CLUSTER.into(),
-            node_id: NodeId(1),
-            incarnation: Uuid(5),
-        }));
+        self.greet();
         let provenance = provenance(offset);
         let assignments = (0..partitions)
             .map(|index| PartitionAssignment { config: owned(topic), ..assignment(TOPIC, index, epoch) });

@@ -1,7 +1,6 @@
 //! What a core does for the followers of the partitions that it leads: it counts their fetches, wakes them, and asks the
 //! controller to change the ISR (dataplane/REPLICATION.md). The state of one partition is in `replica/followers.rs`.
 
-pub(crate) mod held_reads;
 mod news;
 mod review;
 pub(crate) mod unannounced;
@@ -93,10 +92,12 @@ impl Leader {
     }
 
     /// The replica has taken an assignment. This has to come before its high watermark moves.
-    pub(crate) fn on_assigned(&mut self, context: &mut Context<'_>, replica: &mut Replica) {
+    pub(crate) fn on_assigned(&mut self, context: &mut Context<'_>, token: PartitionToken, replica: &mut Replica) {
         if replica.leadership().has_followers() {
             self.review.keep_running(context.now.monotonic, context.effects);
             self.review_isr(context, replica);
+            // The open commit may have records from before the partition had followers.
+            context.effects.unannounced().note(token, replica.leadership_mut());
         }
     }
 

@@ -1,6 +1,7 @@
 //! Partitions with new records that their followers have not been woken for. Records can be read when their journal
 //! commit is closed, which is before it is durable.
 
+use crate::replica::leadership::Leadership;
 use crate::tokens::PartitionToken;
 use std::collections::VecDeque;
 
@@ -22,9 +23,17 @@ impl Unannounced {
         self.due > 0
     }
 
+    /// A log may have new records.
+    #[inline(always)]
+    pub(crate) fn note(&mut self, partition: PartitionToken, leadership: &mut Leadership) {
+        if leadership.followers_mut().is_some_and(|followers| followers.set_unannounced(true)) {
+            self.add(partition);
+        }
+    }
+
     /// The partition is due at once, because a large batch is readable without a commit.
     #[inline(never)]
-    pub(crate) fn add(&mut self, partition: PartitionToken) {
+    fn add(&mut self, partition: PartitionToken) {
         self.partitions.push_front(partition);
         self.due += 1;
     }

@@ -3,11 +3,9 @@
 
 use super::Partitions;
 use crate::effects::{Context, LeaderMetrics};
-use crate::leader::tell_offsets;
-use crate::read::read_requests::ReadRequest;
 use crate::tokens::PartitionToken;
 use base::{NodeId, Now};
-use handoff::{ClusterNews, Fetch, InternalRead, PartitionError};
+use handoff::{ClusterNews, Fetch, PartitionError};
 use nvme_log::Store;
 
 impl Partitions {
@@ -54,24 +52,6 @@ impl Partitions {
             if let Some(partition) = self.table.get_mut(token).filter(|one| one.replica.leadership().is_cut_off()) {
                 let context = &mut Context { now, store, effects: &mut self.effects };
                 self.appender.refuse_acks(context, partition, PartitionError::NotLeader);
-            }
-        }
-    }
-
-    pub(super) fn on_coordinator_read(&mut self, now: Now, store: &mut Store, read: InternalRead) {
-        if let Some(read) = self.held_reads.admit(store, &self.table, read) {
-            self.read(now, store, ReadRequest::Coordinator(read));
-        }
-    }
-
-    /// The high watermark has moved, and followers or coordinators may wait for that.
-    #[inline(never)]
-    pub(super) fn spread_high_watermark(&mut self, now: Now, store: &mut Store, token: PartitionToken) {
-        let Some(partition) = self.table.get(token) else { return };
-        tell_offsets(store, &mut self.effects, &partition.replica);
-        if self.held_reads.len() > 0 {
-            for read in self.held_reads.take_due(&partition.replica) {
-                self.read(now, store, ReadRequest::Coordinator(read));
             }
         }
     }

@@ -14,7 +14,6 @@ use crate::fetch::byte_count::ByteCount;
 use crate::fetch::read_window::WindowRequest;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
 use crate::follower::{FollowChange, FollowedLeaders};
-use crate::leader::held_reads::HeldReads;
 use crate::leader::{Leader, tell_offsets};
 use crate::partition_table::{Partition, PartitionTable};
 use crate::produce::append::Appender;
@@ -62,7 +61,6 @@ pub struct Partitions {
     deletions: Deletions,
     followed: FollowedLeaders,
     leader: Leader,
-    held_reads: HeldReads,
     settings: SettingsUpdates,
     producer_expiry: ProducerExpiry,
     effects: Effects,
@@ -92,7 +90,6 @@ impl Partitions {
             deletions: Deletions::default(),
             followed: FollowedLeaders::default(),
             leader: Leader::new(&broker),
-            held_reads: HeldReads::default(),
             producer_expiry: ProducerExpiry::new(now, &broker, &mut effects),
             settings: SettingsUpdates::new(broker, options.inflate_max),
             effects,
@@ -128,7 +125,7 @@ impl Partitions {
             Command::DescribeProducers(describe) => on_describe_producers(context, table, describe),
             Command::DescribeLogs(describe) => on_describe_logs(context, table, self.space, describe),
             Command::Internal(Internal::Append(append)) => on_coordinator_append(context, table, appender, append),
-            Command::Internal(Internal::Read(read)) => self.on_coordinator_read(now, store, read),
+            Command::Internal(Internal::Read(read)) => self.read(now, store, ReadRequest::Coordinator(read)),
             Command::Internal(Internal::WriteMarkers(markers)) => on_write_markers(context, table, appender, markers),
         }
     }
@@ -152,7 +149,6 @@ impl Partitions {
 
     /// The control plane is gone, and answers no `Verification` that it got.
     pub fn on_link_down(&mut self, now: Now, store: &mut Store) {
-        self.held_reads.refuse(&mut self.effects, None, PartitionError::Busy);
         for number in self.appender.parked.open_questions() {
             self.on_verified(now, store, number, &[]);
         }
@@ -369,7 +365,7 @@ impl Partitions {
         self.leader.wake_all(&mut self.effects, replica);
         self.leader.count_change(replica.assign(store, self.node, self.image, &assignment));
         let change = replica.take_role(store, self.node, &assignment);
-        self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, replica);
+        self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, token, replica);
         self.followed.on_assigned(store, self.node, replica, &assignment);
         self.leaders = self.leaders + usize::from(replica.leadership().is_leader()) - usize::from(led);
         if store.partition(replica.log()).producers().first_open().is_some() {
@@ -455,8 +451,7 @@ impl Partitions {
 
     /// Commands without an outcome.
     pub fn pending(&self) -> usize {
-        let reads = self.reads.len() + self.held_reads.len();
-        self.appender.requests.len() + self.appender.markers.len() + reads + self.deletions.len()
+        self.appender.requests.len() + self.appender.markers.len() + self.reads.len() + self.deletions.len()
     }
 
     /// Fetches that wait for records.
@@ -500,8 +495,8 @@ impl Partitions {
             }
             let seen_by_all = partition.replica.last_stable_offset(store);
             partition.byte_count.forget_below(seen_by_all);
-            if partition.replica.leadership().has_followers() || self.held_reads.len() > 0 {
-                self.spread_high_watermark(now, store, token);
+            if partition.replica.leadership().has_followers() {
+                tell_offsets(store, &mut self.effects, &partition.replica);
             }
         }
     }
@@ -583,7 +578,6 @@ impl Partitions {
     fn refuse_new_requests(&mut self, now: Now, store: &mut Store, token: PartitionToken, error: PartitionError) {
         let Some(partition) = self.table.get_mut(token) else { return };
         self.leader.wake_all(&mut self.effects, &mut partition.replica);
-        self.held_reads.refuse(&mut self.effects, Some(partition.replica.id()), error);
         self.appender.refuse_queue(&mut Context { now, store, effects: &mut self.effects }, partition, error);
         self.notify_fetches(store, token, Change::Role);
     }

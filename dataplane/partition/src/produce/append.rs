@@ -173,9 +173,7 @@ impl Appender {
         };
         if bytes > 0 {
             partition.byte_count.append(pending.end, bytes);
-            if partition.replica.leadership_mut().followers_mut().is_some_and(|them| them.set_unannounced(true)) {
-                context.effects.unannounced().add(token);
-            }
+            context.effects.unannounced().note(token, partition.replica.leadership_mut());
         }
         if bytes > 0 && owner.origin() == AppendOrigin::Client {
             context.effects.counts().batches += 1;

@@ -5,9 +5,12 @@ use crate::partition_table::PartitionTable;
 use crate::read::log_read::{LogRead, Progress};
 use crate::read::pieces::whole_batches;
 use crate::refusals::of_read;
+use crate::replica::Replica;
 use arena::{BufferRef, Parcel};
+use base::Offset;
 use handoff::{FetchError, InternalRead, InternalReadError, InternalSlice, Outcome};
-use nvme_log::{Located, ReadError};
+use mistakes::Mistake;
+use nvme_log::{Located, ReadError, Store};
 
 /// Returns true when the read is done, and answers it then.
 pub(crate) fn advance_coordinator_read(
@@ -50,10 +53,23 @@ fn read_slice(
                 let without_batch = if bytes.is_empty() { high_watermark.max(offset) } else { offset };
                 let (length, next) = whole_batches(&bytes).unwrap_or((0, without_batch));
                 let pieces = first_bytes(bytes, length);
+                let high_watermark = needed_high_watermark(context.store, replica);
                 return Ok(Some(InternalSlice { pieces, high_watermark, log_start, next }));
             }
         }
     }
+}
+
+/// Where loading ends. Records above the high watermark may have been acknowledged by the previous leader, and this
+/// leader will commit them in any case. So a coordinator must not serve before it has read them.
+fn needed_high_watermark(store: &Store, replica: &Replica) -> Offset {
+    let (leadership, end) = (replica.leadership(), store.partition(replica.log()).end());
+    let lags = leadership.is_watermark_uncertain() || leadership.has_followers() && end > replica.high_watermark();
+    if !lags || Mistake::CoordinatorLoadsToStaleWatermark.is_made() {
+        return replica.high_watermark();
+    }
+    tracing::debug!(partition = %replica.id(), until = end.0, "a coordinator waits for the high watermark");
+    end
 }
 
 /// The first `left` bytes of the pieces.

@@ -1,0 +1,127 @@
+//! Followers that wait for records, and requests that wait for followers.
+
+use super::*;
+
+#[test]
+fn a_follower_is_woken_by_a_closed_commit_and_reads_it_before_it_is_durable() {
+    let mut node = leader(&[1, 2]);
+    node.append(1);
+    node.turns(20);
+    node.produce_async(Acks::All, P, batch(1, 10));
+    assert!(node.copy(2, 1).is_watched, "the open commit cannot be read");
+    node.news_for(2);
+    // The device never gets this plan.
+    node.store.poll(node.now, &mut nvme_plan::Plan::new(), &mut Vec::new());
+    node.partitions.wake_followers(&node.store);
+    node.collect();
+    assert_eq!(node.news_for(2), [FollowerNews::AskAgain]);
+    assert!(node.copy(2, 1).bytes > 0);
+    assert_eq!(node.copy(2, 2).high_watermark, Offset(1), "the leader's own copy counts too");
+    assert!(!node.has_answered());
+}
+
+#[test]
+fn a_follower_without_a_session_is_woken_too() {
+    let mut node = leader(&[1, 2]);
+    let command = Fetch { follower: None, wait: true, ..node.follower_command(2, entry(P, 0, 1000)) };
+    assert_eq!(node.run_fetch(command).unwrap().bytes, 0);
+    node.append(1);
+    assert!(matches!(node.outcomes[..], [Outcome::FetchProgress { .. }]));
+}
+
+#[test]
+fn a_watching_session_learns_of_the_high_watermark_and_of_another_leader() {
+    let mut node = leader(&[1, 2, 3]);
+    node.append(2);
+    node.copy(2, 2);
+    node.copy(3, 2);
+    let offsets = LeaderOffsets { high_watermark: Offset(2), last_stable_offset: Offset(2), log_start: Offset(0) };
+    assert_eq!(node.news_for(2), [FollowerNews::Offsets(offsets)]);
+    node.assign(ReplicaAssignment { leader: Some(NodeId(3)), ..state(1, 1, &[2, 3]) });
+    assert_eq!(node.news_for(2), [FollowerNews::AskAgain]);
+}
+
+#[test]
+fn a_request_on_an_abandoned_connection_does_not_take_the_watch_back() {
+    let mut node = leader(&[1, 2]);
+    let abandoned = || Fetch { reader: ReaderKind::Follower(NodeId(2)), ..node.follower_command(9, entry(P, 0, 1)) };
+    let mut abandoned: Vec<Fetch> = std::iter::repeat_with(abandoned).take(2).collect();
+    assert!(node.run_fetch(abandoned.remove(0)).unwrap().is_watched);
+    node.turn();
+    assert!(node.copy(2, 0).is_watched);
+    assert_eq!(node.news_for(9), [FollowerNews::AskAgain]);
+    assert!(!node.run_fetch(abandoned.remove(0)).unwrap().is_watched);
+    node.append(1);
+    assert_eq!(node.news_for(2), [FollowerNews::AskAgain]);
+}
+
+#[test]
+fn a_new_coordinator_reads_all_that_its_predecessor_may_have_acknowledged() {
+    let mut node = leader(&[1, 2]);
+    let left_after_read = |node: &mut Node| {
+        let read =
+            InternalRead { id: 1, partition: P, expected_epoch: LeaderEpoch(1), offset: Offset(0), bytes_max: 9999 };
+        node.send(Command::Internal(Internal::Read(read)));
+        let Some(Outcome::InternalRead { result: Ok(slice), .. }) = node.outcomes.pop() else { panic!("no slice") };
+        slice.next.0..slice.high_watermark.0
+    };
+    node.append(5);
+    node.assign(state(1, 1, &[1, 2]));
+    assert_eq!(left_after_read(&mut node), 0..5);
+    node.copy(2, 5);
+    assert_eq!(left_after_read(&mut node), 5..5);
+    // It loads again after an append with an unknown outcome.
+    node.append(1);
+    assert_eq!(left_after_read(&mut node), 5..6);
+}
+
+#[test]
+fn delete_records_waits_for_the_log_starts_of_unfenced_followers() {
+    let mut node = leader(&[1, 2]);
+    node.append(10);
+    node.copy(2, 10);
+    let delete = |node: &mut Node, before| {
+        let entries = vec![DeleteRecordsEntry { index: EntryIndex(0), partition: P, before: Some(Offset(before)) }];
+        let deadline = node.now.monotonic + Duration::from_secs(5);
+        let request_id = node.request_id();
+        node.send(Command::DeleteRecords(DeleteRecords { request_id, deadline, entries }));
+        node.turns(20);
+    };
+    let deleted = |node: &mut Node| match node.outcomes.pop() {
+        Some(Outcome::RecordsDeleted { entries, .. }) => entries[0].1,
+        other => panic!("{other:?}"),
+    };
+    delete(&mut node, 4);
+    assert!(matches!(node.news_for(2).pop(), Some(FollowerNews::Offsets(LeaderOffsets { log_start: Offset(4), .. }))));
+    node.set_third(BrokerStanding { is_fenced: true, ..standing(3) });
+    assert!(!node.has_answered());
+    node.copy_with(2, FetchEntry { log_start: Offset(4), ..entry(P, 10, 1) }).unwrap();
+    assert_eq!(deleted(&mut node), Ok(Offset(4)));
+    delete(&mut node, 6);
+    node.seconds(6);
+    assert_eq!(deleted(&mut node), Err(DeleteRecordsError::TimedOut));
+}
+
+#[test]
+fn a_leader_without_controller_and_followers_sends_clients_away() {
+    let mut node = leader(&[1, 2]);
+    node.lead(partition(2), 0, &[]);
+    node.tell(ClusterNews::SessionRenewed);
+    node.seconds(8);
+    node.append(1);
+    for _ in 0..10 {
+        node.alive(2);
+        node.seconds(1);
+        node.append(1);
+    }
+    let waiting = node.produce_async(Acks::All, P, batch(1, 10));
+    node.seconds(3);
+    let refused = Err(ProduceError::Partition(PartitionError::NotLeader));
+    assert_eq!(node.produced(waiting)[0].result, refused);
+    assert_eq!(node.produce(Acks::Leader, P, batch(1, 10)), refused);
+    assert!(node.fetch(P, 0, 1).is_err());
+    assert!(node.produce(Acks::All, partition(2), batch(1, 10)).is_ok(), "nobody else can lead a sole replica");
+    node.tell(ClusterNews::SessionRenewed);
+    node.append(1);
+    assert_eq!(node.notices, [PartitionNotice::CutOff(true), PartitionNotice::CutOff(false)]);
+}
