@@ -5,7 +5,7 @@ use crate::nodes::{self, succeeded, wait};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
-use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -53,13 +53,35 @@ pub fn prepare_topic(
     partitions: i32,
     configs: &[(&str, &str)],
 ) -> Result<(), CallError> {
+    create_and_wait(bootstrap, &creation(name, partitions, configs), partitions)
+}
+
+/// As `prepare_topic`, with these replicas for each partition. The first one has the address `leader`.
+pub fn prepare_replicated_topic(
+    leader: SocketAddr,
+    name: &str,
+    partitions: i32,
+    replicas: &[i32],
+) -> Result<(), CallError> {
+    let assignment = |partition_index| CreatableReplicaAssignment {
+        partition_index,
+        broker_ids: replicas.to_vec(),
+        ..Default::default()
+    };
+    let mut request = creation(name, -1, &[]);
+    request.topics[0].replication_factor = -1;
+    request.topics[0].assignments = (0..partitions).map(assignment).collect();
+    create_and_wait(leader, &request, partitions)
+}
+
+fn create_and_wait(bootstrap: SocketAddr, request: &CreateTopicsRequest, partitions: i32) -> Result<(), CallError> {
     let mut connection = Connection::open(bootstrap, PATIENCE)?;
-    let response = connection.call(CREATE_TOPICS_VERSION, &creation(name, partitions, configs))?;
+    let response = connection.call(CREATE_TOPICS_VERSION, request)?;
     let code = response.topics.first().map_or(-1, |topic| topic.error_code);
     if code != ErrorCode::None.code() && code != ErrorCode::TopicAlreadyExists.code() {
         return Err(CallError::Malformed(format!("CreateTopics answered {}", ErrorCode::name_of(code))));
     }
-    wait_for_leaders(&mut connection, name, partitions)
+    wait_for_leaders(&mut connection, &request.topics[0].name, partitions)
 }
 
 /// A request for the end offsets of a topic. Metadata may name a leader before that leader accepts requests, but this

@@ -13,6 +13,7 @@ mod lockstep;
 mod metrics;
 mod profile;
 mod ranking;
+mod replicated;
 mod saturation;
 mod source_lines;
 mod stages;
@@ -28,6 +29,7 @@ use load::{DURABILITIES, LOADS, Load};
 use perf::nodes::Result;
 use perf::nodes::subject;
 use perf::nodes::wiring::WiringArguments;
+use replicated::REPLICATED_LOADS;
 use saturation::BUSY_LOADS;
 use source_lines::SourceLines;
 use std::path::PathBuf;
@@ -45,6 +47,9 @@ use system_calls::SystemCalls;
 /// for 50 partitions is counted per batch, on one core and on four. Batches of 128 KiB with gzip, lz4 and zstd are
 /// counted per MB of uncompressed records. A fetch that waits at the end of a log is counted with the produce request
 /// that wakes it. Fetches from the device are counted per MB.
+///
+/// The cases `replicas` count the leader and one follower of three nodes, with 64 connections and acks=all. Beside 5,000
+/// idle partitions, each may take 1.2 times as much.
 ///
 /// With --over, it counts a busy node on a port instead, which has no budget (perf/PORTS.md).
 #[derive(Parser)]
@@ -108,7 +113,8 @@ fn main() -> Result<ExitCode> {
         std::fs::write(&arguments.budget, budget.text()).map_err(|error| format!("{path}: {error}"))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let excesses: Vec<String> = measured.iter().flat_map(|costs| budget.excesses(costs)).collect();
+    let mut excesses: Vec<String> = measured.iter().flat_map(|costs| budget.excesses(costs)).collect();
+    excesses.extend(replicated::idle_excesses(|case| measured.iter().find(|it| it.case == case).map(Costs::total)));
     excesses.iter().for_each(|sentence| println!("{sentence}"));
     if !excesses.is_empty() {
         println!(
@@ -179,5 +185,12 @@ fn measure(
         measured.push(Costs::of_windows(case.name, windows, program)?);
         Ok(())
     })?;
+    let wanted: Vec<_> = REPLICATED_LOADS.iter().filter(|load| load.cases.into_iter().any(&is_wanted)).collect();
+    if !wanted.is_empty() {
+        for (case, windows) in replicated::run(cpus, settings, &wanted)?.into_iter().filter(|(case, _)| is_wanted(case))
+        {
+            measured.push(Costs::of_windows(case, &windows, program)?);
+        }
+    }
     Ok(measured)
 }

@@ -24,7 +24,10 @@ pub const STAGES: &[Stage] = &[
             "dataplane/session/src/connection/frame_assembler.rs",
         ],
     },
-    Stage { name: "decode, find partitions", places: &["dataplane/session/", "dataplane/view/"] },
+    Stage {
+        name: "decode, find partitions",
+        places: &["dataplane/replication/", "dataplane/session/", "dataplane/view/"],
+    },
     Stage { name: "validate", places: &["dataplane/batch/", "dataplane/partition/src/producers/sequence.rs"] },
     Stage {
         name: "append",

@@ -114,7 +114,14 @@ impl Pollux {
     pub fn format_on(&mut self, target: NvmeTarget) -> Result<()> {
         self.own.push(format!("device=\"{}\"", target.transport_id()));
         self.target = Some(target);
-        let formatted = process::run(self.command("format"), "pollux format", b"", NODE_PATIENCE)?;
+        self.format(&[])
+    }
+
+    /// Runs `pollux format` with these further arguments.
+    pub fn format(&self, arguments: &[&str]) -> Result<()> {
+        let mut command = self.command("format");
+        command.args(arguments);
+        let formatted = process::run(command, "pollux format", b"", NODE_PATIENCE)?;
         if formatted.success {
             Ok(())
         } else {

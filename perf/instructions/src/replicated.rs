@@ -1,0 +1,153 @@
+//! What a replicated request costs a leader and a follower: three nodes, three replicas, acks=all, and 64 connections
+//! that each send a record of 1 KiB at the same time. Node 1 leads all partitions.
+
+use crate::callgrind::{self, Counter};
+use crate::cpus::Cpus;
+use crate::data_core::DataCore;
+use crate::lockstep::{Lockstep, PATIENCE};
+use crate::profile::Profile;
+use perf::nodes::subject::Pollux;
+use perf::nodes::{BrokerOptions, BrokerProcess, ProcessesToKill, Result, free_ports, scratch_folder, wait};
+use perf::topics::prepare_replicated_topic;
+use std::path::Path;
+
+/// Two cases that are counted in the same windows.
+pub struct ReplicatedLoad {
+    /// The names for the leader and for a follower.
+    pub cases: [&'static str; 2],
+    /// Partitions without traffic, in the same fetch sessions as the busy ones.
+    idle_partitions: i32,
+}
+
+pub const REPLICATED_LOADS: [ReplicatedLoad; 2] = [
+    ReplicatedLoad { cases: ["replicas, leader", "replicas, follower"], idle_partitions: 0 },
+    ReplicatedLoad { cases: ["replicas, leader, 5,000 idle", "replicas, follower, 5,000 idle"], idle_partitions: 5000 },
+];
+
+/// Idle partitions may make a request so many times as expensive.
+const IDLE_RATIO_MAX: f64 = 1.2;
+
+const NODES: [i32; 3] = [1, 2, 3];
+const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAg";
+const SETTINGS: [&str; 5] = [
+    "cores=1",
+    "durability=cache",
+    "tail_cache=4MiB",
+    "min.insync.replicas=3",
+    // A data plane under Valgrind can be silent for seconds.
+    "broker.session.timeout.ms=120000",
+];
+const TOPIC: &str = "instructions";
+const PARTITIONS: i32 = 4;
+const CONNECTIONS: usize = 64;
+const RECORD_BYTES: usize = 1024;
+/// So many rounds fill the tail cache.
+const FILLING_ROUNDS: usize = 72;
+/// The cheapest window counts, so each has a copy-out of every partition.
+const ROUNDS: usize = 16;
+const WINDOWS: usize = 4;
+
+/// The counts of each window, with the number of its requests.
+type Windows = Vec<(Profile, f64)>;
+
+/// A node that runs under callgrind.
+struct CountedNode {
+    core: DataCore,
+    counter: Counter,
+}
+
+/// Runs the loads one after the other on one cluster. Returns the windows of each case.
+pub fn run(cpus: Cpus, settings: &[String], loads: &[&ReplicatedLoad]) -> Result<Vec<(&'static str, Windows)>> {
+    let counts = scratch_folder("callgrind")?;
+    let mut nodes = start_cluster(cpus, settings, counts.path())?;
+    let counted = |pid| CountedNode { core: DataCore::new(pid, cpus), counter: Counter::new(pid, counts.path()) };
+    let mut counted = [nodes[0].dataplane()?, nodes[1].dataplane()?].map(counted);
+    let leader = nodes[0].address();
+    prepare_replicated_topic(leader, TOPIC, PARTITIONS, &NODES)?;
+    let mut lockstep = Lockstep::open(leader, counted[0].core, (TOPIC, PARTITIONS), CONNECTIONS, RECORD_BYTES)?;
+    let mut measured = Vec::new();
+    for load in loads {
+        if load.idle_partitions > 0 {
+            prepare_replicated_topic(leader, "idle", load.idle_partitions, &NODES)?;
+        }
+        for follower in &nodes[1..] {
+            let all = f64::from(PARTITIONS + load.idle_partitions);
+            wait::until("the followers", PATIENCE, || {
+                Ok((follower.metric("pollux_follower_partitions")? == all).then_some(()))
+            })?;
+        }
+        run_rounds(&mut lockstep, &counted, FILLING_ROUNDS)?;
+        let copied = || nodes[1].metric("pollux_follower_bytes_total");
+        let before = copied()?;
+        measured.extend(load.cases.into_iter().zip(count_windows(&mut lockstep, &mut counted)?));
+        if copied()? - before < (WINDOWS * ROUNDS * CONNECTIONS * RECORD_BYTES) as f64 {
+            return Err(format!("the follower has not copied all records:\n{}", nodes[1].log_tail()).into());
+        }
+    }
+    // A clean stop would first move thousands of leaders.
+    nodes.iter_mut().try_for_each(|node| node.kill(ProcessesToKill::Everything))?;
+    Ok(measured)
+}
+
+fn start_cluster(cpus: Cpus, settings: &[String], counts: &Path) -> Result<Vec<Pollux>> {
+    let ports = free_ports(NODES.len())?;
+    let voters: Vec<_> = NODES.iter().zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
+    let is_replaced = |ours: &str| settings.iter().any(|theirs| theirs.split('=').next() == ours.split('=').next());
+    let mut nodes = Vec::new();
+    for id in NODES {
+        let mut own = vec![format!("node.id={id}"), format!("controller.quorum.voters={}", voters.join(","))];
+        own.extend(SETTINGS.into_iter().filter(|ours| !is_replaced(ours)).map(str::to_owned));
+        own.extend_from_slice(settings);
+        let valgrind = if nodes.len() < 2 { callgrind::prefix(counts) } else { Vec::new() };
+        let prefix = [cpus.prefix(), valgrind].concat();
+        let mut node = Pollux::prepare(&BrokerOptions { own, prefix, ..BrokerOptions::default() })?;
+        node.format(&["--cluster-id", CLUSTER_ID])?;
+        node.launch()?;
+        nodes.push(node);
+    }
+    nodes.iter_mut().try_for_each(Pollux::wait_until_ready)?;
+    Ok(nodes)
+}
+
+fn count_windows(lockstep: &mut Lockstep, counted: &mut [CountedNode; 2]) -> Result<[Windows; 2]> {
+    let mut windows = [Vec::new(), Vec::new()];
+    counted.iter().try_for_each(|node| node.counter.switch_on())?;
+    for _ in 0..WINDOWS {
+        counted.iter().try_for_each(|node| node.counter.reset())?;
+        run_rounds(lockstep, counted, ROUNDS)?;
+        for (node, windows) in counted.iter_mut().zip(&mut windows) {
+            windows.push((Profile::sum(node.counter.take_all_threads()?), (ROUNDS * CONNECTIONS) as f64));
+        }
+    }
+    counted.iter().try_for_each(|node| node.counter.switch_off())?;
+    Ok(windows)
+}
+
+fn run_rounds(lockstep: &mut Lockstep, counted: &[CountedNode], rounds: usize) -> Result<()> {
+    for _ in 0..rounds {
+        lockstep.round()?;
+        counted.iter().try_for_each(|node| node.core.wait_until_asleep())?;
+    }
+    Ok(())
+}
+
+/// A sentence for each role in which idle partitions cost too much. `total` returns the instructions of a measured case.
+pub fn idle_excesses(total: impl Fn(&str) -> Option<f64>) -> impl Iterator<Item = String> {
+    let [without, with] = REPLICATED_LOADS;
+    without.cases.into_iter().zip(with.cases).filter_map(move |(without, with)| {
+        let ratio = total(with)? / total(without)?;
+        let sentence = format!("The case `{with}` takes {ratio:.2} times `{without}`, and may take {IDLE_RATIO_MAX}.");
+        (ratio > IDLE_RATIO_MAX).then_some(sentence)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_partitions_may_cost_a_fifth_more() {
+        let excesses = |with| idle_excesses(|case| if case.ends_with("idle") { with } else { Some(100.0) }).count();
+        assert_eq!([None, Some(119.0), Some(121.0)].map(excesses), [0, 0, 2]);
+    }
+}
