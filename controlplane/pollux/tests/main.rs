@@ -1,6 +1,7 @@
 //! The integration tests of `controlplane/pollux`: one executable, which links faster than several.
 
 mod caches;
+mod cluster;
 mod common;
 mod configuration;
 mod coordinator_load;

@@ -16,9 +16,6 @@ use tokio::net::TcpSocket;
 const DERIVED: [&str; 7] =
     ["directory", "data.directory", "listen", "network.listen", "listeners", "metrics", "node.metrics"];
 
-/// A voter on the same host answers within a flush of its vote.
-const ELECTION_TIMEOUT_MS: u16 = 250;
-
 pub struct LocalNodes {
     /// The arguments of the nodes, whose ids count from 1.
     pub nodes: Vec<NodeArgs>,
@@ -142,7 +139,7 @@ fn reserve_port() -> io::Result<(TcpSocket, SocketAddr)> {
 }
 
 /// Settings of Kafka that the nodes get unless the user sets them.
-fn defaults(count: u16) -> [(&'static str, String); 8] {
+fn defaults(count: u16) -> [(&'static str, String); 6] {
     let replicas = count.min(3);
     let in_sync = replicas - 1;
     [
@@ -151,8 +148,6 @@ fn defaults(count: u16) -> [(&'static str, String); 8] {
         ("offsets.topic.replication.factor", replicas.to_string()),
         ("transaction.state.log.replication.factor", replicas.to_string()),
         ("transaction.state.log.min.isr", in_sync.to_string()),
-        ("controller.quorum.election.timeout.ms", ELECTION_TIMEOUT_MS.to_string()),
-        ("controller.quorum.election.backoff.max.ms", ELECTION_TIMEOUT_MS.to_string()),
         // The nodes stop together, so nobody could take over their partitions.
         ("controlled.shutdown.enable", false.to_string()),
     ]

@@ -62,29 +62,35 @@ impl Running {
     }
 
     pub fn start_on(data: &Path, port: u16, metrics: u16, set: &[&str]) -> Running {
-        Running::launch(&[], data, port, metrics, set)
+        Running::launch(&[], &[], data, port, metrics, set)
     }
 
     /// Starts the node through another command, such as `nohup`.
     pub fn start_under(data: &Path, prefix: &[&str]) -> Running {
         let (port, metrics) = ports();
-        Running::launch(prefix, data, port, metrics, &[])
+        Running::launch(prefix, &[], data, port, metrics, &[])
     }
 
     /// Starts the node with the default port for metrics.
     pub fn start_with_default_metrics(data: &Path) -> Running {
-        Running::launch(&[], data, ports().0, DEFAULT_METRICS_PORT, &[])
+        Running::launch(&[], &[], data, ports().0, DEFAULT_METRICS_PORT, &[])
     }
 
-    fn launch(prefix: &[&str], data: &Path, port: u16, metrics: u16, set: &[&str]) -> Running {
+    /// Starts the node with more arguments of `pollux start`.
+    pub fn start_with_flags(data: &Path, flags: &[&str], set: &[&str]) -> Running {
+        let (port, metrics) = ports();
+        Running::launch(&[], flags, data, port, metrics, set)
+    }
+
+    fn launch(prefix: &[&str], flags: &[&str], data: &Path, port: u16, metrics: u16, set: &[&str]) -> Running {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let folder = data.ancestors().skip(1).find(|path| path.is_dir()).expect("the test's folder");
         let log = folder.join(format!("log-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
         let file = fs::File::create(&log).expect("a log");
         let words: Vec<&str> = prefix.iter().copied().chain([env!("CARGO_BIN_EXE_pollux")]).collect();
         let mut command = Command::new(words[0]);
-        command.args(&words[1..]).arg("start").arg("--data").arg(data);
-        if !set.iter().any(|setting| setting.starts_with("listen=")) {
+        command.args(&words[1..]).arg("start").args(flags).arg("--data").arg(data);
+        if !set.iter().any(|setting| setting.starts_with("listen=") || setting.starts_with("listeners=")) {
             command.arg("--listen").arg(format!("127.0.0.1:{port}"));
         }
         if !set.iter().any(|setting| setting.starts_with("size=")) {

@@ -1,0 +1,95 @@
+//! Who may found a cluster, who may join one, and the roles of nodes.
+
+use super::{CLUSTER_ID, assert_refused, assert_succeeds, create_topic, flags, metadata, pollux, values, write};
+use crate::common::{Running, ports, signal, until};
+use rustix::process::Signal;
+
+/// The settings of node 1 of two controllers, as static voters and as bootstrap servers.
+fn quorums() -> [String; 2] {
+    let (own, other) = ports();
+    let listeners = format!("--set=listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{own}");
+    [
+        format!("{listeners} --set=controller.quorum.voters=1@127.0.0.1:{own},2@127.0.0.1:{other}"),
+        format!("{listeners} --set=controller.quorum.bootstrap.servers=127.0.0.1:{own},127.0.0.1:{other}"),
+    ]
+}
+
+#[test]
+fn a_start_never_creates_a_voter() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path();
+    let [fixed, dynamic] = quorums();
+    for command in ["start", "controlplane", "dataplane", &format!("start --cluster-id {CLUSTER_ID}")] {
+        assert_refused(&format!("{command} {fixed}"), data, "a start never formats a voter");
+    }
+    assert!(pollux(&format!("doctor {fixed}"), data).out.contains("a start never formats a voter"));
+    assert_refused(&format!("start {dynamic}"), data, "give its id with --cluster-id");
+
+    assert_succeeds(&format!("format {fixed} --cluster-id {CLUSTER_ID}"), data);
+    assert_succeeds(&format!("doctor {fixed}"), data);
+    assert_refused("start --listen 127.0.0.1:0", data, "the settings name no other node");
+    assert_refused(&format!("start {fixed} --cluster-id AAECAwQFBgcICQoLDA0ODw"), data, "belongs to the cluster");
+    std::fs::remove_dir_all(data.join("controlplane")).unwrap();
+    assert_refused(&format!("start {dynamic} --cluster-id {CLUSTER_ID}"), data, "has other data of a node");
+}
+
+#[test]
+fn a_format_with_unclear_voters_changes_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let [fixed, dynamic] = quorums();
+    let second = format!("2@127.0.0.1:2:{CLUSTER_ID}");
+    for (arguments, reason) in [
+        (fixed.clone(), "the same --cluster-id"),
+        (dynamic.clone(), "needs --initial-controllers"),
+        ("--no-initial-controllers".to_owned(), "name no other node"),
+        (format!("{fixed} --initial-controllers {second}"), "give only one"),
+        (format!("{dynamic} --initial-controllers {second}"), "node 1 is no controller"),
+        (format!("{dynamic} --initial-controllers 1@127.0.0.1:1:{CLUSTER_ID},{second}"), "1 and 2 share"),
+    ] {
+        assert_refused(&format!("format {arguments}"), &data, reason);
+    }
+    assert!(pollux("format --initial-controllers 1@127.0.0.1:1", &data).err.contains("ID@HOST:PORT:DIRECTORY-ID"));
+    assert!(!data.exists());
+}
+
+#[test]
+fn a_lone_node_stays_alone_whatever_its_settings_say() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    assert_succeeds("format", &data);
+    assert_refused("start --nodes 3 --listen 127.0.0.1:0", &data, "--nodes 1");
+    let (own, other) = ports();
+    let voters = format!("controller.quorum.voters=1@127.0.0.1:{own},2@127.0.0.1:{other}");
+    let mut node = Running::start(&data, &[&voters]).ready();
+    assert!(std::net::TcpListener::bind(("127.0.0.1", own)).is_ok(), "it binds no controller port");
+    assert!(node.stop().success());
+    assert!(node.log().contains("controller.quorum.voters is ignored"));
+}
+
+#[test]
+fn a_broker_joins_a_node_that_is_only_a_controller() {
+    let folder = tempfile::tempdir().unwrap();
+    let [controllers, brokers] = ["controller", "broker"].map(|name| folder.path().join(name));
+    let port = ports().0;
+    let voters = format!("controller.quorum.voters=1@127.0.0.1:{port}");
+    let shared = [&voters, "controller.listener.names=QUORUM"];
+    let listeners = format!("listeners=QUORUM://127.0.0.1:{port}");
+    let set = [&shared[..], &["process.roles=controller", &listeners]].concat();
+    assert_succeeds(&format!("format --cluster-id {CLUSTER_ID} {}", flags(&set)), &controllers);
+    assert_succeeds(&format!("doctor {}", flags(&set)), &controllers);
+    assert_refused(&format!("dataplane {}", flags(&set)), &controllers, "has no data plane");
+    let mut controller = Running::start(&controllers, &set).ready();
+    assert_eq!(controller.part("dataplane"), None);
+    assert!(!controllers.join("namespace").exists());
+
+    let first = controller.part("controlplane").unwrap();
+    signal(first, Signal::KILL);
+    until("a new control plane", || controller.part("controlplane").filter(|pid| *pid != first));
+    let set = [&shared[..], &["process.roles=broker", "id=2"]].concat();
+    let mut broker = Running::start_with_flags(&brokers, &["--cluster-id", CLUSTER_ID], &set).ready();
+    assert_eq!(metadata(&mut broker.client()).cluster_id.as_deref(), Some(CLUSTER_ID));
+    assert_eq!(create_topic(&mut broker.client()).replica_nodes, [2]);
+    assert_eq!(values(write(&mut [broker.client()], b"a")), [b"a"]);
+    assert!(broker.stop().success() && controller.stop().success());
+}

@@ -1,0 +1,87 @@
+//! Three nodes that are formatted as the manual says, through the loss of one of them.
+
+use super::{CLUSTER_ID, assert_succeeds, create_topic, flags, partition, values, write};
+use crate::common::{Running, is_alive, signal, until};
+use perf::nodes::free_ports;
+use rustix::process::Signal;
+use std::path::PathBuf;
+use std::process::Command;
+
+/// Clients use PLAINTEXT. Its advertised port is closed, so replication works only over the listener for brokers.
+const SHARED: &str = "inter.broker.listener.name=BROKERS default.replication.factor=3 min.insync.replicas=2 cores=1 \
+    listener.security.protocol.map=PLAINTEXT:PLAINTEXT,BROKERS:PLAINTEXT,CONTROLLER:PLAINTEXT \
+    broker.heartbeat.interval.ms=200 broker.session.timeout.ms=2000 controller.quorum.election.timeout.ms=300";
+
+struct Voter {
+    data: PathBuf,
+    port: u16,
+    /// Spaces separate them.
+    settings: String,
+}
+
+impl Voter {
+    fn settings(&self) -> Vec<&str> {
+        self.settings.split_whitespace().collect()
+    }
+
+    fn start(&self) -> Running {
+        let mut running = Running::start_with_flags(&self.data, &["--cluster-id", CLUSTER_ID], &self.settings());
+        running.port = self.port;
+        running
+    }
+}
+
+fn random_uuid() -> String {
+    let printed = Command::new(env!("CARGO_BIN_EXE_pollux")).arg("random-uuid").output().unwrap().stdout;
+    String::from_utf8(printed).unwrap().trim().to_owned()
+}
+
+fn format_voters(folder: &std::path::Path) -> Vec<Voter> {
+    let controllers: Vec<String> = free_ports(3).unwrap().iter().map(|port| format!("127.0.0.1:{port}")).collect();
+    let initial: Vec<_> = (1..).zip(&controllers).map(|(id, at)| format!("{id}@{at}:{}", random_uuid())).collect();
+    let format = format!("format --cluster-id {CLUSTER_ID} --initial-controllers {}", initial.join(","));
+    let format_one = |(id, controller)| {
+        let [port, brokers, closed] = free_ports(3).unwrap().try_into().unwrap();
+        let settings = format!(
+            "{SHARED} id={id} controller.quorum.bootstrap.servers={} \
+             listeners=PLAINTEXT://127.0.0.1:{port},BROKERS://127.0.0.1:{brokers},CONTROLLER://{controller} \
+             advertised.listeners=PLAINTEXT://127.0.0.1:{closed},BROKERS://127.0.0.1:{brokers}",
+            controllers.join(",")
+        );
+        let voter = Voter { data: folder.join(format!("node-{id}")), port, settings };
+        assert_succeeds(&format!("{format} {}", flags(&voter.settings())), &voter.data);
+        voter
+    };
+    (1..).zip(&controllers).map(format_one).collect()
+}
+
+fn kill(node: Running) {
+    let children = ["dataplane", "controlplane"].map(|part| node.part(part).unwrap());
+    signal(node.child.id(), Signal::STOP);
+    children.into_iter().for_each(|pid| signal(pid, Signal::KILL));
+    until("the end of a node", || (!children.into_iter().any(is_alive)).then_some(()));
+}
+
+#[test]
+fn records_outlive_their_leader_and_its_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    let voters = format_voters(folder.path());
+    let mut nodes: Vec<Running> = voters.iter().map(Voter::start).collect();
+    nodes.iter().for_each(Running::wait_ready);
+    let mut clients: Vec<_> = nodes.iter().map(Running::client).collect();
+    let leader = create_topic(&mut clients[0]).leader_id as usize - 1;
+    write(&mut clients, b"a");
+
+    clients.remove(leader);
+    kill(nodes.remove(leader));
+    let successor = write(&mut clients, b"b");
+    assert_eq!(values(successor), [b"a", b"b"]);
+    assert_eq!(partition(successor).isr_nodes.len(), 2);
+
+    std::fs::remove_dir_all(&voters[leader].data).unwrap();
+    let wiped = voters[leader].start().ready();
+    until("the empty replica to catch up", || (partition(successor).isr_nodes.len() == 3).then_some(()));
+    let quorum = super::describe_quorum(&mut wiped.client());
+    assert_eq!(quorum.observers.iter().map(|one| one.replica_id).collect::<Vec<_>>(), [leader as i32 + 1]);
+    nodes.into_iter().chain([wiped]).for_each(kill);
+}
