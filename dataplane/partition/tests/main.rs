@@ -6,6 +6,7 @@ mod damage;
 mod fetch;
 mod fetch_limits;
 mod first_sequence;
+mod following;
 mod leading;
 mod many_waiters;
 mod model;
