@@ -2,6 +2,7 @@
 //! pieces of any size, and connections break. Only the sockets are simulated. The rest is the production code.
 //!
 //! A `SimNetwork` lives on one thread with all its nodes. A test holds the other end of a connection as a `SimPeer`.
+//! That includes the connections that a node opens, so the test decides where they lead and how long their bytes take.
 
 use crate::StreamId;
 use crate::host::{Accepted, Host};
@@ -98,6 +99,8 @@ struct NetworkState {
     connections: Slots<Connection>,
     /// Connections that wait to be accepted, by address. Each core that listens there has a queue.
     waiting: BTreeMap<Address, Vec<VecDeque<SlotToken>>>,
+    /// Connections that a node has opened, until the test takes their other ends.
+    dialed: VecDeque<(SocketAddr, SlotToken)>,
     /// Whether a connection can leave the core that has accepted it.
     movable: bool,
     next_port: u16,
@@ -147,7 +150,8 @@ impl SimNetwork {
     pub fn new(random: Random, faults: SimFaults) -> SimNetwork {
         let injector = FaultInjector { random, faults };
         let (connections, waiting) = (Slots::default(), BTreeMap::new());
-        let net = NetworkState { injector, connections, waiting, movable: true, next_port: 40_000 };
+        let net =
+            NetworkState { injector, connections, waiting, dialed: VecDeque::new(), movable: true, next_port: 40_000 };
         SimNetwork(Rc::new(RefCell::new(net)))
     }
 
@@ -168,6 +172,13 @@ impl SimNetwork {
 
     pub fn connect_local(&self, path: &Path) -> Option<SimPeer> {
         self.connect_to(&Address::Local(path.to_owned()), None)
+    }
+
+    /// The other end of the next connection that a node has opened, and the address that the node wants to reach.
+    /// `SimPeer::reset` refuses the connection.
+    pub fn take_dialed(&self) -> Option<(SocketAddr, SimPeer)> {
+        let (address, id) = self.0.borrow_mut().dialed.pop_front()?;
+        Some((address, SimPeer { network: self.clone(), id }))
     }
 
     /// Kills the processes of all nodes. Their listeners end, and the kernel closes their connections, also those on
@@ -407,8 +418,11 @@ impl Host for SimHost {
         self.add_listener(listener, Address::Local(path.to_owned()))
     }
 
-    fn connect(&mut self, _: SocketAddr, _: Option<usize>) -> io::Result<SimSocket> {
-        Err(io::ErrorKind::NetworkUnreachable.into())
+    fn connect(&mut self, address: SocketAddr, _: Option<usize>) -> io::Result<SimSocket> {
+        let net = &mut *self.network.0.borrow_mut();
+        let id = net.connections.insert(Connection { peer: Some(address), ..Connection::default() });
+        net.dialed.push_back((address, id));
+        Ok(SimSocket { network: self.network.clone(), id, moved: false })
     }
 
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool) {

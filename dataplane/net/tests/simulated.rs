@@ -331,3 +331,19 @@ fn a_poll_reads_only_one_chunk_ahead_of_the_owner() {
     }
     assert_eq!(node.received(stream), sent);
 }
+
+#[test]
+fn a_test_holds_the_other_end_of_a_connection_that_a_node_opens() {
+    let network = SimNetwork::new(Random::from_seed(1), SimFaults::none());
+    let mut streams = node(&network, 0).streams;
+    let stream = streams.connect(peer_address(9092), None).unwrap();
+    let (address, mut peer) = network.take_dialed().unwrap();
+    assert_eq!(address, peer_address(9092));
+    peer.write(b"records");
+    streams.poll(at(1), 16, &mut Vec::new());
+    let mut bytes = [0; 16];
+    let count = streams.receive(stream, &mut bytes);
+    assert_eq!(&bytes[..count], b"records");
+    network.kill_nodes();
+    assert_eq!(peer.state(), PeerState::Finished);
+}

@@ -3,10 +3,12 @@
 use crate::error::ToolError;
 use crate::overlay::Overlay;
 use crate::partition_check::{self, Indexes, Remedy};
-use crate::source::DeviceSource;
+use crate::source::{BlockSource, DeviceSource};
 use crate::trial;
 use base::{DeviceName, Offset, PartitionId};
 use batch::BatchHeader;
+use nvme_format::blob::PartitionBlob;
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::Range;
 
@@ -41,10 +43,29 @@ pub fn export(
 ) -> Result<TransferSummary, ToolError> {
     let mut overlay = Overlay::new(DeviceSource::open(name)?);
     let blob = trial::opened_partition(&mut overlay, partition)?;
+    export_opened(&mut overlay, &blob, offsets, out)
+}
+
+/// Exports every partition of a namespace into memory.
+pub fn export_all(source: impl BlockSource + 'static) -> Result<BTreeMap<PartitionId, Vec<u8>>, ToolError> {
+    let mut overlay = Overlay::new(source);
+    let mut logs: BTreeMap<PartitionId, Vec<u8>> = BTreeMap::new();
+    for blob in trial::opened_partitions(&mut overlay)? {
+        export_opened(&mut overlay, &blob, Offset(0)..Offset(i64::MAX), logs.entry(blob.id).or_default())?;
+    }
+    Ok(logs)
+}
+
+fn export_opened(
+    overlay: &mut Overlay,
+    blob: &PartitionBlob,
+    offsets: Range<Offset>,
+    out: &mut dyn Write,
+) -> Result<TransferSummary, ToolError> {
     let from = offsets.start.max(blob.log_start);
     let mut done = TransferSummary::default();
     let mut result = Ok(());
-    let reading = partition_check::read_all(&mut overlay, &blob, Indexes::MayChange, &mut |_, _, batch| {
+    let reading = partition_check::read_all(overlay, blob, Indexes::MayChange, &mut |_, _, batch| {
         if batch.last_offset() >= from && batch.base_offset() < offsets.end && result.is_ok() {
             result = out.write_all(batch.bytes());
             done = done.with(&batch.header());

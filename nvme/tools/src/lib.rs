@@ -37,7 +37,7 @@ pub use check::{CheckOptions, Progress, check_namespace, check_source};
 pub use dump::{DumpTarget, DumpTargetError, dump};
 pub use dump_line::DumpLine;
 pub use error::{BlockReadError, ToolError};
-pub use export::{TransferSummary, export};
+pub use export::{TransferSummary, export, export_all};
 pub use import::{import, import_device};
 pub use inspect::{Inspection, inspect};
 pub use nvme_log::OpenError;

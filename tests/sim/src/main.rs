@@ -1,8 +1,9 @@
 //! Runs one seed of the simulation, or many.
 
 use clap::Parser;
-use pollux_sim::{SimOutcome, Trace};
+use pollux_sim::{ClusterCampaign, SimOutcome, Trace};
 use std::panic::AssertUnwindSafe;
+use std::process::ExitCode;
 
 /// Runs the data plane in the simulator.
 #[derive(Parser)]
@@ -28,7 +29,10 @@ struct Arguments {
     /// Run transactions, with the real control plane. Their seeds have a fixed length
     #[arg(long, conflicts_with_all = ["plain", "steps"])]
     transactions: bool,
-    /// With --transactions and --verbose: also print every request, response and message on the link
+    /// Run a cluster of several nodes. Each seed has 60 simulated seconds of faults
+    #[arg(long, conflicts_with_all = ["plain", "steps", "transactions"])]
+    cluster: bool,
+    /// With --verbose and --transactions or --cluster: also print every request, response and message on the link
     #[arg(long)]
     messages: bool,
 }
@@ -48,11 +52,31 @@ fn run(arguments: &Arguments, seed: u64) -> Trace {
     trace
 }
 
-fn main() -> std::process::ExitCode {
+fn run_cluster_campaign(arguments: &Arguments) -> ExitCode {
+    let mut campaign = ClusterCampaign::begin();
+    for seed in arguments.seed..arguments.seed + arguments.count {
+        match campaign.run(seed) {
+            Ok(outcome) => {
+                println!("seed {seed}: {:.1?} {:?}", outcome.simulated, outcome.trace);
+                if arguments.twice {
+                    assert_eq!(pollux_sim::run_cluster_seed(seed), Ok(outcome), "seed {seed} repeats");
+                }
+            }
+            Err(violation) => println!("seed {seed} failed {violation}"),
+        }
+    }
+    println!("{campaign}");
+    if campaign.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if arguments.verbose {
         let level = if arguments.messages { tracing::Level::TRACE } else { tracing::Level::DEBUG };
         tracing_subscriber::fmt().without_time().with_max_level(level).init();
+    }
+    if arguments.cluster {
+        return run_cluster_campaign(&arguments);
     }
     let mut failed = Vec::new();
     for seed in arguments.seed..arguments.seed + arguments.count {
@@ -66,5 +90,5 @@ fn main() -> std::process::ExitCode {
         }
     }
     println!("failed: {failed:?}");
-    if failed.is_empty() { std::process::ExitCode::SUCCESS } else { std::process::ExitCode::FAILURE }
+    if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

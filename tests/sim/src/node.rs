@@ -5,7 +5,7 @@ use crate::cluster::{CLUSTER, DIRECTORY, NODE};
 use crate::port_network::PortNetwork;
 use arena::{Arena, ArenaSize};
 use base::counters::{CoreCounters, CoreReadings, Counter, heap_words, readings};
-use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, Now, Random, Sleeper, Uuid};
+use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
 use data_core::{Core, CoreParts, LINK_LISTENER, NodeServices, NodeServicesOptions, meshes};
 use net::Streams;
 use net::sim::{SimNetwork, SimStreams};
@@ -66,9 +66,24 @@ impl Disk for SimDisk {
     }
 }
 
+/// What tells a node from the others of its cluster.
+#[derive(Clone, Debug)]
+pub struct NodeIdentity {
+    pub id: NodeId,
+    pub directory: Uuid,
+    pub advertised_host: String,
+}
+
+impl NodeIdentity {
+    pub fn lone() -> NodeIdentity {
+        NodeIdentity { id: NODE, directory: DIRECTORY, advertised_host: "localhost".into() }
+    }
+}
+
 /// Options that are the same in every run of the node.
 #[derive(Clone)]
 pub struct NodeOptions {
+    pub identity: NodeIdentity,
     pub open: OpenOptions,
     pub receive_bytes: usize,
     pub store_bytes: usize,
@@ -78,7 +93,7 @@ pub struct NodeOptions {
 impl NodeOptions {
     pub fn new(open: OpenOptions) -> NodeOptions {
         let broker = NodeConfig::laptop(&[]).expect("the built-in configuration is valid").broker;
-        NodeOptions { open, receive_bytes: 8 * MIB, store_bytes: 64 * MIB, broker }
+        NodeOptions { identity: NodeIdentity::lone(), open, receive_bytes: 8 * MIB, store_bytes: 64 * MIB, broker }
     }
 }
 
@@ -95,6 +110,8 @@ pub struct Node<D: Disk = SimDisk> {
     port: Option<PortNetwork>,
     pub options: NodeOptions,
     state: State<D>,
+    /// The counters of the processes that have ended.
+    past_readings: Vec<CoreReadings>,
 }
 
 /// The result of a turn.
@@ -111,7 +128,7 @@ pub enum TurnResult {
 
 impl<D: Disk> Node<D> {
     pub fn new(disk: D, network: SimNetwork, port: Option<PortNetwork>, options: NodeOptions) -> Node<D> {
-        Node { disk, network, port, options, state: State::Down }
+        Node { disk, network, port, options, state: State::Down, past_readings: Vec::new() }
     }
 
     pub fn is_down(&self) -> bool {
@@ -151,8 +168,28 @@ impl<D: Disk> Node<D> {
 
     /// Kills the process.
     pub fn kill(&mut self) {
-        self.state = State::Down;
+        if let State::Running { readings, .. } = std::mem::replace(&mut self.state, State::Down) {
+            self.past_readings.extend(readings);
+        }
         self.network.kill_nodes();
+    }
+
+    /// The sum of a counter over all cores and all runs.
+    pub fn total(&self, counter: Counter) -> u64 {
+        let present = if let State::Running { readings, .. } = &self.state { &readings[..] } else { &[] };
+        self.past_readings.iter().chain(present).map(|core| core.get(counter)).sum()
+    }
+
+    /// The store of each core, while the node runs.
+    pub fn stores(&self) -> impl Iterator<Item = &Store> {
+        let cores = if let State::Running { cores, .. } = &self.state { &cores[..] } else { &[] };
+        cores.iter().map(Core::store)
+    }
+
+    /// Returns whether some core has work now.
+    pub fn has_arrivals(&mut self, now: Now) -> bool {
+        let State::Running { cores, .. } = &mut self.state else { return false };
+        cores.iter_mut().any(|core| core.has_arrivals(now))
     }
 
     /// Returns whether the namespace has stopped on some core.
@@ -235,7 +272,7 @@ impl<D: Disk> Node<D> {
         let sleepers: Vec<Arc<Sleeper>> = (0..count).map(|_| Arc::new(Sleeper::new(|| {}))).collect();
         let words = heap_words(usize::from(count));
         let facts = Arc::new(NodeFacts {
-            node: NODE,
+            node: self.options.identity.id,
             cluster_id: CLUSTER.into(),
             listeners: vec!["PLAINTEXT".into()],
             log_dir: "/data".into(),
@@ -256,8 +293,12 @@ impl<D: Disk> Node<D> {
             let store_random = Random::from_seed(random.next_u64());
             let store = Store::from_seed(seed, self.options.open.store.clone(), store_arena.clone(), store_random);
             let broker = self.options.broker.clone();
-            let partition_options =
-                partition::PartitionOptions { node: NODE, core: id, link_core: CoreId(0), inflate_max: 64 * MIB };
+            let partition_options = partition::PartitionOptions {
+                node: self.options.identity.id,
+                core: id,
+                link_core: CoreId(0),
+                inflate_max: 64 * MIB,
+            };
             let share = self.options.receive_bytes / 2;
             let sessions = Sessions::new(now, id, count, Arc::clone(&facts), broker.clone(), share);
             let services = recovered
@@ -279,7 +320,7 @@ impl<D: Disk> Node<D> {
                 offload,
                 arena,
                 store_arena,
-                directory: DIRECTORY,
+                directory: self.options.identity.directory,
                 partitions: partition::Partitions::new(now, partition_options, broker),
                 random,
                 store,
@@ -307,10 +348,10 @@ impl<D: Disk> Node<D> {
             protocol_version: link::PROTOCOL_VERSION,
             software_version: env!("CARGO_PKG_VERSION").into(),
             cluster_id: CLUSTER.into(),
-            node_id: NODE,
-            directories: vec![DIRECTORY],
+            node_id: self.options.identity.id,
+            directories: vec![self.options.identity.directory],
             run_id: Uuid::random(random),
-            boot_id: "boot".into(),
+            boot_id: self.options.open.boot.to_string(),
             clean_stop: report.clean,
             damaged: !report.suspects.is_empty() || !report.damages.is_empty(),
             durability_cache: self.options.open.store.durability == Durability::Cache,
@@ -320,7 +361,7 @@ impl<D: Disk> Node<D> {
             listeners: vec![link::BoundListener {
                 id: ListenerId(0),
                 name: "PLAINTEXT".into(),
-                advertised_host: "localhost".into(),
+                advertised_host: self.options.identity.advertised_host.clone(),
                 advertised_port: address().port(),
                 security_protocol: 0,
             }],
@@ -340,9 +381,9 @@ impl<D: Disk> Node<D> {
 }
 
 /// Formats an empty disk. Nothing fails at this time.
-pub fn format<D: Disk>(disk: &D, cpus: u16, blocks_max: u64, random: &mut Random, now: &mut Now) {
+pub fn format<D: Disk>(disk: &D, node: &NodeIdentity, cpus: u16, blocks_max: u64, random: &mut Random, now: &mut Now) {
     let mut queue = disk.queue();
-    let mut options = FormatOptions::new(CLUSTER, NODE, DIRECTORY, cpus);
+    let mut options = FormatOptions::new(CLUSTER, node.id, node.directory, cpus);
     options.bytes_max = blocks_max * BLOCK_SIZE as u64;
     let arena = log_arena(&queue, CoreId(0), 16 * MIB);
     let mut formatting = Formatting::new(options, queue.geometry(), arena, random).expect("the disk is large enough");

@@ -8,7 +8,7 @@ use crate::consumer::{Consumer, ConsumerOptions};
 use crate::control_plane::SimulatedControlPlane;
 use crate::fault_kinds::FaultCounts;
 use crate::model::{Model, ModelEvent};
-use crate::node::{Disk, format};
+use crate::node::{Disk, NodeIdentity, format};
 use crate::producer::{Producer, ProducerOptions};
 use crate::scenario::Scenario;
 use crate::simulator::{Clients, IDLE_STEP, START, Simulator};
@@ -89,7 +89,7 @@ pub fn record(path: &Path, seed: u64, time: Duration) -> RecordedSimulation {
     let recorder = Recorder::new(device.geometry().blocks);
     let disk = RecordedDisk { device, recorder: recorder.clone() };
     let (mut random, mut now) = (Random::from_seed(seed), START);
-    format(&disk, 4, 0, &mut random, &mut now);
+    format(&disk, &NodeIdentity::lone(), 4, 0, &mut random, &mut now);
     let clients = Clients { producers: producers(), consumers: consumers(&mut random), ..Clients::default() };
     let mut simulator = Simulator::on(disk, Scenario::recorded(BYTES), clients, random, now);
     simulator.clients.admins = (0..2).map(|n| Admin::new(format!("admin {n}"), 60, true)).collect();

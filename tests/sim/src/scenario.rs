@@ -226,3 +226,7 @@ pub fn some_faults(random: &mut Random, durability: Durability) -> FaultPlan {
     }
     faults
 }
+
+pub fn pick<T: Copy>(random: &mut Random, choices: &[T]) -> T {
+    choices[random.below(choices.len() as u64) as usize]
+}

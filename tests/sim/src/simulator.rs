@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::control_plane::SimulatedControlPlane;
 use crate::fault_kinds::{FaultCounts, Pending, SimFault};
 use crate::model::Model;
-use crate::node::{Disk, Node, NodeOptions, TurnResult, format};
+use crate::node::{Disk, Node, NodeIdentity, NodeOptions, TurnResult, format};
 use crate::port_network::{PortEvents, PortNetwork};
 use crate::producer::{Producer, ProducerOptions};
 use crate::scenario::{Scenario, eager_cleaner};
@@ -107,7 +107,7 @@ impl Simulator {
         let scenario = scenario(&mut random);
         let disk = SimDisk::new(scenario.disk.clone(), Random::from_seed(random.next_u64()));
         let mut now = START;
-        format(&disk, 4, scenario.blocks_max, &mut random, &mut now);
+        format(&disk, &NodeIdentity::lone(), 4, scenario.blocks_max, &mut random, &mut now);
         let clients = Clients::some(&mut random, &scenario);
         Simulator::on(disk, scenario, clients, random, now)
     }

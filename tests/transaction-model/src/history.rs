@@ -113,11 +113,11 @@ impl History {
         self.situations.count(situation);
     }
 
-    pub(crate) fn now(&self) -> Now {
+    pub fn now(&self) -> Now {
         self.now
     }
 
-    pub(crate) fn is_ending(&self) -> bool {
+    pub fn is_ending(&self) -> bool {
         self.is_ending
     }
 

@@ -6,7 +6,7 @@ use wire::KafkaString;
 
 pub(crate) const PLAIN_TOPIC: &str = "plain";
 /// All its keys differ, so the cleaner may remove only aborted records.
-pub(crate) const COMPACTED_TOPIC: &str = "compacted";
+pub const COMPACTED_TOPIC: &str = "compacted";
 /// The topic for which offsets are committed. It has no records.
 pub(crate) const INPUT_TOPIC: &str = "input";
 

@@ -27,10 +27,11 @@ mod vocabulary;
 pub use audit::Audit;
 pub use client::{ClientAction, ClientProgress, ModelClient};
 pub use history::History;
-pub use layout::{TransactionProtocol, TransactionalIdOptions, WorkloadOptions, transactional_id};
+pub use layout::{COMPACTED_TOPIC, TransactionProtocol, TransactionalIdOptions, WorkloadOptions, transactional_id};
+pub use producer::error_codes;
 pub use setup::Setup;
 pub use state_records::{StateRecord, StoredState};
-pub use vocabulary::{Checked, Situations, VersionedRequest, Violation};
+pub use vocabulary::{Checked, Situations, VersionedRequest, Violation, all_succeed, some_time};
 
 use base::Random;
 

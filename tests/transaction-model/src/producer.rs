@@ -343,7 +343,7 @@ impl ModelClient for Producer {
         };
         let mut codes = match response {
             ResponseKind::Produce(_) => self.on_produced(responses, history)?,
-            response => coordinator_codes(response),
+            response => error_codes(response),
         };
         codes.retain(|code| *code != 0);
         let is_fatal = |code: &&i16| match ErrorCode::from_code(**code) {
@@ -369,9 +369,13 @@ fn partition_result(response: &ProduceResponse, output: usize, history: &History
     Ok((found.error_code, found.base_offset))
 }
 
-/// The error codes in a response of a coordinator.
-pub(crate) fn coordinator_codes(response: &ResponseKind) -> Vec<i16> {
+/// The error codes in a response to a producer.
+pub fn error_codes(response: &ResponseKind) -> Vec<i16> {
     match response {
+        ResponseKind::Produce(response) => {
+            let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+            partitions.map(|partition| partition.error_code).collect()
+        }
         ResponseKind::InitProducerId(response) => vec![response.error_code],
         ResponseKind::AddOffsetsToTxn(response) => vec![response.error_code],
         ResponseKind::EndTxn(response) => vec![response.error_code],

@@ -19,6 +19,8 @@ use wire::messages::{
 use wire::{ErrorCode, KafkaString, ResponseKind};
 
 const TIMEOUT_MS: i32 = 30_000;
+/// Asks for the broker's `default.replication.factor`.
+const DEFAULT_REPLICATION: i16 = -1;
 const TOPIC_RESOURCE: i8 = 2;
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
@@ -73,7 +75,7 @@ fn create_topics(options: &WorkloadOptions) -> VersionedRequest {
     let topic = |(name, partitions): (&str, usize)| CreatableTopic {
         name: name.into(),
         num_partitions: partitions as i32,
-        replication_factor: 1,
+        replication_factor: DEFAULT_REPLICATION,
         configs: if name == COMPACTED_TOPIC { COMPACTED_SETTINGS.map(config).into() } else { Vec::new() },
         ..Default::default()
     };

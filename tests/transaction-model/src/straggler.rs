@@ -3,7 +3,7 @@
 
 use crate::client::{ClientAction, ClientProgress, ModelClient};
 use crate::history::History;
-use crate::producer::coordinator_codes;
+use crate::producer::error_codes;
 use crate::transaction_plan::SHORT_DELAY_MAX;
 use crate::vocabulary::{Checked, VersionedRequest, Violation, some_time};
 use base::Random;
@@ -38,13 +38,7 @@ impl ModelClient for Straggler {
 
     fn on_responses(&mut self, responses: &[ResponseKind], history: &mut History) -> Checked<ClientProgress> {
         let Some(response) = responses.first() else { return Ok(ClientProgress::Retry) };
-        let codes: Vec<i16> = match response {
-            ResponseKind::Produce(response) => {
-                let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-                partitions.map(|partition| partition.error_code).collect()
-            }
-            response => coordinator_codes(response),
-        };
+        let codes = error_codes(response);
         if codes.contains(&ErrorCode::UnknownServerError.code()) {
             return Err(Violation(format!("a delayed {} is answered with UNKNOWN_SERVER_ERROR", response.api())));
         }

@@ -44,7 +44,7 @@ impl Situations {
         other.0.iter().for_each(|(name, count)| self.raise(name, *count));
     }
 
-    fn raise(&mut self, name: &str, by: u64) {
+    pub fn raise(&mut self, name: &str, by: u64) {
         match self.0.get_mut(name) {
             Some(count) => *count += by,
             None => drop(self.0.insert(name.to_owned(), by)),
@@ -63,7 +63,7 @@ impl std::fmt::Display for Situations {
 }
 
 /// Returns whether all codes are NONE. An error that clients do not retry is a violation.
-pub(crate) fn all_succeed(what: &str, codes: impl IntoIterator<Item = i16>) -> Checked<bool> {
+pub fn all_succeed(what: &str, codes: impl IntoIterator<Item = i16>) -> Checked<bool> {
     let mut succeed = true;
     for code in codes.into_iter().filter(|code| *code != 0) {
         if !ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable) {
@@ -74,7 +74,7 @@ pub(crate) fn all_succeed(what: &str, codes: impl IntoIterator<Item = i16>) -> C
     Ok(succeed)
 }
 
-pub(crate) fn some_time(random: &mut Random, most: Duration) -> Duration {
+pub fn some_time(random: &mut Random, most: Duration) -> Duration {
     Duration::from_micros(random.below(most.as_micros() as u64 + 1))
 }
 

@@ -6,6 +6,7 @@
 //!
 //! A record counts as durable once the data plane has confirmed its append, or has returned it to a load.
 
+use crate::processes::LinkWatcher;
 use base::{GROUP_TOPIC, Offset, PartitionId, ProducerId, TRANSACTION_TOPIC, TopicId};
 use batch::{BatchView, Batches, EndTransaction};
 use link::{InternalAppendRefusal, ToControlPlane, ToDataplane};
@@ -82,66 +83,8 @@ pub struct LinkObserver {
     situations: Situations,
 }
 
-impl LinkObserver {
-    /// The moments since the last call.
-    pub fn take_moments(&mut self) -> Vec<Moment> {
-        std::mem::take(&mut self.moments)
-    }
-
-    pub fn situations(&self) -> &Situations {
-        &self.situations
-    }
-
-    /// What a fault would interrupt now.
-    pub fn work_under_way(&self) -> impl Iterator<Item = &'static str> {
-        let prepared = || self.states.values().filter(|one| matches!(one.record.state, StoredState::Prepare { .. }));
-        let is_half_marked = |one: &DurableState| (1..one.record.partitions.len()).contains(&one.unmarked.len());
-        let is_prepare = |pending: &Pending| matches!(pending, Pending::Append { has_prepare: true, .. });
-        let work = [
-            (!self.verifications.is_empty(), "during a verification"),
-            (self.pending.values().any(is_prepare), "while PREPARE is written"),
-            (prepared().next().is_some(), "between PREPARE and COMPLETE"),
-            (prepared().any(is_half_marked), "between two markers"),
-            (self.pending.keys().any(|(is_read, _)| *is_read), "during a load"),
-        ];
-        work.into_iter().filter(|(is_under_way, _)| *is_under_way).map(|(_, name)| name)
-    }
-
-    /// No request on the link will be answered.
-    pub fn on_link_ended(&mut self) {
-        self.pending.clear();
-        self.markers.clear();
-        self.verifications.clear();
-        self.offset_fetches.clear();
-    }
-
-    pub fn on_sent(&mut self, message: &ToDataplane) -> Checked<()> {
-        match message {
-            ToDataplane::Assignments(part) => {
-                self.topics.extend(part.assignments.iter().map(|one| (one.partition.topic, one.topic_name.clone())));
-            }
-            ToDataplane::InternalAppend(append) => self.on_append(append.id, append.partition, &append.batches)?,
-            ToDataplane::InternalRead(read) => {
-                self.moments.push(Moment::LoadBegun);
-                let pending = Pending::Read { partition: read.partition, from: read.offset, batches: Vec::new() };
-                self.pending.insert((true, read.id), pending);
-            }
-            ToDataplane::WriteMarkers(markers) => {
-                self.markers.insert(markers.id, markers.marker.producer_id);
-                self.on_marker_sent(markers.marker.producer_id, markers.marker.commits)?;
-            }
-            ToDataplane::TransactionVerified { id, .. } => drop(self.verifications.remove(id)),
-            ToDataplane::Answer { id, response } => {
-                if let Some((version, response)) = self.offset_fetches.remove(id).zip(response.as_ref()) {
-                    self.on_offsets_fetched(version, response)?;
-                }
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    pub fn on_received(&mut self, message: &ToControlPlane) -> Checked<()> {
+impl LinkWatcher for LinkObserver {
+    fn on_received(&mut self, message: &ToControlPlane) -> Checked<()> {
         match message {
             ToControlPlane::Hello(_) => self.on_link_ended(),
             ToControlPlane::Forward(request) if request.api_key == ApiKey::OffsetFetch.code() => {
@@ -175,6 +118,66 @@ impl LinkObserver {
             _ => {}
         }
         Ok(())
+    }
+
+    fn on_sent(&mut self, message: &ToDataplane) -> Checked<()> {
+        match message {
+            ToDataplane::Assignments(part) => {
+                self.topics.extend(part.assignments.iter().map(|one| (one.partition.topic, one.topic_name.clone())));
+            }
+            ToDataplane::InternalAppend(append) => self.on_append(append.id, append.partition, &append.batches)?,
+            ToDataplane::InternalRead(read) => {
+                self.moments.push(Moment::LoadBegun);
+                let pending = Pending::Read { partition: read.partition, from: read.offset, batches: Vec::new() };
+                self.pending.insert((true, read.id), pending);
+            }
+            ToDataplane::WriteMarkers(markers) => {
+                self.markers.insert(markers.id, markers.marker.producer_id);
+                self.on_marker_sent(markers.marker.producer_id, markers.marker.commits)?;
+            }
+            ToDataplane::TransactionVerified { id, .. } => drop(self.verifications.remove(id)),
+            ToDataplane::Answer { id, response } => {
+                if let Some((version, response)) = self.offset_fetches.remove(id).zip(response.as_ref()) {
+                    self.on_offsets_fetched(version, response)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// No request on the link will be answered.
+    fn on_link_ended(&mut self) {
+        self.pending.clear();
+        self.markers.clear();
+        self.verifications.clear();
+        self.offset_fetches.clear();
+    }
+}
+
+impl LinkObserver {
+    /// The moments since the last call.
+    pub fn take_moments(&mut self) -> Vec<Moment> {
+        std::mem::take(&mut self.moments)
+    }
+
+    pub fn situations(&self) -> &Situations {
+        &self.situations
+    }
+
+    /// What a fault would interrupt now.
+    pub fn work_under_way(&self) -> impl Iterator<Item = &'static str> {
+        let prepared = || self.states.values().filter(|one| matches!(one.record.state, StoredState::Prepare { .. }));
+        let is_half_marked = |one: &DurableState| (1..one.record.partitions.len()).contains(&one.unmarked.len());
+        let is_prepare = |pending: &Pending| matches!(pending, Pending::Append { has_prepare: true, .. });
+        let work = [
+            (!self.verifications.is_empty(), "during a verification"),
+            (self.pending.values().any(is_prepare), "while PREPARE is written"),
+            (prepared().next().is_some(), "between PREPARE and COMPLETE"),
+            (prepared().any(is_half_marked), "between two markers"),
+            (self.pending.keys().any(|(is_read, _)| *is_read), "during a load"),
+        ];
+        work.into_iter().filter(|(is_under_way, _)| *is_under_way).map(|(_, name)| name)
     }
 
     fn topic_of(&self, partition: PartitionId) -> &str {

@@ -4,10 +4,7 @@
 
 mod ballast;
 mod carrier;
-mod control_process;
-mod data_process;
 mod link_observer;
-mod metadata_disk;
 mod scenario;
 mod simulation;
 mod worn_ids;

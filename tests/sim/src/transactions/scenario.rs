@@ -1,6 +1,6 @@
 //! What a seed decides before it runs: the device, the settings and the producers.
 
-use crate::scenario::{small_store, some_faults, some_network};
+use crate::scenario::{pick, small_store, some_faults, some_network};
 use base::{BLOCK_SIZE, Random};
 use net::sim::SimFaults;
 use nvme_device::sim::{FaultPlan, Latency, SimOptions, Tear};
@@ -108,8 +108,4 @@ fn some_settings(seed: u64, workload: &WorkloadOptions, random: &mut Random) -> 
         settings.push(format!("transaction.remove.expired.transaction.cleanup.interval.ms={}", time.as_millis() / 8));
     }
     NodeConfig::laptop(&settings).expect("the settings are valid").broker
-}
-
-pub fn pick<T: Copy>(random: &mut Random, choices: &[T]) -> T {
-    choices[random.below(choices.len() as u64) as usize]
 }

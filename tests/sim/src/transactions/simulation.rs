@@ -2,22 +2,25 @@
 
 use super::ballast::{Ballast, FULL_NAMESPACES};
 use super::carrier::Carrier;
-use super::control_process::ControlProcess;
-use super::data_process::DataProcess;
 use super::link_observer::{LinkObserver, Moment};
-use super::scenario::{TransactionScenario, pick};
+use super::scenario::TransactionScenario;
 use super::worn_ids::WornIds;
-use crate::cluster::NODE;
+use crate::cluster::{CLUSTER, NODE};
+use crate::node::NodeOptions;
+use crate::processes::{ControlProcess, DataProcess, LinkWatcher, MetadataDisk};
+use crate::scenario::pick;
 use crate::simulator::START;
 use crate::trace::Trace;
-use base::{Monotonic, Now, Random};
+use base::{Monotonic, Now, Random, Uuid};
 use net::sim::{SimFaults, SimNetwork};
 use node::ControlPlaneOptions;
 use nvme_device::sim::{FaultPlan, PerMillion};
-use nvme_log::Durability;
+use nvme_log::{Durability, OpenOptions};
 use std::time::Duration;
 use transaction_model::{Audit, Checked, History, ModelClient, Setup, Situations, Violation, workload_clients};
 
+const CORES_MAX: u16 = 4;
+const METADATA_DIRECTORY: Uuid = Uuid(0x5000);
 const FAULTS_PER_RUN: usize = 12;
 /// A fault waits so long for its moment. Then it occurs at any moment.
 const AIMING_TIME_MAX: Duration = Duration::from_secs(3);
@@ -89,9 +92,13 @@ impl Simulation {
         let (mut now, mut seed) = (START, || Random::from_seed(random.next_u64()));
         let network = SimNetwork::new(seed(), SimFaults::none());
         let options = ControlPlaneOptions { node: NODE, settings: scenario.settings.clone() };
+        let open = OpenOptions { cores: CORES_MAX, store: scenario.store.clone(), boot: Uuid(1), accept_loss: false };
+        let node = NodeOptions { broker: scenario.settings.clone(), ..NodeOptions::new(open) };
+        let data_plane = DataProcess::new(scenario.disk.clone(), node, network.clone(), seed(), &mut now);
+        let metadata = MetadataDisk::formatted(&node::format_steps(CLUSTER, NODE, METADATA_DIRECTORY, now));
         Simulation {
-            data_plane: DataProcess::new(&scenario, network.clone(), seed(), &mut now),
-            control_plane: ControlProcess::new(options, network.clone(), seed(), now),
+            data_plane,
+            control_plane: ControlProcess::new(options, metadata, network.clone(), seed(), now),
             observer: LinkObserver::default(),
             clients: Vec::new(),
             history: History::new(&scenario.workload),

@@ -1,16 +1,24 @@
 //! The real control plane on a simulated link and a simulated directory, like the process `pollux controlplane`.
 
-use super::link_observer::LinkObserver;
 use super::metadata_disk::MetadataDisk;
 use crate::node::LINK;
 use base::{Monotonic, Now, Random};
-use link::{Framer, ToControlPlane, frame};
+use link::{Framer, ToControlPlane, ToDataplane, frame};
 use net::sim::{PeerState, SimNetwork, SimPeer};
-use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason};
+use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, NetworkWork};
 use std::time::Duration;
 use transaction_model::{Checked, Violation};
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
+
+/// Sees the messages that a control plane exchanges with its data plane.
+pub trait LinkWatcher {
+    fn on_received(&mut self, message: &ToControlPlane) -> Checked<()>;
+
+    fn on_sent(&mut self, message: &ToDataplane) -> Checked<()>;
+
+    fn on_link_ended(&mut self);
+}
 
 struct Link {
     peer: SimPeer,
@@ -24,20 +32,48 @@ pub struct ControlProcess {
     disk: MetadataDisk,
     plane: Option<ControlPlane>,
     link: Option<Link>,
+    network_work: Vec<NetworkWork>,
     /// The process is dead or stands still until this time.
     runs_from: Monotonic,
     connects_from: Monotonic,
 }
 
 impl ControlProcess {
-    pub fn new(options: ControlPlaneOptions, network: SimNetwork, random: Random, now: Now) -> ControlProcess {
-        let (disk, at) = (MetadataDisk::formatted(now), now.monotonic);
-        ControlProcess { options, network, random, disk, plane: None, link: None, runs_from: at, connects_from: at }
+    pub fn new(
+        options: ControlPlaneOptions,
+        disk: MetadataDisk,
+        network: SimNetwork,
+        random: Random,
+        now: Now,
+    ) -> ControlProcess {
+        ControlProcess {
+            options,
+            network,
+            random,
+            disk,
+            plane: None,
+            link: None,
+            network_work: Vec::new(),
+            runs_from: now.monotonic,
+            connects_from: now.monotonic,
+        }
+    }
+
+    /// `None` while the process is dead.
+    pub fn plane(&self) -> Option<&ControlPlane> {
+        self.plane.as_ref()
+    }
+
+    /// What the control plane wants from its connections with other nodes.
+    pub fn take_network_work(&mut self) -> Vec<NetworkWork> {
+        std::mem::take(&mut self.network_work)
     }
 
     /// Kills the process. The next one starts at `until`.
     pub fn kill(&mut self, until: Monotonic) {
-        (self.plane, self.link, self.runs_from) = (None, None, until);
+        self.plane = None;
+        self.link = None;
+        self.runs_from = until;
         self.disk.interrupt(&mut self.random);
     }
 
@@ -53,7 +89,7 @@ impl ControlProcess {
     }
 
     /// Begins a clean stop of the node.
-    pub fn stop(&mut self, now: Now, observer: &mut LinkObserver) -> Checked<()> {
+    pub fn stop(&mut self, now: Now, observer: &mut impl LinkWatcher) -> Checked<()> {
         self.handle(ControlPlaneEvent::Stop, now, observer)
     }
 
@@ -65,7 +101,7 @@ impl ControlProcess {
     }
 
     /// Handles what has arrived and what is due. Returns whether there was something.
-    pub fn turn(&mut self, now: Now, observer: &mut LinkObserver) -> Checked<bool> {
+    pub fn turn(&mut self, now: Now, observer: &mut impl LinkWatcher) -> Checked<bool> {
         if now.monotonic < self.runs_from {
             return Ok(false);
         }
@@ -99,7 +135,7 @@ impl ControlProcess {
         Ok(())
     }
 
-    fn receive(&mut self, now: Now, observer: &mut LinkObserver) -> Checked<bool> {
+    fn receive(&mut self, now: Now, observer: &mut impl LinkWatcher) -> Checked<bool> {
         let Some(link) = &mut self.link else { return Ok(false) };
         let (bytes, is_closed) = (link.peer.read(), link.peer.state() != PeerState::Open);
         link.framer.push(&bytes);
@@ -119,10 +155,11 @@ impl ControlProcess {
         Ok(is_closed || !bytes.is_empty())
     }
 
-    fn handle(&mut self, event: ControlPlaneEvent, now: Now, observer: &mut LinkObserver) -> Checked<()> {
+    pub fn handle(&mut self, event: ControlPlaneEvent, now: Now, observer: &mut impl LinkWatcher) -> Checked<()> {
         let Some(plane) = &mut self.plane else { return Ok(()) };
         let outputs = plane.handle(event, now);
         outputs.disk.into_iter().for_each(|work| self.disk.submit(work, now.monotonic, &mut self.random));
+        self.network_work.extend(outputs.network);
         let mut bytes = Vec::new();
         for message in &outputs.messages {
             tracing::trace!(at = now.monotonic.millis(), ?message, "to the data plane");

@@ -1,16 +1,14 @@
 //! The control plane's directory in memory. A job takes time, and a crash may end it after any step. A step that was
 //! done is durable: `quorum/tests` simulates the loss of writes that were not synced.
 
-use crate::cluster::{CLUSTER, NODE};
-use base::{Monotonic, Now, Random, Uuid};
+use base::{Monotonic, Random};
 use bytes::Bytes;
 use node::{ControlPlaneEvent, DiskWork};
-use quorum::{MemoryDirectory, QuorumEvent};
+use quorum::{MemoryDirectory, QuorumEvent, Step};
 use std::collections::VecDeque;
 use std::time::Duration;
 
 const JOB_MICROS_MAX: u64 = 2000;
-const METADATA_DIRECTORY: Uuid = Uuid(0x5000);
 
 #[derive(Debug, Default)]
 pub struct MetadataDisk {
@@ -21,9 +19,9 @@ pub struct MetadataDisk {
 }
 
 impl MetadataDisk {
-    pub fn formatted(now: Now) -> MetadataDisk {
+    pub fn formatted(steps: &[Step]) -> MetadataDisk {
         let mut disk = MetadataDisk::default();
-        disk.files.apply(&node::format_steps(CLUSTER, NODE, METADATA_DIRECTORY, now));
+        disk.files.apply(steps);
         disk
     }
 

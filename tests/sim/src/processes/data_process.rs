@@ -1,19 +1,17 @@
 //! The data plane with a supervisor, which starts it again whenever it has ended.
 
-use super::scenario::TransactionScenario;
 use crate::node::{Node, NodeOptions, TurnResult, format};
-use base::{Monotonic, Now, Random, Uuid};
+use base::{Monotonic, Now, Random};
 use net::sim::SimNetwork;
-use nvme_device::sim::{FaultPlan, SimDisk};
-use nvme_log::OpenOptions;
+use nvme_device::sim::{FaultPlan, SimDisk, SimOptions};
 use std::time::Duration;
 use transaction_model::{Checked, Situations, Violation};
 
-const CORES_MAX: u16 = 4;
 const RESTART_PAUSE: Duration = Duration::from_millis(50);
 
 pub struct DataProcess {
     node: Node,
+    cores_max: u16,
     random: Random,
     starts_at: Monotonic,
     /// The device was told to fail at some time. Without that, the namespace must open and must not stop.
@@ -21,12 +19,27 @@ pub struct DataProcess {
 }
 
 impl DataProcess {
-    pub fn new(scenario: &TransactionScenario, network: SimNetwork, mut random: Random, now: &mut Now) -> DataProcess {
-        let disk = SimDisk::new(scenario.disk.clone(), Random::from_seed(random.next_u64()));
-        format(&disk, CORES_MAX, 0, &mut random, now);
-        let open = OpenOptions { cores: 1, store: scenario.store.clone(), boot: Uuid(1), accept_loss: false };
-        let options = NodeOptions { broker: scenario.settings.clone(), ..NodeOptions::new(open) };
-        DataProcess { node: Node::new(disk, network, None, options), random, starts_at: now.monotonic, may_fail: false }
+    /// Formats a device. Each start has up to `options.open.cores` cores.
+    pub fn new(
+        disk: SimOptions,
+        options: NodeOptions,
+        network: SimNetwork,
+        mut random: Random,
+        now: &mut Now,
+    ) -> DataProcess {
+        let disk = SimDisk::new(disk, Random::from_seed(random.next_u64()));
+        let cores_max = options.open.cores;
+        format(&disk, &options.identity, cores_max, 0, &mut random, now);
+        let node = Node::new(disk, network, None, options);
+        DataProcess { node, cores_max, random, starts_at: now.monotonic, may_fail: false }
+    }
+
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    pub fn has_arrivals(&mut self, now: Now) -> bool {
+        self.node.has_arrivals(now)
     }
 
     pub fn set_device_faults(&mut self, faults: FaultPlan) {
@@ -43,6 +56,7 @@ impl DataProcess {
     pub fn lose_power(&mut self, until: Monotonic) {
         self.kill(until);
         self.node.disk.power_loss(&mut self.random);
+        self.node.options.open.boot.0 += 1;
     }
 
     pub fn next_deadline(&self, now: Now) -> Option<Monotonic> {
@@ -55,7 +69,7 @@ impl DataProcess {
             if now.monotonic < self.starts_at {
                 return Ok(false);
             }
-            let cores = 1 + self.random.below(CORES_MAX.into()) as u16;
+            let cores = 1 + self.random.below(self.cores_max.into()) as u16;
             tracing::info!(at = now.monotonic.millis(), cores, "the data plane starts");
             situations.count(if cores == 1 { "starts with one core" } else { "starts with several cores" });
             self.node.start(now, &mut self.random, cores);

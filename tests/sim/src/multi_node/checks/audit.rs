@@ -1,0 +1,65 @@
+//! Reads every replica from its device, when the cluster is at rest.
+
+use super::ledger::{Ledger, Log, Topic};
+use super::observer::Observer;
+use crate::multi_node::machine::Machine;
+use base::{GROUP_TOPIC, Offset, TRANSACTION_TOPIC};
+use batch::{BatchView, Batches};
+use std::collections::BTreeMap;
+use transaction_model::{COMPACTED_TOPIC, Checked, Situations, Violation};
+
+/// Checks that each replica has all records of the ledger, and that the replicas of each partition are equal.
+pub fn audit_replicas(machines: &[Machine], observer: &mut Observer, ledger: &mut Ledger) -> Checked<()> {
+    let mut devices = BTreeMap::new();
+    for machine in machines {
+        let Some(node) = machine.data_plane() else { continue };
+        let unreadable = |error| Violation(format!("the device of node {} cannot be read: {error}", machine.id().0));
+        devices.insert(machine.id(), nvme_tools::export_all(node.disk.seen()).map_err(unreadable)?);
+    }
+    let mut situations = Situations::default();
+    for (id, state) in observer.metadata().newest_states() {
+        let topic = observer.metadata().topic_name(id);
+        let is_compacted = [GROUP_TOPIC, TRANSACTION_TOPIC, COMPACTED_TOPIC, Topic::Keyed.name()].contains(&topic);
+        let starts = state.replicas.iter().filter_map(|node| observer.marks_of(id, *node)).map(|marks| marks.start);
+        let start = starts.max().unwrap_or(Offset(0));
+        let bytes_of = |node| devices[node].get(&id).map_or(&[][..], Vec::as_slice);
+        for (node, next) in state.replicas.iter().zip(state.replicas.iter().cycle().skip(1)) {
+            let on_node = |what: String| observer.violation(id, &format!("on the device of node {}, {what}", node.0));
+            if let Some(log) = Log::named(topic, id.index.0).filter(|log| log.topic != Topic::Unclean) {
+                let cleaned = ledger.audit(log, bytes_of(node)).map_err(|Violation(what)| on_node(what))?;
+                situations.raise("records removed by the cleaner", cleaned);
+            }
+            let others: BTreeMap<_, _> =
+                batches_from(start, bytes_of(next)).map(|one| (one.base_offset(), one)).collect();
+            for batch in batches_from(start, bytes_of(node)) {
+                let is_equal = others.get(&batch.base_offset()).map_or(is_compacted, |other| {
+                    batch.bytes() == other.bytes() || (is_compacted && have_same_origin(&batch, other))
+                });
+                if !is_equal {
+                    return Err(on_node(format!("the batch at {} differs from node {}", batch.base_offset(), next.0)));
+                }
+                situations.count("batches compared between replicas");
+            }
+        }
+    }
+    observer.situations().add(&situations);
+    Ok(())
+}
+
+fn batches_from(start: Offset, bytes: &[u8]) -> impl Iterator<Item = BatchView<'_>> {
+    let batches = Batches::new(bytes).map(|batch| batch.expect("an export has whole batches"));
+    batches.filter(move |batch| batch.last_offset() >= start)
+}
+
+/// Returns whether two cleaners can have made these from one batch.
+fn have_same_origin(one: &BatchView<'_>, other: &BatchView<'_>) -> bool {
+    let agree = one.records().into_iter().flatten().flatten().all(|record| {
+        let twin =
+            other.records().into_iter().flatten().flatten().find(|twin| twin.offset_delta == record.offset_delta);
+        twin.is_none_or(|twin| twin.key == record.key && twin.value == record.value)
+    });
+    agree
+        && one.last_offset() == other.last_offset()
+        && one.partition_leader_epoch() == other.partition_leader_epoch()
+        && one.producer() == other.producer()
+}

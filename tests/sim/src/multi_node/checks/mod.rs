@@ -1,0 +1,13 @@
+//! The rules of a cluster. `Observer` checks the nodes from inside, after each of their turns. `Ledger` checks what
+//! the clients are told. `audit_replicas` reads the devices at the end.
+
+mod audit;
+mod ledger;
+mod metadata;
+mod observer;
+mod replicas;
+
+pub use audit::audit_replicas;
+pub use ledger::{Log, SharedLedger, Topic};
+pub use metadata::CommittedMetadata;
+pub use observer::{Moment, Observer};

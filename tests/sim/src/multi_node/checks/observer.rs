@@ -1,0 +1,364 @@
+//! Reads the link and the store of every node, so a seed fails in the turn that breaks a rule. A client would notice
+//! most of these violations only after further faults.
+
+use super::metadata::{CommittedMetadata, describe_state, is_fully_replicated};
+use super::replicas::{LogMarks, Replicas};
+use crate::node::Node;
+use crate::processes::LinkWatcher;
+use base::{GROUP_TOPIC, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId, TRANSACTION_TOPIC, TopicId, Uuid};
+use link::{
+    InternalSliceMessage, IsrAnswer, IsrOutcome, IsrProposal, PartitionAssignment, ToControlPlane, ToDataplane,
+    ViewChange, ViewPartition,
+};
+use node::ControlPlaneStatus;
+use std::collections::{BTreeMap, BTreeSet};
+use transaction_model::{Checked, Situations, Violation};
+
+/// The events at which the simulation aims its faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    Elected,
+    Appended,
+    Truncated,
+    IsrProposed,
+    CoordinatorCommitted,
+    DataPlaneConnected,
+}
+
+impl Moment {
+    pub const ALL: [Moment; 6] = [
+        Moment::Elected,
+        Moment::Appended,
+        Moment::Truncated,
+        Moment::IsrProposed,
+        Moment::CoordinatorCommitted,
+        Moment::DataPlaneConnected,
+    ];
+}
+
+#[derive(Debug, Default)]
+struct WatchedNode {
+    run: Uuid,
+    /// The logs in the order of the stores. Most turns change none, and this finds that out quickly.
+    logs: Vec<(PartitionId, LogMarks)>,
+    open_proposals: BTreeMap<PartitionId, IsrProposal>,
+    /// The coordinators' reads without an answer, by their ids.
+    reads: BTreeMap<u64, (PartitionId, LeaderEpoch)>,
+    metadata_log_end: i64,
+}
+
+#[derive(Debug, Default)]
+pub struct Observer {
+    metadata: CommittedMetadata,
+    partitions: BTreeMap<PartitionId, Replicas>,
+    nodes: BTreeMap<NodeId, WatchedNode>,
+    /// Nodes that have lost data, until they have told the controller.
+    lossy: BTreeSet<NodeId>,
+    /// What was committed when each coordinator was elected.
+    inherited: BTreeMap<(PartitionId, LeaderEpoch), Offset>,
+    /// Proposals that got an error, or whose link ended.
+    unconfirmed: Vec<IsrProposal>,
+    /// By quorum epoch.
+    controllers: BTreeMap<i32, NodeId>,
+    has_coordinator_changed: bool,
+    wanted: Option<Moment>,
+    sighting: Option<NodeId>,
+    situations: Situations,
+}
+
+impl Observer {
+    pub fn metadata(&self) -> &CommittedMetadata {
+        &self.metadata
+    }
+
+    pub fn situations(&mut self) -> &mut Situations {
+        &mut self.situations
+    }
+
+    pub fn take_situations(&mut self) -> Situations {
+        for proposal in self.unconfirmed.drain(..) {
+            let next = self.metadata.state_at(proposal.partition, PartitionEpoch(proposal.partition_epoch.0 + 1));
+            let has_succeeded = next.is_some_and(|next| {
+                next.leader_epoch == proposal.leader_epoch
+                    && next.isr.len() == proposal.members.len()
+                    && proposal.members.iter().all(|member| next.isr.contains(&member.node))
+            });
+            self.situations.count_if(has_succeeded, "AlterPartition requests with an unknown outcome");
+        }
+        std::mem::take(&mut self.situations)
+    }
+
+    pub fn watch_for(&mut self, moment: Moment) {
+        self.wanted = Some(moment);
+        self.sighting = None;
+    }
+
+    /// The first node that has had the moment of `watch_for`.
+    pub fn sighting(&self) -> Option<NodeId> {
+        self.sighting
+    }
+
+    fn note(&mut self, moment: Moment, node: NodeId) {
+        if self.wanted.take_if(|wanted| *wanted == moment).is_some() {
+            self.sighting = Some(node);
+        }
+    }
+
+    pub fn active_controller(&self) -> Option<NodeId> {
+        self.controllers.values().next_back().copied()
+    }
+
+    /// Returns whether a transaction coordinator was elected since the last call.
+    pub fn take_coordinator_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_coordinator_changed)
+    }
+
+    pub fn is_fully_replicated(&self) -> bool {
+        self.lossy.is_empty() && self.metadata.newest_states().all(|(_, state)| is_fully_replicated(state))
+    }
+
+    /// Returns whether every replica has all records of its partition, and knows that they are committed.
+    pub fn is_settled(&self) -> bool {
+        self.unsettled().next().is_none()
+    }
+
+    pub fn describe_unsettled(&self) -> String {
+        self.unsettled().map(|id| self.describe(id)).collect()
+    }
+
+    pub fn marks_of(&self, id: PartitionId, node: NodeId) -> Option<LogMarks> {
+        self.partitions.get(&id)?.marks_of(node)
+    }
+
+    fn unsettled(&self) -> impl Iterator<Item = PartitionId> {
+        self.metadata.newest_states().filter_map(|(id, state)| {
+            let is_level = self.partitions.get(&id).is_some_and(|replicas| replicas.are_level(&state.replicas));
+            (!is_level || !is_fully_replicated(state)).then_some(id)
+        })
+    }
+
+    fn describe(&self, id: PartitionId) -> String {
+        let state =
+            self.metadata.newest_states().find(|(other, _)| *other == id).map(|(_, state)| describe_state(state));
+        let replicas = self.partitions.get(&id).map(Replicas::to_string).unwrap_or_default();
+        format!("  {} ({id}): {}\n{replicas}", self.metadata.name(id), state.unwrap_or_default())
+    }
+
+    pub fn violation(&self, id: PartitionId, what: &str) -> Violation {
+        Violation(format!("{what}\n{}", self.describe(id)))
+    }
+}
+
+/// The stores and the quorum.
+impl Observer {
+    pub fn on_data_lost(&mut self, node: NodeId) {
+        self.lossy.insert(node);
+    }
+
+    pub fn on_status(&mut self, node: NodeId, status: Option<ControlPlaneStatus>) -> Checked<()> {
+        let Some(status) = status else { return Ok(()) };
+        if status.ready && self.lossy.remove(&node) {
+            self.partitions.keys().try_for_each(|id| self.check_electable(*id))?;
+        }
+        let end_before = std::mem::replace(&mut self.nodes.entry(node).or_default().metadata_log_end, status.log_end);
+        self.situations.count_if(status.log_start > end_before, "metadata snapshots fetched");
+        let Some(leader) = status.quorum_leader.map(NodeId) else { return Ok(()) };
+        match self.controllers.insert(status.quorum_epoch, leader) {
+            None => self.situations.count("elections of an active controller"),
+            Some(known) if known == leader => {}
+            Some(_) => return Err(Violation(format!("epoch {} of the quorum has two leaders", status.quorum_epoch))),
+        }
+        Ok(())
+    }
+
+    /// Looks at the logs of a node after its turn.
+    pub fn inspect(&mut self, node: NodeId, data_plane: &Node) -> Checked<()> {
+        if !data_plane.is_running() {
+            return Ok(());
+        }
+        let before = std::mem::take(&mut self.nodes.entry(node).or_default().logs);
+        let mut logs = Vec::with_capacity(before.len());
+        for store in data_plane.stores() {
+            for (slot, id) in store.slots() {
+                let log = store.partition(slot);
+                let entry = (id, LogMarks::of(log));
+                if before.get(logs.len()) != Some(&entry) {
+                    self.on_log(node, log)?;
+                }
+                logs.push(entry);
+            }
+        }
+        for (index, (id, _)) in before.iter().enumerate() {
+            if !logs.get(index).into_iter().chain(&logs).any(|(present, _)| present == id) {
+                self.partitions.entry(*id).or_default().remove(node);
+                self.check_electable(*id)?;
+            }
+        }
+        self.nodes.entry(node).or_default().logs = logs;
+        Ok(())
+    }
+
+    fn on_log(&mut self, node: NodeId, log: &nvme_log::Partition) -> Checked<()> {
+        let id = log.id();
+        tracing::debug!("LOG {}: {}", self.metadata.name(id), LogMarks::of(log));
+        match self.marks_of(id, node) {
+            Some(before) if log.end() > before.end => self.note(Moment::Appended, node),
+            Some(before) if log.end() < before.high_watermark && self.lossy.contains(&node) => {
+                self.situations.count("replicas that lost committed records in a power cut");
+            }
+            Some(before) if log.end() < before.end => self.note(Moment::Truncated, node),
+            _ => {}
+        }
+        let replicas = self.partitions.entry(id).or_default();
+        replicas.update(node, log);
+        if !self.metadata.allows_unclean_elections(id) && !replicas.commit(node) {
+            return Err(self.violation(id, "the logs differ below the high watermark"));
+        }
+        self.check_electable(id)
+    }
+
+    /// Every replica that can become the leader has every committed record.
+    fn check_electable(&self, id: PartitionId) -> Checked<()> {
+        let Some(replicas) = self.partitions.get(&id) else { return Ok(()) };
+        match self
+            .metadata
+            .electable(id)
+            .iter()
+            .find(|node| !replicas.is_complete(**node) && !self.lossy.contains(node))
+        {
+            Some(node) => {
+                Err(self.violation(id, &format!("node {} can be elected, but lacks committed records", node.0)))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// The links.
+impl Observer {
+    pub fn link_of(&mut self, node: NodeId) -> WatchedLink<'_> {
+        WatchedLink { observer: self, node }
+    }
+
+    fn on_view_change(&mut self, change: &ViewChange) -> Checked<()> {
+        match change {
+            ViewChange::Topic(topic) => {
+                self.metadata.on_topic(topic.id, &topic.name);
+                self.on_states(topic.id, &topic.partitions)
+            }
+            ViewChange::Partitions { topic, partitions } => self.on_states(*topic, partitions),
+            _ => Ok(()),
+        }
+    }
+
+    fn on_states(&mut self, topic: TopicId, states: &[ViewPartition]) -> Checked<()> {
+        states.iter().try_for_each(|state| {
+            let id = PartitionId { topic, index: state.index };
+            self.metadata.on_state(id, state, &mut self.situations)?;
+            self.check_electable(id)
+        })
+    }
+
+    fn on_assignment(&mut self, node: NodeId, assignment: &PartitionAssignment) -> Checked<()> {
+        let id = assignment.partition;
+        let takes_over = self.metadata.on_assignment(node, self.nodes.entry(node).or_default().run, assignment)?;
+        if !takes_over {
+            return Ok(());
+        }
+        self.note(Moment::Elected, node);
+        self.has_coordinator_changed |= assignment.topic_name == TRANSACTION_TOPIC;
+        let Some(replicas) = self.partitions.get(&id) else { return Ok(()) };
+        if self.metadata.deposed_leaders(id).contains(&node) {
+            return Ok(());
+        }
+        if !replicas.is_complete(node) {
+            return Err(self.violation(id, "the new leader lacks committed records"));
+        }
+        if [GROUP_TOPIC, TRANSACTION_TOPIC].contains(&assignment.topic_name.as_str()) {
+            self.inherited.insert((id, assignment.leader_epoch), replicas.committed_end());
+            let lags = replicas.marks_of(node).is_some_and(|marks| marks.high_watermark < replicas.committed_end());
+            self.situations.count_if(lags, "coordinators that moved while the high watermark lagged");
+        }
+        Ok(())
+    }
+
+    fn on_isr_answer(&mut self, node: NodeId, answer: &IsrAnswer) -> Checked<()> {
+        tracing::debug!("ISR answer for {}: {:?}", self.metadata.name(answer.partition), answer.outcome);
+        let proposal = self.nodes.entry(node).or_default().open_proposals.remove(&answer.partition);
+        match &answer.outcome {
+            IsrOutcome::Committed { partition_epoch, isr } => {
+                self.metadata.on_isr(answer.partition, *partition_epoch, isr)
+            }
+            IsrOutcome::Refused { .. } => self.unconfirmed.extend(proposal),
+        }
+        self.check_electable(answer.partition)
+    }
+
+    fn on_isr_proposal(&mut self, node: NodeId, proposal: &IsrProposal) {
+        tracing::debug!("ISR proposal for {}: {proposal:?}", self.metadata.name(proposal.partition));
+        self.note(Moment::IsrProposed, node);
+        self.nodes.entry(node).or_default().open_proposals.insert(proposal.partition, proposal.clone());
+    }
+
+    /// A coordinator loads everything that its predecessors have committed.
+    fn on_slice(&mut self, node: NodeId, read: u64, slice: &InternalSliceMessage) -> Checked<()> {
+        let Some((id, epoch)) = self.nodes.entry(node).or_default().reads.remove(&read) else { return Ok(()) };
+        let is_last = slice.next >= slice.high_watermark;
+        if is_last && self.inherited.get(&(id, epoch)).is_some_and(|committed| slice.next < *committed) {
+            return Err(self.violation(id, &format!("a coordinator ends its load early, at offset {}", slice.next.0)));
+        }
+        Ok(())
+    }
+}
+
+pub struct WatchedLink<'a> {
+    observer: &'a mut Observer,
+    node: NodeId,
+}
+
+impl LinkWatcher for WatchedLink<'_> {
+    fn on_received(&mut self, message: &ToControlPlane) -> Checked<()> {
+        match message {
+            ToControlPlane::Hello(hello) => {
+                // A control plane that was killed has not reported the end of its link.
+                self.on_link_ended();
+                self.observer.nodes.entry(self.node).or_default().run = hello.run_id;
+                self.observer.note(Moment::DataPlaneConnected, self.node);
+            }
+            ToControlPlane::ProposeIsr(proposals) => {
+                proposals.iter().for_each(|proposal| self.observer.on_isr_proposal(self.node, proposal));
+            }
+            ToControlPlane::InternalAppended { result: Ok(_), .. } => {
+                self.observer.note(Moment::CoordinatorCommitted, self.node);
+            }
+            ToControlPlane::InternalRead { id, result: Ok(slice) } => self.observer.on_slice(self.node, *id, slice)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_sent(&mut self, message: &ToDataplane) -> Checked<()> {
+        let WatchedLink { observer, node } = self;
+        match message {
+            ToDataplane::View(part) => part.changes.iter().try_for_each(|change| observer.on_view_change(change)),
+            ToDataplane::Assignments(part) => {
+                part.removals.iter().for_each(|removal| observer.metadata.on_resigned(*node, removal.partition));
+                part.assignments.iter().try_for_each(|assignment| observer.on_assignment(*node, assignment))
+            }
+            ToDataplane::IsrAnswers(answers) => {
+                answers.iter().try_for_each(|answer| observer.on_isr_answer(*node, answer))
+            }
+            ToDataplane::InternalRead(read) => {
+                observer.nodes.entry(*node).or_default().reads.insert(read.id, (read.partition, read.expected_epoch));
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn on_link_ended(&mut self) {
+        let watched = self.observer.nodes.entry(self.node).or_default();
+        watched.reads.clear();
+        self.observer.unconfirmed.extend(std::mem::take(&mut watched.open_proposals).into_values());
+    }
+}

@@ -1,0 +1,67 @@
+//! The clients of a cluster. Each is a `ModelClient`, which sees the cluster as one broker. Its `Carrier` finds the
+//! leaders and coordinators. The transactional clients are those of `tests/transaction-model`.
+
+mod admin;
+mod carrier;
+mod committer;
+mod connections;
+mod consumer;
+mod producer;
+mod routes;
+mod splitting;
+
+pub use admin::TopicSetup;
+pub use carrier::{Carrier, Surroundings};
+#[cfg(test)]
+pub use producer::{ACKS_ALL, produce_request};
+
+use super::checks::{Log, SharedLedger, Topic};
+use super::scenario::ClusterScenario;
+use base::Random;
+use producer::{Guarantee, Producer};
+use std::time::Duration;
+use transaction_model::{ClientAction, ModelClient, some_time};
+
+/// The clients that use no transactions.
+pub fn record_clients(
+    scenario: &ClusterScenario,
+    ledger: &SharedLedger,
+    random: &mut Random,
+) -> Vec<Box<dyn ModelClient>> {
+    let pause_max = scenario.workload.pause_max;
+    let mut pace = || Pace { random: Random::from_seed(random.next_u64()), pause_max, has_waited: false };
+    let mut clients: Vec<Box<dyn ModelClient>> = vec![
+        Box::new(admin::Admin::new(scenario.brokers.clone(), ledger.clone(), pace())),
+        Box::new(consumer::Consumer::new(ledger.clone(), pace())),
+        Box::new(committer::Committer::new(pace())),
+    ];
+    for log in Log::all() {
+        let guarantees: &[Guarantee] = match log.topic {
+            Topic::Kept => &[Guarantee::Idempotent, Guarantee::LeaderOnly],
+            Topic::Keyed => &[Guarantee::Idempotent],
+            // A replica that never had a deleted batch cannot recognise its duplicate.
+            Topic::Trimmed => &[Guarantee::AllReplicas],
+            Topic::Unclean => &[Guarantee::LeaderOnly],
+        };
+        for guarantee in guarantees {
+            clients.push(Box::new(Producer::new(log, *guarantee, ledger.clone(), pace())));
+        }
+    }
+    clients
+}
+
+/// The pauses and the other random choices of a client.
+#[derive(Debug)]
+struct Pace {
+    random: Random,
+    pause_max: Duration,
+    has_waited: bool,
+}
+
+impl Pace {
+    /// Returns a pause at every second call.
+    fn pause(&mut self) -> Option<ClientAction> {
+        self.has_waited = !self.has_waited;
+        self.has_waited.then(|| ClientAction::Wait(some_time(&mut self.random, self.pause_max)))
+    }
+}

@@ -1,0 +1,259 @@
+//! The network between the hosts, as TCP shows it. Each direction of a connection keeps its order. A lost packet stalls
+//! its direction until it is sent again, so connections overtake each other.
+
+use base::{Monotonic, NodeId, Random};
+use bytes::Bytes;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+use transaction_model::some_time;
+
+pub const BROKER_PORT: u16 = 9092;
+pub const CONTROLLER_PORT: u16 = 9093;
+/// The pause before a retransmission doubles from the first to the second of these.
+const RETRANSMISSION_MIN: Duration = Duration::from_millis(200);
+pub const RETRANSMISSION_MAX: Duration = Duration::from_millis(1600);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Host {
+    Node(NodeId),
+    /// The client with this index.
+    Client(usize),
+}
+
+impl Host {
+    pub fn address(self) -> IpAddr {
+        match self {
+            Host::Node(node) => Ipv4Addr::new(10, 0, 0, node.0 as u8).into(),
+            Host::Client(index) => Ipv4Addr::new(10, 1, (index >> 8) as u8, index as u8).into(),
+        }
+    }
+
+    /// The node with this address. Panics at another address, which nobody has a reason to dial.
+    pub fn node_at(address: &str) -> Host {
+        let id = address.strip_prefix("10.0.0.").and_then(|id| id.parse().ok());
+        Host::Node(NodeId(id.unwrap_or_else(|| panic!("no node has the address {address}"))))
+    }
+}
+
+/// One end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct End(pub u64);
+
+impl End {
+    fn other(self) -> End {
+        End(self.0 ^ 1)
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Packet {
+    Open {
+        from: Host,
+        port: u16,
+    },
+    Data(Bytes),
+    /// The other end is closed. Earlier bytes can still be read.
+    Finish,
+    Reset,
+}
+
+#[derive(Debug)]
+pub struct Delivery {
+    pub host: Host,
+    pub end: End,
+    pub packet: Packet,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Weather {
+    /// The time of one way.
+    pub delay: Duration,
+    pub jitter: Duration,
+    /// One packet in so many is lost.
+    pub loss: Option<u64>,
+}
+
+/// No packet gets from one host to another. `None` stands for any host or TCP port.
+#[derive(Clone, Copy, Debug)]
+pub struct Cut {
+    pub from: Option<Host>,
+    pub to: Option<Host>,
+    /// The port at which the connection was accepted.
+    pub port: Option<u16>,
+    pub until: Monotonic,
+}
+
+/// The packets on their way from one end of a connection.
+#[derive(Debug)]
+struct Direction {
+    from: Host,
+    to: Host,
+    port: u16,
+    packets: VecDeque<(Monotonic, Packet)>,
+    retransmission: Duration,
+    is_closed: bool,
+}
+
+pub struct Fabric {
+    random: Random,
+    weather: Weather,
+    now: Monotonic,
+    /// By their sending ends.
+    directions: BTreeMap<End, Direction>,
+    /// When the first packet of each direction arrives.
+    arrivals: BinaryHeap<Reverse<(Monotonic, End)>>,
+    resets: VecDeque<Delivery>,
+    cuts: Vec<Cut>,
+    next_end: u64,
+}
+
+impl Fabric {
+    pub fn new(weather: Weather, random: Random) -> Fabric {
+        Fabric {
+            random,
+            weather,
+            now: Monotonic::ZERO,
+            directions: BTreeMap::new(),
+            arrivals: BinaryHeap::new(),
+            resets: VecDeque::new(),
+            cuts: Vec::new(),
+            next_end: 0,
+        }
+    }
+
+    pub fn set_weather(&mut self, weather: Weather) {
+        self.weather = weather;
+    }
+
+    pub fn cut(&mut self, cut: Cut) {
+        self.cuts.retain(|cut| cut.until > self.now);
+        self.cuts.push(cut);
+    }
+
+    pub fn connect(&mut self, from: Host, to: Host, port: u16) -> End {
+        let end = End(self.next_end);
+        self.next_end += 2;
+        let direction = |from, to| Direction {
+            from,
+            to,
+            port,
+            packets: VecDeque::new(),
+            retransmission: RETRANSMISSION_MIN,
+            is_closed: false,
+        };
+        self.directions.insert(end, direction(from, to));
+        self.directions.insert(end.other(), direction(to, from));
+        self.send(end, Packet::Open { from, port });
+        end
+    }
+
+    /// Does nothing if the end is closed.
+    pub fn send(&mut self, end: End, packet: Packet) {
+        let Some(direction) = self.directions.get_mut(&end).filter(|direction| !direction.is_closed) else { return };
+        // The handshake takes three ways.
+        let ways = if matches!(packet, Packet::Open { .. }) { 3 } else { 1 };
+        let at = self.now + self.weather.delay * ways + some_time(&mut self.random, self.weather.jitter);
+        if direction.packets.is_empty() {
+            self.arrivals.push(Reverse((at, end)));
+        }
+        direction.is_closed = matches!(packet, Packet::Finish | Packet::Reset);
+        direction.packets.push_back((at, packet));
+    }
+
+    /// Resets a connection at both ends at once. The packets on their way are lost.
+    pub fn abort(&mut self, end: End) {
+        for end in [end, end.other()] {
+            let direction = self.directions.remove(&end);
+            self.resets.extend(direction.map(|direction| Delivery {
+                host: direction.from,
+                end,
+                packet: Packet::Reset,
+            }));
+        }
+    }
+
+    pub fn abort_all_of(&mut self, host: Host) {
+        let ends: Vec<End> = self.directions.iter().filter(|(_, one)| one.from == host).map(|(end, _)| *end).collect();
+        ends.into_iter().for_each(|end| self.abort(end));
+    }
+
+    /// A host has lost power. Its peers notice that only if they send something after it is back.
+    pub fn silence(&mut self, host: Host, until: Monotonic) {
+        for direction in self.directions.values_mut().filter(|direction| direction.from == host) {
+            direction.packets.clear();
+            direction.is_closed = false;
+        }
+        self.cut(Cut { from: None, to: Some(host), port: None, until });
+    }
+
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        if self.resets.is_empty() { self.arrivals.peek().map(|Reverse((at, _))| *at) } else { Some(self.now) }
+    }
+
+    /// Advances the time, and returns the next packet that has arrived.
+    pub fn poll(&mut self, now: Monotonic) -> Option<Delivery> {
+        self.now = now;
+        let mut delivery = self.resets.pop_front();
+        while delivery.is_none() && self.next_deadline()? <= now {
+            let Reverse((_, end)) = self.arrivals.pop()?;
+            delivery = self.try_delivery(end);
+        }
+        delivery
+    }
+
+    fn try_delivery(&mut self, end: End) -> Option<Delivery> {
+        let direction = self.directions.get_mut(&end)?;
+        let is_cut = |from: Host, to: Host| {
+            self.cuts.iter().any(|cut| {
+                cut.until > self.now
+                    && cut.from.is_none_or(|host| host == from)
+                    && cut.to.is_none_or(|host| host == to)
+                    && cut.port.is_none_or(|port| port == direction.port)
+            })
+        };
+        let needs_way_back = matches!(direction.packets.front()?.1, Packet::Open { .. });
+        let is_lost = is_cut(direction.from, direction.to)
+            || (needs_way_back && is_cut(direction.to, direction.from))
+            || self.weather.loss.is_some_and(|one_in| self.random.chance(1, one_in));
+        if is_lost {
+            self.arrivals.push(Reverse((self.now + direction.retransmission, end)));
+            direction.retransmission = RETRANSMISSION_MAX.min(direction.retransmission * 2);
+            return None;
+        }
+        direction.retransmission = RETRANSMISSION_MIN;
+        let (_, packet) = direction.packets.pop_front()?;
+        self.arrivals.extend(direction.packets.front().map(|(at, _)| Reverse((*at, end))));
+        let host = direction.to;
+        if matches!(packet, Packet::Finish | Packet::Reset) {
+            self.directions.remove(&end);
+            self.directions.remove(&end.other());
+        }
+        Some(Delivery { host, end: end.other(), packet })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cut_stalls_one_direction_and_loses_no_bytes() {
+        let weather = Weather { delay: Duration::from_millis(1), jitter: Duration::from_millis(5), loss: None };
+        let mut fabric = Fabric::new(weather, Random::from_seed(1));
+        let [near, far] = [1, 2].map(|id| Host::Node(NodeId(id)));
+        let at = |seconds| Monotonic::ZERO + Duration::from_secs(seconds);
+        let data = |text: &'static str| Packet::Data(text.into());
+        let dialed = fabric.connect(near, far, BROKER_PORT);
+        let accepted = fabric.poll(at(1)).unwrap().end;
+        fabric.cut(Cut { from: Some(near), to: Some(far), port: None, until: at(3) });
+        fabric.send(dialed, data("first"));
+        fabric.send(dialed, data("second"));
+        fabric.send(accepted, data("back"));
+        fabric.connect(far, near, BROKER_PORT);
+        let mut arrived = |time| std::iter::from_fn(|| Some(fabric.poll(time)?.packet)).collect::<Vec<_>>();
+        assert_eq!(arrived(at(2)), [data("back")], "a handshake needs both directions");
+        assert_eq!(arrived(at(3)), [data("first"), data("second"), Packet::Open { from: far, port: BROKER_PORT }]);
+    }
+}

@@ -1,0 +1,239 @@
+//! Chooses faults, and the moments at which they hurt most. Faults overlap, and each ends by itself.
+
+use super::checks::Moment;
+use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Cut, Host};
+use super::scenario::ClusterScenario;
+use super::world::{World, index_of};
+use crate::scenario::pick;
+use base::{Monotonic, NodeId, Random};
+use nvme_device::sim::{FaultPlan, PerMillion};
+use nvme_log::Durability;
+use std::time::Duration;
+use transaction_model::{Checked, some_time};
+
+/// A fault waits so long for its moment. Then it hits any node.
+const AIMING_TIME_MAX: Duration = Duration::from_millis(1500);
+const CLOCK_STEP_MAX_MS: u64 = 10_000;
+const DEVICE_STALL_MAX: Duration = Duration::from_secs(4);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    DataPlaneKilled,
+    ControlPlaneKilled,
+    NodeKilled,
+    AllKilled,
+    PowerCut,
+    AllLosePower,
+    CleanStop,
+    DataPlanePaused,
+    ControlPlanePaused,
+    MachinePaused,
+    LinkBroken,
+    Isolated,
+    OneWayCut,
+    ReplicationCut,
+    ControllersCut,
+    ConnectionsReset,
+    DeviceFails,
+    DeviceStalls,
+    ClockSet,
+}
+
+/// Each fault with its name and its weight.
+const FAULTS: [(Fault, &str, usize); 19] = [
+    (Fault::DataPlaneKilled, "kills of a data plane", 6),
+    (Fault::ControlPlaneKilled, "kills of a control plane", 4),
+    (Fault::NodeKilled, "kills of a node", 3),
+    (Fault::AllKilled, "kills of all nodes", 1),
+    (Fault::PowerCut, "power cuts of a machine", 5),
+    (Fault::AllLosePower, "power cuts of all machines", 1),
+    (Fault::CleanStop, "stops of a node", 3),
+    (Fault::DataPlanePaused, "pauses of a data plane", 2),
+    (Fault::ControlPlanePaused, "pauses of a control plane", 2),
+    (Fault::MachinePaused, "pauses of a machine", 2),
+    (Fault::LinkBroken, "losses of a link between the planes", 3),
+    (Fault::Isolated, "cuts around a node", 3),
+    (Fault::OneWayCut, "cuts in one direction", 4),
+    (Fault::ReplicationCut, "cuts between brokers only", 8),
+    (Fault::ControllersCut, "cuts of controller traffic only", 4),
+    (Fault::ConnectionsReset, "resets of all connections of a node", 3),
+    (Fault::DeviceFails, "failures of a device", 2),
+    (Fault::DeviceStalls, "stalls of a device", 2),
+    (Fault::ClockSet, "steps of a wall clock", 2),
+];
+
+pub fn fault_names() -> impl Iterator<Item = &'static str> {
+    FAULTS.iter().map(|(_, name, _)| *name)
+}
+
+pub struct Faults<'a> {
+    scenario: &'a ClusterScenario,
+    random: Random,
+    /// The faults of this run, each as often as its weight. A run lacks some kinds, so the others meet more often.
+    choices: Vec<(Fault, &'static str)>,
+    pause_max: Duration,
+    /// The node that has lost its page cache since the cluster was last healthy.
+    lossy: Option<NodeId>,
+    ends_at: Monotonic,
+}
+
+impl<'a> Faults<'a> {
+    pub fn new(scenario: &'a ClusterScenario, mut random: Random) -> Faults<'a> {
+        let kinds = FAULTS.iter().filter(|(fault, ..)| *fault == Fault::OneWayCut || random.chance(2, 3));
+        let choices = kinds.flat_map(|(fault, name, weight)| std::iter::repeat_n((*fault, *name), *weight)).collect();
+        let pause_max = Duration::from_secs(pick(&mut random, &[2, 4, 6]));
+        Faults { scenario, random, choices, pause_max, lossy: None, ends_at: Monotonic::ZERO }
+    }
+
+    /// Causes faults for this time, and runs until the last of them has ended.
+    pub fn run(mut self, world: &mut World, time: Duration) -> Checked<()> {
+        let end = world.time() + time;
+        while world.time() < end {
+            if self.random.chance(1, 2) {
+                world.run_for(some_time(&mut self.random, self.pause_max))?;
+            }
+            let node = self.aim(world)?;
+            if world.is_healthy() {
+                self.lossy = None;
+            }
+            let (fault, name) = pick(&mut self.random, &self.choices);
+            if self.is_survivable(fault, node) {
+                world.observer.situations().count(name);
+                let lasts = self.some_duration();
+                self.cause(world, fault, node, lasts)?;
+            }
+        }
+        world.run_for(self.ends_at.since(world.time()))
+    }
+
+    /// Runs until some moment, or a little beyond it. Returns the node to hit.
+    fn aim(&mut self, world: &mut World) -> Checked<NodeId> {
+        let any = pick(&mut self.random, &self.scenario.nodes());
+        match self.random.below(8) {
+            0 => return Ok(world.observer.active_controller().unwrap_or(any)),
+            1 | 2 => return Ok(any),
+            _ => world.observer.watch_for(pick(&mut self.random, &Moment::ALL)),
+        }
+        let deadline = world.time() + AIMING_TIME_MAX;
+        while world.time() < deadline && world.observer.sighting().is_none() {
+            world.step(deadline)?;
+        }
+        if self.random.chance(1, 2) {
+            world.run_for(some_time(
+                &mut self.random,
+                2 * (self.scenario.weather.delay + self.scenario.weather.jitter),
+            ))?;
+        }
+        Ok(world.observer.sighting().unwrap_or(any))
+    }
+
+    /// With `cache`, a power cut loses data. The cluster survives that on fewer nodes than `min.insync.replicas`.
+    fn is_survivable(&self, fault: Fault, node: NodeId) -> bool {
+        match fault {
+            Fault::AllLosePower => self.scenario.store.durability == Durability::Flush,
+            Fault::PowerCut => !self.power_cut_loses_data(node) || self.lossy.is_none_or(|lossy| lossy == node),
+            _ => true,
+        }
+    }
+
+    fn power_cut_loses_data(&self, node: NodeId) -> bool {
+        self.scenario.store.durability == Durability::Cache && self.scenario.brokers.contains(&node)
+    }
+
+    fn some_duration(&mut self) -> Duration {
+        let session = self.scenario.session_timeout;
+        let most = pick(&mut self.random, &[session / 50, session / 3, session, session * 2, session * 3]);
+        some_time(&mut self.random, most)
+    }
+
+    fn cause(&mut self, world: &mut World, fault: Fault, node: NodeId, lasts: Duration) -> Checked<()> {
+        let time = world.time();
+        let until = time + lasts;
+        tracing::info!(time = ?time.since(Monotonic::ZERO), node = node.0, ?lasts, "FAULT {fault:?}");
+        self.ends_at = self.ends_at.max(until);
+        let machine = &mut world.machines[index_of(node)];
+        machine.wake();
+        match fault {
+            Fault::DataPlaneKilled => machine.kill_data_plane(until, &mut world.fabric),
+            Fault::ControlPlaneKilled => machine.kill_control_plane(until, &mut world.fabric),
+            Fault::NodeKilled => {
+                machine.kill_data_plane(until, &mut world.fabric);
+                machine.kill_control_plane(until, &mut world.fabric);
+            }
+            Fault::PowerCut => {
+                machine.lose_power(until, &mut world.fabric);
+                if self.power_cut_loses_data(node) {
+                    self.lossy = Some(node);
+                    world.observer.on_data_lost(node);
+                }
+            }
+            Fault::AllKilled | Fault::AllLosePower => {
+                let each = if fault == Fault::AllKilled { Fault::NodeKilled } else { Fault::PowerCut };
+                for node in self.scenario.nodes() {
+                    let lasts = some_time(&mut self.random, lasts);
+                    self.cause(world, each, node, lasts)?;
+                }
+            }
+            Fault::CleanStop => machine.stop(time, &mut world.observer)?,
+            Fault::DataPlanePaused => machine.pause_data_plane(until),
+            Fault::ControlPlanePaused => machine.pause_control_plane(time, until),
+            Fault::MachinePaused => {
+                machine.pause_data_plane(until);
+                machine.pause_control_plane(time, until);
+            }
+            Fault::LinkBroken => machine.break_link(until),
+            Fault::Isolated | Fault::OneWayCut | Fault::ReplicationCut | Fault::ControllersCut => {
+                self.cut(world, fault, node, until);
+            }
+            Fault::ConnectionsReset => world.fabric.abort_all_of(Host::Node(node)),
+            Fault::DeviceFails => machine.disturb_device(self.some_device_failure(), time + lasts / 4),
+            Fault::DeviceStalls => {
+                let stall_for = DEVICE_STALL_MAX.min(lasts / 2);
+                let faults = FaultPlan { stall: PerMillion(500_000), stall_for, ..FaultPlan::none() };
+                machine.disturb_device(faults, time + lasts / 2);
+            }
+            Fault::ClockSet => {
+                world.step_wall_clock(node, self.random.below(2 * CLOCK_STEP_MAX_MS) as i64 - CLOCK_STEP_MAX_MS as i64);
+            }
+        }
+        Ok(())
+    }
+
+    /// Cuts a node from one or all of the others. Clients still reach it.
+    fn cut(&mut self, world: &mut World, fault: Fault, node: NodeId, until: Monotonic) {
+        let port = match fault {
+            Fault::ReplicationCut => Some(BROKER_PORT),
+            Fault::ControllersCut => Some(CONTROLLER_PORT),
+            _ => None,
+        };
+        let mut others = if port == Some(BROKER_PORT) { self.scenario.brokers.clone() } else { self.scenario.nodes() };
+        others.retain(|other| *other != node);
+        if matches!(fault, Fault::OneWayCut | Fault::ReplicationCut) && self.random.chance(1, 2) {
+            others = vec![pick(&mut self.random, &others)];
+        }
+        let outward = fault == Fault::Isolated || self.random.chance(1, 2);
+        let inward = fault == Fault::Isolated || !outward;
+        tracing::info!(?others, outward, inward, "FAULT cuts these ways");
+        let near = Some(Host::Node(node));
+        for far in others.into_iter().map(|other| Some(Host::Node(other))) {
+            if outward {
+                world.fabric.cut(Cut { from: near, to: far, port, until });
+            }
+            if inward {
+                world.fabric.cut(Cut { from: far, to: near, port, until });
+            }
+        }
+    }
+
+    fn some_device_failure(&mut self) -> FaultPlan {
+        let often = PerMillion(300_000);
+        match self.random.below(3) {
+            // With `cache`, a failed flush loses acknowledged records.
+            0 if self.scenario.store.durability == Durability::Flush => {
+                FaultPlan { flush_error: often, ..FaultPlan::none() }
+            }
+            1 => FaultPlan { read_error: PerMillion(20_000), ..FaultPlan::none() },
+            _ => FaultPlan { write_error: often, ..FaultPlan::none() },
+        }
+    }
+}

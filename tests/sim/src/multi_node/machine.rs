@@ -1,0 +1,239 @@
+//! One machine: its clocks, its sockets and the processes of its node. It sleeps until a packet arrives or a process
+//! has a deadline. All times in its interface are true times.
+
+use super::checks::Observer;
+use super::clock::MachineClock;
+use super::fabric::{CONTROLLER_PORT, End, Fabric, Host, Packet};
+use super::scenario::ClusterScenario;
+use super::sockets::{ControlSockets, DataSockets};
+use crate::node::Node;
+use crate::processes::{ControlProcess, DataProcess, MetadataDisk};
+use base::{Monotonic, NodeId, Now, Random};
+use net::sim::SimNetwork;
+use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions};
+use nvme_device::sim::FaultPlan;
+use std::time::Duration;
+use transaction_model::{Checked, Violation};
+
+const TURN_MICROS_MAX: u64 = 20;
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+/// A machine that takes so many turns without a sleep is in a busy loop.
+const BUSY_TURNS_MAX: u32 = 50_000;
+/// As in `daemon`, the control plane's clock counts only so much of a pause.
+const COUNTED_PAUSE_MAX: Duration = Duration::from_secs(2);
+
+pub struct Machine {
+    id: NodeId,
+    random: Random,
+    clock: MachineClock,
+    /// `None` if the node is only a controller.
+    data: Option<DataProcess>,
+    data_sockets: DataSockets,
+    data_paused_until: Monotonic,
+    /// When the device works again.
+    device_heals_at: Option<Monotonic>,
+    control: ControlProcess,
+    control_sockets: ControlSockets,
+    control_paused_until: Monotonic,
+    /// The time that the control plane's clock has not counted.
+    control_lag: Duration,
+    wakes_at: Monotonic,
+    busy_turns: u32,
+}
+
+impl Machine {
+    pub fn new(id: NodeId, scenario: &ClusterScenario, mut random: Random) -> Machine {
+        let clock = MachineClock::new(&mut random);
+        let mut now = clock.read(Monotonic::ZERO);
+        let mut seed = || Random::from_seed(random.next_u64());
+        let network = SimNetwork::new(seed(), scenario.sockets);
+        let settings = scenario.settings_of(id);
+        let data = scenario.brokers.contains(&id).then(|| {
+            let options = scenario.node_options(id, settings.clone());
+            DataProcess::new(scenario.disk.clone(), options, network.clone(), seed(), &mut now)
+        });
+        let metadata = MetadataDisk::formatted(&scenario.format_steps(id, now));
+        let options = ControlPlaneOptions { node: id, settings };
+        Machine {
+            id,
+            clock,
+            data,
+            data_sockets: DataSockets::new(Host::Node(id), network.clone()),
+            data_paused_until: Monotonic::ZERO,
+            device_heals_at: None,
+            control: ControlProcess::new(options, metadata, network, seed(), now),
+            control_sockets: ControlSockets::new(Host::Node(id)),
+            control_paused_until: Monotonic::ZERO,
+            control_lag: Duration::ZERO,
+            wakes_at: Monotonic::ZERO,
+            busy_turns: 0,
+            random,
+        }
+    }
+
+    pub fn id(&self) -> NodeId {
+        self.id
+    }
+
+    pub fn data_plane(&self) -> Option<&Node> {
+        self.data.as_ref().map(DataProcess::node)
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.control.plane().is_some_and(ControlPlane::is_ready) && self.data_plane().is_none_or(Node::is_running)
+    }
+
+    pub fn status(&self, time: Monotonic) -> Option<node::ControlPlaneStatus> {
+        self.control.plane().map(|plane| plane.status(self.control_now(time)))
+    }
+
+    pub fn skew_ms(&self) -> i64 {
+        self.clock.skew_ms()
+    }
+
+    pub fn wakes_at(&self) -> Monotonic {
+        self.wakes_at
+    }
+
+    pub fn wake(&mut self) {
+        self.wakes_at = Monotonic::ZERO;
+    }
+
+    pub fn receive(&mut self, end: End, packet: &Packet, fabric: &mut Fabric) {
+        let is_taken = match packet {
+            Packet::Open { from, port: CONTROLLER_PORT } => {
+                self.control.plane().map(|_| self.control_sockets.accept(end, *from)).is_some()
+            }
+            _ => self.control_sockets.receive(end, packet) || self.data_sockets.receive(end, packet),
+        };
+        if is_taken { self.wake() } else { fabric.send(end, Packet::Reset) }
+    }
+
+    pub fn turn(&mut self, time: Monotonic, fabric: &mut Fabric, observer: &mut Observer) -> Checked<()> {
+        let _span = tracing::info_span!("node", id = self.id.0, time = ?time.since(Monotonic::ZERO)).entered();
+        let now = self.clock.read(time);
+        let mut is_busy = false;
+        if let Some(data) = self.data.as_mut().filter(|_| time >= self.data_paused_until) {
+            if self.device_heals_at.take_if(|at| *at <= time).is_some() {
+                data.set_device_faults(FaultPlan::none());
+            }
+            let has_worked = data.turn(now, observer.situations())?;
+            is_busy = has_worked && !data.node().is_running();
+            self.data_sockets.transmit(fabric);
+            if has_worked {
+                observer.inspect(self.id, data.node())?;
+            }
+        }
+        let mut deadline = self.turn_control(time, fabric, observer)?;
+        if let Some(data) = &mut self.data {
+            let next = if time < self.data_paused_until {
+                Some(self.data_paused_until)
+            } else if is_busy || data.has_arrivals(now) {
+                Some(time)
+            } else {
+                data.next_deadline(now).map(|at| self.clock.true_time_of(at))
+            };
+            deadline = Monotonic::earliest([deadline, next]);
+        }
+        self.sleep(time, deadline.unwrap_or(time + SLEEP_MAX))
+    }
+
+    /// Returns when the control plane needs its next turn.
+    fn turn_control(
+        &mut self,
+        time: Monotonic,
+        fabric: &mut Fabric,
+        observer: &mut Observer,
+    ) -> Checked<Option<Monotonic>> {
+        if time < self.control_paused_until {
+            return Ok(Some(self.control_paused_until));
+        }
+        let now = self.control_now(time);
+        while let Some(event) = self.control_sockets.next_event() {
+            self.control.handle(ControlPlaneEvent::Network(event), now, &mut observer.link_of(self.id))?;
+        }
+        self.control.turn(now, &mut observer.link_of(self.id))?;
+        self.transmit_control(fabric);
+        Ok(self.control.next_deadline().map(|at| self.clock.true_time_of(at + self.control_lag)))
+    }
+
+    fn transmit_control(&mut self, fabric: &mut Fabric) {
+        for work in self.control.take_network_work() {
+            self.control_sockets.transmit(work, fabric);
+        }
+        if self.control.plane().is_none() {
+            self.control_sockets.close_all(fabric);
+        }
+    }
+
+    fn sleep(&mut self, time: Monotonic, deadline: Monotonic) -> Checked<()> {
+        self.busy_turns = if deadline <= time { self.busy_turns + 1 } else { 0 };
+        if self.busy_turns > BUSY_TURNS_MAX {
+            let is_control = self.control.next_deadline().is_some_and(|at| at <= self.control_now(time).monotonic);
+            let plane = if is_control { "control" } else { "data" };
+            return Err(Violation(format!("the {plane} plane has not slept for {BUSY_TURNS_MAX} turns")));
+        }
+        let turn = Duration::from_micros(1 + self.random.below(TURN_MICROS_MAX));
+        self.wakes_at = deadline.clamp(time + turn, time + SLEEP_MAX);
+        Ok(())
+    }
+
+    fn control_now(&self, time: Monotonic) -> Now {
+        let now = self.clock.read(time.max(self.control_paused_until));
+        Now { monotonic: Monotonic(now.monotonic.0 - self.control_lag.as_nanos() as u64), ..now }
+    }
+}
+
+/// Faults. The caller wakes the machine afterwards.
+impl Machine {
+    pub fn kill_data_plane(&mut self, until: Monotonic, fabric: &mut Fabric) {
+        self.data.iter_mut().for_each(|data| data.kill(self.clock.read(until).monotonic));
+        self.data_sockets.transmit(fabric);
+    }
+
+    pub fn kill_control_plane(&mut self, until: Monotonic, fabric: &mut Fabric) {
+        self.control.kill(self.control_now(until).monotonic);
+        self.transmit_control(fabric);
+    }
+
+    pub fn lose_power(&mut self, until: Monotonic, fabric: &mut Fabric) {
+        self.kill_control_plane(until, fabric);
+        self.data.iter_mut().for_each(|data| data.lose_power(self.clock.read(until).monotonic));
+        self.data_sockets.transmit(fabric);
+        fabric.silence(Host::Node(self.id), until);
+    }
+
+    pub fn pause_data_plane(&mut self, until: Monotonic) {
+        self.data_paused_until = self.data_paused_until.max(until);
+    }
+
+    pub fn pause_control_plane(&mut self, time: Monotonic, until: Monotonic) {
+        if time >= self.control_paused_until {
+            self.control_paused_until = until;
+            self.control_lag += until.since(time).saturating_sub(COUNTED_PAUSE_MAX);
+        }
+    }
+
+    pub fn break_link(&mut self, until: Monotonic) {
+        self.control.break_link(self.control_now(until).monotonic);
+    }
+
+    /// Begins a clean stop, after which the node starts again. Does nothing while the control plane is paused.
+    pub fn stop(&mut self, time: Monotonic, observer: &mut Observer) -> Checked<()> {
+        if time < self.control_paused_until {
+            return Ok(());
+        }
+        self.control.stop(self.control_now(time), &mut observer.link_of(self.id))
+    }
+
+    pub fn disturb_device(&mut self, faults: FaultPlan, until: Monotonic) {
+        if let Some(data) = &mut self.data {
+            data.set_device_faults(faults);
+            self.device_heals_at = Some(until);
+        }
+    }
+
+    pub fn step_wall_clock(&mut self, millis: i64) {
+        self.clock.step_wall(millis);
+    }
+}

@@ -1,0 +1,226 @@
+//! What a seed decides before it runs: the roles of the nodes, their settings and devices, the network and the load.
+
+use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Host, Weather};
+use crate::cluster::{CLUSTER, DIRECTORY};
+use crate::node::{NodeIdentity, NodeOptions};
+use crate::scenario::{pick, small_store};
+use base::{BLOCK_SIZE, NodeId, Now, Random, Uuid};
+use net::sim::SimFaults;
+use node::InitialVoter;
+use nvme_device::sim::{Latency, SimOptions};
+use nvme_log::{Durability, OpenOptions, StoreOptions};
+use settings::{BrokerSettings, NodeConfig};
+use std::time::Duration;
+use transaction_model::{TransactionProtocol, TransactionalIdOptions, WorkloadOptions};
+
+pub const CONTROLLER_LISTENER: &str = "CONTROLLER";
+pub const REPLICAS: usize = 3;
+/// Partitions of each of the two internal topics.
+pub const COORDINATOR_PARTITIONS: u32 = 2;
+const DISK_BYTES: u64 = 128 << 20;
+/// Longer than a run.
+const LONG_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(900);
+
+struct Layout {
+    voters: &'static [i32],
+    brokers: &'static [i32],
+}
+
+/// The nodes are numbered from 1 without a gap.
+const LAYOUTS: [Layout; 7] = [
+    Layout { voters: &[1, 2, 3], brokers: &[1, 2, 3] },
+    Layout { voters: &[1, 2, 3], brokers: &[1, 2, 3] },
+    Layout { voters: &[1, 2, 3], brokers: &[1, 2, 3, 4] },
+    Layout { voters: &[4], brokers: &[1, 2, 3] },
+    Layout { voters: &[4, 5, 6], brokers: &[1, 2, 3] },
+    Layout { voters: &[3, 4, 5], brokers: &[1, 2, 3, 4] },
+    Layout { voters: &[1, 2, 3, 4, 5], brokers: &[1, 2, 3] },
+];
+
+#[derive(Debug)]
+pub struct ClusterScenario {
+    pub voters: Vec<NodeId>,
+    pub brokers: Vec<NodeId>,
+    /// The voters are in `controller.quorum.voters`. Otherwise they are in the log, with their directory ids.
+    pub has_static_voters: bool,
+    pub cores_max: u16,
+    pub disk: SimOptions,
+    pub store: StoreOptions,
+    pub sockets: SimFaults,
+    pub weather: Weather,
+    /// Settings that all nodes have.
+    pub settings: Vec<String>,
+    pub session_timeout: Duration,
+    pub workload: WorkloadOptions,
+}
+
+impl ClusterScenario {
+    /// Three nodes with both roles, one core each and Kafka's timeouts, on a steady network.
+    pub fn plain() -> ClusterScenario {
+        ClusterScenario {
+            voters: node_ids(LAYOUTS[0].voters),
+            brokers: node_ids(LAYOUTS[0].brokers),
+            has_static_voters: false,
+            cores_max: 1,
+            disk: SimOptions { latency: Latency::SSD, ..SimOptions::new(DISK_BYTES / BLOCK_SIZE as u64) },
+            store: StoreOptions { zero_ahead: false, ..small_store() },
+            sockets: SimFaults::none(),
+            weather: Weather { delay: Duration::from_micros(100), jitter: Duration::ZERO, loss: None },
+            settings: Vec::new(),
+            session_timeout: Duration::from_secs(9),
+            workload: WorkloadOptions {
+                ids: Vec::new(),
+                level: 2,
+                pause_max: Duration::from_secs(1),
+                takeover_max: Duration::from_secs(20),
+                id_expiration: None,
+                stores_last_epoch: true,
+                internal_topic_settings: Vec::new(),
+            },
+        }
+    }
+
+    pub fn of(seed: u64, random: &mut Random) -> ClusterScenario {
+        let mut scenario = ClusterScenario::plain();
+        let layout = &LAYOUTS[seed as usize % LAYOUTS.len()];
+        scenario.voters = node_ids(layout.voters);
+        scenario.brokers = node_ids(layout.brokers);
+        scenario.has_static_voters = seed.is_multiple_of(2);
+        scenario.cores_max = pick(random, &[1, 1, 2, 3]);
+        scenario.disk.volatile_write_cache = random.chance(3, 4);
+        scenario.disk.latency.flush = Duration::from_micros(pick(random, &[400, 400, 8000]));
+        scenario.store.durability = if seed.is_multiple_of(3) { Durability::Cache } else { Durability::Flush };
+        scenario.store.durable_writes = random.chance(1, 2);
+        scenario.store.tail_cache = pick(random, &[64 << 10, 8 << 20]);
+        scenario.store.high_watermark_interval = Duration::from_millis(pick(random, &[500, 5000]));
+        scenario.sockets.partial = pick(random, &[None, Some(8)]);
+        scenario.sockets.window = pick(random, &[4 << 10, 64 << 10]);
+        scenario.weather = Weather {
+            delay: Duration::from_micros(pick(random, &[20, 200, 3000])),
+            jitter: Duration::from_micros(pick(random, &[50, 1000, 10_000])),
+            loss: pick(random, &[None, Some(2000), Some(200)]),
+        };
+        scenario.vary_settings(random);
+        // With short timeouts, a run has many more elections and ISR changes.
+        if random.chance(7, 8) {
+            scenario.shorten_timeouts(random);
+        }
+        scenario.vary_workload(random);
+        scenario
+    }
+
+    fn vary_settings(&mut self, random: &mut Random) {
+        let load_buffer = pick(random, &[2000, 1 << 20]);
+        self.settings.extend([
+            format!("offsets.load.buffer.size={load_buffer}"),
+            format!("transaction.state.log.load.buffer.size={load_buffer}"),
+            format!("replica.fetch.max.bytes={}", pick(random, &[600, 1 << 20, 1 << 20])),
+            format!("replica.fetch.response.max.bytes={}", pick(random, &[3000, 10 << 20, 10 << 20])),
+            format!("leader.imbalance.check.interval.seconds={}", pick(random, &[3, 300])),
+            "log.cleaner.backoff.ms=2000".to_owned(),
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000".to_owned(),
+        ]);
+        if random.chance(1, 2) {
+            self.settings.extend([
+                "metadata.log.max.record.bytes.between.snapshots=3000".to_owned(),
+                "metadata.log.segment.ms=1000".to_owned(),
+                "metadata.max.retention.bytes=1".to_owned(),
+            ]);
+        }
+    }
+
+    fn shorten_timeouts(&mut self, random: &mut Random) {
+        self.session_timeout = Duration::from_millis(pick(random, &[1500, 3000]));
+        self.settings.extend([
+            format!("broker.heartbeat.interval.ms={}", self.session_timeout.as_millis() / 4),
+            format!("replica.lag.time.max.ms={}", pick(random, &[1000, 2000, 5000])),
+            "replica.socket.timeout.ms=3000".to_owned(),
+            "controller.quorum.fetch.timeout.ms=1200".to_owned(),
+            "controller.quorum.election.timeout.ms=400".to_owned(),
+        ]);
+    }
+
+    fn vary_workload(&mut self, random: &mut Random) {
+        let workload = &mut self.workload;
+        workload.pause_max = Duration::from_millis(pick(random, &[500, 1000, 2000]));
+        for protocol in [TransactionProtocol::New, TransactionProtocol::Old] {
+            let lets_time_out = random.chance(1, 3);
+            let timeout = if lets_time_out { Duration::from_secs(2) } else { LONG_TRANSACTION_TIMEOUT };
+            workload.ids.push(TransactionalIdOptions { protocol, timeout, lets_time_out });
+        }
+        if random.chance(1, 2) {
+            workload.internal_topic_settings.push(("segment.ms", "3000".to_owned()));
+        }
+    }
+
+    pub fn nodes(&self) -> Vec<NodeId> {
+        let last = self.voters.iter().chain(&self.brokers).map(|node| node.0).max().unwrap_or_default();
+        (1..=last).map(NodeId).collect()
+    }
+
+    pub fn settings_of(&self, node: NodeId) -> BrokerSettings {
+        let host = Host::Node(node).address();
+        let mut roles = Vec::new();
+        let mut listeners = Vec::new();
+        if self.brokers.contains(&node) {
+            roles.push("broker");
+            listeners.push(format!("PLAINTEXT://{host}:{BROKER_PORT}"));
+        }
+        if self.voters.contains(&node) {
+            roles.push("controller");
+            listeners.push(format!("{CONTROLLER_LISTENER}://{host}:{CONTROLLER_PORT}"));
+        }
+        let mut settings = vec![
+            format!("node.id={}", node.0),
+            format!("process.roles={}", roles.join(",")),
+            format!("listeners={}", listeners.join(",")),
+            format!("controller.listener.names={CONTROLLER_LISTENER}"),
+            self.quorum_setting(),
+            format!("broker.session.timeout.ms={}", self.session_timeout.as_millis()),
+            format!("default.replication.factor={REPLICAS}"),
+            format!("min.insync.replicas={}", REPLICAS - 1),
+            format!("offsets.topic.num.partitions={COORDINATOR_PARTITIONS}"),
+            format!("transaction.state.log.num.partitions={COORDINATOR_PARTITIONS}"),
+        ];
+        settings.extend_from_slice(&self.settings);
+        NodeConfig::laptop(&settings).unwrap_or_else(|error| panic!("the settings are invalid: {error}")).broker
+    }
+
+    fn quorum_setting(&self) -> String {
+        let entry = |voter: &NodeId| {
+            let address = format!("{}:{CONTROLLER_PORT}", Host::Node(*voter).address());
+            if self.has_static_voters { format!("{}@{address}", voter.0) } else { address }
+        };
+        let name = if self.has_static_voters { "voters" } else { "bootstrap.servers" };
+        format!("controller.quorum.{name}={}", self.voters.iter().map(entry).collect::<Vec<_>>().join(","))
+    }
+
+    pub fn node_options(&self, id: NodeId, broker: BrokerSettings) -> NodeOptions {
+        let open = OpenOptions { cores: self.cores_max, store: self.store.clone(), boot: Uuid(1), accept_loss: false };
+        let advertised_host = Host::Node(id).address().to_string();
+        let identity = NodeIdentity { id, directory: directory_of(id), advertised_host };
+        NodeOptions { identity, broker, ..NodeOptions::new(open) }
+    }
+
+    /// The steps that format the metadata directory of a node.
+    pub fn format_steps(&self, node: NodeId, now: Now) -> Vec<quorum::Step> {
+        let voter = |voter: &NodeId| InitialVoter {
+            node: *voter,
+            directory_id: directory_of(*voter),
+            listener: CONTROLLER_LISTENER.into(),
+            host: Host::Node(*voter).address().to_string(),
+            port: CONTROLLER_PORT,
+        };
+        let stores_voters = !self.has_static_voters && self.voters.contains(&node);
+        let voters: Vec<InitialVoter> = self.voters.iter().filter(|_| stores_voters).map(voter).collect();
+        node::format_member_steps(CLUSTER, node, directory_of(node), &voters, now)
+    }
+}
+
+fn node_ids(ids: &[i32]) -> Vec<NodeId> {
+    ids.iter().copied().map(NodeId).collect()
+}
+
+fn directory_of(node: NodeId) -> Uuid {
+    Uuid(DIRECTORY.0 + node.0 as u128)
+}

@@ -1,0 +1,192 @@
+//! The machines, the network and the clients of one run, and the loop that takes them from one event to the next.
+
+use super::checks::Observer;
+use super::clients::{Carrier, Surroundings};
+use super::clock::true_wall;
+use super::fabric::{Delivery, Fabric, Host, Packet};
+use super::machine::Machine;
+use super::scenario::ClusterScenario;
+use crate::trace::Trace;
+use base::{Monotonic, NodeId, Now, Random};
+use std::fmt::Write;
+use std::time::Duration;
+use transaction_model::{Checked, History, ModelClient, Violation};
+
+/// Without faults, the cluster must reach each goal within this time.
+const PATIENCE: Duration = Duration::from_secs(90);
+/// How often the loop asks whether a goal is reached, and looks at the state of the control planes.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+pub struct World {
+    pub machines: Vec<Machine>,
+    pub fabric: Fabric,
+    pub observer: Observer,
+    pub history: History,
+    brokers: Vec<NodeId>,
+    clients: Vec<Carrier>,
+    /// No client has work before this time.
+    clients_wake_at: Monotonic,
+    random: Random,
+    time: Monotonic,
+    next_look: Monotonic,
+    /// How much earlier than in true time a transaction may have timed out, because of the wall clocks.
+    clock_advance: Duration,
+    /// Requests that are sent after this time must be answered.
+    calm_since: Option<Monotonic>,
+    trace: Trace,
+}
+
+/// The index of a node in `World::machines`.
+pub fn index_of(node: NodeId) -> usize {
+    node.0 as usize - 1
+}
+
+impl World {
+    pub fn new(scenario: &ClusterScenario, mut random: Random) -> World {
+        let mut seed = || Random::from_seed(random.next_u64());
+        World {
+            machines: scenario.nodes().into_iter().map(|id| Machine::new(id, scenario, seed())).collect(),
+            fabric: Fabric::new(scenario.weather, seed()),
+            observer: Observer::default(),
+            history: History::new(&scenario.workload),
+            brokers: scenario.brokers.clone(),
+            clients: Vec::new(),
+            clients_wake_at: Monotonic::ZERO,
+            random,
+            time: Monotonic::ZERO,
+            next_look: Monotonic::ZERO,
+            clock_advance: Duration::ZERO,
+            calm_since: None,
+            trace: Trace::default(),
+        }
+    }
+
+    pub fn time(&self) -> Monotonic {
+        self.time
+    }
+
+    pub fn trace(&self) -> Trace {
+        self.trace
+    }
+
+    pub fn add_client(&mut self, client: Box<dyn ModelClient>) {
+        let random = Random::from_seed(self.random.next_u64());
+        self.clients.push(Carrier::new(Host::Client(self.clients.len()), client, self.brokers.clone(), random));
+        self.clients_wake_at = self.time;
+    }
+
+    /// From now on, a request that times out is a violation.
+    pub fn expect_answers(&mut self) {
+        self.calm_since = Some(self.time);
+    }
+
+    pub fn step_wall_clock(&mut self, node: NodeId, millis: i64) {
+        self.machines[index_of(node)].step_wall_clock(millis);
+        self.clock_advance += Duration::from_millis(millis.unsigned_abs());
+    }
+
+    /// Returns whether all nodes are ready, and all replicas are in sync.
+    pub fn is_healthy(&self) -> bool {
+        self.machines.iter().all(Machine::is_ready) && self.observer.is_fully_replicated()
+    }
+
+    pub fn run_clients(&mut self, goal: &str) -> Checked<()> {
+        self.run_until(goal, |world| world.clients.iter().all(Carrier::is_done))
+    }
+
+    pub fn run_until(&mut self, goal: &str, mut is_reached: impl FnMut(&World) -> bool) -> Checked<()> {
+        tracing::info!(time = ?self.time.since(Monotonic::ZERO), "the simulation waits for {goal}");
+        let deadline = self.time + PATIENCE;
+        while !is_reached(self) {
+            if self.time > deadline {
+                let waiting = self.clients.iter().filter(|client| !client.is_done());
+                waiting.for_each(|client| tracing::info!(?client, "this client has not ended"));
+                return Err(Violation(format!("waited in vain for {goal}\n{}", self.describe())));
+            }
+            self.run_for(LOOK_INTERVAL)?;
+        }
+        Ok(())
+    }
+
+    pub fn run_for(&mut self, time: Duration) -> Checked<()> {
+        let end = self.time + time;
+        while self.time < end {
+            self.step(end)?;
+        }
+        Ok(())
+    }
+
+    /// Goes to the next event, but not beyond `limit`, and gives a turn to all that have work then.
+    pub fn step(&mut self, limit: Monotonic) -> Checked<()> {
+        let deadlines = self.machines.iter().map(Machine::wakes_at).chain(self.fabric.next_deadline());
+        self.time = deadlines.fold(limit.min(self.clients_wake_at), Monotonic::min).max(self.time);
+        while let Some(delivery) = self.fabric.poll(self.time) {
+            self.deliver(delivery);
+        }
+        for machine in self.machines.iter_mut().filter(|machine| machine.wakes_at() <= self.time) {
+            let result = machine.turn(self.time, &mut self.fabric, &mut self.observer);
+            result.map_err(|Violation(what)| Violation(format!("in a turn of node {}: {what}", machine.id().0)))?;
+        }
+        if self.clients_wake_at <= self.time {
+            self.turn_clients()?;
+        }
+        if self.next_look <= self.time {
+            self.next_look = self.time + LOOK_INTERVAL;
+            for machine in &self.machines {
+                self.observer.on_status(machine.id(), machine.status(self.time))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, Delivery { host, end, packet }: Delivery) {
+        self.trace.number(self.time.0);
+        if let Packet::Data(bytes) = &packet {
+            self.trace.bytes(bytes);
+        }
+        match host {
+            Host::Node(node) => self.machines[index_of(node)].receive(end, &packet, &mut self.fabric),
+            Host::Client(index) => {
+                self.clients[index].receive(end, &packet);
+                self.clients_wake_at = self.time;
+            }
+        }
+    }
+
+    fn turn_clients(&mut self) -> Checked<()> {
+        if self.observer.take_coordinator_change() {
+            // The new coordinator measures the open transactions with another wall clock.
+            let skews = || self.machines.iter().map(Machine::skew_ms);
+            let spread = skews().max().unwrap_or_default() - skews().min().unwrap_or_default();
+            self.clock_advance += Duration::from_millis(spread as u64);
+        }
+        self.history.set_time(Now { monotonic: self.time + self.clock_advance, wall: true_wall(self.time) });
+        let mut surroundings = Surroundings {
+            time: self.time,
+            calm_since: self.calm_since,
+            fabric: &mut self.fabric,
+            history: &mut self.history,
+            metadata: self.observer.metadata(),
+        };
+        for client in self.clients.iter_mut().filter(|client| client.wakes_at().is_some_and(|at| at <= self.time)) {
+            client.turn(&mut surroundings)?;
+        }
+        self.clients_wake_at = self.clients.iter().filter_map(Carrier::wakes_at).min().unwrap_or(Monotonic(u64::MAX));
+        Ok(())
+    }
+
+    /// The state of the nodes, and of the partitions that are not at rest.
+    fn describe(&self) -> String {
+        let mut text = String::new();
+        for machine in &self.machines {
+            let state = machine.status(self.time).map_or("the control plane is down".to_owned(), |status| {
+                format!(
+                    "{:?} in quorum epoch {}, metadata offset {}, broker {:?}, ready: {}",
+                    status.quorum_state, status.quorum_epoch, status.published_offset, status.broker, status.ready
+                )
+            });
+            let _ = writeln!(text, "  node {}: {state}", machine.id().0);
+        }
+        text + &self.observer.describe_unsettled()
+    }
+}

@@ -1,0 +1,73 @@
+//! Runs a few seeds of a whole cluster, and proves that seeds find deliberate mistakes (CLUSTER.md).
+//!
+//! `POLLUX_CLUSTER_SEEDS` sets the number of seeds, and `POLLUX_CLUSTER_FIRST_SEED` the first of them.
+
+use crate::seeds::number;
+use mistakes::Mistake;
+use pollux_sim::{ClusterCampaign, run_cluster_seed};
+
+/// One for each layout of voters and brokers.
+const SEEDS: u64 = 7;
+/// A mistake must be found within so many seeds.
+const SEARCH_SEEDS: u64 = 100;
+
+#[test]
+fn a_cluster_survives_faults() {
+    let first = number("POLLUX_CLUSTER_FIRST_SEED", 1);
+    let mut campaign = ClusterCampaign::begin();
+    for seed in first..first + number("POLLUX_CLUSTER_SEEDS", SEEDS) {
+        match campaign.run(seed) {
+            Ok(outcome) if seed == first => assert_eq!(run_cluster_seed(seed), Ok(outcome), "a seed repeats exactly"),
+            Ok(_) => {}
+            Err(violation) => println!("seed {seed} failed {violation}"),
+        }
+    }
+    println!("{campaign}");
+    assert!(campaign.has_passed(), "`sim --cluster --verbose --seed N` repeats a seed");
+}
+
+/// `symptom` is a part of the message with which a seed must fail.
+fn expect_found(mistake: Mistake, symptom: &str) {
+    mistake.make_on_this_thread();
+    let finds_it = |seed: &u64| {
+        let Err(violation) = run_cluster_seed(*seed) else { return false };
+        println!("with {mistake:?}, seed {seed} fails {violation}");
+        violation.0.contains(symptom)
+    };
+    let seed = (1..=SEARCH_SEEDS).find(finds_it).expect("some seed finds the mistake");
+    // `a_cluster_survives_faults` runs the first seeds without a mistake.
+    if seed > SEEDS {
+        let without = std::thread::spawn(move || run_cluster_seed(seed)).join().expect("a seed does not panic");
+        assert_eq!(without.err(), None, "seed {seed} also fails without the mistake");
+    }
+}
+
+#[test]
+fn the_simulation_finds_a_diverged_follower_that_moves_the_high_watermark() {
+    expect_found(Mistake::DivergedFollowerCounts, "lacks committed records");
+}
+
+#[test]
+fn the_simulation_finds_follower_offsets_of_an_earlier_epoch() {
+    expect_found(Mistake::FollowerOffsetsSurviveElection, "lacks committed records");
+}
+
+#[test]
+fn the_simulation_finds_a_coordinator_that_loads_too_little() {
+    expect_found(Mistake::CoordinatorLoadsToStaleWatermark, "ends its load early");
+}
+
+#[test]
+fn the_simulation_finds_an_empty_epoch_that_is_kept() {
+    expect_found(Mistake::EmptyEpochKept, "");
+}
+
+#[test]
+fn the_simulation_finds_a_high_watermark_that_ignores_a_proposed_member() {
+    expect_found(Mistake::NoMaximalIsr, "lacks committed records");
+}
+
+#[test]
+fn the_simulation_finds_a_restarted_data_plane_that_leads_in_an_old_epoch() {
+    expect_found(Mistake::RestartTrustsLocalImage, "two runs of the data plane");
+}
