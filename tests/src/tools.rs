@@ -88,13 +88,18 @@ pub(crate) fn need(finished: FinishedProcess, what: &str) -> Result<FinishedProc
     }
 }
 
-fn create(context: &CaseContext<'_>, topic: &str, partitions: u32) -> Result<()> {
+/// The option of kafka-topics for so many partitions. A controller places replicas at random, so in a cluster the option
+/// names them.
+pub(crate) fn placement(context: &CaseContext<'_>, partitions: u32) -> Result<String> {
     let brokers: Vec<String> = topics::broker_ids(&mut context.raw())?.iter().map(i32::to_string).collect();
-    let (option, value) = match brokers.len() {
-        1 => ("--partitions", partitions.to_string()),
-        _ => ("--replica-assignment", vec![brokers.join(":"); partitions as usize].join(",")),
-    };
-    let words = ["--create", "--topic", topic, option, &value];
+    Ok(match brokers.len() {
+        1 => format!("--partitions={partitions}"),
+        _ => format!("--replica-assignment={}", vec![brokers.join(":"); partitions as usize].join(",")),
+    })
+}
+
+fn create(context: &CaseContext<'_>, topic: &str, partitions: u32) -> Result<()> {
+    let words = ["--create", "--topic", topic, &placement(context, partitions)?];
     need(tool(context, TOPICS, &words, "")?, "kafka-topics --create")?;
     told_of(context, topic, partitions as i32)
 }
@@ -127,14 +132,18 @@ fn topics(context: &mut CaseContext<'_>) -> Result<Value> {
     let created = tool(
         context,
         TOPICS,
-        &["--create", "--topic", &topic, "--partitions", "3", "--config", "retention.ms=5000"],
+        &["--create", "--topic", &topic, &placement(context, 3)?, "--config", "retention.ms=5000"],
         "",
     )?;
     told_of(context, &topic, 3)?;
     let again = tool(context, TOPICS, &["--create", "--topic", &topic], "")?;
     let listed = tool(context, TOPICS, &["--list"], "")?;
     let described = tool(context, TOPICS, &["--describe", "--topic", &topic], "")?;
-    let altered = tool(context, TOPICS, &["--alter", "--topic", &topic, "--partitions", "5"], "")?;
+    let five = placement(context, 5)?;
+    let mut words = vec!["--alter", "--topic", &topic, "--partitions=5", &five];
+    // For one node, the last two are the same.
+    words.dedup();
+    let altered = tool(context, TOPICS, &words, "")?;
     told_of(context, &topic, 5)?;
     let grown = tool(context, TOPICS, &["--describe", "--topic", &topic], "")?;
     let deleted = tool(context, TOPICS, &["--delete", "--topic", &topic], "")?;

@@ -4,7 +4,7 @@
 use crate::cases::case::CaseContext;
 use crate::cases::traps;
 use crate::process::FinishedProcess;
-use crate::tools::{CONFIGS, CONSUMER, GROUPS, OFFSETS, TOPICS, need, tool};
+use crate::tools::{CONFIGS, CONSUMER, GROUPS, OFFSETS, TOPICS, need, placement, tool};
 use crate::{Result, topics, wait};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -130,8 +130,8 @@ fn read_whole(context: &CaseContext<'_>, group: &str, topic: &str, count: &str) 
 fn topics_in_every_state(context: &mut CaseContext<'_>) -> Result<Value> {
     let (plain, strict) = (context.name("plain"), context.name("strict"));
     create(context, &plain, 2)?;
-    let made =
-        ["--create", "--topic", &strict, "--partitions", "1", "--config", "min.insync.replicas=2", "--if-not-exists"];
+    let one = placement(context, 1)?;
+    let made = ["--create", "--topic", &strict, &one, "--config", "min.insync.replicas=2", "--if-not-exists"];
     let both = context.name(".*");
     let mut found = vec![json!(["made", see(context, TOPICS, &made)?, see(context, TOPICS, &made)?])];
     topics::wait_until_usable(&mut context.raw(), &strict, 1)?;
@@ -158,7 +158,7 @@ fn topics_refused(context: &mut CaseContext<'_>) -> Result<Value> {
     create(context, &name, 2)?;
     let tried: &[&[&str]] = &[
         &["--create", "--topic", &name],
-        &["--create", "--topic", &missing, "--replication-factor", "3"],
+        &["--create", "--topic", &missing, "--replication-factor", "4"],
         &["--create", "--topic", "bad name"],
         &["--create", "--topic", &missing, "--config", "no.such=1"],
         &["--create", "--topic", &missing, "--replica-assignment", "1,1"],
@@ -309,7 +309,11 @@ fn delete_records_refused(context: &mut CaseContext<'_>) -> Result<Value> {
     let (topic, compacted) = (context.name("cut"), context.name("cut-compacted"));
     create(context, &topic, 1)?;
     need(
-        run_tool(context, TOPICS, &["--create", "--topic", &compacted, "--config", "cleanup.policy=compact"])?,
+        run_tool(
+            context,
+            TOPICS,
+            &["--create", "--topic", &compacted, &placement(context, 1)?, "--config", "cleanup.policy=compact"],
+        )?,
         "kafka-topics --create",
     )?;
     topics::wait_until_usable(&mut context.raw(), &compacted, 1)?;
@@ -483,9 +487,11 @@ fn quorum_and_cluster(context: &mut CaseContext<'_>) -> Result<Value> {
         let finished = context.java.borrow_mut().tool("org.apache.kafka.tools.ClusterTool", &words, "")?;
         Ok::<_, crate::Fault>(seen(context, &finished))
     };
-    let endpoints = cluster(&["list-endpoints"])?;
-    let port = context.address().port().to_string();
-    let endpoints = serde_json::from_str(&endpoints.to_string().replace(&port, "<port>"))?;
+    let mut endpoints = cluster(&["list-endpoints"])?.to_string();
+    for broker in topics::brokers(&mut context.raw())? {
+        endpoints = endpoints.replace(&broker.port.to_string(), "<port>");
+    }
+    let endpoints = serde_json::from_str(&endpoints)?;
     let id = without_numbers(cluster(&["cluster-id"])?);
     Ok(json!({
         "status": names,

@@ -8,6 +8,7 @@ use serde_json::Value;
 use std::time::Duration;
 use wire::messages::MetadataRequest;
 use wire::messages::create_topics_request::CreatableReplicaAssignment;
+use wire::messages::metadata_response::MetadataResponseBroker;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -40,12 +41,15 @@ pub fn create(raw: &mut RawConnection, name: &str, partitions: i32, configs: &[(
     Ok(id)
 }
 
-/// The ids of the live brokers, in ascending order.
+/// The live brokers, in the order of their ids.
+pub fn brokers(raw: &mut RawConnection) -> Result<Vec<MetadataResponseBroker>> {
+    let mut known = raw.connection()?.call(12, &MetadataRequest { topics: Some(Vec::new()), ..Default::default() })?;
+    known.brokers.sort_by_key(|broker| broker.node_id);
+    Ok(known.brokers)
+}
+
 pub fn broker_ids(raw: &mut RawConnection) -> Result<Vec<i32>> {
-    let known = raw.connection()?.call(12, &MetadataRequest { topics: Some(Vec::new()), ..Default::default() })?;
-    let mut ids: Vec<i32> = known.brokers.iter().map(|broker| broker.node_id).collect();
-    ids.sort_unstable();
-    Ok(ids)
+    Ok(brokers(raw)?.iter().map(|broker| broker.node_id).collect())
 }
 
 /// Metadata may name a leader before that leader accepts requests, so this asks each partition for its end offset.

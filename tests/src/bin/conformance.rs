@@ -77,9 +77,9 @@ struct Arguments {
     /// Count a skipped case as failed
     #[arg(long)]
     no_skips: bool,
-    /// A file of known differences, one case and path per line. Any other difference fails the run
+    /// A file of known differences, one case and path per line; may be repeated. Any other difference fails the run
     #[arg(long, value_name = "FILE")]
-    known: Option<std::path::PathBuf>,
+    known: Vec<std::path::PathBuf>,
 }
 
 fn start(arguments: &Arguments, options: &BrokerOptions) -> Result<Vec<Box<dyn BrokerProcess>>> {
@@ -147,7 +147,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
     }
     mask::print();
     let detail = Detail { answers: arguments.show, differences: arguments.differences, long: arguments.long };
-    let known = arguments.known.as_deref().map_or_else(|| Ok(KnownDifferences::default()), KnownDifferences::read)?;
+    let known = KnownDifferences::read(&arguments.known)?;
     let queue =
         Queue { cases: &cases, served: &served, known: &known, detail, repeats_timeouts: arguments.repeat_timeouts };
     let more = arguments.jobs.saturating_sub(1);

@@ -2,7 +2,7 @@
 //! Everything else about the case is still compared.
 
 use crate::Result;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 #[derive(Debug, Default)]
@@ -20,9 +20,11 @@ struct Line {
 }
 
 impl KnownDifferences {
-    pub fn read(file: &Path) -> Result<KnownDifferences> {
-        let text = std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
-        KnownDifferences::parse(&text)
+    pub fn read(files: &[PathBuf]) -> Result<KnownDifferences> {
+        let read = |file: &PathBuf| {
+            std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()).into())
+        };
+        KnownDifferences::parse(&files.iter().map(read).collect::<Result<Vec<_>>>()?.join("\n"))
     }
 
     fn parse(text: &str) -> Result<KnownDifferences> {

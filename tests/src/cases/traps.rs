@@ -123,7 +123,7 @@ fn auto_creation(context: &mut CaseContext<'_>) -> Result<Value> {
     let made = crate::wait::until("the topic", Duration::from_secs(30), || {
         let answer = ask(&wanted, true)?;
         let code = answer["answer"]["Topics"][0]["ErrorCode"].as_i64();
-        let led = answer["answer"]["Topics"][0]["Partitions"][0]["LeaderId"] == 1;
+        let led = answer["answer"]["Topics"][0]["Partitions"][0]["LeaderId"].as_i64() >= Some(1);
         Ok((code == Some(0) && led).then_some(answer))
     })?;
     // The first answer depends on how fast the broker creates the topic.

@@ -152,7 +152,8 @@ fn acks_none(context: &mut CaseContext<'_>) -> Result<Value> {
 
 fn advertised_address(context: &mut CaseContext<'_>) -> Result<Value> {
     let mut connection = Connection::open(context.address(), PATIENCE)?;
-    let metadata = connection.call(12, &MetadataRequest { topics: Some(vec![]), ..Default::default() })?;
+    let mut metadata = connection.call(12, &MetadataRequest { topics: Some(vec![]), ..Default::default() })?;
+    metadata.brokers.sort_by_key(|broker| broker.node_id);
     let told: Vec<bool> = metadata
         .brokers
         .iter()

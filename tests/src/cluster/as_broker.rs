@@ -10,11 +10,14 @@ use crate::{Result, topics};
 use std::net::SocketAddr;
 
 const INTERNAL_PARTITIONS: i32 = 8;
+/// With Kafka's defaults, the first record of each new topic waits up to 1.5 s for its followers.
+const QUICK_FOLLOWERS: [&str; 2] = ["replica.fetch.backoff.ms=20", "replica.fetch.wait.max.ms=100"];
 
 impl Cluster {
     pub fn for_conformance(product: Product, broker: &BrokerOptions) -> Result<Cluster> {
         let kafkas = broker.settings.iter().map(|(name, value)| format!("{name}={value}"));
-        let settings = kafkas.chain(broker.own.iter().cloned()).collect();
+        let own = broker.own.iter().filter(|_| product == Product::Pollux).cloned();
+        let settings = kafkas.chain(QUICK_FOLLOWERS.map(str::to_owned)).chain(own).collect();
         let cluster = Cluster::start_new(&ClusterOptions { settings, ..ClusterOptions::of(product) })?;
         let mut raw = RawConnection::new(cluster.address());
         for topic in ["__consumer_offsets", "__transaction_state"] {

@@ -204,7 +204,10 @@ fn format_member(member: &Member, controllers: &[SocketAddr], options: &ClusterO
         (1..).zip(controllers).map(|(id, address)| entry(id, address)).collect::<Vec<_>>().join(",")
     };
     let mut lines: Vec<String> = common_settings().iter().map(|(name, value)| format!("{name}={value}")).collect();
-    lines.extend(REPLICATED.into_iter().chain(SMALL).map(str::to_owned));
+    lines.extend(REPLICATED.map(str::to_owned));
+    if member.product == Product::Pollux {
+        lines.extend(SMALL.map(str::to_owned));
+    }
     let controller = controllers.get(member.id as usize - 1);
     let for_voters = controller.map(|address| format!(",CONTROLLER://{address}")).unwrap_or_default();
     lines.push(format!("listeners=PLAINTEXT://{}{for_voters}", member.address));

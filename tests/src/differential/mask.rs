@@ -53,6 +53,9 @@ pub const UNORDERED: &[&str] = &[
     "UnknownStateFilters",
     "TransactionPartitions",
     "PartitionIds",
+    "Brokers",
+    "CurrentVoters",
+    "Nodes",
 ];
 
 /// The timestamps of a batch and of its records. In a marker, they come from the broker's clock.
