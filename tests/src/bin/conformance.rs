@@ -5,7 +5,7 @@ use clap::{Parser, ValueEnum};
 use pollux_tests::cases::known::KnownDifferences;
 use pollux_tests::cases::run::{ComparedBrokers, Detail, Queue};
 use pollux_tests::cases::{self, Case};
-use pollux_tests::cluster::{Cluster, Product};
+use pollux_tests::cluster::{self, Product};
 use pollux_tests::differential::{self, mask};
 use pollux_tests::jvm::{Classes, Runner};
 use pollux_tests::node::BrokerOptions;
@@ -91,7 +91,7 @@ fn start(arguments: &Arguments, options: &BrokerOptions) -> Result<Vec<Box<dyn B
     };
     let start_one = |product: &Product| -> Result<Box<dyn BrokerProcess>> {
         Ok(match product {
-            _ if arguments.cluster => Box::new(Cluster::for_conformance(*product, options)?),
+            _ if arguments.cluster => Box::new(cluster::for_conformance(*product, options)?),
             Product::Kafka => Box::new(Kafka::start_new(options)?),
             Product::Pollux => Box::new(Pollux::start_new(options)?),
         })

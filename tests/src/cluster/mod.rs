@@ -11,5 +11,6 @@ mod network;
 mod nodes;
 pub mod throughput;
 
+pub use as_broker::for_conformance;
 pub use member::Product;
 pub use nodes::{Cluster, ClusterOptions};

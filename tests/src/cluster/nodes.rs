@@ -2,7 +2,11 @@
 
 use super::member::{Member, Product};
 use super::network::Network;
-use crate::node::{NODE_PATIENCE, common_settings, free_ports, java, scratch_folder, succeeded};
+use crate::cases::Skip;
+use crate::node::{
+    BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, common_settings, free_ports, java, scratch_folder,
+    succeeded,
+};
 use crate::{Fault, Result, wait};
 use base::{Random, Uuid};
 use perf::client::Connection;
@@ -196,6 +200,52 @@ impl Cluster {
             bytes += leaders.len();
         }
         Ok(bytes)
+    }
+}
+
+/// The cluster as its clients see it through node 1.
+impl BrokerProcess for Cluster {
+    fn name(&self) -> &'static str {
+        match self.members[0].product {
+            Product::Pollux => "pollux",
+            Product::Kafka => "kafka",
+        }
+    }
+
+    fn address(&self) -> SocketAddr {
+        self.members[0].address
+    }
+
+    fn launch(&mut self) -> Result<()> {
+        self.members.iter_mut().try_for_each(Member::launch)
+    }
+
+    fn wait_until_ready(&mut self) -> Result<()> {
+        self.recover()
+    }
+
+    /// The last node of Apache Kafka would wait minutes for a quorum, so this kills the nodes.
+    fn stop(&mut self) -> Result<()> {
+        self.kill_all()
+    }
+
+    fn kill(&mut self, victim: ProcessesToKill) -> Result<()> {
+        match victim {
+            ProcessesToKill::Everything => self.kill_all(),
+            _ => Err(format!("a cluster has no single {victim:?}").into()),
+        }
+    }
+
+    fn pids(&self) -> Result<Vec<u32>> {
+        Ok(self.members.iter().map(Member::pids).collect::<Result<Vec<_>>>()?.concat())
+    }
+
+    fn log_tail(&self) -> String {
+        self.members.iter().map(Member::log_tail).collect()
+    }
+
+    fn another(&self, _: &BrokerOptions) -> Result<Box<dyn BrokerProcess>> {
+        Err(Skip("the case starts a lone node of its own".to_owned()).into())
     }
 }
 
