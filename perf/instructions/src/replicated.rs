@@ -21,7 +21,7 @@ pub struct ReplicatedLoad {
 
 pub const REPLICATED_LOADS: [ReplicatedLoad; 2] = [
     ReplicatedLoad { cases: ["replicas, leader", "replicas, follower"], idle_partitions: 0 },
-    ReplicatedLoad { cases: ["replicas, leader, 5,000 idle", "replicas, follower, 5,000 idle"], idle_partitions: 5000 },
+    ReplicatedLoad { cases: ["idle replicas, leader", "idle replicas, follower"], idle_partitions: 5000 },
 ];
 
 /// Idle partitions may make a request so many times as expensive.
@@ -29,11 +29,13 @@ const IDLE_RATIO_MAX: f64 = 1.2;
 
 const NODES: [i32; 3] = [1, 2, 3];
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAg";
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
     "cores=1",
     "durability=cache",
     "tail_cache=4MiB",
     "min.insync.replicas=3",
+    // Kafka's default. The nodes of tests would look at every partition twice a second.
+    "log.retention.check.interval.ms=300000",
     // A data plane under Valgrind can be silent for seconds.
     "broker.session.timeout.ms=120000",
 ];
@@ -147,7 +149,7 @@ mod tests {
 
     #[test]
     fn idle_partitions_may_cost_a_fifth_more() {
-        let excesses = |with| idle_excesses(|case| if case.ends_with("idle") { with } else { Some(100.0) }).count();
+        let excesses = |with| idle_excesses(|case| if case.starts_with("idle") { with } else { Some(100.0) }).count();
         assert_eq!([None, Some(119.0), Some(121.0)].map(excesses), [0, 0, 2]);
     }
 }

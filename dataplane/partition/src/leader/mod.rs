@@ -79,6 +79,7 @@ impl Leader {
             ClusterNews::LinkUp(number) => self.link = number,
             ClusterNews::SessionRenewed => {
                 let now = context.now.monotonic;
+                self.review.keep_running(now, context.effects);
                 if self.session_end.replace(now + self.session_timeout).is_none_or(|end| now < end) {
                     return Vec::new();
                 }
@@ -94,7 +95,7 @@ impl Leader {
     /// The replica has taken an assignment. This has to come before its high watermark moves.
     pub(crate) fn on_assigned(&mut self, context: &mut Context<'_>, token: PartitionToken, replica: &mut Replica) {
         if replica.leadership().has_followers() {
-            self.review.keep_running(context.now.monotonic, context.effects);
+            self.review.add(context.now.monotonic, context.effects, token);
             self.review_isr(context, replica);
             // The open commit may have records from before the partition had followers.
             context.effects.unannounced().note(token, replica.leadership_mut());
@@ -125,11 +126,15 @@ impl Leader {
         if let Some(other) = follower.end_watch(&self.peers).filter(|watcher| Some(*watcher) != own_session) {
             tell(context.effects, other, entry.partition, FollowerNews::AskAgain);
         }
+        let has_lost_records = follower.end() > Some(entry.offset);
         let has_moved = follower.end() != Some(entry.offset) || follower.log_start() != Some(entry.log_start);
         follower.on_fetch(facts.now, facts.leader_end, fetch, entry);
         if !leadership.isr().contains(&node) {
             leadership.on_outsider_fetch(node, facts);
             self.send_proposal(context.effects, replica);
+        }
+        if has_lost_records {
+            self.review.add(context.now.monotonic, context.effects, token);
         }
         has_moved.then_some(token)
     }
@@ -137,7 +142,8 @@ impl Leader {
     /// Wakes the followers of partitions whose new records have become readable.
     #[inline(never)]
     pub(crate) fn announce(
-        &self,
+        &mut self,
+        now: Monotonic,
         store: &Store,
         effects: &mut Effects,
         table: &mut PartitionTable,
@@ -149,6 +155,7 @@ impl Leader {
             let Some(partition) = table.get_mut(token) else { continue };
             let (id, log) = (partition.replica.id(), store.partition(partition.replica.log()));
             let Some(followers) = partition.replica.leadership_mut().followers_mut() else { continue };
+            self.review.add(now, effects, token);
             let readable_end = log.readable_end();
             if readable_end < log.end() {
                 effects.unannounced().await_commit(token);
@@ -178,14 +185,14 @@ impl Leader {
     pub(crate) fn review_some(&mut self, context: &mut Context<'_>, table: &mut PartitionTable) -> Vec<PartitionToken> {
         let now = context.now.monotonic;
         let may_be_fenced = self.session_end.is_some_and(|end| end <= now);
-        let tokens = self.review.begin_turn(table);
+        let tokens = self.review.begin_turn(table, may_be_fenced);
         for token in &tokens {
             let partition = table.get_mut(*token).expect("it was just found");
             self.review_isr(context, &mut partition.replica);
             partition.replica.leadership_mut().check_contact(now, may_be_fenced, &self.peers);
-            self.review.count(partition);
+            self.review.count(context.store, *token, partition);
         }
-        if let Some(gauges) = self.review.end_turn(now, context.effects) {
+        if let Some(gauges) = self.review.end_turn(now, context.effects, self.session_end.is_some()) {
             if (gauges.cut_off > 0) != (self.metrics.cut_off > 0) {
                 context.effects.notify(PartitionNotice::CutOff(gauges.cut_off > 0));
             }

@@ -1,10 +1,13 @@
-//! The schedule of the *review*: a pass over all partitions of a core, for what changes by time alone. It also counts
-//! the gauges. A core that leads no partition with followers runs none.
+//! The schedule of the *review*: a pass over the unsettled partitions of a core, for what changes by time alone. It also
+//! counts the gauges. A partition is *settled* while all its replicas are in sync and have all records, so idle
+//! partitions cost nothing. A node without a cluster runs no review.
 
 use crate::effects::{Effects, LeaderMetrics, Timer};
 use crate::partition_table::{Partition, PartitionTable};
 use crate::tokens::PartitionToken;
 use base::{Monotonic, TimerToken};
+use nvme_log::Store;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest pause between two passes.
@@ -20,7 +23,8 @@ pub(crate) struct Review {
     next_slot: usize,
     /// Something has changed that the running pass may have missed.
     repeats: bool,
-    has_found_any: bool,
+    /// By their slot in the table.
+    unsettled: BTreeMap<usize, PartitionToken>,
     /// The gauges of the running pass.
     counted: LeaderMetrics,
 }
@@ -32,18 +36,22 @@ impl Review {
             timer: None,
             next_slot: 0,
             repeats: false,
-            has_found_any: false,
+            unsettled: BTreeMap::new(),
             counted: LeaderMetrics::default(),
         }
     }
 
-    /// The core leads a partition with followers.
+    /// Has a partition looked at until it is settled.
+    pub(crate) fn add(&mut self, now: Monotonic, effects: &mut Effects, token: PartitionToken) {
+        self.unsettled.insert(token.0.index(), token);
+        self.keep_running(now, effects);
+    }
+
     pub(crate) fn keep_running(&mut self, now: Monotonic, effects: &mut Effects) {
-        self.has_found_any = true;
         self.timer.get_or_insert_with(|| effects.set_timer(now + self.interval, Timer::Review));
     }
 
-    /// Has all partitions looked at without a pause.
+    /// Begins the next pass without a pause.
     pub(crate) fn hasten(&mut self, effects: &mut Effects) {
         if self.next_slot > 0 {
             self.repeats = true;
@@ -53,30 +61,45 @@ impl Review {
         }
     }
 
-    /// The timer has fired. Returns the next partitions with followers. `end_turn` has to follow.
-    pub(crate) fn begin_turn(&mut self, table: &PartitionTable) -> Vec<PartitionToken> {
-        let mut rest = table.iter_from(self.next_slot);
-        let some = rest.by_ref().take(REVIEWED_PER_TURN);
-        let led = some.filter(|(_, one)| one.replica.leadership().has_followers() && !one.replica.has_failed());
-        let led = led.map(|(token, _)| token).collect();
-        self.next_slot = rest.next().map_or(0, |(token, _)| token.0.index());
-        led
+    /// The timer has fired. Returns the next partitions with followers, with `all` also settled ones. `count` has to
+    /// follow for each, and then `end_turn`.
+    pub(crate) fn begin_turn(&mut self, table: &PartitionTable, all: bool) -> Vec<PartitionToken> {
+        let mut tokens: Vec<PartitionToken> = if all {
+            table.iter_from(self.next_slot).map(|(token, _)| token).take(REVIEWED_PER_TURN + 1).collect()
+        } else {
+            self.unsettled.range(self.next_slot..).map(|(_, token)| *token).take(REVIEWED_PER_TURN + 1).collect()
+        };
+        self.next_slot = tokens.get(REVIEWED_PER_TURN).map_or(0, |next| next.0.index());
+        tokens.truncate(REVIEWED_PER_TURN);
+        tokens.retain(|token| {
+            self.unsettled.remove(&token.0.index());
+            table.get(*token).is_some_and(|one| one.replica.leadership().has_followers() && !one.replica.has_failed())
+        });
+        tokens
     }
 
-    pub(crate) fn count(&mut self, partition: &Partition) {
+    pub(crate) fn count(&mut self, store: &Store, token: PartitionToken, partition: &Partition) {
         let replica = &partition.replica;
-        self.has_found_any = true;
+        if replica.leadership().is_settled(store.partition(replica.log()).end()) {
+            return;
+        }
+        self.unsettled.insert(token.0.index(), token);
         self.counted.under_replicated += u64::from(replica.leadership().is_under_replicated());
         self.counted.under_min_isr += u64::from(!replica.has_min_isr());
         self.counted.cut_off += u64::from(replica.leadership().is_cut_off());
         self.counted.waiting_batches += partition.acknowledgements.awaiting_followers() as u64;
     }
 
-    /// Returns the gauges if the pass is complete.
-    pub(crate) fn end_turn(&mut self, now: Monotonic, effects: &mut Effects) -> Option<LeaderMetrics> {
+    /// Returns the gauges if the pass is complete. With `has_session`, passes go on in any case, to notice its end.
+    pub(crate) fn end_turn(
+        &mut self,
+        now: Monotonic,
+        effects: &mut Effects,
+        has_session: bool,
+    ) -> Option<LeaderMetrics> {
         let is_complete = self.next_slot == 0;
         let pauses = is_complete && !std::mem::take(&mut self.repeats);
-        let goes_on = !pauses || std::mem::take(&mut self.has_found_any);
+        let goes_on = !pauses || has_session || !self.unsettled.is_empty();
         let pause = if pauses { self.interval } else { Duration::from_nanos(1) };
         self.timer = goes_on.then(|| effects.set_timer(now + pause, Timer::Review));
         is_complete.then(|| std::mem::take(&mut self.counted))

@@ -19,11 +19,11 @@ impl Partitions {
     /// Wakes the followers of partitions whose new records can be read. The caller calls this after each `Store::poll`,
     /// which closes journal commits. Returns whether there may be outputs.
     #[inline]
-    pub fn wake_followers(&mut self, store: &Store) -> bool {
+    pub fn wake_followers(&mut self, now: Now, store: &Store) -> bool {
         if self.effects.unannounced().is_empty() {
             return false;
         }
-        self.leader.announce(store, &mut self.effects, &mut self.table, &mut self.waiting_fetches);
+        self.leader.announce(now.monotonic, store, &mut self.effects, &mut self.table, &mut self.waiting_fetches);
         true
     }
 

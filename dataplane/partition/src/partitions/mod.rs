@@ -266,7 +266,7 @@ impl Partitions {
                 }
                 Timer::UpdateSettings => settings.update_some(context, table),
                 Timer::Review => self.review_some(now, store),
-                Timer::Announce => _ = self.wake_followers(store),
+                Timer::Announce => _ = self.wake_followers(now, store),
                 Timer::RetryRefused => self.retry_some(now, store),
             }
         }

@@ -180,6 +180,13 @@ impl Leadership {
         self.isr.len() < self.replica_count
     }
 
+    /// Whether time alone can change nothing: all replicas are in sync and have all records, and no proposal is due.
+    pub(crate) fn is_settled(&self, log_end: Offset) -> bool {
+        let have_all = |followers: &Followers| followers.all().iter().all(|follower| follower.end() == Some(log_end));
+        let is_complete = !self.is_under_replicated() && !self.is_cut_off && self.high_watermark == log_end;
+        is_complete && self.followers().is_none_or(|followers| followers.may_grow() && have_all(followers))
+    }
+
     pub(crate) fn has_followers(&self) -> bool {
         self.followers.is_some() && self.is_leader()
     }

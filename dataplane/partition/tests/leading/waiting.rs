@@ -12,7 +12,7 @@ fn a_follower_is_woken_by_a_closed_commit_and_reads_it_before_it_is_durable() {
     node.news_for(2);
     // The device never gets this plan.
     node.store.poll(node.now, &mut nvme_plan::Plan::new(), &mut Vec::new());
-    node.partitions.wake_followers(&node.store);
+    node.partitions.wake_followers(node.now, &node.store);
     node.collect();
     assert_eq!(node.news_for(2), [FollowerNews::AskAgain]);
     assert!(node.copy(2, 1).bytes > 0);
@@ -100,6 +100,20 @@ fn delete_records_waits_for_the_log_starts_of_unfenced_followers() {
     delete(&mut node, 6);
     node.seconds(6);
     assert_eq!(deleted(&mut node), Err(DeleteRecordsError::TimedOut));
+}
+
+#[test]
+fn a_settled_partition_sets_no_timer_and_is_still_cut_off() {
+    let mut node = leader(&[1, 2, 3]);
+    node.copy(2, 0);
+    node.copy(3, 0);
+    node.seconds(2);
+    assert!(node.partitions.next_deadline().is_none_or(|at| at > node.now.monotonic + Duration::from_secs(1)));
+    node.tell(ClusterNews::SessionRenewed);
+    node.seconds(10);
+    assert_eq!(node.partitions.leader_metrics().cut_off, 1);
+    node.tell(ClusterNews::SessionRenewed);
+    assert_eq!(node.partitions.leader_metrics().cut_off, 0);
 }
 
 #[test]
