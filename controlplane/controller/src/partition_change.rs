@@ -125,7 +125,8 @@ impl Change<'_> {
     }
 
     /// Replicas that leave the ISR stay eligible while the ISR is smaller than min.insync.replicas: nothing is
-    /// committed meanwhile, so they still have every committed record.
+    /// committed meanwhile, so they still have every committed record. A replica that a reassignment removes deletes
+    /// its log. If it stayed eligible, it could be added again and be elected while it is empty.
     fn target_elr(&self) -> Vec<NodeId> {
         let before = self.before;
         if !self.context.elr_enabled {
@@ -136,7 +137,7 @@ impl Change<'_> {
         }
         let candidates: BTreeSet<NodeId> = before.eligible_leader_replicas.iter().chain(&before.isr).copied().collect();
         let stays = |node: &NodeId| !self.target.isr.contains(node) && self.target.unclean_shutdown != Some(*node);
-        candidates.into_iter().filter(stays).collect()
+        candidates.into_iter().filter(stays).filter(|node| self.target.replicas.contains(node)).collect()
     }
 
     /// The new leader, and whether it may lack records.
@@ -276,6 +277,15 @@ mod tests {
         assert_eq!((ids(&none_left.eligible_leader_replicas), ids(&none_left.last_known_elr)), (vec![1, 2], vec![2]));
         let back = without(&none_left, &[2], Election::Online);
         assert_eq!((back.leader, ids(&back.isr), back.recovering), (Some(NodeId(1)), vec![1], false));
+    }
+
+    #[test]
+    fn a_removed_replica_is_not_eligible() {
+        let moving = PartitionRegistration { removing: nodes(&[1]), adding: nodes(&[3]), ..partition(&[1, 2, 3]) };
+        let moved = without(&moving, &[2], Election::Online);
+        assert_eq!(ids(&moved.replicas), [2, 3]);
+        assert_eq!(ids(&moved.isr), [3]);
+        assert_eq!(ids(&moved.eligible_leader_replicas), [2]);
     }
 
     #[test]
