@@ -4,7 +4,7 @@ use super::checks::{Log, Topic};
 use super::clients::{ACKS_ALL, TopicSetup, produce_request};
 use super::scenario::ClusterScenario;
 use super::world::{World, index_of};
-use base::{Monotonic, NodeId, PartitionId, PartitionIndex, Random};
+use base::{Monotonic, PartitionIndex, Random};
 use batch::BatchBuilder;
 use nvme_device::sim::Latency;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -88,11 +88,6 @@ fn an_idle_cluster_acknowledges_after_one_round_trip_and_one_commit() -> Checked
     Ok(())
 }
 
-fn leader_of(world: &World, id: PartitionId) -> NodeId {
-    let mut states = world.observer.metadata().newest_states();
-    states.find(|(other, _)| *other == id).and_then(|(_, state)| state.leader).unwrap()
-}
-
 fn add_bursts(world: &mut World, connections: usize, requests_per_burst: usize) -> Receiver<Duration> {
     let (times, results) = channel();
     for _ in 0..connections {
@@ -116,7 +111,7 @@ fn a_hundred_thousand_waiting_requests_are_answered_with_bounded_memory() -> Che
     scenario.weather.delay = WAY;
     let mut world = idle_cluster(&scenario)?;
     let id = world.observer.metadata().find(LOG.topic.name(), PartitionIndex(LOG.index)).unwrap();
-    let leader = leader_of(&world, id);
+    let leader = world.observer.metadata().newest_state(id).unwrap().leader.unwrap();
     let answers = add_bursts(&mut world, CONNECTIONS, SENT);
     // Metadata takes four ways. Then the clients have built their requests, and none has arrived.
     world.run_for(WAY * 49 / 10)?;

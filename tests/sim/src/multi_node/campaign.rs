@@ -23,7 +23,10 @@ const SITUATIONS: [&str; 11] = [
 ];
 /// From so many seeds on, it must also have `RARER_SITUATIONS` and every kind of fault.
 const MANY_SEEDS: u64 = 100;
-const RARER_SITUATIONS: [&str; 8] = [
+const RARER_SITUATIONS: [&str; 11] = [
+    "complete plots FetchOutlivesFollower",
+    "complete plots LeaderReturns",
+    "complete plots JoiningFollowerStalls",
     "logs started again at the leader's log start",
     "unclean elections",
     "replicas moved to another broker",

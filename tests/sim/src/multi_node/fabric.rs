@@ -76,7 +76,7 @@ pub struct Weather {
 }
 
 /// No packet gets from one host to another. `None` stands for any host or TCP port.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
     pub from: Option<Host>,
     pub to: Option<Host>,
@@ -132,6 +132,11 @@ impl Fabric {
         self.cuts.push(cut);
     }
 
+    /// Ends a cut before its time.
+    pub fn lift(&mut self, cut: Cut) {
+        self.cuts.retain(|other| *other != cut);
+    }
+
     pub fn connect(&mut self, from: Host, to: Host, port: u16) -> End {
         let end = End(self.next_end);
         self.next_end += 2;
@@ -179,10 +184,12 @@ impl Fabric {
         ends.into_iter().for_each(|end| self.abort(end));
     }
 
-    /// A host has lost power. Its peers notice that only if they send something after it is back.
+    /// A host has lost power. Its peers notice that only if they send something after it is back. Bytes that it
+    /// has sent may still arrive.
     pub fn silence(&mut self, host: Host, until: Monotonic) {
         for direction in self.directions.values_mut().filter(|direction| direction.from == host) {
-            direction.packets.clear();
+            let has_left = self.random.chance(3, 4);
+            direction.packets.retain(|(_, packet)| has_left && !matches!(packet, Packet::Finish | Packet::Reset));
             direction.is_closed = false;
         }
         self.cut(Cut { from: None, to: Some(host), port: None, until });

@@ -39,6 +39,7 @@ const LAYOUTS: [Layout; 7] = [
 
 #[derive(Debug)]
 pub struct ClusterScenario {
+    pub seed: u64,
     pub voters: Vec<NodeId>,
     pub brokers: Vec<NodeId>,
     /// The voters are in `controller.quorum.voters`. Otherwise they are in the log, with their directory ids.
@@ -58,6 +59,7 @@ impl ClusterScenario {
     /// Three nodes with both roles, one core each and Kafka's timeouts, on a steady network.
     pub fn plain() -> ClusterScenario {
         ClusterScenario {
+            seed: 0,
             voters: node_ids(LAYOUTS[0].voters),
             brokers: node_ids(LAYOUTS[0].brokers),
             has_static_voters: false,
@@ -81,7 +83,7 @@ impl ClusterScenario {
     }
 
     pub fn of(seed: u64, random: &mut Random) -> ClusterScenario {
-        let mut scenario = ClusterScenario::plain();
+        let mut scenario = ClusterScenario { seed, ..ClusterScenario::plain() };
         let layout = &LAYOUTS[seed as usize % LAYOUTS.len()];
         scenario.voters = node_ids(layout.voters);
         scenario.brokers = node_ids(layout.brokers);
@@ -142,7 +144,7 @@ impl ClusterScenario {
 
     fn vary_workload(&mut self, random: &mut Random) {
         let workload = &mut self.workload;
-        workload.pause_max = Duration::from_millis(pick(random, &[500, 1000, 2000]));
+        workload.pause_max = Duration::from_millis(pick(random, &[800, 1600, 1600, 3000]));
         for protocol in [TransactionProtocol::New, TransactionProtocol::Old] {
             let lets_time_out = random.chance(1, 3);
             let timeout = if lets_time_out { Duration::from_secs(2) } else { LONG_TRANSACTION_TIMEOUT };

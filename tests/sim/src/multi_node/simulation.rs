@@ -34,7 +34,7 @@ pub struct ClusterOutcome {
 pub fn run_cluster_seed(seed: u64) -> Checked<ClusterOutcome> {
     let mut random = Random::from_seed(seed);
     let scenario = ClusterScenario::of(seed, &mut random);
-    tracing::info!(seed, ?scenario);
+    tracing::info!(?scenario);
     let mut world = World::new(&scenario, Random::from_seed(random.next_u64()));
     let result = catch_unwind(AssertUnwindSafe(|| run_phases(&mut world, &scenario, random))).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
@@ -61,7 +61,7 @@ fn run_phases(world: &mut World, scenario: &ClusterScenario, mut random: Random)
     for client in clients.into_iter().chain(record_clients(scenario, &ledger, &mut random)) {
         world.add_client(client);
     }
-    Faults::new(scenario, Random::from_seed(random.next_u64())).run(world, TIME_WITH_FAULTS)?;
+    Faults::new(scenario, Random::from_seed(random.next_u64())).run(world, &ledger, TIME_WITH_FAULTS)?;
 
     ledger.lock().end_administration();
     world.fabric.set_weather(Weather { loss: None, ..scenario.weather });

@@ -8,6 +8,7 @@ use super::machine::Machine;
 use super::scenario::ClusterScenario;
 use crate::trace::Trace;
 use base::{Monotonic, NodeId, Now, Random};
+use nvme_log::Durability;
 use std::fmt::Write;
 use std::time::Duration;
 use transaction_model::{Checked, History, ModelClient, Violation};
@@ -33,6 +34,8 @@ pub struct World {
     clock_advance: Duration,
     /// Requests that are sent after this time must be answered.
     calm_since: Option<Monotonic>,
+    /// The node that has lost its page cache since the cluster was last healthy.
+    lossy: Option<NodeId>,
     trace: Trace,
 }
 
@@ -57,6 +60,7 @@ impl World {
             next_look: Monotonic::ZERO,
             clock_advance: Duration::ZERO,
             calm_since: None,
+            lossy: None,
             trace: Trace::default(),
         }
     }
@@ -78,6 +82,31 @@ impl World {
     /// From now on, a request that times out is a violation.
     pub fn expect_answers(&mut self) {
         self.calm_since = Some(self.time);
+    }
+
+    pub fn is_last_client_done(&self) -> bool {
+        self.clients.last().is_none_or(Carrier::is_done)
+    }
+
+    /// With `cache`, a power cut loses data. The cluster survives that on fewer nodes than `min.insync.replicas`.
+    pub fn survives_power_cut(&self, node: NodeId) -> bool {
+        !self.uses_page_cache(node) || self.lossy.is_none_or(|lossy| lossy == node) || self.is_healthy()
+    }
+
+    pub fn cut_power(&mut self, node: NodeId, until: Monotonic) {
+        let machine = &mut self.machines[index_of(node)];
+        machine.lose_power(until, &mut self.fabric);
+        machine.wake();
+        if self.uses_page_cache(node) {
+            self.lossy = Some(node);
+            self.observer.on_data_lost(node);
+        }
+    }
+
+    fn uses_page_cache(&self, node: NodeId) -> bool {
+        self.machines[index_of(node)]
+            .data_plane()
+            .is_some_and(|node| node.options.open.store.durability == Durability::Cache)
     }
 
     pub fn step_wall_clock(&mut self, node: NodeId, millis: i64) {
@@ -109,15 +138,20 @@ impl World {
     }
 
     pub fn run_for(&mut self, time: Duration) -> Checked<()> {
+        self.step_until(time, |_| false).map(drop)
+    }
+
+    /// Runs until the very event that reaches a goal, but at most for this time. Returns whether it is reached.
+    pub fn step_until(&mut self, time: Duration, is_reached: impl Fn(&World) -> bool) -> Checked<bool> {
         let end = self.time + time;
-        while self.time < end {
+        while self.time < end && !is_reached(self) {
             self.step(end)?;
         }
-        Ok(())
+        Ok(is_reached(self))
     }
 
     /// Goes to the next event, but not beyond `limit`, and gives a turn to all that have work then.
-    pub fn step(&mut self, limit: Monotonic) -> Checked<()> {
+    fn step(&mut self, limit: Monotonic) -> Checked<()> {
         let deadlines = self.machines.iter().map(Machine::wakes_at).chain(self.fabric.next_deadline());
         self.time = deadlines.fold(limit.min(self.clients_wake_at), Monotonic::min).max(self.time);
         while let Some(delivery) = self.fabric.poll(self.time) {
@@ -132,8 +166,10 @@ impl World {
         }
         if self.next_look <= self.time {
             self.next_look = self.time + LOOK_INTERVAL;
+            self.lossy = self.lossy.filter(|_| !self.is_healthy());
             for machine in &self.machines {
                 self.observer.on_status(machine.id(), machine.status(self.time))?;
+                machine.data_plane().map_or(Ok(()), |node| self.observer.check_truncations(machine.id(), node))?;
             }
         }
         Ok(())

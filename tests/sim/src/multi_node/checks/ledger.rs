@@ -20,10 +20,12 @@ pub enum Topic {
     Trimmed,
     /// Allows unclean elections, so it may lose anything. Its replicas must still become equal.
     Unclean,
+    /// Only plots write to it.
+    Staged,
 }
 
 impl Topic {
-    pub const ALL: [Topic; 4] = [Topic::Kept, Topic::Keyed, Topic::Trimmed, Topic::Unclean];
+    pub const ALL: [Topic; 5] = [Topic::Kept, Topic::Keyed, Topic::Trimmed, Topic::Unclean, Topic::Staged];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -31,6 +33,7 @@ impl Topic {
             Topic::Keyed => "keyed",
             Topic::Trimmed => "trimmed",
             Topic::Unclean => "unclean",
+            Topic::Staged => "staged",
         }
     }
 

@@ -114,6 +114,15 @@ impl CommittedMetadata {
         self.partitions.get(&id)?.states.get(&epoch)
     }
 
+    pub fn newest_state(&self, id: PartitionId) -> Option<&ViewPartition> {
+        self.partitions.get(&id)?.states.values().next_back()
+    }
+
+    /// The number of leader epochs of all partitions.
+    pub fn leader_epochs(&self) -> u64 {
+        self.partitions.values().map(|history| history.leaders.len() as u64).sum()
+    }
+
     pub fn newest_states(&self) -> impl Iterator<Item = (PartitionId, &ViewPartition)> {
         self.partitions.iter().filter_map(|(id, history)| Some((*id, history.states.last_key_value()?.1)))
     }

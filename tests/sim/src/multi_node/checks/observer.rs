@@ -5,6 +5,7 @@ use super::metadata::{CommittedMetadata, describe_state, is_fully_replicated};
 use super::replicas::{LogMarks, Replicas};
 use crate::node::Node;
 use crate::processes::LinkWatcher;
+use base::counters::Counter;
 use base::{GROUP_TOPIC, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId, TRANSACTION_TOPIC, TopicId, Uuid};
 use link::{
     InternalSliceMessage, IsrAnswer, IsrOutcome, IsrProposal, PartitionAssignment, ToControlPlane, ToDataplane,
@@ -130,16 +131,22 @@ impl Observer {
         self.partitions.get(&id)?.marks_of(node)
     }
 
+    pub fn has_open_proposal(&self, id: PartitionId, leader: NodeId) -> bool {
+        self.nodes.get(&leader).is_some_and(|node| node.open_proposals.contains_key(&id))
+    }
+
+    /// As `is_settled`, for one partition.
+    pub fn is_level(&self, id: PartitionId) -> bool {
+        let state = self.metadata.newest_state(id).filter(|state| is_fully_replicated(state));
+        state.zip(self.partitions.get(&id)).is_some_and(|(state, replicas)| replicas.are_level(&state.replicas))
+    }
+
     fn unsettled(&self) -> impl Iterator<Item = PartitionId> {
-        self.metadata.newest_states().filter_map(|(id, state)| {
-            let is_level = self.partitions.get(&id).is_some_and(|replicas| replicas.are_level(&state.replicas));
-            (!is_level || !is_fully_replicated(state)).then_some(id)
-        })
+        self.metadata.newest_states().map(|(id, _)| id).filter(|id| !self.is_level(*id))
     }
 
     fn describe(&self, id: PartitionId) -> String {
-        let state =
-            self.metadata.newest_states().find(|(other, _)| *other == id).map(|(_, state)| describe_state(state));
+        let state = self.metadata.newest_state(id).map(describe_state);
         let replicas = self.partitions.get(&id).map(Replicas::to_string).unwrap_or_default();
         format!("  {} ({id}): {}\n{replicas}", self.metadata.name(id), state.unwrap_or_default())
     }
@@ -167,6 +174,16 @@ impl Observer {
             None => self.situations.count("elections of an active controller"),
             Some(known) if known == leader => {}
             Some(_) => return Err(Violation(format!("epoch {} of the quorum has two leaders", status.quorum_epoch))),
+        }
+        Ok(())
+    }
+
+    /// A leader epoch gives a follower one reason to truncate. A crash may undo the truncation.
+    pub fn check_truncations(&self, node: NodeId, data_plane: &Node) -> Checked<()> {
+        let truncations =
+            data_plane.total(Counter::FollowerTruncations) + data_plane.total(Counter::FollowerEmptyEpochs);
+        if truncations > 2 * self.metadata.leader_epochs() {
+            return Err(Violation(format!("node {} truncates again and again\n{}", node.0, self.describe_unsettled())));
         }
         Ok(())
     }

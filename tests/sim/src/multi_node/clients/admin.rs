@@ -26,7 +26,7 @@ pub struct TopicSetup {
 
 fn creatable(topic: Topic) -> CreatableTopic {
     let settings: &[(&str, &str)] = match topic {
-        Topic::Kept => &[],
+        Topic::Kept | Topic::Staged => &[],
         Topic::Keyed => &[("cleanup.policy", "compact"), ("segment.ms", "2000"), ("min.cleanable.dirty.ratio", "0.3")],
         Topic::Trimmed => &[("segment.ms", "2000")],
         Topic::Unclean => &[("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")],
@@ -79,19 +79,14 @@ impl Admin {
         let (name, count) = if random.chance(1, 4) {
             (pick(random, &[GROUP_TOPIC, TRANSACTION_TOPIC]), COORDINATOR_PARTITIONS as i32)
         } else {
-            let topic = if random.chance(1, 2) { Topic::Kept } else { pick(random, &Topic::ALL) };
+            let topic = pick(random, &[Topic::Kept, Topic::Kept, Topic::Keyed, Topic::Trimmed, Topic::Unclean]);
             (topic.name(), topic.partitions())
         };
-        let partition = |partition_index| {
+        let some_replicas = |_| {
             let mut left = self.brokers.clone();
-            let replicas =
-                (0..REPLICAS).map(|_| left.swap_remove(random.below(left.len() as u64) as usize).0).collect();
-            ReassignablePartition { partition_index, replicas: Some(replicas), ..Default::default() }
+            (0..REPLICAS).map(|_| left.swap_remove(random.below(left.len() as u64) as usize)).collect()
         };
-        let partitions = (0..count).map(partition).collect();
-        let topics = vec![ReassignableTopic { name: name.into(), partitions, ..Default::default() }];
-        let request = AlterPartitionReassignmentsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
-        vec![VersionedRequest::new(0, request), elect(PREFERRED_ELECTION, name, count)]
+        move_and_elect(name, &(0..count).map(some_replicas).collect::<Vec<_>>())
     }
 
     /// The new log start often lies inside a batch.
@@ -104,6 +99,18 @@ impl Admin {
         let topics = vec![DeleteRecordsTopic { name: log.topic.name().into(), partitions, ..Default::default() }];
         VersionedRequest::new(2, DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() })
     }
+}
+
+/// Gives the partitions of a topic these replicas, and elects their preferred leaders.
+pub fn move_and_elect(topic: &str, replicas: &[Vec<NodeId>]) -> Vec<VersionedRequest> {
+    let partition = |(partition_index, nodes): (i32, &Vec<NodeId>)| {
+        let replicas = Some(nodes.iter().map(|node| node.0).collect());
+        ReassignablePartition { partition_index, replicas, ..Default::default() }
+    };
+    let partitions = (0..).zip(replicas).map(partition).collect();
+    let topics = vec![ReassignableTopic { name: topic.into(), partitions, ..Default::default() }];
+    let request = AlterPartitionReassignmentsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
+    vec![VersionedRequest::new(0, request), elect(PREFERRED_ELECTION, topic, replicas.len() as i32)]
 }
 
 fn elect(election_type: i8, topic: &str, partitions: i32) -> VersionedRequest {

@@ -6,12 +6,14 @@ mod carrier;
 mod committer;
 mod connections;
 mod consumer;
+mod errand;
 mod producer;
 mod routes;
 mod splitting;
 
 pub use admin::TopicSetup;
 pub use carrier::{Carrier, Surroundings};
+pub use errand::Errand;
 #[cfg(test)]
 pub use producer::{ACKS_ALL, produce_request};
 
@@ -41,6 +43,7 @@ pub fn record_clients(
             Topic::Keyed => &[Guarantee::Idempotent],
             // A replica that never had a deleted batch cannot recognise its duplicate.
             Topic::Trimmed => &[Guarantee::AllReplicas],
+            Topic::Staged => &[],
             Topic::Unclean => &[Guarantee::LeaderOnly],
         };
         for guarantee in guarantees {

@@ -1,6 +1,8 @@
 //! Chooses faults, and the moments at which they hurt most. Faults overlap, and each ends by itself.
 
-use super::checks::Moment;
+mod plots;
+
+use super::checks::{Moment, SharedLedger};
 use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Cut, Host};
 use super::scenario::ClusterScenario;
 use super::world::{World, index_of};
@@ -8,11 +10,13 @@ use crate::scenario::pick;
 use base::{Monotonic, NodeId, Random};
 use nvme_device::sim::{FaultPlan, PerMillion};
 use nvme_log::Durability;
+use plots::{Plot, Stage};
 use std::time::Duration;
 use transaction_model::{Checked, some_time};
 
 /// A fault waits so long for its moment. Then it hits any node.
 const AIMING_TIME_MAX: Duration = Duration::from_millis(1500);
+const WARM_UP: Duration = Duration::from_millis(500);
 const CLOCK_STEP_MAX_MS: u64 = 10_000;
 const DEVICE_STALL_MAX: Duration = Duration::from_secs(4);
 
@@ -72,8 +76,6 @@ pub struct Faults<'a> {
     /// The faults of this run, each as often as its weight. A run lacks some kinds, so the others meet more often.
     choices: Vec<(Fault, &'static str)>,
     pause_max: Duration,
-    /// The node that has lost its page cache since the cluster was last healthy.
-    lossy: Option<NodeId>,
     ends_at: Monotonic,
 }
 
@@ -82,22 +84,25 @@ impl<'a> Faults<'a> {
         let kinds = FAULTS.iter().filter(|(fault, ..)| *fault == Fault::OneWayCut || random.chance(2, 3));
         let choices = kinds.flat_map(|(fault, name, weight)| std::iter::repeat_n((*fault, *name), *weight)).collect();
         let pause_max = Duration::from_secs(pick(&mut random, &[2, 4, 6]));
-        Faults { scenario, random, choices, pause_max, lossy: None, ends_at: Monotonic::ZERO }
+        Faults { scenario, random, choices, pause_max, ends_at: Monotonic::ZERO }
     }
 
     /// Causes faults for this time, and runs until the last of them has ended.
-    pub fn run(mut self, world: &mut World, time: Duration) -> Checked<()> {
+    pub fn run(mut self, world: &mut World, ledger: &SharedLedger, time: Duration) -> Checked<()> {
         let end = world.time() + time;
+        world.run_for(WARM_UP)?;
+        self.play(Plot::ALL[self.scenario.seed as usize % Plot::ALL.len()], world, ledger)?;
         while world.time() < end {
             if self.random.chance(1, 2) {
                 world.run_for(some_time(&mut self.random, self.pause_max))?;
             }
-            let node = self.aim(world)?;
-            if world.is_healthy() {
-                self.lossy = None;
+            if self.random.chance(1, 8) {
+                let plot = pick(&mut self.random, &Plot::ALL);
+                self.play(plot, world, ledger)?;
             }
+            let node = self.aim(world)?;
             let (fault, name) = pick(&mut self.random, &self.choices);
-            if self.is_survivable(fault, node) {
+            if self.is_survivable(world, fault, node) {
                 world.observer.situations().count(name);
                 let lasts = self.some_duration();
                 self.cause(world, fault, node, lasts)?;
@@ -114,10 +119,7 @@ impl<'a> Faults<'a> {
             1 | 2 => return Ok(any),
             _ => world.observer.watch_for(pick(&mut self.random, &Moment::ALL)),
         }
-        let deadline = world.time() + AIMING_TIME_MAX;
-        while world.time() < deadline && world.observer.sighting().is_none() {
-            world.step(deadline)?;
-        }
+        world.step_until(AIMING_TIME_MAX, |world| world.observer.sighting().is_some())?;
         if self.random.chance(1, 2) {
             world.run_for(some_time(
                 &mut self.random,
@@ -127,17 +129,18 @@ impl<'a> Faults<'a> {
         Ok(world.observer.sighting().unwrap_or(any))
     }
 
-    /// With `cache`, a power cut loses data. The cluster survives that on fewer nodes than `min.insync.replicas`.
-    fn is_survivable(&self, fault: Fault, node: NodeId) -> bool {
+    fn is_survivable(&self, world: &World, fault: Fault, node: NodeId) -> bool {
         match fault {
             Fault::AllLosePower => self.scenario.store.durability == Durability::Flush,
-            Fault::PowerCut => !self.power_cut_loses_data(node) || self.lossy.is_none_or(|lossy| lossy == node),
+            Fault::PowerCut => world.survives_power_cut(node),
             _ => true,
         }
     }
 
-    fn power_cut_loses_data(&self, node: NodeId) -> bool {
-        self.scenario.store.durability == Durability::Cache && self.scenario.brokers.contains(&node)
+    /// Does nothing unless the cluster is healthy.
+    fn play(&mut self, plot: Plot, world: &mut World, ledger: &SharedLedger) -> Checked<()> {
+        Stage::new(world, ledger, &mut self.random)
+            .map_or(Ok(()), |stage| stage.play(plot, self.scenario.session_timeout))
     }
 
     fn some_duration(&mut self) -> Duration {
@@ -160,13 +163,7 @@ impl<'a> Faults<'a> {
                 machine.kill_data_plane(until, &mut world.fabric);
                 machine.kill_control_plane(until, &mut world.fabric);
             }
-            Fault::PowerCut => {
-                machine.lose_power(until, &mut world.fabric);
-                if self.power_cut_loses_data(node) {
-                    self.lossy = Some(node);
-                    world.observer.on_data_lost(node);
-                }
-            }
+            Fault::PowerCut => world.cut_power(node, until),
             Fault::AllKilled | Fault::AllLosePower => {
                 let each = if fault == Fault::AllKilled { Fault::NodeKilled } else { Fault::PowerCut };
                 for node in self.scenario.nodes() {
