@@ -112,7 +112,7 @@ metrics! {
     Partitions "partitions" "Partitions this core owns.",
     Leaders "leader_partitions" "Partitions this core leads.",
     UnderReplicated "under_replicated_partitions" "Partitions this core leads that have a replica which is not in sync.",
-    UnderMinIsr "under_min_isr_partitions" "Partitions this core leads with fewer replicas in sync than min.insync.replicas. They refuse acks=all.",
+    UnderMinIsr "under_min_isr_leader_partitions" "Partitions this core leads with fewer replicas in sync than min.insync.replicas. They refuse acks=all.",
     CutOffLeaders "cut_off_leader_partitions" "Partitions this core leads that refuse clients, because neither the controller nor an in-sync follower is in contact.",
     IsrShrinks "isr_shrinks_total" "Times that the controller removed lagging followers from an ISR at this leader's request.",
     IsrExpansions "isr_expansions_total" "Times that the controller added a follower to an ISR at this leader's request.",

@@ -6,8 +6,11 @@ use crate::consistency::{connections_per_ip, ensure_consistent};
 #[cfg(test)]
 use crate::kind::ConfigType;
 use crate::kind::{Mutability, Scope};
+use crate::node::cluster::ClusterSettings;
 use crate::topic_defaults::{inheriting_settings, topic_defaults};
 use crate::value::{IgnoredSetting, InvalidSetting, SettingTexts, Value};
+use crate::values_by_name::ValuesByName;
+use base::NodeId;
 use std::fmt;
 use std::sync::Arc;
 
@@ -144,17 +147,26 @@ impl BrokerSettings {
 
     /// The effective value of a broker setting. None if the name does not exist.
     pub fn value(&self, name: &str) -> Option<&Value> {
-        Catalog::get().position(Scope::Broker, name).map(|at| &self.inner.values[at])
+        self.by_name().value(name)
     }
 
     /// The effective value of a broker setting that is a list. Empty for other types.
     pub fn list(&self, name: &str) -> &[String] {
-        self.value(name).and_then(Value::as_list).unwrap_or_default()
+        self.by_name().list(name)
     }
 
     /// The effective value of a broker setting that is a text. None for null and for other types.
     pub fn text(&self, name: &str) -> Option<&str> {
-        self.value(name).and_then(Value::as_text)
+        self.by_name().text(name)
+    }
+
+    pub(crate) fn by_name(&self) -> ValuesByName<'_> {
+        ValuesByName(&self.inner.values)
+    }
+
+    /// The node's place in its cluster. Each call parses the settings.
+    pub fn cluster(&self) -> ClusterSettings {
+        ClusterSettings::read(NodeId(self.typed().node_id), self.by_name())
     }
 
     /// A number that is set for one listener only, under its prefix. None if it is not set.
@@ -386,15 +398,11 @@ broker_values! {
     broker_session_timeout_ms: i32 = "broker.session.timeout.ms",
     connections_max_idle_ms: i64 = "connections.max.idle.ms",
     controlled_shutdown_enable: bool = "controlled.shutdown.enable",
-    controller_quorum_append_linger_ms: i32 = "controller.quorum.append.linger.ms",
     controller_quorum_election_backoff_max_ms: i32 = "controller.quorum.election.backoff.max.ms",
     controller_quorum_election_timeout_ms: i32 = "controller.quorum.election.timeout.ms",
-    controller_quorum_fetch_max_bytes: i32 = "controller.quorum.fetch.max.bytes",
-    controller_quorum_fetch_snapshot_max_bytes: i32 = "controller.quorum.fetch.snapshot.max.bytes",
     controller_quorum_fetch_timeout_ms: i32 = "controller.quorum.fetch.timeout.ms",
     controller_quorum_request_timeout_ms: i32 = "controller.quorum.request.timeout.ms",
     controller_quorum_retry_backoff_ms: i32 = "controller.quorum.retry.backoff.ms",
-    controller_socket_timeout_ms: i32 = "controller.socket.timeout.ms",
     default_replication_factor: i32 = "default.replication.factor",
     delete_topic_enable: bool = "delete.topic.enable",
     fetch_max_bytes: i32 = "fetch.max.bytes",
@@ -402,7 +410,6 @@ broker_values! {
     group_max_session_timeout_ms: i32 = "group.max.session.timeout.ms",
     group_max_size: i32 = "group.max.size",
     group_min_session_timeout_ms: i32 = "group.min.session.timeout.ms",
-    initial_broker_registration_timeout_ms: i32 = "initial.broker.registration.timeout.ms",
     log_initial_task_delay_ms: i64 = "log.initial.task.delay.ms",
     log_retention_check_interval_ms: i64 = "log.retention.check.interval.ms",
     max_connection_creation_rate: i32 = "max.connection.creation.rate",
@@ -444,8 +451,6 @@ broker_values! {
     share_state_topic_num_partitions: i32 = "share.coordinator.state.topic.num.partitions",
     share_state_topic_replication_factor: i32 = "share.coordinator.state.topic.replication.factor",
     share_state_topic_segment_bytes: i32 = "share.coordinator.state.topic.segment.bytes",
-    socket_connection_setup_timeout_max_ms: i64 = "socket.connection.setup.timeout.max.ms",
-    socket_connection_setup_timeout_ms: i64 = "socket.connection.setup.timeout.ms",
     socket_listen_backlog_size: i32 = "socket.listen.backlog.size",
     socket_receive_buffer_bytes: i32 = "socket.receive.buffer.bytes",
     socket_request_max_bytes: i32 = "socket.request.max.bytes",

@@ -11,7 +11,8 @@ use crate::node::data_directory::{HostPaths, PathContents, data_directory, repor
 use crate::node::kafka_settings::{
     add_defaults, add_lone_defaults, broker_settings, item_named_in, kafka_texts, warn_of_missing_nodes,
 };
-use crate::node::listeners::{Listener, ListenerPorts, listeners};
+use crate::node::listener_list::Listener;
+use crate::node::listeners::{ListenerPorts, listeners};
 use crate::node::options::{DataOptions, NetworkOptions, NodeOptions, OwnSettings};
 use crate::node::ports::{PortSettings, read_ports};
 use base::{NodeId, Uuid};

@@ -30,6 +30,7 @@ mod status;
 mod topic;
 mod topic_defaults;
 mod value;
+mod values_by_name;
 
 pub use base::{Durability, TimestampType};
 pub use broker::{BrokerSettings, BrokerValues};
@@ -44,7 +45,7 @@ pub use kind::{ConfigSource, ConfigType, Importance, Mutability, Scope};
 pub use markdown::{pollux_settings_markdown, settings_markdown};
 pub use node::cluster::{ClusterSettings, ControllerListener, HostAndPort};
 pub use node::data_directory::{DEFAULT_DATA_DIRECTORY, HostPaths, PathContents};
-pub use node::listeners::{Listener, ListenerOnPort};
+pub use node::listener_list::{Listener, ListenerOnPort};
 pub use node::options::{Cores, DataOptions, IoEngine, NetworkOptions, NodeOptions, SyncMethod};
 pub use node::port_device::PortDeviceName;
 pub use node::ports::PortSettings;

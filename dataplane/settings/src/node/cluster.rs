@@ -1,9 +1,9 @@
 //! The place of a node in its cluster, as Kafka's settings describe it: its roles, the quorum, and the listeners on
 //! which nodes reach each other. `cluster_rules.rs` checks these settings.
 
-use crate::broker::BrokerSettings;
 use crate::check::host_and_port;
-use crate::node::listeners::{Listener, parse_list};
+use crate::node::listener_list::{Listener, parse_list};
+use crate::values_by_name::ValuesByName;
 use base::NodeId;
 use std::fmt;
 use std::net::IpAddr;
@@ -68,16 +68,16 @@ pub struct ClusterSettings {
     pub has_peers: bool,
 }
 
-impl BrokerSettings {
-    /// The node's place in its cluster. Each call parses the settings. Invalid listeners are left out.
-    pub fn cluster(&self) -> ClusterSettings {
-        let node = NodeId(self.typed().node_id);
-        let has_role = |role: &str| self.list(ROLES).iter().any(|given| given == role);
-        let voters: Vec<_> = self.list(VOTERS).iter().filter_map(|entry| parse_voter(entry)).collect();
-        let servers: Vec<_> = self.list(BOOTSTRAP_SERVERS).iter().filter_map(|text| HostAndPort::parse(text)).collect();
+impl ClusterSettings {
+    /// Leaves out invalid listeners.
+    pub(crate) fn read(node: NodeId, settings: ValuesByName<'_>) -> ClusterSettings {
+        let has_role = |role: &str| settings.list(ROLES).iter().any(|given| given == role);
+        let voters: Vec<_> = settings.list(VOTERS).iter().filter_map(|entry| parse_voter(entry)).collect();
+        let servers: Vec<_> =
+            settings.list(BOOTSTRAP_SERVERS).iter().filter_map(|text| HostAndPort::parse(text)).collect();
         let own = OwnListeners {
-            open: parse_list(self, "listeners", &mut Vec::new()),
-            advertised: parse_list(self, "advertised.listeners", &mut Vec::new()),
+            open: parse_list(settings, "listeners", &mut Vec::new()),
+            advertised: parse_list(settings, "advertised.listeners", &mut Vec::new()),
         };
         let has_peers = match servers.as_slice() {
             _ if !voters.is_empty() => voters.iter().any(|(id, _)| *id != node),
@@ -85,10 +85,11 @@ impl BrokerSettings {
             [only] => !has_role("controller") || !own.has_host(&only.host),
             _ => true,
         };
-        let names: Vec<_> = self.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect();
+        let names: Vec<_> = settings.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect();
         let as_voter = voters.iter().find(|(id, _)| *id == node).map(|(_, address)| address);
         let listener = |(at, name): (usize, &String)| own.for_controller(name, as_voter.filter(|_| at == 0));
-        let inter_broker = self.text("inter.broker.listener.name").or(self.text("security.inter.broker.protocol"));
+        let inter_broker =
+            settings.text("inter.broker.listener.name").or(settings.text("security.inter.broker.protocol"));
         ClusterSettings {
             is_broker: has_role("broker") || (!has_peers && own.open.iter().any(|listener| !listener.controller)),
             is_controller: has_role("controller") || !has_peers,
@@ -100,9 +101,7 @@ impl BrokerSettings {
             has_peers,
         }
     }
-}
 
-impl ClusterSettings {
     /// The address of a node in `controller.quorum.voters`.
     pub fn voter(&self, node: NodeId) -> Option<&HostAndPort> {
         self.voters.iter().find(|(id, _)| *id == node).map(|(_, address)| address)

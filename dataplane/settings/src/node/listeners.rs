@@ -1,32 +1,9 @@
 //! Kafka's listeners: the addresses that the node opens, the addresses that clients get, and their protocols.
 
 use crate::broker::BrokerSettings;
-use crate::check::host_and_port;
+use crate::node::listener_list::{Listener, ListenerOnPort, parse_list};
 use crate::node::ports::PortSettings;
 use std::net::{IpAddr, SocketAddr};
-
-/// One address and the name of its listener. Kafka writes the name in capitals.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Listener {
-    pub name: String,
-    /// Empty means all addresses of the machine. In the addresses for clients, it means the name of the machine.
-    pub host: String,
-    pub port: u16,
-    /// True if controller.listener.names contains the listener. It is for the quorum, and clients do not get its
-    /// address.
-    pub controller: bool,
-    /// None if the listener uses a socket of the kernel. The addresses for clients do not have this part.
-    pub on_port: Option<ListenerOnPort>,
-}
-
-/// Where a listener accepts clients without the kernel.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ListenerOnPort {
-    /// The index in `NodeConfig::ports`.
-    pub port_index: usize,
-    /// At least one. A wildcard is replaced by the addresses of the port.
-    pub addresses: Vec<SocketAddr>,
-}
 
 /// The setting `listener_ports`: which listener uses which port.
 pub(crate) struct ListenerPorts<'a> {
@@ -111,12 +88,12 @@ pub(crate) fn listeners(
     ports: &ListenerPorts,
 ) -> Result<(Vec<Listener>, Vec<Listener>), Vec<String>> {
     let mut errors = Vec::new();
-    let mut open = parse_list(broker, "listeners", &mut errors);
+    let mut open = parse_list(broker.by_name(), "listeners", &mut errors);
     let has_all = errors.is_empty();
     errors.extend(repetitions(&open));
     errors
         .extend(open.iter().filter_map(|listener| ensure_plaintext(broker, &listener.name, listener.controller).err()));
-    let mut advertised = parse_list(broker, "advertised.listeners", &mut errors);
+    let mut advertised = parse_list(broker.by_name(), "advertised.listeners", &mut errors);
     let is_derived = broker.list("advertised.listeners").is_empty();
     let has_all_advertised = advertised.len() == broker.list("advertised.listeners").len();
     // Without all listeners, an invalid one would count as missing.
@@ -151,31 +128,6 @@ pub(crate) fn listeners(
     }
     errors.dedup();
     if errors.is_empty() { Ok((open, advertised)) } else { Err(errors) }
-}
-
-/// Returns the valid entries of a setting, and adds an error for each other one.
-pub(crate) fn parse_list(broker: &BrokerSettings, setting: &str, errors: &mut Vec<String>) -> Vec<Listener> {
-    let controllers: Vec<String> =
-        broker.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect();
-    let parsed = broker.list(setting).iter().map(|text| parse_listener(setting, text, &controllers));
-    parsed.filter_map(|listener| listener.map_err(|error| errors.push(error)).ok()).collect()
-}
-
-fn parse_listener(setting: &str, text: &str, controllers: &[String]) -> Result<Listener, String> {
-    let malformed = || format!("{setting} has the invalid entry '{text}'; write NAME://HOST:PORT");
-    let (name, address) = text.split_once("://").ok_or_else(malformed)?;
-    let name = name.trim().to_uppercase();
-    let port_only = address.strip_prefix(':').and_then(|port| port.parse::<u16>().ok());
-    let (host, port) = match (port_only, host_and_port(address)) {
-        (Some(port), _) => (String::new(), port),
-        (None, (Some(host), Some(port))) => (host.to_owned(), port),
-        _ => return Err(malformed()),
-    };
-    if name.is_empty() {
-        return Err(malformed());
-    }
-    let controller = controllers.contains(&name);
-    Ok(Listener { name, host, port, controller, on_port: None })
 }
 
 /// An error for each listener that has the name or the port of an earlier one.
