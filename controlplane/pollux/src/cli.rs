@@ -1,6 +1,7 @@
 //! The arguments of the command line, and the configuration that they give a node.
 
-use crate::cluster::membership::{InitialController, ensure_knows_peers};
+use crate::cluster::initial_controller::InitialController;
+use crate::cluster::marks::ensure_knows_peers;
 use crate::directories::contents;
 use crate::namespace_tools::{CheckArgs, DumpArgs, ExportArgs, PartitionArgs, RepairArgs};
 use crate::node_ids::ensure_same_cluster;

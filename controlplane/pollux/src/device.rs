@@ -1,6 +1,6 @@
 //! Which device a node uses, and whether it may be formatted.
 
-use crate::cluster::local_nodes::ensure_no_local_cluster;
+use crate::cluster::marks::ensure_no_local_cluster;
 use crate::directories::{controlplane_path, member_path, namespace_path};
 use crate::start_error::StartError;
 use base::{DeviceName, FileError, NodeId};

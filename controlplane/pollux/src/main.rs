@@ -27,8 +27,9 @@ mod version;
 
 use clap::Parser;
 use cli::{Cli, Command, FormatArgs, ProcessArgs, StartArgs};
-use cluster::membership::{NewMember, join_if_new};
+use cluster::membership::NewMember;
 use directories::RunDirectory;
+use processes::join_if_new;
 use start_error::{StartError, system};
 use std::process::ExitCode;
 

@@ -1,7 +1,8 @@
 //! The subcommands `dataplane`, `controlplane` and `format`: they work out the options of a process, and run it.
 
 use crate::cli::{FormatArgs, ProcessArgs};
-use crate::cluster::membership::{NewMember, mark_as_member};
+use crate::cluster::marks::mark_as_member;
+use crate::cluster::membership::{NewMember, cluster_to_join};
 use crate::device;
 use crate::directories::{
     RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random, run_path,
@@ -85,6 +86,17 @@ pub fn format_member_metadata(config: &NodeConfig, member: NewMember) -> Result<
         mark_as_member(&environment.data)?;
     }
     Ok(daemon::format_cluster_member(&environment.controlplane_options(&ProcessArgs::default())?, &member.voters)?)
+}
+
+/// Formats the empty directory of a node with peers as that of an observer.
+pub fn join_if_new(config: &NodeConfig) -> Result<(), StartError> {
+    let join = || {
+        let Some(cluster_id) = cluster_to_join(config)? else { return Ok(()) };
+        tracing::info!(cluster = %cluster_id, "the data directory is new, so this node joins its cluster without a vote");
+        format_member_metadata(config, NewMember::of_cluster(cluster_id)?)
+    };
+    // Without a supervisor, the other process of the node may have been faster.
+    join().or_else(|error| if device::is_formatted(config)? { Ok(()) } else { Err(error) })
 }
 
 /// The options that a start would give the data plane. Creates no file.

@@ -62,7 +62,7 @@ fn left_out(api: ApiKey) -> Option<&'static str> {
         StreamsGroupHeartbeat | StreamsGroupDescribe | StreamsGroupTopologyDescriptionUpdate => {
             "there are no streams groups (KIP-1071) yet; Kafka Streams uses classic groups"
         }
-        AddRaftVoter | RemoveRaftVoter | UnregisterController => "a cluster has one node so far",
+        AddRaftVoter | RemoveRaftVoter | UnregisterController => "the voters are fixed when a cluster is formatted",
         _ => return None,
     })
 }

@@ -1,6 +1,5 @@
 //! Feeds an application, kills its instances inside their transactions, starts them again, and checks the output.
 
-use super::RunningApplication;
 use super::instance::Instance;
 use super::records::{Output, Values, count};
 use crate::cases::CaseContext;
@@ -37,6 +36,16 @@ pub(super) trait Application {
     fn feed(&mut self, steps: Range<u64>) -> Result<()>;
     /// What each output must hold after all input so far.
     fn expected(&self) -> Vec<Values>;
+}
+
+/// An application whose brokers fail between these calls. During a call, the first broker leads its input and output.
+pub(crate) trait RunningApplication {
+    /// Feeds the application until it has committed more output. Returns while it has input left.
+    fn work(&mut self) -> Result<()>;
+    /// Connects again, and reads the output from its start.
+    fn reconnect(&mut self) -> Result<()>;
+    /// Waits until the output is complete and right. Returns some counts.
+    fn finish(&mut self) -> Result<Value>;
 }
 
 pub(super) struct Campaign<A> {

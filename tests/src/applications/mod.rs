@@ -12,8 +12,8 @@ mod streams;
 
 use crate::Result;
 use crate::cases::{Case, CaseContext};
+use campaign::RunningApplication;
 pub(crate) use instance::JavaProgram;
-use serde_json::Value;
 
 /// The applications that also run through the faults of a cluster.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -22,16 +22,6 @@ pub enum ExactlyOnce {
     Copier,
     /// Kafka Streams with exactly_once_v2
     Streams,
-}
-
-/// An application whose brokers fail between these calls. During a call, the first broker leads its input and output.
-pub(crate) trait RunningApplication {
-    /// Feeds the application until it has committed more output. Returns while it has input left.
-    fn work(&mut self) -> Result<()>;
-    /// Connects again, and reads the output from its start.
-    fn reconnect(&mut self) -> Result<()>;
-    /// Waits until the output is complete and right. Returns some counts.
-    fn finish(&mut self) -> Result<Value>;
 }
 
 pub(crate) fn start(context: &CaseContext<'_>, which: ExactlyOnce) -> Result<Box<dyn RunningApplication>> {

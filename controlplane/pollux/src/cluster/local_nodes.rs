@@ -1,13 +1,14 @@
 //! The nodes of `pollux start --nodes`: their addresses, their settings and their directories.
 
+use super::marks::{other_count, store_count, stored_count};
 use super::membership::NewMember;
 use crate::cli::NodeArgs;
 use crate::directories::{contents, controlplane_path, local_cluster_path, random};
 use crate::processes::format_member_metadata;
 use crate::start_error::{StartError, system};
-use base::{FileError, Uuid};
+use base::Uuid;
 use settings::{Cores, HostAndPort, NodeConfig, PathContents};
-use std::io::{self, Write};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use tokio::net::TcpSocket;
@@ -80,35 +81,8 @@ impl LocalNodes {
         }
         let cluster_id = cluster_id.unwrap_or(Uuid::random(&mut random()?));
         new.iter().try_for_each(|config| format_member_metadata(config, NewMember::of_cluster(cluster_id)?))?;
-        let path = local_cluster_path(data);
-        let write = || {
-            let mut file = tempfile::NamedTempFile::new_in(data)?;
-            writeln!(file, "{count}")?;
-            file.as_file().sync_all()?;
-            file.persist(&path)?;
-            std::fs::File::open(data)?.sync_all()
-        };
-        Ok(write().map_err(FileError::on("writing", &path))?)
+        store_count(data, &count)
     }
-}
-
-/// Refuses to run one node in the directory of several. It would look as if their topics were lost.
-pub fn ensure_no_local_cluster(data: &Path) -> Result<(), StartError> {
-    stored_count(data)?.map_or(Ok(()), |stored| Err(other_count(data, &stored)))
-}
-
-fn stored_count(data: &Path) -> Result<Option<String>, FileError> {
-    let path = local_cluster_path(data);
-    let text = path.is_file().then(|| std::fs::read_to_string(&path)).transpose();
-    Ok(text.map_err(FileError::on("reading", &path))?.map(|text| text.trim().to_owned()))
-}
-
-fn other_count(data: &Path, stored: &str) -> StartError {
-    StartError::Invalid(format!(
-        "{} was formatted for another number of nodes; start it with --nodes {stored}, or name another directory with \
-         --data",
-        data.display()
-    ))
 }
 
 /// Refuses settings that can hold for only one of the nodes.

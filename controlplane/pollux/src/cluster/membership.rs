@@ -3,45 +3,17 @@
 //! A voter that has lost its files has forgotten its votes and the records that it acknowledged. So only an explicit
 //! step creates a voter. A start on an empty directory at most creates an observer, with a new directory id.
 
+use super::initial_controller::InitialController;
 use crate::cli::FormatArgs;
 use crate::device;
-use crate::directories::{controlplane_path, create, member_path, random};
+use crate::directories::{controlplane_path, random};
 use crate::node_ids::NodeIds;
-use crate::processes::format_member_metadata;
 use crate::start_error::StartError;
-use base::{FileError, NodeId, Uuid};
+use base::{NodeId, Uuid};
 use daemon::InitialVoter;
-use settings::{HostAndPort, NodeConfig};
-use std::fs::File;
-use std::path::Path;
-use std::str::FromStr;
+use settings::NodeConfig;
 
 const MANUAL: &str = "controlplane/pollux/docs/cluster.md";
-
-/// An entry of `--initial-controllers`.
-#[derive(Clone, Debug)]
-pub struct InitialController {
-    node: NodeId,
-    address: HostAndPort,
-    directory_id: Uuid,
-}
-
-impl FromStr for InitialController {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<InitialController, &'static str> {
-        let parse = || {
-            let (node, rest) = text.trim().split_once('@')?;
-            let (address, directory_id) = rest.rsplit_once(':')?;
-            Some(InitialController {
-                node: NodeId(node.parse().ok().filter(|id| *id >= 0)?),
-                address: HostAndPort::parse(address).filter(|address| address.port != 0)?,
-                directory_id: directory_id.parse().ok().filter(|id| *id != Uuid::ZERO)?,
-            })
-        };
-        parse().ok_or("write ID@HOST:PORT:DIRECTORY-ID; `pollux random-uuid` prints a new directory id")
-    }
-}
 
 /// What a member is formatted with.
 pub struct NewMember {
@@ -123,31 +95,6 @@ fn ensure_voters_fit(args: &FormatArgs, config: &NodeConfig) -> Result<(), Strin
     Ok(())
 }
 
-/// Notes that the directory is for a node with peers. This is durable before the directory is formatted.
-pub fn mark_as_member(data: &Path) -> Result<(), StartError> {
-    let folder = controlplane_path(data);
-    create(&folder)?;
-    let path = member_path(data);
-    let write = || {
-        File::create(&path)?.sync_all()?;
-        File::open(&folder)?.sync_all()?;
-        File::open(data)?.sync_all()
-    };
-    Ok(write().map_err(FileError::on("writing", &path))?)
-}
-
-/// Refuses to run a member without its peers. It would elect itself, and write a second history of its cluster.
-pub fn ensure_knows_peers(config: &NodeConfig) -> Result<(), StartError> {
-    if member_path(&config.data.directory).exists() && !config.broker.cluster().has_peers {
-        return Err(StartError::Invalid(format!(
-            "{} belongs to a cluster of several nodes, but the settings name no other node; set \
-             controller.quorum.voters or controller.quorum.bootstrap.servers as when it was formatted",
-            config.data.directory.display()
-        )));
-    }
-    Ok(())
-}
-
 /// The cluster that a start would join as a new observer. `None` if the node is formatted or has no peers.
 pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<Uuid>, StartError> {
     let cluster = config.broker.cluster();
@@ -167,15 +114,4 @@ pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<Uuid>, StartError> 
         return Ok(config.node.cluster_id);
     };
     Err(StartError::Invalid(format!("{} is not formatted, {reason}; see {MANUAL}", data.display())))
-}
-
-/// Formats the empty directory of a node with peers as that of an observer.
-pub fn join_if_new(config: &NodeConfig) -> Result<(), StartError> {
-    let join = || {
-        let Some(cluster_id) = cluster_to_join(config)? else { return Ok(()) };
-        tracing::info!(cluster = %cluster_id, "the data directory is new, so this node joins its cluster without a vote");
-        format_member_metadata(config, NewMember::of_cluster(cluster_id)?)
-    };
-    // Without a supervisor, the other process of the node may have been faster.
-    join().or_else(|error| if device::is_formatted(config)? { Ok(()) } else { Err(error) })
 }

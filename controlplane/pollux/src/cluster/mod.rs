@@ -1,5 +1,7 @@
 //! Formats and starts the nodes of a cluster.
 
+pub mod initial_controller;
 pub mod launcher;
-pub mod local_nodes;
+mod local_nodes;
+pub mod marks;
 pub mod membership;

@@ -1,0 +1,66 @@
+//! The files that say for which kind of cluster a directory was formatted, and the starts that they refuse.
+
+use crate::directories::{controlplane_path, create, local_cluster_path, member_path};
+use crate::start_error::StartError;
+use base::FileError;
+use settings::NodeConfig;
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+
+/// Notes that the directory is for a node with peers. This is durable before the directory is formatted.
+pub fn mark_as_member(data: &Path) -> Result<(), StartError> {
+    let folder = controlplane_path(data);
+    create(&folder)?;
+    let path = member_path(data);
+    let write = || {
+        File::create(&path)?.sync_all()?;
+        File::open(&folder)?.sync_all()?;
+        File::open(data)?.sync_all()
+    };
+    Ok(write().map_err(FileError::on("writing", &path))?)
+}
+
+/// Refuses to run a member without its peers. It would elect itself, and write a second history of its cluster.
+pub fn ensure_knows_peers(config: &NodeConfig) -> Result<(), StartError> {
+    if member_path(&config.data.directory).exists() && !config.broker.cluster().has_peers {
+        return Err(StartError::Invalid(format!(
+            "{} belongs to a cluster of several nodes, but the settings name no other node; set \
+             controller.quorum.voters or controller.quorum.bootstrap.servers as when it was formatted",
+            config.data.directory.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Refuses to run one node in the directory of several. It would look as if their topics were lost.
+pub fn ensure_no_local_cluster(data: &Path) -> Result<(), StartError> {
+    stored_count(data)?.map_or(Ok(()), |stored| Err(other_count(data, &stored)))
+}
+
+/// The number of nodes, if this is the directory of `start --nodes`.
+pub fn stored_count(data: &Path) -> Result<Option<String>, FileError> {
+    let path = local_cluster_path(data);
+    let text = path.is_file().then(|| std::fs::read_to_string(&path)).transpose();
+    Ok(text.map_err(FileError::on("reading", &path))?.map(|text| text.trim().to_owned()))
+}
+
+pub fn other_count(data: &Path, stored: &str) -> StartError {
+    StartError::Invalid(format!(
+        "{} was formatted for another number of nodes; start it with --nodes {stored}, or name another directory with \
+         --data",
+        data.display()
+    ))
+}
+
+pub fn store_count(data: &Path, count: &str) -> Result<(), StartError> {
+    let path = local_cluster_path(data);
+    let write = || {
+        let mut file = tempfile::NamedTempFile::new_in(data)?;
+        writeln!(file, "{count}")?;
+        file.as_file().sync_all()?;
+        file.persist(&path)?;
+        File::open(data)?.sync_all()
+    };
+    Ok(write().map_err(FileError::on("writing", &path))?)
+}
