@@ -85,6 +85,10 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
         Campaign::Failover { .. } | Campaign::Throughput { .. } => options.jvm_options = jvm::kafka_options(),
         _ => options.settings.extend(SHORT_TIMEOUTS.map(str::to_owned)),
     }
+    if let Campaign::Failover { .. } = arguments.campaign {
+        // Kafka's default. The short interval of the tests would keep a broker with many partitions busy.
+        options.settings.push("log.retention.check.interval.ms=300000".to_owned());
+    }
     if let Campaign::Throughput { flush: false, .. } = arguments.campaign {
         options.settings.push("durability=cache".to_owned());
     }

@@ -246,3 +246,23 @@ fn answer(question: &BrokerQuestion, codes: &ErrorCodes) -> CoordinatorEvent {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_broker_is_given_up_after_the_request_timeout() {
+        let settings = settings::NodeConfig::laptop(&["request.timeout.ms=700".to_owned()]).unwrap().broker;
+        let OtherBrokers { markers, verifications, .. } = OtherBrokers::new(NodeId(1), &settings);
+        let after = |millis| base::Now::default().monotonic + Duration::from_millis(millis);
+        for Channel { mut peers, .. } in [markers, verifications] {
+            let mut sockets = Sockets::default();
+            let request = WriteTxnMarkersRequest::default().into();
+            let call = BrokerCall { to: NodeId(2), questions: Vec::new(), request };
+            peers.send(PeerAddress { host: "silent".into(), port: 1 }, call, after(0));
+            let given_up = [0, 699, 700].map(|millis| peers.advance(&mut sockets, after(millis)).len());
+            assert_eq!(given_up, [0, 0, 1]);
+        }
+    }
+}
