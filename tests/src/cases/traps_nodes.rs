@@ -143,6 +143,7 @@ fn advertised_wildcard(context: &mut CaseContext<'_>) -> Result<Value> {
             node.stop()?;
             Ok(json!("started"))
         }
+        Err(fault) if super::case::skipped(&fault).is_some() => Err(fault),
         // The process must end by itself (Kafka's does so at the format). A process that hangs is another result.
         Err(fault) => {
             let fault = fault.to_string();
