@@ -1,11 +1,14 @@
 //! Three nodes that are formatted as the manual says, through the loss of one of them.
 
-use super::{CLUSTER_ID, assert_succeeds, create_topic, flags, partition, values, write};
+use super::{CLUSTER_ID, TOPIC, assert_succeeds, create_topic, flags, partition, values, write};
 use crate::common::{Running, is_alive, signal, until};
+use perf::client::Connection;
 use perf::nodes::free_ports;
 use rustix::process::Signal;
 use std::path::PathBuf;
 use std::process::Command;
+use wire::messages::AlterPartitionReassignmentsRequest;
+use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 
 /// Clients use PLAINTEXT. Its advertised port is closed, so replication works only over the listener for brokers.
 const SHARED: &str = "inter.broker.listener.name=BROKERS default.replication.factor=3 min.insync.replicas=2 cores=1 \
@@ -62,6 +65,18 @@ fn kill(node: Running) {
     until("the end of a node", || (!children.into_iter().any(is_alive)).then_some(()));
 }
 
+/// Gives the partition these replicas, and waits until they are in sync.
+fn reassign(node: &mut Connection, replicas: &[i32]) {
+    let partitions = vec![ReassignablePartition { replicas: Some(replicas.to_vec()), ..Default::default() }];
+    let topics = vec![ReassignableTopic { name: TOPIC.into(), partitions, ..Default::default() }];
+    let response = node.call(0, &AlterPartitionReassignmentsRequest { topics, ..Default::default() }).unwrap();
+    assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    until("the end of a reassignment", || {
+        let now = partition(node);
+        (now.replica_nodes == replicas && now.isr_nodes.len() == replicas.len()).then_some(())
+    });
+}
+
 #[test]
 fn records_outlive_their_leader_and_its_disk() {
     let folder = tempfile::tempdir().unwrap();
@@ -76,11 +91,16 @@ fn records_outlive_their_leader_and_its_disk() {
     kill(nodes.remove(leader));
     let successor = write(&mut clients, b"b");
     assert_eq!(values(successor), [b"a", b"b"]);
-    assert_eq!(partition(successor).isr_nodes.len(), 2);
+    let survivors = partition(successor).isr_nodes;
+    assert_eq!(survivors.len(), 2);
 
+    // The runbook's steps for a lost disk. Without a format, the node gets no vote.
+    reassign(successor, &survivors);
     std::fs::remove_dir_all(&voters[leader].data).unwrap();
     let wiped = voters[leader].start().ready();
-    until("the empty replica to catch up", || (partition(successor).isr_nodes.len() == 3).then_some(()));
+    reassign(successor, &[1, 2, 3]);
+    reassign(successor, &[leader as i32 + 1]);
+    assert_eq!(values(write(&mut [wiped.client()], b"c")), [b"a", b"b", b"c"]);
     let quorum = super::describe_quorum(&mut wiped.client());
     assert_eq!(quorum.observers.iter().map(|one| one.replica_id).collect::<Vec<_>>(), [leader as i32 + 1]);
     nodes.into_iter().chain([wiped]).for_each(kill);
