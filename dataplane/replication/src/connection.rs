@@ -4,7 +4,7 @@ use crate::addresses::{Addresses, HostLookup};
 use crate::options::Options;
 use crate::response_buffer::{FrameError, ResponseBuffer};
 use crate::setback::Trouble;
-use crate::turn::Turn;
+use crate::turn::FollowerTurn;
 use base::{Monotonic, NodeId};
 use bytes::{Bytes, BytesMut};
 use net::{Close, CloseReason, StreamId, Streams};
@@ -107,7 +107,7 @@ impl Connection {
     }
 
     /// Connects if that is needed and due. Returns whether `send` may follow.
-    pub(crate) fn open(&mut self, turn: &mut Turn<'_, impl Streams>) -> Result<bool, ConnectionError> {
+    pub(crate) fn open(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> Result<bool, ConnectionError> {
         if matches!(self.state, State::Closed { retry_at } if retry_at <= turn.now.monotonic) {
             let broker = turn.view.broker(self.leader).ok_or(ConnectionError::Unregistered(self.leader))?;
             let wanted = &self.options.listener;
@@ -144,7 +144,7 @@ impl Connection {
     /// Sends a request that the leader may hold back for `wait`.
     pub(crate) fn send(
         &mut self,
-        turn: &mut Turn<'_, impl Streams>,
+        turn: &mut FollowerTurn<'_, impl Streams>,
         version: i16,
         body: &impl Request,
         wait: Duration,

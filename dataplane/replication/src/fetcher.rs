@@ -4,7 +4,7 @@ use crate::connection::{Connection, ConnectionError};
 use crate::followed_partitions::{Applied, FollowedPartitions};
 use crate::options::Options;
 use crate::requests::{LIST_OFFSETS_VERSION, fetch_request, fetch_version};
-use crate::turn::{Budget, Turn};
+use crate::turn::{Budget, FollowerTurn};
 use base::counters::Counter;
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, TopicId};
 use net::Streams;
@@ -67,7 +67,12 @@ impl Answers {
     }
 
     /// Returns whether all answers are applied.
-    fn apply<S>(&mut self, turn: &mut Turn<'_, S>, partitions: &mut FollowedPartitions, budget: &mut Budget) -> bool {
+    fn apply<S>(
+        &mut self,
+        turn: &mut FollowerTurn<'_, S>,
+        partitions: &mut FollowedPartitions,
+        budget: &mut Budget,
+    ) -> bool {
         let now = turn.now.monotonic;
         while !budget.is_spent() && self.continues_at() <= now {
             let Some((id, answer)) = self.first() else { return true };
@@ -155,7 +160,7 @@ impl Fetcher {
     }
 
     /// Appends what the leader has sent. Called before the turn's journal commit is submitted.
-    pub(crate) fn apply_response(&mut self, turn: &mut Turn<'_, impl Streams>, budget: &mut Budget) {
+    pub(crate) fn apply_response(&mut self, turn: &mut FollowerTurn<'_, impl Streams>, budget: &mut Budget) {
         if let Err(error) = self.take_response(turn) {
             self.fail(turn, &error);
         }
@@ -166,7 +171,7 @@ impl Fetcher {
         }
     }
 
-    fn take_response(&mut self, turn: &mut Turn<'_, impl Streams>) -> Result<(), ConnectionError> {
+    fn take_response(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> Result<(), ConnectionError> {
         match &mut self.round {
             Round::Fetching { gives_up_at, .. } => {
                 if let Some(response) = self.connection.take_response()? {
@@ -206,7 +211,7 @@ impl Fetcher {
     }
 
     /// Sends the next request if the logs are durable. Called after the turn has taken the device's completions.
-    pub(crate) fn send_request(&mut self, turn: &mut Turn<'_, impl Streams>, budget: &mut Budget) {
+    pub(crate) fn send_request(&mut self, turn: &mut FollowerTurn<'_, impl Streams>, budget: &mut Budget) {
         if !matches!(self.round, Round::Settling) {
             return;
         }
@@ -218,7 +223,7 @@ impl Fetcher {
         }
     }
 
-    fn connect_and_send(&mut self, turn: &mut Turn<'_, impl Streams>) -> Result<(), ConnectionError> {
+    fn connect_and_send(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> Result<(), ConnectionError> {
         if !self.connection.open(turn)? {
             return Ok(());
         }
@@ -248,7 +253,7 @@ impl Fetcher {
         self.options.wait_max.min(until_retry).min(in_burst)
     }
 
-    fn fail(&mut self, turn: &mut Turn<'_, impl Streams>, error: &ConnectionError) {
+    fn fail(&mut self, turn: &mut FollowerTurn<'_, impl Streams>, error: &ConnectionError) {
         self.disconnect(turn.net);
         self.connection.fail(turn.now.monotonic, turn.net, error);
     }

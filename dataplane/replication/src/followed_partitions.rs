@@ -7,7 +7,7 @@ use crate::fetch_session::FetchSession;
 use crate::options::Options;
 use crate::requests::{LogBound, list_offsets_request};
 use crate::setback::{Setback, Trouble};
-use crate::turn::{Budget, Turn};
+use crate::turn::{Budget, FollowerTurn};
 use base::counters::{CoreCounters, Counter};
 use base::{IdMap, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, RepeatedEvents};
 use bytes::Buf;
@@ -119,7 +119,7 @@ impl FollowedPartitions {
     }
 
     /// Ends the pauses that are over, and gives the session the positions that have become durable.
-    pub(crate) fn settle<S>(&mut self, turn: &mut Turn<'_, S>, budget: &mut Budget) {
+    pub(crate) fn settle<S>(&mut self, turn: &mut FollowerTurn<'_, S>, budget: &mut Budget) {
         while self.next_retry().is_some_and(|at| at <= turn.now.monotonic)
             && let Some((_, id)) = self.paused.pop_first()
         {
@@ -145,7 +145,7 @@ impl FollowedPartitions {
     }
 
     /// Returns false if the partition is not durable yet.
-    fn settle_one<S>(&mut self, turn: &mut Turn<'_, S>, id: PartitionId) -> bool {
+    fn settle_one<S>(&mut self, turn: &mut FollowerTurn<'_, S>, id: PartitionId) -> bool {
         let followed = self.all.get_mut(&id).filter(|followed| followed.paused_until.is_none());
         let Some(followed) = followed.filter(|_| !self.out_of_range.contains_key(&id)) else { return true };
         match followed.log.settle(turn.now, turn.store) {
@@ -159,7 +159,7 @@ impl FollowedPartitions {
     /// Applies what a Fetch response says about a partition. The appended batches are taken out of `answer`.
     pub(crate) fn apply<S>(
         &mut self,
-        turn: &mut Turn<'_, S>,
+        turn: &mut FollowerTurn<'_, S>,
         id: PartitionId,
         answer: &mut PartitionData,
         budget: &mut Budget,
@@ -200,7 +200,7 @@ impl FollowedPartitions {
         Applied::All
     }
 
-    fn on_cut<S>(&mut self, turn: &mut Turn<'_, S>, id: PartitionId, cut: Result<Cut, FollowError>) {
+    fn on_cut<S>(&mut self, turn: &mut FollowerTurn<'_, S>, id: PartitionId, cut: Result<Cut, FollowError>) {
         match cut {
             Ok(cut) => {
                 report_cut(turn.counters, self.leader, &self.all[&id].log, cut);
@@ -247,7 +247,7 @@ impl FollowedPartitions {
 
     pub(crate) fn on_offsets<S>(
         &mut self,
-        turn: &mut Turn<'_, S>,
+        turn: &mut FollowerTurn<'_, S>,
         asked: &[PartitionId],
         response: &ListOffsetsResponse,
     ) {
@@ -276,7 +276,7 @@ impl FollowedPartitions {
 }
 
 fn append<S>(
-    turn: &mut Turn<'_, S>,
+    turn: &mut FollowerTurn<'_, S>,
     log: &mut FollowedLog,
     answer: &mut PartitionData,
     budget: &mut Budget,

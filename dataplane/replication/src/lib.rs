@@ -24,4 +24,4 @@ mod turn;
 
 pub use addresses::HostLookup;
 pub use replication::Replication;
-pub use turn::Turn;
+pub use turn::FollowerTurn;

@@ -3,7 +3,7 @@
 use crate::addresses::HostLookup;
 use crate::fetcher::Fetcher;
 use crate::options::Options;
-use crate::turn::{Budget, Turn};
+use crate::turn::{Budget, FollowerTurn};
 use base::counters::{CoreCounters, Counter};
 use base::{Monotonic, NodeId};
 use net::{StreamEvent, Streams};
@@ -66,7 +66,7 @@ impl Replication {
     }
 
     /// Appends what the leaders have sent. Returns the work done.
-    pub fn apply_responses(&mut self, turn: &mut Turn<'_, impl Streams>) -> usize {
+    pub fn apply_responses(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> usize {
         let mut budget = Budget::new();
         self.fetchers.iter_mut().for_each(|fetcher| fetcher.apply_response(turn, &mut budget));
         if budget.is_spent() {
@@ -77,7 +77,7 @@ impl Replication {
     }
 
     /// Queues a request for each leader whose last answers are durable. Returns the work done.
-    pub fn send_requests(&mut self, turn: &mut Turn<'_, impl Streams>) -> usize {
+    pub fn send_requests(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> usize {
         let mut budget = Budget::new();
         self.fetchers.iter_mut().for_each(|fetcher| fetcher.send_request(turn, &mut budget));
         self.has_left_over = budget.is_spent();

@@ -5,7 +5,7 @@ use base::counters::CoreCounters;
 use nvme_log::Store;
 use view::View;
 
-pub struct Turn<'a, S> {
+pub struct FollowerTurn<'a, S> {
     pub now: Now,
     pub net: &'a mut S,
     pub store: &'a mut Store,

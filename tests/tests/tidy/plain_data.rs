@@ -134,6 +134,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "AnswerParts",
             "ClientBatch",
             "EntryToWait",
+            "FetchPosition",
             "FetchToWait",
             "FetchWaiter",
             "LeaderMetrics",

@@ -9,7 +9,7 @@ use net::{StreamEvent, Streams};
 use nvme_log::Store;
 use offload::Offload;
 use partition::Partitions;
-use replication::{HostLookup, Replication, Turn};
+use replication::{FollowerTurn, HostLookup, Replication};
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use view::View;
@@ -58,7 +58,7 @@ impl Following {
             self.replication.get_or_insert_with(new).on_change(core.now.monotonic, &mut core.net, change);
         }
         let Some(replication) = &mut self.replication else { return 0 };
-        let turn = &mut Turn { now: core.now, net: &mut core.net, store, view, counters: &core.counters };
+        let turn = &mut FollowerTurn { now: core.now, net: &mut core.net, store, view, counters: &core.counters };
         let count = match step {
             FollowStep::Append => replication.apply_responses(turn),
             FollowStep::Fetch => replication.send_requests(turn),
