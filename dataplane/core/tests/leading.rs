@@ -161,6 +161,21 @@ fn log_end(client: &mut Client) -> usize {
         as usize
 }
 
+/// Opens connections, each with 64 requests that wait for the follower.
+fn waiting_producers(leader: &mut Leader, connections: usize) -> Vec<Client> {
+    let bytes = pipelined(64, 20);
+    let connect = |count| {
+        let mut client = Client::connect(&leader.dataplane);
+        client.socket.write_all(&bytes).unwrap();
+        // The listener's queue has room for only so many new connections.
+        if count % 40 == 0 || count == connections {
+            wait_until("all requests wait", || log_end(&mut leader.client) == count * 64);
+        }
+        client
+    };
+    (1..=connections).map(connect).collect()
+}
+
 #[test]
 fn a_follower_gets_records_and_then_the_high_watermark_of_the_partitions_that_change() {
     let mut leader = Leader::start(300, &BOTH, &["cores=2"]);
@@ -240,21 +255,16 @@ fn a_leader_that_is_cut_off_serves_no_metadata_until_its_follower_is_back() {
 /// exceed the receive memory. The follower connects only then.
 #[test]
 fn waiting_producers_leave_the_receive_memory_to_the_follower() {
-    const CONNECTIONS: usize = 20;
+    const CONNECTIONS: usize = 100;
     let mut leader = Leader::start(1, &BOTH, &["cores=1", "receive_budget=\"4MiB\""]);
-    let bytes = [pipelined(64, 10), pipelined(1, 250_000)].concat();
-    std::thread::scope(|scope| {
-        for _ in 0..CONNECTIONS {
-            let mut client = Client::connect(&leader.dataplane);
-            let bytes = &bytes;
-            scope.spawn(move || {
-                client.socket.write_all(bytes).unwrap();
-                assert_acknowledged(&mut client, 65);
-            });
-        }
-        wait_until("all small requests wait", || log_end(&mut leader.client) == CONNECTIONS * 64);
-        Follower::connect(&leader).copy_until(CONNECTIONS * 65);
-    });
+    let mut clients = waiting_producers(&mut leader, CONNECTIONS);
+    let large = pipelined(1, 50_000);
+    for client in &mut clients {
+        client.socket.write_all(&large).unwrap();
+        assert_eq!(log_end(&mut leader.client), CONNECTIONS * 64);
+    }
+    Follower::connect(&leader).copy_until(CONNECTIONS * 65);
+    clients.iter_mut().for_each(|client| assert_acknowledged(client, 65));
     leader.stop();
 }
 
@@ -265,17 +275,7 @@ fn a_hundred_thousand_waiting_requests_are_all_answered() {
     rustix::process::setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).unwrap();
     // The requests have three times the bytes of the receive memory.
     let mut leader = Leader::start(1, &BOTH, &["cores=1", "receive_budget=\"4MiB\""]);
-    let bytes = pipelined(64, 20);
-    let mut clients = Vec::new();
-    for count in 1..=CONNECTIONS {
-        let mut client = Client::connect(&leader.dataplane);
-        client.socket.write_all(&bytes).unwrap();
-        clients.push(client);
-        // The listener's queue has room for only so many new connections.
-        if count % 40 == 0 || count == CONNECTIONS {
-            wait_until("all requests wait", || log_end(&mut leader.client) == count * 64);
-        }
-    }
+    let mut clients = waiting_producers(&mut leader, CONNECTIONS);
     Follower::connect(&leader).copy_until(CONNECTIONS * 64);
     clients.iter_mut().for_each(|client| assert_acknowledged(client, 64));
     leader.stop();
