@@ -42,7 +42,9 @@ pub fn completed(
         return None;
     }
     let in_sync = |nodes: &[NodeId]| nodes.iter().all(|node| new_isr.contains(node));
-    let done = in_sync(adding) && (adding.len() >= removing.len() || in_sync(&new_replicas));
+    // A second reassignment may remove a replica that the first one adds. That replica is never in the final ISR.
+    let adding = without(adding, removing);
+    let done = in_sync(&adding) && (adding.len() >= removing.len() || in_sync(&new_replicas));
     done.then_some((new_replicas, new_isr))
 }
 
@@ -71,6 +73,13 @@ mod tests {
 
     fn n(ids: &[i32]) -> Vec<NodeId> {
         ids.iter().map(|id| NodeId(*id)).collect()
+    }
+
+    #[test]
+    fn a_reassignment_ends_that_removes_what_an_earlier_one_adds() {
+        let done = |isr: &[i32]| completed(&n(&[3]), &n(&[3]), &n(&[0, 1, 2, 3]), &n(isr));
+        assert_eq!(done(&[0, 1, 3]), None);
+        assert_eq!(done(&[0, 1, 2, 3]), Some((n(&[0, 1, 2]), n(&[0, 1, 2]))));
     }
 
     #[test]
