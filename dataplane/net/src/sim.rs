@@ -101,6 +101,7 @@ struct NetworkState {
     waiting: BTreeMap<Address, Vec<VecDeque<SlotToken>>>,
     /// Connections that a node has opened, until the test takes their other ends.
     dialed: VecDeque<(SocketAddr, SlotToken)>,
+    has_node_acted: bool,
     /// Whether a connection can leave the core that has accepted it.
     movable: bool,
     next_port: u16,
@@ -115,6 +116,7 @@ impl NetworkState {
     fn close_at_node(&mut self, id: SlotToken) {
         if let Some(connection) = self.connections.get_mut(id) {
             connection.close_at_node();
+            self.has_node_acted = true;
             self.sweep(id);
         }
     }
@@ -150,8 +152,15 @@ impl SimNetwork {
     pub fn new(random: Random, faults: SimFaults) -> SimNetwork {
         let injector = FaultInjector { random, faults };
         let (connections, waiting) = (Slots::default(), BTreeMap::new());
-        let net =
-            NetworkState { injector, connections, waiting, dialed: VecDeque::new(), movable: true, next_port: 40_000 };
+        let net = NetworkState {
+            injector,
+            connections,
+            waiting,
+            dialed: VecDeque::new(),
+            has_node_acted: false,
+            movable: true,
+            next_port: 40_000,
+        };
         SimNetwork(Rc::new(RefCell::new(net)))
     }
 
@@ -179,6 +188,11 @@ impl SimNetwork {
     pub fn take_dialed(&self) -> Option<(SocketAddr, SimPeer)> {
         let (address, id) = self.0.borrow_mut().dialed.pop_front()?;
         Some((address, SimPeer { network: self.clone(), id }))
+    }
+
+    /// Returns whether a node may have sent bytes or ended a connection since the last call.
+    pub fn take_node_activity(&self) -> bool {
+        std::mem::take(&mut self.0.borrow_mut().has_node_acted)
     }
 
     /// Kills the processes of all nodes. Their listeners end, and the kernel closes their connections, also those on
@@ -294,6 +308,7 @@ impl SimSocket {
         let breaks = net.injector.happens(net.injector.faults.reset);
         let connection = net.connections.get_mut(self.id).expect("a connection stays while its node does");
         connection.broken |= breaks;
+        net.has_node_acted |= breaks;
         if connection.broken { Err(io::ErrorKind::ConnectionReset.into()) } else { act(connection, &mut net.injector) }
     }
 }
@@ -312,6 +327,7 @@ impl Socket for SimSocket {
     }
 
     fn send(&self, queue: &SendQueue) -> io::Result<usize> {
+        self.network.0.borrow_mut().has_node_acted = true;
         self.call(|connection, injector| {
             assert!(!connection.node_finished, "nothing is sent after the end");
             if connection.peer_gone {
@@ -337,7 +353,9 @@ impl Socket for SimSocket {
     }
 
     fn finish_sending(&mut self) {
-        self.network.0.borrow_mut().connection(self.id).node_finished = true;
+        let net = &mut *self.network.0.borrow_mut();
+        net.connection(self.id).node_finished = true;
+        net.has_node_acted = true;
     }
 
     fn is_movable(&self) -> bool {
@@ -359,8 +377,8 @@ pub type SimStreams = Net<SimHost>;
 pub struct SimHost {
     network: SimNetwork,
     listeners: BTreeMap<ListenerId, SimListener>,
-    /// The connections of this core's streams.
-    registered: BTreeMap<StreamId, SlotToken>,
+    /// The connections of this core's streams, sorted by stream. Each turn visits all, which is fastest in a list.
+    registered: Vec<(StreamId, SlotToken)>,
 }
 
 struct SimListener {
@@ -372,7 +390,7 @@ struct SimListener {
 
 impl SimStreams {
     pub fn new(network: SimNetwork, arena: Arena, now: Now) -> SimStreams {
-        Net::with_host(SimHost { network, listeners: BTreeMap::new(), registered: BTreeMap::new() }, arena, now)
+        Net::with_host(SimHost { network, listeners: BTreeMap::new(), registered: Vec::new() }, arena, now)
     }
 
     /// Accepts clients at an address where another core listens, too. The seed chooses the core of each new client.
@@ -441,12 +459,15 @@ impl Host for SimHost {
     }
 
     fn register(&mut self, stream: StreamId, socket: &SimSocket) -> io::Result<()> {
-        self.registered.insert(stream, socket.id);
+        match self.registered.binary_search_by_key(&stream, |(known, _)| *known) {
+            Ok(index) => self.registered[index].1 = socket.id,
+            Err(index) => self.registered.insert(index, (stream, socket.id)),
+        }
         Ok(())
     }
 
     fn detach(&mut self, stream: StreamId, mut socket: SimSocket) -> SlotToken {
-        self.registered.remove(&stream);
+        self.registered.retain(|(known, _)| *known != stream);
         socket.moved = true;
         socket.id
     }
@@ -463,7 +484,7 @@ impl Host for SimHost {
     }
 
     fn poll(&mut self, mut on_ready: impl FnMut(StreamId, Readiness)) -> bool {
-        self.registered.retain(|stream, id| {
+        self.registered.retain(|(stream, id)| {
             // `on_ready` may drop the socket, which borrows the network, too.
             let readiness = self.network.0.borrow_mut().readiness(*id);
             readiness.map(|readiness| on_ready(*stream, readiness)).is_some()

@@ -73,7 +73,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if arguments.verbose {
         let level = if arguments.messages { tracing::Level::TRACE } else { tracing::Level::DEBUG };
-        tracing_subscriber::fmt().without_time().with_max_level(level).init();
+        tracing_subscriber::fmt().without_time().log_internal_errors(false).with_max_level(level).init();
     }
     if arguments.cluster {
         return run_cluster_campaign(&arguments);

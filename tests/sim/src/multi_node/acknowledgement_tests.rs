@@ -2,12 +2,13 @@
 
 use super::checks::{Log, Topic};
 use super::clients::{ACKS_ALL, TopicSetup, produce_request};
+use super::fabric::{BROKER_PORT, Cut, Host};
 use super::scenario::ClusterScenario;
-use super::world::{World, index_of};
+use super::world::World;
 use base::{Monotonic, PartitionIndex, Random};
 use batch::BatchBuilder;
 use nvme_device::sim::Latency;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, error_codes};
 use wire::ResponseKind;
@@ -57,7 +58,7 @@ fn idle_cluster(scenario: &ClusterScenario) -> Checked<World> {
     Ok(world)
 }
 
-/// The median time of single requests. Some others meet a commit that the store makes for its own sake.
+/// The median time of single requests. The first one also waits for Metadata and its connection.
 fn usual_time(world: &mut World, acks: i16) -> Checked<Duration> {
     let (times, results) = channel();
     world.add_client(Box::new(Probe { acks, bursts: 21, requests_per_burst: 1, sent_at: None, times }));
@@ -88,43 +89,48 @@ fn an_idle_cluster_acknowledges_after_one_round_trip_and_one_commit() -> Checked
     Ok(())
 }
 
-fn add_bursts(world: &mut World, connections: usize, requests_per_burst: usize) -> Receiver<Duration> {
-    let (times, results) = channel();
-    for _ in 0..connections {
-        let times = times.clone();
-        world.add_client(Box::new(Probe { acks: ACKS_ALL, bursts: 1, requests_per_burst, sent_at: None, times }));
-    }
-    results
-}
-
 #[test]
 fn a_hundred_thousand_waiting_requests_are_answered_with_bounded_memory() -> Checked<()> {
     const CONNECTIONS: usize = 1600;
     /// The leader takes so many requests of one connection. The others stay unread.
     const PIPELINED_MAX: usize = 64;
     const SENT: usize = PIPELINED_MAX + 2;
-    /// Includes the blocks of the simulated device, and the buffers of the simulated sockets.
-    const HEAP_PER_REQUEST_MAX: u64 = 1024;
+    /// Connections that send at the same instant. Their requests fit into the leader's receive memory.
+    const WAVE: usize = 100;
+    /// For the whole process, which includes the simulated devices and sockets.
+    const HEAP_PER_REQUEST_MAX: usize = 2048;
     const WAY: Duration = Duration::from_millis(10);
-    const STALL: Duration = Duration::from_secs(1);
+    const STALL: Duration = Duration::from_millis(1300);
     let mut scenario = ClusterScenario::plain();
     scenario.weather.delay = WAY;
     let mut world = idle_cluster(&scenario)?;
     let id = world.observer.metadata().find(LOG.topic.name(), PartitionIndex(LOG.index)).unwrap();
     let leader = world.observer.metadata().newest_state(id).unwrap().leader.unwrap();
-    let answers = add_bursts(&mut world, CONNECTIONS, SENT);
-    // Metadata takes four ways. Then the clients have built their requests, and none has arrived.
-    world.run_for(WAY * 49 / 10)?;
-    let follower = *scenario.brokers.iter().find(|node| **node != leader).unwrap();
+    let follower = scenario.brokers.iter().copied().find(|node| *node != leader).map(Host::Node);
     let until = world.time() + STALL;
-    world.machines[index_of(follower)].pause_data_plane(until);
+    world.fabric.cut(Cut { from: Some(Host::Node(leader)), to: follower, port: Some(BROKER_PORT), until });
 
-    let heap = allocation_counter::measure(|| world.run_for(STALL - WAY).unwrap());
+    let (times, answers) = channel();
+    let mut heap_growth = 0;
+    for _ in 0..CONNECTIONS / WAVE {
+        for times in std::iter::repeat_n(times.clone(), WAVE) {
+            world.add_client(Box::new(Probe {
+                acks: ACKS_ALL,
+                bursts: 1,
+                requests_per_burst: SENT,
+                sent_at: None,
+                times,
+            }));
+        }
+        // Metadata takes four ways. Then the clients have built their requests, and none has arrived.
+        world.run_for(WAY * 49 / 10)?;
+        heap_growth += allocation_counter::measure(|| world.run_for(WAY * 3).unwrap()).bytes_current;
+    }
     let marks = world.observer.marks_of(id, leader).unwrap();
     let waiting = (marks.end.0 - marks.high_watermark.0) as usize;
-    println!("{waiting} requests wait, and the heap has grown by {} bytes", heap.bytes_max);
+    println!("{waiting} requests wait, and the heap has grown by {heap_growth} bytes");
     assert_eq!(waiting, CONNECTIONS * PIPELINED_MAX);
-    assert!(heap.bytes_max <= waiting as u64 * HEAP_PER_REQUEST_MAX);
+    assert!(heap_growth <= (waiting * HEAP_PER_REQUEST_MAX) as i64);
 
     world.run_clients("all acknowledgements")?;
     assert_eq!(answers.try_iter().count(), CONNECTIONS * SENT);

@@ -7,7 +7,7 @@ use std::time::Instant;
 use transaction_model::{Checked, Situations};
 
 /// From so many seeds on, a campaign must have `SITUATIONS`.
-const FEW_SEEDS: u64 = 4;
+const FEW_SEEDS: u64 = 3;
 const SITUATIONS: [&str; 11] = [
     "truncations",
     "empty leader epochs removed",

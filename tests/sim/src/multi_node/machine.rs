@@ -29,6 +29,7 @@ pub struct Machine {
     /// `None` if the node is only a controller.
     data: Option<DataProcess>,
     data_sockets: DataSockets,
+    data_wakes_at: Option<Monotonic>,
     data_paused_until: Monotonic,
     /// When the device works again.
     device_heals_at: Option<Monotonic>,
@@ -59,6 +60,7 @@ impl Machine {
             clock,
             data,
             data_sockets: DataSockets::new(Host::Node(id), network.clone()),
+            data_wakes_at: Some(Monotonic::ZERO),
             data_paused_until: Monotonic::ZERO,
             device_heals_at: None,
             control: ControlProcess::new(options, metadata, network, seed(), now),
@@ -97,45 +99,59 @@ impl Machine {
 
     pub fn wake(&mut self) {
         self.wakes_at = Monotonic::ZERO;
+        self.data_wakes_at = Some(Monotonic::ZERO);
     }
 
     pub fn receive(&mut self, end: End, packet: &Packet, fabric: &mut Fabric) {
-        let is_taken = match packet {
-            Packet::Open { from, port: CONTROLLER_PORT } => {
-                self.control.plane().map(|_| self.control_sockets.accept(end, *from)).is_some()
+        match packet {
+            Packet::Open { port: CONTROLLER_PORT, .. } if self.control.plane().is_none() => {
+                fabric.send(end, Packet::Reset)
             }
-            _ => self.control_sockets.receive(end, packet) || self.data_sockets.receive(end, packet),
-        };
-        if is_taken { self.wake() } else { fabric.send(end, Packet::Reset) }
+            Packet::Open { from, port: CONTROLLER_PORT } => self.control_sockets.accept(end, *from),
+            _ if self.control_sockets.receive(end, packet) => {}
+            _ if self.data_sockets.receive(end, packet) => self.wake(),
+            _ => fabric.send(end, Packet::Reset),
+        }
+        self.wakes_at = Monotonic::ZERO;
     }
 
     pub fn turn(&mut self, time: Monotonic, fabric: &mut Fabric, observer: &mut Observer) -> Checked<()> {
         let _span = tracing::info_span!("node", id = self.id.0, time = ?time.since(Monotonic::ZERO)).entered();
+        if self.data_wakes_at.is_some_and(|at| at <= time) {
+            self.data_wakes_at = self.turn_data(time, fabric, observer)?;
+        }
+        let control_wakes_at = self.turn_control(time, fabric, observer)?;
+        if self.control.take_link_activity() {
+            self.data_wakes_at = Some(time);
+        }
+        self.sleep(time, Monotonic::earliest([self.data_wakes_at, control_wakes_at]).unwrap_or(time + SLEEP_MAX))
+    }
+
+    /// Returns when the data plane needs its next turn.
+    fn turn_data(
+        &mut self,
+        time: Monotonic,
+        fabric: &mut Fabric,
+        observer: &mut Observer,
+    ) -> Checked<Option<Monotonic>> {
+        let Some(data) = &mut self.data else { return Ok(None) };
+        if time < self.data_paused_until {
+            return Ok(Some(self.data_paused_until));
+        }
+        if self.device_heals_at.take_if(|at| *at <= time).is_some() {
+            data.set_device_faults(FaultPlan::none());
+        }
         let now = self.clock.read(time);
-        let mut is_busy = false;
-        if let Some(data) = self.data.as_mut().filter(|_| time >= self.data_paused_until) {
-            if self.device_heals_at.take_if(|at| *at <= time).is_some() {
-                data.set_device_faults(FaultPlan::none());
-            }
-            let has_worked = data.turn(now, observer.situations())?;
-            is_busy = has_worked && !data.node().is_running();
-            self.data_sockets.transmit(fabric);
-            if has_worked {
-                observer.inspect(self.id, data.node())?;
-            }
+        let has_worked = data.turn(now, observer.situations())?;
+        tracing::trace!(has_worked, "the data plane has had a turn");
+        self.data_sockets.transmit(fabric);
+        if has_worked {
+            observer.inspect(self.id, data.node())?;
         }
-        let mut deadline = self.turn_control(time, fabric, observer)?;
-        if let Some(data) = &mut self.data {
-            let next = if time < self.data_paused_until {
-                Some(self.data_paused_until)
-            } else if is_busy || data.has_arrivals(now) {
-                Some(time)
-            } else {
-                data.next_deadline(now).map(|at| self.clock.true_time_of(at))
-            };
-            deadline = Monotonic::earliest([deadline, next]);
+        if (has_worked && !data.node().is_running()) || data.has_arrivals(now) {
+            return Ok(Some(time));
         }
-        self.sleep(time, deadline.unwrap_or(time + SLEEP_MAX))
+        Ok(Some(data.next_deadline(now).map_or(time + SLEEP_MAX, |at| self.clock.true_time_of(at))))
     }
 
     /// Returns when the control plane needs its next turn.

@@ -89,9 +89,9 @@ impl ClusterScenario {
         scenario.brokers = node_ids(layout.brokers);
         scenario.has_static_voters = seed.is_multiple_of(2);
         scenario.cores_max = pick(random, &[1, 1, 2, 3]);
-        scenario.disk.volatile_write_cache = random.chance(3, 4);
         scenario.disk.latency.flush = Duration::from_micros(pick(random, &[400, 400, 8000]));
         scenario.store.durability = if seed.is_multiple_of(3) { Durability::Cache } else { Durability::Flush };
+        scenario.disk.volatile_write_cache = scenario.store.durability == Durability::Cache || random.chance(3, 4);
         scenario.store.durable_writes = random.chance(1, 2);
         scenario.store.tail_cache = pick(random, &[64 << 10, 8 << 20]);
         scenario.store.high_watermark_interval = Duration::from_millis(pick(random, &[500, 5000]));
@@ -144,7 +144,7 @@ impl ClusterScenario {
 
     fn vary_workload(&mut self, random: &mut Random) {
         let workload = &mut self.workload;
-        workload.pause_max = Duration::from_millis(pick(random, &[800, 1600, 1600, 3000]));
+        workload.pause_max = Duration::from_millis(pick(random, &[1000, 2000, 3000, 4000]));
         for protocol in [TransactionProtocol::New, TransactionProtocol::Old] {
             let lets_time_out = random.chance(1, 3);
             let timeout = if lets_time_out { Duration::from_secs(2) } else { LONG_TRANSACTION_TIMEOUT };

@@ -78,5 +78,6 @@ fn run_phases(world: &mut World, scenario: &ClusterScenario, mut random: Random)
     world.add_client(Box::new(Audit::new(COORDINATOR_PARTITIONS as i32, random)));
     world.run_clients("the end of all transactions")?;
     world.run_until("equal replicas", |world| world.is_healthy() && world.observer.is_settled())?;
-    audit_replicas(&world.machines, &mut world.observer, &mut ledger.lock())
+    let brokers: Vec<_> = world.machines.iter().filter_map(Machine::data_plane).collect();
+    audit_replicas(&brokers, &mut world.observer, &mut ledger.lock())
 }

@@ -12,34 +12,40 @@ use std::net::SocketAddr;
 pub struct DataSockets {
     host: Host,
     network: SimNetwork,
-    peers: BTreeMap<End, SimPeer>,
+    peers: Vec<(End, SimPeer)>,
 }
 
 impl DataSockets {
     pub fn new(host: Host, network: SimNetwork) -> DataSockets {
-        DataSockets { host, network, peers: BTreeMap::new() }
+        DataSockets { host, network, peers: Vec::new() }
     }
 
     /// Returns false if no socket takes the packet.
     pub fn receive(&mut self, end: End, packet: &Packet) -> bool {
-        match packet {
-            Packet::Open { from, .. } => {
-                let peer = self.network.connect(crate::node::address(), SocketAddr::new(from.address(), end.0 as u16));
-                peer.map(|peer| self.peers.insert(end, peer)).is_some()
+        match (packet, self.peers.iter().position(|(own, _)| *own == end)) {
+            (Packet::Open { from, .. }, _) => {
+                let source = SocketAddr::new(from.address(), end.0 as u16);
+                let Some(peer) = self.network.connect(crate::node::address(), source) else { return false };
+                self.peers.push((end, peer));
             }
-            Packet::Data(bytes) => self.peers.get_mut(&end).map(|peer| peer.write(bytes)).is_some(),
-            Packet::Finish => self.peers.remove(&end).is_some(),
-            Packet::Reset => self.peers.remove(&end).map(|mut peer| peer.reset()).is_some(),
+            (_, None) => return false,
+            (Packet::Data(bytes), Some(index)) => self.peers[index].1.write(bytes),
+            (Packet::Finish, Some(index)) => drop(self.peers.swap_remove(index)),
+            (Packet::Reset, Some(index)) => self.peers.swap_remove(index).1.reset(),
         }
+        true
     }
 
     /// Passes on what the process has opened, written and closed.
     pub fn transmit(&mut self, fabric: &mut Fabric) {
         while let Some((address, peer)) = self.network.take_dialed() {
             let to = Host::node_at(&address.ip().to_string());
-            self.peers.insert(fabric.connect(self.host, to, address.port()), peer);
+            self.peers.push((fabric.connect(self.host, to, address.port()), peer));
         }
-        self.peers.retain(|end, peer| {
+        if !self.network.take_node_activity() {
+            return;
+        }
+        self.peers.retain_mut(|(end, peer)| {
             let bytes = peer.read();
             if !bytes.is_empty() {
                 fabric.send(*end, Packet::Data(bytes.into()));

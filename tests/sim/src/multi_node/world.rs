@@ -16,7 +16,7 @@ use transaction_model::{Checked, History, ModelClient, Violation};
 /// Without faults, the cluster must reach each goal within this time.
 const PATIENCE: Duration = Duration::from_secs(90);
 /// How often the loop asks whether a goal is reached, and looks at the state of the control planes.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub struct World {
     pub machines: Vec<Machine>,

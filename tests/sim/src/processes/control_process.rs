@@ -31,7 +31,10 @@ pub struct ControlProcess {
     random: Random,
     disk: MetadataDisk,
     plane: Option<ControlPlane>,
+    /// The next deadline of `plane`, which changes only when it handles an event.
+    deadline: Option<Monotonic>,
     link: Option<Link>,
+    has_used_link: bool,
     network_work: Vec<NetworkWork>,
     /// The process is dead or stands still until this time.
     runs_from: Monotonic,
@@ -52,7 +55,9 @@ impl ControlProcess {
             random,
             disk,
             plane: None,
+            deadline: None,
             link: None,
+            has_used_link: false,
             network_work: Vec::new(),
             runs_from: now.monotonic,
             connects_from: now.monotonic,
@@ -72,7 +77,9 @@ impl ControlProcess {
     /// Kills the process. The next one starts at `until`.
     pub fn kill(&mut self, until: Monotonic) {
         self.plane = None;
+        self.deadline = None;
         self.link = None;
+        self.has_used_link = true;
         self.runs_from = until;
         self.disk.interrupt(&mut self.random);
     }
@@ -94,10 +101,16 @@ impl ControlProcess {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let Some(plane) = &self.plane else { return Some(self.runs_from) };
+        if self.plane.is_none() {
+            return Some(self.runs_from);
+        }
         let connects = self.link.is_none().then_some(self.connects_from);
-        Monotonic::earliest([plane.next_deadline(), self.disk.next_deadline(), connects])
-            .map(|at| at.max(self.runs_from))
+        Monotonic::earliest([self.deadline, self.disk.next_deadline(), connects]).map(|at| at.max(self.runs_from))
+    }
+
+    /// Returns whether the data plane may have got something from this process since the last call.
+    pub fn take_link_activity(&mut self) -> bool {
+        std::mem::take(&mut self.has_used_link)
     }
 
     /// Handles what has arrived and what is due. Returns whether there was something.
@@ -113,6 +126,7 @@ impl ControlProcess {
         if self.link.is_none() && now.monotonic >= self.connects_from {
             let peer = self.network.connect_local(std::path::Path::new(LINK));
             self.link = peer.map(|peer| Link { peer, framer: Framer::default() });
+            self.has_used_link |= self.link.is_some();
             self.connects_from = now.monotonic + RECONNECT_PAUSE;
         }
         has_worked |= self.receive(now, observer)?;
@@ -120,7 +134,7 @@ impl ControlProcess {
             has_worked = true;
             self.handle(event, now, observer)?;
         }
-        if self.plane.as_ref().and_then(ControlPlane::next_deadline).is_some_and(|at| at <= now.monotonic) {
+        if self.deadline.is_some_and(|at| at <= now.monotonic) {
             has_worked = true;
             self.handle(ControlPlaneEvent::Time, now, observer)?;
         }
@@ -138,6 +152,7 @@ impl ControlProcess {
     fn receive(&mut self, now: Now, observer: &mut impl LinkWatcher) -> Checked<bool> {
         let Some(link) = &mut self.link else { return Ok(false) };
         let (bytes, is_closed) = (link.peer.read(), link.peer.state() != PeerState::Open);
+        self.has_used_link |= is_closed || !bytes.is_empty();
         link.framer.push(&bytes);
         while let Some(message) = self
             .link
@@ -158,6 +173,7 @@ impl ControlProcess {
     pub fn handle(&mut self, event: ControlPlaneEvent, now: Now, observer: &mut impl LinkWatcher) -> Checked<()> {
         let Some(plane) = &mut self.plane else { return Ok(()) };
         let outputs = plane.handle(event, now);
+        self.deadline = plane.next_deadline();
         outputs.disk.into_iter().for_each(|work| self.disk.submit(work, now.monotonic, &mut self.random));
         self.network_work.extend(outputs.network);
         let mut bytes = Vec::new();
@@ -167,6 +183,7 @@ impl ControlProcess {
             frame::encode(message, &mut bytes);
         }
         self.link.iter_mut().for_each(|link| link.peer.write(&bytes));
+        self.has_used_link |= !bytes.is_empty();
         if let Some(reason) = outputs.disconnect {
             return Err(Violation(format!("the control plane refuses the data plane: {reason}")));
         }

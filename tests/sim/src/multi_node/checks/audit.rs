@@ -2,19 +2,19 @@
 
 use super::ledger::{Ledger, Log, Topic};
 use super::observer::Observer;
-use crate::multi_node::machine::Machine;
+use crate::node::Node;
 use base::{GROUP_TOPIC, Offset, TRANSACTION_TOPIC};
 use batch::{BatchView, Batches};
 use std::collections::BTreeMap;
 use transaction_model::{COMPACTED_TOPIC, Checked, Situations, Violation};
 
 /// Checks that each replica has all records of the ledger, and that the replicas of each partition are equal.
-pub fn audit_replicas(machines: &[Machine], observer: &mut Observer, ledger: &mut Ledger) -> Checked<()> {
+pub fn audit_replicas(brokers: &[&Node], observer: &mut Observer, ledger: &mut Ledger) -> Checked<()> {
     let mut devices = BTreeMap::new();
-    for machine in machines {
-        let Some(node) = machine.data_plane() else { continue };
-        let unreadable = |error| Violation(format!("the device of node {} cannot be read: {error}", machine.id().0));
-        devices.insert(machine.id(), nvme_tools::export_all(node.disk.seen()).map_err(unreadable)?);
+    for node in brokers {
+        let id = node.options.identity.id;
+        let unreadable = |error| Violation(format!("the device of node {} cannot be read: {error}", id.0));
+        devices.insert(id, nvme_tools::export_all(node.disk.seen()).map_err(unreadable)?);
     }
     let mut situations = Situations::default();
     for (id, state) in observer.metadata().newest_states() {

@@ -1,6 +1,6 @@
 //! An operator, who creates the ledger's topics, and then moves replicas, elects leaders and deletes records.
 
-use super::Pace;
+use super::pace::Pace;
 use crate::multi_node::checks::{Log, SharedLedger, Topic};
 use crate::multi_node::scenario::{COORDINATOR_PARTITIONS, REPLICAS};
 use crate::scenario::pick;
@@ -69,7 +69,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    pub(super) fn new(brokers: Vec<NodeId>, ledger: SharedLedger, pace: Pace) -> Admin {
+    pub fn new(brokers: Vec<NodeId>, ledger: SharedLedger, pace: Pace) -> Admin {
         Admin { brokers, ledger, pace }
     }
 

@@ -1,6 +1,6 @@
 //! Commits rising offsets for a group, and reads each back after a pause. No commit may be undone.
 
-use super::Pace;
+use super::pace::Pace;
 use crate::multi_node::checks::Topic;
 use transaction_model::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
@@ -24,7 +24,7 @@ pub struct Committer {
 }
 
 impl Committer {
-    pub(super) fn new(pace: Pace) -> Committer {
+    pub fn new(pace: Pace) -> Committer {
         Committer { pace, sent: NO_OFFSET, committed: NO_OFFSET, commits_next: true, has_last_commit: false }
     }
 

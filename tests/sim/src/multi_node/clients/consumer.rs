@@ -1,6 +1,6 @@
 //! A consumer of all partitions of the ledger that have clean elections. Whatever it reads is committed.
 
-use super::Pace;
+use super::pace::Pace;
 use crate::multi_node::checks::{Log, SharedLedger, Topic};
 use batch::Batches;
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    pub(super) fn new(ledger: SharedLedger, pace: Pace) -> Consumer {
+    pub fn new(ledger: SharedLedger, pace: Pace) -> Consumer {
         let positions = Log::all().filter(|log| log.topic != Topic::Unclean).map(|log| (log, 0)).collect();
         Consumer { ledger, pace, positions }
     }

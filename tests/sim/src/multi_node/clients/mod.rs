@@ -7,6 +7,7 @@ mod committer;
 mod connections;
 mod consumer;
 mod errand;
+mod pace;
 mod producer;
 mod routes;
 mod splitting;
@@ -20,9 +21,9 @@ pub use producer::{ACKS_ALL, produce_request};
 use super::checks::{Log, SharedLedger, Topic};
 use super::scenario::ClusterScenario;
 use base::Random;
+use pace::Pace;
 use producer::{Guarantee, Producer};
-use std::time::Duration;
-use transaction_model::{ClientAction, ModelClient, some_time};
+use transaction_model::ModelClient;
 
 /// The clients that use no transactions.
 pub fn record_clients(
@@ -31,7 +32,7 @@ pub fn record_clients(
     random: &mut Random,
 ) -> Vec<Box<dyn ModelClient>> {
     let pause_max = scenario.workload.pause_max;
-    let mut pace = || Pace { random: Random::from_seed(random.next_u64()), pause_max, has_waited: false };
+    let mut pace = || Pace::new(pause_max, Random::from_seed(random.next_u64()));
     let mut clients: Vec<Box<dyn ModelClient>> = vec![
         Box::new(admin::Admin::new(scenario.brokers.clone(), ledger.clone(), pace())),
         Box::new(consumer::Consumer::new(ledger.clone(), pace())),
@@ -51,20 +52,4 @@ pub fn record_clients(
         }
     }
     clients
-}
-
-/// The pauses and the other random choices of a client.
-#[derive(Debug)]
-struct Pace {
-    random: Random,
-    pause_max: Duration,
-    has_waited: bool,
-}
-
-impl Pace {
-    /// Returns a pause at every second call.
-    fn pause(&mut self) -> Option<ClientAction> {
-        self.has_waited = !self.has_waited;
-        self.has_waited.then(|| ClientAction::Wait(some_time(&mut self.random, self.pause_max)))
-    }
 }

@@ -1,6 +1,6 @@
 //! A producer of one partition, without transactions.
 
-use super::Pace;
+use super::pace::Pace;
 use crate::multi_node::checks::{Log, SharedLedger, Topic};
 use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
 use batch::{BatchBuilder, BatchProducer};
@@ -58,7 +58,7 @@ pub fn produce_request(log: Log, acks: i16, batch: Bytes) -> VersionedRequest {
 }
 
 impl Producer {
-    pub(super) fn new(log: Log, guarantee: Guarantee, ledger: SharedLedger, pace: Pace) -> Producer {
+    pub fn new(log: Log, guarantee: Guarantee, ledger: SharedLedger, pace: Pace) -> Producer {
         Producer {
             log,
             guarantee,
