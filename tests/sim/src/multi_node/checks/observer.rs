@@ -257,20 +257,24 @@ impl Observer {
         WatchedLink { observer: self, node }
     }
 
-    fn on_view_change(&mut self, change: &ViewChange) -> Checked<()> {
+    fn on_view_change(&mut self, node: NodeId, change: &ViewChange) -> Checked<()> {
         match change {
             ViewChange::Topic(topic) => {
                 self.metadata.on_topic(topic.id, &topic.name);
-                self.on_states(topic.id, &topic.partitions)
+                self.on_states(node, topic.id, &topic.partitions)
             }
-            ViewChange::Partitions { topic, partitions } => self.on_states(*topic, partitions),
+            ViewChange::Partitions { topic, partitions } => self.on_states(node, *topic, partitions),
             _ => Ok(()),
         }
     }
 
-    fn on_states(&mut self, topic: TopicId, states: &[ViewPartition]) -> Checked<()> {
+    fn on_states(&mut self, node: NodeId, topic: TopicId, states: &[ViewPartition]) -> Checked<()> {
         states.iter().try_for_each(|state| {
             let id = PartitionId { topic, index: state.index };
+            // A node that was down while its replica was moved gets neither an assignment nor a removal.
+            if !state.replicas.contains(&node) {
+                self.metadata.on_resigned(node, id);
+            }
             self.metadata.on_state(id, state, &mut self.situations)?;
             self.check_electable(id)
         })
@@ -357,7 +361,9 @@ impl LinkWatcher for WatchedLink<'_> {
     fn on_sent(&mut self, message: &ToDataplane) -> Checked<()> {
         let WatchedLink { observer, node } = self;
         match message {
-            ToDataplane::View(part) => part.changes.iter().try_for_each(|change| observer.on_view_change(change)),
+            ToDataplane::View(part) => {
+                part.changes.iter().try_for_each(|change| observer.on_view_change(*node, change))
+            }
             ToDataplane::Assignments(part) => {
                 part.removals.iter().for_each(|removal| observer.metadata.on_resigned(*node, removal.partition));
                 part.assignments.iter().try_for_each(|assignment| observer.on_assignment(*node, assignment))
