@@ -14,7 +14,8 @@ use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, Al
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::update_features_request::FeatureUpdateKey;
 use wire::messages::{
-    CreateTopicsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest, MetadataRequest, UpdateFeaturesRequest,
+    CreateTopicsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest, MetadataRequest,
+    UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use wire::{ErrorCode, KafkaString, ResponseKind};
 
@@ -66,6 +67,11 @@ fn set_level(level: i16) -> VersionedRequest {
     VersionedRequest::new(2, UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() })
 }
 
+/// A cluster that has just started changes no feature until all its controllers have registered.
+fn awaits_controller(response: &UpdateFeaturesResponse) -> bool {
+    response.error_message.as_ref().is_some_and(|message| message.as_str().contains("has not registered"))
+}
+
 fn create_topics(options: &WorkloadOptions) -> VersionedRequest {
     let config = |(name, value): (&str, &str)| CreatableTopicConfig {
         name: name.into(),
@@ -108,6 +114,7 @@ impl ModelClient for Setup {
     fn on_responses(&mut self, responses: &[ResponseKind], history: &mut History) -> Checked<ClientProgress> {
         let Some(response) = responses.first() else { return Ok(ClientProgress::Retry) };
         let mut codes: Vec<i16> = match response {
+            ResponseKind::UpdateFeatures(response) if awaits_controller(response) => return Ok(ClientProgress::Retry),
             ResponseKind::UpdateFeatures(response) => vec![response.error_code],
             ResponseKind::CreateTopics(response) => response.topics.iter().map(|topic| topic.error_code).collect(),
             ResponseKind::FindCoordinator(response) => vec![response.error_code],
