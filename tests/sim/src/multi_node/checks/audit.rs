@@ -3,10 +3,10 @@
 use super::ledger::{Ledger, Log, Topic};
 use super::observer::Observer;
 use crate::node::Node;
-use base::{GROUP_TOPIC, Offset, TRANSACTION_TOPIC};
+use base::Offset;
 use batch::{BatchView, Batches};
 use std::collections::BTreeMap;
-use transaction_model::{COMPACTED_TOPIC, Checked, Situations, Violation};
+use transaction_model::{Checked, Situations, Violation};
 
 /// Checks that each replica has all records of the ledger, and that the replicas of each partition are equal.
 pub fn audit_replicas(brokers: &[&Node], observer: &mut Observer, ledger: &mut Ledger) -> Checked<()> {
@@ -19,7 +19,7 @@ pub fn audit_replicas(brokers: &[&Node], observer: &mut Observer, ledger: &mut L
     let mut situations = Situations::default();
     for (id, state) in observer.metadata().newest_states() {
         let topic = observer.metadata().topic_name(id);
-        let is_compacted = [GROUP_TOPIC, TRANSACTION_TOPIC, COMPACTED_TOPIC, Topic::Keyed.name()].contains(&topic);
+        let is_compacted = observer.metadata().is_compacted(id);
         let starts = state.replicas.iter().filter_map(|node| observer.marks_of(id, *node)).map(|marks| marks.start);
         let start = starts.max().unwrap_or(Offset(0));
         let bytes_of = |node| devices[node].get(&id).map_or(&[][..], Vec::as_slice);

@@ -5,10 +5,12 @@
 
 use super::ledger::Topic;
 use crate::multi_node::scenario::REPLICAS;
-use base::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId, PartitionIndex, TopicId, Uuid};
+use base::{
+    GROUP_TOPIC, LeaderEpoch, NodeId, PartitionEpoch, PartitionId, PartitionIndex, TRANSACTION_TOPIC, TopicId, Uuid,
+};
 use link::{PartitionAssignment, ViewPartition};
 use std::collections::BTreeMap;
-use transaction_model::{Checked, Situations, Violation};
+use transaction_model::{COMPACTED_TOPIC, Checked, Situations, Violation};
 
 #[derive(Debug, Default)]
 struct PartitionHistory {
@@ -104,6 +106,10 @@ impl CommittedMetadata {
 
     pub fn find(&self, topic: &str, index: PartitionIndex) -> Option<PartitionId> {
         self.topics.iter().find(|(_, name)| *name == topic).map(|(topic, _)| PartitionId { topic: *topic, index })
+    }
+
+    pub fn is_compacted(&self, id: PartitionId) -> bool {
+        [GROUP_TOPIC, TRANSACTION_TOPIC, COMPACTED_TOPIC, Topic::Keyed.name()].contains(&self.topic_name(id))
     }
 
     pub fn allows_unclean_elections(&self, id: PartitionId) -> bool {

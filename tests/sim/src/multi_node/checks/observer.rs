@@ -227,7 +227,7 @@ impl Observer {
             _ => {}
         }
         let replicas = self.partitions.entry(id).or_default();
-        replicas.update(node, log);
+        replicas.update(node, log, self.metadata.is_compacted(id));
         if !self.metadata.allows_unclean_elections(id) && !replicas.commit(node) {
             return Err(self.violation(id, "the logs differ below the high watermark"));
         }

@@ -59,11 +59,17 @@ pub struct Replicas {
     /// The highest high watermark that any replica has had.
     committed_end: Offset,
     committed: Epochs,
+    is_compacted: bool,
 }
 
 impl Default for Replicas {
     fn default() -> Replicas {
-        Replicas { replicas: BTreeMap::new(), committed_end: Offset(0), committed: Epochs::default() }
+        Replicas {
+            replicas: BTreeMap::new(),
+            committed_end: Offset(0),
+            committed: Epochs::default(),
+            is_compacted: false,
+        }
     }
 }
 
@@ -76,7 +82,8 @@ impl Replicas {
         self.replicas.get(&node).map(|replica| replica.marks)
     }
 
-    pub fn update(&mut self, node: NodeId, log: &Partition) {
+    pub fn update(&mut self, node: NodeId, log: &Partition, is_compacted: bool) {
+        self.is_compacted = is_compacted;
         let epochs = Epochs(log.epochs().starts().iter().map(|start| (start.offset, start.epoch)).collect());
         self.replicas.insert(node, Replica { marks: LogMarks::of(log), epochs });
     }
@@ -113,7 +120,15 @@ impl Replicas {
     }
 
     fn agrees(&self, replica: &Replica, end: Offset) -> bool {
-        end <= replica.marks.start || replica.epochs.before(end) == self.committed.before(end)
+        let is_equal_before = |end| replica.epochs.before(end) == self.committed.before(end);
+        if end <= replica.marks.start || is_equal_before(end) {
+            return true;
+        }
+        // A follower begins an epoch at its first batch that the leader's cleaner has left. That batch decides then.
+        let next_epoch = replica.epochs.0.range(end..).next().map(|(start, _)| *start);
+        self.is_compacted
+            && replica.epochs.before(end) < self.committed.before(end)
+            && next_epoch.is_some_and(|start| start < self.committed_end && is_equal_before(Offset(start.0 + 1)))
     }
 }
 
