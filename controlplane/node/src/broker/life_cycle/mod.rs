@@ -454,6 +454,14 @@ impl LifeCycle {
             self.on_heartbeat_refused(response.error_code, context.now);
             return Vec::new();
         }
+        // An earlier run had the same broker epoch, so its request to shut down may arrive late and hit this run.
+        let own = context.image.cluster.broker(self.identity.node()).filter(|own| Some(own.epoch.0) == self.epoch);
+        if !self.is_leaving && (response.should_shut_down || own.is_some_and(|own| own.in_controlled_shutdown)) {
+            tracing::warn!("the controller shuts this broker down for an earlier run; the broker registers again");
+            self.start_over();
+            self.retry_at = Some(context.now + RETRY_PAUSE);
+            return Vec::new();
+        }
         self.has_left |= response.should_shut_down;
         match self.state {
             State::Unfencing if !response.is_fenced => self.state = State::Unfenced,
