@@ -38,7 +38,7 @@ impl PerfReport {
         number(&self.0, "/latency_ms/average")
     }
 
-    pub(crate) fn percentile_millis(&self, percent: u8) -> Result<f64> {
+    pub fn percentile_millis(&self, percent: u8) -> Result<f64> {
         number(&self.0, &format!("/latency_ms/percentiles/{percent}"))
     }
 

@@ -4,7 +4,8 @@
 use clap::{Parser, Subcommand};
 use pollux_tests::applications::ExactlyOnce;
 use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims};
-use pollux_tests::cluster::{Cluster, ClusterOptions, Product, admin_tools, failover, throughput};
+use pollux_tests::cluster::throughput::Throughput;
+use pollux_tests::cluster::{Cluster, ClusterOptions, Product, SideBySide, admin_tools, failover};
 use pollux_tests::{Result, jvm};
 use std::process::ExitCode;
 
@@ -13,9 +14,9 @@ use std::process::ExitCode;
 struct Arguments {
     #[command(subcommand)]
     campaign: Campaign,
-    /// What the three nodes run. With pollux,kafka the campaign runs for one after the other
-    #[arg(long, global = true, value_enum, value_delimiter = ',', default_value = "pollux")]
-    against: Vec<Product>,
+    /// What the three nodes of a test run. A measurement always runs both
+    #[arg(long, global = true, value_enum, default_value = "pollux")]
+    against: Product,
     /// Add a broker of Apache Kafka as node 4. It takes every second kill
     #[arg(long, global = true)]
     kafka_broker: bool,
@@ -62,18 +63,12 @@ enum Campaign {
     Failover {
         #[arg(long, default_value_t = 1000)]
         partitions: i32,
+        /// Failures of each kind in each cluster
         #[arg(long, default_value_t = 3)]
-        rounds: usize,
+        pairs: usize,
     },
     /// Measure records per second, CPU time and latencies
-    Throughput {
-        /// Use durability=flush and Kafka's flush.messages=1, instead of durability=cache and Kafka's default
-        #[arg(long)]
-        flush: bool,
-        /// The length of each warm-up and of each measurement
-        #[arg(long, default_value_t = 15)]
-        seconds: u64,
-    },
+    Throughput(Throughput),
 }
 
 fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
@@ -82,42 +77,50 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
     options.static_voters = arguments.static_voters;
     options.namespaces = matches!(arguments.campaign, Campaign::Cuts { .. });
     match arguments.campaign {
-        Campaign::Failover { .. } | Campaign::Throughput { .. } => options.jvm_options = jvm::kafka_options(),
+        Campaign::Failover { .. } | Campaign::Throughput(_) => options.jvm_options = jvm::kafka_options(),
         _ => options.settings.extend(SHORT_TIMEOUTS.map(str::to_owned)),
     }
     if let Campaign::Failover { .. } = arguments.campaign {
         // Kafka's default. The short interval of the tests would keep a broker with many partitions busy.
         options.settings.push("log.retention.check.interval.ms=300000".to_owned());
     }
-    if let Campaign::Throughput { flush: false, .. } = arguments.campaign {
+    if let Campaign::Throughput(Throughput { flush: false, .. }) = arguments.campaign {
         options.settings.push("durability=cache".to_owned());
     }
     options.settings.extend(arguments.set.iter().cloned());
     options
 }
 
-fn run(arguments: &Arguments, product: Product) -> Result<()> {
-    let cluster = &mut Cluster::start_new(&options(arguments, product))?;
+fn with_cluster(arguments: &Arguments, test: impl FnOnce(&mut Cluster) -> Result<()>) -> Result<()> {
+    let mut cluster = Cluster::start_new(&options(arguments, arguments.against))?;
+    test(&mut cluster).map_err(|fault| cluster.explain(&fault))
+}
+
+fn under_load(arguments: &Arguments, faults: impl FnOnce(&mut LoadedCluster<'_>) -> Result<()>) -> Result<()> {
+    with_cluster(arguments, |cluster| LoadedCluster::run(cluster, arguments.rate, faults))
+}
+
+fn run(arguments: &Arguments) -> Result<()> {
     let victims = Victims::new(arguments.seed);
-    let rate = arguments.rate;
-    let outcome = match arguments.campaign {
-        Campaign::Kills { kills, all_at_once } => LoadedCluster::run(cluster, rate, |loaded| {
+    let both = || SideBySide::start(|product| options(arguments, product));
+    match arguments.campaign {
+        Campaign::Kills { kills, all_at_once } => under_load(arguments, |loaded| {
             loaded.kill_nodes(kills, victims)?;
             (0..all_at_once).try_for_each(|_| loaded.kill_all())?;
             loaded.restart_in_turn()
         }),
-        Campaign::Cuts { one_way } => LoadedCluster::run(cluster, rate, |loaded| loaded.cut_links(one_way)),
-        Campaign::Application { which, kills } => faults::application(cluster, which, kills, victims),
-        Campaign::Tools => admin_tools::run(cluster, rate),
-        Campaign::Failover { partitions, rounds } => failover::measure(cluster, partitions, rounds),
-        Campaign::Throughput { flush, seconds } => throughput::measure(cluster, flush, seconds, rate),
-    };
-    outcome.map_err(|fault| cluster.explain(&fault))
+        Campaign::Cuts { one_way } => under_load(arguments, |loaded| loaded.cut_links(one_way)),
+        Campaign::Application { which, kills } => {
+            with_cluster(arguments, |cluster| faults::application(cluster, which, kills, victims))
+        }
+        Campaign::Tools => with_cluster(arguments, |cluster| admin_tools::run(cluster, arguments.rate)),
+        Campaign::Failover { partitions, pairs } => failover::measure(&mut both()?, partitions, pairs),
+        Campaign::Throughput(throughput) => throughput.measure(&mut both()?),
+    }
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    match arguments.against.iter().try_for_each(|product| run(&arguments, *product)) {
+    match run(&Arguments::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(fault) => {
             println!("{fault}\nFAILED; with POLLUX_KEEP=1, the logs and the data stay in the temporary folder");

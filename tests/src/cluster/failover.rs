@@ -4,6 +4,7 @@
 
 use super::member::Product;
 use super::nodes::{Cluster, RECOVERY, VOTERS};
+use super::side_by_side::SideBySide;
 use crate::node::NODE_PATIENCE;
 use crate::{Result, process, wait};
 use base::WallMillis;
@@ -11,41 +12,34 @@ use batch::BatchBuilder;
 use perf::client::{Connection, produce_request};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use wire::messages::produce_request::PartitionProduceData;
 
 const TOPIC: &str = "failover";
+/// The times until one partition that the node has led acknowledges a record, and until all of them have.
+const FIGURES: [&str; 2] = ["first in s", "all in s"];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Failure {
     CleanStop,
+    /// Kafka has only one process, so its whole node dies.
     DataplaneDeath,
     NodeDeath,
     ActiveControllerDeath,
 }
 
-/// The times from a failure to an acknowledged record, for the partitions that the node has led.
-struct Outage {
-    first_partition: Duration,
-    all_partitions: Duration,
-}
-
-pub fn measure(cluster: &mut Cluster, partitions: i32, rounds: usize) -> Result<()> {
-    cluster.create_topic(TOPIC, partitions, &[])?;
-    let product = cluster.members[0].product;
+pub fn measure(clusters: &mut SideBySide, partitions: i32, pairs: usize) -> Result<()> {
+    for cluster in clusters.both() {
+        cluster.create_topic(TOPIC, partitions, &[])?;
+    }
     for failure in [Failure::CleanStop, Failure::DataplaneDeath, Failure::NodeDeath, Failure::ActiveControllerDeath] {
-        if failure == Failure::DataplaneDeath && product == Product::Kafka {
-            continue;
-        }
-        let outages = (0..rounds).map(|_| fail_once(cluster, failure)).collect::<Result<Vec<_>>>()?;
-        let first: Vec<_> = outages.iter().map(|outage| outage.first_partition.as_millis()).collect();
-        let all: Vec<_> = outages.iter().map(|outage| outage.all_partitions.as_millis()).collect();
-        println!("{product:?}, {failure:?}: first record after {first:?} ms, all partitions after {all:?} ms");
+        clusters.compare(&format!("{failure:?}"), FIGURES, pairs, |cluster| fail_once(cluster, failure))?;
     }
     Ok(())
 }
 
-fn fail_once(cluster: &mut Cluster, failure: Failure) -> Result<Outage> {
+/// Returns the `FIGURES`.
+fn fail_once(cluster: &mut Cluster, failure: Failure) -> Result<[f64; 2]> {
     let partitions = cluster.partitions(TOPIC)?;
     let connections = cluster.members.iter().map(|member| Ok(Connection::open(member.address, NODE_PATIENCE)?));
     let mut connections = connections.collect::<Result<Vec<_>>>()?;
@@ -61,8 +55,8 @@ fn fail_once(cluster: &mut Cluster, failure: Failure) -> Result<Outage> {
     let began = Instant::now();
     match failure {
         Failure::CleanStop => victim.begin_stop()?,
-        Failure::DataplaneDeath => process::signal(dataplane?, Signal::KILL)?,
-        Failure::NodeDeath | Failure::ActiveControllerDeath => victim.kill()?,
+        Failure::DataplaneDeath if victim.product == Product::Pollux => process::signal(dataplane?, Signal::KILL)?,
+        Failure::DataplaneDeath | Failure::NodeDeath | Failure::ActiveControllerDeath => victim.kill()?,
     }
     write_to_each(&mut connections, [probed].into())?;
     let first_partition = began.elapsed();
@@ -72,7 +66,7 @@ fn fail_once(cluster: &mut Cluster, failure: Failure) -> Result<Outage> {
         victim.wait_for_end()?;
     }
     cluster.recover()?;
-    Ok(Outage { first_partition, all_partitions })
+    Ok([first_partition.as_secs_f64(), all_partitions.as_secs_f64()])
 }
 
 /// Offers the nodes a record for each partition, until one of them has acknowledged it.

@@ -9,8 +9,10 @@ mod load;
 mod member;
 mod network;
 mod nodes;
+mod side_by_side;
 pub mod throughput;
 
 pub use as_broker::for_conformance;
 pub use member::Product;
 pub use nodes::{Cluster, ClusterOptions};
+pub use side_by_side::SideBySide;

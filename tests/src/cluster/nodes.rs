@@ -95,6 +95,11 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// What the voters run.
+    pub(super) fn product(&self) -> Product {
+        self.members[0].product
+    }
+
     pub(super) fn member(&mut self, id: i32) -> &mut Member {
         &mut self.members[id as usize - 1]
     }
@@ -206,7 +211,7 @@ impl Cluster {
 /// The cluster as its clients see it through node 1.
 impl BrokerProcess for Cluster {
     fn name(&self) -> &'static str {
-        match self.members[0].product {
+        match self.product() {
             Product::Pollux => "pollux",
             Product::Kafka => "kafka",
         }

@@ -1,13 +1,11 @@
 //! Measures replicated writes of 1 KiB with acks=all: records per second, the CPU time of all nodes, and latencies.
 
 use super::member::Product;
-use super::nodes::{Cluster, RECOVERY};
+use super::nodes::Cluster;
+use super::side_by_side::SideBySide;
+use crate::Result;
 use crate::node::BrokerProcess;
-use crate::tools::need;
-use crate::{Result, process, subject};
-use serde_json::Value;
-use std::process::Command;
-use std::time::Duration;
+use perf::perf_report::PerfReport;
 
 const TOPIC: &str = "throughput";
 const PARTITIONS: i32 = 6;
@@ -16,40 +14,59 @@ const RETENTION: [(&str, &str); 3] =
     [("retention.bytes", "33554432"), ("segment.bytes", "33554432"), ("file.delete.delay.ms", "0")];
 /// Each record travels in a request of its own.
 const UNBATCHED: &str = "--connections 8 --command-property linger.ms=0 batch.size=0";
+const FIGURES: [&str; 4] = ["records/s", "CPU us/record", "p50 in ms", "p99 in ms"];
 
-/// `flushes` makes Apache Kafka flush each append. The first run of each workload is a warm-up.
-pub fn measure(cluster: &mut Cluster, flushes: bool, seconds: u64, rate: u32) -> Result<()> {
-    let product = cluster.members[0].product;
-    let flush = (flushes && product == Product::Kafka).then_some(("flush.messages", "1"));
-    cluster.create_topic(TOPIC, PARTITIONS, &[&RETENTION, flush.as_slice()].concat())?;
-    for (workload, arguments) in [
-        ("batches at full speed".to_owned(), String::new()),
-        ("single records at full speed".to_owned(), UNBATCHED.to_owned()),
-        (format!("single records at {rate}/s"), format!("--throughput {rate} {UNBATCHED}")),
-    ] {
-        produce(cluster, seconds, &arguments)?;
-        let pids = cluster.pids()?;
-        let before = perf::process::usage(&pids)?;
-        let report = produce(cluster, seconds, &arguments)?;
-        let cpu = perf::process::usage(&pids)?.since(before).cpu;
-        let number = |path| report.pointer(path).and_then(Value::as_f64).ok_or("the report lacks a number");
-        println!(
-            "{product:?}, {}, {workload}: {:.0} records/s, {:.1} us of CPU per record, p50 {:.2} ms, p99 {:.2} ms",
-            if flushes { "flush" } else { "cache" },
-            number("/records_per_second")?,
-            cpu.as_micros() as f64 / number("/records")?,
-            number("/latency_ms/percentiles/50")?,
-            number("/latency_ms/percentiles/99")?,
-        );
-    }
-    Ok(())
+#[derive(Clone, Copy, clap::Args)]
+pub struct Throughput {
+    /// Use durability=flush and Kafka's flush.messages=1, instead of durability=cache and Kafka's default
+    #[arg(long)]
+    pub flush: bool,
+    /// Windows of each cluster for each workload
+    #[arg(long, default_value_t = 5)]
+    pairs: usize,
+    /// The length of a window
+    #[arg(long, default_value_t = 3)]
+    seconds: u64,
+    /// Seconds of load in which Kafka's JVMs compile their code
+    #[arg(long, default_value_t = 90)]
+    warm_up: u64,
 }
 
-fn produce(cluster: &Cluster, seconds: u64, arguments: &str) -> Result<Value> {
-    let report = cluster.scratch.path().join("report.json");
-    let mut command = Command::new(subject::program()?);
-    command.args(["perf", "produce", "--topic", TOPIC, "--bootstrap-server", &cluster.bootstrap()]);
-    command.args(["--duration", &seconds.to_string(), "--json"]).arg(&report).args(arguments.split_whitespace());
-    need(process::run(command, "pollux perf", b"", RECOVERY + Duration::from_secs(seconds))?, "pollux perf")?;
-    Ok(serde_json::from_slice(&std::fs::read(report)?)?)
+impl Throughput {
+    pub fn measure(self, clusters: &mut SideBySide) -> Result<()> {
+        for cluster in clusters.both() {
+            let is_kafka = cluster.product() == Product::Kafka;
+            let flush = (self.flush && is_kafka).then_some(("flush.messages", "1"));
+            cluster.create_topic(TOPIC, PARTITIONS, &[&RETENTION, flush.as_slice()].concat())?;
+            window(cluster, self.seconds, "")?;
+            window(cluster, if is_kafka { self.warm_up } else { self.seconds }, UNBATCHED)?;
+        }
+        let mut compare = |title: &str, arguments: &str| {
+            clusters.compare(title, FIGURES, self.pairs, |cluster| window(cluster, self.seconds, arguments))
+        };
+        let highest = compare("single records at full speed", UNBATCHED)?[0].reference.median;
+        for percent in [70.0, 30.0] {
+            let arguments = format!("--throughput {:.0} {UNBATCHED}", highest * percent / 100.0);
+            compare(&format!("single records at {percent} % of Kafka's highest rate"), &arguments)?;
+        }
+        compare("batches of 16 KiB at full speed", "").map(drop)
+    }
+}
+
+/// Returns the `FIGURES`.
+fn window(cluster: &Cluster, seconds: u64, arguments: &str) -> Result<[f64; 4]> {
+    // This window must not pay for writing the pages of the one before.
+    rustix::fs::sync();
+    let words = format!("produce --duration {seconds} {arguments}");
+    let pids = cluster.pids()?;
+    let before = perf::process::usage(&pids)?;
+    let report = PerfReport::of_run(cluster.address(), TOPIC, &Vec::from_iter(words.split_whitespace()))?;
+    let cpu = perf::process::usage(&pids)?.since(before).cpu;
+    let records = report.records()?;
+    Ok([
+        records / report.seconds()?,
+        cpu.as_micros() as f64 / records,
+        report.percentile_millis(50)?,
+        report.percentile_millis(99)?,
+    ])
 }
