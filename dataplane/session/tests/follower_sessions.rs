@@ -23,6 +23,8 @@ struct World {
     session: Option<FollowerSessionId>,
     /// News that reaches the session just before the next answer.
     overtaking: Vec<(PartitionId, FollowerNews)>,
+    /// Each partition has a batch that exceeds its limit.
+    has_records: bool,
 }
 
 fn partition(number: usize) -> PartitionId {
@@ -50,6 +52,7 @@ impl World {
             request,
             session: None,
             overtaking: Vec::new(),
+            has_records: false,
         };
         world.send(0..PARTITIONS);
         assert_eq!(world.run_for_ms(50).len(), PARTITIONS);
@@ -68,7 +71,7 @@ impl World {
         self.request.session_epoch += 1;
     }
 
-    /// Returns the partitions that the cores were asked about. None of them has records.
+    /// Returns the partitions that the cores were asked about.
     fn run_for_ms(&mut self, millis: usize) -> Vec<PartitionId> {
         let mut asked = Vec::new();
         for _ in 0..10 * millis {
@@ -93,14 +96,20 @@ impl World {
         self.session = fetch.follower.unwrap().round.map(|round| round.session);
         let news = std::mem::take(&mut self.overtaking);
         self.tell(news);
-        let watched = |entry: &FetchEntry| FetchedPartition {
-            index: entry.index,
-            result: Ok(FetchedRecords { is_watched: true, ..Default::default() }),
+        let records = || match self.has_records {
+            true => {
+                let ready = vec![arena::BufferRef::from_vec(vec![0; 100]).into_parcel()];
+                let again =
+                    Some(StoredRange { owner: CoreId(0), partition: partition(0), length: 100, location: [0; 6] });
+                FetchedRecords { bytes: 100, first_batch: 100, ready, again, ..Default::default() }
+            }
+            false => FetchedRecords { is_watched: true, ..Default::default() },
         };
-        self.deliver(Outcome::Fetched {
-            request_id: fetch.request_id,
-            entries: fetch.entries.iter().map(watched).collect(),
-        });
+        let answer = |entry: &FetchEntry| FetchedPartition { index: entry.index, result: Ok(records()) };
+        let mut entries: Vec<_> = fetch.entries.iter().map(answer).collect();
+        // A core answers in the order in which its reads end.
+        entries.sort_by_key(|answer| fetch.entries[answer.index.0 as usize].partition);
+        self.deliver(Outcome::Fetched { request_id: fetch.request_id, entries });
     }
 
     fn tell(&mut self, entries: Vec<(PartitionId, FollowerNews)>) {
@@ -152,4 +161,16 @@ fn a_new_broker_epoch_reaches_all_partitions() {
     world.request.replica_state.replica_epoch = 2;
     world.send([]);
     assert_eq!(world.run_for_ms(20).len(), PARTITIONS);
+}
+
+#[test]
+fn a_partition_whose_answer_comes_last_has_its_turn() {
+    let mut world = World::new();
+    world.has_records = true;
+    for expected in [1, 2, 1] {
+        world.send([1, 2]);
+        world.run_for_ms(5);
+        let served: Vec<_> = world.response().unwrap().responses.iter().map(|topic| topic.topic_id).collect();
+        assert_eq!(served, [partition(expected).topic.0]);
+    }
 }

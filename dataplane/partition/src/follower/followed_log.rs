@@ -24,7 +24,7 @@ pub struct FollowedLog {
     truncates_to: Option<Offset>,
 }
 
-/// What a Fetch says about one partition. All of it is durable.
+/// What a Fetch says about one partition. The records before its offset are durable, and so is its log start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
     pub leader_epoch: LeaderEpoch,

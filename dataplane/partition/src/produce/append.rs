@@ -66,6 +66,7 @@ impl Appender {
     pub(crate) fn run_queue(&mut self, context: &mut Context<'_>, token: PartitionToken, partition: &mut Partition) {
         while let Some(first) = partition.append_queue.first_mut() {
             let owner = first.owner;
+            let overdue = owner.produce_id().filter(|_| first.is_overdue);
             let is_answered = match owner {
                 AppendOwner::Producer { .. } => false,
                 AppendOwner::Coordinator { request } => !self.requests.is_coordinator_waiting(request),
@@ -85,6 +86,9 @@ impl Appender {
             partition.append_queue.unblock();
             partition.append_queue.remove_first();
             self.on_appended(context, token, partition, owner, result);
+            if let Some(request) = overdue {
+                self.expire(context, partition, request);
+            }
         }
     }
 
@@ -304,7 +308,7 @@ impl Appender {
         if let Some(pending) = late.take_if(|pending| pending.end > durable) {
             acknowledgements.await_durable(PendingAck { late: true, ..pending });
         }
-        for owner in late.map(|pending| pending.owner).into_iter().chain(append_queue.take_blocked(request)) {
+        for owner in late.map(|pending| pending.owner).into_iter().chain(append_queue.expire(request)) {
             self.finish(context, replica, owner, Err(ProduceError::TimedOut));
         }
     }

@@ -110,6 +110,8 @@ pub(crate) struct QueuedBatch {
     pub state: BatchState,
     /// Identifies the batch in this queue. Each new batch gets the next number. A job names its batch by this number.
     pub number: u64,
+    /// The deadline of its request has passed, so it will not wait for followers.
+    pub is_overdue: bool,
 }
 
 impl QueuedBatch {
@@ -156,7 +158,7 @@ impl AppendQueue {
                 (BatchState::Checking { kept, producer }, Some((number, check)))
             }
         };
-        self.batches.push_back(QueuedBatch { number, owner, state });
+        self.batches.push_back(QueuedBatch { number, owner, state, is_overdue: false });
         job
     }
 
@@ -198,11 +200,12 @@ impl AppendQueue {
         self.blocked = false;
     }
 
-    /// Removes the batches of a Produce request that wait for room in the store.
-    pub(crate) fn take_blocked(&mut self, request: ProduceId) -> Vec<AppendOwner> {
+    /// Removes the batches of a Produce request that wait for room in the store. Its other batches become overdue.
+    pub(crate) fn expire(&mut self, request: ProduceId) -> Vec<AppendOwner> {
         let mut taken = Vec::new();
-        self.batches.retain(|QueuedBatch { owner, state, .. }| {
+        self.batches.retain_mut(|QueuedBatch { owner, state, is_overdue, .. }| {
             let is_of_request = owner.produce_id() == Some(request);
+            *is_overdue |= is_of_request;
             let is_blocked = self.blocked && is_of_request && matches!(state, BatchState::Ready(..));
             taken.extend(is_blocked.then_some(*owner));
             !is_blocked
@@ -281,12 +284,12 @@ pub(crate) mod tests {
     fn a_deadline_takes_back_what_waits_for_room_only() {
         let mut queue = AppendQueue::default();
         push(&mut queue, 1, true);
-        assert_eq!(queue.take_blocked(request(1)), [], "the store has not refused it");
+        assert_eq!(queue.expire(request(1)), [], "the store has not refused it");
         assert!(queue.block() && !queue.block());
         push(&mut queue, 2, true);
         let _checking = push(&mut queue, 1, false);
         let owner = AppendOwner::Producer { request: request(1), index: EntryIndex(0), acks: Acks::All };
-        assert_eq!(queue.take_blocked(request(1)), [owner]);
+        assert_eq!(queue.expire(request(1)), [owner]);
         assert_eq!(queue.take_all().count(), 2);
     }
 }

@@ -115,14 +115,11 @@ impl AppendRequests {
         }
     }
 
-    /// The deadline of a Produce request has passed. Returns the partitions in which its batches may wait.
+    /// The deadline of a Produce request has passed. Returns the partition of each batch that may wait.
     pub(crate) fn expire_produce(&mut self, token: RequestToken) -> Vec<PartitionToken> {
         let Some(request) = self.produces.get_mut(token) else { return Vec::new() };
         request.deadline = None;
-        let mut partitions = std::mem::take(&mut request.partitions);
-        partitions.sort_unstable();
-        partitions.dedup();
-        partitions
+        std::mem::take(&mut request.partitions)
     }
 
     /// Begins the append of a coordinator, which consists of this number of batches.

@@ -139,3 +139,28 @@ fn a_leader_without_controller_and_followers_sends_clients_away() {
     node.append(1);
     assert_eq!(node.notices, [PartitionNotice::CutOff(true), PartitionNotice::CutOff(false)]);
 }
+
+#[test]
+fn both_batches_of_a_partition_in_one_request_time_out() {
+    let mut node = leader(&[1, 2]);
+    let command = node.produce_command(Acks::All, vec![(P, Some(batch(1, 10))); 2]);
+    let request = command.request_id;
+    node.send(Command::Produce(command));
+    node.seconds(31);
+    let results: Vec<_> = node.produced(request).into_iter().map(|produced| produced.result).collect();
+    assert_eq!(results, [Err(ProduceError::TimedOut), Err(ProduceError::TimedOut)]);
+}
+
+#[test]
+fn a_batch_that_is_checked_beyond_its_deadline_does_not_wait_for_followers() {
+    let mut node = leader(&[1, 2]);
+    let both = nodes(&[1, 2]);
+    let recompressing = assignment(P, 1, &[("compression.type", "gzip")]);
+    node.assign(ReplicaAssignment { replicas: both.clone(), isr: both, ..recompressing });
+    node.hold_work = true;
+    let request = node.produce_async(Acks::All, P, batch(100, 1000));
+    node.seconds(31);
+    assert!(!node.work.is_empty() && !node.has_answered());
+    node.hold_work = false;
+    assert_eq!(node.produced(request)[0].result, Err(ProduceError::TimedOut));
+}

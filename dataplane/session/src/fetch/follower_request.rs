@@ -35,6 +35,8 @@ pub struct FollowerRequest {
     asked: Vec<(PartitionId, u32)>,
     /// Commands whose outcome has not come.
     outstanding: usize,
+    /// What the others have answered.
+    fetched: Vec<FetchedPartition>,
     answers: FollowerAnswers,
 }
 
@@ -53,6 +55,7 @@ impl FollowerRequest {
             room: ResponseRoom::new(bytes_max),
             asked: Vec::new(),
             outstanding: 0,
+            fetched: Vec::new(),
             answers: Vec::new(),
         }
     }
@@ -72,9 +75,16 @@ impl FollowerRequest {
         }
     }
 
-    /// The records take the room of the response in the order in which the cores answer.
-    pub fn on_fetched(&mut self, partitions: &mut FollowedPartitions, entries: Vec<FetchedPartition>) {
+    /// The records take the room of the response in the order of the session. In the order of arrival, a busy partition
+    /// could starve one whose answer always comes later.
+    pub fn on_fetched(&mut self, partitions: &mut FollowedPartitions, mut entries: Vec<FetchedPartition>) {
         self.outstanding -= 1;
+        entries.append(&mut self.fetched);
+        if self.outstanding > 0 {
+            self.fetched = entries;
+            return;
+        }
+        entries.sort_unstable_by_key(|entry| entry.index);
         for FetchedPartition { index, result } in entries {
             let (id, limit) = self.asked[index.0 as usize];
             match result {

@@ -53,7 +53,7 @@ impl FollowerSessions {
     }
 
     /// Whether a follower's request can have such a session. Others are served like those of consumers.
-    pub fn suit(fetch: &DecodedFetch) -> bool {
+    pub fn can_serve(fetch: &DecodedFetch) -> bool {
         let is_usual = fetch.min_bytes <= 1 && fetch.max_bytes >= 0 && fetch.is_isolation_level_valid;
         is_usual && fetch.metadata.uses_topic_ids && fetch.metadata.epoch != FINAL_EPOCH
     }

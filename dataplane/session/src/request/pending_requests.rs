@@ -342,7 +342,7 @@ impl PendingRequests {
                 // Producers may hold all other receive memory while they wait for this follower.
                 context.net.set_essential(request.slot.stream);
             }
-            if !is_peer || !FollowerSessions::suit(&fetch) {
+            if !is_peer || !FollowerSessions::can_serve(&fetch) {
                 return self.begin_client_fetch(context, id, fetch);
             }
             self.followers.begin(context, id, request.slot.stream, node, fetch)
