@@ -126,7 +126,7 @@ impl Change<'_> {
 
     /// Replicas that leave the ISR stay eligible while the ISR is smaller than min.insync.replicas: nothing is
     /// committed meanwhile, so they still have every committed record. A replica that a reassignment removes deletes
-    /// its log. If it stayed eligible, it could be added again and be elected while it is empty.
+    /// its log. If it stayed eligible, as in Kafka, it could be added again and be elected while it is empty.
     fn target_elr(&self) -> Vec<NodeId> {
         let before = self.before;
         if !self.context.elr_enabled {
@@ -160,7 +160,9 @@ impl Change<'_> {
     fn last_known_leader(&self, elr: &[NodeId]) -> Option<NodeId> {
         let nothing_left = self.context.elr_enabled && elr.is_empty() && self.target.isr.is_empty();
         match *self.before.last_known_elr {
-            [last] if nothing_left && (self.context.is_electable)(last) => Some(last),
+            [last] if nothing_left && self.target.replicas.contains(&last) && (self.context.is_electable)(last) => {
+                Some(last)
+            }
             _ => None,
         }
     }
@@ -277,6 +279,13 @@ mod tests {
         assert_eq!((ids(&none_left.eligible_leader_replicas), ids(&none_left.last_known_elr)), (vec![1, 2], vec![2]));
         let back = without(&none_left, &[2], Election::Online);
         assert_eq!((back.leader, ids(&back.isr), back.recovering), (Some(NodeId(1)), vec![1], false));
+    }
+
+    #[test]
+    fn a_last_leader_that_is_no_replica_any_more_is_not_elected() {
+        let moved =
+            PartitionRegistration { leader: None, isr: nodes(&[]), last_known_elr: nodes(&[4]), ..partition(&[1, 2]) };
+        assert_eq!(without(&moved, &[], Election::Online).leader, None);
     }
 
     #[test]

@@ -42,7 +42,8 @@ pub fn completed(
         return None;
     }
     let in_sync = |nodes: &[NodeId]| nodes.iter().all(|node| new_isr.contains(node));
-    // A second reassignment may remove a replica that the first one adds. That replica is never in the final ISR.
+    // A second reassignment may remove a replica that the first one adds. That replica is never in the final ISR,
+    // so Kafka never completes such a reassignment.
     let adding = without(adding, removing);
     let done = in_sync(&adding) && (adding.len() >= removing.len() || in_sync(&new_replicas));
     done.then_some((new_replicas, new_isr))

@@ -36,6 +36,8 @@ pub enum DaemonError {
     System { what: &'static str, error: std::io::Error },
     #[error("{0}")]
     Fault(String),
+    #[error("{0}")]
+    Refused(String),
 }
 
 /// For `map_err`, if the error is not about a file.

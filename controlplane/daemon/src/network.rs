@@ -4,6 +4,7 @@ use crate::error::DaemonError;
 use base::{Monotonic, RepeatedEvents};
 use bytes::{Buf, Bytes};
 use node::{NetworkEvent, NetworkWork, SocketId};
+use rustix::process::{Resource, getrlimit};
 use settings::{BrokerSettings, HostAndPort};
 use std::collections::HashMap;
 use std::io;
@@ -15,7 +16,7 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 /// Connections of the process beyond which a controller listener closes new ones. A node needs about four.
-const CONNECTIONS_MAX: usize = 10_000;
+const CONNECTIONS_MAX: u64 = 10_000;
 /// A controller listener closes a connection that takes this long for a request and its response.
 const EXCHANGE_TIME_MAX: Duration = Duration::from_secs(600);
 /// The largest response of another node.
@@ -82,7 +83,7 @@ impl Network {
     pub async fn next(&mut self) -> NetworkEvent {
         loop {
             match self.notices.recv().await.expect("this type keeps a sender") {
-                Notice::Accepted { .. } if self.connections.len() >= CONNECTIONS_MAX => {}
+                Notice::Accepted { .. } if self.connections.len() as u64 >= connections_max() => {}
                 Notice::Accepted { stream, listener, peer_host } => {
                     self.accepted += 1;
                     let socket = SocketId::Accepted(self.accepted);
@@ -128,6 +129,11 @@ impl Network {
         });
         self.connections.insert(socket, Connection { frames, task: task.abort_handle() });
     }
+}
+
+/// Leaves half of the file descriptors to the metadata files and to the node's own requests.
+fn connections_max() -> u64 {
+    getrlimit(Resource::Nofile).current.map_or(CONNECTIONS_MAX, |limit| CONNECTIONS_MAX.min(limit / 2))
 }
 
 /// As in Kafka, a listener without a host takes all addresses.

@@ -207,6 +207,7 @@ impl Process {
                 Ok(())
             }
             ExitReason::Fault(why) => Err(DaemonError::Fault(why)),
+            ExitReason::Refused(why) => Err(DaemonError::Refused(why)),
         }
     }
 

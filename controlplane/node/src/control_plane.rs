@@ -201,8 +201,11 @@ impl ControlPlane {
     fn refuse_acls(&mut self) {
         let metadata = &self.shared.metadata;
         let count = metadata.image().acls.len();
-        if count > 0 && metadata.has_peers() && (self.broker.life_cycle().has_caught_up() || metadata.is_controller()) {
-            self.fail(format!(
+        if count > 0
+            && metadata.has_other_nodes()
+            && (self.broker.life_cycle().has_caught_up() || metadata.is_controller())
+        {
+            self.refuse(format!(
                 "the cluster has {count} ACLs, and this release cannot enforce ACLs; it refuses to serve, because it would \
                  allow every request. Remove this node from the cluster, or delete the ACLs with kafka-acls"
             ));
@@ -232,13 +235,19 @@ impl ControlPlane {
         let Some(hello) = self.shared.link.hello().filter(|_| self.shared.link.is_initialized()) else { return };
         // The partitions that the image assigns to this id are now meant for the other node.
         if publication.image.cluster.broker(self.node).is_some_and(|known| is_of_other_node(known, hello)) {
-            return self
-                .fail(format!("another node has registered as broker {}; give each node its own node.id", self.node));
+            return self.refuse(format!(
+                "another node has registered as broker {}; give each node its own node.id",
+                self.node
+            ));
         }
         // A snapshot may end below the high watermark. It is still newer than the caught-up image that was sent first.
         let origin = ImageOrigin { caught_up: true, ..self.shared.metadata.image_origin() };
         self.shared.link.send_changes(publication, self.node, &origin);
         self.shared.settings.report_invalid(&publication.image, publication.delta.configs.iter());
+    }
+
+    fn refuse(&mut self, reason: String) {
+        self.exit.get_or_insert(ExitReason::Refused(reason));
     }
 
     fn fail(&mut self, error: String) {
@@ -354,7 +363,7 @@ impl ControlPlane {
             "sent the data plane its partitions and the cluster's metadata"
         );
         self.check_strays();
-        if self.shared.metadata.has_peers() {
+        if self.shared.metadata.has_other_nodes() {
             self.shared.link.send(ToDataplane::SessionRenewed);
         }
         self.broker.allocate_producer_ids(ProducerIdUser::Dataplane, missing_producer_id_blocks(producer_ids));
@@ -417,10 +426,11 @@ impl ControlPlane {
     }
 
     fn begin_stop(&mut self, now: Now) {
-        let has_peers = self.shared.metadata.has_peers();
-        if self.shutdown.begin(now.monotonic, has_peers) {
+        let settings = self.shared.settings.current();
+        // The supervisor also takes its deadline from the settings.
+        if self.shutdown.begin(now.monotonic, settings.cluster().has_peers) {
             tracing::info!("stopping");
-            let is_controlled = self.shared.settings.current().typed().controlled_shutdown_enable || !has_peers;
+            let is_controlled = settings.typed().controlled_shutdown_enable || !self.shared.metadata.has_other_nodes();
             self.broker.life_cycle_mut().leave(is_controlled);
             self.shared.metadata.begin_stop();
         }
@@ -443,8 +453,8 @@ impl ControlPlane {
                 self.shared.metadata.close(now);
                 self.take_metadata_outputs();
             }
-            ShutdownStep::Exit(ExitReason::Stopped) => self.exit = Some(ExitReason::Stopped),
             ShutdownStep::Exit(ExitReason::Fault(error)) => self.fail(error),
+            ShutdownStep::Exit(reason) => self.exit = Some(reason),
         }
         true
     }

@@ -50,6 +50,8 @@ pub enum ExitReason {
     Stopped,
     /// An error after which it could no longer keep its guarantees. The text describes the error.
     Fault(String),
+    /// The node must not serve in this cluster, also after a restart. The text says what the operator has to do.
+    Refused(String),
 }
 
 #[derive(Clone, Debug, Default)]

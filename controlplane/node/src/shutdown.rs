@@ -1,6 +1,6 @@
 //! A clean stop, in three steps. The broker leaves the cluster as Kafka's does, so that other brokers take over its
 //! partitions. The data plane makes all records durable. The quorum writes the rest of its log. Each step has a
-//! deadline, and together they end before the supervisor kills this process: within 5.5 s, or 13.5 s in a cluster.
+//! deadline, and together they end before the supervisor kills this process: within 5.5 s, or 13.5 s with peers.
 
 use crate::events::ExitReason;
 use base::Monotonic;

@@ -267,7 +267,7 @@ fn a_second_node_with_the_same_id_waits_for_the_session_of_the_first() {
     cluster.until_ready();
     cluster.cut_off.clear();
     cluster.until(|cluster| cluster.node(4).end.is_some());
-    assert!(matches!(&cluster.node(4).end, Some(ExitReason::Fault(why)) if why.contains("its own node.id")));
+    assert!(matches!(&cluster.node(4).end, Some(ExitReason::Refused(why)) if why.contains("its own node.id")));
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn a_cluster_with_acls_is_refused() {
     cluster.start(1, member_options(1, &[voter]), disk);
     cluster.start(4, member_options(4, &[voter]), member_disk(4, &[])).connect(plane_of(4));
     cluster.until(|cluster| cluster.node(4).end.is_some());
-    assert!(matches!(&cluster.node(4).end, Some(ExitReason::Fault(why)) if why.contains("cannot enforce ACLs")));
+    assert!(matches!(&cluster.node(4).end, Some(ExitReason::Refused(why)) if why.contains("cannot enforce ACLs")));
     assert_eq!(cluster.node(4).plane().heard, []);
     assert_eq!(cluster.node(1).status().fenced_brokers, 0, "the broker has not registered");
 }

@@ -46,7 +46,7 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     }
     obstacles.extend(cluster_to_join(config).err().map(|error| error.to_string()));
     let cluster = config.broker.cluster();
-    obstacles.extend(cluster.controller_listeners.iter().filter_map(unusable_address));
+    obstacles.extend(cluster.controller_listeners.iter().filter(|_| cluster.has_peers).filter_map(unusable_address));
     if !cluster.is_broker {
         let metadata = controlplane_path(&config.data.directory);
         obstacles.extend(unusable_folder(&metadata).filter(|_| metadata.exists()));

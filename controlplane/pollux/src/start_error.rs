@@ -55,6 +55,7 @@ impl StartError {
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             StartError::Config(_) | StartError::ConfigFile(_) | StartError::Invalid(_) => EXIT_CONFIG,
+            StartError::ControlPlane(daemon::DaemonError::Refused(_)) => EXIT_CONFIG,
             StartError::Dataplane(error) if error.is_final() => EXIT_CORRUPTION,
             StartError::Dataplane(data_core::DataplaneError::DeviceLost(_)) => EXIT_DEVICE_LOST,
             // The control plane's files were in order when it started.

@@ -140,8 +140,11 @@ impl VoterSet {
     }
 }
 
-/// The highest epoch that this replica accepts. Without this limit, one bad message could use up the 2^31 epochs.
+/// The highest epoch that this replica accepts. Its own elections cannot overflow from there.
 pub(crate) const EPOCH_MAX: LeaderEpoch = LeaderEpoch(i32::MAX - (1 << 24));
+/// How far a request may raise the epoch, so that one bad request cannot use up all epochs. A replica that lags by more
+/// learns the epoch from the responses to its own requests.
+pub(crate) const EPOCH_STEP_MAX: i32 = 1 << 20;
 
 pub(crate) fn next_epoch(epoch: LeaderEpoch) -> LeaderEpoch {
     LeaderEpoch(epoch.0.checked_add(1).expect("fewer than 2^31 elections"))

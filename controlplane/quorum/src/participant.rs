@@ -9,7 +9,7 @@ use crate::election::{ElectionTimer, VoterPoll};
 use crate::event::{DiskFailed, Leadership};
 use crate::fetch_server::{Answer, FetchServer, refuse_fetch, refuse_snapshot};
 use crate::follower::{Follower, fetch_request};
-use crate::ids::{EPOCH_MAX, ReplicaKey, SnapshotId, VoterEndpoint, next_epoch};
+use crate::ids::{EPOCH_MAX, EPOCH_STEP_MAX, ReplicaKey, SnapshotId, VoterEndpoint, next_epoch};
 use crate::leader::Leader;
 use crate::message::{
     BeginEpochRequest, EndEpochRequest, FetchRequest, IncomingRequestId, QuorumDescription, QuorumError, QuorumRequest,
@@ -478,7 +478,7 @@ impl Participant {
             Err(QuorumError::BrokerNotAvailable)
         } else if epoch < self.election.epoch {
             Err(QuorumError::FencedLeaderEpoch)
-        } else if epoch > EPOCH_MAX {
+        } else if epoch > EPOCH_MAX || epoch.0 - self.election.epoch.0 > EPOCH_STEP_MAX {
             Err(QuorumError::InvalidRequest)
         } else {
             Ok(())

@@ -137,6 +137,16 @@ fn a_replica_votes_once_in_an_epoch_and_for_no_shorter_log() {
 }
 
 #[test]
+fn one_request_cannot_use_up_the_epochs() {
+    let mut replica = voter();
+    let last = i32::MAX - (1 << 24);
+    for request in [vote(2, last, end(0, 0), false), begin(2, last)] {
+        assert_eq!(ask(&mut replica, request, 1).refusal, Some(QuorumError::InvalidRequest));
+    }
+    assert_eq!(replica.quorum.epoch(), LeaderEpoch(0));
+}
+
+#[test]
 fn a_pre_vote_uses_no_vote_and_is_refused_while_the_leader_answers() {
     let mut replica = voter();
     assert!(granted(&ask(&mut replica, vote(2, 0, end(0, 0), true), 1)));

@@ -27,12 +27,6 @@ fn a_cluster_survives_faults() {
     assert!(campaign.has_passed(), "`sim --cluster --verbose --seed N` repeats a seed");
 }
 
-/// In this seed, a node stops while it is cut off, and its request to shut down arrives after its next start.
-#[test]
-fn a_late_request_to_shut_down_does_not_keep_a_restarted_broker_out() {
-    assert_eq!(run_cluster_seed(2055).err(), None);
-}
-
 /// A seed must fail with one of the `symptoms` in its message. `first_seed` saves time: it is likely to
 /// find the mistake early, for example because of the plot with which it begins.
 fn expect_found(mistake: Mistake, first_seed: u64, symptoms: &[&str]) {

@@ -218,7 +218,7 @@ fn context<'a>(node: &'a Surroundings<'_>) -> Option<BrokerContext<'a>> {
         hello: node.link.hello()?,
         image: node.metadata.image(),
         settings: node.settings,
-        has_peers: node.metadata.has_peers(),
+        has_other_nodes: node.metadata.has_other_nodes(),
         has_caught_up: node.metadata.has_caught_up(),
         dataplane_is_silent: node.link.is_silent(node.now.monotonic, session_timeout(node.settings)),
     })

@@ -241,7 +241,7 @@ impl MetadataPipeline {
     }
 
     /// The cluster has another voter or another broker.
-    pub fn has_peers(&self) -> bool {
+    pub fn has_other_nodes(&self) -> bool {
         !self.is_sole_voter() || self.image().cluster.brokers.keys().any(|id| *id != self.quorum.local().id)
     }
 

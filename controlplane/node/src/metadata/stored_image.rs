@@ -4,7 +4,7 @@ use crate::metadata::startup::ControlPlaneStartError;
 use image::{MetadataImage, MetadataLoader, MetadataProvenance};
 use quorum::{DirectoryReader, StoredRecords};
 
-/// Returns the image that the next start would load from these files. Changes none of them.
+/// Returns the image of all stored records, and changes no file. With several voters, the last may be uncommitted.
 pub fn stored_image(directory: &dyn DirectoryReader) -> Result<MetadataImage, ControlPlaneStartError> {
     let mut loader = MetadataLoader::default();
     quorum::read_stored_records(directory, |stored| {

@@ -11,7 +11,7 @@ use crate::node_ids::NodeIds;
 use crate::start_error::StartError;
 use base::{NodeId, Uuid};
 use daemon::InitialVoter;
-use settings::NodeConfig;
+use settings::{ClusterSettings, HostAndPort, NodeConfig};
 
 const MANUAL: &str = "controlplane/pollux/docs/cluster.md";
 
@@ -95,10 +95,24 @@ fn ensure_voters_fit(args: &FormatArgs, config: &NodeConfig) -> Result<(), Strin
     Ok(())
 }
 
+/// The bootstrap server of a lone node, if the node does not listen on that port.
+fn unbound_server(cluster: &ClusterSettings) -> Option<&HostAndPort> {
+    let server = cluster.bootstrap_servers.first().filter(|_| !cluster.has_peers && cluster.voters.is_empty())?;
+    cluster.controller_listeners.iter().all(|own| own.bind.port != server.port).then_some(server)
+}
+
 /// The cluster that a start would join as a new observer. `None` if the node is formatted or has no peers.
 pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<Uuid>, StartError> {
     let cluster = config.broker.cluster();
     let data = &config.data.directory;
+    if let Some(server) = unbound_server(&cluster).filter(|_| config.node.cluster_id.is_some())
+        && !device::is_formatted(config)?
+    {
+        tracing::warn!(
+            "this node founds a cluster of its own, because {server} in controller.quorum.bootstrap.servers is on its \
+             host; to join a controller there, start with process.roles=broker and an empty data directory"
+        );
+    }
     if !cluster.has_peers || device::is_formatted(config)? {
         return Ok(None);
     }
@@ -109,7 +123,8 @@ pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<Uuid>, StartError> 
          options on each voter. A voter that has lost its data needs more care"
     } else if config.node.cluster_id.is_none() {
         "and the settings name other nodes. To join their cluster as an observer, give its id with --cluster-id. To \
-         found a cluster, run `pollux format` on each voter"
+         found a cluster, run `pollux format` on each voter. If this node is alone, name it as localhost in \
+         controller.quorum.bootstrap.servers"
     } else {
         return Ok(config.node.cluster_id);
     };

@@ -93,3 +93,41 @@ fn a_broker_joins_a_node_that_is_only_a_controller() {
     assert_eq!(values(write(&mut [broker.client()], b"a")), [b"a"]);
     assert!(broker.stop().success() && controller.stop().success());
 }
+
+#[test]
+fn a_lone_node_needs_no_free_controller_port() {
+    let folder = tempfile::tempdir().unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://{}", taken.local_addr().unwrap());
+    assert_succeeds(&format!("doctor --set=listeners={listeners}"), folder.path());
+}
+
+#[test]
+fn a_node_that_may_be_meant_to_join_says_that_it_stays_alone() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = format!("controller.quorum.bootstrap.servers=localhost:{}", ports().0);
+    let mut node =
+        Running::start_with_flags(&folder.path().join("data"), &["--cluster-id", CLUSTER_ID], &[&server]).ready();
+    assert!(node.stop().success());
+    assert!(node.log().contains("founds a cluster of its own"));
+}
+
+#[test]
+fn a_broker_whose_id_another_node_has_taken_stops_for_good() {
+    let folder = tempfile::tempdir().unwrap();
+    let port = ports().0;
+    let voters = format!("controller.quorum.voters=1@127.0.0.1:{port}");
+    let start = |name: &str, own: [&str; 2]| {
+        let set = [&own[..], &[&voters, "broker.heartbeat.interval.ms=200", "broker.session.timeout.ms=1500"]].concat();
+        Running::start_with_flags(&folder.path().join(name), &["--cluster-id", CLUSTER_ID], &set).ready()
+    };
+    let _controller = start("voter", ["process.roles=controller", &format!("listeners=CONTROLLER://127.0.0.1:{port}")]);
+    let mut first = start("first", ["process.roles=broker", "id=2"]);
+    let paused = first.part("controlplane").unwrap();
+    signal(paused, Signal::STOP);
+    let mut second = start("second", ["process.roles=broker", "id=2"]);
+    signal(paused, Signal::CONT);
+    assert_eq!(until("the end of the first broker", || first.child.try_wait().unwrap()).code(), Some(78));
+    assert!(first.log().contains("give each node its own node.id"));
+    assert!(second.stop().success());
+}

@@ -7,8 +7,8 @@ use perf::nodes::free_ports;
 use rustix::process::Signal;
 use std::path::PathBuf;
 use std::process::Command;
-use wire::messages::AlterPartitionReassignmentsRequest;
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use wire::messages::{AlterPartitionReassignmentsRequest, DescribeLogDirsRequest};
 
 /// Clients use PLAINTEXT. Its advertised port is closed, so replication works only over the listener for brokers.
 const SHARED: &str = "inter.broker.listener.name=BROKERS default.replication.factor=3 min.insync.replicas=2 cores=1 \
@@ -77,6 +77,10 @@ fn reassign(node: &mut Connection, replicas: &[i32]) {
     });
 }
 
+fn stored_topics(node: &mut Connection) -> usize {
+    node.call(4, &DescribeLogDirsRequest { topics: None, ..Default::default() }).unwrap().results[0].topics.len()
+}
+
 #[test]
 fn records_outlive_their_leader_and_its_disk() {
     let folder = tempfile::tempdir().unwrap();
@@ -99,7 +103,9 @@ fn records_outlive_their_leader_and_its_disk() {
     std::fs::remove_dir_all(&voters[leader].data).unwrap();
     let wiped = voters[leader].start().ready();
     reassign(successor, &[1, 2, 3]);
+    assert_eq!(stored_topics(successor), 1);
     reassign(successor, &[leader as i32 + 1]);
+    until("the removal of a replica that has moved", || (stored_topics(successor) == 0).then_some(()));
     assert_eq!(values(write(&mut [wiped.client()], b"c")), [b"a", b"b", b"c"]);
     let quorum = super::describe_quorum(&mut wiped.client());
     assert_eq!(quorum.observers.iter().map(|one| one.replica_id).collect::<Vec<_>>(), [leader as i32 + 1]);

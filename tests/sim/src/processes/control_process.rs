@@ -188,7 +188,9 @@ impl ControlProcess {
             return Err(Violation(format!("the control plane refuses the data plane: {reason}")));
         }
         match outputs.exit {
-            Some(ExitReason::Fault(error)) => return Err(Violation(format!("the control plane fails: {error}"))),
+            Some(ExitReason::Fault(error) | ExitReason::Refused(error)) => {
+                return Err(Violation(format!("the control plane fails: {error}")));
+            }
             Some(ExitReason::Stopped) => self.kill(now.monotonic + RECONNECT_PAUSE),
             None => {}
         }

@@ -71,7 +71,7 @@ pub(crate) struct BrokerContext<'a> {
     pub image: &'a MetadataImage,
     pub settings: &'a BrokerSettings,
     /// The cluster has another voter or another broker.
-    pub has_peers: bool,
+    pub has_other_nodes: bool,
     /// The image includes everything that is committed.
     pub has_caught_up: bool,
     /// The data plane has not answered for a whole session timeout.
@@ -188,7 +188,7 @@ impl LifeCycle {
         match (step, response) {
             _ if !is_awaited => {}
             (BrokerStep::Heartbeat | BrokerStep::Leave, None) => {
-                self.has_left |= self.is_leaving;
+                self.has_left |= step == BrokerStep::Leave;
                 self.heartbeats.hasten();
             }
             (_, None) => self.start_over(),
@@ -333,10 +333,11 @@ impl LifeCycle {
             (_, Some(last)) => (last.incarnation, last.previous_epoch),
             (_, None) => unreachable!("only the registration of a recorded run is kept or fenced"),
         };
-        let is_unflushed = context.hello.durability_cache && context.has_peers;
+        let is_unflushed = context.hello.durability_cache && context.has_other_nodes;
         self.registration = Some(RunRecord { run, boot_id, incarnation, previous_epoch, unserved: None, is_unflushed });
-        // Another node may run under the same id. Its session has to end by itself.
-        match known.filter(|known| !context.has_peers || !is_of_other_node(known, context.hello)) {
+        // Another node may run under the same id. Its session has to end by itself. After catching up, the image has all
+        // that an earlier run saw, so a broker that it shows as fenced needs no second fence.
+        match known.filter(|known| !context.has_other_nodes || !is_of_other_node(known, context.hello)) {
             Some(known) if decision != Decision::Keep && !known.fenced => {
                 self.state = State::Fencing;
                 self.ask_for_fence(known.epoch.0, context.image)
@@ -422,7 +423,7 @@ impl LifeCycle {
             return Vec::new();
         }
         let mut actions = Vec::from_iter((self.state == State::Serving).then_some(BrokerAction::PingDataplane));
-        if context.dataplane_is_silent && !context.has_peers {
+        if context.dataplane_is_silent && !context.has_other_nodes {
             tracing::warn!("the data plane has not answered for a session timeout; its broker sends no heartbeats");
             self.heartbeats.on_sent(context.image.provenance.offset, context.now, heartbeat_interval(context.settings));
             self.heartbeats.on_ended();
@@ -465,7 +466,9 @@ impl LifeCycle {
         self.has_left |= response.should_shut_down;
         match self.state {
             State::Unfencing if !response.is_fenced => self.state = State::Unfenced,
-            State::Serving if !response.is_fenced && context.has_peers => return vec![BrokerAction::RenewSession],
+            State::Serving if !response.is_fenced && context.has_other_nodes => {
+                return vec![BrokerAction::RenewSession];
+            }
             _ => {}
         }
         Vec::new()

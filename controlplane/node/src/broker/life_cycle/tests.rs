@@ -15,7 +15,7 @@ fn with_broker(test: impl FnOnce(&mut LifeCycle, BrokerContext<'_>)) {
         hello: &hello(),
         image: &MetadataImage::default(),
         settings: &settings,
-        has_peers: false,
+        has_other_nodes: false,
         has_caught_up: true,
         dataplane_is_silent: false,
     };
@@ -84,5 +84,32 @@ fn a_refused_registration_is_repeated_after_a_pause() {
         assert_eq!(broker.advance(&context), []);
         context.now = broker.next_deadline().unwrap();
         assert_ne!(broker.advance(&context), []);
+    });
+}
+
+#[test]
+fn a_broker_asks_to_leave_although_an_earlier_heartbeat_times_out() {
+    with_broker(|broker, mut context| {
+        serve(broker, context);
+        context.now = broker.next_deadline().unwrap();
+        assert_eq!(requested(&broker.advance(&context)), [BrokerStep::Heartbeat]);
+        broker.leave(true);
+        broker.on_result(BrokerStep::Heartbeat, None, &context);
+        assert_eq!(requested(&broker.advance(&context)), [BrokerStep::Leave]);
+        broker.on_result(BrokerStep::Leave, None, &context);
+        assert!(broker.has_left());
+    });
+}
+
+#[test]
+fn a_broker_that_is_shut_down_for_an_earlier_run_registers_again() {
+    with_broker(|broker, mut context| {
+        serve(broker, context);
+        context.now = broker.next_deadline().unwrap();
+        broker.advance(&context);
+        let shut_down = BrokerHeartbeatResponse { should_shut_down: true, ..Default::default() }.into();
+        broker.on_result(BrokerStep::Heartbeat, Some(&shut_down), &context);
+        context.now = broker.next_deadline().unwrap();
+        assert_eq!(requested(&broker.advance(&context)), [BrokerStep::CatchUp]);
     });
 }
