@@ -12,8 +12,8 @@ const PARTITIONS: i32 = 6;
 /// A run needs little room, however fast it is.
 const RETENTION: [(&str, &str); 3] =
     [("retention.bytes", "33554432"), ("segment.bytes", "33554432"), ("file.delete.delay.ms", "0")];
-/// Each record travels in a request of its own.
-const UNBATCHED: &str = "--connections 8 --command-property linger.ms=0 batch.size=0";
+/// Each record travels in a request of its own. A small buffer lets a slow cluster end its window in time.
+const UNBATCHED: &str = "--connections 8 --command-property linger.ms=0 batch.size=0 buffer.memory=4194304";
 const FIGURES: [&str; 4] = ["records/s", "CPU us/record", "p50 in ms", "p99 in ms"];
 
 #[derive(Clone, Copy, clap::Args)]
