@@ -109,6 +109,11 @@ impl FollowerProgress {
         self.end == Some(leader_end) || self.caught_up_at(peers).is_some_and(|at| now.since(at) <= peers.lag_max())
     }
 
+    /// Whether the next review would remove the follower, if it joined the ISR now.
+    pub(crate) fn has_fallen_behind(&self, now: Monotonic, leader_end: Offset, peers: &Peers) -> bool {
+        self.caught_up_at.is_some() && !self.is_caught_up(now, leader_end, peers)
+    }
+
     /// The follower is in the maximal ISR. If it has never caught up, its time to do so begins now.
     pub(crate) fn count_as_member(&mut self, now: Monotonic) {
         self.caught_up_at.get_or_insert(now);

@@ -218,7 +218,9 @@ impl Leadership {
 
     /// A replica outside the ISR has fetched. Proposes to add it if it may join.
     pub(crate) fn on_outsider_fetch(&mut self, node: NodeId, facts: SyncFacts<'_>) {
-        let joins = self.candidates(facts.peers).any(|candidate| candidate.node() == node);
+        let SyncFacts { now, leader_end, peers, .. } = facts;
+        let joins =
+            self.candidates(peers).any(|one| one.node() == node && !one.has_fallen_behind(now, leader_end, peers));
         let Some(followers) = &mut self.followers else { return };
         if joins {
             followers.propose(self.isr.iter().copied().chain([node]), facts.peers);

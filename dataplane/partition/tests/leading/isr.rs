@@ -22,6 +22,20 @@ fn a_follower_leaves_after_replica_lag_time_max_ms_and_counts_until_the_controll
 }
 
 #[test]
+fn a_follower_that_is_stuck_at_the_high_watermark_does_not_join_again() {
+    let mut node = leader(&[1, 2]);
+    node.copy(2, 0);
+    node.append(5);
+    node.seconds(35);
+    let proposal = node.proposal().unwrap();
+    node.accept(&proposal);
+    node.copy(2, 0);
+    assert_eq!(node.proposal(), None);
+    node.copy(2, 5);
+    assert_eq!(members(&node.proposal().unwrap()), [1, 2]);
+}
+
+#[test]
 fn a_follower_that_is_always_one_fetch_behind_stays() {
     let mut node = leader(&[1, 2]);
     for offset in 0..10 {
