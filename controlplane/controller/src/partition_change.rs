@@ -285,7 +285,7 @@ mod tests {
     fn a_last_leader_that_is_no_replica_any_more_is_not_elected() {
         let moved =
             PartitionRegistration { leader: None, isr: nodes(&[]), last_known_elr: nodes(&[4]), ..partition(&[1, 2]) };
-        assert_eq!(without(&moved, &[], Election::Online).leader, None);
+        assert_eq!(without(&moved, &[], Election::Unclean).leader, Some(NodeId(1)));
     }
 
     #[test]

@@ -30,7 +30,10 @@ pub enum DaemonError {
          'metrics=\"off\"')"
     )]
     Metrics { address: SocketAddr, error: std::io::Error },
-    #[error("the controller listener on {address:?}: {error}; choose another address or port in `listeners`")]
+    #[error(
+        "the controller listener on {address:?}: {error}; free that port, or choose another in `listeners` or \
+         controller.quorum.voters"
+    )]
     ControllerListener { address: String, error: std::io::Error },
     #[error("the system refused {what}: {error}")]
     System { what: &'static str, error: std::io::Error },

@@ -420,6 +420,7 @@ impl ControlPlane {
                 BrokerOutput::Serve { incarnation } => self.serve(incarnation, now),
                 BrokerOutput::ProducerIds { first, count } => self.coordination.on_producer_ids(first, count),
                 BrokerOutput::Fail(error) => self.fail(error),
+                BrokerOutput::Refuse(reason) => self.refuse(reason),
             }
         }
         has_work

@@ -271,6 +271,29 @@ fn a_second_node_with_the_same_id_waits_for_the_session_of_the_first() {
 }
 
 #[test]
+fn a_broker_with_the_id_of_a_static_voter_does_not_count_as_that_voter() {
+    let mut cluster = Cluster::of_three(&[STATIC_VOTERS]);
+    assert_eq!(cluster.node(1).status().quorum_state, StateName::Leader);
+    cluster.start(4, member_options(2, &[BOOTSTRAP_SERVERS, "process.roles=broker"]), member_disk(2, &[]));
+    cluster.pass(SECOND);
+    cluster.kill(2);
+    cluster.kill(3);
+    assert_ne!(cluster.ask(1, 7, &replicated("bills")).topics[0].error_code, 0);
+}
+
+#[test]
+fn a_broker_with_the_id_of_a_static_voter_is_refused() {
+    for quorum in [BOOTSTRAP_SERVERS, "controller.quorum.voters=1@node-1:9093"] {
+        let mut cluster = Cluster::of_three(&[STATIC_VOTERS]);
+        cluster
+            .start(4, member_options(2, &[quorum, "process.roles=broker"]), member_disk(2, &[]))
+            .connect(plane_of(2));
+        cluster.pass(SECOND);
+        assert!(matches!(&cluster.node(4).end, Some(ExitReason::Refused(why)) if why.contains("is a voter")));
+    }
+}
+
+#[test]
 fn a_voter_that_is_started_without_its_quorum_settings_founds_no_cluster() {
     for (quorum, cure) in
         [(STATIC_VOTERS, "controller.quorum.voters as before"), (BOOTSTRAP_SERVERS, "a controller listener")]

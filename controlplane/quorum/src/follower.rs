@@ -229,7 +229,8 @@ impl Follower {
 pub(crate) fn fetch_request(local: ReplicaKey, epoch: LeaderEpoch, log: &ReplicatedLog) -> FetchRequest {
     let end = log.end();
     FetchRequest {
-        replica: Some(local),
+        // A replica that knows no voters may have the id of a static voter. The leader must not count it as that one.
+        replica: Some(local).filter(|_| !log.voters().is_empty()),
         epoch,
         offset: end.offset,
         last_epoch: end.epoch,

@@ -95,9 +95,13 @@ fn mistakes_of_a_member_are_refused() {
     ] {
         assert_refused(&format!("{VOTERS} {set}"), expected);
     }
-    for (others, expected) in
-        [("2@b:1,2@c:1", "id 2 twice"), ("2@a:1", "a:1 twice"), ("-2@b:1", "at least 0"), ("2@0.0.0.0:1", "connect")]
-    {
+    for (others, expected) in [
+        ("1@b:1", "id 1 twice"),
+        ("2@b:1,2@c:1", "id 2 twice"),
+        ("2@a:1", "a:1 twice"),
+        ("-2@b:1", "at least 0"),
+        ("2@0.0.0.0:1", "connect"),
+    ] {
         assert_refused(&format!("controller.quorum.voters=1@a:1,{others}"), expected);
     }
 }

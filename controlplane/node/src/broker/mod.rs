@@ -43,6 +43,8 @@ pub(crate) enum BrokerOutput {
     ProducerIds { first: i64, count: u32 },
     /// The control plane cannot continue.
     Fail(String),
+    /// The node must not run with these settings.
+    Refuse(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,6 +180,7 @@ impl Broker {
                 BrokerAction::StoreRun(content) => self.outputs.push(BrokerOutput::StoreRun(content)),
                 BrokerAction::Serve { incarnation } => self.outputs.push(BrokerOutput::Serve { incarnation }),
                 BrokerAction::Fail(error) => self.outputs.push(BrokerOutput::Fail(error)),
+                BrokerAction::Refuse(reason) => self.outputs.push(BrokerOutput::Refuse(reason)),
             }
         }
     }

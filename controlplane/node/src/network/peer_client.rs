@@ -25,6 +25,9 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 const NEGOTIATION: FrameHead = FrameHead { api: ApiKey::ApiVersions, version: 3, correlation_id: 0 };
 
 pub(crate) trait PeerRequest {
+    /// An API by which the right kind of listener is known.
+    const LISTENER_SERVES: Option<ApiKey> = None;
+
     fn api(&self) -> ApiKey;
     fn in_version(&self, version: i16) -> Result<RequestKind, String>;
 }
@@ -222,6 +225,7 @@ impl<T: PeerRequest> Connection<T> {
                 Err(format!("the node refused ApiVersions with error code {}", response.error_code))
             }
             ResponseKind::ApiVersions(response) => {
+                T::LISTENER_SERVES.map(|api| common_version(api, &response.api_keys)).transpose()?;
                 self.versions = Some(response.api_keys);
                 self.send(turn)
             }

@@ -16,6 +16,9 @@ struct QuorumCall {
 }
 
 impl PeerRequest for QuorumCall {
+    /// A broker's listener serves Fetch too.
+    const LISTENER_SERVES: Option<ApiKey> = Some(ApiKey::Vote);
+
     fn api(&self) -> ApiKey {
         match self.sent.request {
             QuorumRequest::Vote(_) => ApiKey::Vote,

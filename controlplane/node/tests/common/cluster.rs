@@ -32,7 +32,7 @@ pub fn member_options(id: i32, settings: &[&str]) -> ControlPlaneOptions {
     let controller = format!("CONTROLLER://node-{id}:9093");
     let (roles, listeners) = match settings.contains(&"process.roles=controller") {
         true => ("process.roles=controller", format!("listeners={controller}")),
-        false if id <= 3 => {
+        false if id <= 3 && !settings.contains(&"process.roles=broker") => {
             ("process.roles=broker,controller", format!("listeners=PLAINTEXT://node-{id}:9092,{controller}"))
         }
         false => ("process.roles=broker", format!("listeners=PLAINTEXT://node-{id}:9092")),

@@ -14,8 +14,17 @@ use std::path::Path;
 use tokio::net::TcpSocket;
 
 /// Each node gets its own value of these settings, derived from the user's.
-const DERIVED: [&str; 7] =
-    ["directory", "data.directory", "listen", "network.listen", "listeners", "metrics", "node.metrics"];
+const DERIVED: [&str; 9] = [
+    "id",
+    "node.id",
+    "directory",
+    "data.directory",
+    "listen",
+    "network.listen",
+    "listeners",
+    "metrics",
+    "node.metrics",
+];
 
 pub struct LocalNodes {
     /// The arguments of the nodes, whose ids count from 1.
@@ -91,6 +100,7 @@ fn ensure_shareable(config: &NodeConfig) -> Result<(), StartError> {
     let conflicts = [
         (cluster.has_peers, "quorum settings that name other nodes"),
         (!cluster.is_broker || config.broker.list("process.roles").len() == 1, "a single role in process.roles"),
+        (config.node.id != 1, "a node id, because it numbers the nodes from 1"),
         (config.data.device.is_some(), "data.device"),
         (!config.ports.is_empty(), "a [[port]]"),
         (config.advertised.len() > 1, "several listeners for clients"),

@@ -131,3 +131,12 @@ fn a_broker_whose_id_another_node_has_taken_stops_for_good() {
     assert!(first.log().contains("give each node its own node.id"));
     assert!(second.stop().success());
 }
+
+#[test]
+fn a_broker_says_that_its_voters_name_a_port_for_clients() {
+    let folder = tempfile::tempdir().unwrap();
+    let other = Running::start(&folder.path().join("other"), &[]).ready();
+    let set = [&format!("controller.quorum.voters=1@127.0.0.1:{}", other.port), "process.roles=broker", "id=2"];
+    let broker = Running::start_with_flags(&folder.path().join("broker"), &["--cluster-id", CLUSTER_ID], &set);
+    until("the warning", || broker.log().contains("may be mixed up").then_some(()));
+}

@@ -80,7 +80,7 @@ impl ClusterSettings {
             advertised: parse_list(settings, "advertised.listeners", &mut Vec::new()),
         };
         let has_peers = match servers.as_slice() {
-            _ if !voters.is_empty() => voters.iter().any(|(id, _)| *id != node),
+            _ if !voters.is_empty() => voters.iter().any(|voter| voter.0 != node || *voter != voters[0]),
             [] => false,
             [only] => !has_role("controller") || !own.has_host(&only.host),
             _ => true,

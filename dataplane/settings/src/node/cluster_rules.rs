@@ -53,8 +53,7 @@ pub(crate) struct Member<'a> {
 impl Member<'_> {
     pub(crate) fn check(&self, findings: &mut Findings) {
         findings.keep(self.ensure_valid_voters());
-        findings.keep(self.ensure_role_fits_voters());
-        findings.keep(self.ensure_role_fits_listeners());
+        findings.keep(self.ensure_role_fits_voters().and_then(|()| self.ensure_role_fits_listeners()));
         if self.cluster.is_broker {
             findings.keep(self.ensure_inter_broker_listener());
             self.warn_of_loopback(findings);

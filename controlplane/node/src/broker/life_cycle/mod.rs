@@ -14,7 +14,9 @@ use link::DataplaneHello;
 use mistakes::Mistake;
 use settings::BrokerSettings;
 use std::time::Duration;
-use wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse};
+use wire::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse, DescribeQuorumResponse,
+};
 use wire::{ErrorCode, RequestKind, ResponseKind};
 
 /// The pause after the controller has refused a request.
@@ -39,6 +41,8 @@ pub(crate) enum BrokerAction {
     RefuseDataplane(String),
     /// The control plane cannot continue.
     Fail(String),
+    /// The node must not run with these settings.
+    Refuse(String),
 }
 
 /// A request to the controller. Except for `Heartbeat`, the image has its records when the response comes.
@@ -192,6 +196,13 @@ impl LifeCycle {
                 self.heartbeats.hasten();
             }
             (_, None) => self.start_over(),
+            (BrokerStep::CatchUp, Some(ResponseKind::DescribeQuorum(quorum))) if poses_as_voter(quorum, context) => {
+                let node = self.identity.node();
+                return vec![BrokerAction::Refuse(format!(
+                    "node {node} is a voter of this cluster, but controller.quorum.voters does not say so here; give this \
+                     node its own node.id, or the same controller.quorum.voters as the others"
+                ))];
+            }
             (BrokerStep::CatchUp, Some(_)) => self.state = State::CaughtUp,
             (BrokerStep::Fence, Some(ResponseKind::BrokerHeartbeat(response))) => {
                 return self.on_fenced(response, context);
@@ -487,6 +498,15 @@ impl LifeCycle {
             self.retry_at = Some(now + RETRY_PAUSE);
         }
     }
+}
+
+/// Static voters have no directory ids, so the leader cannot tell a voter from another node with its id.
+fn poses_as_voter(quorum: &DescribeQuorumResponse, context: &BrokerContext<'_>) -> bool {
+    let cluster = context.settings.cluster();
+    let node = context.hello.node_id;
+    let voters = || quorum.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.current_voters);
+    let are_static = voters().any(|voter| voter.replica_directory_id == Uuid::ZERO);
+    are_static && cluster.has_peers && cluster.voter(node).is_none() && voters().any(|voter| voter.replica_id == node.0)
 }
 
 fn ask(step: BrokerStep, request: impl Into<RequestKind>) -> Vec<BrokerAction> {

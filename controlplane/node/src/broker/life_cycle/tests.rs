@@ -4,7 +4,7 @@ use super::*;
 use crate::dataplane::link_end::tests::hello;
 use base::NodeId;
 use std::sync::Arc;
-use wire::messages::{DescribeQuorumResponse, RegisterBrokerRecord};
+use wire::messages::RegisterBrokerRecord;
 
 /// Calls the test with a broker that has asked for its first registration.
 fn with_broker(test: impl FnOnce(&mut LifeCycle, BrokerContext<'_>)) {
