@@ -63,7 +63,7 @@ impl ControlPlaneStatus {
         ControlPlaneStatus {
             quorum_state: quorum.state(),
             quorum_epoch: quorum.epoch().0,
-            quorum_leader: quorum.leader().map(|node| node.0),
+            quorum_leader: quorum.live_leader(now).map(|node| node.0),
             high_watermark: quorum.high_watermark().map_or(-1, |watermark| watermark.0),
             log_end: quorum.log_end().offset.0,
             log_start: quorum.log_start().0,

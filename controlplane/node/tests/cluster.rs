@@ -294,6 +294,20 @@ fn a_broker_with_the_id_of_a_static_voter_is_refused() {
 }
 
 #[test]
+fn no_node_reports_a_leader_while_most_voters_are_down() {
+    let mut cluster = Cluster::of_three(&[STATIC_VOTERS]);
+    cluster.start(4, member_options(4, &[STATIC_VOTERS]), member_disk(4, &[])).connect(plane_of(4));
+    cluster.until_ready();
+    assert_eq!(cluster.node(4).status().quorum_leader, Some(1));
+    cluster.kill(1);
+    cluster.kill(2);
+    for _ in 0..10 {
+        cluster.pass(3 * SECOND);
+        assert_eq!([3, 4].map(|id| cluster.node(id).status().quorum_leader), [None, None]);
+    }
+}
+
+#[test]
 fn a_voter_that_is_started_without_its_quorum_settings_founds_no_cluster() {
     for (quorum, cure) in
         [(STATIC_VOTERS, "controller.quorum.voters as before"), (BOOTSTRAP_SERVERS, "a controller listener")]

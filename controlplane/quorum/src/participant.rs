@@ -216,6 +216,13 @@ impl Participant {
         }
     }
 
+    pub(crate) fn has_live_leader(&self, now: Now) -> bool {
+        match &self.role {
+            Role::Follower(follower) => follower.has_fetched() && !follower.is_leader_late(now),
+            role => matches!(role, Role::Leader(_)),
+        }
+    }
+
     pub(crate) fn leadership(&self) -> Leadership {
         let epoch = self.election.epoch;
         match &self.role {

@@ -150,6 +150,11 @@ impl Quorum {
         self.participant.election().leader
     }
 
+    /// The leader, if it is this replica or has answered it within the fetch timeout.
+    pub fn live_leader(&self, now: Now) -> Option<NodeId> {
+        self.leader().filter(|_| self.participant.has_live_leader(now))
+    }
+
     /// Where the leader listens, while this replica follows one.
     pub fn leader_endpoint(&self) -> Option<VoterEndpoint> {
         self.participant.leader_endpoint()
