@@ -23,6 +23,7 @@ use crate::forward::forwarded_requests::ForwardedRequests;
 use crate::limits::{BATCHES_A_REQUEST, ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
 use crate::outputs::{AnsweredRequest, Effects, SessionOutputs, Timer, drop_on_helper};
 use crate::produce::direct_path;
+use crate::produce::ordinary_produce::Expiry;
 use crate::request::pending_requests::{HelperOutcome, PendingRequests};
 use crate::request::response::{Answer, reply, response_bytes};
 use crate::request::{PRINCIPAL, Request, RequestInfo};
@@ -212,6 +213,7 @@ impl Sessions {
     pub fn on_closed(&mut self, stream: StreamId) {
         let Some(mut connection) = self.connections.remove(stream) else { return };
         connection.cancel_timer(&mut self.effects.timers);
+        connection.expire_produces(Expiry::ConnectionClosed, &mut self.effects);
         self.pending.on_connection_closed(&mut self.effects, stream);
         if self.forwarded.on_connection_closed(stream) && self.admission.credit().is_link_up() {
             self.effects.outputs.up.push(ToControlPlane::ConnectionClosed(connection.client().id));

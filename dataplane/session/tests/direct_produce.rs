@@ -142,6 +142,17 @@ fn partitions_learn_when_a_request_waits_for_replicas_no_longer() {
 }
 
 #[test]
+fn the_requests_of_a_closed_connection_wait_for_replicas_no_longer() {
+    let mut world = World::new();
+    world.peer.write(&produce(&["t"], "orphan", 60_000));
+    world.turns();
+    world.peer.reset();
+    world.turns();
+    let outputs = world.bench.sessions.outputs();
+    assert_eq!(outputs.overdue, [(outputs.appends[0].request_id, outputs.appends[0].partition)]);
+}
+
+#[test]
 fn a_connection_moves_to_the_core_that_leads_its_partitions() {
     // Core 0 leads the topic, and the client is connected to core 1.
     let mut world = World::new();

@@ -202,7 +202,7 @@ mod tests {
         requests.answer_entry(&mut effects, token, refused(1));
         requests.await_produce(&mut effects, token, NOW.monotonic, vec![partition(), partition()], Vec::new());
         assert!(outcomes(&mut effects).is_empty() && effects.next_deadline().is_some());
-        assert_eq!(requests.expire_produce(token), [partition()]);
+        assert_eq!(requests.expire_produce(token), [partition(), partition()]);
         requests.answer_entry(&mut effects, token, refused(0));
         let [Outcome::Produced { entries, .. }] = &outcomes(&mut effects)[..] else { panic!("one answer") };
         assert_eq!((entries.len(), requests.len()), (2, 0));

@@ -28,7 +28,7 @@ use crate::limits::{
 };
 use crate::outputs::{Effects, Timer};
 use crate::produce::arriving_batch::ArrivingBatch;
-use crate::produce::ordinary_produce::OrdinaryProduce;
+use crate::produce::ordinary_produce::{Expiry, OrdinaryProduce};
 use crate::request::Request;
 use arena::{Arena, BufferRef};
 use base::{CoreId, Monotonic, TimerToken, TimerWheel};
@@ -475,6 +475,14 @@ impl Connection {
         }
     }
 
+    /// Tells the partitions which requests of the direct path wait for replicas no longer.
+    pub fn expire_produces(&mut self, expiry: Expiry, effects: &mut Effects) {
+        let connection = self.stream.to_bits();
+        for (ResponseNumber(number), partition) in self.responses.expire_produces(expiry) {
+            effects.outputs.overdue.push((DirectRequestId { connection, number }, partition));
+        }
+    }
+
     /// Arms the timer for the next timeout. `forwarded_since` says since when the connection waits for the control
     /// plane.
     pub fn watch(&mut self, idle_max_ms: i64, forwarded_since: Option<Monotonic>, timers: &mut TimerWheel<Timer>) {
@@ -503,13 +511,7 @@ impl Connection {
         let timeout = self.next_timeout(idle_max_ms, forwarded_since).filter(|(at, _)| *at <= context.now);
         match timeout.map(|(_, timeout)| timeout) {
             None => {}
-            Some(Timeout::Produce) => {
-                let connection = self.stream.to_bits();
-                let overdue = self.responses.expire_produces(context.now);
-                context.effects.outputs.overdue.extend(
-                    overdue.map(|(number, partition)| (DirectRequestId { connection, number: number.0 }, partition)),
-                );
-            }
+            Some(Timeout::Produce) => self.expire_produces(Expiry::At(context.now), context.effects),
             Some(Timeout::Frame) => return self.end(context, EndReason::RequestTimedOut),
             Some(Timeout::Idle) => {
                 // The network reports the bytes of a long frame only when its buffer is full. So look whether some

@@ -7,7 +7,7 @@
 use crate::connection::response_part::ResponsePart;
 use crate::connection::window_read::{PartsBetween, RecordsToRead, take_ranges};
 use crate::limits::{SEND_AHEAD_BYTES, WINDOW_BYTES, WINDOW_BYTES_SLOW};
-use crate::produce::ordinary_produce::OrdinaryProduce;
+use crate::produce::ordinary_produce::{Expiry, OrdinaryProduce};
 use arena::BufferRef;
 use base::{Monotonic, PartitionId};
 use handoff::{Produced, StoredRange};
@@ -164,15 +164,18 @@ impl ResponseQueue {
         self.queue.iter().filter_map(deadline).min()
     }
 
-    /// Returns the requests on the direct path whose deadlines pass now, each with its partitions.
-    pub fn expire_produces(&mut self, now: Monotonic) -> impl Iterator<Item = (ResponseNumber, PartitionId)> {
+    /// Returns the requests on the direct path that stop waiting now, each with its partitions.
+    pub fn expire_produces(&mut self, expiry: Expiry) -> impl Iterator<Item = (ResponseNumber, PartitionId)> {
         let numbers = (self.first..).map(ResponseNumber);
         self.queue.iter_mut().zip(numbers).flat_map(move |(place, number)| {
             let produce = match &mut place.state {
                 PlaceState::Direct(produce) => Some(produce),
                 _ => None,
             };
-            produce.into_iter().flat_map(move |produce| produce.expire(now)).map(move |partition| (number, partition))
+            produce
+                .into_iter()
+                .flat_map(move |produce| produce.expire(expiry))
+                .map(move |partition| (number, partition))
         })
     }
 

@@ -42,6 +42,14 @@ pub struct OrdinaryProduce {
     refused: Vec<Produced>,
 }
 
+/// Why requests stop waiting for replicas.
+#[derive(Clone, Copy, Debug)]
+pub enum Expiry {
+    At(Monotonic),
+    /// Their deadlines end with the timer of the connection.
+    ConnectionClosed,
+}
+
 impl OrdinaryProduce {
     /// Begins a request: finds its batches, and writes its response. Returns `None` if the request is
     /// unusual in any way. `core` has received it.
@@ -172,9 +180,14 @@ impl OrdinaryProduce {
         self.deadline
     }
 
-    /// Returns the partitions of the request if its deadline passes now.
-    pub fn expire(&mut self, now: Monotonic) -> impl Iterator<Item = PartitionId> {
-        let is_due = self.deadline.take_if(|deadline| *deadline <= now).is_some();
+    /// Returns the partitions of the request if it stops waiting now.
+    pub fn expire(&mut self, expiry: Expiry) -> impl Iterator<Item = PartitionId> {
+        let is_due = |deadline: &mut Monotonic| match expiry {
+            Expiry::At(now) => *deadline <= now,
+            // With acks=0, a client may close at once. Its batches go on waiting for room.
+            Expiry::ConnectionClosed => self.wants_response,
+        };
+        let is_due = self.deadline.take_if(is_due).is_some();
         self.batches.iter().filter(move |_| is_due).map(|batch| batch.partition)
     }
 }
