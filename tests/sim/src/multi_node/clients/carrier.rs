@@ -7,13 +7,13 @@ use super::splitting::{Part, group_of, join, split, substitute, transaction_of};
 use crate::multi_node::checks::CommittedMetadata;
 use crate::multi_node::fabric::{End, Fabric, Host, Packet};
 use crate::scenario::pick;
-use base::{Monotonic, NodeId, Random};
+use base::{Monotonic, NodeId, PartitionIndex, Random};
 use std::time::Duration;
 use transaction_model::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed, error_codes,
     some_time,
 };
-use wire::{RequestKind, ResponseKind};
+use wire::{ErrorCode, RequestKind, ResponseKind};
 
 /// The longest pause before a retry doubles from the first to the second of these.
 const BACKOFF_MIN: Duration = Duration::from_millis(40);
@@ -29,7 +29,7 @@ pub struct Surroundings<'a> {
     pub calm_since: Option<Monotonic>,
     pub fabric: &'a mut Fabric,
     pub history: &'a mut History,
-    /// Only for `meets_deposed_coordinator`. Routes come from the brokers.
+    /// Only to know who is deposed. Routes come from the brokers.
     pub metadata: &'a CommittedMetadata,
 }
 
@@ -37,6 +37,7 @@ pub struct Surroundings<'a> {
 struct SentPart {
     part: Part,
     meets_deposed_coordinator: bool,
+    meets_deposed_leader: bool,
 }
 
 #[derive(Debug)]
@@ -142,7 +143,11 @@ impl Carrier {
         }
         let mut send = |part: Part| {
             self.connections.send(part.broker, &part.request, around.time, around.fabric);
-            SentPart { meets_deposed_coordinator: meets_deposed_coordinator(&part, around.metadata), part }
+            SentPart {
+                meets_deposed_coordinator: meets_deposed_coordinator(&part, around.metadata),
+                meets_deposed_leader: meets_deposed_leader(&part, around.metadata),
+                part,
+            }
         };
         let requests = parts.into_iter().map(|parts| parts.into_iter().map(&mut send).collect()).collect();
         self.phase = Phase::Asking { sent_at: around.time, requests };
@@ -155,6 +160,9 @@ impl Carrier {
             let mut response = arrived.next().flatten();
             if response.take_if(|response| sent.meets_deposed_coordinator && shows_state(response)).is_some() {
                 around.history.count("responses dropped because a deposed coordinator may have given them");
+            }
+            if response.take_if(|response| sent.meets_deposed_leader && reports_gap(response)).is_some() {
+                around.history.count("gaps in a sequence that a deposed leader has reported");
             }
             response.or_else(|| substitute(&sent.part.request.body))
         };
@@ -190,6 +198,19 @@ fn meets_deposed_coordinator(part: &Part, metadata: &CommittedMetadata) -> bool 
         body @ (RequestKind::Produce(_) | RequestKind::TxnOffsetCommit(_)) => !deposed(transaction_of(body)).is_empty(),
         body => is_asked(deposed(transaction_of(body))),
     }
+}
+
+/// A leader that has not learned of its successor lacks the batches that the successor has taken.
+fn meets_deposed_leader(part: &Part, metadata: &CommittedMetadata) -> bool {
+    let RequestKind::Produce(request) = &part.request.body else { return false };
+    let ids = request.topic_data.iter().flat_map(|topic| {
+        topic.partition_data.iter().filter_map(|one| metadata.find(&topic.name, PartitionIndex(one.index)))
+    });
+    ids.flat_map(|id| metadata.deposed_leaders(id)).any(|node| Some(node) == part.broker)
+}
+
+fn reports_gap(response: &ResponseKind) -> bool {
+    error_codes(response).contains(&ErrorCode::OutOfOrderSequenceNumber.code())
 }
 
 /// Returns whether a response has offsets or a final refusal. An acknowledgement counts, whoever has given it.
