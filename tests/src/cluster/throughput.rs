@@ -28,7 +28,7 @@ pub struct Throughput {
     #[arg(long, default_value_t = 3)]
     seconds: u64,
     /// Seconds of load in which Kafka's JVMs compile their code
-    #[arg(long, default_value_t = 90)]
+    #[arg(long, default_value_t = 300)]
     warm_up: u64,
 }
 
