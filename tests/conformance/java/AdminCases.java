@@ -193,20 +193,27 @@ public final class AdminCases {
         List<Object> found = new ArrayList<>();
         try {
             set(node, all, "log.retention.ms", "7200000");
-            Node.await("the cluster's value", () -> value(node, topic, "retention.ms").startsWith("7200000"));
-            found.add(value(node, topic, "retention.ms"));
+            found.add(awaitRetention(node, topic, "7200000\\|.*"));
             set(node, one, "log.retention.ms", "9200000");
-            Node.await("the broker's value", () -> value(node, topic, "retention.ms").startsWith("9200000"));
-            found.add(value(node, topic, "retention.ms"));
+            found.add(awaitRetention(node, topic, "9200000\\|.*"));
             set(node, topic, "retention.ms", "100000");
-            Node.await("the topic's value", () -> value(node, topic, "retention.ms").startsWith("100000|"));
-            found.add(value(node, topic, "retention.ms"));
+            found.add(awaitRetention(node, topic, "100000\\|.*=9200000/.*"));
         } finally {
             alter(node, one, "log.retention.ms", null, AlterConfigOp.OpType.DELETE);
             alter(node, all, "log.retention.ms", null, AlterConfigOp.OpType.DELETE);
         }
         Node.await("the value from before", () -> !value(node, one, "log.retention.ms").contains("DYNAMIC"));
         return found;
+    }
+
+    /** Returns the first answer that matches. In a cluster, the next one may come from a broker with other settings. */
+    private static String awaitRetention(Node node, ConfigResource topic, String pattern) throws Exception {
+        String[] last = new String[1];
+        Node.await("a retention like " + pattern, () -> {
+            last[0] = value(node, topic, "retention.ms");
+            return last[0].matches(pattern);
+        });
+        return last[0];
     }
 
     private static String value(Node node, ConfigResource resource, String name) throws Exception {
