@@ -61,8 +61,8 @@ impl Review {
         }
     }
 
-    /// The timer has fired. Returns the next partitions with followers, with `all` also settled ones. `count` has to
-    /// follow for each, and then `end_turn`.
+    /// Returns the next partitions to review, after the timer has fired. Each has followers. Settled partitions are
+    /// included only if `all` is set. The caller calls `count` for each, and then `end_turn`.
     pub(crate) fn begin_turn(&mut self, table: &PartitionTable, all: bool) -> Vec<PartitionToken> {
         let mut tokens: Vec<PartitionToken> = if all {
             table.iter_from(self.next_slot).map(|(token, _)| token).take(REVIEWED_PER_TURN + 1).collect()

@@ -475,7 +475,7 @@ impl Connection {
         }
     }
 
-    /// Tells the partitions which requests of the direct path wait for replicas no longer.
+    /// Tells the partitions which requests of the direct path stop waiting for replicas.
     pub fn expire_produces(&mut self, expiry: Expiry, effects: &mut Effects) {
         let connection = self.stream.to_bits();
         for (ResponseNumber(number), partition) in self.responses.expire_produces(expiry) {
