@@ -21,10 +21,14 @@ fn main() {
 fn build() -> Option<()> {
     let flags = linking::pkg_config(&["--cflags"], &PACKAGES)?;
     let mut shim = cc::Build::new();
+    shim.files(["c/shim.c", "c/filters.c", "c/queue.c"]);
     // DPDK 22.11 calls `rte_dev_dma_map` experimental.
-    shim.file("c/shim.c").flags(flags).define("ALLOW_EXPERIMENTAL_API", None).flag("-Wno-unused-parameter");
+    shim.flags(flags).define("ALLOW_EXPERIMENTAL_API", None).flag("-Wno-unused-parameter");
     shim.opt_level(2).compile("pollux_dpdk");
     if cfg!(feature = "static") {
+        let flags = linking::pkg_config(&["--static", "--libs"], &PACKAGES)?;
+        let archives: Vec<&str> = flags.iter().filter_map(|flag| flag.strip_prefix("-l:")).collect();
+        println!("cargo::rustc-env=POLLUX_DPDK_ARCHIVES={}", archives.join(" "));
         return linking::link(&PACKAGES, "rte_");
     }
     // The shared libraries load the drivers that are installed when the EAL starts.

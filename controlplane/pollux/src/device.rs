@@ -16,12 +16,17 @@ const DEVICE_FILE: &str = "device";
 
 /// The device of the setting `data.device`, or else that of the data directory.
 pub fn configured(config: &NodeConfig) -> Result<DeviceName, StartError> {
-    Ok(match &config.data.device {
+    let device = match &config.data.device {
         None => of_directory(&config.data.directory)?,
         Some(DeviceName::Nvme(id)) => DeviceName::Nvme(id.clone().for_node(NodeId(config.node.id))),
         Some(DeviceName::Path(path)) => {
             DeviceName::Path(std::path::absolute(path).map_err(FileError::on("finding", path))?)
         }
+    };
+    // Only the setting decides on physical addresses, whatever the directory remembers.
+    Ok(match device {
+        DeviceName::Nvme(id) => DeviceName::Nvme(id.with_addresses(config.node.dma_addresses)),
+        path => path,
     })
 }
 

@@ -6,7 +6,7 @@ use crate::host_checks::{HostFinding, check_host};
 use crate::host_files::HostFiles;
 use crate::start_checks::start_obstacles;
 use crate::start_error::{EXIT_FAILURE, StartError, system};
-use base::{BLOCK_SIZE, DeviceName, TransportId};
+use base::{BLOCK_SIZE, DeviceName, DmaAddresses, TransportId};
 use nvme_device::spdk::NvmeOpenError;
 use nvme_device::{DeviceOpenError, PciController};
 use nvme_tools::{Inspection, ToolError};
@@ -30,7 +30,7 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
                 findings.extend(HostFinding::of_start(start_obstacles(&config)));
             }
             let code = if findings.iter().any(HostFinding::is_obstacle) { EXIT_FAILURE } else { 0 };
-            list_drives(out)
+            list_drives(config.node.dma_addresses, out)
                 .and_then(|()| list_cards(&host, out))
                 .and_then(|()| findings.iter().try_for_each(|finding| writeln!(out, "{finding}")))
                 .map(|()| ExitCode::from(code))
@@ -51,16 +51,16 @@ fn list_cards(host: &HostFiles, out: &mut impl Write) -> io::Result<()> {
     Ok(())
 }
 
-fn list_drives(out: &mut impl Write) -> io::Result<()> {
+fn list_drives(addresses: DmaAddresses, out: &mut impl Write) -> io::Result<()> {
     writeln!(out, "this executable was built {} SPDK", if cfg!(feature = "spdk") { "with" } else { "without" })?;
     let controllers = PciController::all(Path::new("/sys"));
     writeln!(out, "NVMe controllers on PCIe: {}", controllers.len())?;
     for controller in controllers {
         let address = controller.address();
         writeln!(out, "{address}, driver {}", controller.driver().as_deref().unwrap_or("none"))?;
-        match controller.obstacle() {
+        match controller.obstacle(addresses) {
             Some(obstacle) => writeln!(out, "  not usable with SPDK: {obstacle}")?,
-            None => list_namespaces(&address, out)?,
+            None => list_namespaces(&address, addresses, out)?,
         }
         for device in controller.block_devices().into_iter().map(DeviceName::Path) {
             match nvme_tools::inspect(&device) {
@@ -73,8 +73,8 @@ fn list_drives(out: &mut impl Write) -> io::Result<()> {
 }
 
 /// Lists the namespaces of a controller through SPDK.
-fn list_namespaces(address: &str, out: &mut impl Write) -> io::Result<()> {
-    let name = |namespace| DeviceName::Nvme(TransportId::of_pci(address, namespace));
+fn list_namespaces(address: &str, addresses: DmaAddresses, out: &mut impl Write) -> io::Result<()> {
+    let name = |namespace| DeviceName::Nvme(TransportId::of_pci(address, namespace).with_addresses(addresses));
     let mut wanted = None;
     loop {
         wanted = match nvme_tools::inspect(&name(wanted)) {

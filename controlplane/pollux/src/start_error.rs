@@ -58,6 +58,7 @@ impl StartError {
             StartError::ControlPlane(daemon::DaemonError::Refused(_)) => EXIT_CONFIG,
             StartError::Dataplane(error) if error.is_final() => EXIT_CORRUPTION,
             StartError::Dataplane(data_core::DataplaneError::DeviceLost(_)) => EXIT_DEVICE_LOST,
+            StartError::Dataplane(data_core::DataplaneError::PortLost { .. }) => EXIT_DEVICE_LOST,
             // The control plane's files were in order when it started.
             StartError::ControlPlane(daemon::DaemonError::Fault(_)) => EXIT_TEMPORARY,
             // The other process may still serve clients.

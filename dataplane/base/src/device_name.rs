@@ -60,12 +60,23 @@ impl fmt::Display for DeviceName {
     }
 }
 
+/// The addresses at which the PCI devices of a process read and write its memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DmaAddresses {
+    /// An IOMMU translates them, and keeps the devices from all other memory.
+    Virtual,
+    /// For a host without an IOMMU (nvme/SPDK.md#without-an-iommu).
+    Physical,
+}
+
 /// An NVMe controller and one of its namespaces, written as for SPDK's own tools.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransportId {
     controller: String,
     namespace: Option<u32>,
     host_nqn: Option<String>,
+    /// Physical ones are written as `iova:pa`. So a tool learns of them from the data directory.
+    addresses: DmaAddresses,
 }
 
 const PCIE: &str = "trtype:PCIe traddr:";
@@ -73,7 +84,12 @@ const PCIE: &str = "trtype:PCIe traddr:";
 impl TransportId {
     /// A namespace of the controller with this PCI address. `None` is its first one.
     pub fn of_pci(address: &str, namespace: Option<u32>) -> TransportId {
-        TransportId { controller: format!("{PCIE}{address}"), namespace, host_nqn: None }
+        TransportId {
+            controller: format!("{PCIE}{address}"),
+            namespace,
+            host_nqn: None,
+            addresses: DmaAddresses::Virtual,
+        }
     }
 
     /// The part that names the controller. All spellings of one address give the same text.
@@ -98,6 +114,15 @@ impl TransportId {
     /// The name by which a target admits this host. If neither the id nor `for_node` gave one, that of node 1.
     pub fn host_nqn(&self) -> String {
         self.host_nqn.clone().unwrap_or_else(|| nqn_of(NodeId(1)))
+    }
+
+    pub fn addresses(&self) -> DmaAddresses {
+        self.addresses
+    }
+
+    /// Changes only a controller on PCIe, because no other one does DMA.
+    pub fn with_addresses(self, addresses: DmaAddresses) -> TransportId {
+        if self.pci_address().is_some() { TransportId { addresses, ..self } } else { self }
     }
 
     /// Adds the node's fixed host NQN, if the id needs one and has none.
@@ -143,7 +168,15 @@ fn parse_transport(text: &str) -> Result<TransportId, String> {
     let namespace = take("ns")?.parse().ok().filter(|number| (1..u32::MAX).contains(number));
     let (namespace, address) = (Some(namespace.ok_or("ns is a number from 1")?), take("traddr")?);
     let id = match take("trtype")?.to_lowercase().as_str() {
-        "pcie" => TransportId::of_pci(&pci_address(address).ok_or("traddr is not a PCI address")?, namespace),
+        "pcie" => {
+            let addresses = match take("iova").unwrap_or("va").to_lowercase().as_str() {
+                "va" => DmaAddresses::Virtual,
+                "pa" => DmaAddresses::Physical,
+                _ => return Err("iova is va for virtual addresses, or pa for physical ones".to_owned()),
+            };
+            let address = pci_address(address).ok_or("traddr is not a PCI address")?;
+            TransportId::of_pci(&address, namespace).with_addresses(addresses)
+        }
         "tcp" => {
             let address: IpAddr = address.parse().map_err(|_| "traddr is not an IP address")?;
             let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
@@ -153,7 +186,8 @@ fn parse_transport(text: &str) -> Result<TransportId, String> {
             let port: u16 = take("trsvcid").unwrap_or(NVME_PORT).parse().map_err(|_| "trsvcid is not a port")?;
             let subsystem = nqn(take("subnqn")?)?;
             let controller = format!("trtype:TCP adrfam:{family} traddr:{address} trsvcid:{port} subnqn:{subsystem}");
-            TransportId { controller, namespace, host_nqn: take("hostnqn").ok().map(nqn).transpose()? }
+            let host_nqn = take("hostnqn").ok().map(nqn).transpose()?;
+            TransportId { controller, namespace, host_nqn, addresses: DmaAddresses::Virtual }
         }
         _ => return Err("trtype is PCIe or TCP".to_owned()),
     };
@@ -177,6 +211,9 @@ impl fmt::Display for TransportId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.controller)?;
         self.namespace.iter().try_for_each(|number| write!(f, " ns:{number}"))?;
+        if self.addresses == DmaAddresses::Physical {
+            f.write_str(" iova:pa")?;
+        }
         self.host_nqn.iter().try_for_each(|nqn| write!(f, " hostnqn:{nqn}"))
     }
 }
@@ -191,6 +228,7 @@ mod tests {
             ("/dev/shm/a b", "/dev/shm/a b", false),
             ("/dev/nvme99n1", "/dev/nvme99n1", true),
             ("ns=2 TRTYPE=pcie traddr=A:0.1", "trtype:PCIe traddr:0000:0a:00.1 ns:2", true),
+            ("iova:PA trtype:PCIe traddr:1:0.0 ns:1", "trtype:PCIe traddr:0000:01:00.0 ns:1 iova:pa", true),
             (
                 "trtype:tcp traddr:::1 subnqn:nqn.a:b hostnqn:nqn.c ns:1",
                 "trtype:TCP adrfam:IPv6 traddr:::1 trsvcid:4420 subnqn:nqn.a:b ns:1 hostnqn:nqn.c",
@@ -213,6 +251,8 @@ mod tests {
             ("trtype:PCIe traddr:01:00.0 ns:1 ns:2", "twice"),
             ("trtype:PCIe traddr:01:00.8 ns:1", "not a PCI address"),
             ("trtype:PCIe traddr:01:00.0 ns:1 trsvcid:1", "no meaning"),
+            ("trtype:PCIe traddr:01:00.0 ns:1 iova:yes", "or pa"),
+            ("trtype:TCP traddr:10.0.0.1 subnqn:nqn.a ns:1 iova:pa", "no meaning"),
             ("trtype:RDMA traddr:10.0.0.1 ns:1", "PCIe or TCP"),
             ("trtype:TCP traddr:10.0.0.1 subnqn:x ns:1", "NQN begins"),
         ] {

@@ -32,7 +32,7 @@ pub mod work;
 
 pub use authorization::{AclOperation, AclResource, authorize};
 pub use clock::{DeletionClock, Monotonic, Now, WallMillis};
-pub use device_name::{DeviceName, TransportId};
+pub use device_name::{DeviceName, DmaAddresses, TransportId};
 pub use directory_lock::{DirectoryLock, LockError};
 pub use file_error::{FileError, is_full};
 pub use ids::*;

@@ -5,7 +5,7 @@ use crate::pcap::{RECORD_HEADER, SNAP_LENGTH_MAX, append_record};
 use crate::protocol::ConnectionFilter;
 use base::Monotonic;
 use packet::{Burst, Flow, OutgoingFrame, ReceivedFrame, Recipient, Transmit};
-use port::{Port, PortCounts, PortFacts};
+use port::{Port, PortCounts, PortFacts, PortLoss};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -200,6 +200,10 @@ impl Port for CapturedPort {
 
     fn counts(&self) -> PortCounts {
         self.port.counts()
+    }
+
+    fn loss(&self) -> Option<PortLoss> {
+        self.port.loss()
     }
 
     fn owns(&self, flow: &Flow) -> bool {

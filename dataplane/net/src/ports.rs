@@ -9,7 +9,7 @@ use crate::send_queue::SendQueue;
 use crate::stream::Socket;
 use crate::stream_table::Readiness;
 use base::{ListenerId, Monotonic};
-use port::{Port, PortCounts};
+use port::{Port, PortCounts, PortLoss};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
@@ -21,7 +21,7 @@ use tcp::{ConnectionId, ConnectionInfo, ConnectionNews, Stack, StackCounts, Stac
 
 /// Frames that one poll takes from a port.
 const BURST: usize = 64;
-/// The state of a link is read this often, because some drivers need a system call for it.
+/// The state of a link is read this often, because a TAP device needs a system call for it.
 const LINK_INTERVAL: Duration = Duration::from_millis(100);
 /// Notices that wait for `next_notice`. A further one replaces the oldest.
 const NOTICES_MAX: usize = 64;
@@ -43,6 +43,7 @@ pub enum PortNotice {
 #[derive(Clone, Copy, Debug)]
 pub struct PortStatus {
     pub is_link_up: bool,
+    pub loss: Option<PortLoss>,
     pub port: PortCounts,
     /// Bytes of payload that the card may still read in place.
     pub held_bytes: usize,
@@ -287,12 +288,13 @@ impl Ports {
         self.notices.pop_front()
     }
 
-    /// The figures of each port. This may be slow, so ask only a few times a second.
+    /// The figures of each port.
     pub fn statuses(&self) -> impl Iterator<Item = PortStatus> {
         self.ports.iter().map(|open| {
             let PortAndStack { port, stack, .. } = &*open.shared.borrow();
             PortStatus {
                 is_link_up: open.is_link_up,
+                loss: port.loss(),
                 port: port.counts(),
                 held_bytes: port.held_bytes(),
                 tcp: stack.counts(),

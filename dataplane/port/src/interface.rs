@@ -2,6 +2,37 @@
 
 use base::Monotonic;
 use packet::{Burst, Flow, Mac, Offloads, Transmit};
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// A queue whose driver takes no frame for this long, while the link is up, has stalled. Linux waits as long.
+pub(crate) const STALL_TIME: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug)]
+pub struct PortOptions {
+    /// A PCI address, `af_packet:INTERFACE`, `af_xdp:INTERFACE`, or `tap:INTERFACE`.
+    pub device: String,
+    /// Bytes of the longest IP packet.
+    pub mtu: u16,
+    /// The first one gives a TAP port its MAC address, which therefore is the same after a restart.
+    pub addresses: Vec<IpAddr>,
+    /// The card joins received segments, if it can.
+    pub large_receive_offload: bool,
+}
+
+/// Why a port is of no more use to this process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PortLoss {
+    #[error("its device was reset, or needs a reset")]
+    Reset,
+    #[error("its device was removed")]
+    Removed,
+    #[error(
+        "its device has accepted no frame for {STALL_TIME:?} while the link was up; if that happens again, check the \
+         card's firmware and the switch's pause frames"
+    )]
+    Stalled,
+}
 
 /// What does not change while a port is open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,8 +87,12 @@ pub trait Port: Burst + Transmit {
     /// Whether the link is up. This may be slow, so ask only a few times a second.
     fn is_link_up(&mut self) -> bool;
 
-    /// This may be slow, so ask only a few times a second.
     fn counts(&self) -> PortCounts;
+
+    /// All queues of a port report its loss, and never take that back.
+    fn loss(&self) -> Option<PortLoss> {
+        None
+    }
 
     /// Whether the segments of this connection arrive on this core. The only queue of a port owns every connection.
     fn owns(&self, _flow: &Flow) -> bool {

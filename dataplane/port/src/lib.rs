@@ -6,8 +6,7 @@
 //! turn in which it gave them out, and a core sees only the segments of connections that it owns. Tests: `tests/`.
 #![forbid(unsafe_code)]
 
-mod dpdk_device;
-mod dpdk_queue;
+mod dpdk;
 mod interface;
 mod open;
 mod owners;
@@ -16,7 +15,10 @@ mod sim;
 mod steering;
 mod tap;
 
-pub use interface::{Port, PortCounts, PortFacts};
-pub use open::{OpenPorts, PortError, PortOptions, PortSeed};
+pub use dpdk::cards::CardFamily;
+pub use dpdk::device::card_pool_bytes;
+pub use dpdk_sys::DpdkContents;
+pub use interface::{Port, PortCounts, PortFacts, PortLoss, PortOptions};
+pub use open::{OpenPorts, PortError, PortSeed};
 #[cfg(feature = "sim")]
 pub use sim::{SegmentCounts, SegmentFaults, SimCard, SimSegment};

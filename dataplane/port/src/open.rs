@@ -1,28 +1,20 @@
 //! Opens the ports of a node, and gives each core its queues.
 
-use crate::dpdk_device::{DpdkDevice, Driver, start_devices};
-use crate::dpdk_queue::{DpdkQueue, EXTERNAL_MIN, SharedDevice};
-use crate::interface::{Port, PortFacts};
+use crate::dpdk::device::{DpdkDevice, Driver};
+use crate::dpdk::queue::{DpdkQueue, EXTERNAL_MIN, SharedDevice};
+use crate::dpdk::watcher::{WatchedPort, start_watched};
+use crate::interface::{Port, PortFacts, PortOptions};
 use crate::owners::{Owners, address_bits, mix};
 use crate::steering::Steering;
 use crate::tap::{TAP_FRAME_MAX, TAP_OFFLOADS, TapQueue, attach_queues};
 use arena::Dma;
-use dpdk_sys::{CardMemory, Eal, IdleQueue};
+use base::DmaAddresses;
+use dpdk_sys::{CardMemory, Eal, EalError, IdleQueue, MemoryPlan};
 use packet::{Mac, Offloads};
 use std::fs::File;
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
 use tracing::field::display;
-
-#[derive(Clone, Debug)]
-pub struct PortOptions {
-    /// A PCI address, `af_packet:INTERFACE`, `af_xdp:INTERFACE`, or `tap:INTERFACE`.
-    pub device: String,
-    /// Bytes of the longest IP packet.
-    pub mtu: u16,
-    /// The first one gives a TAP port its MAC address, which therefore is the same after a restart.
-    pub addresses: Vec<IpAddr>,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the network device {device} cannot be used: {reason}")]
@@ -49,16 +41,23 @@ pub struct OpenPorts {
 impl OpenPorts {
     /// Opens each port with one queue pair for each core. Call this before threads are pinned or SPDK starts.
     /// `drive` is the PCI address of the NVMe controller that SPDK will use: DPDK learns of all devices at once.
-    pub fn open(ports: &[PortOptions], cores: usize, drive: Option<&str>) -> Result<OpenPorts, PortError> {
+    /// Each port on DPDK gets a thread, which the caller moves off the data cores.
+    pub fn open(
+        ports: &[PortOptions],
+        cores: usize,
+        drive: Option<&str>,
+        addresses: DmaAddresses,
+    ) -> Result<OpenPorts, PortError> {
         let is_card = |options: &&PortOptions| matches!(Kind::of(&options.device), Kind::Dpdk(Driver::Pci(_)));
         let pci: Vec<&str> = ports.iter().filter(is_card).map(|options| options.device.as_str()).chain(drive).collect();
         let open = |options: &PortOptions| {
-            Opened::new(options, cores, &pci).map_err(|reason| PortError::new(&options.device, reason))
+            Opened::new(options, cores, || Eal::start(&pci, addresses))
+                .map_err(|reason| PortError::new(&options.device, reason))
         };
         let opened = ports.iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let cards = ports.iter().zip(&opened).filter(|(options, _)| is_card(options));
-        let cards = cards.filter_map(|(_, opened)| opened.dpdk()).map(|dpdk| dpdk.device).collect();
-        let memory = CardMemory::new(cards, drive.is_some());
+        let cards: Vec<&DpdkDevice> = cards.filter_map(|(_, opened)| opened.dpdk()).collect();
+        let memory = CardMemory::new(memory_plan(&cards, drive.is_some(), addresses));
         let is_used = opened.iter().filter_map(Opened::dpdk).any(can_send_in_place);
         let mut seeds: Vec<Vec<PortSeed>> = (0..cores).map(|_| Vec::new()).collect();
         for (options, opened) in ports.iter().zip(opened) {
@@ -98,7 +97,7 @@ pub struct PortSeed {
 #[derive(Debug)]
 enum QueueSeed {
     Tap(File, PortFacts),
-    Dpdk { queue: IdleQueue, shared: Arc<SharedDevice>, is_first: bool },
+    Dpdk { queue: IdleQueue, shared: SharedDevice },
 }
 
 impl PortSeed {
@@ -106,9 +105,9 @@ impl PortSeed {
     pub fn start(self) -> Result<Box<dyn Port>, PortError> {
         Ok(match self.queue {
             QueueSeed::Tap(file, facts) => self.steering.port(self.index, TapQueue::new(file, facts)),
-            QueueSeed::Dpdk { queue, shared, is_first } => {
+            QueueSeed::Dpdk { queue, shared } => {
                 let queue = queue.attach().map_err(|error| PortError::new(&self.device, error))?;
-                self.steering.port(self.index, DpdkQueue::new(queue, shared, is_first))
+                self.steering.port(self.index, DpdkQueue::new(queue, shared, self.index == 0))
             }
         })
     }
@@ -121,24 +120,22 @@ enum Kind<'a> {
 
 impl Kind<'_> {
     fn of(device: &str) -> Kind<'_> {
-        match device.split_once(':') {
-            Some(("tap", interface)) => Kind::Tap(interface),
-            Some(("af_packet", interface)) => Kind::Dpdk(Driver::AfPacket(interface)),
-            Some(("af_xdp", interface)) => Kind::Dpdk(Driver::AfXdp(interface)),
-            _ => Kind::Dpdk(Driver::Pci(device)),
-        }
+        device.strip_prefix("tap:").map_or_else(|| Kind::Dpdk(Driver::of(device)), Kind::Tap)
     }
 }
 
 enum Opened {
     Tap(Vec<File>, PortFacts),
-    /// All devices of a port are alike.
-    Dpdk(Vec<(DpdkDevice, Vec<IdleQueue>)>),
+    Dpdk(WatchedPort),
 }
 
 impl Opened {
-    /// `pci` has the addresses of all devices of the process on PCIe. An error says what to do.
-    fn new(options: &PortOptions, queues: usize, pci: &[&str]) -> Result<Opened, String> {
+    /// An error says what to do.
+    fn new(
+        options: &PortOptions,
+        queues: usize,
+        eal: impl FnOnce() -> Result<Eal, EalError>,
+    ) -> Result<Opened, String> {
         refuse_addresses_of_kernel(options)?;
         match Kind::of(&options.device) {
             Kind::Tap(interface) => {
@@ -147,9 +144,9 @@ impl Opened {
                 let facts = PortFacts { mac: Mac([2, a, b, c, d, e]), mtu: options.mtu, offloads: TAP_OFFLOADS };
                 Ok(Opened::Tap(attach_queues(interface, queues)?, facts))
             }
-            Kind::Dpdk(driver) => {
-                let eal = Eal::start(pci).map_err(|error| error.to_string())?;
-                start_devices(eal, driver, options.mtu, queues).map(Opened::Dpdk)
+            Kind::Dpdk(_) => {
+                let eal = eal().map_err(|error| error.to_string())?;
+                start_watched(eal, options.clone(), queues).map(Opened::Dpdk)
             }
         }
     }
@@ -157,7 +154,7 @@ impl Opened {
     fn dpdk(&self) -> Option<&DpdkDevice> {
         match self {
             Opened::Tap(..) => None,
-            Opened::Dpdk(devices) => devices.first().map(|(device, _)| device),
+            Opened::Dpdk(port) => Some(&port.device),
         }
     }
 
@@ -166,22 +163,27 @@ impl Opened {
             Opened::Tap(files, facts) => {
                 (files.into_iter().map(|file| QueueSeed::Tap(file, facts)).collect(), facts, TAP_FRAME_MAX, None)
             }
-            Opened::Dpdk(devices) => {
-                let (dpdk, mut seeds) = (devices[0].0, Vec::new());
-                for (device, queues) in devices {
-                    let shared = SharedDevice::new(device, Arc::clone(memory));
-                    let seed =
-                        |(index, queue)| QueueSeed::Dpdk { queue, shared: Arc::clone(&shared), is_first: index == 0 };
-                    seeds.extend(queues.into_iter().enumerate().map(seed));
-                }
-                let rss = dpdk.device.rss().and_then(|(key, table)| Owners::of_card(&key, table, seeds.len()));
-                (seeds, dpdk.facts, dpdk.limits.buffer_bytes, rss)
+            Opened::Dpdk(WatchedPort { device, queues, owners, health }) => {
+                let shared = SharedDevice { device, memory: Arc::clone(memory), health };
+                let seeds = queues.into_iter().map(|queue| QueueSeed::Dpdk { queue, shared: shared.clone() });
+                (seeds.collect(), device.facts, device.frame_max, owners)
             }
         };
         let (queues, Offloads { checksum, segmentation }) = (seeds.len(), facts.offloads);
         let mac = display(facts.mac);
         tracing::debug!(device, mac, queues, rss = rss.is_some(), checksum, segmentation, "the network device is open");
         (seeds, Steering::new(rss.unwrap_or(Owners::Hashed { queues }), queues, frame_max))
+    }
+}
+
+/// The devices on vfio-pci share one address space in the IOMMU, and SPDK fills it if it has a drive. Physical
+/// addresses need no mapping. A card that stays on its kernel driver has an address space of its own in any case.
+fn memory_plan(cards: &[&DpdkDevice], has_drive: bool, addresses: DmaAddresses) -> MemoryPlan {
+    let fills_iommu = addresses == DmaAddresses::Virtual && !has_drive;
+    let mapped_for = cards.iter().filter(|card| fills_iommu || card.family.kernel_driver.is_some());
+    MemoryPlan {
+        addresses: (!cards.is_empty()).then_some(addresses),
+        mapped_for: mapped_for.map(|card| card.device).collect(),
     }
 }
 

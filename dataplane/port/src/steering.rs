@@ -3,7 +3,7 @@
 //! A frame that arrives on its owner's queue stays in the device's buffer. Any other frame is copied into the owner's
 //! ring. Every frame's owner is calculated, also with RSS: a card may hash some frames, such as tagged ones, otherwise.
 
-use crate::interface::{Port, PortCounts, PortFacts};
+use crate::interface::{Port, PortCounts, PortFacts, PortLoss};
 use crate::owners::Owners;
 use base::Monotonic;
 use crossbeam_queue::ArrayQueue;
@@ -184,6 +184,10 @@ impl<Q: Port> Port for Steered<Q> {
 
     fn counts(&self) -> PortCounts {
         PortCounts { passed: self.passed, ring_drops: self.ring_drops, ..self.queue.counts() }
+    }
+
+    fn loss(&self) -> Option<PortLoss> {
+        self.queue.loss()
     }
 
     fn owns(&self, flow: &Flow) -> bool {

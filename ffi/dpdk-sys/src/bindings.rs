@@ -5,6 +5,10 @@ pub const PD_EXTERNAL_MAX: u32 = 1024;
 pub const PD_COPY: u32 = 65535;
 pub const PD_KEY_MAX: u32 = 255;
 pub const PD_TABLE_MAX: u32 = 4096;
+pub const PD_JOINED_MAX: u32 = 65664;
+pub const PD_EVENT_NONE: u32 = 0;
+pub const PD_EVENT_RESET: u32 = 1;
+pub const PD_EVENT_REMOVAL: u32 = 2;
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct pd_device {
@@ -24,6 +28,7 @@ pub struct pd_abilities {
     pub segment_buffers_max: u16,
     pub checksum: bool,
     pub segmentation: bool,
+    pub joining: bool,
 }
 #[repr(C)]
 #[derive(Debug, Default, Copy, Clone)]
@@ -32,28 +37,26 @@ pub struct pd_setup {
     pub mtu: u16,
     pub buffers: u16,
     pub buffer_bytes: u16,
+    pub receive_ring: u16,
+    pub transmit_ring: u16,
+    pub may_clean: bool,
+    pub needs_mtu_call: bool,
     pub checksum: bool,
     pub segmentation: bool,
-}
-#[repr(C)]
-#[derive(Debug, Copy, Clone)]
-pub struct pd_rss {
-    pub key: [u8; 255usize],
-    pub key_len: u8,
-    pub table: [u16; 4096usize],
-    pub table_len: u16,
+    pub joining: bool,
 }
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct pd_received {
     pub bytes: *const u8,
-    pub len: u16,
+    pub len: u32,
     pub is_checked: bool,
 }
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct pd_part {
     pub bytes: *const u8,
+    pub dma_address: u64,
     pub len: u16,
     pub token: u16,
 }
@@ -66,6 +69,12 @@ pub struct pd_offload {
     pub segment_size: u16,
 }
 unsafe extern "C" {
+    pub fn pd_driver_folder() -> *const ::std::os::raw::c_char;
+}
+unsafe extern "C" {
+    pub fn pd_unpacks_firmware() -> bool;
+}
+unsafe extern "C" {
     pub fn pd_open(
         name: *const ::std::os::raw::c_char,
         arguments: *const ::std::os::raw::c_char,
@@ -73,6 +82,9 @@ unsafe extern "C" {
         device: *mut *mut pd_device,
         abilities: *mut pd_abilities,
     ) -> ::std::os::raw::c_int;
+}
+unsafe extern "C" {
+    pub fn pd_driver_name(device: *const pd_device) -> *const ::std::os::raw::c_char;
 }
 unsafe extern "C" {
     pub fn pd_interface_mtu(
@@ -88,16 +100,68 @@ unsafe extern "C" {
     ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
-    pub fn pd_read_rss(
+    pub fn pd_event(device: *const pd_device) -> u8;
+}
+unsafe extern "C" {
+    pub fn pd_join_groups(
         device: *const pd_device,
-        rss: *mut pd_rss,
+        groups: *const u8,
+        count: u32,
+    ) -> ::std::os::raw::c_int;
+}
+unsafe extern "C" {
+    pub fn pd_receive_all_multicast(device: *const pd_device) -> ::std::os::raw::c_int;
+}
+unsafe extern "C" {
+    pub fn pd_read_rss_key(
+        device: *const pd_device,
+        key: *mut u8,
+    ) -> ::std::os::raw::c_int;
+}
+unsafe extern "C" {
+    pub fn pd_write_rss_key(
+        device: *const pd_device,
+        key: *const u8,
+    ) -> ::std::os::raw::c_int;
+}
+unsafe extern "C" {
+    pub fn pd_read_rss_table(
+        device: *const pd_device,
+        table: *mut u16,
+    ) -> ::std::os::raw::c_int;
+}
+unsafe extern "C" {
+    pub fn pd_write_rss_table(
+        device: *const pd_device,
+        table: *const u16,
     ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
     pub fn pd_is_link_up(device: *const pd_device) -> bool;
 }
 unsafe extern "C" {
-    pub fn pd_missed(device: *const pd_device) -> u64;
+    pub fn pd_is_removed(device: *const pd_device) -> bool;
+}
+unsafe extern "C" {
+    pub fn pd_missed(
+        device: *const pd_device,
+        frames: *mut u64,
+    ) -> ::std::os::raw::c_int;
+}
+unsafe extern "C" {
+    pub fn pd_start_timers() -> ::std::os::raw::c_int;
+}
+unsafe extern "C" {
+    pub fn pd_run_timers();
+}
+unsafe extern "C" {
+    pub fn pd_has_hugepages() -> bool;
+}
+unsafe extern "C" {
+    pub fn pd_physical_address(
+        address: usize,
+        physical: *mut u64,
+    ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
     pub fn pd_register_memory(address: usize, bytes: usize) -> ::std::os::raw::c_int;
@@ -141,6 +205,9 @@ unsafe extern "C" {
 }
 unsafe extern "C" {
     pub fn pd_take_finished(queue: *mut pd_queue, tokens: *mut *const u16) -> u16;
+}
+unsafe extern "C" {
+    pub fn pd_taken(queue: *const pd_queue) -> u64;
 }
 unsafe extern "C" {
     pub fn pd_refused(queue: *const pd_queue) -> u64;

@@ -1,10 +1,13 @@
-//! Opens and starts an Ethernet device.
+//! Opens, starts and controls an Ethernet device.
 
-use crate::bindings::{PD_KEY_MAX, PD_TABLE_MAX, pd_abilities, pd_device, pd_rss, pd_setup};
+use crate::bindings::{
+    PD_EVENT_NONE, PD_EVENT_REMOVAL, PD_EVENT_RESET, PD_KEY_MAX, PD_TABLE_MAX, pd_abilities, pd_device, pd_setup,
+};
 use crate::eal::Eal;
 use crate::error::{DpdkError, check};
 use crate::queue::IdleQueue;
-use std::ffi::{CStr, CString};
+use packet::Mac;
+use std::ffi::{CStr, CString, c_int};
 use std::io;
 use std::ptr::{NonNull, null, null_mut};
 use std::sync::Mutex;
@@ -51,15 +54,28 @@ impl StoppedDevice {
         self.abilities
     }
 
-    pub fn start(self, setup: pd_setup) -> Result<(EthernetDevice, Vec<IdleQueue>), DpdkError> {
+    /// DPDK's name of the driver, such as `net_ice`.
+    pub fn driver_name(&self) -> String {
+        // SAFETY: the device is valid, and the function returns a string constant.
+        unsafe { CStr::from_ptr(call!(pd_driver_name(self.device.raw()))) }.to_string_lossy().into_owned()
+    }
+
+    /// `has_timers` says whether the driver needs `DeviceControl::run_timers`.
+    pub fn start(self, setup: pd_setup, has_timers: bool) -> Result<(DeviceControl, Vec<IdleQueue>), DpdkError> {
         assert!((1024..=32_768).contains(&setup.buffer_bytes), "a buffer holds all headers, and fits 16 bits");
+        if has_timers {
+            // SAFETY: the EAL has started, because there is a device.
+            check(unsafe { call!(pd_register_thread()) }, "register the thread that watches the card")?;
+            // SAFETY: as above. The function may be called again.
+            check(unsafe { call!(pd_start_timers()) }, "start the timers of the driver")?;
+        }
         let (mut queues, mut step) = (vec![null_mut(); setup.queues.into()], null());
         // SAFETY: nobody else has this device, and `queues` has a place for each queue.
         let result = unsafe { call!(pd_start(self.device.0.as_ptr(), &setup, queues.as_mut_ptr(), &mut step)) };
         // SAFETY: the function always points `step` to a string constant.
         check(result, &unsafe { CStr::from_ptr(step) }.to_string_lossy())?;
         let queue = |raw| IdleQueue::new(NonNull::new(raw).expect("success gives each queue"), setup.buffer_bytes);
-        Ok((self.device, queues.into_iter().map(queue).collect()))
+        Ok((DeviceControl { raw: self.device.0, has_timers }, queues.into_iter().map(queue).collect()))
     }
 }
 
@@ -67,34 +83,117 @@ impl StoppedDevice {
 #[derive(Clone, Copy, Debug)]
 pub struct EthernetDevice(NonNull<pd_device>);
 
-// SAFETY: the shim never frees a device, and does not change it after the start.
+// SAFETY: the shim never frees a device, and after the start it changes only an atomic field.
 unsafe impl Send for EthernetDevice {}
 // SAFETY: as for `Send`.
 unsafe impl Sync for EthernetDevice {}
 
 impl EthernetDevice {
-    /// The key and the table of receive side scaling. None if the device does not use it, or does not tell them.
-    pub fn rss(self) -> Option<(Vec<u8>, Vec<u16>)> {
-        let mut rss =
-            pd_rss { key: [0; PD_KEY_MAX as usize], key_len: 0, table: [0; PD_TABLE_MAX as usize], table_len: 0 };
-        // SAFETY: the device is valid, and the function writes only the struct.
-        let result = unsafe { call!(pd_read_rss(self.raw(), &mut rss)) };
-        (result == 0).then(|| (rss.key[..rss.key_len.into()].to_vec(), rss.table[..rss.table_len.into()].to_vec()))
-    }
-
-    /// DPDK leaves it to the caller that only one thread at a time asks a driver for this, or for `missed`.
-    pub fn is_link_up(self) -> bool {
+    /// What the driver or the kernel has reported. This only reads a flag.
+    pub fn event(self) -> Option<DeviceEvent> {
         // SAFETY: the device is valid.
-        unsafe { call!(pd_is_link_up(self.raw())) }
-    }
-
-    /// Frames that the device has dropped for want of room.
-    pub fn missed(self) -> u64 {
-        // SAFETY: the device is valid.
-        unsafe { call!(pd_missed(self.raw())) }
+        match u32::from(unsafe { call!(pd_event(self.raw())) }) {
+            PD_EVENT_NONE => None,
+            PD_EVENT_RESET => Some(DeviceEvent::Reset),
+            PD_EVENT_REMOVAL => Some(DeviceEvent::Removal),
+            _ => unreachable!("the header names all events"),
+        }
     }
 
     pub(crate) fn raw(self) -> *const pd_device {
         self.0.as_ptr()
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeviceEvent {
+    Reset,
+    Removal,
+}
+
+/// The calls that may wait for a card's firmware. Not `Send`: drivers expect them from one thread, and their timers
+/// belong to the thread that has started the device.
+#[derive(Debug)]
+pub struct DeviceControl {
+    raw: NonNull<pd_device>,
+    has_timers: bool,
+}
+
+impl DeviceControl {
+    pub fn device(&self) -> EthernetDevice {
+        EthernetDevice(self.raw)
+    }
+
+    /// Lets frames to these multicast addresses through the card's filter.
+    pub fn join_groups(&self, groups: &[Mac]) -> Result<(), DpdkError> {
+        assert!(!groups.is_empty());
+        let bytes: Vec<u8> = groups.iter().flat_map(|group| group.0).collect();
+        // SAFETY: the device is valid, and the function reads six bytes for each group.
+        let result = unsafe { call!(pd_join_groups(self.raw.as_ptr(), bytes.as_ptr(), groups.len() as u32)) };
+        check(result, "join the multicast groups of IPv6").map(drop)
+    }
+
+    pub fn receive_all_multicast(&self) -> Result<(), DpdkError> {
+        // SAFETY: the device is valid.
+        check(unsafe { call!(pd_receive_all_multicast(self.raw.as_ptr())) }, "receive all multicast frames").map(drop)
+    }
+
+    /// None if the device does not use receive side scaling, or does not tell its key.
+    pub fn rss_key(&self) -> Option<Vec<u8>> {
+        let mut key = [0; PD_KEY_MAX as usize];
+        // SAFETY: the device is valid, and the array has the length that the header demands.
+        let result = unsafe { call!(pd_read_rss_key(self.raw.as_ptr(), key.as_mut_ptr())) };
+        used_part(&key, result)
+    }
+
+    /// Returns the new key. `byte` gets the index of each byte.
+    pub fn set_rss_key(&self, byte: impl FnMut(usize) -> u8) -> Option<Vec<u8>> {
+        let key: [u8; PD_KEY_MAX as usize] = std::array::from_fn(byte);
+        // SAFETY: the device is valid, and the array has the length that the header demands. Drivers copy it.
+        used_part(&key, unsafe { call!(pd_write_rss_key(self.raw.as_ptr(), key.as_ptr())) })
+    }
+
+    pub fn rss_table(&self) -> Option<Vec<u16>> {
+        let mut table = [0; PD_TABLE_MAX as usize];
+        // SAFETY: the device is valid, and the array has the length that the header demands.
+        let result = unsafe { call!(pd_read_rss_table(self.raw.as_ptr(), table.as_mut_ptr())) };
+        used_part(&table, result)
+    }
+
+    /// Returns the new table. `queue` gets the index of each entry.
+    pub fn set_rss_table(&self, queue: impl FnMut(usize) -> u16) -> Option<Vec<u16>> {
+        let table: [u16; PD_TABLE_MAX as usize] = std::array::from_fn(queue);
+        // SAFETY: the device is valid, and the array has the length that the header demands.
+        used_part(&table, unsafe { call!(pd_write_rss_table(self.raw.as_ptr(), table.as_ptr())) })
+    }
+
+    pub fn is_link_up(&self) -> bool {
+        // SAFETY: the device is valid.
+        unsafe { call!(pd_is_link_up(self.raw.as_ptr())) }
+    }
+
+    pub fn is_removed(&self) -> bool {
+        // SAFETY: the device is valid.
+        unsafe { call!(pd_is_removed(self.raw.as_ptr())) }
+    }
+
+    /// Frames that the device has dropped for want of room. None if it does not answer.
+    pub fn missed(&self) -> Option<u64> {
+        let mut frames = 0;
+        // SAFETY: the device is valid, and the function writes only the number.
+        (unsafe { call!(pd_missed(self.raw.as_ptr(), &mut frames)) } == 0).then_some(frames)
+    }
+
+    /// Runs the timers of the driver that are due, such as a watchdog.
+    pub fn run_timers(&self) {
+        if self.has_timers {
+            // SAFETY: `StoppedDevice::start` has started the timers, and registered this thread.
+            unsafe { call!(pd_run_timers()) }
+        }
+    }
+}
+
+/// `result` is a length, or a negative errno.
+fn used_part<T: Copy>(array: &[T], result: c_int) -> Option<Vec<T>> {
+    Some(array[..usize::try_from(result).ok()?].to_vec())
 }

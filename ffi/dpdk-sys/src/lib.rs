@@ -1,6 +1,6 @@
 //! Pollux's binding of DPDK: its environment (EAL), which SPDK needs too, and its Ethernet drivers.
 //!
-//! `c/pollux_dpdk.h` declares all that Pollux asks of the drivers. The feature `dpdk` builds `c/shim.c` and links DPDK.
+//! `c/pollux_dpdk.h` declares all that Pollux asks of the drivers. The feature `dpdk` builds the shim and links DPDK.
 //! Without it, `Eal::start` fails. `dataplane/port` decides how a device is set up, and what is copied. Invariants: a
 //! process starts the EAL once, and never stops it or a device. A buffer stays alive while a card may read it. Tests:
 //! `tests/` for the bindings, `dataplane/port/tests`, and all tests that use SPDK.
@@ -20,6 +20,7 @@ macro_rules! call {
 #[allow(non_camel_case_types)]
 #[rustfmt::skip]
 mod bindings;
+mod contents;
 mod device;
 mod eal;
 mod error;
@@ -27,8 +28,9 @@ mod memory;
 mod queue;
 
 pub use bindings::{pd_abilities as EthernetAbilities, pd_setup as EthernetSetup};
-pub use device::{EthernetDevice, StoppedDevice, interface_mtu};
+pub use contents::DpdkContents;
+pub use device::{DeviceControl, DeviceEvent, EthernetDevice, StoppedDevice, interface_mtu};
 pub use eal::{Eal, EalError};
 pub use error::DpdkError;
-pub use memory::CardMemory;
-pub use queue::{EthernetQueue, ExternalPieces, IdleQueue};
+pub use memory::{CardMemory, MemoryPlan};
+pub use queue::{EthernetQueue, ExternalPieces, IdleQueue, JOINED_FRAME_MAX};

@@ -1,10 +1,14 @@
 //! A queue pair of an Ethernet device, and the references to payload that its card may still read.
 
-use crate::bindings::{PD_BURST, PD_COPY, PD_EXTERNAL_MAX, pd_offload, pd_part, pd_queue, pd_received};
+use crate::bindings::{PD_BURST, PD_COPY, PD_EXTERNAL_MAX, PD_JOINED_MAX, pd_offload, pd_part, pd_queue, pd_received};
 use crate::error::{DpdkError, check};
+use crate::memory::CardMemory;
 use arena::BufferRef;
 use packet::{Burst, OutgoingFrame, PayloadPiece, ReceivedFrame};
 use std::ptr::{NonNull, null};
+
+/// Bytes of the longest frame that a card with large receive offload delivers.
+pub const JOINED_FRAME_MAX: usize = PD_JOINED_MAX as usize;
 
 /// The pieces of a frame's payload that the card reads in place. DPDK calls them external buffers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -107,24 +111,26 @@ impl EthernetQueue {
         unsafe { call!(pd_release(self.raw.as_ptr())) }
     }
 
-    /// Adds a frame to the next burst. Returns false, and takes nothing, if there is no room.
-    pub fn stage(&mut self, frame: &OutgoingFrame<'_>, mut external: ExternalPieces) -> bool {
+    /// Adds a frame to the next burst. Returns false, and takes nothing, if there is no room. `memory` contains the
+    /// external pieces.
+    pub fn stage(&mut self, frame: &OutgoingFrame<'_>, mut external: ExternalPieces, memory: &CardMemory) -> bool {
         if external.0.count_ones() as usize > self.free_tokens.len() {
             external = ExternalPieces::default();
         }
-        let part = |bytes: &[u8], token| pd_part {
+        let part = |bytes: &[u8], token: Option<u16>| pd_part {
             bytes: bytes.as_ptr(),
+            dma_address: token.map_or(0, |_| memory.dma_address(bytes)),
             len: bytes.len().try_into().expect("a part fits an IP packet"),
-            token,
+            token: token.unwrap_or(PD_COPY as u16),
         };
         assert!(!frame.headers.is_empty() && frame.payload.len() <= OutgoingFrame::PIECES_MAX);
         self.parts.clear();
-        self.parts.push(part(frame.headers, PD_COPY as u16));
+        self.parts.push(part(frame.headers, None));
         let mut tokens = self.free_tokens.iter().rev();
         for (index, piece) in frame.payload.iter().enumerate() {
             assert!(!external.has(index) || matches!(piece, PayloadPiece::Shared(..)), "only a shared piece is kept");
             let token = if external.has(index) { tokens.next().copied() } else { None };
-            self.parts.push(part(piece.bytes(), token.unwrap_or(PD_COPY as u16)));
+            self.parts.push(part(piece.bytes(), token));
         }
         let offload = frame.offload.map(|offload| {
             assert!(offload.ip_at < offload.tcp_at && usize::from(offload.tcp_at) < frame.headers.len());
@@ -191,6 +197,12 @@ impl EthernetQueue {
         self.external_bytes
     }
 
+    /// Staged frames that the driver has taken.
+    pub fn taken(&self) -> u64 {
+        // SAFETY: this thread owns the queue.
+        unsafe { call!(pd_taken(self.raw.as_ptr())) }
+    }
+
     /// Staged frames that the driver has refused for good.
     pub fn refused(&self) -> u64 {
         // SAFETY: this thread owns the queue.
@@ -207,7 +219,7 @@ impl Burst for EthernetQueue {
     fn frame(&self, index: usize) -> ReceivedFrame<'_> {
         let pd_received { bytes, len, is_checked } = self.received[..self.count][index];
         // SAFETY: the bytes are valid and do not change until `release`, which needs an exclusive borrow.
-        ReceivedFrame { bytes: unsafe { std::slice::from_raw_parts(bytes, len.into()) }, is_checked }
+        ReceivedFrame { bytes: unsafe { std::slice::from_raw_parts(bytes, len as usize) }, is_checked }
     }
 }
 

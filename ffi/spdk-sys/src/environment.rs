@@ -1,6 +1,7 @@
 //! Starts SPDK, and registers memory with it.
 
 use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_FULL, PX_ERROR_NO_NAMESPACE, PX_ERROR_TIMED_OUT};
+use base::DmaAddresses;
 use dpdk_sys::{Eal, EalError};
 use std::ffi::c_int;
 use std::ops::Range;
@@ -41,7 +42,7 @@ pub struct Spdk {
 impl Spdk {
     /// Starts SPDK for the PCI devices with these addresses, unless it runs already. Without devices, it serves NVMe
     /// over TCP. A thread that has a `FakeDrive` gets the fake.
-    pub fn start(devices: &[&str]) -> Result<Spdk, SpdkError> {
+    pub fn start(devices: &[&str], addresses: DmaAddresses) -> Result<Spdk, SpdkError> {
         static STARTED: OnceLock<Result<usize, SpdkError>> = OnceLock::new();
         #[cfg(feature = "spdk-fake")]
         if crate::fake::functions::has_drive() {
@@ -50,7 +51,7 @@ impl Spdk {
         if !Spdk::is_real() {
             return Err(SpdkError::NotBuilt);
         }
-        let spdk = Spdk { library: Library::Shim, has_hugepages: Eal::start(devices)?.has_hugepages() };
+        let spdk = Spdk { library: Library::Shim, has_hugepages: Eal::start(devices, addresses)?.has_hugepages() };
         // SAFETY: the EAL has started, and this is the only call.
         STARTED.get_or_init(|| spdk.check(unsafe { call!(spdk, px_start(spdk.has_hugepages)) })).clone()?;
         Ok(spdk)

@@ -1,5 +1,6 @@
 //! What Linux tells about the NVMe devices of this host in /sys. Other systems seem to have none.
 
+use base::DmaAddresses;
 use rustix::fs::Access;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
@@ -11,6 +12,8 @@ use std::path::{Path, PathBuf};
 const NVME_CLASS: &str = "0x010802";
 /// The only driver through which Pollux uses a PCI device. It stops the DMA of a process that has ended.
 const VFIO: &str = "vfio-pci";
+/// The name of the groups that vfio invents for devices without an IOMMU.
+const WITHOUT_IOMMU: &str = "vfio-noiommu";
 /// With a lower limit of locked memory, not even a tool can use a controller.
 const LOCKED_BYTES_MIN: u64 = 12 << 20;
 
@@ -36,17 +39,29 @@ impl PciController {
     }
 
     /// Returns why SPDK cannot use the controller now, and what to do.
-    pub fn obstacle(&self) -> Option<String> {
-        if !self.folder.join("iommu_group").exists() {
-            return Some("it has no IOMMU; enable one in the firmware and on the kernel's command line".to_owned());
+    pub fn obstacle(&self, addresses: DmaAddresses) -> Option<String> {
+        let group = self.folder.join("iommu_group");
+        let has_iommu = group.exists() && attribute(&group, "name").as_deref() != Some(WITHOUT_IOMMU);
+        match (has_iommu, addresses) {
+            (false, DmaAddresses::Virtual) => Some(
+                "it has no IOMMU; enable one in the firmware and on the kernel's command line. If the host has none, set \
+                 physical_addresses, or add iova:pa to the transport id for a tool (nvme/SPDK.md)"
+                    .to_owned(),
+            ),
+            (true, DmaAddresses::Physical) => {
+                Some("it has an IOMMU; remove physical_addresses, or give a tool the transport id without iova:pa".to_owned())
+            }
+            _ if self.driver().as_deref() != Some(VFIO) => {
+                Some(format!("its driver is not {VFIO}; run `driverctl set-override {} {VFIO}`", self.address()))
+            }
+            _ => self.missing_permission(has_iommu),
         }
-        let advice = format!("its driver is not {VFIO}; run `driverctl set-override {} {VFIO}`", self.address());
-        (self.driver().as_deref() != Some(VFIO)).then_some(advice).or_else(|| self.missing_permission())
     }
 
     /// DPDK would print these reasons at each attempt, and SPDK would report only that it has found no controller.
-    fn missing_permission(&self) -> Option<String> {
-        let group = format!("/dev/vfio/{}", last_part(&fs::read_link(self.folder.join("iommu_group")).ok()?));
+    fn missing_permission(&self, has_iommu: bool) -> Option<String> {
+        let number = last_part(&fs::read_link(self.folder.join("iommu_group")).ok()?);
+        let group = format!("/dev/vfio/{}{number}", if has_iommu { "" } else { "noiommu-" });
         let lock = format!("/var/tmp/spdk_pci_lock_{}", self.address());
         let is_denied = |path: &str| rustix::fs::access(path, Access::READ_OK | Access::WRITE_OK) == Err(Errno::ACCESS);
         let is_limited = getrlimit(Resource::Memlock).current.is_some_and(|bytes| bytes < LOCKED_BYTES_MIN);
@@ -54,7 +69,7 @@ impl PciController {
             Some(format!("this user may not open {group}; change its owner with a udev rule"))
         } else if is_denied(&lock) {
             Some(format!("{lock} belongs to another user; delete it if that user's process has ended"))
-        } else if is_limited && !may_lock_any_memory() {
+        } else if has_iommu && is_limited && !may_lock_any_memory() {
             Some("the limit of locked memory is too low; raise `ulimit -l` or LimitMEMLOCK, and start again".to_owned())
         } else {
             None
@@ -106,6 +121,7 @@ fn last_part(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use DmaAddresses::{Physical, Virtual};
 
     #[test]
     fn controllers_are_listed_with_their_drivers_and_block_devices() {
@@ -124,8 +140,13 @@ mod tests {
         }
         let [kernel, vfio, uio] = &PciController::all(&sys)[..] else { panic!("three devices are NVMe") };
         assert_eq!(kernel.block_devices(), [Path::new("/dev/nvme0n2")]);
-        assert!(kernel.obstacle().unwrap().contains("set-override 0000:01:00.0 vfio-pci"));
-        assert!(vfio.obstacle().is_none() && uio.obstacle().unwrap().contains("no IOMMU"));
+        assert!(kernel.obstacle(Virtual).unwrap().contains("set-override 0000:01:00.0 vfio-pci"));
+        assert!(vfio.obstacle(Virtual).is_none() && uio.obstacle(Virtual).unwrap().contains("no IOMMU"));
+        assert!(vfio.obstacle(Physical).unwrap().contains("remove physical_addresses"));
+        assert!(uio.obstacle(Physical).unwrap().contains("not vfio-pci"));
+        fs::write(vfio.folder.join("iommu_group/name"), "vfio-noiommu\n").unwrap();
+        assert!(vfio.obstacle(Virtual).unwrap().contains("set physical_addresses"));
+        assert_eq!(vfio.obstacle(Physical), None);
         fs::remove_dir_all(sys).unwrap();
     }
 }

@@ -5,6 +5,7 @@ use base::counters::{CoreCounters, Counter};
 use base::{CoreId, Monotonic, RepeatedEvents};
 use inspect::{ConnectionLister, ConnectionRow, ListingPlace};
 use net::{PortId, PortNotice, PortStatus, Ports};
+use port::PortLoss;
 use std::net::IpAddr;
 use std::time::Duration;
 use tcp::{ConnectionInfo, StackEvent, TcpState};
@@ -20,11 +21,25 @@ pub(crate) struct PortMonitor {
     /// Addresses that another host uses too, each logged once.
     conflicts: RepeatedEvents<(IpAddr, bool)>,
     next_report: Monotonic,
+    /// The first port that was lost. Only core 0 looks for one.
+    lost: Option<(PortId, PortLoss)>,
 }
 
 impl PortMonitor {
     pub(crate) fn new(core: CoreId, names: Vec<String>, lister: ConnectionLister) -> PortMonitor {
-        PortMonitor { core, names, lister, conflicts: RepeatedEvents::default(), next_report: Monotonic::ZERO }
+        PortMonitor {
+            core,
+            names,
+            lister,
+            conflicts: RepeatedEvents::default(),
+            next_report: Monotonic::ZERO,
+            lost: None,
+        }
+    }
+
+    /// The name of a port that is lost, and the reason.
+    pub(crate) fn lost_port(&self) -> Option<(&str, PortLoss)> {
+        self.lost.map(|(port, loss)| (self.names[port.0].as_str(), loss))
     }
 
     /// A loop with ports never sleeps for long, so this needs no deadline.
@@ -46,6 +61,9 @@ impl PortMonitor {
             if is_first {
                 self.log(now, port, notice, counters);
             }
+        }
+        if is_first && self.lost.is_none() {
+            self.lost = ports.statuses().enumerate().find_map(|(index, status)| Some((PortId(index), status.loss?)));
         }
         let sums = ports.statuses().map(|status| metrics(status, is_first)).reduce(|mut sums, more| {
             sums.iter_mut().zip(more).for_each(|((_, sum), (_, value))| *sum += value);
@@ -88,7 +106,7 @@ impl PortMonitor {
 
 /// What one port adds to the metrics of a core.
 fn metrics(status: PortStatus, counts_links: bool) -> [(Counter, u64); 23] {
-    let PortStatus { is_link_up, port, held_bytes, tcp } = status;
+    let PortStatus { is_link_up, port, held_bytes, tcp, .. } = status;
     [
         (Counter::PortLinksUp, u64::from(counts_links && is_link_up)),
         (Counter::PortLinksDown, u64::from(counts_links && !is_link_up)),

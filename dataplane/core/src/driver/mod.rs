@@ -38,20 +38,24 @@ pub(crate) type DrivenCore<S> = Core<S, DeviceQueue, ThreadedOffload>;
 /// Runs a core until it has stopped or failed. Only a node with ports has a `monitor`.
 pub(crate) fn run_core(
     mut core: DrivenCore<impl WaitingStreams>,
-    monitor: Option<PortMonitor>,
+    mut monitor: Option<PortMonitor>,
     shared: &Shared,
 ) -> Result<(), DataplaneError> {
-    let result = run_turns(&mut core, monitor, shared);
+    let result = run_turns(&mut core, monitor.as_mut(), shared);
     // The kernel closes the sockets of a process that ends, but nobody would close the connections on its ports.
     let (ports, began) = (core.context().net.ports(), clock::monotonic());
     ports.close_all();
     while !ports.flush_for_exit(clock::monotonic()) && clock::monotonic().since(began) < CLOSING_TIME_MAX {}
-    result
+    result?;
+    match monitor.as_ref().and_then(PortMonitor::lost_port) {
+        Some((name, loss)) => Err(DataplaneError::PortLost { name: name.to_owned(), loss }),
+        None => Ok(()),
+    }
 }
 
 fn run_turns(
     core: &mut DrivenCore<impl WaitingStreams>,
-    mut monitor: Option<PortMonitor>,
+    mut monitor: Option<&mut PortMonitor>,
     shared: &Shared,
 ) -> Result<(), DataplaneError> {
     let mut now = clock::now();
@@ -72,8 +76,7 @@ fn run_turns(
         let work = core.turn(now);
         let worked = work > 0;
         if let Some(monitor) = &mut monitor {
-            let core = core.context();
-            monitor.poll(now.monotonic, core.net.ports(), &core.counters);
+            poll_ports(core, monitor, now.monotonic, shared);
         }
         if core.is_done(worked) {
             if let DeviceQueue::Spdk(queue) = core.namespace() {
@@ -122,7 +125,16 @@ fn run_turns(
     }
 }
 
-/// Whether the process got a signal. Only core 0 is told.
+/// The store still works after the loss of a port. So the data plane stops in order, as after a signal.
+fn poll_ports(core: &mut DrivenCore<impl WaitingStreams>, monitor: &mut PortMonitor, now: Monotonic, shared: &Shared) {
+    let core = core.context();
+    monitor.poll(now, core.net.ports(), &core.counters);
+    if monitor.lost_port().is_some() {
+        shared.terminate.store(true, Ordering::Release);
+    }
+}
+
+/// Whether the process got a signal, or has lost a port. Only core 0 is told.
 fn is_told_to_stop(core: &mut DrivenCore<impl WaitingStreams>, shared: &Shared) -> bool {
     core.context().id == CoreId(0) && shared.terminate.load(Ordering::Acquire)
 }

@@ -100,6 +100,9 @@ pub enum DataplaneError {
     /// nvme/SPDK.md rule 1. The next process waits for the device.
     #[error("{0}; the next process connects to the device again")]
     DeviceLost(Box<DataplaneError>),
+    /// dataplane/NETWORK.md rule 8.
+    #[error("port {name} is lost: {loss}. The next process opens the device again")]
+    PortLost { name: String, loss: port::PortLoss },
     #[error(
         "the namespace holds {partitions} partitions, but the cluster's metadata about them is missing; restore the node's \
          controlplane directory or its newest copy. To give up all records, delete the node's whole data directory"

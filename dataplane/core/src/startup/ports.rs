@@ -24,13 +24,14 @@ pub(crate) fn open_ports(options: &DataplaneOptions, cores: usize) -> Result<Ope
         device: port.device.to_string(),
         mtu: port.mtu,
         addresses: port.addresses.iter().map(|network| network.address()).collect(),
+        large_receive_offload: port.large_receive_offload,
     };
     let ports: Vec<PortOptions> = options.config.ports.iter().map(of_settings).collect();
     let drive = match &options.namespace {
         DeviceName::Nvme(transport) if !options.ephemeral => transport.pci_address(),
         _ => None,
     };
-    Ok(OpenPorts::open(&ports, cores, drive)?)
+    Ok(OpenPorts::open(&ports, cores, drive, options.config.node.dma_addresses)?)
 }
 
 /// One core's queue of each port, on its way to the thread of that core.

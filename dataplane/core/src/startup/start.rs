@@ -34,7 +34,7 @@ pub fn run_dataplane(
     // After the next steps, this thread no longer sees all CPUs of the process.
     let lanes = lanes_to_format(&options.config.node.cores)?;
     let ports = open_ports(&options, plan.data.len())?;
-    // The thread that writes the log is already running, and so are those of DPDK.
+    // The thread that writes the log is already running, and so are those of DPDK and of the ports.
     plan.keep_others_off().map_err(system("move threads off the data cores' CPUs"))?;
     pin(plan.data[0]);
     let shared = Shared::new(options, plan, lanes)?;

@@ -65,6 +65,14 @@ impl Written {
         matches!(self, Written::Text(text) if text.trim().eq_ignore_ascii_case(word))
     }
 
+    /// The value as a truth value, with or without quotes.
+    pub(crate) fn boolean(&self) -> Option<bool> {
+        match self {
+            Written::Boolean(value) => Some(*value),
+            _ => [true, false].into_iter().find(|value| self.is_word(&value.to_string())),
+        }
+    }
+
     /// The value as an integer, with or without quotes.
     pub(crate) fn integer(&self) -> Option<i64> {
         match self {

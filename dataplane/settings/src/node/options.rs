@@ -7,7 +7,7 @@ use crate::input::written::Written;
 use crate::node::data_directory::HostPaths;
 use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
 use crate::value::SettingTexts;
-use base::{DeviceName, Durability, Uuid};
+use base::{DeviceName, DmaAddresses, Durability, Uuid};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -50,6 +50,7 @@ pub struct NodeOptions {
     /// True if the configuration sets the address. Otherwise the node also starts if another program uses the default
     /// address.
     pub metrics_required: bool,
+    pub dma_addresses: DmaAddresses,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -160,7 +161,17 @@ impl OwnSettings {
         let cores = findings.keep(self.cores());
         let metrics = findings.keep(self.metrics());
         let metrics_required = self.item("metrics").place != Place::Whole;
-        Some(NodeOptions { id: id?, cluster_id, cores: cores?, metrics: metrics?, metrics_required })
+        let dma_addresses = findings.keep(self.dma_addresses())?;
+        Some(NodeOptions { id: id?, cluster_id, cores: cores?, metrics: metrics?, metrics_required, dma_addresses })
+    }
+
+    fn dma_addresses(&self) -> Result<DmaAddresses, Finding> {
+        let item = self.item("physical_addresses");
+        match item.value.boolean() {
+            Some(true) => Ok(DmaAddresses::Physical),
+            Some(false) => Ok(DmaAddresses::Virtual),
+            None => item.refuse("physical_addresses has to be true or false"),
+        }
     }
 
     fn id(&self, kafka: &SettingTexts) -> Result<i32, Finding> {
@@ -230,6 +241,12 @@ impl OwnSettings {
         }
         match findings.keep(text.parse().or_else(|reason: String| item.refuse(reason)))? {
             DeviceName::Path(path) => Some(Some(DeviceName::Path(host.resolve(&path, &item.place, findings)?))),
+            DeviceName::Nvme(id)
+                if id.addresses() == DmaAddresses::Physical
+                    && self.dma_addresses().ok() == Some(DmaAddresses::Virtual) =>
+            {
+                findings.keep(item.refuse("device has iova:pa; remove that, or set physical_addresses to true"))
+            }
             other => Some(Some(other)),
         }
     }

@@ -43,6 +43,11 @@ fn is_pci_address(text: &str) -> bool {
         && parts.into_iter().all(is_hex)
 }
 
+/// Hyper-V and Azure name a device by a UUID.
+fn is_vmbus_address(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+}
+
 /// Commas and equals signs are excluded too, because they separate the arguments of a DPDK driver.
 fn is_interface_name(name: &str) -> bool {
     (1..=INTERFACE_NAME_MAX).contains(&name.len())
@@ -59,6 +64,11 @@ impl FromStr for PortDeviceName {
             Some(("af_xdp", name)) => PortDeviceName::AfXdp(name.to_owned()),
             Some(("tap", name)) => PortDeviceName::Tap(name.to_owned()),
             _ if is_pci_address(text) => PortDeviceName::Pci(text.to_ascii_lowercase()),
+            _ if is_vmbus_address(text) => {
+                return Err("a device of Hyper-V or Azure (netvsc) is not supported; remove this port, so that the \
+                            listener uses the kernel"
+                    .to_owned());
+            }
             _ => {
                 return Err(format!(
                     "{text:?} is not a device; write a full PCI address such as 0000:3b:00.0 (see `lspci -D`), \

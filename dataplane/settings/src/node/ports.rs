@@ -30,6 +30,7 @@ pub struct PortSettings {
     /// The networks that may connect. None means all.
     pub allow: Option<Vec<IpNetwork>>,
     pub congestion_control: CongestionControl,
+    pub large_receive_offload: bool,
 }
 
 /// The ports in the order in which the configuration first names them. None if one of them has an error.
@@ -86,6 +87,12 @@ impl PortTable<'_> {
         }
     }
 
+    /// A setting that is off by default.
+    fn switch(&self, key: &str) -> Result<bool, Finding> {
+        let value = self.item(key).map_or(Some(false), |item| item.value.boolean());
+        value.map_or_else(|| self.refuse(key, format!("{key} has to be true or false")), Ok)
+    }
+
     /// A list of texts. A single text is a list of one, which is easier to write after `--set`.
     fn list<T: FromStr>(&self, key: &str, example: &str) -> Result<Option<Vec<T>>, Finding> {
         let values = match self.item(key).map(|item| &item.value) {
@@ -109,6 +116,7 @@ impl PortTable<'_> {
         let mtu = findings.keep(self.number("mtu", MTUS));
         let allow = findings.keep(self.allow());
         let congestion_control = findings.keep(self.congestion_control());
+        let large_receive_offload = findings.keep(self.switch("large_receive_offload"));
         Some(PortSettings {
             name: name?,
             device: device?,
@@ -118,6 +126,7 @@ impl PortTable<'_> {
             mtu: mtu?.unwrap_or(ETHERNET_MTU),
             allow: allow?,
             congestion_control: congestion_control?,
+            large_receive_offload: large_receive_offload?,
         })
     }
 
@@ -240,6 +249,8 @@ mod tests {
         assert_eq!((port.mtu, port.vlan, port.gateways.len()), (9000, Some(100), 2));
         assert_eq!(port.allow, Some(vec!["10.0.0.0/8".parse().unwrap()]));
         assert_eq!(port.congestion_control, CongestionControl::NewReno);
+        assert!(!port.large_receive_offload);
+        assert!(read("large_receive_offload = true\n", &[]).unwrap().ports[0].large_receive_offload);
     }
 
     #[test]
@@ -313,6 +324,10 @@ mod tests {
             (&["port.data.gateways=['10.0.0.1', '10.0.0.3']"], "second one"),
             (&["port.data.allow=[]"], "lets nobody connect"),
             (&["port.data.congestion_control=bbr"], "cubic, newreno"),
+            (&["port.data.large_receive_offload=1"], "true or false"),
+            (&["port.data.device=000d3a1c-7f2e-000d-3a1c-7f2e000d3a1c"], "netvsc) is not supported"),
+            (&["physical_addresses=auto"], "true or false"),
+            (&["device=trtype:PCIe traddr:01:00.0 ns:1 iova:pa"], "set physical_addresses"),
             (&["listen=10.0.0.3:1"], "10.0.0.3 is not an address of port data"),
             (&["listen=broker.example:1"], "advertised.listeners"),
             (&["advertised.listeners=PLAINTEXT://0.0.0.0:1"], "nonroutable"),

@@ -9,7 +9,7 @@ use crate::registered::{BufferCheck, RegisteredRegions};
 use crate::spdk_options::{COMMAND_TIMEOUT, NvmeOpenError, SpdkOptions};
 use crate::sys;
 use arena::Dma;
-use base::{BLOCK_SIZE, Random, TransportId};
+use base::{BLOCK_SIZE, DmaAddresses, Random, TransportId};
 use nvme_plan::{DeviceError, Geometry};
 use spdk_sys::{ConnectOptions, NvmeController, NvmeIdentity, QueuePair, Spdk, SpdkError};
 use std::ops::Range;
@@ -43,11 +43,12 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) fn open(options: &SpdkOptions) -> Result<Connection, NvmeOpenError> {
         let address = options.transport.pci_address();
-        if let Some(obstacle) = address.filter(|_| Spdk::is_real()).and_then(pci_obstacle) {
+        let addresses = options.transport.addresses();
+        if let Some(obstacle) = address.filter(|_| Spdk::is_real()).and_then(|at| pci_obstacle(at, addresses)) {
             return Err(NvmeOpenError::Away(obstacle));
         }
         let (by_address, mut by_identity) = (lock_address(&options.transport)?, None);
-        let spdk = Spdk::start(address.as_slice()).map_err(NvmeOpenError::Start)?;
+        let spdk = Spdk::start(address.as_slice(), addresses).map_err(NvmeOpenError::Start)?;
         let mut random = Random::from_seed(options.seed);
         let mut connect = |run| {
             let controller = connect(spdk, options, run)?;
@@ -150,9 +151,9 @@ fn text(field: &[u8]) -> String {
     String::from_utf8_lossy(field).replace(char::is_control, " ").trim().to_owned()
 }
 
-fn pci_obstacle(address: &str) -> Option<String> {
+fn pci_obstacle(address: &str, addresses: DmaAddresses) -> Option<String> {
     match PciController::all(Path::new("/sys")).iter().find(|controller| controller.address() == address) {
-        Some(controller) => controller.obstacle(),
+        Some(controller) => controller.obstacle(addresses),
         None => Some("no NVMe controller has this address; `pollux doctor` lists them".to_owned()),
     }
 }

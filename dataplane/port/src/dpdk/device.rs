@@ -1,19 +1,23 @@
 //! Sets a DPDK device up: a card on PCIe, or a virtual device over an interface of the kernel.
 
-use crate::interface::PortFacts;
+use crate::dpdk::cards::{CardFamily, PLAIN, RING};
+use crate::dpdk::filters::receive_multicast;
+use crate::interface::{PortFacts, PortOptions};
 use dpdk_sys::{
-    DpdkError, Eal, EthernetAbilities, EthernetDevice, EthernetSetup, IdleQueue, StoppedDevice, interface_mtu,
+    DeviceControl, DpdkError, Eal, EthernetAbilities, EthernetDevice, EthernetSetup, IdleQueue, JOINED_FRAME_MAX,
+    StoppedDevice, interface_mtu,
 };
 use packet::{Mac, Offloads};
 use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::ops::Range;
 
 /// Bytes that a buffer needs beside an IP packet: Ethernet's header and CRC, VLAN tags, and a header of the driver.
 const FRAME_OVERHEAD: usize = 128;
-/// Bytes of the smallest buffer. Many drivers need this much.
-const BUFFER_MIN: usize = 2048;
 /// Many cards count the length of their buffers in this unit.
 const CARD_BUFFER_UNIT: usize = 1024;
+/// Bytes that DPDK adds to each buffer of a pool, with a margin.
+const BUFFER_HEADER: usize = 512;
 /// Bytes that the kernel leaves free before each frame in a buffer of af_xdp.
 const XDP_HEADROOM: usize = 256;
 /// Bytes of the longest TCP segment that a card cuts, with its headers.
@@ -35,6 +39,14 @@ pub(crate) enum Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
+    pub(crate) fn of(device: &'a str) -> Driver<'a> {
+        match device.split_once(':') {
+            Some(("af_packet", interface)) => Driver::AfPacket(interface),
+            Some(("af_xdp", interface)) => Driver::AfXdp(interface),
+            _ => Driver::Pci(device),
+        }
+    }
+
     pub(crate) fn interface(self) -> Option<&'a str> {
         match self {
             Driver::Pci(_) => None,
@@ -43,8 +55,8 @@ impl<'a> Driver<'a> {
     }
 
     /// A buffer holds a whole frame. For af_packet, it must hold a whole slot of the ring.
-    fn buffer_bytes(self, mtu: u16) -> usize {
-        let bytes = (usize::from(mtu) + FRAME_OVERHEAD).max(BUFFER_MIN);
+    fn buffer_bytes(self, mtu: u16, family: &CardFamily) -> usize {
+        let bytes = (usize::from(mtu) + FRAME_OVERHEAD).max(family.buffer_min);
         match self {
             Driver::Pci(_) => bytes.next_multiple_of(CARD_BUFFER_UNIT),
             Driver::AfPacket(_) => bytes.next_power_of_two(),
@@ -53,8 +65,10 @@ impl<'a> Driver<'a> {
     }
 
     /// Buffers of one queue pair: enough for both rings, a burst in each direction, and the cache of the thread.
-    fn buffers(self) -> u16 {
+    fn buffers(self, is_joining: bool) -> u16 {
         match self {
+            // bnxt then fills a second receive ring that is four times as long.
+            Driver::Pci(_) if is_joining => 10_239,
             Driver::Pci(_) => 4095,
             // Its rings hold no buffers.
             Driver::AfPacket(_) => 1023,
@@ -72,8 +86,8 @@ impl<'a> Driver<'a> {
             Driver::AfPacket(interface) => format!(
                 "net_af_packet_{interface},iface={interface},qpairs={queues},qdisc_bypass=1,blocksz={AF_PACKET_BLOCK},\
                  framesz={},framecnt={}",
-                self.buffer_bytes(mtu),
-                AF_PACKET_RING / self.buffer_bytes(mtu)
+                self.buffer_bytes(mtu, &PLAIN),
+                AF_PACKET_RING / self.buffer_bytes(mtu, &PLAIN)
             ),
             // Busy polling would cost a system call in each turn.
             Driver::AfXdp(interface) => {
@@ -87,7 +101,7 @@ impl<'a> Driver<'a> {
         let advice = match (self, error.kind()) {
             (_, ErrorKind::ResourceBusy) => "give each port a device of its own".to_owned(),
             (Driver::Pci(_), ErrorKind::OutOfMemory) => "raise vm.nr_hugepages".to_owned(),
-            (Driver::Pci(_), _) => "bind the card to vfio-pci, install its DPDK driver, and check `mtu`".to_owned(),
+            (Driver::Pci(_), _) => "check `mtu`, and run `pollux doctor` with this configuration".to_owned(),
             (Driver::AfPacket(_), _) => {
                 "the interface must exist, and the process needs CAP_NET_RAW and CAP_IPC_LOCK".to_owned()
             }
@@ -98,6 +112,13 @@ impl<'a> Driver<'a> {
         };
         format!("{error}; {advice}")
     }
+}
+
+/// Bytes of hugepages that the buffers of one queue pair of a card take.
+pub fn card_pool_bytes(family: Option<&CardFamily>, mtu: u16, large_receive_offload: bool) -> usize {
+    let card = Driver::Pci("");
+    let buffer = card.buffer_bytes(mtu, family.unwrap_or(&PLAIN)) + BUFFER_HEADER;
+    (usize::from(card.buffers(large_receive_offload)) + 1) * buffer
 }
 
 /// How a frame may be spread over buffers.
@@ -117,15 +138,22 @@ pub(crate) struct DpdkDevice {
     pub(crate) device: EthernetDevice,
     pub(crate) facts: PortFacts,
     pub(crate) limits: ChainLimits,
+    pub(crate) family: &'static CardFamily,
+    /// Bytes of the longest frame that the device receives.
+    pub(crate) frame_max: usize,
 }
 
-/// Returns the DPDK devices of a port, each with its queues. An error says what to do.
-pub(crate) fn start_devices(
-    eal: Eal,
-    driver: Driver<'_>,
-    mtu: u16,
-    queues: usize,
-) -> Result<Vec<(DpdkDevice, Vec<IdleQueue>)>, String> {
+/// The DPDK devices of a port. They are all alike.
+pub(super) struct StartedDevices {
+    pub(super) first: DpdkDevice,
+    pub(super) controls: Vec<DeviceControl>,
+    pub(super) queues: Vec<IdleQueue>,
+}
+
+/// An error says what to do.
+pub(super) fn start_devices(eal: Eal, options: &PortOptions, queues: usize) -> Result<StartedDevices, String> {
+    let driver = Driver::of(&options.device);
+    let mtu = options.mtu;
     let explain = |error| driver.explain(&error, queues);
     if usize::from(mtu) > MTU_MAX {
         return Err(format!("set `mtu` to at most {MTU_MAX}"));
@@ -143,36 +171,56 @@ pub(crate) fn start_devices(
         let stopped = StoppedDevice::open(eal, &arguments, driver.interface()).map_err(explain)?;
         match stopped.abilities().queues_max {
             most if each > most.into() => Err(format!("each core needs a queue pair; set `cores` to at most {most}")),
-            _ => start_device(stopped, driver, mtu, each).map_err(explain),
+            _ => start_device(stopped, options, each).map_err(explain),
         }
     };
-    (0..queues).step_by(each).map(start).collect()
+    let mut started = start(0)?;
+    for first in (each..queues).step_by(each) {
+        let further = start(first)?;
+        started.controls.extend(further.controls);
+        started.queues.extend(further.queues);
+    }
+    Ok(started)
 }
 
-fn start_device(
-    stopped: StoppedDevice,
-    driver: Driver<'_>,
-    mtu: u16,
-    queues: usize,
-) -> Result<(DpdkDevice, Vec<IdleQueue>), DpdkError> {
+fn start_device(stopped: StoppedDevice, options: &PortOptions, queues: usize) -> Result<StartedDevices, DpdkError> {
+    let driver = Driver::of(&options.device);
     let abilities = stopped.abilities();
+    let family = CardFamily::of_driver(&stopped.driver_name());
     let limits = ChainLimits {
-        buffer_bytes: driver.buffer_bytes(mtu),
-        frame_buffers: abilities.frame_buffers_max.into(),
-        segment_buffers: abilities.segment_buffers_max.into(),
+        buffer_bytes: driver.buffer_bytes(options.mtu, family),
+        frame_buffers: abilities.frame_buffers_max.min(family.buffers_max).into(),
+        segment_buffers: abilities.segment_buffers_max.min(family.buffers_max).into(),
     };
-    let offloads = usable_offloads(&abilities, limits);
+    let may_offload = family.offloads_ipv6 || options.addresses.iter().all(IpAddr::is_ipv4);
+    let offloads = if may_offload { usable_offloads(&abilities, limits) } else { Offloads::default() };
+    let joining = options.large_receive_offload && abilities.joining;
+    if options.large_receive_offload && !joining {
+        tracing::warn!(device = options.device, "this device cannot join segments; remove large_receive_offload");
+    }
     let setup = EthernetSetup {
         queues: queues as u16,
         // af_packet of DPDK 22.11 refuses an MTU above 1,500, and passes longer frames anyway.
-        mtu: if driver.interface().is_some() { 0 } else { mtu },
-        buffers: driver.buffers(),
+        mtu: if driver.interface().is_some() { 0 } else { options.mtu },
+        buffers: driver.buffers(joining),
         buffer_bytes: limits.buffer_bytes as u16,
+        receive_ring: if joining { family.joining_ring } else { RING },
+        transmit_ring: family.transmit_ring,
+        may_clean: family.may_clean,
+        needs_mtu_call: family.needs_mtu_call,
         checksum: offloads.checksum,
         segmentation: offloads.segmentation,
+        joining,
     };
-    let (device, queues) = stopped.start(setup)?;
-    Ok((DpdkDevice { device, facts: PortFacts { mac: Mac(abilities.mac), mtu, offloads }, limits }, queues))
+    let (control, queues) = stopped.start(setup, family.has_watchdog)?;
+    // The kernel gives a virtual device all multicast frames.
+    if driver.interface().is_none() {
+        receive_multicast(&control, &options.addresses)?;
+    }
+    let facts = PortFacts { mac: Mac(abilities.mac), mtu: options.mtu, offloads };
+    let frame_max = if joining { JOINED_FRAME_MAX } else { limits.buffer_bytes };
+    let first = DpdkDevice { device: control.device(), facts, limits, family, frame_max };
+    Ok(StartedDevices { first, controls: vec![control], queues })
 }
 
 /// The card may cut segments only if it takes a copy of the longest one. A frame of that spans the buffer with the

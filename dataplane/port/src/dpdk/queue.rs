@@ -1,23 +1,28 @@
 //! The port `dpdk` on one core: what it sends without a copy, and how it gets that memory back.
 
-use crate::dpdk_device::{ChainLimits, DpdkDevice};
-use crate::interface::{Port, PortCounts, PortFacts};
+use crate::dpdk::device::{ChainLimits, DpdkDevice};
+use crate::dpdk::health::PortHealth;
+use crate::dpdk::stall_guard::StallGuard;
+use crate::interface::{Port, PortCounts, PortFacts, PortLoss};
 use base::Monotonic;
 use dpdk_sys::{CardMemory, EthernetQueue, ExternalPieces};
 use packet::{Burst, OutgoingFrame, ReceivedFrame, Transmit};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Bytes of the shortest piece that the card reads in place. A shorter one is cheaper to copy.
 pub(crate) const EXTERNAL_MIN: usize = 2 << 10;
 /// Bytes of payload that a queue may refer to. Beyond that, it copies. A card without a link never gives them back.
 const HELD_MAX: usize = 4 << 20;
-/// A queue that has sent nothing for this long asks its driver for the pieces that the card has sent.
-const QUIET: Duration = Duration::from_millis(1);
-/// A queue that still holds pieces after this many such requests sends fillers.
+/// A queue that holds pieces asks its driver this often for those that the card has sent.
+const CLEANING_INTERVAL: Duration = Duration::from_millis(1);
+/// A busy queue also asks after so many bytes of further pieces.
+const CLEANING_BYTES: u64 = 512 << 10;
+/// A queue that still holds pieces after this many such requests since its last frame sends fillers.
 const CLEANINGS_BEFORE_FILLERS: u32 = 10;
+/// If a card hides its resets, its first queue sends fillers after each such time without a received frame. The ring
+/// of a dead card then fills up, and the stall guard ends the run.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// Fillers in one burst. virtio frees frames when more than four are finished.
 const FILLERS: usize = 8;
 /// The ethertype of Ethernet's loopback test. Routers send such frames to themselves to keep a link alive.
@@ -25,37 +30,75 @@ const ETHERTYPE_LOOPBACK: u16 = 0x9000;
 /// Bytes of the shortest Ethernet frame without its CRC.
 const FRAME_MIN: usize = 60;
 
-/// What the queues of a device share.
-#[derive(Debug)]
+/// What the queues of a port share.
+#[derive(Clone, Debug)]
 pub(crate) struct SharedDevice {
-    device: DpdkDevice,
-    memory: Arc<CardMemory>,
-    /// Only the first queue asks the driver, because drivers do not expect such questions from several threads.
-    is_link_up: AtomicBool,
-}
-
-impl SharedDevice {
-    pub(crate) fn new(device: DpdkDevice, memory: Arc<CardMemory>) -> Arc<SharedDevice> {
-        Arc::new(SharedDevice { device, memory, is_link_up: AtomicBool::new(device.device.is_link_up()) })
-    }
+    pub(crate) device: DpdkDevice,
+    pub(crate) memory: Arc<CardMemory>,
+    pub(crate) health: Arc<PortHealth>,
 }
 
 pub(crate) struct DpdkQueue {
     queue: EthernetQueue,
-    shared: Arc<SharedDevice>,
+    shared: SharedDevice,
+    /// This queue counts the missed frames of the port.
     is_first: bool,
     /// Frames are staged that the driver has not taken yet.
     has_staged: bool,
+    /// `send` has found no room since the last flush.
+    was_full: bool,
+    guard: StallGuard,
+    /// When the queue looks next whether it has received anything. None if it never probes.
+    probe_at: Option<Monotonic>,
+    received_at_probe: u64,
     /// When the driver is asked next for the pieces that it holds, and how often it was asked since the last frame.
     clean_at: Monotonic,
     cleanings: u32,
+    /// The queue's count of external bytes when the driver was last asked.
+    cleaned_bytes: u64,
     counts: PortCounts,
 }
 
 impl DpdkQueue {
-    pub(crate) fn new(queue: EthernetQueue, shared: Arc<SharedDevice>, is_first: bool) -> DpdkQueue {
-        let (clean_at, counts) = (Monotonic::ZERO, PortCounts::default());
-        DpdkQueue { queue, shared, is_first, has_staged: false, clean_at, cleanings: 0, counts }
+    pub(crate) fn new(queue: EthernetQueue, shared: SharedDevice, is_first: bool) -> DpdkQueue {
+        DpdkQueue {
+            probe_at: (is_first && shared.device.family.hides_reset).then_some(Monotonic::ZERO + PROBE_INTERVAL),
+            received_at_probe: 0,
+            queue,
+            shared,
+            is_first,
+            has_staged: false,
+            was_full: false,
+            guard: StallGuard::default(),
+            clean_at: Monotonic::ZERO,
+            cleanings: 0,
+            cleaned_bytes: 0,
+            counts: PortCounts::default(),
+        }
+    }
+
+    fn clean(&mut self) {
+        self.queue.clean();
+        self.cleaned_bytes = self.queue.external_bytes();
+    }
+
+    fn transmit(&mut self, now: Monotonic) {
+        self.has_staged = self.queue.transmit() > 0;
+        let is_blocked = std::mem::take(&mut self.was_full) || self.has_staged;
+        if !is_blocked || !self.shared.health.is_link_up() {
+            self.guard.reset();
+        } else if self.guard.has_stalled(now, self.queue.taken()) {
+            self.shared.health.report(PortLoss::Stalled);
+        }
+    }
+
+    #[cold]
+    fn probe(&mut self, now: Monotonic) {
+        if self.counts.received == self.received_at_probe && !self.has_staged && self.shared.health.is_link_up() {
+            self.send_fillers();
+        }
+        self.received_at_probe = self.counts.received;
+        self.probe_at = Some(now + PROBE_INTERVAL);
     }
 
     /// Many drivers free finished frames only while they send further ones. A filler is a frame from this port to this
@@ -66,7 +109,7 @@ impl DpdkQueue {
         filler[..12].copy_from_slice([mac, mac].as_flattened());
         filler[12..14].copy_from_slice(&ETHERTYPE_LOOPBACK.to_be_bytes());
         for _ in 0..FILLERS {
-            self.queue.stage(&OutgoingFrame::whole(&filler), ExternalPieces::default());
+            self.queue.stage(&OutgoingFrame::whole(&filler), ExternalPieces::default(), &self.shared.memory);
         }
         self.has_staged = self.queue.transmit() > 0;
     }
@@ -112,9 +155,13 @@ impl Burst for DpdkQueue {
 
 impl Transmit for DpdkQueue {
     fn send(&mut self, frame: &OutgoingFrame<'_>) -> bool {
+        if self.queue.external_bytes() - self.cleaned_bytes >= CLEANING_BYTES {
+            self.clean();
+        }
         let room = HELD_MAX - self.queue.held_bytes();
         let external = external_pieces(frame, self.shared.device.limits, &self.shared.memory, room);
-        if !self.queue.stage(frame, external) {
+        if !self.queue.stage(frame, external, &self.shared.memory) {
+            self.was_full = true;
             return false;
         }
         (self.has_staged, self.cleanings) = (true, 0);
@@ -140,13 +187,17 @@ impl Port for DpdkQueue {
     }
 
     fn flush(&mut self, now: Monotonic) {
-        if self.has_staged {
-            self.has_staged = self.queue.transmit() > 0;
-            self.clean_at = now + QUIET;
-        } else if self.queue.held_bytes() > 0 && now >= self.clean_at {
-            self.queue.clean();
-            (self.clean_at, self.cleanings) = (now + QUIET, self.cleanings.saturating_add(1));
-            if self.queue.held_bytes() > 0 && self.cleanings >= CLEANINGS_BEFORE_FILLERS {
+        if self.has_staged || self.was_full {
+            self.transmit(now);
+        }
+        if self.probe_at.is_some_and(|at| now >= at) {
+            self.probe(now);
+        }
+        if self.queue.held_bytes() > 0 && now >= self.clean_at {
+            self.clean();
+            self.clean_at = now + CLEANING_INTERVAL;
+            self.cleanings = self.cleanings.saturating_add(1);
+            if self.queue.held_bytes() > 0 && !self.has_staged && self.cleanings >= CLEANINGS_BEFORE_FILLERS {
                 self.send_fillers();
             }
         }
@@ -161,14 +212,15 @@ impl Port for DpdkQueue {
     }
 
     fn is_link_up(&mut self) -> bool {
-        if self.is_first {
-            self.shared.is_link_up.store(self.shared.device.device.is_link_up(), Relaxed);
-        }
-        self.shared.is_link_up.load(Relaxed)
+        self.shared.health.is_link_up()
+    }
+
+    fn loss(&self) -> Option<PortLoss> {
+        self.shared.health.loss()
     }
 
     fn counts(&self) -> PortCounts {
-        let missed = if self.is_first { self.shared.device.device.missed() } else { 0 };
+        let missed = if self.is_first { self.shared.health.missed() } else { 0 };
         PortCounts {
             missed,
             send_errors: self.queue.refused(),
@@ -188,7 +240,7 @@ mod tests {
 
     /// Whether any piece is external, and the buffers of the frame. A negative length is not registered.
     fn plan(lengths: &[i32], segment_size: Option<u16>, limits: ChainLimits, room: usize) -> (bool, usize) {
-        let memory = CardMemory::new(Vec::new(), false);
+        let memory = CardMemory::new(dpdk_sys::MemoryPlan::default());
         let size = ArenaSize { bytes: 1 << 20, oversized_max: 1 };
         let arena = Arena::for_device(base::CoreId(0), size, Some(memory.dma(None))).unwrap();
         let buffer = |len: &i32| {

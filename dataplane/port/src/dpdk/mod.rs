@@ -1,0 +1,9 @@
+//! Ports on DPDK: cards on PCIe, and virtual devices over interfaces of the kernel.
+
+pub(crate) mod cards;
+pub(crate) mod device;
+mod filters;
+pub(crate) mod health;
+pub(crate) mod queue;
+mod stall_guard;
+pub(crate) mod watcher;

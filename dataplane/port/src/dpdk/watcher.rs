@@ -1,0 +1,98 @@
+//! The thread that starts the devices of a port and then watches them, beside the data cores.
+//!
+//! A question about the link or the statistics can wait for the card's firmware. So no data core asks.
+
+use crate::dpdk::device::{DpdkDevice, Driver, StartedDevices, start_devices};
+use crate::dpdk::filters::card_owners;
+use crate::dpdk::health::PortHealth;
+use crate::interface::{PortLoss, PortOptions};
+use crate::owners::Owners;
+use dpdk_sys::{DeviceControl, Eal, IdleQueue};
+use std::sync::{Arc, Weak, mpsc};
+use std::time::Duration;
+
+/// The pause between two looks at a port.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// A card that hides its resets counts as reset after this many wrong answers in a row.
+const WRONG_ANSWERS_MAX: u32 = 10;
+
+/// A port whose devices run.
+pub(crate) struct WatchedPort {
+    pub(crate) device: DpdkDevice,
+    pub(crate) queues: Vec<IdleQueue>,
+    /// None if the device's choice of a queue is unknown.
+    pub(crate) owners: Option<Owners>,
+    /// The thread ends when nobody has this any more.
+    pub(crate) health: Arc<PortHealth>,
+}
+
+/// Returns when the port runs. An error says what to do.
+pub(crate) fn start_watched(eal: Eal, options: PortOptions, queues: usize) -> Result<WatchedPort, String> {
+    let (report, started) = mpsc::channel();
+    let run = move || match start(eal, &options, queues) {
+        Ok((port, watcher)) => {
+            let health = Arc::downgrade(&port.health);
+            report.send(Ok(port)).expect("the caller waits");
+            watcher.run(&health);
+        }
+        Err(reason) => report.send(Err(reason)).expect("the caller waits"),
+    };
+    let thread = std::thread::Builder::new().name("port-watcher".to_owned()).spawn(run);
+    thread.map_err(|error| format!("its thread did not start: {error}; raise `ulimit -u`"))?;
+    started.recv().expect("the thread reports before it ends")
+}
+
+fn start(eal: Eal, options: &PortOptions, count: usize) -> Result<(WatchedPort, Watcher), String> {
+    let StartedDevices { first: device, controls, queues } = start_devices(eal, options, count)?;
+    let owners = card_owners(&controls[0], count);
+    if owners.is_none() && count > 1 && Driver::of(&options.device).interface().is_none() {
+        let device = options.device.as_str();
+        tracing::warn!(
+            device,
+            "the card's RSS is unknown, so cores pass most frames to each other; a newer DPDK may help"
+        );
+    }
+    let health = Arc::new(PortHealth::new(controls.iter().map(DeviceControl::device).collect()));
+    let table = device.family.hides_reset.then(|| controls[0].rss_table()).flatten();
+    let mut watcher = Watcher { controls, table, wrong_answers: 0 };
+    watcher.look(&health);
+    Ok((WatchedPort { device, queues, owners, health }, watcher))
+}
+
+struct Watcher {
+    /// All devices of a port share one link.
+    controls: Vec<DeviceControl>,
+    /// The RSS table of a card that hides its resets. After one, the card has lost the table or does not answer.
+    table: Option<Vec<u16>>,
+    wrong_answers: u32,
+}
+
+impl Watcher {
+    /// A lost card gets no further question, because its driver may be taking it apart.
+    fn run(mut self, health: &Weak<PortHealth>) {
+        loop {
+            std::thread::sleep(INTERVAL);
+            match health.upgrade() {
+                Some(health) if health.loss().is_none() => self.look(&health),
+                _ => return,
+            }
+        }
+    }
+
+    fn look(&mut self, health: &PortHealth) {
+        let first = &self.controls[0];
+        if first.is_removed() {
+            return health.report(PortLoss::Removed);
+        }
+        first.run_timers();
+        health.set_link(first.is_link_up());
+        if let Some(missed) = self.controls.iter().map(DeviceControl::missed).sum() {
+            health.set_missed(missed);
+        }
+        let is_wrong = self.table.is_some() && first.rss_table() != self.table;
+        self.wrong_answers = if is_wrong { self.wrong_answers + 1 } else { 0 };
+        if self.wrong_answers >= WRONG_ANSWERS_MAX {
+            health.report(PortLoss::Reset);
+        }
+    }
+}
