@@ -2,14 +2,14 @@
 //! configuration. It writes nothing.
 
 use crate::cli::DoctorArgs;
-use crate::host_checks::{HostFinding, check_host};
-use crate::host_files::HostFiles;
+use crate::host::{HostFiles, HostFinding, check_host};
 use crate::start_checks::start_obstacles;
 use crate::start_error::{EXIT_FAILURE, StartError, system};
 use base::{BLOCK_SIZE, DeviceName, DmaAddresses, TransportId};
 use nvme_device::spdk::NvmeOpenError;
 use nvme_device::{DeviceOpenError, PciController};
 use nvme_tools::{Inspection, ToolError};
+use port::DpdkContents;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -24,8 +24,10 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
         None => {
             let host = HostFiles::new(Path::new("/"));
             let config = args.node_config()?;
+            let dpdk = DpdkContents::of_executable();
             // Only a data plane has demands on the hardware.
-            let mut findings = if config.broker.cluster().is_broker { check_host(&host, &config) } else { Vec::new() };
+            let mut findings =
+                if config.broker.cluster().is_broker { check_host(&host, &config, dpdk.as_ref()) } else { Vec::new() };
             if args.names_configuration() {
                 findings.extend(HostFinding::of_start(start_obstacles(&config)));
             }
@@ -47,6 +49,9 @@ fn list_cards(host: &HostFiles, out: &mut impl Write) -> io::Result<()> {
         let interfaces: String =
             host.pci_names(&address, "net").iter().map(|name| format!(", interface {name}")).collect();
         writeln!(out, "{address}, driver {driver}{interfaces}")?;
+        if let Some(family) = host.card_family(&address) {
+            writeln!(out, "  {}{}", family.title, if family.unsupported.is_some() { ", not supported" } else { "" })?;
+        }
     }
     Ok(())
 }

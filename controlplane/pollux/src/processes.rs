@@ -7,11 +7,12 @@ use crate::device;
 use crate::directories::{
     RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random, run_path,
 };
+use crate::host::{HostFiles, device_obstacles, needless_physical_addresses};
 use crate::node_ids::NodeIds;
 use crate::start_error::{StartError, system};
 use base::Uuid;
 use settings::NodeConfig;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
@@ -22,6 +23,10 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         return Err(StartError::Invalid(reason.to_owned()));
     }
     let options = environment.dataplane_options(args.node.ephemeral)?;
+    let host = HostFiles::new(Path::new("/"));
+    if let Some(reason) = needless_physical_addresses(&host, &environment.config) {
+        return Err(StartError::Invalid(reason.to_owned()));
+    }
     // A supervisor claims the CPUs itself, so that its node keeps them over a restart of this process.
     let claimed = match args.cpus {
         Some(_) => None,
@@ -29,12 +34,19 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     };
     let plan = args.cpus.as_ref().or(claimed.as_ref().map(|claimed| &claimed.plan)).expect("one of the two is set");
     let used = Some(options.namespace.clone()).filter(|_| !args.node.ephemeral);
-    data_core::run_dataplane(options, plan.clone(), |bootstrap| {
+    let result = data_core::run_dataplane(options, plan.clone(), |bootstrap| {
         if let Some(Err(error)) = used.map(|used| device::remember(&environment.data, &used)) {
             tracing::warn!(%error, "cannot note the device in the data directory; give tools the device itself");
         }
         println!("{}", serde_json::json!({ "event": "listening", "bootstrap": bootstrap }));
-    })?;
+    });
+    // DPDK says only that it has found no device.
+    if let Err(data_core::DataplaneError::Port(_)) = result {
+        for obstacle in device_obstacles(&host, &environment.config, port::DpdkContents::of_executable().as_ref()) {
+            tracing::error!("{obstacle}");
+        }
+    }
+    result?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,4 +1,4 @@
-//! Finds out why `pollux start` would fail with a configuration, apart from the hardware that `host_checks.rs` looks at.
+//! Finds out why `pollux start` would fail with a configuration, apart from the hardware that `host/` looks at.
 
 use crate::cluster::membership::cluster_to_join;
 use crate::device;

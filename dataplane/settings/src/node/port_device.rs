@@ -28,6 +28,10 @@ impl PortDeviceName {
         }
     }
 
+    pub fn pci_address(&self) -> Option<&str> {
+        if let PortDeviceName::Pci(address) = self { Some(address) } else { None }
+    }
+
     /// Whether both names mean one device, perhaps through different drivers.
     pub(crate) fn is_same_device(&self, other: &PortDeviceName) -> bool {
         self == other || (self.interface().is_some() && self.interface() == other.interface())

@@ -1,6 +1,7 @@
 //! What Linux tells about CPUs, PCI devices and network interfaces in /sys and /proc. A missing file means that the
 //! host lacks the feature.
 
+use port::CardFamily;
 use std::fs;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
@@ -27,6 +28,15 @@ impl PciKind {
     }
 }
 
+/// Each is the number of its bit in Linux.
+#[derive(Clone, Copy, Debug)]
+pub enum Capability {
+    NetAdmin = 12,
+    NetRaw = 13,
+    SysRawIo = 17,
+    SysAdmin = 21,
+}
+
 pub struct HostFiles {
     /// The folder that has `sys` and `proc`.
     root: PathBuf,
@@ -39,6 +49,17 @@ impl HostFiles {
 
     pub fn text(&self, path: &str) -> Option<String> {
         Some(fs::read_to_string(self.root.join(path)).ok()?.trim().to_owned())
+    }
+
+    pub fn exists(&self, path: &str) -> bool {
+        self.root.join(path).exists()
+    }
+
+    /// Whether this process has all these capabilities. True if the host does not tell.
+    pub fn has_capabilities(&self, capabilities: &[Capability]) -> bool {
+        let status = self.text("proc/self/status").unwrap_or_default();
+        let bits = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok());
+        bits.is_none_or(|bits| capabilities.iter().all(|capability| bits >> *capability as u32 & 1 == 1))
     }
 
     /// The names in a folder, sorted.
@@ -69,6 +90,13 @@ impl HostFiles {
         let class = self.pci_text(address, "class")?;
         let kinds = [(ETHERNET_CLASS, PciKind::NetworkCard), (NVME_CLASS, PciKind::Drive)];
         kinds.into_iter().find(|(start, _)| class.starts_with(start)).map(|(_, kind)| kind)
+    }
+
+    /// `None` unless the device is a network card that Pollux knows.
+    pub fn card_family(&self, address: &str) -> Option<&'static CardFamily> {
+        let id = |name| u16::from_str_radix(self.pci_text(address, name)?.strip_prefix("0x")?, 16).ok();
+        let family = CardFamily::of_pci_ids(id("vendor")?, id("device")?);
+        family.filter(|_| self.pci_kind(address) == Some(PciKind::NetworkCard))
     }
 
     pub fn pci_text(&self, address: &str, name: &str) -> Option<String> {

@@ -1,0 +1,106 @@
+//! Checks what a network card needs beside vfio-pci: a driver in DPDK, firmware, or its own driver of the kernel.
+
+use crate::host::files::{Capability, HostFiles};
+use crate::host::finding::{Severity, Verdict};
+use port::{CardFamily, DpdkContents};
+
+/// Where DPDK looks for firmware.
+const FIRMWARE_FOLDERS: [&str; 2] = ["lib/firmware/updates", "lib/firmware"];
+/// The endings of compressed firmware, and the programs that unpack it.
+const COMPRESSIONS: [(&str, &str); 2] = [("xz", "xz"), ("zst", "zstd")];
+
+pub(super) struct CardChecks<'a> {
+    pub(super) host: &'a HostFiles,
+    /// None if the executable was built without DPDK.
+    pub(super) dpdk: Option<&'a DpdkContents>,
+}
+
+impl CardChecks<'_> {
+    pub(super) fn of_card(&self, address: &str) -> Vec<Verdict> {
+        let Some(family) = self.host.card_family(address) else { return vec![self.unknown_card()] };
+        let title = family.title;
+        if let Some(reason) = family.unsupported {
+            let advice = "remove the port, so that its listeners use the kernel";
+            return vec![(Severity::Obstacle, format!("{title} is not supported, because {reason}; {advice}"))];
+        }
+        let driver = self.missing_driver(family.driver);
+        let firmware = family.firmware.and_then(|file| self.missing_firmware(file));
+        let kernel = self.kernel_obstacle(address, family);
+        let obstacles = [driver, firmware, kernel].into_iter().flatten();
+        let mut verdicts: Vec<Verdict> = obstacles.map(|text| (Severity::Obstacle, text)).collect();
+        if verdicts.is_empty() {
+            verdicts.push((Severity::Fine, format!("{title}, for DPDK's driver {}", family.driver)));
+        }
+        if family.needs_write_combining {
+            let advice = "Linux's vfio-pci lacks it, so build that module with Amazon's patch unless you have done so";
+            verdicts.push((Severity::Slow, format!("{title} sends slowly without write combining; {advice}")));
+        }
+        verdicts
+    }
+
+    fn unknown_card(&self) -> Verdict {
+        let drivers: Vec<&str> = self.dpdk.iter().flat_map(|dpdk| &dpdk.drivers).map(String::as_str).collect();
+        if self.dpdk.is_some() && drivers.is_empty() {
+            let text = "the DPDK of this executable has no network driver; add that of the card (nvme/SPDK.md)";
+            return (Severity::Obstacle, text.to_owned());
+        }
+        let advice = format!("it needs one of the drivers of this executable: [{}]", drivers.join(", "));
+        (Severity::Slow, format!("Pollux does not know this card or its limits; {advice}"))
+    }
+
+    /// `start_checks.rs` reports an executable that has no DPDK at all.
+    pub(super) fn missing_driver(&self, driver: &str) -> Option<String> {
+        let dpdk = self.dpdk.filter(|dpdk| !dpdk.drivers.contains(driver))?;
+        Some(match dpdk.is_static {
+            true => format!(
+                "DPDK's driver {driver} is missing from this executable; build DPDK with it, and then SPDK and Pollux \
+                 again (nvme/SPDK.md)"
+            ),
+            false => format!("DPDK's driver {driver} is missing; install the package that has librte_net_{driver}.so"),
+        })
+    }
+
+    fn missing_firmware(&self, file: &str) -> Option<String> {
+        let paths = FIRMWARE_FOLDERS.map(|folder| format!("{folder}/{file}"));
+        if paths.iter().any(|path| self.host.exists(path)) {
+            return None;
+        }
+        let mut packed = paths.iter().flat_map(|path| COMPRESSIONS.map(|compression| (path, compression)));
+        match packed.find(|(path, (ending, _))| self.host.exists(&format!("{path}.{ending}"))) {
+            Some(_) if self.dpdk.is_some_and(|dpdk| dpdk.unpacks_firmware) => None,
+            Some((path, (ending, program))) => Some(format!(
+                "the card's firmware is compressed, and this DPDK cannot unpack it; run `{program} -d </{path}.{ending} \
+                 >/{path}`"
+            )),
+            None => Some(format!(
+                "the card needs /lib/firmware/{file}; install linux-firmware (on Debian: firmware-misc-nonfree)"
+            )),
+        }
+    }
+
+    /// For a card that stays on its driver of the kernel.
+    fn kernel_obstacle(&self, address: &str, family: &CardFamily) -> Option<String> {
+        let wanted = family.kernel_driver?;
+        let driver = self.host.pci_link(address, "driver").unwrap_or_else(|| "none".to_owned());
+        if driver != wanted {
+            let advice = format!("run `modprobe {wanted}` and `driverctl unset-override {address}`");
+            return Some(format!("its driver is {driver}, but this card must stay on {wanted}; {advice}"));
+        }
+        let name = self.host.pci_names(address, "infiniband_verbs").pop();
+        let Some(file) = name.map(|name| format!("dev/infiniband/{name}")).filter(|file| self.host.exists(file)) else {
+            let advice = "run `modprobe -a ib_uverbs mlx5_ib`, and pass the file into a container";
+            return Some(format!("it has no file in /dev/infiniband; {advice}"));
+        };
+        if self.host.is_denied(&file) {
+            return Some(format!("this user may not open /{file}; change its owner with a udev rule"));
+        }
+        if let Some(name) = self.host.pci_names(address, "net").iter().find(|name| self.host.routes_through(name)) {
+            return Some(format!(
+                "the kernel uses {name} for IPv4, and the node would take its frames; give the host or the node another \
+                 card or a virtual function"
+            ));
+        }
+        let may_drive = self.host.has_capabilities(&[Capability::NetAdmin, Capability::NetRaw]);
+        (!may_drive).then(|| "its driver needs CAP_NET_ADMIN and CAP_NET_RAW; give them to the node".to_owned())
+    }
+}

@@ -1,0 +1,233 @@
+//! Checks whether the host is ready for a configuration that bypasses the kernel. Each finding says what to do.
+
+use crate::host::cards::CardChecks;
+use crate::host::dma::DmaChecks;
+use crate::host::files::{HostFiles, PciKind};
+use crate::host::finding::{HostFinding, Severity, Verdict};
+use base::DeviceName;
+use port::{DpdkContents, card_pool_bytes};
+use settings::{Cores, NodeConfig, PortDeviceName, PortSettings};
+
+const HUGEPAGE: u64 = 2 << 20;
+/// The folder with the counts of these pages, below that of the host or of a NUMA node.
+const HUGEPAGE_COUNTS: &str = "hugepages/hugepages-2048kB";
+/// Hugepages that a node needs besides its budgets, and that each core needs besides its two reserves
+/// (nvme/SPDK.md#hugepages).
+const NODE_BYTES: u64 = 64 << 20;
+const CORE_BYTES: u64 = 36 << 20;
+/// One reserve holds the largest request. That of the log is so much larger, and has a least size.
+const LOG_RESERVE_EXTRA: u64 = 2 << 20;
+const LOG_RESERVE_MIN: u64 = 64 << 20;
+
+/// Runs all checks. `dpdk` is None if the executable was built without it.
+pub fn check_host(host: &HostFiles, config: &NodeConfig, dpdk: Option<&DpdkContents>) -> Vec<HostFinding> {
+    let checks = HostChecks::new(host, config);
+    let finding = HostFinding::new;
+    let mut findings = vec![finding("hugepages", checks.hugepages())];
+    findings.extend(checks.of_devices(dpdk));
+    for (address, _) in &checks.devices {
+        findings.push(finding(&format!("NUMA placement of {address}"), checks.placement(address)));
+    }
+    findings.extend([finding("isolated cores", checks.isolation()), finding("CPU governor", checks.governor())]);
+    for port in &config.ports {
+        let subject = format!("port {}", port.name);
+        findings.extend(checks.port(port).into_iter().map(|verdict| finding(&subject, verdict)));
+    }
+    findings
+}
+
+/// The likely reasons why a port did not open.
+pub fn device_obstacles(host: &HostFiles, config: &NodeConfig, dpdk: Option<&DpdkContents>) -> Vec<HostFinding> {
+    HostChecks::new(host, config).of_devices(dpdk).into_iter().filter(HostFinding::is_obstacle).collect()
+}
+
+/// A start has to ask this before it opens a card. DPDK would not notice, and the card would send nothing in place.
+pub fn needless_physical_addresses(host: &HostFiles, config: &NodeConfig) -> Option<&'static str> {
+    let checks = HostChecks::new(host, config);
+    checks.on_vfio().find_map(|(address, _)| checks.dma().needless_physical_addresses(address))
+}
+
+struct HostChecks<'a> {
+    host: &'a HostFiles,
+    config: &'a NodeConfig,
+    /// The addresses of the PCI devices that the configuration names, and what it takes them for.
+    devices: Vec<(&'a str, PciKind)>,
+}
+
+impl<'a> HostChecks<'a> {
+    fn new(host: &'a HostFiles, config: &'a NodeConfig) -> HostChecks<'a> {
+        let cards = config.ports.iter().filter_map(|port| Some((port.device.pci_address()?, PciKind::NetworkCard)));
+        let drive = match &config.data.device {
+            Some(DeviceName::Nvme(id)) => id.pci_address().map(|address| (address, PciKind::Drive)),
+            _ => None,
+        };
+        HostChecks { host, config, devices: cards.chain(drive).collect() }
+    }
+
+    fn dma(&self) -> DmaChecks<'a> {
+        DmaChecks { host: self.host, addresses: self.config.node.dma_addresses }
+    }
+
+    /// The devices that need vfio-pci.
+    fn on_vfio(&self) -> impl Iterator<Item = (&'a str, PciKind)> {
+        self.devices.iter().copied().filter(|(address, kind)| {
+            let family = self.host.card_family(address).filter(|_| *kind == PciKind::NetworkCard);
+            family.is_none_or(|family| family.kernel_driver.is_none() && family.unsupported.is_none())
+        })
+    }
+
+    /// What decides whether the devices open.
+    fn of_devices(&self, dpdk: Option<&DpdkContents>) -> Vec<HostFinding> {
+        let on_vfio: Vec<&str> = self.on_vfio().map(|(address, _)| address).collect();
+        let mut findings = vec![HostFinding::new("IOMMU", self.dma().iommu(&on_vfio))];
+        for (address, kind) in self.on_vfio() {
+            findings.push(HostFinding::new(&format!("vfio binding of {address}"), self.dma().binding(address, kind)));
+        }
+        let cards = CardChecks { host: self.host, dpdk };
+        let of_virtual = |driver| Vec::from_iter(cards.missing_driver(driver).map(|text| (Severity::Obstacle, text)));
+        for PortSettings { device, .. } in &self.config.ports {
+            let verdicts = match device {
+                PortDeviceName::Pci(at) if self.host.pci_kind(at) == Some(PciKind::NetworkCard) => cards.of_card(at),
+                PortDeviceName::AfPacket(_) => of_virtual("af_packet"),
+                PortDeviceName::AfXdp(_) => of_virtual("af_xdp"),
+                PortDeviceName::Pci(_) | PortDeviceName::Tap(_) => Vec::new(),
+            };
+            findings.extend(verdicts.into_iter().map(|verdict| HostFinding::new(&format!("device {device}"), verdict)));
+        }
+        findings
+    }
+
+    /// The CPUs that data cores may get.
+    fn data_cpus(&self) -> Vec<u16> {
+        match &self.config.node.cores {
+            Cores::Cpus(cpus) => cpus.clone(),
+            Cores::Auto | Cores::Count(_) => self.host.cpus("sys/devices/system/cpu/online"),
+        }
+    }
+
+    fn free_hugepages(&self, folder: &str) -> u64 {
+        let count = self.host.text(&format!("{folder}/{HUGEPAGE_COUNTS}/free_hugepages"));
+        count.and_then(|count| count.parse().ok()).unwrap_or(0)
+    }
+
+    fn needed_hugepages(&self) -> u64 {
+        let cores = match self.config.node.cores {
+            Cores::Auto => self.data_cpus().len().saturating_sub(1).max(1),
+            Cores::Count(count) => count.into(),
+            Cores::Cpus(ref cpus) => cpus.len(),
+        };
+        let (network, ports) = (&self.config.network, &self.config.ports);
+        let buffers = ports.iter().map(|port| {
+            let family = port.device.pci_address().and_then(|address| self.host.card_family(address));
+            card_pool_bytes(family, port.mtu, port.large_receive_offload) as u64
+        });
+        let request = self.config.broker.value("socket.request.max.bytes").and_then(settings::Value::as_integer);
+        let request = request.map_or(0, i64::unsigned_abs);
+        let reserves = request + (request + LOG_RESERVE_EXTRA).max(LOG_RESERVE_MIN);
+        let of_core = CORE_BYTES + reserves + buffers.sum::<u64>();
+        let sent = if ports.is_empty() { 0 } else { network.unacknowledged_budget };
+        let budgets = [network.receive_budget, network.copy_out_window, network.tail_cache, network.read_cache, sent];
+        budgets.into_iter().fold(NODE_BYTES + of_core * cores as u64, u64::saturating_add).div_ceil(HUGEPAGE)
+    }
+
+    fn hugepages(&self) -> Verdict {
+        let (free, needed) = (self.free_hugepages("sys/kernel/mm"), self.needed_hugepages());
+        let found = format!("{free} pages of 2 MiB are free");
+        if self.devices.is_empty() {
+            return (
+                Severity::Fine,
+                format!("{found}; only a PCI device needs them, and the configuration names none"),
+            );
+        }
+        let found = format!("{found}, and the node needs about {needed}");
+        if free >= needed {
+            return (Severity::Fine, found);
+        }
+        let total = self.host.text("proc/sys/vm/nr_hugepages").and_then(|count| count.parse::<u64>().ok());
+        let wanted = total.unwrap_or(0) + needed - free;
+        let advice = format!("run `sysctl vm.nr_hugepages={wanted}`, and put that into /etc/sysctl.d");
+        (Severity::Obstacle, format!("{found}; unless the node runs already, {advice}"))
+    }
+
+    fn placement(&self, address: &str) -> Verdict {
+        // The file holds -1 if the host has only one NUMA node.
+        let Some(node) = self.host.pci_text(address, "numa_node").and_then(|text| text.parse::<u16>().ok()) else {
+            return (Severity::Fine, "the host names no NUMA node for it".to_owned());
+        };
+        let folder = format!("sys/devices/system/node/node{node}");
+        let near = self.host.cpus(&format!("{folder}/cpulist"));
+        let far: Vec<u16> = self.data_cpus().into_iter().filter(|cpu| !near.contains(cpu)).collect();
+        let (free, needed) = (self.free_hugepages(&folder), self.needed_hugepages());
+        let advice = if !far.is_empty() {
+            format!("the CPUs {far:?} are on another one; set cores to some of {near:?}")
+        } else if free < needed {
+            format!("only {free} of {needed} hugepages are free there; raise /{folder}/{HUGEPAGE_COUNTS}/nr_hugepages")
+        } else {
+            return (Severity::Fine, format!("NUMA node {node}, like the data cores and their hugepages"));
+        };
+        (Severity::Slow, format!("it is on NUMA node {node}, but {advice}"))
+    }
+
+    fn isolation(&self) -> Verdict {
+        let isolated = self.host.cpus("sys/devices/system/cpu/isolated");
+        let Cores::Cpus(cpus) = &self.config.node.cores else {
+            let advice = "for the lowest latency, list them in cores and isolate them";
+            return (Severity::Slow, format!("the configuration does not name the CPUs of the data cores; {advice}"));
+        };
+        let (all, shared) = (cpu_list(cpus.iter()), cpu_list(cpus.iter().filter(|cpu| !isolated.contains(cpu))));
+        // A process does not get isolated CPUs unless it asks for them.
+        let start = "start the node with all CPUs in its affinity mask (taskset, or CPUAffinity of systemd)";
+        if shared.is_empty() {
+            return (Severity::Fine, format!("the CPUs {all} are isolated; {start}"));
+        }
+        let options = format!("isolcpus={all} nohz_full={all} rcu_nocbs={all}");
+        let advice = format!("add `{options}` to the kernel's command line, and {start}");
+        (Severity::Slow, format!("other programs may interrupt the data cores on the CPUs {shared}; {advice}"))
+    }
+
+    fn governor(&self) -> Verdict {
+        let of_cpu =
+            |cpu| Some((cpu, self.host.text(&format!("sys/devices/system/cpu/cpu{cpu}/cpufreq/scaling_governor"))?));
+        let governors: Vec<(u16, String)> = self.data_cpus().into_iter().filter_map(of_cpu).collect();
+        let slow: Vec<&(u16, String)> = governors.iter().filter(|(_, governor)| governor != "performance").collect();
+        let Some((_, governor)) = slow.first() else {
+            let found = if governors.is_empty() { "the kernel does not scale the frequency" } else { "performance" };
+            return (Severity::Fine, found.to_owned());
+        };
+        let cpus = cpu_list(slow.iter().map(|(cpu, _)| cpu));
+        let advice = format!("run `cpupower -c {cpus} frequency-set -g performance`");
+        (Severity::Slow, format!("{governor} lowers the frequency of the CPUs {cpus}; {advice}"))
+    }
+
+    /// The kernel must keep out of the traffic of a port. It would reset connections that it does not know.
+    fn port(&self, port: &PortSettings) -> Vec<Verdict> {
+        let taken = self.host.kernel_addresses();
+        let own = port.addresses.iter().map(|network| network.address()).filter(|address| taken.contains(address));
+        let mut obstacles: Vec<String> =
+            own.map(|own| format!("the kernel has the address {own} too; remove it with `ip address del`")).collect();
+        match (&port.device, port.device.interface()) {
+            (_, Some(name)) if !self.host.has_interface(name) => {
+                obstacles.push(format!("this network namespace has no interface {name}; create it, or correct device"));
+            }
+            (PortDeviceName::AfPacket(name) | PortDeviceName::AfXdp(name), _) => {
+                if self.host.routes_through(name) {
+                    obstacles.push(format!("the kernel uses {name} for IPv4; run `ip address flush dev {name}`"));
+                }
+                if self.host.text(&format!("proc/sys/net/ipv6/conf/{name}/disable_ipv6")).as_deref() == Some("0") {
+                    let advice = format!("run `sysctl net/ipv6/conf/{name}/disable_ipv6=1`");
+                    obstacles.push(format!("the kernel uses {name} for IPv6; {advice}"));
+                }
+            }
+            _ => {}
+        }
+        if obstacles.is_empty() {
+            return vec![(Severity::Fine, format!("the kernel leaves the addresses on {} to the node", port.device))];
+        }
+        obstacles.into_iter().map(|text| (Severity::Obstacle, text)).collect()
+    }
+}
+
+/// CPUs as the kernel's command line takes them.
+fn cpu_list<'a>(cpus: impl Iterator<Item = &'a u16>) -> String {
+    cpus.map(u16::to_string).collect::<Vec<_>>().join(",")
+}

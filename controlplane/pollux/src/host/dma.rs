@@ -1,0 +1,112 @@
+//! Checks whether a process can drive PCI devices through vfio-pci, with an IOMMU or without one.
+
+use crate::host::files::{Capability, HostFiles, PciKind};
+use crate::host::finding::{Severity, Verdict};
+use base::DmaAddresses;
+
+const VFIO: &str = "vfio-pci";
+/// vfio also accepts these drivers in the IOMMU group of a device, because they do no DMA.
+const HARMLESS_DRIVERS: [&str; 4] = [VFIO, "pci-stub", "pcieport", "shpchp"];
+/// vfio takes a device without an IOMMU only if this file holds Y.
+const NO_IOMMU_SWITCH: &str = "sys/module/vfio/parameters/enable_unsafe_noiommu_mode";
+const NEEDLESS: &str = "the host has an IOMMU, which protects its memory; remove physical_addresses";
+
+pub(super) struct DmaChecks<'a> {
+    pub(super) host: &'a HostFiles,
+    pub(super) addresses: DmaAddresses,
+}
+
+impl DmaChecks<'_> {
+    /// Behind an IOMMU, a device would reach no memory at a physical address.
+    pub(super) fn needless_physical_addresses(&self, address: &str) -> Option<&'static str> {
+        (self.addresses == DmaAddresses::Physical && self.has_iommu(address)).then_some(NEEDLESS)
+    }
+
+    fn has_iommu(&self, address: &str) -> bool {
+        let is_invented = self.host.pci_text(address, "iommu_group/name").as_deref() == Some("vfio-noiommu");
+        self.host.pci_link(address, "iommu_group").is_some() && !is_invented
+    }
+
+    /// `on_vfio` has the addresses of the devices that need vfio-pci.
+    pub(super) fn iommu(&self, on_vfio: &[&str]) -> Verdict {
+        if self.addresses == DmaAddresses::Physical && !on_vfio.is_empty() {
+            return self.physical_addresses(on_vfio);
+        }
+        if !self.host.names("sys/class/iommu").is_empty() {
+            return (Severity::Fine, "enabled".to_owned());
+        }
+        let is_intel = self.host.text("proc/cpuinfo").is_some_and(|text| text.contains("GenuineIntel"));
+        let advice = match is_intel {
+            true => "enable VT-d in the firmware, and add intel_iommu=on to the kernel's command line",
+            false => "enable it in the firmware (AMD-Vi, or the SMMU of ARM)",
+        };
+        let advice = format!("{advice}. A cloud machine may have none: then set physical_addresses (nvme/SPDK.md)");
+        match on_vfio.is_empty() {
+            true => (Severity::Fine, format!("none; before you give Pollux a device on {VFIO}, {advice}")),
+            false => (Severity::Obstacle, format!("none, but vfio needs one; {advice}")),
+        }
+    }
+
+    fn physical_addresses(&self, on_vfio: &[&str]) -> Verdict {
+        let obstacle = if let Some(text) = on_vfio.iter().find_map(|address| self.needless_physical_addresses(address))
+        {
+            text.to_owned()
+        } else if self.host.exists("sys/module/vfio") && !self.host.exists(NO_IOMMU_SWITCH) {
+            "none, and this kernel's vfio needs one; boot a kernel with CONFIG_VFIO_NOIOMMU".to_owned()
+        } else if self.host.text(NO_IOMMU_SWITCH).as_deref() != Some("Y") {
+            format!("none, and vfio does not allow that yet; run `modprobe {VFIO}` and `echo 1 >/{NO_IOMMU_SWITCH}`")
+        } else if !self.host.has_capabilities(&[Capability::SysAdmin, Capability::SysRawIo]) {
+            "physical addresses need CAP_SYS_ADMIN and CAP_SYS_RAWIO; give them to the node, or run it as root"
+                .to_owned()
+        } else {
+            let risk =
+                "with physical_addresses, the node and its devices can read and overwrite all memory of the host";
+            return (Severity::Fine, format!("none; {risk}"));
+        };
+        (Severity::Obstacle, obstacle)
+    }
+
+    pub(super) fn binding(&self, address: &str, kind: PciKind) -> Verdict {
+        let obstacle = |text| (Severity::Obstacle, text);
+        let bind = |address: &str| format!("run `driverctl set-override {address} {VFIO}`");
+        if self.host.pci_text(address, "class").is_none() {
+            return obstacle("the host has no such device; correct the address (see `lspci -D`)".to_owned());
+        }
+        // To take a bridge, a graphics card or a USB controller from its driver could stop the host.
+        if self.host.pci_kind(address) != Some(kind) {
+            let kind = kind.name();
+            return obstacle(format!(
+                "this device is no {kind}; leave it alone, and correct the address (see `lspci -D`)"
+            ));
+        }
+        let driver = self.host.pci_link(address, "driver").unwrap_or_else(|| "none".to_owned());
+        if driver != VFIO {
+            return obstacle(format!("its driver is {driver}; {}. The kernel then loses the device", bind(address)));
+        }
+        let Some(group) = self.host.pci_link(address, "iommu_group") else {
+            return obstacle("it is in no IOMMU group; enable the IOMMU".to_owned());
+        };
+        for other in self.host.pci_names(address, "iommu_group/devices") {
+            if let Some(driver) = self.host.pci_link(&other, "driver").filter(|it| !HARMLESS_DRIVERS.contains(&&**it)) {
+                let advice = match self.host.pci_kind(&other) {
+                    Some(kind) => {
+                        format!("if the host does not need that {}, {}; or use another slot", kind.name(), bind(&other))
+                    }
+                    None => "use another slot".to_owned(),
+                };
+                return obstacle(format!(
+                    "{other} is in its IOMMU group {group} and has the driver {driver}; {advice}"
+                ));
+            }
+        }
+        let has_iommu = self.has_iommu(address);
+        if !has_iommu && self.addresses == DmaAddresses::Virtual {
+            return obstacle(format!("it is on {VFIO} without an IOMMU; enable one, or set physical_addresses"));
+        }
+        let file = format!("dev/vfio/{}{group}", if has_iommu { "" } else { "noiommu-" });
+        if self.host.is_denied(&file) {
+            return obstacle(format!("this user may not open /{file}; change its owner with a udev rule"));
+        }
+        (Severity::Fine, if has_iommu { format!("{VFIO}, IOMMU group {group}") } else { format!("{VFIO}, no IOMMU") })
+    }
+}

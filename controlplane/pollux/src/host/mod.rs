@@ -1,0 +1,13 @@
+//! What a configuration that bypasses the kernel demands of the host.
+
+mod cards;
+mod checks;
+mod dma;
+mod files;
+mod finding;
+#[cfg(test)]
+mod tests;
+
+pub use checks::{check_host, device_obstacles, needless_physical_addresses};
+pub use files::HostFiles;
+pub use finding::HostFinding;
