@@ -1,7 +1,7 @@
-//! Runs Pollux with SPDK in QEMU. The emulated NVMe controller is bound to vfio-pci behind an IOMMU, so this is the
-//! true PCIe path, with DMA into hugepages. `../guest` has the scripts that make and start the guest's system.
+//! Runs Pollux with SPDK in QEMU. The emulated NVMe controller is bound to vfio-pci, so this is the true PCIe path,
+//! with DMA into hugepages. `../guest` has the scripts that make and start the guest's system.
 //!
-//! With `--over tap`, the node serves its clients through a virtio-net card on vfio-pci, with DPDK and our own TCP.
+//! With `--over tap`, the node serves its clients through an emulated card on vfio-pci, with DPDK and our own TCP.
 
 use crate::node::wiring::{LinkDriver, Wiring, WiringOptions};
 use crate::node::{
@@ -9,26 +9,62 @@ use crate::node::{
 };
 use crate::process::{self, Process, prefixed};
 use crate::{Result, subject, wait};
+use clap::{Args, ValueEnum};
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::os::unix::net::UnixStream;
 use std::process::Command;
 
-/// The files are those of `../guest/prepare`. The IOMMU has the narrowest addresses that Intel builds.
+/// The files are those of `../guest/prepare`.
 const MACHINE: &str = "-machine q35,accel=tcg,kernel-irqchip=split -cpu max -smp 2 -m 3072 -nodefaults -no-reboot \
     -display none -serial stdio -monitor unix:monitor,server,nowait -kernel kernel -initrd initrd \
-    -device intel-iommu,intremap=on,aw-bits=39 -drive file=metadata,format=raw,if=virtio \
+    -drive file=metadata,format=raw,if=virtio \
     -drive file=namespace,format=raw,if=none,id=namespace,discard=unmap -device pcie-root-port,id=bay \
     -device nvme,id=nvme,bus=bay,drive=namespace,serial=POLLUX-GUEST";
-
-/// The card has the PCI address that `../guest/init` expects, and one queue pair for each of the two cores.
-const CARD: &str = "-device pcie-root-port,id=card-bay,chassis=1 \
-    -device virtio-net-pci,bus=card-bay,netdev=data,disable-legacy=on,iommu_platform=on,mq=on,rss=on,vectors=6";
+/// It has the narrowest addresses that Intel builds.
+const IOMMU: [&str; 2] = ["-device", "intel-iommu,intremap=on,aw-bits=39"];
+/// A card in this slot has the PCI address that `../guest/init` expects.
+const CARD_SLOT: [&str; 2] = ["-device", "pcie-root-port,id=card-bay,chassis=1"];
 const CARD_ADDRESS: &str = "0000:02:00.0";
-const CORES: usize = 2;
+const TAP_QUEUES: usize = 2;
 /// The port of the guest's listener. With a card, the guest's kernel serves the metrics there.
 const GUEST_PORT: u16 = 9092;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum CardModel {
+    /// With two data cores, RSS and segmentation offload
+    Virtio,
+    /// Intel 82574L, with one data core
+    E1000e,
+}
+
+#[derive(Args, Clone, Copy, Debug)]
+pub struct GuestHardware {
+    /// The network card of the guest
+    #[arg(long, value_enum, default_value = "virtio", requires = "over")]
+    card: CardModel,
+    /// The guest has no IOMMU, and its node uses physical addresses
+    #[arg(long)]
+    without_iommu: bool,
+}
+
+impl GuestHardware {
+    fn cores(self) -> usize {
+        if self.card == CardModel::Virtio { TAP_QUEUES } else { 1 }
+    }
+
+    /// The argument of QEMU's `-device`.
+    fn card(self) -> String {
+        let model = match self.card {
+            CardModel::Virtio => "virtio-net-pci,disable-legacy=on,iommu_platform=on,mq=on,rss=on,vectors=6",
+            CardModel::E1000e => "e1000e",
+        };
+        format!("{model},id=card,bus=card-bay,netdev=data,mac=52:54:00:00:00:02,romfile=")
+    }
+}
+
 pub struct Guest {
+    hardware: GuestHardware,
     process: Option<Process>,
     scratch: tempfile::TempDir,
     /// QEMU forwards this port of the host to the guest's kernel.
@@ -38,21 +74,22 @@ pub struct Guest {
 }
 
 impl Guest {
-    pub fn start_new(options: &BrokerOptions) -> Result<Guest> {
+    pub fn start_new(options: &BrokerOptions, hardware: GuestHardware) -> Result<Guest> {
         let wiring = match options.wiring.or_else(WiringOptions::of_program) {
             Some(wiring) if wiring.driver != LinkDriver::Tap => return Err("QEMU needs `--over tap`".into()),
-            wiring => wiring.map(|wiring| Wiring::new(wiring, CORES)).transpose()?,
+            wiring => wiring.map(|wiring| Wiring::new(wiring, TAP_QUEUES)).transpose()?,
         };
         let forwarded = SocketAddr::from((Ipv4Addr::LOCALHOST, free_ports(1)?[0]));
-        let mut guest = Guest { process: None, scratch: scratch_folder("guest")?, forwarded, wiring };
+        let mut guest = Guest { hardware, process: None, scratch: scratch_folder("guest")?, forwarded, wiring };
         let mut prepare = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/guest/prepare"));
         prepare.current_dir(guest.scratch.path()).arg(subject::program()?);
         if let Some(wiring) = &guest.wiring {
             let settings = wiring.settings(&["PLAINTEXT"]).into_iter();
             prepare.args(settings.filter(|setting| !setting.starts_with("port.data.device=")));
             prepare.arg(format!("port.data.device={CARD_ADDRESS}"));
-            prepare.args([format!("cores={CORES}"), format!("metrics=0.0.0.0:{GUEST_PORT}")]);
+            prepare.args([format!("cores={}", hardware.cores()), format!("metrics=0.0.0.0:{GUEST_PORT}")]);
         }
+        prepare.args(hardware.without_iommu.then_some("physical_addresses=true"));
         prepare.args(&options.own).arg(format!("advertised.listeners=PLAINTEXT://{}", guest.address()));
         let prepared = process::run(prepare, "guest/prepare", b"", NODE_PATIENCE)?;
         if !prepared.success {
@@ -62,15 +99,15 @@ impl Guest {
         Ok(guest)
     }
 
-    /// Prints what the card has done since the guest's last start. Fails unless it has steered, cut, and sent in place,
-    /// and gives the memory back when it is quiet. Call it after clients have read records.
+    /// Prints what the card has done since the guest's last start. Fails if it has refused a frame, or keeps memory when
+    /// it is quiet. virtio must also have steered, cut, and sent in place. Call it after clients have read records.
     pub fn check_card(&self) -> Result<()> {
         if self.wiring.is_none() {
             return Ok(());
         }
         let is_released = || Ok((self.port_metric("held_bytes")? == 0).then_some(()));
         wait::until("the card to release the memory of the log", NODE_PATIENCE, is_released)?;
-        let log = std::fs::read_to_string(self.scratch.path().join("log"))?;
+        let log = self.log()?;
         let opened = log.lines().find(|line| line.contains("the network device is open")).unwrap_or_default();
         let [received, passed, sent, segmented, refused] =
             ["received_frames", "passed_frames", "sent_frames", "segmented_frames", "send_errors"]
@@ -82,8 +119,42 @@ impl Guest {
         println!(
             "it sent {sent} frames, cut {segmented} and refused {refused} of them, and read {external} bytes in place"
         );
-        let works = opened.contains("rss=true") && passed == 0 && segmented > 0 && refused == 0 && external > 0;
-        if works { Ok(()) } else { Err("RSS, segmentation offload or external buffers did not work".into()) }
+        if sent == 0 || refused > 0 || log.contains("is lost") {
+            return Err(format!("the card has failed\n{log}").into());
+        }
+        let offloads = opened.contains("rss=true") && passed == 0 && segmented > 0 && external > 0;
+        if self.hardware.card == CardModel::Virtio && !offloads {
+            return Err("RSS, segmentation offload or external buffers did not work".into());
+        }
+        Ok(())
+    }
+
+    /// Takes the card out of the running guest, and puts another one in. Fails unless the node then serves again.
+    pub fn replace_card(&mut self) -> Result<()> {
+        if self.wiring.is_none() {
+            return Ok(());
+        }
+        let mut monitor = UnixStream::connect(self.scratch.path().join("monitor"))?;
+        // QEMU stops reading commands if nobody reads its echo. The thread ends with QEMU.
+        let mut echo = monitor.try_clone()?;
+        std::thread::spawn(move || std::io::copy(&mut echo, &mut std::io::sink()));
+        let before = self.log()?.len();
+        let await_line = |text: &str| {
+            let is_logged = || Ok(self.log()?[before..].contains(text).then_some(()));
+            wait::until(text, NODE_PATIENCE, is_logged).map_err(|fault| format!("{fault}\n{}", self.log_tail()))
+        };
+        writeln!(monitor, "device_del card")?;
+        await_line("is lost: its device was removed")?;
+        await_line("the host has no such device")?;
+        writeln!(monitor, "device_add {}", self.hardware.card())?;
+        await_line("listening")?;
+        wait_until_ready(self.address(), self.process.as_mut().ok_or("the guest was not launched")?)?;
+        println!("the removal of the card ended the run, and the node serves through a new card");
+        Ok(())
+    }
+
+    fn log(&self) -> Result<String> {
+        Ok(std::fs::read_to_string(self.scratch.path().join("log"))?)
     }
 
     /// The sum of a metric of the port over all cores.
@@ -114,15 +185,19 @@ impl BrokerProcess for Guest {
 
     fn launch(&mut self) -> Result<()> {
         let mut qemu = prefixed(&[], "qemu-system-x86_64".as_ref());
+        if !self.hardware.without_iommu {
+            qemu.args(IOMMU);
+        }
         qemu.current_dir(self.scratch.path()).args(MACHINE.split_whitespace());
-        qemu.args(["-append", "console=ttyS0 quiet panic=-1 intel_iommu=on hugepages=800"]);
+        qemu.args(["-append", "console=ttyS0 quiet panic=-1 intel_iommu=on"]);
         qemu.args([
             "-nic",
             &format!("user,restrict=on,model=virtio-net-pci,hostfwd=tcp:{}-:{GUEST_PORT}", self.forwarded),
         ]);
         if let Some(wiring) = &self.wiring {
-            let tap = format!("tap,id=data,ifname={},queues={CORES},script=no,downscript=no", wiring.node().interface);
-            qemu.args(["-netdev", &tap]).args(CARD.split_whitespace());
+            let tap =
+                format!("tap,id=data,ifname={},queues={TAP_QUEUES},script=no,downscript=no", wiring.node().interface);
+            qemu.args(["-netdev", &tap]).args(CARD_SLOT).args(["-device", &self.hardware.card()]);
         }
         let log = self.scratch.path().join("log");
         std::fs::write(&log, "")?;
@@ -155,6 +230,6 @@ impl BrokerProcess for Guest {
     }
 
     fn another(&self, options: &BrokerOptions) -> Result<Box<dyn BrokerProcess>> {
-        Ok(Box::new(Guest::start_new(options)?))
+        Ok(Box::new(Guest::start_new(options, self.hardware)?))
     }
 }

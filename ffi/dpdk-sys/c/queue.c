@@ -176,8 +176,10 @@ static void request_offload(const struct pd_queue *queue, struct rte_mbuf *frame
 }
 
 /* Puts the parts into the buffers, and returns the number of bytes. */
-static uint32_t fill(struct pd_queue *queue, struct rte_mbuf **next, const struct pd_part *parts, uint16_t count)
+static uint32_t fill(struct pd_queue *queue, struct rte_mbuf **chain, uint16_t buffers, const struct pd_part *parts,
+		     uint16_t count)
 {
+	uint16_t used = 0;
 	struct rte_mbuf *buffer = NULL;
 	uint32_t total = 0;
 	uint16_t room = 0;
@@ -186,7 +188,8 @@ static uint32_t fill(struct pd_queue *queue, struct rte_mbuf **next, const struc
 		total += part->len;
 		if (part->token != PD_COPY) {
 			struct rte_mbuf_ext_shared_info *shared = &queue->externals[part->token].shared;
-			buffer = *next++;
+			RTE_VERIFY(used < buffers);
+			buffer = chain[used++];
 			rte_mbuf_ext_refcnt_set(shared, 1);
 			rte_pktmbuf_attach_extbuf(buffer, (void *)part->bytes, part->dma_address, part->len, shared);
 			buffer->data_len = part->len;
@@ -195,7 +198,8 @@ static uint32_t fill(struct pd_queue *queue, struct rte_mbuf **next, const struc
 		}
 		for (uint16_t done = 0; done < part->len;) {
 			if (room == 0) {
-				buffer = *next++;
+				RTE_VERIFY(used < buffers);
+				buffer = chain[used++];
 				room = queue->buffer_bytes;
 			}
 			uint16_t len = RTE_MIN(room, part->len - done);
@@ -225,7 +229,7 @@ bool pd_stage(struct pd_queue *queue, const struct pd_part *parts, uint16_t coun
 		return false;
 	}
 	struct rte_mbuf *frame = chain[0];
-	frame->pkt_len = fill(queue, chain, parts, count);
+	frame->pkt_len = fill(queue, chain, buffers, parts, count);
 	frame->nb_segs = buffers;
 	for (uint16_t index = 1; index < buffers; index++) {
 		chain[index - 1]->next = chain[index];

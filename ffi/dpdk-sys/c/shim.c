@@ -62,7 +62,7 @@ int pd_interface_mtu(const char *interface)
 /* The virtual drivers cannot ask for all multicast frames. The kernel takes this request back when the process ends. */
 static int open_interface(struct pd_device *device, const char *interface)
 {
-	struct packet_mreq request = {.mr_ifindex = if_nametoindex(interface), .mr_type = PACKET_MR_ALLMULTI};
+	struct packet_mreq request = {.mr_ifindex = (int)if_nametoindex(interface), .mr_type = PACKET_MR_ALLMULTI};
 
 	device->interface_index = request.mr_ifindex;
 	snprintf(device->interface, IFNAMSIZ, "%s", interface);

@@ -1,10 +1,9 @@
 //! Opens, starts and controls an Ethernet device.
 
-use crate::bindings::{
-    PD_EVENT_NONE, PD_EVENT_REMOVAL, PD_EVENT_RESET, PD_KEY_MAX, PD_TABLE_MAX, pd_abilities, pd_device, pd_setup,
-};
+use crate::bindings::{PD_KEY_MAX, PD_TABLE_MAX, pd_abilities, pd_device, pd_setup};
 use crate::eal::Eal;
 use crate::error::{DpdkError, check};
+use crate::handle::EthernetDevice;
 use crate::queue::IdleQueue;
 use packet::Mac;
 use std::ffi::{CStr, CString, c_int};
@@ -26,7 +25,7 @@ pub fn interface_mtu(_: Eal, interface: &str) -> Result<usize, DpdkError> {
 /// A device that has no queues yet.
 #[derive(Debug)]
 pub struct StoppedDevice {
-    device: EthernetDevice,
+    raw: NonNull<pd_device>,
     abilities: pd_abilities,
 }
 
@@ -47,7 +46,7 @@ impl StoppedDevice {
         // SAFETY: the EAL has started, and the lock keeps other calls away. The function keeps none of the pointers.
         check(unsafe { call!(pd_open(name.as_ptr(), arguments.as_ptr(), interface, &mut raw, &mut abilities)) }, step)?;
         opened.push(name);
-        Ok(StoppedDevice { device: EthernetDevice(NonNull::new(raw).expect("success gives a device")), abilities })
+        Ok(StoppedDevice { raw: NonNull::new(raw).expect("success gives a device"), abilities })
     }
 
     pub fn abilities(&self) -> pd_abilities {
@@ -57,7 +56,7 @@ impl StoppedDevice {
     /// DPDK's name of the driver, such as `net_ice`.
     pub fn driver_name(&self) -> String {
         // SAFETY: the device is valid, and the function returns a string constant.
-        unsafe { CStr::from_ptr(call!(pd_driver_name(self.device.raw()))) }.to_string_lossy().into_owned()
+        unsafe { CStr::from_ptr(call!(pd_driver_name(self.raw.as_ptr()))) }.to_string_lossy().into_owned()
     }
 
     /// `has_timers` says whether the driver needs `DeviceControl::run_timers`.
@@ -71,44 +70,12 @@ impl StoppedDevice {
         }
         let (mut queues, mut step) = (vec![null_mut(); setup.queues.into()], null());
         // SAFETY: nobody else has this device, and `queues` has a place for each queue.
-        let result = unsafe { call!(pd_start(self.device.0.as_ptr(), &setup, queues.as_mut_ptr(), &mut step)) };
+        let result = unsafe { call!(pd_start(self.raw.as_ptr(), &setup, queues.as_mut_ptr(), &mut step)) };
         // SAFETY: the function always points `step` to a string constant.
         check(result, &unsafe { CStr::from_ptr(step) }.to_string_lossy())?;
         let queue = |raw| IdleQueue::new(NonNull::new(raw).expect("success gives each queue"), setup.buffer_bytes);
-        Ok((DeviceControl { raw: self.device.0, has_timers }, queues.into_iter().map(queue).collect()))
+        Ok((DeviceControl { raw: self.raw, has_timers }, queues.into_iter().map(queue).collect()))
     }
-}
-
-/// A device that has started.
-#[derive(Clone, Copy, Debug)]
-pub struct EthernetDevice(NonNull<pd_device>);
-
-// SAFETY: the shim never frees a device, and after the start it changes only an atomic field.
-unsafe impl Send for EthernetDevice {}
-// SAFETY: as for `Send`.
-unsafe impl Sync for EthernetDevice {}
-
-impl EthernetDevice {
-    /// What the driver or the kernel has reported. This only reads a flag.
-    pub fn event(self) -> Option<DeviceEvent> {
-        // SAFETY: the device is valid.
-        match u32::from(unsafe { call!(pd_event(self.raw())) }) {
-            PD_EVENT_NONE => None,
-            PD_EVENT_RESET => Some(DeviceEvent::Reset),
-            PD_EVENT_REMOVAL => Some(DeviceEvent::Removal),
-            _ => unreachable!("the header names all events"),
-        }
-    }
-
-    pub(crate) fn raw(self) -> *const pd_device {
-        self.0.as_ptr()
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DeviceEvent {
-    Reset,
-    Removal,
 }
 
 /// The calls that may wait for a card's firmware. Not `Send`: drivers expect them from one thread, and their timers
@@ -121,7 +88,7 @@ pub struct DeviceControl {
 
 impl DeviceControl {
     pub fn device(&self) -> EthernetDevice {
-        EthernetDevice(self.raw)
+        EthernetDevice::new(self.raw)
     }
 
     /// Lets frames to these multicast addresses through the card's filter.

@@ -24,13 +24,15 @@ mod contents;
 mod device;
 mod eal;
 mod error;
+mod handle;
 mod memory;
 mod queue;
 
 pub use bindings::{pd_abilities as EthernetAbilities, pd_setup as EthernetSetup};
 pub use contents::DpdkContents;
-pub use device::{DeviceControl, DeviceEvent, EthernetDevice, StoppedDevice, interface_mtu};
+pub use device::{DeviceControl, StoppedDevice, interface_mtu};
 pub use eal::{Eal, EalError};
 pub use error::DpdkError;
+pub use handle::{DeviceEvent, EthernetDevice};
 pub use memory::{CardMemory, MemoryPlan};
 pub use queue::{EthernetQueue, ExternalPieces, IdleQueue, JOINED_FRAME_MAX};

@@ -1,7 +1,7 @@
 //! The memory from which the cards send without a copy.
 
-use crate::device::EthernetDevice;
 use crate::error::{DpdkError, check};
+use crate::handle::EthernetDevice;
 use arena::Dma;
 use base::DmaAddresses;
 use std::io;

@@ -8,7 +8,7 @@ use pollux_tests::crash::check::Retention;
 use pollux_tests::crash::places::{PartitionKinds, WriteSpeed};
 use pollux_tests::crash::transactions::{self, TransactionPlan};
 use pollux_tests::crash::{self, Plan};
-use pollux_tests::guest::Guest;
+use pollux_tests::guest::{Guest, GuestHardware};
 use pollux_tests::node::BrokerOptions;
 use pollux_tests::node::wiring::WiringArguments;
 use pollux_tests::node::{BrokerProcess, ProcessesToKill, TargetFault};
@@ -21,8 +21,8 @@ use std::time::Duration;
 enum TestedBroker {
     Kafka,
     Pollux,
-    /// Pollux with SPDK in QEMU, on an emulated NVMe controller behind an IOMMU. Each round kills the whole guest.
-    /// With `--over tap`, it serves its clients through a virtio-net card on vfio-pci
+    /// Pollux with SPDK in QEMU, on an emulated NVMe controller. Each round kills the whole guest.
+    /// With `--over tap`, it serves its clients through an emulated card on vfio-pci
     Guest,
 }
 
@@ -98,6 +98,8 @@ struct Arguments {
     own: Vec<String>,
     #[command(flatten)]
     wiring: WiringArguments,
+    #[command(flatten)]
+    hardware: GuestHardware,
     /// Store the records of Pollux on SPDK's target for NVMe over TCP (nvme/SPDK.md)
     #[arg(long, conflicts_with = "over")]
     nvme_tcp: bool,
@@ -171,9 +173,10 @@ fn run(arguments: &Arguments) -> Result<()> {
         return kafka.stop();
     }
     if arguments.against == TestedBroker::Guest {
-        let mut guest = Guest::start_new(&options)?;
+        let mut guest = Guest::start_new(&options, arguments.hardware)?;
         kill_and_check(&mut guest, arguments)?;
-        return guest.check_card();
+        guest.check_card()?;
+        return guest.replace_card();
     }
     let mut pollux = Pollux::start_new(&options)?;
     kill_and_check(&mut pollux, arguments)?;
