@@ -30,6 +30,13 @@ pub fn configured(config: &NodeConfig) -> Result<DeviceName, StartError> {
     })
 }
 
+/// The configuration with the device that the node would use, for the checks of the host.
+pub fn with_remembered(config: &NodeConfig) -> NodeConfig {
+    let mut complete = config.clone();
+    complete.data.device = configured(config).ok();
+    complete
+}
+
 /// The device that the argument of a tool means. A directory stands for the device of its node.
 pub fn named(name: &DeviceName) -> Result<DeviceName, StartError> {
     match name {

@@ -26,8 +26,11 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
             let config = args.node_config()?;
             let dpdk = DpdkContents::of_executable();
             // Only a data plane has demands on the hardware.
-            let mut findings =
-                if config.broker.cluster().is_broker { check_host(&host, &config, dpdk.as_ref()) } else { Vec::new() };
+            let mut findings = if config.broker.cluster().is_broker {
+                check_host(&host, &crate::device::with_remembered(&config), dpdk.as_ref())
+            } else {
+                Vec::new()
+            };
             if args.names_configuration() {
                 findings.extend(HostFinding::of_start(start_obstacles(&config)));
             }

@@ -7,7 +7,7 @@ use crate::device;
 use crate::directories::{
     RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random, run_path,
 };
-use crate::host::{HostFiles, device_obstacles, needless_physical_addresses};
+use crate::host::{HostFiles, device_obstacles, start_refusal};
 use crate::node_ids::NodeIds;
 use crate::start_error::{StartError, system};
 use base::Uuid;
@@ -24,8 +24,9 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     }
     let options = environment.dataplane_options(args.node.ephemeral)?;
     let host = HostFiles::new(Path::new("/"));
-    if let Some(reason) = needless_physical_addresses(&host, &environment.config) {
-        return Err(StartError::Invalid(reason.to_owned()));
+    let config = device::with_remembered(&environment.config);
+    if let Some(reason) = start_refusal(&host, &config) {
+        return Err(StartError::Invalid(reason));
     }
     // A supervisor claims the CPUs itself, so that its node keeps them over a restart of this process.
     let claimed = match args.cpus {
@@ -42,7 +43,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     });
     // DPDK says only that it has found no device.
     if let Err(data_core::DataplaneError::Port(_)) = result {
-        for obstacle in device_obstacles(&host, &environment.config, port::DpdkContents::of_executable().as_ref()) {
+        for obstacle in device_obstacles(&host, &config, port::DpdkContents::of_executable().as_ref()) {
             tracing::error!("{obstacle}");
         }
     }

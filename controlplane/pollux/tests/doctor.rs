@@ -155,3 +155,12 @@ fn a_file_system_without_room_is_a_problem() {
         assert!(start.code == Some(1) && start.err.contains("room"), "{options}: {start:?}");
     }
 }
+
+#[test]
+fn the_drive_that_the_directory_remembers_is_checked() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().canonicalize().unwrap().join("data");
+    fs::create_dir(&data).unwrap();
+    fs::write(data.join("device"), format!("trtype:PCIe traddr:ffff:ff:1f.7 ns:1\n{}\n", data.display())).unwrap();
+    doctor_fails(folder.path(), &[], "vfio binding of ffff:ff:1f.7");
+}

@@ -24,5 +24,5 @@ struct pd_device {
 };
 
 /* Returns NULL if there is no memory. */
-struct pd_queue *pd_create_queue(const struct pd_device *device, const struct pd_setup *setup, uint16_t index);
+struct pd_queue *pd_create_queue(struct pd_device *device, const struct pd_setup *setup, uint16_t index);
 int pd_set_up_rings(const struct pd_queue *queue, const struct pd_setup *setup);

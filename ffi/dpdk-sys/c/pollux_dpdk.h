@@ -118,6 +118,8 @@ bool pd_is_link_up(const struct pd_device *device);
 bool pd_is_removed(const struct pd_device *device);
 /* Frames that the device has dropped for want of room. */
 int pd_missed(const struct pd_device *device, uint64_t *frames);
+/* Whether one of the driver's own counters is above 0, of those whose names contain one of the `count` words. */
+bool pd_has_counted(const struct pd_device *device, const char *const *words, uint32_t count);
 
 /* A driver's timers belong to the thread that has called `pd_start`. That thread must be registered, and runs them. */
 int pd_start_timers(void);
@@ -134,7 +136,8 @@ void pd_unmap(const struct pd_device *device, size_t address, size_t bytes);
 /* Gives the calling thread its caches in the pools, unless it has them. */
 int pd_register_thread(void);
 
-/* Only one thread may call the following functions for a queue. */
+/* Only the thread that has called this may call the following functions for the queue. */
+void pd_attach(struct pd_queue *queue);
 
 /* Returns the number of frames, at most `count` and PD_BURST. Their bytes are valid until `pd_release`. */
 uint16_t pd_receive(struct pd_queue *queue, struct pd_received *frames, uint16_t count);

@@ -1,6 +1,7 @@
 /* The part of the shim that moves frames: one queue pair, with its pool of buffers. */
 #include "device.h"
 
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,7 +22,8 @@ struct external {
 };
 
 struct pd_queue {
-	const struct pd_device *device;
+	struct pd_device *device;
+	pthread_t owner;
 	uint16_t port, index, buffer_bytes;
 	struct rte_ether_addr mac;
 	bool has_ip_checksum, may_clean;
@@ -39,20 +41,22 @@ struct pd_queue {
 };
 
 /*
- * The driver calls this while it sends or cleans, so on the thread of the queue. But after it has reported a reset, it
- * may empty its ring on another thread. The pieces then stay held until the process ends.
+ * The driver calls this while it sends or cleans, so on the thread of the queue. On another thread, it is emptying
+ * its rings for a reset, and bnxt does not always report that. The pieces then stay held until the process ends.
  */
 static void on_external_freed(void *address, void *context)
 {
 	struct external *external = context;
 	struct pd_queue *queue = external->queue;
 
-	if (queue->device->event == PD_EVENT_NONE) {
+	if (pthread_equal(pthread_self(), queue->owner)) {
 		queue->finished[queue->finished_count++] = external - queue->externals;
+	} else if (queue->device->event == PD_EVENT_NONE) {
+		queue->device->event = PD_EVENT_RESET;
 	}
 }
 
-struct pd_queue *pd_create_queue(const struct pd_device *device, const struct pd_setup *setup, uint16_t index)
+struct pd_queue *pd_create_queue(struct pd_device *device, const struct pd_setup *setup, uint16_t index)
 {
 	char name[RTE_MEMPOOL_NAMESIZE];
 	uint16_t room = RTE_PKTMBUF_HEADROOM + setup->buffer_bytes;
@@ -103,6 +107,11 @@ int pd_set_up_rings(const struct pd_queue *queue, const struct pd_setup *setup)
 		return 0;
 	}
 	return rte_eth_tx_queue_setup(device->port, queue->index, transmit, node, NULL);
+}
+
+void pd_attach(struct pd_queue *queue)
+{
+	queue->owner = pthread_self();
 }
 
 /* Copies a frame that has several buffers to `room`. Returns the bytes that it takes there. */

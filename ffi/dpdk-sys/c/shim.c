@@ -244,6 +244,28 @@ int pd_missed(const struct pd_device *device, uint64_t *frames)
 	return result;
 }
 
+bool pd_has_counted(const struct pd_device *device, const char *const *words, uint32_t count)
+{
+	int length = rte_eth_xstats_get_names(device->port, NULL, 0);
+	if (length <= 0) {
+		return false;
+	}
+	struct rte_eth_xstat_name *names = calloc(length, sizeof(*names));
+	struct rte_eth_xstat *counters = calloc(length, sizeof(*counters));
+	bool is_read = names != NULL && counters != NULL &&
+		       rte_eth_xstats_get_names(device->port, names, length) == length &&
+		       rte_eth_xstats_get(device->port, counters, length) == length;
+	bool has_counted = false;
+	for (int index = 0; is_read && index < length; index++) {
+		for (uint32_t word = 0; counters[index].value > 0 && word < count; word++) {
+			has_counted |= strstr(names[index].name, words[word]) != NULL;
+		}
+	}
+	free(names);
+	free(counters);
+	return has_counted;
+}
+
 /* A DPDK without the library for timers has no driver that needs it. */
 int pd_start_timers(void)
 {

@@ -149,6 +149,13 @@ unsafe extern "C" {
     ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
+    pub fn pd_has_counted(
+        device: *const pd_device,
+        words: *const *const ::std::os::raw::c_char,
+        count: u32,
+    ) -> bool;
+}
+unsafe extern "C" {
     pub fn pd_start_timers() -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
@@ -181,6 +188,9 @@ unsafe extern "C" {
 }
 unsafe extern "C" {
     pub fn pd_register_thread() -> ::std::os::raw::c_int;
+}
+unsafe extern "C" {
+    pub fn pd_attach(queue: *mut pd_queue);
 }
 unsafe extern "C" {
     pub fn pd_receive(queue: *mut pd_queue, frames: *mut pd_received, count: u16) -> u16;

@@ -6,7 +6,7 @@ use crate::error::{DpdkError, check};
 use crate::handle::EthernetDevice;
 use crate::queue::IdleQueue;
 use packet::Mac;
-use std::ffi::{CStr, CString, c_int};
+use std::ffi::{CStr, CString, c_char, c_int};
 use std::io;
 use std::ptr::{NonNull, null, null_mut};
 use std::sync::Mutex;
@@ -149,6 +149,13 @@ impl DeviceControl {
         let mut frames = 0;
         // SAFETY: the device is valid, and the function writes only the number.
         (unsafe { call!(pd_missed(self.raw.as_ptr(), &mut frames)) } == 0).then_some(frames)
+    }
+
+    /// Whether one of the driver's own counters is above 0, of those whose names contain one of these words.
+    pub fn has_counted(&self, words: &[&CStr]) -> bool {
+        let words: Vec<*const c_char> = words.iter().map(|word| word.as_ptr()).collect();
+        // SAFETY: the device is valid, and the function only reads that many strings.
+        !words.is_empty() && unsafe { call!(pd_has_counted(self.raw.as_ptr(), words.as_ptr(), words.len() as u32)) }
     }
 
     /// Runs the timers of the driver that are due, such as a watchdog.

@@ -87,7 +87,7 @@ impl CardMemory {
         let region = self.regions.get(count).ok_or_else(|| io::Error::other("there are too many regions"))?;
         let is_physical = self.plan.addresses == Some(DmaAddresses::Physical);
         let pages = is_physical.then(|| physical_pages(addresses)).transpose().map_err(io::Error::other)?;
-        self.map(addresses).map_err(io::Error::other)?;
+        self.map(addresses).map_err(|error| io::Error::other(format!("{error}; raise `ulimit -l`")))?;
         if let Some(pages) = pages {
             region.pages.set(pages).expect("each entry is used once");
         }
@@ -167,7 +167,7 @@ impl Dma for DriveAndCards {
     fn register(&self, addresses: Range<usize>) -> io::Result<()> {
         self.drive.as_ref().map_or(Ok(()), |drive| drive.register(addresses.clone()))?;
         if let Err(error) = self.cards.add(&addresses) {
-            tracing::warn!(%error, "the network card cannot read memory, so records are copied; raise `ulimit -l`");
+            tracing::warn!(%error, "the network card cannot read memory, so records are copied");
         }
         Ok(())
     }

@@ -65,6 +65,8 @@ impl IdleQueue {
     pub fn attach(self) -> Result<EthernetQueue, DpdkError> {
         // SAFETY: the EAL has started, because there is a queue.
         check(unsafe { call!(pd_register_thread()) }, "register the thread of a core")?;
+        // SAFETY: this is the only pointer to the queue.
+        unsafe { call!(pd_attach(self.raw.as_ptr())) };
         Ok(EthernetQueue {
             raw: self.raw,
             buffer_bytes: self.buffer_bytes.into(),

@@ -26,7 +26,7 @@ impl CardChecks<'_> {
         let driver = self.missing_driver(family.driver);
         let firmware = family.firmware.and_then(|file| self.missing_firmware(file));
         let kernel = self.kernel_obstacle(address, family);
-        let obstacles = [driver, firmware, kernel].into_iter().flatten();
+        let obstacles = [driver, firmware, kernel, used_by_host(self.host, address)].into_iter().flatten();
         let mut verdicts: Vec<Verdict> = obstacles.map(|text| (Severity::Obstacle, text)).collect();
         if verdicts.is_empty() {
             verdicts.push((Severity::Fine, format!("{title}, for DPDK's driver {}", family.driver)));
@@ -94,13 +94,22 @@ impl CardChecks<'_> {
         if self.host.is_denied(&file) {
             return Some(format!("this user may not open /{file}; change its owner with a udev rule"));
         }
-        if let Some(name) = self.host.pci_names(address, "net").iter().find(|name| self.host.routes_through(name)) {
-            return Some(format!(
-                "the kernel uses {name} for IPv4, and the node would take its frames; give the host or the node another \
-                 card or a virtual function"
-            ));
-        }
         let may_drive = self.host.has_capabilities(&[Capability::NetAdmin, Capability::NetRaw]);
         (!may_drive).then(|| "its driver needs CAP_NET_ADMIN and CAP_NET_RAW; give them to the node".to_owned())
     }
+}
+
+/// A card that stays on its driver of the kernel opens although the host uses it. The host would lose its network.
+pub(super) fn used_by_host(host: &HostFiles, address: &str) -> Option<String> {
+    host.card_family(address)?.kernel_driver?;
+    let is_used = |name: &String| {
+        // A bond, a bridge or a VLAN lies above the interface.
+        let has_upper = host.pci_names(address, &format!("net/{name}")).iter().any(|link| link.starts_with("upper_"));
+        has_upper || host.routes_through(name) || host.has_global_ipv6(name)
+    };
+    let name = host.pci_names(address, "net").into_iter().find(is_used)?;
+    Some(format!(
+        "the kernel uses {name}, and a port on {address} would take its frames; remove its addresses, or give the port \
+         another card or a virtual function"
+    ))
 }

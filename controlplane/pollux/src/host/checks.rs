@@ -1,6 +1,6 @@
 //! Checks whether the host is ready for a configuration that bypasses the kernel. Each finding says what to do.
 
-use crate::host::cards::CardChecks;
+use crate::host::cards::{CardChecks, used_by_host};
 use crate::host::dma::DmaChecks;
 use crate::host::files::{HostFiles, PciKind};
 use crate::host::finding::{HostFinding, Severity, Verdict};
@@ -41,10 +41,11 @@ pub fn device_obstacles(host: &HostFiles, config: &NodeConfig, dpdk: Option<&Dpd
     HostChecks::new(host, config).of_devices(dpdk).into_iter().filter(HostFinding::is_obstacle).collect()
 }
 
-/// A start has to ask this before it opens a card. DPDK would not notice, and the card would send nothing in place.
-pub fn needless_physical_addresses(host: &HostFiles, config: &NodeConfig) -> Option<&'static str> {
+/// Why a start must not open the devices. DPDK would open them, and they would then do harm.
+pub fn start_refusal(host: &HostFiles, config: &NodeConfig) -> Option<String> {
     let checks = HostChecks::new(host, config);
-    checks.on_vfio().find_map(|(address, _)| checks.dma().needless_physical_addresses(address))
+    let needless = checks.on_vfio().find_map(|(address, _)| checks.dma().needless_physical_addresses(address));
+    needless.map(str::to_owned).or_else(|| checks.devices.iter().find_map(|(address, _)| used_by_host(host, address)))
 }
 
 struct HostChecks<'a> {

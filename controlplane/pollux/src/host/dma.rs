@@ -9,6 +9,9 @@ const VFIO: &str = "vfio-pci";
 const HARMLESS_DRIVERS: [&str; 4] = [VFIO, "pci-stub", "pcieport", "shpchp"];
 /// vfio takes a device without an IOMMU only if this file holds Y.
 const NO_IOMMU_SWITCH: &str = "sys/module/vfio/parameters/enable_unsafe_noiommu_mode";
+/// A process needs these to read its physical addresses, and to open vfio without an IOMMU.
+const CAPABILITIES: [Capability; 4] =
+    [Capability::DacReadSearch, Capability::IpcLock, Capability::SysAdmin, Capability::SysRawIo];
 const NEEDLESS: &str = "the host has an IOMMU, which protects its memory; remove physical_addresses";
 
 pub(super) struct DmaChecks<'a> {
@@ -29,7 +32,7 @@ impl DmaChecks<'_> {
 
     /// `on_vfio` has the addresses of the devices that need vfio-pci.
     pub(super) fn iommu(&self, on_vfio: &[&str]) -> Verdict {
-        if self.addresses == DmaAddresses::Physical && !on_vfio.is_empty() {
+        if self.addresses == DmaAddresses::Physical {
             return self.physical_addresses(on_vfio);
         }
         if !self.host.names("sys/class/iommu").is_empty() {
@@ -48,6 +51,12 @@ impl DmaChecks<'_> {
     }
 
     fn physical_addresses(&self, on_vfio: &[&str]) -> Verdict {
+        if on_vfio.is_empty() {
+            return (
+                Severity::Slow,
+                format!("no device of this configuration needs {VFIO}; remove physical_addresses"),
+            );
+        }
         let obstacle = if let Some(text) = on_vfio.iter().find_map(|address| self.needless_physical_addresses(address))
         {
             text.to_owned()
@@ -55,9 +64,9 @@ impl DmaChecks<'_> {
             "none, and this kernel's vfio needs one; boot a kernel with CONFIG_VFIO_NOIOMMU".to_owned()
         } else if self.host.text(NO_IOMMU_SWITCH).as_deref() != Some("Y") {
             format!("none, and vfio does not allow that yet; run `modprobe {VFIO}` and `echo 1 >/{NO_IOMMU_SWITCH}`")
-        } else if !self.host.has_capabilities(&[Capability::SysAdmin, Capability::SysRawIo]) {
-            "physical addresses need CAP_SYS_ADMIN and CAP_SYS_RAWIO; give them to the node, or run it as root"
-                .to_owned()
+        } else if !self.host.has_capabilities(&CAPABILITIES) {
+            let names = "CAP_DAC_READ_SEARCH, CAP_IPC_LOCK, CAP_SYS_ADMIN and CAP_SYS_RAWIO";
+            format!("physical addresses need {names}; give them to the node, or run it as root")
         } else {
             let risk =
                 "with physical_addresses, the node and its devices can read and overwrite all memory of the host";

@@ -31,8 +31,10 @@ impl PciKind {
 /// Each is the number of its bit in Linux.
 #[derive(Clone, Copy, Debug)]
 pub enum Capability {
+    DacReadSearch = 2,
     NetAdmin = 12,
     NetRaw = 13,
+    IpcLock = 14,
     SysRawIo = 17,
     SysAdmin = 21,
 }
@@ -132,6 +134,13 @@ impl HostFiles {
     /// Whether the kernel routes IPv4 through this interface. It does so for the network of each address there.
     pub fn routes_through(&self, interface: &str) -> bool {
         self.network_table("route").iter().any(|row| row.first().is_some_and(|name| name == interface))
+    }
+
+    /// Whether the kernel has a global IPv6 address on this interface.
+    pub fn has_global_ipv6(&self, interface: &str) -> bool {
+        let is_it =
+            |row: &Vec<String>| matches!(&row[..], [_, _, _, scope, _, name] if scope == "00" && name == interface);
+        self.network_table("if_inet6").iter().any(is_it)
     }
 
     /// The addresses that the kernel has on any interface.

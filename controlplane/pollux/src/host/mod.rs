@@ -8,6 +8,6 @@ mod finding;
 #[cfg(test)]
 mod tests;
 
-pub use checks::{check_host, device_obstacles, needless_physical_addresses};
+pub use checks::{check_host, device_obstacles, start_refusal};
 pub use files::HostFiles;
 pub use finding::HostFinding;

@@ -1,6 +1,6 @@
 //! The checks of `pollux doctor` against written trees of /sys, /proc, /dev and /lib.
 
-use crate::host::checks::{check_host, device_obstacles, needless_physical_addresses};
+use crate::host::checks::{check_host, device_obstacles, start_refusal};
 use crate::host::files::HostFiles;
 use perf::nodes::scratch_folder;
 use port::DpdkContents;
@@ -230,10 +230,22 @@ fn mellanox_keeps_its_kernel_driver_and_needs_no_iommu() {
         (("CARD/driver", ">../vfio-pci"), "driverctl unset-override 0000:3b:00.0"),
         (("CARD/infiniband_verbs/uverbs2/dev", "-"), "ib_uverbs"),
         (("dev/infiniband/uverbs2", "-"), "container"),
-        (("proc/net/route", "ens1f0 00000000"), "the kernel uses ens1f0"),
         (("proc/self/status", "CapEff:\t0000000000002000"), "CAP_NET_ADMIN"),
     ] {
         assert_one_problem(&with(&[file]), remedy);
+    }
+}
+
+#[test]
+fn a_mellanox_card_that_the_host_uses_is_refused() {
+    let refusal = |file| on_host(&[CONNECT_X, &[file]].concat(), |host| start_refusal(host, &config(&[])));
+    assert_eq!(refusal(("proc/net/if_inet6", "fe800000000000000000000000000009 02 40 20 80 ens1f0")), None);
+    for file in [
+        ("proc/net/route", "ens1f0 00000000"),
+        ("proc/net/if_inet6", "fd000000000000000000000000000009 02 40 00 80 ens1f0"),
+        ("CARD/net/ens1f0/upper_bond0", ">../bond0"),
+    ] {
+        assert_one_problem(&complaints(&[CONNECT_X, &[file]].concat(), &[]), &refusal(file).unwrap());
     }
 }
 
@@ -262,8 +274,8 @@ fn a_host_without_an_iommu_needs_the_setting() {
 
 #[test]
 fn a_host_with_an_iommu_refuses_the_setting() {
-    let refusal = |files, settings| on_host(files, |host| needless_physical_addresses(host, &config(settings)));
-    assert_one_problem(&complaints(&[], &PHYSICAL), refusal(&[], &PHYSICAL).unwrap());
+    let refusal = |files, settings| on_host(files, |host| start_refusal(host, &config(settings)));
+    assert_one_problem(&complaints(&[], &PHYSICAL), &refusal(&[], &PHYSICAL).unwrap());
     assert_eq!((refusal(WITHOUT_IOMMU, &PHYSICAL), refusal(&[], &[])), (None, None));
 }
 

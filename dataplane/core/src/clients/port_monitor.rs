@@ -64,6 +64,9 @@ impl PortMonitor {
         }
         if is_first && self.lost.is_none() {
             self.lost = ports.statuses().enumerate().find_map(|(index, status)| Some((PortId(index), status.loss?)));
+            if let Some((port, loss)) = self.lost_port() {
+                tracing::warn!(port, ?loss, "a port no longer works, so the data plane stops");
+            }
         }
         let sums = ports.statuses().map(|status| metrics(status, is_first)).reduce(|mut sums, more| {
             sums.iter_mut().zip(more).for_each(|((_, sum), (_, value))| *sum += value);

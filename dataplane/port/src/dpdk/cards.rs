@@ -2,6 +2,8 @@
 //!
 //! The facts come from the sources of DPDK 22.11 and 26.03. The comments name functions in its folder `drivers`.
 
+use std::ffi::CStr;
+
 /// The cards that one driver serves.
 #[derive(Clone, Copy, Debug)]
 pub struct CardFamily {
@@ -39,6 +41,8 @@ pub struct CardFamily {
     pub has_watchdog: bool,
     /// The driver reports no reset of its card.
     pub hides_reset: bool,
+    /// Counters of the driver that rise when the card needs a reset.
+    pub fatal_counters: &'static [&'static CStr],
 }
 
 /// Descriptors of a ring, unless a driver needs another number.
@@ -64,6 +68,7 @@ pub(super) const PLAIN: CardFamily = CardFamily {
     needs_mtu_call: false,
     has_watchdog: false,
     hides_reset: false,
+    fatal_counters: &[],
 };
 
 const INTEL: u16 = 0x8086;
@@ -146,14 +151,14 @@ const FAMILIES: &[CardFamily] = &[
         ..INTEL_SERVER
     },
     CardFamily {
-        title: "Intel 500 series",
+        title: "Intel 500 or 600 series",
         driver: "ixgbe",
         devices: &[
             0x10b6, 0x10c6, 0x10c7, 0x10c8, 0x10db, 0x10dd, 0x10e1, 0x10ec, 0x10ed, 0x10f1, 0x10f4, 0x10f7, 0x10f8,
             0x10f9, 0x10fb, 0x10fc, 0x1507, 0x1508, 0x150b, 0x1514, 0x1515, 0x1517, 0x151c, 0x1528, 0x1529, 0x152a,
             0x152e, 0x1530, 0x154a, 0x154d, 0x1557, 0x1558, 0x155d, 0x1560, 0x1563, 0x1564, 0x1565, 0x15a8, 0x15a9,
             0x15aa, 0x15ab, 0x15ac, 0x15ad, 0x15ae, 0x15b0, 0x15b4, 0x15c2, 0x15c3, 0x15c4, 0x15c5, 0x15c6, 0x15c7,
-            0x15c8, 0x15ca, 0x15cc, 0x15ce, 0x15d1, 0x15e4, 0x15e5,
+            0x15c8, 0x15ca, 0x15cc, 0x15ce, 0x15d1, 0x15e4, 0x15e5, 0x57ad, 0x57ae, 0x57af, 0x57b0, 0x57b1, 0x57b2,
         ],
         ..INTEL_SERVER
     },
@@ -187,6 +192,8 @@ const FAMILIES: &[CardFamily] = &[
         needs_mtu_call: true,
         // `ena_start` arms the timer.
         has_watchdog: true,
+        // After one of these faults, `ena_timer_wd_callback` stops without a report.
+        fatal_counters: &[c"bad_req_id", c"bad_desc", c"unknown_error", c"prepare_ctx_err"],
         ..PLAIN
     },
     CardFamily {

@@ -2,6 +2,7 @@
 //!
 //! A question about the link or the statistics can wait for the card's firmware. So no data core asks.
 
+use crate::dpdk::cards::CardFamily;
 use crate::dpdk::device::{DpdkDevice, Driver, StartedDevices, start_devices};
 use crate::dpdk::filters::card_owners;
 use crate::dpdk::health::PortHealth;
@@ -54,12 +55,13 @@ fn start(eal: Eal, options: &PortOptions, count: usize) -> Result<(WatchedPort, 
     }
     let health = Arc::new(PortHealth::new(controls.iter().map(DeviceControl::device).collect()));
     let table = device.family.hides_reset.then(|| controls[0].rss_table()).flatten();
-    let mut watcher = Watcher { controls, table, wrong_answers: 0 };
+    let mut watcher = Watcher { family: device.family, controls, table, wrong_answers: 0 };
     watcher.look(&health);
     Ok((WatchedPort { device, queues, owners, health }, watcher))
 }
 
 struct Watcher {
+    family: &'static CardFamily,
     /// All devices of a port share one link.
     controls: Vec<DeviceControl>,
     /// The RSS table of a card that hides its resets. After one, the card has lost the table or does not answer.
@@ -91,7 +93,7 @@ impl Watcher {
         }
         let is_wrong = self.table.is_some() && first.rss_table() != self.table;
         self.wrong_answers = if is_wrong { self.wrong_answers + 1 } else { 0 };
-        if self.wrong_answers >= WRONG_ANSWERS_MAX {
+        if self.wrong_answers >= WRONG_ANSWERS_MAX || first.has_counted(self.family.fatal_counters) {
             health.report(PortLoss::Reset);
         }
     }
