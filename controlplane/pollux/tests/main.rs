@@ -1,6 +1,7 @@
 //! The integration tests of `controlplane/pollux`: one executable, which links faster than several.
 
 mod caches;
+mod cards;
 mod cluster;
 mod common;
 mod configuration;

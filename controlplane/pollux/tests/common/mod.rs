@@ -83,10 +83,6 @@ impl Running {
     }
 
     fn launch(prefix: &[&str], flags: &[&str], data: &Path, port: u16, metrics: u16, set: &[&str]) -> Running {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let folder = data.ancestors().skip(1).find(|path| path.is_dir()).expect("the test's folder");
-        let log = folder.join(format!("log-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
-        let file = fs::File::create(&log).expect("a log");
         let words: Vec<&str> = prefix.iter().copied().chain([env!("CARGO_BIN_EXE_pollux")]).collect();
         let mut command = Command::new(words[0]);
         command.args(&words[1..]).arg("start").args(flags).arg("--data").arg(data);
@@ -101,6 +97,15 @@ impl Running {
             command.args(["--set", &format!("metrics=\"127.0.0.1:{metrics}\"")]);
         }
         command.args(set.iter().flat_map(|setting| ["--set", setting]));
+        Running::spawn(command, data, port, metrics)
+    }
+
+    /// Runs a whole command line. The log goes to a folder above `data`.
+    pub fn spawn(mut command: Command, data: &Path, port: u16, metrics: u16) -> Running {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let folder = data.ancestors().skip(1).find(|path| path.is_dir()).expect("the test's folder");
+        let log = folder.join(format!("log-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
+        let file = fs::File::create(&log).expect("a log");
         command.stdin(Stdio::null()).stdout(file.try_clone().expect("a log")).stderr(file);
         Running { child: command.spawn().expect("it starts"), port, metrics, log }
     }
