@@ -83,6 +83,15 @@ static const char *after(const char *word, const char *prefix)
 	return strncmp(word, prefix, strlen(prefix)) == 0 ? word + strlen(prefix) : NULL;
 }
 
+/* The EAL loads each installed driver, which slows each test. Only the one for pools is needed. */
+void *dlopen(const char *file, int mode)
+{
+	void *(*real)(const char *, int) = dlsym(RTLD_NEXT, "dlopen");
+	bool is_needless = file != NULL && strstr(file, "/librte_") != NULL && strstr(file, "mempool_ring") == NULL;
+
+	return real(is_needless ? NULL : file, mode);
+}
+
 int rte_eal_init(int count, char **words)
 {
 	enum { LCORES_AT = 1 };

@@ -73,7 +73,8 @@ static const struct profile mlx5 = {
 
 static int prepare_intel(struct rte_mbuf *frame, bool takes_segment_size)
 {
-	bool fits = frame->ol_flags & RTE_MBUF_F_TX_TCP_SEG ? takes_segment_size : frame->nb_segs <= INTEL_FRAME_BUFFERS;
+	bool is_cut = frame->ol_flags & RTE_MBUF_F_TX_TCP_SEG;
+	bool fits = is_cut ? takes_segment_size : frame->nb_segs <= INTEL_FRAME_BUFFERS;
 
 	return fits && frame->pkt_len >= INTEL_FRAME_MIN ? -rte_net_intel_cksum_prepare(frame) : EINVAL;
 }
@@ -194,8 +195,9 @@ static const struct profile gve = {
 	.info.default_txconf = {.tx_free_thresh = 32, .tx_rs_thresh = 32},
 	.info.hash_key_size = 40,
 	.info.reta_size = 128,
-	/* 26.03 gve/gve_tx.c, gve_tx_fill_pkt_desc and gve_tx_burst_qpl, which ignores what rte_pktmbuf_read returns. */
+	/* 26.03 gve/gve_tx.c, gve_tx_fill_pkt_desc. */
 	.adds_to_checksum = true,
+	/* 26.03 gve/gve_tx.c, gve_tx_burst_qpl, which ignores what rte_pktmbuf_read returns. */
 	.loses_lone_payload = true,
 	.freeing = FREES_BELOW_THRESHOLD,
 	/* 26.03 gve/gve_rx.c, gve_rx_queue_setup and gve_rx_burst. The driver makes chains unasked. */

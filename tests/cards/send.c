@@ -63,7 +63,7 @@ static bool reclaim_group(struct send_ring *ring)
 	int64_t end = ring->reclaimed + ring->report_threshold;
 
 	if (end > ring->written && end <= ring->len) {
-		violation("the driver reclaims a descriptor that it has not written, which can stop the queue for good");
+		violation("the driver reclaims an unwritten descriptor, which can stop the queue for good");
 	}
 	if (end > ring->sent && end <= ring->written) {
 		return false;
