@@ -197,6 +197,7 @@ struct card {
 	bool takes_all_multicast;
 
 	_Atomic uint64_t missed;
+	_Atomic uint64_t bad_request_ids;
 	atomic_bool is_stalled;
 	/* After a reset or a removal. */
 	atomic_bool is_dead;

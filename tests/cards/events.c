@@ -7,6 +7,7 @@
 
 enum {
 	POLL_MICROS = 5000,
+	COUNTERS = 2,
 	/* ENA's own timer fires once a second, and allows three seconds without a keep-alive message. */
 	WATCHDOG_HZ = 20,
 	/* A data core that waits for the asking thread would hang its test. This ends it after two minutes. */
@@ -70,6 +71,26 @@ void start_watchdog(struct card *card)
 	rte_timer_reset(&card->watchdog, period, PERIODICAL, rte_lcore_id(), on_watchdog, card);
 }
 
+static void discard_send_rings(struct card *card)
+{
+	pthread_mutex_lock(&card->lock);
+	for (int queue = 0; queue < card->queues; queue++) {
+		discard_send_ring(card->send_rings[queue]);
+	}
+	pthread_mutex_unlock(&card->lock);
+}
+
+/* 22.11 ena/ena_ethdev.c, eth_ena_recv_pkts, and bnxt/bnxt_cpr.c, bnxt_handle_vf_cfg_change. */
+static void reset_unreported(struct card *card)
+{
+	if (card->profile->reset_sign == RESET_WATCHDOG) {
+		card->bad_request_ids++;
+	} else {
+		card->is_dead = true;
+		discard_send_rings(card);
+	}
+}
+
 static void reset_card(struct card *card)
 {
 	enum reset_sign sign = card->profile->reset_sign;
@@ -81,11 +102,7 @@ static void reset_card(struct card *card)
 		raise_event(card, RTE_ETH_EVENT_INTR_RMV);
 	} else if (sign == RESET_RECOVERING) {
 		raise_event(card, RTE_ETH_EVENT_ERR_RECOVERING);
-		pthread_mutex_lock(&card->lock);
-		for (int queue = 0; queue < card->queues; queue++) {
-			discard_send_ring(card->send_rings[queue]);
-		}
-		pthread_mutex_unlock(&card->lock);
+		discard_send_rings(card);
 	}
 }
 
@@ -111,6 +128,8 @@ static void obey(struct card *card, const char *order)
 		card->is_stalled = true;
 	} else if (strcmp(order, "Reset") == 0) {
 		reset_card(card);
+	} else if (strcmp(order, "UnreportedReset") == 0) {
+		reset_unreported(card);
 	} else if (strcmp(order, "Remove") == 0) {
 		remove_card(card);
 	} else if (strcmp(order, "HoldFirmware") == 0) {
@@ -183,6 +202,26 @@ int rte_eth_stats_get(uint16_t port, struct rte_eth_stats *statistics)
 	}
 	ask_firmware(card);
 	return card->is_dead ? -EIO : 0;
+}
+
+/* Two of the counters of 22.11 ena/ena_ethdev.c, ena_xstats_get_names. */
+int rte_eth_xstats_get_names(uint16_t port, struct rte_eth_xstat_name *names, unsigned int room)
+{
+	card_of(port);
+	if (room >= COUNTERS) {
+		names[0] = (struct rte_eth_xstat_name){"dev_start"};
+		names[1] = (struct rte_eth_xstat_name){"rx_q0_bad_req_id"};
+	}
+	return COUNTERS;
+}
+
+int rte_eth_xstats_get(uint16_t port, struct rte_eth_xstat *counters, unsigned int room)
+{
+	if (room >= COUNTERS) {
+		counters[0] = (struct rte_eth_xstat){.id = 0, .value = 1};
+		counters[1] = (struct rte_eth_xstat){.id = 1, .value = card_of(port)->bad_request_ids};
+	}
+	return COUNTERS;
 }
 
 int rte_eth_dev_is_removed(uint16_t port)

@@ -18,6 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) enum Order {
     Stall,
     Reset,
+    UnreportedReset,
     Remove,
     HoldFirmware,
     ReleaseFirmware,

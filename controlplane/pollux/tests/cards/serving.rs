@@ -113,6 +113,7 @@ fn assert_outlives(driver: &str, fault: Order, reason: &str) {
 #[test]
 fn a_reset_restarts_the_data_plane() {
     assert_outlives("bnxt", Order::Reset, "its device was reset");
+    assert_outlives("ena", Order::UnreportedReset, "its device was reset");
 }
 
 #[test]

@@ -71,6 +71,11 @@ fn the_watchdog_of_ena_notices_a_missing_keep_alive() {
 }
 
 #[test]
+fn a_reset_without_an_event_is_a_loss() {
+    on_each(&["bnxt", "ena"].map(two_queues), |bench| assert_loss(bench, Order::UnreportedReset, PortLoss::Reset));
+}
+
+#[test]
 fn a_removal_is_a_loss() {
     on_each(&["mlx5", "bnxt", "gve"].map(two_queues), |bench| assert_loss(bench, Order::Remove, PortLoss::Removed));
 }
