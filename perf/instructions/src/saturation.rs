@@ -35,6 +35,8 @@ pub struct BusyLoad {
     consumes: bool,
     /// Whether the figures are for one MB of records instead of one request.
     per_megabyte: bool,
+    /// From this load on, the clients' kernel sends frames of the MTU, and the node has to verify their checksums.
+    stops_offloads: bool,
     /// Requests that are answered before the first window, and in each window.
     warm_up: u64,
     window: u64,
@@ -42,13 +44,14 @@ pub struct BusyLoad {
 
 /// The first warm-up fills the tail cache. The consumers read batches of the first load again and again, so these come
 /// from memory.
-pub const BUSY_LOADS: [BusyLoad; 3] = [
+pub const BUSY_LOADS: [BusyLoad; 4] = [
     BusyLoad {
         name: "MB, produced",
         connections: 4,
         size: LARGE_RECORD,
         consumes: false,
         per_megabyte: true,
+        stops_offloads: false,
         warm_up: 600,
         window: 600,
     },
@@ -58,6 +61,7 @@ pub const BUSY_LOADS: [BusyLoad; 3] = [
         size: LARGE_RECORD,
         consumes: true,
         per_megabyte: true,
+        stops_offloads: false,
         warm_up: 40,
         window: 300,
     },
@@ -67,8 +71,19 @@ pub const BUSY_LOADS: [BusyLoad; 3] = [
         size: SMALL_RECORD,
         consumes: false,
         per_megabyte: false,
+        stops_offloads: false,
         warm_up: 1000,
         window: 5000,
+    },
+    BusyLoad {
+        name: "MB, no offloads",
+        connections: 4,
+        size: LARGE_RECORD,
+        consumes: false,
+        per_megabyte: true,
+        stops_offloads: true,
+        warm_up: 200,
+        window: 600,
     },
 ];
 
@@ -143,7 +158,13 @@ pub fn run(cpus: Cpus, settings: &[String]) -> Result<Vec<Vec<(Profile, f64)>>> 
     let mut counter = Counter::new(node.dataplane()?, counts.path());
     prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
     counter.switch_on()?;
-    let windows = BUSY_LOADS.iter().map(|load| load.windows(node.address(), &mut counter)).collect::<Result<_>>();
+    let run_load = |load: &BusyLoad| {
+        if load.stops_offloads {
+            node.wiring().expect("`--over` gives each node a link").clients().set_offloads(false)?;
+        }
+        load.windows(node.address(), &mut counter)
+    };
+    let windows = BUSY_LOADS.iter().map(run_load).collect::<Result<_>>();
     let windows = windows.map_err(|fault| format!("{fault}\n{}", node.log_tail()))?;
     node.stop()?;
     Ok(windows)
