@@ -3,14 +3,18 @@
 //! To append `n` bytes means to multiply the CRC of the bytes before by x^8n, modulo the polynomial, and to add the CRC
 //! of the new ones. The log combines CRCs in this way, so that it reads a record's bytes only once. Libraries read long
 //! inputs. The tests compare every way with the crate crc32c.
+//!
+//! `word_sum` is the inner loop of the checksum of TCP. It is here because it also chooses instructions at run time.
 #![deny(unsafe_code)]
 
 mod polynomial;
 mod tables;
+mod word_sum;
 #[cfg(target_arch = "x86_64")]
 mod x86;
 
 use polynomial::PERIOD;
+pub use word_sum::word_sum;
 
 /// From this length on, crc-fast is quicker with wide multiplications.
 const LONG: usize = 1024;

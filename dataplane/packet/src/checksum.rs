@@ -1,7 +1,11 @@
 //! The checksum of IPv4, ICMP and TCP (RFC 1071).
 
 use crate::address::as_v6;
+use checksum::word_sum;
 use std::net::IpAddr;
+
+/// From this length on, the wider vectors of `word_sum` repay its call.
+const LONG: usize = 128;
 
 /// The sum of bytes that come in pieces of any length.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,13 +24,20 @@ impl InternetChecksum {
             (IpAddr::V4(source), IpAddr::V4(destination)) => words(&source.octets()) + words(&destination.octets()),
             _ => words(&as_v6(source).octets()) + words(&as_v6(destination).octets()),
         };
+        InternetChecksum { sum: addresses, is_odd: false }.with_protocol_and_length(protocol, len)
+    }
+
+    /// Adds what a pseudo-header has besides its addresses.
+    #[inline]
+    pub(crate) fn with_protocol_and_length(self, protocol: u8, len: usize) -> InternetChecksum {
+        debug_assert!(!self.is_odd);
         let rest = u64::from((len as u32).swap_bytes()) + (u64::from(protocol) << 8);
-        InternetChecksum { sum: addresses + rest, is_odd: false }
+        InternetChecksum { sum: self.sum + rest, is_odd: false }
     }
 
     #[inline]
     pub fn with(self, bytes: &[u8]) -> InternetChecksum {
-        let sum = fold(words(bytes));
+        let sum = fold(if bytes.len() < LONG { words(bytes) } else { many_words(bytes) });
         let sum = if self.is_odd { sum.swap_bytes() } else { sum };
         InternetChecksum { sum: self.sum + u64::from(sum), is_odd: self.is_odd ^ (bytes.len() % 2 == 1) }
     }
@@ -47,12 +58,17 @@ impl InternetChecksum {
     }
 }
 
-/// Sums words of 32 bits. The compiler turns this loop into vector instructions.
+/// Sums words of 32 bits.
 #[inline]
 fn words(bytes: &[u8]) -> u64 {
     let (whole, rest) = bytes.as_chunks::<4>();
     let last = rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
     whole.iter().fold(last, |sum, word| sum.wrapping_add(u64::from(u32::from_le_bytes(*word))))
+}
+
+fn many_words(bytes: &[u8]) -> u64 {
+    let (pairs, rest) = bytes.as_chunks();
+    word_sum(pairs) + words(rest)
 }
 
 #[inline]
@@ -66,6 +82,15 @@ fn fold(sum: u64) -> u16 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_bytes_have_the_sum_of_their_short_pieces() {
+        let bytes: Vec<u8> = (0..3 * LONG).map(|at| (at * 151) as u8).collect();
+        for len in 0..bytes.len() {
+            let pieces = bytes[..len].chunks(7).fold(InternetChecksum::default(), InternetChecksum::with);
+            assert_eq!(InternetChecksum::default().with(&bytes[..len]).field(), pieces.field(), "{len}");
+        }
+    }
 
     #[test]
     fn the_example_of_rfc_1071_has_the_same_sum_wherever_it_is_cut() {

@@ -32,7 +32,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("codec", &["base"]),
     ("wire", &["base", "codec", "wire-codegen"]),
     ("wire-codegen", &[]),
-    ("packet", &["arena"]),
+    ("packet", &["arena", "checksum"]),
     ("tcp", &["base", "arena", "packet"]),
     ("port", &["base", "arena", "packet", "dpdk-sys", "tap-sys"]),
     ("net", &["base", "arena", "packet", "tcp", "port"]),
