@@ -207,6 +207,20 @@ mod tests {
     }
 
     #[test]
+    fn the_connection_of_a_plain_frame_is_the_one_that_decoding_finds() {
+        for envelope in envelopes() {
+            let frame = envelope.tcp(&header(), &[]).frame(&[]).to_vec();
+            assert_eq!(Flow::of_plain_frame(&frame).map(Recipient::Owner), Some(Recipient::of(&frame)));
+            assert_eq!(Flow::of_plain_frame(&envelope.icmp(&Icmp::EchoRequest(&[0; 40]))), None);
+        }
+        for (what, at, byte) in [("options", 0, 0x46), ("more fragments", 6, 0x20), ("a later fragment", 7, 1)] {
+            let mut frame = envelopes()[0].tcp(&header(), &[]).frame(&[]).to_vec();
+            frame[ETHERNET_HEADER + at] = byte;
+            assert_eq!(Flow::of_plain_frame(&frame), None, "{what}");
+        }
+    }
+
+    #[test]
     fn too_big_goes_to_the_owner_of_the_quoted_connection() {
         for envelope in envelopes() {
             let sent = envelope.tcp(&header(), &[]).frame(&[]).to_vec();

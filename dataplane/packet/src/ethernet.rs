@@ -2,12 +2,20 @@
 
 use crate::address::{ETHERTYPE_VLAN, Mac};
 use crate::arp::{Arp, ETHERTYPE_ARP};
-use crate::ip::{ETHERTYPE_IPV4, ETHERTYPE_IPV6, IpPacket};
+use crate::ip::{ETHERTYPE_IPV4, ETHERTYPE_IPV6, IpPacket, u16_at};
 
 /// Bytes of the header without a VLAN tag.
 pub const ETHERNET_HEADER: usize = 14;
 /// Bytes that a VLAN tag adds to the header.
 pub const VLAN_TAG: usize = 4;
+
+/// Returns the ethertype after any VLAN tag, and where the IP header begins if the frame has one.
+#[inline]
+pub(crate) fn ip_position(frame: &[u8]) -> Option<(u16, usize)> {
+    let is_tagged = u16_at(frame, ETHERNET_HEADER - 2)? == ETHERTYPE_VLAN;
+    let ip_at = ETHERNET_HEADER + if is_tagged { VLAN_TAG } else { 0 };
+    Some((u16_at(frame, ip_at - 2)?, ip_at))
+}
 
 #[derive(Clone, Copy, Debug)]
 pub struct EthernetFrame<'a> {

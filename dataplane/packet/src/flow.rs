@@ -1,8 +1,11 @@
 //! The addresses of a TCP connection, and where frames have them.
 
-use crate::address::{ETHERTYPE_VLAN, as_v6};
-use crate::ethernet::{ETHERNET_HEADER, VLAN_TAG};
-use crate::ip::{ETHERTYPE_IPV4, ETHERTYPE_IPV6, IPV4_HEADER, IPV6_HEADER, IpPacket, IpProtocol, array_at, u16_at};
+use crate::address::as_v6;
+use crate::ethernet::ip_position;
+use crate::ip::{
+    ETHERTYPE_IPV4, ETHERTYPE_IPV6, FRAGMENT_BITS, IPV4_HEADER, IPV4_WITHOUT_OPTIONS, IPV6_HEADER, IpPacket,
+    IpProtocol, array_at, u16_at,
+};
 use std::hash::{Hash, Hasher};
 use std::net::{IpAddr, SocketAddr};
 
@@ -48,17 +51,28 @@ impl Flow {
     /// The connection of a frame that this node sends, from its headers alone. None unless the frame has a TCP segment.
     /// The node's own segments have neither IP options nor extension headers.
     pub fn of_sent(headers: &[u8]) -> Option<Flow> {
-        let is_tagged = u16_at(headers, ETHERNET_HEADER - 2)? == ETHERTYPE_VLAN;
-        let ip_at = ETHERNET_HEADER + if is_tagged { VLAN_TAG } else { 0 };
-        let ip = headers.get(ip_at..)?;
-        let (protocol, source, destination, tcp_at): (_, IpAddr, IpAddr, _) = match u16_at(headers, ip_at - 2)? {
-            ETHERTYPE_IPV4 => (*ip.get(9)?, array_at::<4>(ip, 12)?.into(), array_at::<4>(ip, 16)?.into(), IPV4_HEADER),
-            ETHERTYPE_IPV6 => (*ip.get(6)?, array_at::<16>(ip, 8)?.into(), array_at::<16>(ip, 24)?.into(), IPV6_HEADER),
-            _ => return None,
+        Flow::of_plain_frame(headers).map(|flow| Flow { local: flow.remote, remote: flow.local })
+    }
+
+    /// The connection of a received frame, without a check of its lengths and checksums. None unless TCP directly
+    /// follows the fixed header of an IP packet that is no fragment.
+    #[inline]
+    pub fn of_plain_frame(frame: &[u8]) -> Option<Flow> {
+        let (ethertype, ip_at) = ip_position(frame)?;
+        let ip = frame.get(ip_at..)?;
+        let flow = |source: IpAddr, destination: IpAddr, tcp_at| {
+            let local = SocketAddr::new(destination, u16_at(ip, tcp_at + 2)?);
+            Some(Flow { local, remote: SocketAddr::new(source, u16_at(ip, tcp_at)?) })
         };
-        (IpProtocol(protocol) == IpProtocol::TCP).then_some(Flow {
-            local: SocketAddr::new(source, u16_at(ip, tcp_at)?),
-            remote: SocketAddr::new(destination, u16_at(ip, tcp_at + 2)?),
-        })
+        let is_tcp = |at| ip.get(at) == Some(&IpProtocol::TCP.0);
+        match ethertype {
+            ETHERTYPE_IPV4 if is_tcp(9) && ip[0] == IPV4_WITHOUT_OPTIONS && u16_at(ip, 6)? & FRAGMENT_BITS == 0 => {
+                flow(array_at::<4>(ip, 12)?.into(), array_at::<4>(ip, 16)?.into(), IPV4_HEADER)
+            }
+            ETHERTYPE_IPV6 if is_tcp(6) => {
+                flow(array_at::<16>(ip, 8)?.into(), array_at::<16>(ip, 24)?.into(), IPV6_HEADER)
+            }
+            _ => None,
+        }
     }
 }

@@ -7,8 +7,10 @@ pub(crate) const ETHERTYPE_IPV4: u16 = 0x0800;
 pub(crate) const ETHERTYPE_IPV6: u16 = 0x86dd;
 pub(crate) const IPV4_HEADER: usize = 20;
 pub(crate) const IPV6_HEADER: usize = 40;
+/// The first byte of a header: its version, and its length in words.
+pub(crate) const IPV4_WITHOUT_OPTIONS: u8 = 0x45;
 /// The flag "more fragments", and the offset of the fragment.
-const FRAGMENT_BITS: u16 = 0x3fff;
+pub(crate) const FRAGMENT_BITS: u16 = 0x3fff;
 
 /// The extension headers of IPv6.
 pub(crate) const HOP_BY_HOP_OPTIONS: u8 = 0;
@@ -55,7 +57,10 @@ impl IpPacket<'_> {
         let (header, payload) = bytes.get(..len)?.split_at_checked(header_len)?;
         let is_whole = u16_at(fixed, 6)? & FRAGMENT_BITS == 0;
         let is_valid = fixed[0] >> 4 == 4 && header_len >= IPV4_HEADER;
-        (is_whole && is_valid && InternetChecksum::default().with(header).is_valid()).then_some(IpPacket {
+        // The usual header has a constant length, so its sum needs no loop.
+        let empty = InternetChecksum::default();
+        let sum = if header_len == IPV4_HEADER { empty.with(fixed) } else { empty.with(header) };
+        (is_whole && is_valid && sum.is_valid()).then_some(IpPacket {
             source: array_at::<4>(fixed, 12)?.into(),
             destination: array_at::<4>(fixed, 16)?.into(),
             protocol: IpProtocol(fixed[9]),

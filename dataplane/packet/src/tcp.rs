@@ -98,6 +98,14 @@ impl TcpOptions {
     #[inline]
     fn decode(mut bytes: &[u8]) -> TcpOptions {
         let mut options = TcpOptions::default();
+        // Nearly all segments have only timestamps, in the layout of RFC 7323, appendix A.
+        if let [NO_OPERATION, NO_OPERATION, TIMESTAMPS, 10, words @ ..] = bytes
+            && let ([value, echo], []) = words.as_chunks()
+        {
+            options.timestamps =
+                Some(Timestamps { value: u32::from_be_bytes(*value), echo: u32::from_be_bytes(*echo) });
+            return options;
+        }
         while let [kind, rest @ ..] = bytes {
             if *kind == NO_OPERATION {
                 bytes = rest;

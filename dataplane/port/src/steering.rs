@@ -56,6 +56,7 @@ impl Steering {
             steering,
             taken: Vec::new(),
             kept: Vec::new(),
+            last_owner: None,
             has_received: false,
             passed: 0,
             ring_drops: 0,
@@ -84,6 +85,8 @@ struct Steered<Q> {
     taken: Vec<PassedFrame>,
     /// The indexes of this core's frames in the burst of `queue`.
     kept: Vec<usize>,
+    /// The connection of the last segment, and its owner. Segments of one connection often come in a row.
+    last_owner: Option<(Flow, usize)>,
     /// The last burst of `queue` had frames, so more may wait, even if none of them was for this core.
     has_received: bool,
     passed: u64,
@@ -97,9 +100,13 @@ impl<Q: Port> Steered<Q> {
 
     fn steer(&mut self, index: usize) {
         let frame = self.queue.frame(index);
-        match Recipient::of(frame.bytes) {
+        // The owner's stack checks the frame, so an ordinary segment is not decoded here.
+        match Flow::of_plain_frame(frame.bytes).map_or_else(|| Recipient::of(frame.bytes), Recipient::Owner) {
             Recipient::Owner(flow) => {
-                let owner = self.steering.owners.queue_of(&flow);
+                let owner = match &self.last_owner {
+                    Some((last, owner)) if *last == flow => *owner,
+                    _ => self.last_owner.insert((flow, self.steering.owners.queue_of(&flow))).1,
+                };
                 if owner != self.index {
                     self.passed += 1;
                     self.ring_drops += u64::from(!self.steering.pass(owner, frame));
