@@ -14,6 +14,7 @@ mod flow;
 mod icmp;
 mod ip;
 mod recipient;
+mod run;
 mod sequence;
 mod tcp;
 
@@ -27,5 +28,6 @@ pub use flow::Flow;
 pub use icmp::Icmp;
 pub use ip::{IpPacket, IpProtocol, ip_header_len};
 pub use recipient::Recipient;
+pub use run::SegmentRun;
 pub use sequence::Seq;
 pub use tcp::{SackBlocks, TCP_HEADER, TcpFlags, TcpHeader, TcpOptions, TcpSegment, Timestamps};

@@ -212,6 +212,31 @@ impl Connection {
         self.end_if_finished(now);
     }
 
+    /// Whether a segment that continues this one with the same header would pass all checks, and bring nothing new but
+    /// its payload. `on_segment` has just handled this one.
+    #[inline]
+    pub(crate) fn can_join_after(&self, arrival: Arrival<'_>) -> bool {
+        let TcpSegment { header, payload, .. } = arrival.segment;
+        let position = self.receive_position(header.seq);
+        let end = u64::try_from(position + payload.len() as i64);
+        let is_last = end.is_ok_and(|end| self.receiver.ends_with(arrival.index, end));
+        let has_set_window =
+            self.window_from == position && self.send_position(header.ack) == Some(self.sender.outstanding().start);
+        let is_recent = self.timestamp_lead(header).is_none_or(|lead| lead >= 0);
+        // During a recovery, even a repeated acknowledgment changes what may be sent.
+        is_last && has_set_window && is_recent && self.sender.recovery().is_open()
+    }
+
+    /// Takes the next segment of a run, whose payload has this place in this frame of the burst. Returns false, and
+    /// changes nothing, if it exceeds the window.
+    #[inline]
+    pub(crate) fn join(&mut self, frame: usize, bytes: Range<usize>) -> bool {
+        debug_assert!(self.phase == Phase::Open && !self.is_orphan);
+        let Some(position) = self.receiver.join(frame, bytes) else { return false };
+        self.window_from = position as i64;
+        true
+    }
+
     /// The checks before a segment may change anything. Returns the position that it acknowledges, if it passes.
     #[inline]
     fn check(&mut self, now: Monotonic, segment: &TcpSegment<'_>, position: i64) -> Option<u64> {

@@ -24,6 +24,7 @@ mod receive_buffer;
 mod receiver;
 mod report;
 mod round_trip;
+mod runs;
 mod scoreboard;
 mod secret;
 mod segment_writer;

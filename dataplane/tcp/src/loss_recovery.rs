@@ -296,6 +296,11 @@ impl LossRecovery {
         }
     }
 
+    /// No loss is being repaired.
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(self.phase, Phase::Open)
+    }
+
     /// The peer has dropped what the timer has sent into its closed window. The next timeout may be two minutes away.
     pub(crate) fn on_window_opened(&mut self) {
         if matches!(self.phase, Phase::AfterTimeout) {

@@ -89,7 +89,13 @@ impl ReceiveBuffer {
         !self.pieces.is_empty()
     }
 
+    /// The index of the frame that has the last piece.
+    pub(crate) fn last_frame(&self) -> Option<usize> {
+        self.pieces.back().map(|piece| piece.frame)
+    }
+
     /// The piece lies after all earlier ones.
+    #[inline]
     pub(crate) fn refer_to(&mut self, piece: BurstPiece) {
         self.pieces.push_back(piece);
     }

@@ -132,6 +132,28 @@ impl Receiver {
         true
     }
 
+    /// Whether the payload of this frame was taken in order up to `end`, and nothing has arrived beyond it.
+    pub(crate) fn ends_with(&self, frame: usize, end: u64) -> bool {
+        self.buffer.last_frame() == Some(frame) && self.next == end && self.ranges.is_empty() && self.fin_at.is_none()
+    }
+
+    /// As `on_payload`, for bytes that continue a frame for which `ends_with` held. Returns their position, or None and
+    /// takes nothing if they exceed the window.
+    #[inline]
+    pub(crate) fn join(&mut self, frame: usize, bytes: Range<usize>) -> Option<u64> {
+        debug_assert!(self.ranges.is_empty() && self.fin_at.is_none());
+        debug_assert!(self.ack_at.is_some(), "the first segment of the run is not acknowledged yet");
+        let position = self.next;
+        let end = position + bytes.len() as u64;
+        if end > self.window_end {
+            return None;
+        }
+        self.buffer.refer_to(BurstPiece { position, frame, bytes });
+        self.next = end;
+        self.ack_now();
+        Some(position)
+    }
+
     /// These positions begin before `next`.
     pub(crate) fn on_duplicate(&mut self, positions: Range<u64>) {
         self.received_twice = Some(positions.start..positions.end.min(self.expected())).filter(|_| self.has_sack);

@@ -107,6 +107,8 @@ pub struct StackCounts {
     pub backlog_drops: u64,
     /// Segments whose payload was dropped: the receive budget was used up, or the connection had too many holes.
     pub memory_drops: u64,
+    /// Received segments that were joined to an earlier one of their burst.
+    pub joined_segments: u64,
     /// Segments that were sent again.
     pub retransmissions: u64,
     /// Times that a retransmission timer expired.

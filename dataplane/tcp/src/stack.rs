@@ -12,14 +12,15 @@ use crate::options::StackOptions;
 use crate::receive_buffer::PageBudget;
 use crate::report::{ConnectionId, ConnectionInfo, ConnectionNews, StackCounts, StackEvent};
 use crate::round_trip::RoundTrip;
+use crate::runs::Runs;
 use crate::secret::Secret;
 use crate::segment_writer::{SegmentWriter, reset_for};
 use crate::sender::Sender;
 use arena::{Arena, BufferRef};
 use base::Monotonic;
 use packet::{
-    Burst, EthernetFrame, EthernetPayload, Flow, Icmp, IpPacket, Mac, ReceivedFrame, Seq, TCP_HEADER, TcpFlags,
-    TcpHeader, TcpSegment, Transmit, ip_header_len,
+    Burst, EthernetFrame, EthernetPayload, Flow, Icmp, IpPacket, Mac, ReceivedFrame, SegmentRun, Seq, TCP_HEADER,
+    TcpFlags, TcpHeader, TcpSegment, Transmit, ip_header_len,
 };
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -120,8 +121,14 @@ impl Stack {
     pub fn on_burst(&mut self, now: Monotonic, burst: &(impl Burst + ?Sized)) {
         assert!(self.table.in_burst().is_empty(), "the last burst has ended");
         self.now = now;
+        let mut runs = Runs::new();
         for index in 0..burst.count() {
-            self.on_frame(index, burst.frame(index));
+            let frame = burst.frame(index);
+            if runs.join(&mut self.table, index, frame) {
+                self.counts.joined_segments += 1;
+            } else {
+                self.on_frame(index, frame, &mut runs);
+            }
         }
         for index in 0..self.table.in_burst().len() {
             self.report(self.table.in_burst()[index]);
@@ -140,7 +147,7 @@ impl Stack {
         }
     }
 
-    fn on_frame(&mut self, index: usize, received: ReceivedFrame<'_>) {
+    fn on_frame<'a>(&mut self, index: usize, received: ReceivedFrame<'a>, runs: &mut Runs<'a>) {
         let Some(frame) = EthernetFrame::decode(received.bytes) else { return self.counts.invalid_frames += 1 };
         let is_for_port = frame.destination == self.options.mac;
         let is_from_other = !frame.source.is_multicast() && frame.source != self.options.mac;
@@ -155,17 +162,28 @@ impl Stack {
             }
             EthernetPayload::Other => return,
         };
-        let Some(flow) = Flow::of_received(&packet) else { return self.on_other_packet(frame.source, &packet) };
+        let Some(flow) = Flow::of_received(&packet) else { return self.on_other_packet(frame.source, &packet, runs) };
         match TcpSegment::decode(&packet).filter(|_| received.is_checked || packet.has_valid_checksum()) {
             Some(segment) if is_for_port => {
-                self.on_segment(flow, frame.source, Arrival { segment: &segment, frame: received.bytes, index });
+                let arrival = Arrival { segment: &segment, frame: received.bytes, index };
+                let Some(id) = self.table.find(&flow) else {
+                    return self.on_stranger(flow, frame.source, arrival, None);
+                };
+                runs.end(&flow);
+                self.on_segment(id, flow, frame.source, arrival);
+                if SegmentRun::may_begin_with(&segment)
+                    && let Some(Entry { tcb: Tcb::Connection(connection), .. }) = self.table.get(id)
+                    && connection.can_join_after(arrival)
+                {
+                    runs.begin(id, received.bytes, &segment);
+                }
             }
             Some(_) => {}
             None => self.counts.invalid_frames += 1,
         }
     }
 
-    fn on_other_packet(&mut self, from: Mac, packet: &IpPacket<'_>) {
+    fn on_other_packet(&mut self, from: Mac, packet: &IpPacket<'_>, runs: &mut Runs<'_>) {
         let Some(message) = Icmp::decode(packet) else { return };
         if !packet.has_valid_checksum() {
             return self.counts.invalid_frames += 1;
@@ -177,6 +195,7 @@ impl Stack {
         // IPv6 discards a report below its minimum (RFC 8201, section 4).
         let mtu = if flow.local.is_ipv4() { mtu.max(PATH_MTU_MIN_V4) } else { mtu };
         let id = self.table.find(&flow).filter(|_| flow.local.is_ipv4() || mtu >= PATH_MTU_MIN_V6);
+        runs.end(&flow);
         if let Some(Tcb::Connection(connection)) = id.and_then(|id| self.table.change(id)).map(|entry| &mut entry.tcb) {
             connection.on_too_big(self.now, seq, u64::from(mtu) - (ip_header_len(flow.local.ip()) + TCP_HEADER) as u64);
         }
@@ -186,8 +205,7 @@ impl Stack {
         self.unresolved.drain(..).for_each(|id| _ = self.table.change(id));
     }
 
-    fn on_segment(&mut self, flow: Flow, from: Mac, arrival: Arrival<'_>) {
-        let Some(id) = self.table.find(&flow) else { return self.on_stranger(flow, from, arrival, None) };
+    fn on_segment(&mut self, id: ConnectionId, flow: Flow, from: Mac, arrival: Arrival<'_>) {
         let entry = self.table.change_in_burst(id).expect("it was just found");
         if let Some(neighbor) = entry.neighbor
             && entry.seen.replace(from) != Some(from)

@@ -62,6 +62,16 @@ impl<'a> Link<'a> {
     }
 
     pub fn send(&mut self, written: &Fields) {
+        let frame = self.encode(written);
+        self.subject.inject(frame);
+    }
+
+    pub fn send_burst(&mut self, written: impl Iterator<Item = Fields>) {
+        let frames = written.map(|frame| self.encode(&frame)).collect();
+        self.subject.inject_burst(frames);
+    }
+
+    fn encode(&mut self, written: &Fields) -> Vec<u8> {
         let mut frame = self.defaults.clone();
         frame.extend(written);
         let first = frame.number("seq").unwrap_or(0) + i64::from(frame.kind().contains('S'));
@@ -80,7 +90,7 @@ impl<'a> Link<'a> {
             frame.set("seq", frame.number("seq").unwrap() + self.peer_at(port).subject_isn());
             frame.extend(&Fields::parse("from=gateway from_mac=gateway"));
         }
-        self.subject.inject(wire::encode(&frame, &payload, self.settings.has("ipv6")));
+        wire::encode(&frame, &payload, self.settings.has("ipv6"))
     }
 
     /// Adds the addresses that a frame of the subject must have, unless the script expects others.

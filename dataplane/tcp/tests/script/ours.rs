@@ -30,7 +30,7 @@ struct Ours {
     stack: Stack,
     now: Monotonic,
     is_ipv6: bool,
-    /// The last injected frame. Its burst lasts while the script reads.
+    /// The last injected frames. Their burst lasts while the script reads.
     burst: Vec<Vec<u8>>,
     sent: VecDeque<Vec<u8>>,
     sockets: Vec<Socket>,
@@ -163,8 +163,12 @@ impl Subject for Ours {
     }
 
     fn inject(&mut self, frame: Vec<u8>) {
+        self.inject_burst(vec![frame]);
+    }
+
+    fn inject_burst(&mut self, frames: Vec<Vec<u8>>) {
         self.turn();
-        self.burst = vec![frame];
+        self.burst = frames;
         self.stack.on_burst(self.now, &self.burst[..]);
     }
 
@@ -224,6 +228,7 @@ impl Subject for Ours {
         state.set("connections", counts.connections);
         state.set("unacknowledged", counts.unacknowledged_bytes);
         state.set("waiting", counts.waiting_bytes);
+        state.set("joined", counts.joined_segments);
         state.set("shared", self.memory.used_bytes());
         self.address_events.drain(..).for_each(|event| state.set(event, ""));
         state

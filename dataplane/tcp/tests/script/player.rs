@@ -61,6 +61,7 @@ impl Player<'_> {
             ">>" => return self.expect_data(rest),
             "acked" => return self.expect_ack(rest),
             "<" => self.link.send(&Fields::parse_frame(rest)),
+            "burst" => self.link.send_burst(rest.split(';').map(str::trim).map(Fields::parse_frame)),
             "quiet" => self.quiet(number(rest))?,
             "ignore" => self.ignore(rest)?,
             "mark" => self.mark = self.last,

@@ -20,6 +20,11 @@ pub trait Subject {
 
     fn inject(&mut self, frame: Vec<u8>);
 
+    /// The frames arrive together, if the subject knows bursts.
+    fn inject_burst(&mut self, frames: Vec<Vec<u8>>) {
+        frames.into_iter().for_each(|frame| self.inject(frame));
+    }
+
     /// The next frame that the subject sends. Lets the time pass until then, but not beyond the deadline.
     fn next_frame(&mut self, deadline: i64) -> Option<Vec<u8>>;
 

@@ -5,3 +5,6 @@ mod loads;
 mod pair;
 mod seeds;
 mod stream;
+
+pub use host::{Equipment, address};
+pub use seeds::pick;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const SEEDS: u64 = 150;
 
-fn pick<T: Copy>(random: &mut Random, choices: &[T]) -> T {
+pub fn pick<T: Copy>(random: &mut Random, choices: &[T]) -> T {
     choices[random.below(choices.len() as u64) as usize]
 }
 
@@ -71,7 +71,7 @@ fn some_direction(random: &mut Random, now: Monotonic, bytes_max: u64) -> Direct
 }
 
 /// Returns how often each kind of event has occurred.
-fn run_seed(seed: u64) -> [(&'static str, u64); 9] {
+fn run_seed(seed: u64) -> [(&'static str, u64); 10] {
     let random = &mut Random::from_seed(seed);
     let vlan = pick(random, &[None, None, Some(7)]);
     let (client, server) = (some_equipment(random, CLIENT, vlan), some_equipment(random, SERVER, vlan));
@@ -97,6 +97,7 @@ fn run_seed(seed: u64) -> [(&'static str, u64); 9] {
         ("duplicated", frames.duplicated),
         ("reordered", frames.reordered),
         ("found damaged", client.invalid_frames + server.invalid_frames),
+        ("joined", client.joined_segments + server.joined_segments),
         ("retransmissions", client.retransmissions + server.retransmissions),
         ("timeouts", client.timeouts + server.timeouts),
         ("dropped for memory", client.memory_drops + server.memory_drops),

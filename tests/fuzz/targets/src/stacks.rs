@@ -35,7 +35,10 @@ const READ: u8 = 6;
 const WRITE: u8 = 7;
 const END: u8 = 8;
 const TURN: u8 = 9;
-const ACTIONS: u8 = 10;
+/// Consecutive segments with one header, which the stack may join. One of them may be damaged.
+const RUN: u8 = 10;
+const ACTIONS: u8 = 11;
+const RUN_SEGMENTS: usize = 4;
 
 /// What a peer has learned from the node's segments. A step gives its numbers relative to these, so most are plausible.
 #[derive(Clone, Copy, Default)]
@@ -111,7 +114,7 @@ impl Bench {
         let (peer, action) = (self.peers[index], action % ACTIONS);
         let near = |seq: Seq, at| Seq(seq.0.wrapping_add_signed((word(at) as i16).into()));
         match (action, peer.id) {
-            (SEGMENT | SACK | DAMAGED_SEGMENT, _) => {
+            (SEGMENT | SACK | DAMAGED_SEGMENT | RUN, _) => {
                 let (flags, seq, ack) = (TcpFlags(rest[2]), near(peer.expected, 4), near(peer.sent, 6));
                 let mut options = TcpOptions { mss: Some(1000 ^ word(10)), ..TcpOptions::default() };
                 if index != 1 {
@@ -123,6 +126,9 @@ impl Bench {
                     options.sack = [(near(peer.sent, 10), near(peer.sent, 12))].into_iter().collect();
                 }
                 let header = TcpHeader { flags, seq, ack, window: 9000 ^ word(8), options, ..header(index) };
+                if action == RUN {
+                    return self.add_run(index, header, size % usize::from(MTU), &rest[10..]);
+                }
                 let frame = tcp_frame(&envelope(index), &header, &vec![argument; size % 9000]);
                 self.add_frame(frame, if action == DAMAGED_SEGMENT { &rest[10..] } else { &[] });
             }
@@ -151,6 +157,16 @@ impl Bench {
                 self.peers[index].id = None;
             }
             _ => self.turn(0),
+        }
+    }
+
+    /// `changes` apply to the third frame.
+    fn add_run(&mut self, peer: usize, mut header: TcpHeader, len: usize, changes: &[u8]) {
+        header.options = TcpOptions { timestamps: header.options.timestamps, ..TcpOptions::default() };
+        for index in 0..RUN_SEGMENTS {
+            let frame = tcp_frame(&envelope(peer), &header, &vec![index as u8; len]);
+            self.add_frame(frame, if index == 2 { changes } else { &[] });
+            header.seq = header.seq + len as u64;
         }
     }
 
@@ -236,6 +252,13 @@ pub fn tcp_stack(data: &[u8]) {
     });
 }
 
+/// How many segments the stack joins for this input of `tcp_stack`.
+pub fn joined_segments(data: &[u8]) -> u64 {
+    let mut bench = Bench::new();
+    data.as_chunks().0.iter().for_each(|step| bench.step(*step));
+    bench.stack.counts().joined_segments
+}
+
 fn call(action: u8, argument: usize, size: u16) -> [u8; STEP] {
     let mut step = [0; STEP];
     (step[0], step[1]) = (action, argument as u8);
@@ -251,7 +274,7 @@ fn segment(peer: usize, flags: TcpFlags, seq: i16, len: u16, ack: i16) -> [u8; S
     step
 }
 
-/// For each peer: data in and out of order, losses in both directions, a closed window, and each way to end.
+/// For each peer: data in and out of order, runs, losses in both directions, a closed window, and each way to end.
 pub fn tcp_stack_seeds() -> Vec<Vec<u8>> {
     let (turn, read, wait) = (call(TURN, 0, 0), call(READ, 0, 5000), call(WAIT, 4, 20_000));
     let mut seeds = Vec::new();
@@ -263,10 +286,12 @@ pub fn tcp_stack_seeds() -> Vec<Vec<u8>> {
             step
         };
         let sack = |left, right| with(data(0, 0, -7000), SACK, 12, &[left, right]);
+        let run = |seq, damage| with(data(seq, 900, 0), RUN, 12, &[damage]);
         let syn = segment(peer, if peer == 2 { TcpFlags::SYN | TcpFlags::ACK } else { TcpFlags::SYN }, 0, 0, 0);
         let (write, fin) = (call(WRITE, peer, 8000), segment(peer, TcpFlags::FIN | TcpFlags::ACK, 0, 10, 0));
         let open = [call(OTHER_FRAME, 1, 0), turn, syn, turn, data(0, 500, 0), read];
-        let middles: [&[[u8; STEP]]; 5] = [
+        let middles: [&[[u8; STEP]]; 6] = [
+            &[run(0, 0), read, write, turn, run(0, 0), run(3600, 0x0130), turn, run(900, 0), run(0, 0), read],
             &[data(3000, 900, 0), data(1000, 5000, 0), turn, data(0, 1200, 0), read, data(-100, 8000, 0), turn],
             &[write, turn, sack(-6000, -5000), sack(-4000, -1000), turn, wait, sack(-8000, -7500), write, wait],
             &[

@@ -2,7 +2,7 @@
 
 use base::Random;
 use pollux_fuzz_targets::mutate::{mutated, nudged};
-use pollux_fuzz_targets::{TARGETS, Target, depth};
+use pollux_fuzz_targets::{TARGETS, Target, depth, stacks};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
@@ -108,4 +108,10 @@ fn every_target_has_its_program() {
     }
     let programs = std::fs::read_dir(folder("../fuzz/fuzz_targets")).expect("the programs").count();
     assert_eq!(programs, TARGETS.len());
+}
+
+#[test]
+fn the_seeds_of_the_tcp_stack_reach_joined_segments() {
+    let joining = stacks::tcp_stack_seeds().iter().filter(|seed| stacks::joined_segments(seed) >= 6).count();
+    assert!(joining >= 12, "only {joining} seeds join segments");
 }
