@@ -1,26 +1,57 @@
 //! The sum of 32-bit words, from which `dataplane/packet` makes the checksum of TCP (RFC 1071).
+//!
+//! The vector instructions are written out. The executable is linked with optimisation for size, so the compiler does
+//! not choose them itself.
+#![allow(unsafe_code)]
 
 /// Returns the sum of the little-endian 32-bit words in `pairs`. It is exact for less than 16 GiB.
 #[inline]
 pub fn word_sum(pairs: &[[u8; 8]]) -> u64 {
     #[cfg(target_arch = "x86_64")]
     if std::arch::is_x86_feature_detected!("avx2") {
-        #[allow(unsafe_code)]
         // SAFETY: The processor has AVX2, which is all that the function requires.
         return unsafe { sum_with_avx2(pairs) };
     }
     sum(pairs)
 }
 
+/// Adds whole pairs, and their high words apart. So no word has to be widened first.
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "avx2")]
 fn sum_with_avx2(pairs: &[[u8; 8]]) -> u64 {
-    sum(pairs)
+    use std::arch::x86_64::{_mm256_add_epi64, _mm256_slli_epi64, _mm256_srli_epi64, _mm256_sub_epi64};
+    use std::arch::x86_64::{_mm256_extract_epi64, _mm256_loadu_si256, _mm256_setzero_si256};
+
+    let mut whole = _mm256_setzero_si256();
+    let mut high = _mm256_setzero_si256();
+    let mut add = |vector: &[[u8; 8]; 4]| {
+        // SAFETY: The reference covers the 32 bytes that are read, and this load needs no alignment.
+        let vector = unsafe { _mm256_loadu_si256(vector.as_ptr().cast()) };
+        whole = _mm256_add_epi64(whole, vector);
+        high = _mm256_add_epi64(high, _mm256_srli_epi64::<32>(vector));
+    };
+    let (vectors, last_pairs) = pairs.as_chunks();
+    let (steps, last_vectors) = vectors.as_chunks();
+    for [first, second, third, fourth] in steps {
+        add(first);
+        add(second);
+        add(third);
+        add(fourth);
+    }
+    for vector in last_vectors {
+        add(vector);
+    }
+    let low = _mm256_sub_epi64(whole, _mm256_slli_epi64::<32>(high));
+    let lanes = _mm256_add_epi64(low, high);
+    _mm256_extract_epi64::<0>(lanes) as u64
+        + _mm256_extract_epi64::<1>(lanes) as u64
+        + _mm256_extract_epi64::<2>(lanes) as u64
+        + _mm256_extract_epi64::<3>(lanes) as u64
+        + sum(last_pairs)
 }
 
-/// The compiler turns this loop into the vector instructions that the caller may use. It adds whole pairs, so no word
-/// has to be widened first.
-#[inline(always)]
+/// The same for any processor.
+#[inline]
 fn sum(pairs: &[[u8; 8]]) -> u64 {
     let mut whole = 0u64;
     let mut high = 0u64;

@@ -4,7 +4,7 @@ use crate::address::as_v6;
 use checksum::word_sum;
 use std::net::IpAddr;
 
-/// From this length on, the wider vectors of `word_sum` repay its call.
+/// From this length on, the vectors of `word_sum` repay its call.
 const LONG: usize = 128;
 
 /// The sum of bytes that come in pieces of any length.

@@ -155,10 +155,11 @@ impl<'a> SegmentRun<'a> {
         Some(payload)
     }
 
-    /// Has no branch, so that the compiler uses vector instructions.
     #[inline]
     fn has_same_headers(&self, start: &[u8; COMPARED]) -> bool {
-        (0..COMPARED).fold(0, |changed, at| changed | (start[at] ^ self.first[at]) & self.layout.mask[at]) == 0
+        let word = |bytes: &[u8; COMPARED], index: usize| u64::from_ne_bytes(bytes.as_chunks().0[index]);
+        let changes = |index| (word(start, index) ^ word(self.first, index)) & word(&self.layout.mask, index);
+        (0..COMPARED / size_of::<u64>()).fold(0, |all, index| all | changes(index)) == 0
     }
 
     /// Whether the packet ends with the frame, and the checksum of IPv4 is right.
