@@ -166,13 +166,17 @@ fn a_slow_reader_gets_everything_and_its_progress_is_reported() {
         node.streams.send(stream, BufferRef::from_vec(piece.to_vec()));
     }
     assert_eq!(node.streams.queued(stream), sent.len());
-    node.for_a_while();
-    let stuck = node.streams.queued(stream);
-    assert!(stuck > MIB, "the client reads nothing: {stuck}");
-    let before = node.turns;
-    node.for_a_while();
-    assert_eq!(node.streams.queued(stream), stuck);
-    assert!(node.turns - before < 100, "a full socket causes no turns");
+    // A late acknowledgment lets the kernel take some more.
+    let (stuck, turns) = loop {
+        let queued = node.streams.queued(stream);
+        let before = node.turns;
+        node.for_a_while();
+        if node.streams.queued(stream) == queued {
+            break (queued, node.turns - before);
+        }
+    };
+    assert!((MIB..sent.len()).contains(&stuck), "the client reads nothing: {stuck}");
+    assert!(turns < 100, "a full socket causes no turns");
     node.writable.clear();
     let mut part = vec![0; 8 * MIB];
     let mut got = Vec::new();

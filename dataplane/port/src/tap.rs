@@ -3,7 +3,7 @@
 //! Each frame costs one system call, and the kernel copies it. A virtio-net header precedes it (virtio 1.2, section
 //! 5.1.6). So neither end calculates TCP checksums, and a frame may hold a segment of 64 KiB.
 
-use crate::interface::{Port, PortCounts, PortFacts};
+use crate::interface::{Port, PortCounts, PortFacts, PortLoss};
 use base::Monotonic;
 use packet::{Burst, ETHERNET_HEADER, Offloads, OutgoingFrame, ReceivedFrame, Transmit, VLAN_TAG};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -28,6 +28,8 @@ const GSO_TCPV4: u8 = 1;
 const GSO_TCPV6: u8 = 4;
 /// Where the checksum is in a TCP header.
 const CSUM_OFFSET: u16 = 16;
+/// Linux's EBADFD, with which each queue of a deleted device answers.
+const DELETED: Errno = Errno::from_raw_os_error(77);
 
 /// Opens the queues of an existing device. An error says what to do.
 pub(crate) fn attach_queues(name: &str, queues: usize) -> Result<Vec<File>, String> {
@@ -55,12 +57,13 @@ pub(crate) struct TapQueue {
     /// Where they are in `buffer`, with their headers.
     frames: Vec<Range<usize>>,
     counts: PortCounts,
+    is_deleted: bool,
 }
 
 impl TapQueue {
     pub(crate) fn new(file: File, facts: PortFacts) -> TapQueue {
         let buffer = vec![0; BURST_BYTES + VIRTIO_HEADER + TAP_FRAME_MAX];
-        TapQueue { file, facts, buffer, frames: Vec::new(), counts: PortCounts::default() }
+        TapQueue { file, facts, buffer, frames: Vec::new(), counts: PortCounts::default(), is_deleted: false }
     }
 }
 
@@ -112,8 +115,12 @@ impl Port for TapQueue {
         let mut end = 0;
         while self.frames.len() < budget && end <= BURST_BYTES {
             let place = &mut self.buffer[end..][..VIRTIO_HEADER + TAP_FRAME_MAX];
-            // Any error means that there is no frame. `is_link_up` reports a device that was deleted.
-            let Ok(len @ VIRTIO_HEADER..) = rustix::io::read(&self.file, &mut *place) else { break };
+            let result = rustix::io::read(&self.file, &mut *place);
+            // Any error means that there is no frame.
+            let Ok(len @ VIRTIO_HEADER..) = result else {
+                self.is_deleted |= result == Err(DELETED);
+                break;
+            };
             self.frames.push(end..end + len.min(place.len()));
             end += len;
         }
@@ -139,6 +146,10 @@ impl Port for TapQueue {
     fn is_link_up(&mut self) -> bool {
         let mut files = [PollFd::new(&self.file, PollFlags::OUT)];
         poll(&mut files, Some(&Timespec::default())).is_ok() && files[0].revents() == PollFlags::OUT
+    }
+
+    fn loss(&self) -> Option<PortLoss> {
+        self.is_deleted.then_some(PortLoss::Removed)
     }
 
     fn counts(&self) -> PortCounts {

@@ -49,6 +49,21 @@ fn tap_carries_long_segments_in_both_directions() {
 }
 
 #[test]
+fn a_deleted_tap_device_is_a_loss() {
+    if is_in_namespace(false) {
+        shell("ip tuntap add kernel mode tap multi_queue");
+        let (mut ports, _) = open(&[options("tap:kernel", 1500)], 2);
+        for (command, loss) in [("ip link set kernel down", None), ("ip link delete kernel", Some(PortLoss::Removed))] {
+            shell(command);
+            for port in &mut ports {
+                burst(&mut **port, NOW);
+                assert_eq!(port.loss(), loss);
+            }
+        }
+    }
+}
+
+#[test]
 fn a_refusal_says_what_to_do() {
     if is_in_namespace(false) {
         let refusal = |device, cores| {
