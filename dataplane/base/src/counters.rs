@@ -87,6 +87,7 @@ metrics! {
     TcpRefused "tcp_refused_segments_total" "Segments from networks that may not connect to a port, or to which it has no route.",
     TcpBacklogDrops "tcp_backlog_drops_total" "Segments of handshakes that ports dropped because the backlog of a listener was full.",
     TcpMemoryDrops "tcp_memory_drops_total" "Segments whose payload ports dropped because their receive memory was full.",
+    TcpJoined "tcp_joined_segments_total" "Received segments that ports joined to an earlier one of their burst.",
     TcpUnacknowledged "tcp_unacknowledged_bytes" "Bytes that were sent through ports and are not acknowledged yet.",
     TcpLateBytesCopied "tcp_late_copied_bytes_total" "Bytes that were copied because a client on a port did not acknowledge them for 200 ms.",
     TcpWaiting "tcp_waiting_bytes" "Receive memory for payload from ports that is out of order or not read yet.",

@@ -55,8 +55,7 @@ impl OpenPorts {
                 .map_err(|reason| PortError::new(&options.device, reason))
         };
         let opened = ports.iter().map(open).collect::<Result<Vec<_>, _>>()?;
-        let cards = ports.iter().zip(&opened).filter(|(options, _)| is_card(options));
-        let cards: Vec<&DpdkDevice> = cards.filter_map(|(_, opened)| opened.dpdk()).collect();
+        let cards: Vec<&DpdkDevice> = opened.iter().filter_map(Opened::dpdk).filter(|dpdk| dpdk.is_card).collect();
         let memory = CardMemory::new(memory_plan(&cards, drive.is_some(), addresses));
         let is_used = opened.iter().filter_map(Opened::dpdk).any(can_send_in_place);
         let mut seeds: Vec<Vec<PortSeed>> = (0..cores).map(|_| Vec::new()).collect();

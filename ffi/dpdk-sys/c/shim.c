@@ -185,6 +185,11 @@ int pd_start(struct pd_device *device, const struct pd_setup *setup, struct pd_q
 {
 	*step = "set the MTU, the queues and the offloads";
 	int result = configure(device, setup);
+	/* Not earlier, because a driver may reset its card to configure it. */
+	if (result == 0) {
+		*step = "listen for a reset";
+		result = listen_for_events(device);
+	}
 	for (uint16_t index = 0; result == 0 && index < setup->queues; index++) {
 		*step = "allocate the buffers of a queue";
 		queues[index] = pd_create_queue(device, setup, index);
@@ -194,12 +199,6 @@ int pd_start(struct pd_device *device, const struct pd_setup *setup, struct pd_q
 		*step = "set up a queue";
 		result = pd_set_up_rings(queues[index], setup);
 	}
-	if (result != 0) {
-		return result;
-	}
-	/* Some drivers reset their card while it is configured. */
-	*step = "listen for a reset";
-	result = listen_for_events(device);
 	if (result != 0) {
 		return result;
 	}

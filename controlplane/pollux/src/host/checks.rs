@@ -38,7 +38,11 @@ pub fn check_host(host: &HostFiles, config: &NodeConfig, dpdk: Option<&DpdkConte
 
 /// The likely reasons why a port did not open.
 pub fn device_obstacles(host: &HostFiles, config: &NodeConfig, dpdk: Option<&DpdkContents>) -> Vec<HostFinding> {
-    HostChecks::new(host, config).of_devices(dpdk).into_iter().filter(HostFinding::is_obstacle).collect()
+    let checks = HostChecks::new(host, config);
+    // The failed start has taken some pages itself, so any other number would mislead.
+    let pages =
+        (checks.free_hugepages("sys/kernel/mm") == 0).then(|| HostFinding::new("hugepages", checks.hugepages()));
+    pages.into_iter().chain(checks.of_devices(dpdk)).filter(HostFinding::is_obstacle).collect()
 }
 
 /// Why a start must not open the devices. DPDK would open them, and they would then do harm.

@@ -79,7 +79,9 @@ impl DmaChecks<'_> {
         let obstacle = |text| (Severity::Obstacle, text);
         let bind = |address: &str| format!("run `driverctl set-override {address} {VFIO}`");
         if self.host.pci_text(address, "class").is_none() {
-            return obstacle("the host has no such device; correct the address (see `lspci -D`)".to_owned());
+            return obstacle(
+                "the host has no such device; put it back, or correct the address (see `lspci -D`)".to_owned(),
+            );
         }
         // To take a bridge, a graphics card or a USB controller from its driver could stop the host.
         if self.host.pci_kind(address) != Some(kind) {

@@ -197,6 +197,12 @@ fn each_card_passes_until_its_driver_is_missing() {
 }
 
 #[test]
+fn a_failed_start_asks_for_hugepages_only_if_none_is_free() {
+    let count = |free| on_host(&[(PAGES, free)], |host| device_obstacles(host, &config(&[]), Some(&dpdk())).len());
+    assert_eq!((count("0"), count("300")), (1, 0));
+}
+
+#[test]
 fn the_dpdk_that_spdk_bundles_serves_no_port() {
     let bundled = DpdkContents { drivers: [].into(), ..dpdk() };
     let unknown = [("CARD/vendor", "0x1924")];

@@ -57,11 +57,12 @@ fn assert_serves(card: &FakeCard, address: &str) {
     card.order(Order::ReleaseFirmware);
 }
 
-/// gve gets each frame as one copy.
+/// gve gets each frame as one copy, and mlx5 joins segments itself.
 fn assert_ends_clean(mut node: Running, driver: &str) {
     let (name, least) =
         if driver == "gve" { ("port_sent_frames_total", 500) } else { ("port_external_bytes_total", 1 << 20) };
     until(name, || (node.metric(name) >= least).then_some(()));
+    until("joined segments", || (driver == "mlx5" || node.metric("tcp_joined_segments_total") > 0).then_some(()));
     assert_eq!(node.metric("port_send_errors_total"), 0);
     assert_eq!(node.metric("port_passed_frames_total"), 0);
     assert!(node.stop().success());

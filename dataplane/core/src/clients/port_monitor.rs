@@ -108,7 +108,7 @@ impl PortMonitor {
 }
 
 /// What one port adds to the metrics of a core.
-fn metrics(status: PortStatus, counts_links: bool) -> [(Counter, u64); 23] {
+fn metrics(status: PortStatus, counts_links: bool) -> [(Counter, u64); 24] {
     let PortStatus { is_link_up, port, held_bytes, tcp, .. } = status;
     [
         (Counter::PortLinksUp, u64::from(counts_links && is_link_up)),
@@ -126,6 +126,7 @@ fn metrics(status: PortStatus, counts_links: bool) -> [(Counter, u64); 23] {
         (Counter::TcpRefused, tcp.refused_segments),
         (Counter::TcpBacklogDrops, tcp.backlog_drops),
         (Counter::TcpMemoryDrops, tcp.memory_drops),
+        (Counter::TcpJoined, tcp.joined_segments),
         (Counter::TcpRetransmissions, tcp.retransmissions),
         (Counter::TcpTimeouts, tcp.timeouts),
         (Counter::TcpSynCookies, tcp.cookies_sent),

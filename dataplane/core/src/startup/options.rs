@@ -101,7 +101,7 @@ pub enum DataplaneError {
     #[error("{0}; the next process connects to the device again")]
     DeviceLost(Box<DataplaneError>),
     /// dataplane/NETWORK.md rule 8.
-    #[error("port {name} is lost: {loss}. The next process opens the device again")]
+    #[error("port {name} is lost: {loss}")]
     PortLost { name: String, loss: port::PortLoss },
     #[error(
         "the namespace holds {partitions} partitions, but the cluster's metadata about them is missing; restore the node's \

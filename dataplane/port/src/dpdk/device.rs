@@ -101,7 +101,9 @@ impl<'a> Driver<'a> {
         let advice = match (self, error.kind()) {
             (_, ErrorKind::ResourceBusy) => "give each port a device of its own".to_owned(),
             (Driver::Pci(_), ErrorKind::OutOfMemory) => "raise vm.nr_hugepages".to_owned(),
-            (Driver::Pci(_), _) => "check `mtu`, and run `pollux doctor` with this configuration".to_owned(),
+            (Driver::Pci(_), _) => {
+                "run `pollux doctor` with this configuration; if that finds no problem, check `mtu`".to_owned()
+            }
             (Driver::AfPacket(_), _) => {
                 "the interface must exist, and the process needs CAP_NET_RAW and CAP_IPC_LOCK".to_owned()
             }
@@ -139,6 +141,8 @@ pub(crate) struct DpdkDevice {
     pub(crate) facts: PortFacts,
     pub(crate) limits: ChainLimits,
     pub(crate) family: &'static CardFamily,
+    /// The device is on PCIe, and not virtual.
+    pub(crate) is_card: bool,
     /// Bytes of the longest frame that the device receives.
     pub(crate) frame_max: usize,
 }
@@ -185,6 +189,7 @@ pub(super) fn start_devices(eal: Eal, options: &PortOptions, queues: usize) -> R
 
 fn start_device(stopped: StoppedDevice, options: &PortOptions, queues: usize) -> Result<StartedDevices, DpdkError> {
     let driver = Driver::of(&options.device);
+    let is_card = driver.interface().is_none();
     let abilities = stopped.abilities();
     let family = CardFamily::of_driver(&stopped.driver_name());
     let limits = ChainLimits {
@@ -201,7 +206,7 @@ fn start_device(stopped: StoppedDevice, options: &PortOptions, queues: usize) ->
     let setup = EthernetSetup {
         queues: queues as u16,
         // af_packet of DPDK 22.11 refuses an MTU above 1,500, and passes longer frames anyway.
-        mtu: if driver.interface().is_some() { 0 } else { options.mtu },
+        mtu: if is_card { options.mtu } else { 0 },
         buffers: driver.buffers(joining),
         buffer_bytes: limits.buffer_bytes as u16,
         receive_ring: if joining { family.joining_ring } else { RING },
@@ -214,12 +219,12 @@ fn start_device(stopped: StoppedDevice, options: &PortOptions, queues: usize) ->
     };
     let (control, queues) = stopped.start(setup, family.has_watchdog)?;
     // The kernel gives a virtual device all multicast frames.
-    if driver.interface().is_none() {
-        receive_multicast(&control, &options.addresses)?;
+    if is_card {
+        receive_multicast(&control, options)?;
     }
     let facts = PortFacts { mac: Mac(abilities.mac), mtu: options.mtu, offloads };
     let frame_max = if joining { JOINED_FRAME_MAX } else { limits.buffer_bytes };
-    let first = DpdkDevice { device: control.device(), facts, limits, family, frame_max };
+    let first = DpdkDevice { device: control.device(), facts, limits, family, is_card, frame_max };
     Ok(StartedDevices { first, controls: vec![control], queues })
 }
 

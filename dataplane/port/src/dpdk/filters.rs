@@ -1,8 +1,10 @@
 //! Chooses which multicast frames a card receives, and finds out on which queue it receives a connection.
 
+use crate::interface::PortOptions;
 use crate::owners::{Owners, mix};
 use dpdk_sys::{DeviceControl, DpdkError};
 use packet::{Mac, solicited_node};
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 
@@ -10,39 +12,54 @@ use std::net::IpAddr;
 const ALL_NODES: Mac = Mac([0x33, 0x33, 0, 0, 0, 1]);
 
 /// Lets Neighbor Discovery through the card's filter.
-pub(super) fn receive_multicast(control: &DeviceControl, addresses: &[IpAddr]) -> Result<(), DpdkError> {
-    let groups = groups_of(addresses);
+pub(super) fn receive_multicast(control: &DeviceControl, options: &PortOptions) -> Result<(), DpdkError> {
+    let groups = groups_of(&options.addresses);
     if groups.is_empty() {
         return Ok(());
     }
-    let joined = control.join_groups(&groups);
+    let joined = join_first_groups(control, &groups);
     // An untrusted virtual function confirms this request without effect. So it cannot replace the groups.
     let all = control.receive_all_multicast();
-    // A driver that has neither call does not filter.
-    let failure = |result: Result<(), DpdkError>| result.err().filter(|error| error.kind() != ErrorKind::Unsupported);
-    if joined.is_ok() {
-        return Ok(());
-    }
-    match failure(joined) {
-        Some(error) if all.is_ok() => {
-            tracing::warn!(%error, "IPv6 clients may not find this port; give it fewer addresses, or trust its virtual function");
-            Ok(())
+    let is_missing = |error: &DpdkError| error.kind() == ErrorKind::Unsupported;
+    let count = match joined {
+        Ok(count) => count,
+        // A driver that has neither call does not filter.
+        Err(error) if is_missing(&error) => {
+            return all.or_else(|error| if is_missing(&error) { Ok(()) } else { Err(error) });
         }
-        Some(error) => Err(error),
-        None => failure(all).map_or(Ok(()), Err),
+        Err(error) => all.map(|()| 0).map_err(|_| error)?,
+    };
+    if count < groups.len() {
+        tracing::warn!(
+            device = options.device,
+            joined = count,
+            needed = groups.len(),
+            "the card takes too few multicast groups; if clients do not find its last IPv6 addresses, remove some, or \
+             trust its virtual function"
+        );
+    }
+    Ok(())
+}
+
+/// Joins as many groups as the card takes, and returns their number.
+fn join_first_groups(control: &DeviceControl, groups: &[Mac]) -> Result<usize, DpdkError> {
+    let mut count = groups.len();
+    loop {
+        match control.join_groups(&groups[..count]) {
+            Err(error) if count > 1 && error.kind() != ErrorKind::Unsupported => count -= 1,
+            result => return result.map(|()| count),
+        }
     }
 }
 
-/// Each group appears once, because a card may refuse to join one twice.
+/// In the order of the addresses. Each group appears once, because a card may refuse to join one twice.
 fn groups_of(addresses: &[IpAddr]) -> Vec<Mac> {
     let of_address = |address: &IpAddr| match address {
         IpAddr::V6(address) => Some([ALL_NODES, Mac::of_group(solicited_node(*address))]),
         IpAddr::V4(_) => None,
     };
-    let mut groups: Vec<Mac> = addresses.iter().filter_map(of_address).flatten().collect();
-    groups.sort_by_key(|group| group.0);
-    groups.dedup();
-    groups
+    let mut seen = BTreeSet::new();
+    addresses.iter().filter_map(of_address).flatten().filter(|group| seen.insert(group.0)).collect()
 }
 
 /// The card's own choice of a queue. A card that does not tell its key or its table gets ours. None if it does not

@@ -4,6 +4,7 @@ pub(crate) mod cards;
 pub(crate) mod device;
 mod filters;
 pub(crate) mod health;
+mod probe;
 pub(crate) mod queue;
 mod stall_guard;
 pub(crate) mod watcher;

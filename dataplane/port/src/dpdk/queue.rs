@@ -2,6 +2,7 @@
 
 use crate::dpdk::device::{ChainLimits, DpdkDevice};
 use crate::dpdk::health::PortHealth;
+use crate::dpdk::probe::{FILLERS, Probe};
 use crate::dpdk::stall_guard::StallGuard;
 use crate::interface::{Port, PortCounts, PortFacts, PortLoss};
 use base::Monotonic;
@@ -20,11 +21,6 @@ const CLEANING_INTERVAL: Duration = Duration::from_millis(1);
 const CLEANING_BYTES: u64 = 512 << 10;
 /// A queue that still holds pieces after this many such requests since its last frame sends fillers.
 const CLEANINGS_BEFORE_FILLERS: u32 = 10;
-/// If a card hides its resets, its first queue sends fillers after each such time without a received frame. The ring
-/// of a dead card then fills up, and the stall guard ends the run.
-const PROBE_INTERVAL: Duration = Duration::from_millis(100);
-/// Fillers in one burst. virtio frees frames when more than four are finished.
-const FILLERS: usize = 8;
 /// The ethertype of Ethernet's loopback test. Routers send such frames to themselves to keep a link alive.
 const ETHERTYPE_LOOPBACK: u16 = 0x9000;
 /// Bytes of the shortest Ethernet frame without its CRC.
@@ -48,9 +44,8 @@ pub(crate) struct DpdkQueue {
     /// `send` has found no room since the last flush.
     was_full: bool,
     guard: StallGuard,
-    /// When the queue looks next whether it has received anything. None if it never probes.
-    probe_at: Option<Monotonic>,
-    received_at_probe: u64,
+    /// Only a card has one.
+    probe: Option<Probe>,
     /// When the driver is asked next for the pieces that it holds, and how often it was asked since the last frame.
     clean_at: Monotonic,
     cleanings: u32,
@@ -61,9 +56,9 @@ pub(crate) struct DpdkQueue {
 
 impl DpdkQueue {
     pub(crate) fn new(queue: EthernetQueue, shared: SharedDevice, is_first: bool) -> DpdkQueue {
+        let family = shared.device.family;
         DpdkQueue {
-            probe_at: (is_first && shared.device.family.hides_reset).then_some(Monotonic::ZERO + PROBE_INTERVAL),
-            received_at_probe: 0,
+            probe: shared.device.is_card.then(|| Probe::new(family.transmit_ring, is_first && family.hides_reset)),
             queue,
             shared,
             is_first,
@@ -90,15 +85,6 @@ impl DpdkQueue {
         } else if self.guard.has_stalled(now, self.queue.taken()) {
             self.shared.health.report(PortLoss::Stalled);
         }
-    }
-
-    #[cold]
-    fn probe(&mut self, now: Monotonic) {
-        if self.counts.received == self.received_at_probe && !self.has_staged && self.shared.health.is_link_up() {
-            self.send_fillers();
-        }
-        self.received_at_probe = self.counts.received;
-        self.probe_at = Some(now + PROBE_INTERVAL);
     }
 
     /// Many drivers free finished frames only while they send further ones. A filler is a frame from this port to this
@@ -190,8 +176,9 @@ impl Port for DpdkQueue {
         if self.has_staged || self.was_full {
             self.transmit(now);
         }
-        if self.probe_at.is_some_and(|at| now >= at) {
-            self.probe(now);
+        let probes = self.probe.as_mut().is_some_and(|probe| probe.is_due(now, self.counts.sent));
+        if probes && !self.has_staged && self.shared.health.is_link_up() {
+            self.send_fillers();
         }
         if self.queue.held_bytes() > 0 && now >= self.clean_at {
             self.clean();

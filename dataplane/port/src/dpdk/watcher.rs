@@ -3,7 +3,7 @@
 //! A question about the link or the statistics can wait for the card's firmware. So no data core asks.
 
 use crate::dpdk::cards::CardFamily;
-use crate::dpdk::device::{DpdkDevice, Driver, StartedDevices, start_devices};
+use crate::dpdk::device::{DpdkDevice, StartedDevices, start_devices};
 use crate::dpdk::filters::card_owners;
 use crate::dpdk::health::PortHealth;
 use crate::interface::{PortLoss, PortOptions};
@@ -46,7 +46,7 @@ pub(crate) fn start_watched(eal: Eal, options: PortOptions, queues: usize) -> Re
 fn start(eal: Eal, options: &PortOptions, count: usize) -> Result<(WatchedPort, Watcher), String> {
     let StartedDevices { first: device, controls, queues } = start_devices(eal, options, count)?;
     let owners = card_owners(&controls[0], count);
-    if owners.is_none() && count > 1 && Driver::of(&options.device).interface().is_none() {
+    if owners.is_none() && count > 1 && device.is_card {
         let device = options.device.as_str();
         tracing::warn!(
             device,

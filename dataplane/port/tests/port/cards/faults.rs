@@ -112,3 +112,15 @@ fn an_idle_port_notices_a_silent_reset() {
         assert_eq!(loss_after(&mut bench, 30_000..60_000), Some(PortLoss::Stalled));
     });
 }
+
+#[test]
+fn a_single_frame_is_enough_to_find_a_stall() {
+    on_each(&["bnxt", "mlx5", "iavf", "ena"].map(two_queues), |mut bench| {
+        bench.card.order(Order::Stall);
+        let (kernel, ours) = ADDRESSES[0];
+        let port = &mut bench.ports[1];
+        let headers = envelope((port.facts().mac, ours), (KERNEL_MAC, kernel)).tcp(&TcpHeader::default(), &[]);
+        assert!(port.send(&headers.frame(&[])));
+        assert_eq!(loss_after(&mut bench, 0..18_500), Some(PortLoss::Stalled));
+    });
+}

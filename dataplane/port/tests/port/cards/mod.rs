@@ -26,6 +26,8 @@ struct Setup {
     mtu: u16,
     queues: usize,
     has_ipv6: bool,
+    /// IPv6 addresses that follow the usual one.
+    more_addresses: u16,
     has_drive: bool,
     joins: bool,
     dma: DmaAddresses,
@@ -34,7 +36,7 @@ struct Setup {
 impl Setup {
     fn of(driver: &'static str) -> Setup {
         let dma = DmaAddresses::Virtual;
-        Setup { driver, mtu: 1500, queues: 1, has_ipv6: false, has_drive: false, joins: false, dma }
+        Setup { driver, mtu: 1500, queues: 1, has_ipv6: false, more_addresses: 0, has_drive: false, joins: false, dma }
     }
 
     fn jumbo(driver: &'static str) -> Setup {
@@ -57,6 +59,8 @@ impl Bench {
         let card = FakeCard::plug_in(Path::new(&std::env::var_os(BUS).unwrap()), setup.driver, "kernel");
         let mut options = options(&card.address, setup.mtu);
         options.addresses.truncate(if setup.has_ipv6 { ADDRESSES.len() } else { 1 });
+        let another = |number| std::net::IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 1, number]);
+        options.addresses.extend((0..setup.more_addresses).map(another));
         options.large_receive_offload = setup.joins;
         let open = OpenPorts::open(&[options], setup.queues, setup.has_drive.then_some(DRIVE), setup.dma).unwrap();
         let size = ArenaSize { bytes: 8 << 20, oversized_max: 1 };

@@ -33,7 +33,10 @@ fn each_card_steers_segments_to_their_owners() {
 
 #[test]
 fn the_groups_of_neighbor_discovery_arrive() {
-    on_each(&DRIVERS.map(|driver| Setup { has_ipv6: true, ..Setup::of(driver) }), |mut bench| {
+    let mut setups = DRIVERS.map(|driver| Setup { has_ipv6: true, ..Setup::of(driver) }).to_vec();
+    // The filter of the card has no room for the last of these.
+    setups.push(Setup { has_ipv6: true, more_addresses: 30, ..Setup::of("iavf") });
+    on_each(&setups, |mut bench| {
         let (kernel, ours) = ADDRESSES[1];
         let port = &mut *bench.ports[0];
         let all_nodes = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
