@@ -120,7 +120,7 @@ impl TransportId {
         self.addresses
     }
 
-    /// Changes only a controller on PCIe, because no other one does DMA.
+    /// Sets the kind of DMA addresses. A controller over TCP does no DMA, so its id stays the same.
     pub fn with_addresses(self, addresses: DmaAddresses) -> TransportId {
         if self.pci_address().is_some() { TransportId { addresses, ..self } } else { self }
     }

@@ -187,7 +187,8 @@ mod tests {
 
     #[test]
     fn a_region_is_known_to_the_drive_and_the_cards_while_it_lives() {
-        let (drive, cards) = (CardMemory::new(MemoryPlan::default()), CardMemory::new(MemoryPlan::default()));
+        let drive = CardMemory::new(MemoryPlan::default());
+        let cards = CardMemory::new(MemoryPlan::default());
         let size = ArenaSize { bytes: 1 << 20, oversized_max: 1 << 20 };
         let arena = Arena::for_device(base::CoreId(0), size, Some(cards.dma(Some(drive.dma(None))))).unwrap();
         let buffer = arena.copy(&[1; 4096]).unwrap();

@@ -92,7 +92,7 @@ fn a_node_serves_checked_records_on_each_card() {
     }
 }
 
-/// The next data plane finds a healthy card.
+/// A fault of a fake card ends with its process, so the restarted data plane can serve the records again.
 fn assert_outlives(driver: &str, fault: Order, reason: &str) {
     let Some(host) = Host::enter_with_dpdk() else { return };
     let card = host.plug_in(driver, "10.0.0.1/24", 1500);

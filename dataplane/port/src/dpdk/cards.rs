@@ -201,7 +201,8 @@ const FAMILIES: &[CardFamily] = &[
         driver: "gve",
         vendor: 0x1ae0,
         devices: &[0x0042],
-        // `gve_tx_burst_qpl` does not copy a payload that lies in one buffer after the headers, and sends old bytes.
+        // A chain may have its whole payload in its second buffer. `gve_tx_burst_qpl` then skips the copy, and the
+        // card sends stale bytes. So this driver gets no chains.
         buffers_max: 1,
         needs_mtu_call: true,
         hides_reset: true,

@@ -67,7 +67,7 @@ impl<'a> Driver<'a> {
     /// Buffers of one queue pair: enough for both rings, a burst in each direction, and the cache of the thread.
     fn buffers(self, is_joining: bool) -> u16 {
         match self {
-            // bnxt then fills a second receive ring that is four times as long.
+            // With large receive offload, bnxt fills a second receive ring that is four times as long.
             Driver::Pci(_) if is_joining => 10_239,
             Driver::Pci(_) => 4095,
             // Its rings hold no buffers.

@@ -12,7 +12,7 @@ use dpdk_sys::{DeviceControl, Eal, IdleQueue};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
-/// The pause between two looks at a port.
+/// How often the thread asks the driver about the port.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// A card that hides its resets counts as reset after this many wrong answers in a row.
 const WRONG_ANSWERS_MAX: u32 = 10;
