@@ -9,6 +9,7 @@
 mod assignments;
 pub mod frame;
 mod isr;
+mod security;
 mod to_control_plane;
 mod to_dataplane;
 mod transactions;
@@ -17,6 +18,7 @@ mod view;
 pub use assignments::*;
 pub use frame::{Framer, LinkFrameError};
 pub use isr::*;
+pub use security::{ScramCredential, SecurityChange, ViewAcl, ViewToken};
 pub use to_control_plane::*;
 pub use to_dataplane::*;
 pub use transactions::*;

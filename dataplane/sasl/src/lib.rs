@@ -1,0 +1,2 @@
+//! SASL: both sides of a login.
+#![forbid(unsafe_code)]

@@ -1,0 +1,2 @@
+//! TLS: key stores, and the sessions of connections.
+#![forbid(unsafe_code)]
