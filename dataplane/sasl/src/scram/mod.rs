@@ -1,0 +1,3 @@
+//! SCRAM (RFC 5802) as Kafka speaks it.
+
+pub(crate) mod keys;
