@@ -103,7 +103,7 @@ impl Network {
 
     pub fn carry_out(&mut self, work: NetworkWork) {
         match work {
-            NetworkWork::Connect { socket, host, port } => self.start(socket, |task| task.dial(host, port)),
+            NetworkWork::Connect { socket, host, port, .. } => self.start(socket, |task| task.dial(host, port)),
             NetworkWork::Send { socket, frame } => {
                 // If the task has ended, its `Closed` is on the way.
                 let _result = self.connections.get(&socket).map(|connection| connection.frames.send(frame));

@@ -60,13 +60,13 @@ pub fn format_cluster_member(options: &DaemonOptions, voters: &[InitialVoter]) -
     }
     let node = NodeId(options.config.node.id);
     let now = Clock::start().now();
-    let steps = node::format_member_steps(&options.cluster_id, node, options.directory_id, voters, now);
+    let steps = node::format_member_steps(&options.cluster_id, node, options.directory_id, voters, &[], now);
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
 }
 
 fn format_files(files: &mut MetadataDirectory, options: &DaemonOptions) -> Result<(), DaemonError> {
     let node = NodeId(options.config.node.id);
-    let steps = node::format_steps(&options.cluster_id, node, options.directory_id, Clock::start().now());
+    let steps = node::format_steps(&options.cluster_id, node, options.directory_id, &[], Clock::start().now());
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
 }
 

@@ -21,9 +21,10 @@ use crate::status::ControlPlaneStatus;
 use crate::surroundings::SharedParts;
 use base::{Monotonic, NodeId, Now, Random, Uuid};
 use coordinators::Coordinators;
-use image::{ImageOrigin, Publication};
+use image::{Credentials, ImageOrigin, Publication};
 use link::{ControlPlaneHello, DataplaneHello, ForwardedRequest, PROTOCOL_VERSION, ToControlPlane, ToDataplane};
 use quorum::{DirectoryReader, LoadReport};
+use settings::BrokerSettings;
 
 pub struct ControlPlane {
     node: NodeId,
@@ -87,6 +88,16 @@ impl ControlPlane {
 
     pub fn cluster_id(&self) -> &str {
         self.shared.metadata.cluster_id()
+    }
+
+    /// The settings in force, with those that are stored in the cluster.
+    pub fn settings(&self) -> &BrokerSettings {
+        self.shared.settings.current()
+    }
+
+    /// With these, peers may log in to a controller listener.
+    pub fn credentials(&self) -> Credentials {
+        Credentials::of(self.shared.metadata.image())
     }
 
     /// Why a data plane that has applied the metadata up to this offset would be refused. A node with other

@@ -4,6 +4,7 @@
 //! A question leaves at once if a connection is free. Questions that had to wait share a request. Each question gets
 //! exactly one answer, and the coordinators decide whether to repeat it.
 
+use crate::network::events::PeerKind;
 use crate::network::peer_client::{PeerClient, PeerRequest};
 use crate::network::sockets::{PeerAddress, Sockets};
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, RepeatedEvents};
@@ -38,6 +39,8 @@ struct BrokerCall {
 }
 
 impl PeerRequest for BrokerCall {
+    const PEER: PeerKind = PeerKind::Broker;
+
     fn api(&self) -> ApiKey {
         self.request.api()
     }

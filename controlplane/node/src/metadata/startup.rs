@@ -8,10 +8,12 @@ use base::{NodeId, Now, Random, Uuid};
 use bytes::Bytes;
 use controller::{Controller, ControllerOptions};
 use image::{FeatureRange, MetadataRecord, MetadataVersion};
+use link::ScramCredential;
 use quorum::{
     DirectoryReader, KRaftVersionRange, LoadReport, Quorum, QuorumFormatOptions, QuorumLoadError, ReplicaKey, Step,
     Voter, VoterEndpoint, VoterSet,
 };
+use sasl::ScramMechanism;
 use wire::MetadataRecordKind;
 
 /// Why the control plane cannot start from a directory.
@@ -44,10 +46,24 @@ pub struct InitialVoter {
     pub port: u16,
 }
 
+/// A SCRAM user that a new cluster starts with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InitialUser {
+    pub name: String,
+    pub mechanism: ScramMechanism,
+    pub credential: ScramCredential,
+}
+
 /// The steps that format an empty directory for a cluster of one node. `directory_id` is the id of that directory.
-pub fn format_steps(cluster_id: &str, node_id: NodeId, directory_id: Uuid, now: Now) -> Vec<Step> {
+pub fn format_steps(
+    cluster_id: &str,
+    node_id: NodeId,
+    directory_id: Uuid,
+    users: &[InitialUser],
+    now: Now,
+) -> Vec<Step> {
     let voters = VoterSet::new([sole_voter(ReplicaKey { id: node_id, directory: Some(directory_id) })]);
-    format_with(cluster_id, node_id, directory_id, voters, now)
+    format_with(cluster_id, node_id, directory_id, voters, users, now)
 }
 
 /// The steps that format an empty directory for one of several nodes. Without `voters`, the node takes them from
@@ -57,6 +73,7 @@ pub fn format_member_steps(
     node_id: NodeId,
     directory_id: Uuid,
     voters: &[InitialVoter],
+    users: &[InitialUser],
     now: Now,
 ) -> Vec<Step> {
     let voter = |voter: &InitialVoter| Voter {
@@ -68,16 +85,24 @@ pub fn format_member_steps(
         }],
         versions: KRaftVersionRange::OURS,
     };
-    format_with(cluster_id, node_id, directory_id, VoterSet::new(voters.iter().map(voter)), now)
+    format_with(cluster_id, node_id, directory_id, VoterSet::new(voters.iter().map(voter)), users, now)
 }
 
-fn format_with(cluster_id: &str, node_id: NodeId, directory_id: Uuid, voters: VoterSet, now: Now) -> Vec<Step> {
+fn format_with(
+    cluster_id: &str,
+    node_id: NodeId,
+    directory_id: Uuid,
+    voters: VoterSet,
+    users: &[InitialUser],
+    now: Now,
+) -> Vec<Step> {
+    let users = users.iter().map(|user| image::scram_record(&user.name, user.mechanism.code(), &user.credential));
     let options = QuorumFormatOptions {
         cluster_id: cluster_id.to_owned(),
         node_id,
         directory_id,
         voters,
-        bootstrap: own_bootstrap().iter().map(MetadataRecord::encode).collect(),
+        bootstrap: own_bootstrap().into_iter().chain(users).map(|record| record.encode()).collect(),
     };
     quorum::format_directory(&options, now)
 }

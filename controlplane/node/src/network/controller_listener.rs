@@ -8,7 +8,7 @@ use crate::network::envelope::is_forwarded;
 use crate::network::events::SocketId;
 use crate::network::frames::{FrameHead, decode_request};
 use crate::surroundings::Surroundings;
-use base::RepeatedEvents;
+use base::{Principal, RepeatedEvents};
 use bytes::Bytes;
 use controller::ReadContext;
 use quorum::{IncomingRequestId, QuorumEvent, protocol};
@@ -19,6 +19,7 @@ use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 struct Connection {
     listener: String,
     peer_host: String,
+    principal: Option<Principal>,
     /// Of the request that waits for its response.
     open: Option<FrameHead>,
 }
@@ -47,7 +48,13 @@ pub(crate) struct ControllerListener {
 
 impl ControllerListener {
     pub fn on_accepted(&mut self, connection: u64, listener: String, peer_host: String) {
-        self.connections.insert(connection, Connection { listener, peer_host, open: None });
+        self.connections.insert(connection, Connection { listener, peer_host, principal: None, open: None });
+    }
+
+    pub fn on_authenticated(&mut self, connection: u64, principal: Principal) {
+        if let Some(connection) = self.connections.get_mut(&connection) {
+            connection.principal = Some(principal);
+        }
     }
 
     pub fn on_closed(&mut self, connection: u64) {

@@ -1,6 +1,7 @@
 //! The control plane's TCP connections, as events and as work for the caller. Both have whole Kafka frames, without the
 //! four bytes of their size.
 
+use base::Principal;
 use bytes::Bytes;
 
 /// Names a connection. No number is used twice in one run of the control plane.
@@ -12,10 +13,22 @@ pub enum SocketId {
     Dialed(u64),
 }
 
+/// The kind of listener that this node connects to. It decides on TLS and SASL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerKind {
+    /// The first of `controller.listener.names`.
+    Controller,
+    /// The inter-broker listener.
+    Broker,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NetworkEvent {
     /// `listener` is the name of the controller listener, and `peer_host` the peer's IP address.
     Accepted { socket: SocketId, listener: String, peer_host: String },
+    /// The peer of an accepted socket has finished TLS and SASL, or has logged in again. Before this event, a listener
+    /// with either of them answers only ApiVersions.
+    Authenticated { socket: SocketId, principal: Principal },
     /// On an accepted socket, the caller passes a request only after the response to the one before.
     Frame { socket: SocketId, frame: Bytes },
     /// The connection has ended, or could not be opened.
@@ -29,6 +42,7 @@ pub enum NetworkWork {
         socket: SocketId,
         host: String,
         port: u16,
+        peer: PeerKind,
     },
     Send {
         socket: SocketId,

@@ -46,6 +46,10 @@ impl Network {
                 let SocketId::Accepted(id) = socket else { unreachable!("a dialed socket is not accepted") };
                 self.listener.on_accepted(id, listener, peer_host);
             }
+            NetworkEvent::Authenticated { socket, principal } => {
+                let SocketId::Accepted(id) = socket else { unreachable!("only accepted peers authenticate") };
+                self.listener.on_authenticated(id, principal);
+            }
             NetworkEvent::Frame { socket: SocketId::Accepted(id), frame } => self.listener.on_frame(id, &frame, node),
             NetworkEvent::Closed { socket: SocketId::Accepted(id), .. } => self.listener.on_closed(id),
             NetworkEvent::Frame { socket, frame } => node.sockets.on_arrival(socket, Ok(frame)),

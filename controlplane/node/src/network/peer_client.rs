@@ -3,7 +3,7 @@
 //! A connection carries one request at a time, because a Kafka server answers in order: a request that waits would hold
 //! up those after it. Each request gets exactly one result, and is never repeated here.
 
-use crate::network::events::SocketId;
+use crate::network::events::{PeerKind, SocketId};
 use crate::network::frames::FrameHead;
 use crate::network::sockets::{PeerAddress, Sockets};
 use base::Monotonic;
@@ -25,6 +25,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 const NEGOTIATION: FrameHead = FrameHead { api: ApiKey::ApiVersions, version: 3, correlation_id: 0 };
 
 pub(crate) trait PeerRequest {
+    const PEER: PeerKind = PeerKind::Controller;
     /// An API by which the right kind of listener is known.
     const LISTENER_SERVES: Option<ApiKey> = None;
 
@@ -151,7 +152,7 @@ impl<T: PeerRequest> Peer<T> {
             let at = self.connections.iter().position(|one| one.request.is_none()).unwrap_or(self.connections.len());
             let Some((request, deadline)) = self.waiting.pop_front_if(|_| at < CONNECTIONS_MAX) else { return };
             if at == self.connections.len() {
-                let socket = turn.sockets.connect(turn.address);
+                let socket = turn.sockets.connect(turn.address, T::PEER);
                 self.connections.push(Connection {
                     socket,
                     versions: None,

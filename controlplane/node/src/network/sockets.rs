@@ -1,7 +1,7 @@
 //! The sockets that the components share. It collects their work for the caller, and keeps what has arrived until the
 //! component that has opened the socket takes it.
 
-use crate::network::events::{NetworkWork, SocketId};
+use crate::network::events::{NetworkWork, PeerKind, SocketId};
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -38,11 +38,11 @@ pub(crate) struct Sockets {
 }
 
 impl Sockets {
-    pub fn connect(&mut self, to: &PeerAddress) -> SocketId {
+    pub fn connect(&mut self, to: &PeerAddress, peer: PeerKind) -> SocketId {
         self.dialed += 1;
         let socket = SocketId::Dialed(self.dialed);
         self.arrivals.insert(socket, VecDeque::new());
-        self.work.push(NetworkWork::Connect { socket, host: to.host.to_string(), port: to.port });
+        self.work.push(NetworkWork::Connect { socket, host: to.host.to_string(), port: to.port, peer });
         socket
     }
 

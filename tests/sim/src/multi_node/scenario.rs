@@ -215,7 +215,7 @@ impl ClusterScenario {
         };
         let stores_voters = !self.has_static_voters && self.voters.contains(&node);
         let voters: Vec<InitialVoter> = self.voters.iter().filter(|_| stores_voters).map(voter).collect();
-        node::format_member_steps(CLUSTER, node, directory_of(node), &voters, now)
+        node::format_member_steps(CLUSTER, node, directory_of(node), &voters, &[], now)
     }
 }
 

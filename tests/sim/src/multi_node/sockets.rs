@@ -106,7 +106,7 @@ impl ControlSockets {
 
     pub fn transmit(&mut self, work: NetworkWork, fabric: &mut Fabric) {
         match work {
-            NetworkWork::Connect { socket, host, port } => {
+            NetworkWork::Connect { socket, host, port, .. } => {
                 let end = fabric.connect(self.host, Host::node_at(&host), port);
                 self.sockets.insert(end, ControlSocket { id: socket, inbound: BytesMut::new() });
             }

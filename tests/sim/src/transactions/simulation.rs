@@ -95,7 +95,7 @@ impl Simulation {
         let open = OpenOptions { cores: CORES_MAX, store: scenario.store.clone(), boot: Uuid(1), accept_loss: false };
         let node = NodeOptions { broker: scenario.settings.clone(), ..NodeOptions::new(open) };
         let data_plane = DataProcess::new(scenario.disk.clone(), node, network.clone(), seed(), &mut now);
-        let metadata = MetadataDisk::formatted(&node::format_steps(CLUSTER, NODE, METADATA_DIRECTORY, now));
+        let metadata = MetadataDisk::formatted(&node::format_steps(CLUSTER, NODE, METADATA_DIRECTORY, &[], now));
         Simulation {
             data_plane,
             control_plane: ControlProcess::new(options, metadata, network.clone(), seed(), now),
