@@ -1,17 +1,23 @@
 //! The settings of one broker. They come from three layers: its file, the dynamic defaults of the cluster, and its own
 //! dynamic settings. Later layers win.
 
+use crate::broker_values::BrokerValues;
 use crate::catalog::{Catalog, DefaultValue, Setting, listener_suffix};
 use crate::consistency::{connections_per_ip, ensure_consistent};
-#[cfg(test)]
-use crate::kind::ConfigType;
 use crate::kind::{Mutability, Scope};
 use crate::node::cluster::ClusterSettings;
+use crate::security::authorizer::AuthorizerSettings;
+use crate::security::dynamic::resolved;
+use crate::security::names::is_secret_setting;
+use crate::security::properties::SecurityProperties;
+use crate::security::protocol::SecurityProtocol;
+use crate::security::providers::ConfigProviders;
 use crate::topic_defaults::{inheriting_settings, topic_defaults};
 use crate::value::{IgnoredSetting, InvalidSetting, SettingTexts, Value};
 use crate::values_by_name::ValuesByName;
 use base::NodeId;
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// An immutable snapshot. Clones share it.
@@ -22,11 +28,19 @@ pub struct BrokerSettings {
     invalid_topic_defaults: Arc<[&'static str]>,
 }
 
+/// What the node's own configuration gives. It does not change while the node runs.
+#[derive(Default)]
+struct Static {
+    texts: SettingTexts,
+    providers: ConfigProviders,
+    jaas_file: Option<PathBuf>,
+}
+
 struct Inner {
-    file: SettingTexts,
+    file: Arc<Static>,
     cluster: SettingTexts,
     own: SettingTexts,
-    /// All layers merged.
+    /// All layers merged, with the values of their placeholders.
     merged: SettingTexts,
     /// By position in the catalog.
     values: Vec<Value>,
@@ -37,10 +51,11 @@ struct Inner {
 
 impl fmt::Debug for BrokerSettings {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let passwords =
-            |name: &str| Catalog::get().find_broker_dynamic(name).is_none_or(|setting| setting.kind.is_sensitive());
-        let shown =
-            self.inner.merged.iter().map(|(name, value)| (name, if passwords(name) { "[hidden]" } else { value }));
+        let shown = self
+            .inner
+            .merged
+            .iter()
+            .map(|(name, value)| (name, if is_secret_setting(name) { "[hidden]" } else { value }));
         out.debug_map().entries(shown).finish()
     }
 }
@@ -49,12 +64,20 @@ impl BrokerSettings {
     /// Reads the settings of a broker's file. As in Kafka, each value is parsed and checked, and then the rules between
     /// values.
     pub fn from_file(file: &SettingTexts) -> Result<BrokerSettings, InvalidSetting> {
-        let mut file = file.clone();
-        populate_node_id(&mut file);
+        let mut texts = file.clone();
+        populate_node_id(&mut texts);
+        let file = Arc::new(Static { texts, ..Static::default() });
         BrokerSettings::build(file, SettingTexts::new(), SettingTexts::new(), Capped::No)
     }
 
+    /// The same file, with the places from which the node takes secrets.
+    pub(crate) fn with_secrets(&self, providers: ConfigProviders, jaas_file: Option<PathBuf>) -> BrokerSettings {
+        let file = Arc::new(Static { texts: self.file().clone(), providers, jaas_file });
+        BrokerSettings::build(file, SettingTexts::new(), SettingTexts::new(), Capped::No).expect("the file was checked")
+    }
+
     /// The same file with other dynamic settings. Invalid or contradictory ones are left out, and returned.
+    /// Reads the files that placeholders in dynamic passwords name.
     pub fn with_dynamic(&self, cluster: &SettingTexts, own: &SettingTexts) -> (BrokerSettings, Vec<IgnoredSetting>) {
         let mut ignored = Vec::new();
         let cluster = obeyed(cluster, Layer::Cluster, &mut ignored);
@@ -115,14 +138,14 @@ impl BrokerSettings {
     }
 
     fn build(
-        file: SettingTexts,
+        file: Arc<Static>,
         cluster: SettingTexts,
         own: SettingTexts,
         capped: Capped,
     ) -> Result<BrokerSettings, InvalidSetting> {
-        let mut merged = file.clone();
-        overlay(&mut merged, &cluster);
-        overlay(&mut merged, &own);
+        let mut merged = file.texts.clone();
+        overlay(&mut merged, &resolved(&cluster, &file.providers)?);
+        overlay(&mut merged, &resolved(&own, &file.providers)?);
         if capped == Capped::Yes {
             clamp_assignment_intervals(&mut merged);
         }
@@ -169,6 +192,26 @@ impl BrokerSettings {
         ClusterSettings::read(NodeId(self.typed().node_id), self.by_name())
     }
 
+    /// Only the file counts. A node does not start if a listener that it uses has no protocol there.
+    pub fn security_protocol(&self, listener: &str) -> SecurityProtocol {
+        SecurityProtocol::of_listener(self.file(), listener).unwrap_or_default()
+    }
+
+    /// The settings for TLS and SASL on a listener, also for this node's connections to that listener of other nodes.
+    pub fn security_properties(&self, listener: &str) -> SecurityProperties {
+        let jaas_file = self.inner.file.jaas_file.clone();
+        SecurityProperties::of_listener(listener, self.security_protocol(listener), self.merged(), jaas_file)
+    }
+
+    /// None if every client may do everything. Only the file counts.
+    pub fn authorizer(&self) -> Option<AuthorizerSettings> {
+        AuthorizerSettings::read(self.file())
+    }
+
+    pub fn providers(&self) -> &ConfigProviders {
+        &self.inner.file.providers
+    }
+
     /// A number that is set for one listener only, under its prefix. None if it is not set.
     pub fn listener_integer(&self, listener: &str, name: &str) -> Option<i64> {
         let text = self.inner.merged.get(&format!("listener.name.{}.{name}", listener.to_lowercase()))?;
@@ -192,7 +235,7 @@ impl BrokerSettings {
     }
 
     pub fn file(&self) -> &SettingTexts {
-        &self.inner.file
+        &self.inner.file.texts
     }
 
     /// The dynamic defaults of the cluster, without invalid ones.
@@ -339,130 +382,6 @@ fn obeyed(stored: &SettingTexts, layer: Layer, ignored: &mut Vec<IgnoredSetting>
     result
 }
 
-/// The types of the fields of `BrokerValues`.
-trait FromValue: Sized {
-    #[cfg(test)]
-    const KIND: ConfigType;
-    fn from_value(value: &Value) -> Option<Self>;
-}
-
-impl FromValue for i32 {
-    #[cfg(test)]
-    const KIND: ConfigType = ConfigType::Int;
-    fn from_value(value: &Value) -> Option<i32> {
-        value.as_integer().and_then(|value| i32::try_from(value).ok())
-    }
-}
-
-impl FromValue for i64 {
-    #[cfg(test)]
-    const KIND: ConfigType = ConfigType::Long;
-    fn from_value(value: &Value) -> Option<i64> {
-        value.as_integer()
-    }
-}
-
-impl FromValue for bool {
-    #[cfg(test)]
-    const KIND: ConfigType = ConfigType::Boolean;
-    fn from_value(value: &Value) -> Option<bool> {
-        value.as_boolean()
-    }
-}
-
-macro_rules! broker_values {
-    ($($field:ident: $type:ty = $name:literal,)*) => {
-        /// The effective values of a broker as plain data. Units are those of the names.
-        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        pub struct BrokerValues {
-            $(#[doc = $name] pub $field: $type,)*
-        }
-
-        impl BrokerValues {
-            fn from_values<'a>(find: &dyn Fn(&str) -> &'a Value) -> BrokerValues {
-                BrokerValues {
-                    $($field: <$type>::from_value(find($name)).expect("the table gives this setting its type and a default"),)*
-                }
-            }
-
-            #[cfg(test)]
-            const FIELDS: &'static [(&'static str, ConfigType)] = &[$(($name, <$type as FromValue>::KIND)),*];
-        }
-    };
-}
-
-broker_values! {
-    node_id: i32 = "node.id",
-    auto_create_topics_enable: bool = "auto.create.topics.enable",
-    broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms",
-    broker_session_timeout_ms: i32 = "broker.session.timeout.ms",
-    connections_max_idle_ms: i64 = "connections.max.idle.ms",
-    controlled_shutdown_enable: bool = "controlled.shutdown.enable",
-    controller_quorum_election_backoff_max_ms: i32 = "controller.quorum.election.backoff.max.ms",
-    controller_quorum_election_timeout_ms: i32 = "controller.quorum.election.timeout.ms",
-    controller_quorum_fetch_timeout_ms: i32 = "controller.quorum.fetch.timeout.ms",
-    controller_quorum_request_timeout_ms: i32 = "controller.quorum.request.timeout.ms",
-    controller_quorum_retry_backoff_ms: i32 = "controller.quorum.retry.backoff.ms",
-    default_replication_factor: i32 = "default.replication.factor",
-    delete_topic_enable: bool = "delete.topic.enable",
-    fetch_max_bytes: i32 = "fetch.max.bytes",
-    group_initial_rebalance_delay_ms: i32 = "group.initial.rebalance.delay.ms",
-    group_max_session_timeout_ms: i32 = "group.max.session.timeout.ms",
-    group_max_size: i32 = "group.max.size",
-    group_min_session_timeout_ms: i32 = "group.min.session.timeout.ms",
-    log_initial_task_delay_ms: i64 = "log.initial.task.delay.ms",
-    log_retention_check_interval_ms: i64 = "log.retention.check.interval.ms",
-    max_connection_creation_rate: i32 = "max.connection.creation.rate",
-    max_connections: i32 = "max.connections",
-    max_connections_per_ip: i32 = "max.connections.per.ip",
-    max_incremental_fetch_session_cache_slots: i32 = "max.incremental.fetch.session.cache.slots",
-    max_request_partition_size_limit: i32 = "max.request.partition.size.limit",
-    message_max_bytes: i32 = "message.max.bytes",
-    metadata_log_max_record_bytes_between_snapshots: i64 = "metadata.log.max.record.bytes.between.snapshots",
-    metadata_log_max_snapshot_interval_ms: i64 = "metadata.log.max.snapshot.interval.ms",
-    metadata_log_segment_bytes: i32 = "metadata.log.segment.bytes",
-    metadata_log_segment_ms: i64 = "metadata.log.segment.ms",
-    metadata_max_idle_interval_ms: i32 = "metadata.max.idle.interval.ms",
-    metadata_max_retention_bytes: i64 = "metadata.max.retention.bytes",
-    metadata_max_retention_ms: i64 = "metadata.max.retention.ms",
-    min_insync_replicas: i32 = "min.insync.replicas",
-    num_partitions: i32 = "num.partitions",
-    offset_metadata_max_bytes: i32 = "offset.metadata.max.bytes",
-    offsets_commit_timeout_ms: i32 = "offsets.commit.timeout.ms",
-    offsets_retention_check_interval_ms: i64 = "offsets.retention.check.interval.ms",
-    offsets_retention_minutes: i32 = "offsets.retention.minutes",
-    offsets_topic_compression_codec: i32 = "offsets.topic.compression.codec",
-    offsets_topic_num_partitions: i32 = "offsets.topic.num.partitions",
-    offsets_topic_replication_factor: i32 = "offsets.topic.replication.factor",
-    offsets_topic_segment_bytes: i32 = "offsets.topic.segment.bytes",
-    producer_id_expiration_check_interval_ms: i32 = "producer.id.expiration.check.interval.ms",
-    producer_id_expiration_ms: i32 = "producer.id.expiration.ms",
-    replica_fetch_backoff_ms: i32 = "replica.fetch.backoff.ms",
-    replica_fetch_max_bytes: i32 = "replica.fetch.max.bytes",
-    replica_fetch_min_bytes: i32 = "replica.fetch.min.bytes",
-    replica_fetch_response_max_bytes: i32 = "replica.fetch.response.max.bytes",
-    replica_fetch_wait_max_ms: i32 = "replica.fetch.wait.max.ms",
-    replica_high_watermark_checkpoint_interval_ms: i64 = "replica.high.watermark.checkpoint.interval.ms",
-    replica_lag_time_max_ms: i64 = "replica.lag.time.max.ms",
-    replica_socket_receive_buffer_bytes: i32 = "replica.socket.receive.buffer.bytes",
-    replica_socket_timeout_ms: i32 = "replica.socket.timeout.ms",
-    request_timeout_ms: i32 = "request.timeout.ms",
-    share_state_topic_min_isr: i32 = "share.coordinator.state.topic.min.isr",
-    share_state_topic_num_partitions: i32 = "share.coordinator.state.topic.num.partitions",
-    share_state_topic_replication_factor: i32 = "share.coordinator.state.topic.replication.factor",
-    share_state_topic_segment_bytes: i32 = "share.coordinator.state.topic.segment.bytes",
-    socket_listen_backlog_size: i32 = "socket.listen.backlog.size",
-    socket_receive_buffer_bytes: i32 = "socket.receive.buffer.bytes",
-    socket_request_max_bytes: i32 = "socket.request.max.bytes",
-    socket_send_buffer_bytes: i32 = "socket.send.buffer.bytes",
-    transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms",
-    transaction_partition_verification_enable: bool = "transaction.partition.verification.enable",
-    transaction_state_log_min_isr: i32 = "transaction.state.log.min.isr",
-    transaction_state_log_num_partitions: i32 = "transaction.state.log.num.partitions",
-    transaction_state_log_replication_factor: i32 = "transaction.state.log.replication.factor",
-    transaction_state_log_segment_bytes: i32 = "transaction.state.log.segment.bytes",
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -476,17 +395,6 @@ mod tests {
             texts(&[("node.id", "1"), ("process.roles", "broker,controller"), ("controller.listener.names", "C")]);
         file.extend(texts(more));
         file
-    }
-
-    #[test]
-    fn typed_fields_name_settings_of_their_type() {
-        for (name, kind) in BrokerValues::FIELDS {
-            let setting = Catalog::get().find(Scope::Broker, name).unwrap_or_else(|| panic!("{name} is no setting"));
-            // Fields of type i32 also hold settings of type SHORT.
-            let same = setting.kind == *kind || (setting.kind == ConfigType::Short && *kind == ConfigType::Int);
-            assert!(same, "{name} is {}", setting.kind.name());
-            assert!(setting.default != DefaultValue::Value(Value::Null), "{name} may be null");
-        }
     }
 
     #[test]

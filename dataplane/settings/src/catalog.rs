@@ -87,6 +87,8 @@ pub struct Catalog {
     broker: Vec<Setting>,
     /// Quotas of replication. They are dynamic settings of a broker, and cannot be in its file.
     broker_quotas: Vec<Setting>,
+    /// Settings of a broker's file that its authorizer and its providers read. DescribeConfigs takes them as unknown.
+    plugins: Vec<Setting>,
     topic: Vec<Setting>,
     group: Vec<Setting>,
     client_metrics: Vec<Setting>,
@@ -109,6 +111,18 @@ impl Catalog {
 
     pub fn broker_quotas(&self) -> &[Setting] {
         &self.broker_quotas
+    }
+
+    pub fn plugins(&self) -> &[Setting] {
+        &self.plugins
+    }
+
+    /// The table has `NAME` in place of the name of a provider.
+    pub(crate) fn find_plugin(&self, name: &str) -> Option<&Setting> {
+        self.plugins.iter().find(|setting| match setting.name.split_once("NAME") {
+            Some((prefix, suffix)) => name.strip_prefix(prefix).is_some_and(|rest| rest.ends_with(suffix)),
+            None => setting.name == name,
+        })
     }
 
     pub fn find(&self, scope: Scope, name: &str) -> Option<&Setting> {
@@ -148,6 +162,7 @@ impl Catalog {
         Catalog {
             broker: plain(broker),
             broker_quotas,
+            plugins: plain(decode(Scope::Broker, include_str!("../table/plugins.txt"))),
             topic: plain(decode(Scope::Topic, include_str!("../table/topic.txt"))),
             group: plain(decode(Scope::Group, include_str!("../table/group.txt"))),
             client_metrics: plain(decode(Scope::ClientMetrics, include_str!("../table/client_metrics.txt"))),

@@ -2,10 +2,13 @@
 
 use crate::broker::BrokerSettings;
 use crate::input::command_line::read_override;
-use crate::input::environment::{cluster_id, listeners_for, read_variables, warn_of_unused};
+use crate::input::environment::{
+    cluster_id, jaas_file_of_java, listeners_for, read_secret_files, read_variables, warn_of_unused,
+};
 use crate::input::file::read_file;
 use crate::input::findings::{ConfigError, Findings, Place};
-use crate::input::item::{Item, kafka_item, overlay};
+use crate::input::item::{Item, kafka_item, overlay, written_texts};
+use crate::input::placeholders::resolved;
 use crate::node::cluster_rules::{Member, ignore_peers, listen_as_voter};
 use crate::node::data_directory::{HostPaths, PathContents, data_directory, report_only};
 use crate::node::kafka_settings::{
@@ -13,11 +16,14 @@ use crate::node::kafka_settings::{
 };
 use crate::node::listener_list::Listener;
 use crate::node::listeners::{ListenerPorts, listeners};
+use crate::node::moved_listener::keep_secured_listeners;
 use crate::node::options::{DataOptions, NetworkOptions, NodeOptions, OwnSettings};
 use crate::node::ports::{PortSettings, read_ports};
+use crate::node::security_rules::{check_authorizer, check_listeners};
+use crate::security::providers::ConfigProviders;
 use base::{NodeId, Uuid};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The configuration of a node without a file.
 /// The file is a link to that in `hw-configs`. A packaged crate gets a copy.
@@ -31,7 +37,7 @@ pub struct ConfigFile<'a> {
 }
 
 /// Where a configuration comes from. Variables override the file, and the command line overrides both.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct ConfigSources<'a> {
     /// None for the built-in configuration.
     pub file: Option<ConfigFile<'a>>,
@@ -44,8 +50,15 @@ pub struct ConfigSources<'a> {
     pub host: HostPaths<'a>,
 }
 
+/// All sources together, with the values of their placeholders.
+struct Combined {
+    items: Vec<Item>,
+    providers: ConfigProviders,
+    secret_files: Vec<PathBuf>,
+}
+
 impl ConfigSources<'_> {
-    fn items(&self, findings: &mut Findings) -> Vec<Item> {
+    fn file_and_variables(&self, findings: &mut Findings) -> Vec<Item> {
         let mut items = Vec::new();
         let file = self.file.unwrap_or(ConfigFile { name: "laptop.toml", text: LAPTOP });
         overlay(&mut items, read_file(file.name, file.text, findings), findings);
@@ -56,12 +69,29 @@ impl ConfigSources<'_> {
                 variables.extend(kafka_item(&variables, "advertised.listeners").and_then(listeners_for));
             }
             overlay(&mut items, variables, findings);
+            overlay(&mut items, read_secret_files(&self.variables, findings), findings);
         } else {
             warn_of_unused(&self.variables, findings);
         }
+        items
+    }
+
+    fn combined(&self, findings: &mut Findings) -> Combined {
+        let mut items = self.file_and_variables(findings);
+        let earlier_listeners = kafka_item(&items, "listeners").cloned();
         let overrides = self.overrides.iter().filter_map(|text| findings.keep(read_override(text))).collect();
         overlay(&mut items, overrides, findings);
-        items
+        let providers = ConfigProviders::new(&written_texts(&items), &self.variables).map_err(|reason| {
+            item_named_in(&reason, items.iter()).map_or(&Place::Whole, |item| &item.place).says(reason)
+        });
+        let providers = findings.keep(providers).unwrap_or_default();
+        let secret_files = secret_files(&items, &providers);
+        let replaced = earlier_listeners.filter(|_| kafka_item(&items, "listeners").is_none());
+        let mut items: Vec<Item> = items.into_iter().filter_map(|item| resolved(item, &providers, findings)).collect();
+        if let Some(replaced) = replaced.and_then(|item| resolved(item, &providers, findings)) {
+            keep_secured_listeners(&mut items, &replaced);
+        }
+        Combined { items, providers, secret_files }
     }
 
     /// Whether the user has set this setting of Pollux. The built-in file does not count.
@@ -84,6 +114,8 @@ pub struct NodeConfig {
     pub advertised: Vec<Listener>,
     /// Kafka's settings of this node, without dynamic ones.
     pub broker: BrokerSettings,
+    /// The files from which the configuration has taken passwords.
+    pub secret_files: Vec<PathBuf>,
     /// What the user should know about this configuration. Each is one line for the log.
     pub warnings: Vec<String>,
 }
@@ -103,11 +135,14 @@ impl NodeConfig {
     /// Reads and checks a configuration. The error lists everything that is wrong with it.
     pub fn from_sources(sources: &ConfigSources<'_>) -> Result<NodeConfig, ConfigError> {
         let mut findings = Findings::default();
-        let items = sources.items(&mut findings);
+        let Combined { items, providers, secret_files } = sources.combined(&mut findings);
         let cluster_id = sources.uses_variables.then(|| cluster_id(&sources.variables, &mut findings)).flatten();
         let config = NodeConfig::from_items(&items, cluster_id, &sources.host, &mut findings);
         let warnings = findings.finish()?;
         let mut config = NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") };
+        config.secret_files = secret_files;
+        let jaas_file = config.node.jaas_file.clone().or_else(|| jaas_file_of_java(&sources.variables));
+        config.broker = config.broker.with_secrets(providers, jaas_file);
         config.network.caches_grow = !["tail_cache", "read_cache"].iter().any(|key| sources.is_given(&items, key));
         Ok(config)
     }
@@ -121,7 +156,7 @@ impl NodeConfig {
     ) -> Option<NodeConfig> {
         let own = OwnSettings::new(items);
         let mut kafka = kafka_texts(items, findings);
-        let node = own.node(&kafka, cluster_id, findings);
+        let node = own.node(&kafka, cluster_id, host, findings);
         let directory = data_directory(items, &kafka, host, findings);
         if let Some(directory) = &directory {
             report_only(directory, &mut kafka);
@@ -137,6 +172,7 @@ impl NodeConfig {
         add_defaults(&mut kafka, node.as_ref().map_or(0, |node| node.id), listen.as_deref().unwrap_or(":0"));
         let broker = broker_settings(items, kafka, findings)?;
         let broker = fitted_to_cluster(items, &broker, lone_directory.as_deref(), findings)?;
+        check_authorizer(items, &broker, findings);
         let cluster = broker.cluster();
         if cluster.is_broker && !cluster.has_peers {
             warn_of_missing_nodes(items, &broker, findings);
@@ -151,13 +187,36 @@ impl NodeConfig {
             findings.refuse(listener_place(items, reason).says(reason));
         }
         let (listeners, advertised) = found.ok()?;
+        check_listeners(items, &broker, &listeners, findings);
         if cluster.has_peers && node.is_some() {
             Member { items, broker: &broker, cluster: &cluster, open: &listeners, advertised: &advertised }
                 .check(findings);
         }
-        let warnings = Vec::new();
-        Some(NodeConfig { node: node?, data: data?, network: network?, ports, listeners, advertised, broker, warnings })
+        Some(NodeConfig {
+            node: node?,
+            data: data?,
+            network: network?,
+            ports,
+            listeners,
+            advertised,
+            broker,
+            secret_files: Vec::new(),
+            warnings: Vec::new(),
+        })
     }
+}
+
+fn secret_files(items: &[Item], providers: &ConfigProviders) -> Vec<PathBuf> {
+    let files = |item: &Item| {
+        let text = item.kafka_text().unwrap_or_default();
+        // A login module without options has no secret.
+        let is_bare_module = item.key.identity().ends_with("sasl.jaas.config") && !text.contains('=');
+        match &item.place {
+            Place::Line { file, .. } if !is_bare_module && !providers.has_provider_for(&text) => vec![file.into()],
+            _ => providers.files_for(&text),
+        }
+    };
+    items.iter().filter(|item| item.key.is_secret()).flat_map(files).collect()
 }
 
 /// Adds the defaults that depend on whether the node has peers. `lone_directory` is the data directory, if that was
@@ -305,7 +364,6 @@ mod tests {
         let told = reason(text, &[]);
         for error in [
             "2: listeners has port 1 twice",
-            "2: listener SSL needs SSL",
             "no protocol for the listener X",
             "3: advertised.listeners cannot use",
             "3: advertised.listeners has Y",

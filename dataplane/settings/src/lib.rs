@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 mod broker;
+mod broker_values;
 mod catalog;
 mod check;
 mod cleaner;
@@ -26,6 +27,7 @@ mod markdown;
 mod node;
 mod pollux_settings;
 mod requests;
+mod security;
 mod status;
 mod topic;
 mod topic_defaults;
@@ -33,20 +35,23 @@ mod value;
 mod values_by_name;
 
 pub use base::{Durability, TimestampType};
-pub use broker::{BrokerSettings, BrokerValues};
+pub use broker::BrokerSettings;
+pub use broker_values::BrokerValues;
 pub use catalog::{Catalog, DefaultValue, Setting, Synonym};
 pub use check::Check;
 pub use cleaner::CleanerSettings;
 pub use config::{ConfigFile, ConfigSources, NodeConfig};
+pub use input::command_line::override_has_secret;
+pub use input::environment::process_variables;
 pub use input::findings::ConfigError;
 pub use input::java_properties::{JavaProperty, MalformedEscape, java_properties};
 pub use input::text::read_settings_file;
 pub use kind::{ConfigSource, ConfigType, Importance, Mutability, Scope};
 pub use markdown::{pollux_settings_markdown, settings_markdown};
-pub use node::cluster::{ClusterSettings, ControllerListener, HostAndPort};
+pub use node::cluster::{ClusterSettings, ControllerListener, HostAndPort, is_loopback};
 pub use node::data_directory::{DEFAULT_DATA_DIRECTORY, HostPaths, PathContents};
 pub use node::listener_list::{Listener, ListenerOnPort};
-pub use node::options::{Cores, DataOptions, IoEngine, NetworkOptions, NodeOptions, SyncMethod};
+pub use node::options::{AuditLog, Cores, DataOptions, IoEngine, NetworkOptions, NodeOptions, SyncMethod};
 pub use node::port_device::PortDeviceName;
 pub use node::ports::PortSettings;
 pub use requests::alter::{
@@ -59,6 +64,11 @@ pub use requests::describe::{
 };
 pub use requests::resource::{validate_client_metrics, validate_group_overrides};
 pub use requests::validate::validate_topic_overrides;
+pub use security::authorizer::AuthorizerSettings;
+pub use security::names::{is_secret_setting, is_security_setting};
+pub use security::properties::SecurityProperties;
+pub use security::protocol::SecurityProtocol;
+pub use security::providers::ConfigProviders;
 pub use status::SettingStatus;
 pub use topic::{CleanupPolicy, CompressionType, RetentionLimit, ThrottledReplicas, TopicSettings};
 pub use topic::{invalid_topic_overrides, topic_override};

@@ -8,7 +8,9 @@ use std::fmt::Write;
 
 /// A line with counts, and a table of all settings of a scope.
 pub fn settings_markdown(scope: Scope) -> String {
-    let settings = Catalog::get().settings(scope);
+    let plugins = Catalog::get().plugins().iter().filter(|setting| setting.scope == scope);
+    let mut settings: Vec<_> = Catalog::get().settings(scope).iter().chain(plugins).collect();
+    settings.sort_by_key(|setting| setting.name);
     let count = |word: &str| settings.iter().filter(|setting| setting.status.word() == word).count();
     let counts = ["honoured", "accepted without effect", "refused"].map(|word| format!("{} {word}", count(word)));
     let mut text = format!("{} {} settings: {}.\n\n", settings.len(), scope.name(), counts.join(", "));
@@ -75,7 +77,7 @@ mod tests {
 
     #[test]
     fn every_setting_has_its_row_of_seven_cells() {
-        for (scope, count) in [(Scope::Broker, 379), (Scope::Topic, 38)] {
+        for (scope, count) in [(Scope::Broker, 384), (Scope::Topic, 38)] {
             let text = settings_markdown(scope);
             let rows: Vec<&str> = text.lines().filter(|line| line.starts_with("| `")).collect();
             assert_eq!(rows.len(), count);

@@ -75,8 +75,12 @@ mod tests {
         for line in LINES.iter() {
             let scope = Scope::ALL.into_iter().find(|scope| scope.name() == line.scope).unwrap();
             let quotas = if scope == Scope::Broker { catalog.broker_quotas() } else { &[] };
-            let mut names =
-                catalog.settings(scope).iter().chain(quotas).filter(|setting| fits(line.pattern, setting.name));
+            let mut names = catalog
+                .settings(scope)
+                .iter()
+                .chain(quotas)
+                .chain(catalog.plugins())
+                .filter(|setting| fits(line.pattern, setting.name));
             assert!(names.any(|setting| setting.status == line.status), "{} {} is idle", line.scope, line.pattern);
         }
     }

@@ -88,7 +88,7 @@ fn mistakes_of_a_member_are_refused() {
         ("listeners=PLAINTEXT://a:1,CONTROLLER://a:0", "with a fixed port"),
         ("listeners=PLAINTEXT://a:1,CONTROLLER://a:2 process.roles=controller", "only a broker opens"),
         ("listeners=PLAINTEXT://a:1,CONTROLLER://a:2 process.roles=broker id=4", "only a controller opens"),
-        ("process.roles=broker id=4 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL", "needs SSL"),
+        ("process.roles=broker id=4 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:TLS", "TLS is no"),
         ("inter.broker.listener.name=CONTROLLER", "one of: PLAINTEXT"),
         ("inter.broker.listener.name=PLAINTEXT security.inter.broker.protocol=PLAINTEXT", "only one of"),
         ("port.p.device=tap:p port.p.addresses=['10.0.0.1/24'] listener_ports=PLAINTEXT:p listen=:1", "the kernel"),

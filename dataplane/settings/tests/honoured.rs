@@ -63,7 +63,7 @@ fn exists(test: &str) -> bool {
 fn every_honoured_setting_names_tests_that_exist() {
     let catalog = Catalog::get();
     let settings = Scope::ALL.into_iter().flat_map(|scope| catalog.settings(scope)).chain(catalog.broker_quotas());
-    let named: BTreeSet<&str> = settings.flat_map(|setting| setting.status.tests()).collect();
+    let named: BTreeSet<&str> = settings.chain(catalog.plugins()).flat_map(|setting| setting.status.tests()).collect();
     assert!(named.len() > 40, "so many are honoured: {}", named.len());
     let missing: Vec<&&str> = named.iter().filter(|test| !exists(test)).collect();
     assert!(missing.is_empty(), "no such tests: {missing:#?}");

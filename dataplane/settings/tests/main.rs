@@ -5,4 +5,5 @@ mod compare;
 mod data_directory;
 mod golden;
 mod honoured;
+mod security;
 mod sources;

@@ -54,11 +54,11 @@ fn unknown_properties_give_warnings() {
 }
 
 #[test]
-fn secure_listeners_and_authorizers_are_refused_from_every_source() {
-    let reason = refusal("s.properties", "listeners=SASL_SSL://:1\nauthorizer.class.name=a.B\n");
-    assert!(reason.contains("s.properties:1: listener SASL_SSL needs SASL_SSL"), "{reason}");
+fn unknown_protocols_and_authorizers_are_refused_from_every_source() {
+    let reason = refusal("s.properties", "listeners=TLS://:1\nauthorizer.class.name=a.B\n");
+    assert!(reason.contains("s.properties:1: listener.security.protocol.map has no protocol"), "{reason}");
     assert!(reason.contains("s.properties:2: authorizer.class.name is refused"), "{reason}");
-    for variable in ["KAFKA_ADVERTISED_LISTENERS=SSL://a:1", "KAFKA_AUTHORIZER_CLASS_NAME=a.B"] {
+    for variable in ["KAFKA_ADVERTISED_LISTENERS=TLS://a:1", "KAFKA_AUTHORIZER_CLASS_NAME=a.B"] {
         let reason = NodeConfig::from_sources(&environment(&[variable])).unwrap_err().reason;
         assert!(reason.starts_with(variable.split('=').next().unwrap()), "{reason}");
     }
@@ -205,7 +205,7 @@ fn all_errors_are_reported_at_once_with_their_lines() {
         reason.lines().skip(1).map(|line| line.split(':').nth(1).unwrap().parse().expect(&reason)).collect()
     };
     let toml = "[node]\ncores = 0\nidd = 1\n[data]\nsize = \"10G\"\nio = \"open\nsync = \"x\"\n[kafka]\nnum.partitions = 0\n\
-                log.roll.hours = 0\nlog.cleaner.threads = 0\nlisteners = \"SSL://:1\"\n";
+                log.roll.hours = 0\nlog.cleaner.threads = 0\nlisteners = \"TLS://:1\"\n";
     assert_eq!(lines("f.toml", toml), [2, 3, 5, 6, 7, 9, 10, 11, 12]);
     let properties = "node.id=x\nbroker.rack=\\u\nnum.partitions=1\nlog.retention.ms=0\nqueued.max.request.bytes=1\n";
     assert_eq!(lines("s.properties", properties), [1, 2, 4, 5]);

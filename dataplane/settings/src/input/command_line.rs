@@ -8,17 +8,34 @@ use crate::pollux_settings::PORT_SETTINGS;
 
 /// Reads `KEY=VALUE`. The value is TOML, or a text without quotes.
 pub(crate) fn read_override(text: &str) -> Result<Item, Finding> {
-    let place = Place::Override { text: text.to_owned() };
+    let shown = if override_has_secret(text) { format!("{}=[hidden]", leading_name(text)) } else { text.to_owned() };
+    let place = Place::Override { text: shown };
     let (name, value) = text.split_once('=').ok_or_else(|| place.says("write KEY=VALUE"))?;
     let name = name.trim();
     let key = Key::named(name).ok_or_else(|| {
         place.says(match name.strip_prefix("port.").and_then(|rest| rest.split_once('.')) {
             Some((_, key)) => unknown(key, PORT_SETTINGS.iter().map(|own| own.key).filter(|key| *key != "name")),
-            None => unknown(name, all_names()),
+            None => unknown(leading_name(name), all_names()),
         })
     })?;
-    let value = Written::parse(value.trim()).map_err(|reason| place.says(reason))?;
+    let value = match Written::parse(value.trim()) {
+        Ok(text @ Written::Text(_)) => text,
+        // A password may look like a number or a list.
+        _ if key.is_secret() => Written::Text(value.to_owned()),
+        other => other.map_err(|reason| place.says(reason))?,
+    };
     Ok(Item { key, value, place })
+}
+
+/// Whether `KEY=VALUE` sets a password, or may be a mistyped attempt to do so.
+pub fn override_has_secret(text: &str) -> bool {
+    const WORDS: [&str; 7] = ["pass", "secret", "key", "jaas", "token", "ssl", "sasl"];
+    let name = leading_name(text);
+    Key::named(name).map_or_else(|| WORDS.iter().any(|word| name.to_lowercase().contains(word)), |key| key.is_secret())
+}
+
+fn leading_name(text: &str) -> &str {
+    text.trim_start().split(|c: char| c == '=' || c == ':' || c.is_whitespace()).next().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -4,8 +4,11 @@ use crate::input::findings::{Findings, Place};
 use crate::input::item::Item;
 use crate::input::keys::{Key, advice, kafka_names};
 use crate::input::written::Written;
+use crate::security::providers::read_secret_file;
 use base::Uuid;
 use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "KAFKA_";
 const CLUSTER_ID: &str = "CLUSTER_ID";
@@ -13,6 +16,50 @@ const CLUSTER_ID: &str = "CLUSTER_ID";
 /// Variables for Kafka's scripts, its JVM and its logging, without the prefix.
 const FOR_JAVA: [&str; 3] = ["VERSION", "HOME", "DEBUG"];
 const FOR_JAVA_PREFIXES: [&str; 3] = ["JMX_", "LOG4J_", "TOOLS_LOG4J_"];
+
+/// Where the image expects stores, and files with their passwords.
+const SECRETS: &str = "/etc/kafka/secrets";
+/// Variables that name a file in `SECRETS`. A location gets the file's path, and a password gets its content.
+const SECRET_FILES: [(&str, &str); 5] = [
+    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
+    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
+    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
+    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
+];
+
+/// The environment of this process.
+pub fn process_variables() -> BTreeMap<String, String> {
+    let lossy = |text: OsString| text.to_string_lossy().into_owned();
+    std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect()
+}
+
+/// The JAAS file that Kafka's scripts would give their JVM.
+pub(crate) fn jaas_file_of_java(variables: &BTreeMap<String, String>) -> Option<PathBuf> {
+    let mut options = variables.get("KAFKA_OPTS")?.split_whitespace().rev();
+    let quotes = ['"', '\''];
+    let value = options.find_map(|one| one.trim_matches(quotes).strip_prefix("-Djava.security.auth.login.config="))?;
+    // With a second equals sign, Java reads no other file. The value may be a URL.
+    let value = value.trim_start_matches('=').trim_matches(quotes);
+    Some(value.strip_prefix("file:").unwrap_or(value).into())
+}
+
+/// The settings that the variables in `SECRET_FILES` give. They override other variables, as in the image.
+pub(crate) fn read_secret_files(variables: &BTreeMap<String, String>, findings: &mut Findings) -> Vec<Item> {
+    let item = |(variable, setting): (&str, &str)| {
+        let file = variables.get(variable).filter(|file| !file.is_empty())?;
+        let path = Path::new(SECRETS).join(file.trim().trim_matches(['"', '\'']));
+        let key = Key::of_kafka(setting)?;
+        let place = Place::Variable { name: variable.to_owned() };
+        let text = if key.is_secret() { read_secret_file(&path).ok() } else { Some(path.display().to_string()) };
+        if text.is_none() {
+            // The variable may hold the password itself by mistake. A node without TLS does not need it.
+            findings.warn(place.says(format!("this is ignored, because it names no readable file in {SECRETS}")));
+        }
+        Some(Item { key, value: Written::Text(text?), place })
+    };
+    SECRET_FILES.into_iter().filter_map(item).collect()
+}
 
 /// The setting that a variable names. `_` stands for a dot, `__` for an underscore, and `___` for a dash.
 fn setting_name(variable: &str) -> Option<String> {
@@ -30,7 +77,7 @@ fn is_for_others(variable: &str, value: &str) -> bool {
         || variable.contains("_SERVICE_PORT")
         || (variable.ends_with("_PORT") && value.contains("://"))
         || variable.split("_PORT_").skip(1).any(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
-    is_for_java || is_service
+    is_for_java || is_service || SECRET_FILES.iter().any(|(known, _)| *known == variable)
 }
 
 /// The settings in the variables.

@@ -41,14 +41,24 @@ fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item>
         let reason = "this file has no known setting; --config reads TOML, or Kafka's server.properties";
         findings.refuse(Place::line(file, 1).says(reason));
     }
-    let mut items = Vec::new();
+    let mut items: Vec<Item> = Vec::new();
     for JavaProperty { line, name, value } in properties {
         let place = Place::line(file, line);
         let Some(key) = Key::named(&name) else {
-            findings.warn(place.says(format!("unknown setting {name} is ignored{}", advice(&name, all_names()))));
+            // After a forgotten backslash, the name is a part of a secret.
+            let text = match items.last().filter(|last| last.key.is_secret() && !name.contains('.')) {
+                Some(last) => format!(
+                    "this line is ignored; if it belongs to {}, end each line before it with a backslash",
+                    last.key.identity()
+                ),
+                None => format!("unknown setting {name} is ignored{}", advice(&name, all_names())),
+            };
+            findings.warn(place.says(text));
             continue;
         };
         let value = match key {
+            // Quotes are a part of a password, as in Kafka.
+            _ if key.is_secret() => Ok(Written::Text(value)),
             Key::Kafka(..) => Ok(Written::plain(&value)),
             Key::Own(_) | Key::Port(..) => Written::parse(value.trim()).map_err(|reason| place.says(reason)),
         };

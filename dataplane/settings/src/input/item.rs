@@ -3,6 +3,7 @@
 use crate::input::findings::{Finding, Findings, Place};
 use crate::input::keys::Key;
 use crate::input::written::Written;
+use crate::value::SettingTexts;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, PartialEq, Debug)]
@@ -15,6 +16,12 @@ pub(crate) struct Item {
 impl Item {
     pub(crate) fn refuse<T>(&self, reason: impl Into<String>) -> Result<T, Finding> {
         Err(self.place.says(reason))
+    }
+
+    /// The value in Kafka's notation. None for a setting of Pollux, and for an invalid size.
+    pub(crate) fn kafka_text(&self) -> Option<String> {
+        let Key::Kafka(setting, _) = &self.key else { return None };
+        self.value.kafka_text(setting).ok()
     }
 
     /// The value in a form in which two spellings of it are equal.
@@ -48,4 +55,9 @@ pub(crate) fn overlay(items: &mut Vec<Item>, source: Vec<Item>, findings: &mut F
 /// The item of a setting of Kafka.
 pub(crate) fn kafka_item<'a>(items: &'a [Item], name: &str) -> Option<&'a Item> {
     items.iter().find(|item| item.key.is_kafka(name))
+}
+
+/// The settings of Kafka among the items, before any check.
+pub(crate) fn written_texts(items: &[Item]) -> SettingTexts {
+    items.iter().filter_map(|item| Some((item.key.identity(), item.kafka_text()?))).collect()
 }

@@ -3,6 +3,7 @@
 use crate::catalog::{Catalog, Setting};
 use crate::kind::Scope;
 use crate::pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, PolluxSetting};
+use crate::security::names::SecurityName;
 
 /// The most edits between an unknown name and the name that is suggested. A short name allows fewer.
 const EDITS_MAX: usize = 3;
@@ -40,11 +41,17 @@ impl Key {
     pub(crate) fn of_kafka(name: &str) -> Option<Key> {
         let catalog = Catalog::get();
         let below_listener = || catalog.find(Scope::Broker, catalog.listener_base(name)?);
-        catalog.find(Scope::Broker, name).or_else(below_listener).map(|setting| Key::Kafka(setting, name.to_owned()))
+        let below_mechanism = || SecurityName::parse(name).map(|name| name.setting);
+        let setting = catalog.find(Scope::Broker, name).or_else(below_listener).or_else(below_mechanism);
+        setting.or_else(|| catalog.find_plugin(name)).map(|setting| Key::Kafka(setting, name.to_owned()))
     }
 
     pub(crate) fn of_port(port: &str, key: &str) -> Option<Key> {
         PORT_SETTINGS.iter().find(|own| own.key == key).map(|own| Key::Port(port.to_owned(), own))
+    }
+
+    pub(crate) fn is_secret(&self) -> bool {
+        matches!(self, Key::Kafka(setting, _) if setting.kind.is_sensitive())
     }
 
     pub(crate) fn is_own(&self, key: &str) -> bool {
@@ -68,7 +75,7 @@ impl Key {
 }
 
 pub(crate) fn kafka_names() -> impl Iterator<Item = &'static str> {
-    Catalog::get().settings(Scope::Broker).iter().map(|setting| setting.name)
+    Catalog::get().settings(Scope::Broker).iter().chain(Catalog::get().plugins()).map(|setting| setting.name)
 }
 
 pub(crate) fn all_names() -> impl Iterator<Item = &'static str> {

@@ -8,6 +8,7 @@ pub(crate) mod findings;
 pub(crate) mod item;
 pub(crate) mod java_properties;
 pub(crate) mod keys;
+pub(crate) mod placeholders;
 pub(crate) mod size;
 pub(crate) mod text;
 pub(crate) mod toml_file;

@@ -121,7 +121,11 @@ impl Reader<'_> {
     fn add(&mut self, key: Result<Key, String>, leaf: &Leaf<'_>) {
         let line = self.line(leaf.position);
         let place = Place::line(self.file, line);
-        match key.and_then(|key| Ok(Item { key, value: Written::from_toml(leaf.value)?, place })) {
+        let mut value = Written::from_toml(leaf.value);
+        if key.as_ref().is_ok_and(Key::is_secret) {
+            value = value.map_err(|_| "write a password in quotes".to_owned());
+        }
+        match key.and_then(|key| Ok(Item { key, value: value?, place })) {
             Ok(_) if self.refused.contains(&line) => {}
             Ok(item) => self.items.push(item),
             Err(reason) => self.refuse(leaf.position, reason),

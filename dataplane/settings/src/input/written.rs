@@ -5,6 +5,7 @@ use crate::check::Check;
 use crate::input::size::size;
 use crate::java;
 use crate::kind::ConfigType;
+use crate::security::authorizer::SUPER_USERS;
 use toml::de::{DeTable, DeValue};
 
 #[derive(Clone, PartialEq, Debug)]
@@ -109,7 +110,7 @@ impl Written {
             Written::Boolean(value) => value.to_string(),
             Written::List(values) => {
                 let texts = values.iter().map(|value| value.kafka_text(setting)).collect::<Result<Vec<_>, _>>()?;
-                texts.join(",")
+                texts.join(if setting.name == SUPER_USERS { ";" } else { "," })
             }
         })
     }

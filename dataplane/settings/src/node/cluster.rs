@@ -113,7 +113,8 @@ fn parse_voter(entry: &str) -> Option<(NodeId, HostAndPort)> {
     Some((NodeId(id.trim().parse().ok()?), HostAndPort::parse(address)?))
 }
 
-pub(crate) fn is_loopback(host: &str) -> bool {
+/// Whether only this machine can reach the host. No name is looked up.
+pub fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 

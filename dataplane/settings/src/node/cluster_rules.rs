@@ -5,7 +5,7 @@ use crate::input::findings::{Finding, Findings, Place};
 use crate::input::item::Item;
 use crate::node::cluster::{BOOTSTRAP_SERVERS, ClusterSettings, ROLES, VOTERS, is_loopback, is_wildcard};
 use crate::node::listener_list::Listener;
-use crate::node::listeners::ensure_plaintext;
+use crate::security::protocol::{PROTOCOL_MAP, SecurityProtocol};
 use crate::value::SettingTexts;
 use base::NodeId;
 use std::path::Path;
@@ -119,7 +119,9 @@ impl Member<'_> {
             return self.refuse("listeners", text);
         }
         // A node that is only a broker does not open this listener, but connects to it.
-        ensure_plaintext(self.broker, name, true).or_else(|text| self.refuse("listener.security.protocol.map", text))
+        SecurityProtocol::of_listener(self.broker.file(), name)
+            .map(drop)
+            .or_else(|text| self.refuse(PROTOCOL_MAP, text))
     }
 
     fn ensure_inter_broker_listener(&self) -> Result<(), Finding> {

@@ -3,6 +3,7 @@
 use crate::broker::BrokerSettings;
 use crate::node::listener_list::{Listener, ListenerOnPort, parse_list};
 use crate::node::ports::PortSettings;
+use crate::security::protocol::SecurityProtocol;
 use std::net::{IpAddr, SocketAddr};
 
 /// The setting `listener_ports`: which listener uses which port.
@@ -92,7 +93,7 @@ pub(crate) fn listeners(
     let has_all = errors.is_empty();
     errors.extend(repetitions(&open));
     errors
-        .extend(open.iter().filter_map(|listener| ensure_plaintext(broker, &listener.name, listener.controller).err()));
+        .extend(open.iter().filter_map(|listener| SecurityProtocol::of_listener(broker.file(), &listener.name).err()));
     let mut advertised = parse_list(broker.by_name(), "advertised.listeners", &mut errors);
     let is_derived = broker.list("advertised.listeners").is_empty();
     let has_all_advertised = advertised.len() == broker.list("advertised.listeners").len();
@@ -144,24 +145,6 @@ fn repetitions(open: &[Listener]) -> impl Iterator<Item = String> {
     (0..open.len()).filter_map(move |at| open[..at].iter().find_map(|earlier| conflict(earlier, &open[at])))
 }
 
-pub(crate) fn ensure_plaintext(broker: &BrokerSettings, listener: &str, for_controller: bool) -> Result<(), String> {
-    let protocols = broker.text("listener.security.protocol.map").unwrap_or_default();
-    let map_is_set = broker.file().contains_key("listener.security.protocol.map");
-    let pair = |entry: &str| {
-        entry.rsplit_once(':').map(|(name, protocol)| (name.trim().to_uppercase(), protocol.trim().to_uppercase()))
-    };
-    let found = protocols.split(',').filter_map(pair).find(|(name, _)| name == listener);
-    match found {
-        Some((_, protocol)) if protocol == "PLAINTEXT" => Ok(()),
-        Some((name, protocol)) => {
-            Err(format!("listener {name} needs {protocol}, but Pollux does not support TLS and SASL yet"))
-        }
-        // As in Kafka, a listener for the controller needs no protocol entry if the map has its default.
-        None if for_controller && !map_is_set => Ok(()),
-        None => Err(format!("listener.security.protocol.map has no protocol for the listener {listener}")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,7 +176,7 @@ mod tests {
     fn bad_listeners_are_refused() {
         let reason = |pairs: &[(&str, &str)]| parse(pairs).unwrap_err();
         assert!(reason(&[("listeners", "PLAINTEXT://0.0.0.0:9092")]).contains("0.0.0.0"));
-        assert!(reason(&[("listeners", "SSL://:9092")]).contains("TLS and SASL"));
+        assert!(reason(&[("listener.security.protocol.map", "PLAINTEXT:TLS")]).contains("TLS is no security protocol"));
         assert!(reason(&[("listeners", "X://:9092")]).contains("no protocol for the listener X"));
         assert!(reason(&[("listeners", "PLAINTEXT://a:b")]).contains("NAME://HOST:PORT"));
         assert!(reason(&[("listeners", "PLAINTEXT://:1,CONTROLLER://:1")]).contains("port 1 twice"));

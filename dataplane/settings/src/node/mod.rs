@@ -6,6 +6,8 @@ pub(crate) mod data_directory;
 pub(crate) mod kafka_settings;
 pub(crate) mod listener_list;
 pub(crate) mod listeners;
+pub(crate) mod moved_listener;
 pub(crate) mod options;
 pub(crate) mod port_device;
 pub(crate) mod ports;
+pub(crate) mod security_rules;

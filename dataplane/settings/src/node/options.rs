@@ -39,6 +39,16 @@ pub enum SyncMethod {
     Fdatasync,
 }
 
+/// Where the audit log goes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum AuditLog {
+    /// Into the data directory, if the node is secured.
+    Auto,
+    Off,
+    StandardError,
+    Directory(PathBuf),
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeOptions {
     pub id: i32,
@@ -51,6 +61,11 @@ pub struct NodeOptions {
     /// address.
     pub metrics_required: bool,
     pub dma_addresses: DmaAddresses,
+    /// None means `auto`.
+    pub(crate) jaas_file: Option<PathBuf>,
+    pub audit_log: AuditLog,
+    /// The most bytes in all files of the audit log.
+    pub audit_log_size: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -155,14 +170,46 @@ impl OwnSettings {
         &self,
         kafka: &SettingTexts,
         cluster_id: Option<Uuid>,
+        host: &HostPaths<'_>,
         findings: &mut Findings,
     ) -> Option<NodeOptions> {
         let id = findings.keep(self.id(kafka));
         let cores = findings.keep(self.cores());
         let metrics = findings.keep(self.metrics());
         let metrics_required = self.item("metrics").place != Place::Whole;
+        let jaas_file = self.path_or_auto("jaas_file", host, findings);
+        let audit_log = self.audit_log(host, findings);
+        let audit_log_size = findings.keep(self.size("audit_log_size", 1 << 20));
         let dma_addresses = findings.keep(self.dma_addresses())?;
-        Some(NodeOptions { id: id?, cluster_id, cores: cores?, metrics: metrics?, metrics_required, dma_addresses })
+        Some(NodeOptions {
+            id: id?,
+            cluster_id,
+            cores: cores?,
+            metrics: metrics?,
+            metrics_required,
+            dma_addresses,
+            jaas_file: jaas_file?,
+            audit_log: audit_log?,
+            audit_log_size: audit_log_size?,
+        })
+    }
+
+    /// The inner None means `auto`.
+    fn path_or_auto(&self, key: &str, host: &HostPaths<'_>, findings: &mut Findings) -> Option<Option<PathBuf>> {
+        let item = self.item(key);
+        match findings.keep(self.text(key))? {
+            "" => findings.keep(item.refuse(format!("{key} is empty; give a path, or remove it"))),
+            _ if item.value.is_word("auto") => Some(None),
+            path => host.resolve(path.as_ref(), &item.place, findings).map(Some),
+        }
+    }
+
+    fn audit_log(&self, host: &HostPaths<'_>, findings: &mut Findings) -> Option<AuditLog> {
+        match &self.item("audit_log").value {
+            value if value.is_word("off") || value.boolean() == Some(false) => Some(AuditLog::Off),
+            value if value.is_word("stderr") => Some(AuditLog::StandardError),
+            _ => Some(self.path_or_auto("audit_log", host, findings)?.map_or(AuditLog::Auto, AuditLog::Directory)),
+        }
     }
 
     fn dma_addresses(&self) -> Result<DmaAddresses, Finding> {

@@ -1,0 +1,206 @@
+//! Security settings as operators of Kafka have them.
+
+use settings::{
+    AlterOperation, BrokerSettings, ConfigChange, ConfigFile, ConfigSources, NodeConfig, SecurityProperties,
+    SecurityProtocol, SettingTexts, check_broker_change, describe_broker,
+};
+use tempfile::TempDir;
+
+const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const CANARY: &str = "canary";
+
+fn texts(pairs: &[(&str, &str)]) -> SettingTexts {
+    pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+}
+
+fn read_with(text: &str, variables: &[(&str, &str)]) -> Result<NodeConfig, String> {
+    let file = Some(ConfigFile { name: "s.properties", text });
+    let sources = ConfigSources { file, variables: texts(variables), uses_variables: true, ..Default::default() };
+    NodeConfig::from_sources(&sources).map_err(|error| error.reason)
+}
+
+fn read(text: &str) -> Result<NodeConfig, String> {
+    read_with(text, &[("MY_WORD", CANARY), ("NOT_MY_WORD", CANARY)])
+}
+
+fn key_password(broker: &BrokerSettings) -> String {
+    broker.security_properties("SSL").text("ssl.key.password").unwrap().to_owned()
+}
+
+/// A directory with secrets, and the lines for providers that may read its folder `in`.
+fn providers() -> (TempDir, String) {
+    let root = tempfile::tempdir().unwrap();
+    for folder in ["in", "inner"].map(|name| root.path().join(name)) {
+        std::fs::create_dir(&folder).unwrap();
+        std::fs::write(folder.join("all"), format!("word=old\nword={CANARY}\nagain=${{env:MY_WORD}}\n")).unwrap();
+        std::fs::write(folder.join("word"), format!("{CANARY}\n")).unwrap();
+    }
+    std::os::unix::fs::symlink("../inner/all", root.path().join("in/link")).unwrap();
+    let package = "org.apache.kafka.common.config.provider";
+    let lines = format!(
+        "listeners=SSL://:1\nconfig.providers=file,dir,env\n\
+         config.providers.file.class={package}.FileConfigProvider\nconfig.providers.file.param.allowed.paths={0}/in\n\
+         config.providers.dir.class={package}.DirectoryConfigProvider\nconfig.providers.dir.param.allowed.paths={0}/in\n\
+         config.providers.env.class={package}.EnvVarConfigProvider\nconfig.providers.env.param.allowlist.pattern=MY_.*\n",
+        root.path().display()
+    );
+    (root, lines)
+}
+
+#[test]
+fn prefixes_follow_the_rules_of_kafka() {
+    let config = read(
+        "listeners=A://:1,B://:2,C://:3\nlistener.security.protocol.map=A:SSL,b:sasl_ssl,C:SASL_SSL\n\
+         ssl.client.auth=required\nlistener.name.c.ssl.client.auth=requested\nlistener.name.A.ssl.client.auth=none\n\
+         sasl.jaas.config=all\nlistener.name.b.scram-sha-256.sasl.jaas.config=own\nconnections.max.reauth.ms=5\n\
+         listener.name.b.plain.connections.max.reauth.ms=6\nlistener.name.b.oauthbearer.sasl.oauthbearer.scope=s\n",
+    )
+    .unwrap();
+    let [a, b, c] = ["A", "B", "C"].map(|name| config.broker.security_properties(name));
+    assert_eq!([a.protocol(), b.protocol()], [SecurityProtocol::Ssl, SecurityProtocol::SaslSsl]);
+    assert_eq!([&a, &b, &c].map(|one| one.text("ssl.client.auth").unwrap()), ["required", "none", "requested"]);
+    assert_eq!(a.list("ssl.enabled.protocols"), ["TLSv1.2", "TLSv1.3"]);
+    let [plain, scram, bearer] = ["PLAIN", "SCRAM-SHA-256", "OAUTHBEARER"].map(|name| b.for_mechanism(name));
+    assert_eq!([&plain, &scram].map(|one| one.text("sasl.jaas.config")), [None, Some("own")]);
+    assert_eq!([&plain, &scram].map(|one| one.integer("connections.max.reauth.ms")), [Some(6), Some(5)]);
+    assert_eq!(bearer.text("sasl.oauthbearer.scope"), Some("s"));
+    let lines: Vec<_> = config.warnings.iter().map(|warning| warning.split(':').nth(1).unwrap()).collect();
+    assert_eq!(lines, ["3", "5", "6"], "{:?}", config.warnings);
+}
+
+#[test]
+fn a_secured_node_gets_no_plain_listener_by_accident() {
+    let reason = read("listeners=SSL://:1,CONTROLLER://:2").unwrap_err();
+    assert!(reason.contains("no protocol for the listener CONTROLLER"), "{reason}");
+    let moved = NodeConfig::read("s.properties", "listeners=SASL_SSL://:1,SSL://:2", &["listen=7".into()]).unwrap();
+    let listeners: Vec<_> = moved.listeners.iter().map(|one| (one.name.as_str(), one.port)).collect();
+    assert_eq!(listeners, [("SASL_SSL", 7), ("SSL", 2)]);
+    let stored = texts(&[("listener.security.protocol.map", "SSL:PLAINTEXT")]);
+    assert!(moved.broker.with_dynamic(&texts(&[]), &stored).0.security_protocol("SSL").has_tls());
+}
+
+#[test]
+fn only_the_file_configures_the_authorizer() {
+    assert_eq!(read("super.users=User:a").unwrap().broker.authorizer(), None);
+    let broker = read(&format!("{AUTHORIZER}\nsuper.users=User:CN=a,O=b; User:c;")).unwrap().broker;
+    let stored = texts(&[("super.users", "User:d"), ("allow.everyone.if.no.acl.found", "true")]);
+    let authorizer = broker.with_dynamic(&stored, &stored).0.authorizer().unwrap();
+    assert_eq!(authorizer.super_users, ["User:CN=a,O=b", "User:c"]);
+    assert!(!authorizer.allow_everyone_if_no_acl_found);
+    let toml = format!("[kafka]\n{AUTHORIZER}\nsuper.users=['User:a', 'User:b']\nallow.everyone.if.no.acl.found=true");
+    let authorizer = NodeConfig::read("f.toml", &toml, &[]).unwrap().broker.authorizer().unwrap();
+    assert_eq!(authorizer.super_users, ["User:a", "User:b"]);
+    assert!(authorizer.allow_everyone_if_no_acl_found);
+    assert!(read(&format!("{AUTHORIZER}\nsuper.users=admin")).unwrap_err().ends_with("write User:admin"));
+}
+
+#[test]
+fn a_class_is_refused_by_name_where_it_would_be_used() {
+    for unused in ["ssl.engine.factory.class=x.Y", "listener.name.ssl.principal.builder.class=x.Y"] {
+        read(unused).unwrap();
+        assert!(read(&format!("{unused}\nlisteners=SSL://:1")).unwrap_err().contains("cannot load x.Y"), "{unused}");
+    }
+    for used in ["principal.builder.class=x.Y", "config.providers.a.class=x.Y\nconfig.providers=a"] {
+        let reason = read(used).unwrap_err();
+        assert!(reason.starts_with("s.properties:1: ") && reason.contains("cannot load x.Y"), "{reason}");
+    }
+}
+
+#[test]
+fn providers_give_what_their_allow_lists_permit() {
+    let (root, lines) = providers();
+    let with = |line: &str| read(&format!("{lines}{}", line.replace('@', root.path().to_str().unwrap())));
+    for (written, meant) in [
+        ("a${file:@/in/all:word}b${env:MY_WORD}${x}", "acanarybcanary${x}"),
+        ("${dir:@/in:word}", CANARY),
+        ("${file:@/in/all:again}", "${env:MY_WORD}"),
+    ] {
+        assert_eq!(key_password(&with(&format!("ssl.key.password={written}")).unwrap().broker), meant);
+    }
+    for (written, expected) in [
+        ("${file:@/inner/all:word}", "outside of"),
+        ("${file:@/in/../inner/all:word}", "outside of"),
+        ("${file:@/in/link:word}", "outside of"),
+        ("${dir:@/in:link}", "outside of"),
+        ("${dir:@/in:../inner/word}", "name alone"),
+        ("${file:@/in:word}", "not a regular file"),
+        ("${file:@/in/all:none}", "has no line none="),
+        ("${env:NOT_MY_WORD}", "allowlist.pattern"),
+        ("${env:MY_WORD}", "not valid"),
+    ] {
+        let reason = with(&format!("num.partitions={written}")).unwrap_err();
+        assert!(reason.contains(expected) && !reason.contains(CANARY), "{reason}");
+    }
+}
+
+#[test]
+fn dynamic_placeholders_reveal_no_file() {
+    let (root, lines) = providers();
+    let broker = read(&lines).unwrap().broker;
+    let word_in = |file: &str| format!("${{file:{}/{file}:word}}", root.path().display());
+    let refusal = |name: &str, value: &str| {
+        let set = |name, value| ConfigChange { name, operation: AlterOperation::Set, value: Some(value) };
+        let changes = [set(name, value), set("config.providers.file.param.allowed.paths", "/")];
+        check_broker_change(&broker, true, &changes).unwrap_err().message
+    };
+    let password = "listener.name.ssl.ssl.key.password";
+    for value in [word_in("inner/all"), "${other:a:b}".to_owned()] {
+        assert_eq!(refusal(password, &value), refusal(password, &word_in("missing")));
+    }
+    let mut stored = texts(&[(password, &word_in("in/all"))]);
+    for name in ["log.retention.ms", "sasl.enabled.mechanisms", "listener.name.ssl.ssl.keystore.location"] {
+        assert!(!refusal(name, &word_in("in/all")).contains(CANARY));
+        stored.insert(name.to_owned(), word_in("in/all"));
+    }
+    let (dynamic, ignored) = broker.with_dynamic(&texts(&[]), &stored);
+    assert_eq!(key_password(&dynamic), CANARY);
+    assert!(!format!("{:?} {ignored:?} {dynamic:?}", describe_broker(&dynamic)).contains(CANARY));
+    let url = "listener.name.ssl.oauthbearer.sasl.oauthbearer.token.endpoint.url";
+    assert!(refusal(url, "file:/a").contains("only when the node starts"));
+}
+
+#[test]
+fn a_password_is_taken_as_written_and_never_shown() {
+    for word in ["1e3", "0x10", "[a", "'a", "1 #a"] {
+        assert_eq!(key_password(&NodeConfig::laptop(&[format!("ssl.key.password={word}")]).unwrap().broker), word);
+    }
+    assert_eq!(key_password(&read("ssl.key.password='a'").unwrap().broker), "'a'");
+    let set = ["ssl.key.password=canary", "ssl.key.password=canary2", "ssl.key.pasword=canary", "password:canary"];
+    let told = [
+        NodeConfig::laptop(&set.map(str::to_owned)).unwrap_err().reason,
+        format!("{:?}", read("ssl.keystore.key=-----BEGIN PRIVATE KEY-----\ncanary1\ncanary2==\n").unwrap()),
+        NodeConfig::read("f.toml", "[kafka]\nssl.key.password = 77777777777777777777", &[]).unwrap_err().reason,
+    ];
+    assert!(told.iter().all(|text| !text.contains(CANARY) && !text.contains("77777")), "{told:#?}");
+}
+
+#[test]
+fn the_variables_of_the_image_name_stores_and_the_jaas_file() {
+    let (root, _) = providers();
+    let credentials = root.path().join("in/word");
+    let variables = [
+        ("KAFKA_ADVERTISED_LISTENERS", "SSL://a:1"),
+        ("KAFKA_SSL_KEYSTORE_FILENAME", "node.jks"),
+        ("KAFKA_SSL_KEY_PASSWORD", "replaced"),
+        ("KAFKA_SSL_KEY_CREDENTIALS", credentials.to_str().unwrap()),
+        ("KAFKA_OPTS", "-Xmx1G -Djava.security.auth.login.config=/a/jaas.conf -Db=c"),
+    ];
+    let config = read_with("", &variables).unwrap();
+    assert_eq!(config.warnings, [""; 0]);
+    assert_eq!(key_password(&config.broker), CANARY);
+    let properties = config.broker.security_properties("SSL");
+    assert_eq!(properties.text("ssl.keystore.location"), Some("/etc/kafka/secrets/node.jks"));
+    assert_eq!(properties.jaas_file(), Some("/a/jaas.conf".as_ref()));
+    let (named, _) = read_with("jaas_file=/b", &variables).unwrap().broker.with_dynamic(&texts(&[]), &texts(&[]));
+    assert_eq!(named.security_properties("SSL").jaas_file(), Some("/b".as_ref()));
+}
+
+#[test]
+fn a_client_needs_no_prefixes() {
+    let pairs = [("security.protocol", "sasl_ssl"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", CANARY)];
+    let client = SecurityProperties::of_client(texts(&pairs)).unwrap();
+    assert_eq!(client.protocol(), SecurityProtocol::SaslSsl);
+    assert_eq!(client.for_mechanism("PLAIN").text("sasl.jaas.config"), Some(CANARY));
+    assert!(!format!("{client:?}").contains(CANARY));
+    assert!(SecurityProperties::of_client(texts(&[("security.protocol", "TLS")])).is_err());
+}
