@@ -89,6 +89,8 @@ pub struct BrokerOptions {
     pub base_settings: BaseSettings,
     /// The port of a second listener with the name OTHER.
     pub second_listener: Option<u16>,
+    /// The port of the listener CONTROLLER. Pollux has that listener only together with a second one.
+    pub controller_listener: Option<u16>,
     /// The data directory of Pollux. By default it is in a temporary folder.
     pub data: Option<PathBuf>,
     /// Pollux stores its records on an NVMe target of its own.

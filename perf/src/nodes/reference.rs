@@ -45,7 +45,8 @@ impl Kafka {
     pub fn prepare(options: &BrokerOptions) -> Result<Kafka> {
         let scratch = scratch_folder("kafka")?;
         let ports = free_ports(2)?;
-        let (port, controller) = (ports[0], ports[1]);
+        let port = ports[0];
+        let controller = options.controller_listener.unwrap_or(ports[1]);
         let mut settings = common_settings();
         settings.extend(options.settings.clone());
         write_settings(scratch.path(), (port, controller, options.second_listener), &settings)?;

@@ -81,9 +81,10 @@ impl Pollux {
         let mut settings = common_settings();
         settings.extend(options.settings.clone());
         if let Some(second) = options.second_listener {
-            let listeners = format!("PLAINTEXT://{host}:{port},OTHER://{host}:{second}");
+            let mut listeners = format!("PLAINTEXT://{host}:{port},OTHER://{host}:{second}");
+            listeners.extend(options.controller_listener.map(|port| format!(",CONTROLLER://{host}:{port}")));
             settings.insert("listeners".to_owned(), listeners);
-            settings.insert(PROTOCOLS.0.to_owned(), PROTOCOLS.1.to_owned());
+            settings.entry(PROTOCOLS.0.to_owned()).or_insert_with(|| PROTOCOLS.1.to_owned());
         }
         write_settings(scratch.path(), options.base_settings, &settings, options.second_listener.is_none())?;
         let data = options.data.clone().unwrap_or_else(|| scratch.path().join("data"));
