@@ -157,6 +157,7 @@ fn create_topic(plane: &mut Plane, name: &str) {
         listener: ListenerId(0),
         listener_name: "PLAINTEXT".into(),
         principal: "User:ANONYMOUS".into(),
+        token_authenticated: false,
         client_host: "/127.0.0.1".into(),
         api_key: 19,
         api_version: 7,

@@ -33,11 +33,14 @@ pub enum ToControlPlane {
     },
     /// A client's connection is closed. Answers to it are dropped. Its group members stay until their session timeouts.
     ConnectionClosed(ConnectionId),
-    /// A client's Metadata request named topics that do not exist and may be created on use.
+    /// A client's Metadata request named topics that do not exist and may be created on use. The data plane has
+    /// checked that the client may create them.
     AutoCreateTopics {
         topics: Vec<String>,
         principal: String,
+        token_authenticated: bool,
         client_host: String,
+        client_id: Option<String>,
     },
     /// Assignments up to this metadata offset are in force on every core. The journal has them before any later append.
     /// A power cut before the next commit may lose the creation of an empty partition. The next image creates it again.
@@ -144,6 +147,8 @@ pub struct ForwardedRequest {
     pub listener: ListenerId,
     pub listener_name: String,
     pub principal: String,
+    /// The client has logged in with a delegation token.
+    pub token_authenticated: bool,
     pub client_host: String,
     pub api_key: i16,
     pub api_version: i16,

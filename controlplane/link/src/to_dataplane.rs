@@ -15,7 +15,8 @@ pub enum ToDataplane {
     Assignments(Box<AssignmentsPart>),
     /// Part of the metadata that the data plane needs to answer clients: of a whole image, or of the changes to it.
     View(Box<ViewPart>),
-    /// The response to a forwarded request, with its header. `None` closes the client's connection.
+    /// The response to a forwarded request, with its header. `None` closes the client's connection. A throttle time in
+    /// the response mutes the connection.
     Answer {
         id: u64,
         response: Option<Bytes>,

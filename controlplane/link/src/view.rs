@@ -1,6 +1,7 @@
 //! The *view*: the metadata of the whole cluster that clients may see.
 
 use crate::assignments::Provenance;
+use crate::security::SecurityChange;
 use base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, Uuid};
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,7 @@ pub struct ViewPart {
     pub changes: Vec<ViewChange>,
 }
 
+/// Saved views have the numbers of these variants, so a new one goes last.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ViewChange {
     Broker(ViewBroker),
@@ -37,6 +39,7 @@ pub enum ViewChange {
     },
     /// The controller that clients get from Metadata and DescribeCluster.
     Controller(Option<NodeId>),
+    Security(SecurityChange),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

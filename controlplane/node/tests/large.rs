@@ -36,6 +36,7 @@ fn announce(world: &mut World, id: u64, body_bytes: u32) {
         listener: ListenerId(0),
         listener_name: LISTENER.to_owned(),
         principal: "User:ANONYMOUS".to_owned(),
+        token_authenticated: false,
         client_host: "/127.0.0.1".to_owned(),
         api_key: ApiKey::DeleteTopics.code(),
         api_version: 6,

@@ -74,6 +74,8 @@ fn use_topic(world: &mut World, name: &str) {
     world.event(ControlPlaneEvent::Message(ToControlPlane::AutoCreateTopics {
         topics: vec![name.to_owned()],
         principal: "User:ANONYMOUS".into(),
+        token_authenticated: false,
+        client_id: None,
         client_host: "/127.0.0.1".into(),
     }));
     world.settle();

@@ -310,6 +310,8 @@ fn topics_are_created_on_use() {
     let used = |names: &[&str]| ToControlPlane::AutoCreateTopics {
         topics: names.iter().map(|name| (*name).to_owned()).collect(),
         principal: "User:ANONYMOUS".into(),
+        token_authenticated: false,
+        client_id: None,
         client_host: "/127.0.0.1".into(),
     };
     let names = ["u", "not a name", "__consumer_offsets"];

@@ -66,6 +66,8 @@ fn the_topics_of_transactions_and_share_groups_get_kafkas_settings() {
             world.event(ControlPlaneEvent::Message(link::ToControlPlane::AutoCreateTopics {
                 topics: vec![name.to_owned()],
                 principal: "User:ANONYMOUS".into(),
+                token_authenticated: false,
+                client_id: None,
                 client_host: "/127.0.0.1".into(),
             }));
             world.settle();
@@ -87,6 +89,8 @@ fn the_offsets_topic_has_the_partitions_and_segments_that_are_set() {
     let asked = |names: &[&str]| link::ToControlPlane::AutoCreateTopics {
         topics: names.iter().map(|name| (*name).to_owned()).collect(),
         principal: "User:ANONYMOUS".into(),
+        token_authenticated: false,
+        client_id: None,
         client_host: "/127.0.0.1".into(),
     };
     world.event(ControlPlaneEvent::Message(asked(&["__consumer_offsets"])));

@@ -37,16 +37,27 @@ const TABLE: &[(ApiKey, Route)] = &[
     (ApiKey::EndTxn, Route::ControlPlane),
     (ApiKey::WriteTxnMarkers, Route::ControlPlane),
     (ApiKey::TxnOffsetCommit, Route::ControlPlane),
+    (ApiKey::DescribeAcls, Route::ControlPlane),
+    (ApiKey::CreateAcls, Route::ControlPlane),
+    (ApiKey::DeleteAcls, Route::ControlPlane),
     (ApiKey::DescribeConfigs, Route::ControlPlane),
     (ApiKey::AlterConfigs, Route::ControlPlane),
     (ApiKey::DescribeLogDirs, Route::Partitions),
     (ApiKey::CreatePartitions, Route::ControlPlane),
+    (ApiKey::CreateDelegationToken, Route::ControlPlane),
+    (ApiKey::RenewDelegationToken, Route::ControlPlane),
+    (ApiKey::ExpireDelegationToken, Route::ControlPlane),
+    (ApiKey::DescribeDelegationToken, Route::ControlPlane),
     (ApiKey::DeleteGroups, Route::ControlPlane),
     (ApiKey::ElectLeaders, Route::ControlPlane),
     (ApiKey::IncrementalAlterConfigs, Route::ControlPlane),
     (ApiKey::AlterPartitionReassignments, Route::ControlPlane),
     (ApiKey::ListPartitionReassignments, Route::ControlPlane),
     (ApiKey::OffsetDelete, Route::ControlPlane),
+    (ApiKey::DescribeClientQuotas, Route::ControlPlane),
+    (ApiKey::AlterClientQuotas, Route::ControlPlane),
+    (ApiKey::DescribeUserScramCredentials, Route::ControlPlane),
+    (ApiKey::AlterUserScramCredentials, Route::ControlPlane),
     (ApiKey::DescribeQuorum, Route::ControlPlane),
     (ApiKey::UpdateFeatures, Route::ControlPlane),
     (ApiKey::DescribeCluster, Route::View),
@@ -86,6 +97,12 @@ mod tests {
         let served: Vec<i16> = served().map(ApiKey::code).collect();
         assert!(served.is_sorted());
         assert!(TABLE.iter().all(|(api, _)| api.info().on_broker));
+    }
+
+    #[test]
+    fn every_served_api_names_its_checks() {
+        let without: Vec<ApiKey> = served().filter(|api| access::checks_of(*api).is_none()).collect();
+        assert_eq!(without, [], "add them to dataplane/access/src/checks.rs");
     }
 
     #[test]

@@ -532,7 +532,13 @@ impl Sessions {
             };
             let topics = std::iter::from_fn(|| topics.next_if(&mut fits)).collect();
             let (principal, client_host) = (PRINCIPAL.to_owned(), client.host());
-            self.effects.outputs.up.push(ToControlPlane::AutoCreateTopics { topics, principal, client_host });
+            self.effects.outputs.up.push(ToControlPlane::AutoCreateTopics {
+                topics,
+                principal,
+                token_authenticated: false,
+                client_host,
+                client_id: None,
+            });
         }
     }
 

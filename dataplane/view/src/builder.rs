@@ -88,6 +88,7 @@ impl ViewBuilder {
                 Arc::make_mut(&mut next.deleted).add(*id, Arc::clone(name));
             }
         }
+        next.knows_security = self.published.knows_security || part.provenance.caught_up;
         next.provenance = Some(part.provenance);
         next.confirmed = true;
         self.published = Arc::new(next);
@@ -137,6 +138,7 @@ fn apply_change(view: &mut View, change: ViewChange) -> Result<(), MetadataError
         }
         ViewChange::Features { epoch, levels } => view.features = Arc::new((epoch, levels)),
         ViewChange::Controller(controller) => view.controller = controller,
+        ViewChange::Security(change) => view.security.apply(change),
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
 //! The cluster's metadata as clients see it: brokers, topics, leaders, settings and features, and the core of each
-//! partition.
+//! partition. It also has the ACLs, credentials and quotas.
 //!
 //! Core 0 makes each new `View` from messages of the control plane, and sends it to all cores. A view never changes,
 //! and sessions answer from it. This crate knows neither sockets nor the log. Invariant: a view has all changes up to
@@ -10,7 +10,7 @@ mod builder;
 mod deleted_topics;
 mod save_schedule;
 mod saved;
-mod shared_map;
+mod security;
 mod snapshot;
 mod view_updater;
 

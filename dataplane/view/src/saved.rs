@@ -1,9 +1,12 @@
 //! The view as bytes. The log stores them, so that a node can answer clients after a restart without a control plane.
 //! They need no checksum, because the log has one.
+//!
+//! They have no ACLs, credentials, quotas or passwords. A view is saved late, so a crash could bring back a revoked right.
 
 use crate::builder::ViewBuilder;
 use crate::snapshot::View;
-use link::{Provenance, ViewChange, ViewPart};
+use link::{ConfigResource, Provenance, ViewChange, ViewPart};
+use settings::{is_secret_setting, is_security_setting};
 
 /// Raise it when the encoding changes. A node ignores a stored view of another version, and waits for the control
 /// plane.
@@ -19,7 +22,8 @@ pub enum SavedViewError {
 
 /// The view as bytes. `None` if no image was ever applied.
 pub fn encode_view(view: &View) -> Option<Vec<u8>> {
-    let saved: (u16, Provenance, Vec<ViewChange>) = (SAVED_VERSION, view.provenance.clone()?, view.to_changes());
+    let saved: (u16, Provenance, Vec<ViewChange>) =
+        (SAVED_VERSION, view.provenance.clone()?, without_secrets(view.to_changes()));
     Some(postcard::to_stdvec(&saved).expect("serialising to memory cannot fail"))
 }
 
@@ -32,9 +36,23 @@ pub fn decode_view(bytes: &[u8]) -> Result<View, SavedViewError> {
     }
     let (provenance, changes) = postcard::from_bytes::<(Provenance, Vec<ViewChange>)>(rest).map_err(malformed)?;
     let mut builder = ViewBuilder::new(provenance.cluster_id.clone(), View::default());
-    let part = ViewPart { provenance, is_whole: true, last: true, changes };
+    // An older release has saved passwords.
+    let part = ViewPart { provenance, is_whole: true, last: true, changes: without_secrets(changes) };
     let view = builder.apply(part).map_err(|error| SavedViewError::Malformed(error.to_string()))?;
-    Ok(View { confirmed: false, ..View::clone(&view.expect("the only part is the last")) })
+    Ok(View { confirmed: false, knows_security: false, ..View::clone(&view.expect("the only part is the last")) })
+}
+
+/// The other settings of TLS and SASL are left out too: a key store does not open without its password.
+fn without_secrets(mut changes: Vec<ViewChange>) -> Vec<ViewChange> {
+    changes.retain(|change| !matches!(change, ViewChange::Security(_)));
+    for change in &mut changes {
+        if let ViewChange::Config { resource: ConfigResource::Broker(_) | ConfigResource::BrokerDefault, entries } =
+            change
+        {
+            entries.retain(|(name, _)| !is_secret_setting(name) && !is_security_setting(name));
+        }
+    }
+    changes
 }
 
 #[cfg(test)]
@@ -42,7 +60,7 @@ mod tests {
     use super::*;
     use crate::builder::MetadataError;
     use base::{NodeId, TopicId, Uuid};
-    use link::{ConfigResource, ViewTopic};
+    use link::ViewTopic;
 
     #[test]
     fn a_view_survives_its_bytes() {

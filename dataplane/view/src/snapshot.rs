@@ -1,9 +1,10 @@
 //! A view of the cluster.
 
 use crate::deleted_topics::DeletedTopics;
-use crate::shared_map::SharedMap;
+use crate::security::Security;
+use access::{Acls, Quotas, SharedMap};
 use base::{CoreId, IdHasher, NodeId, PartitionId, PartitionIndex, TopicId};
-use link::{ConfigResource, Provenance, ViewBroker, ViewChange, ViewPartition, ViewTopic};
+use link::{ConfigResource, Provenance, ScramCredential, ViewBroker, ViewChange, ViewPartition, ViewToken, ViewTopic};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -51,6 +52,8 @@ pub struct View {
     pub(crate) features: Arc<(i64, Vec<(String, i16)>)>,
     pub(crate) controller: Option<NodeId>,
     pub(crate) placements: SharedMap<PartitionId, CoreId, IdHasher>,
+    pub(crate) security: Security,
+    pub(crate) knows_security: bool,
 }
 
 impl View {
@@ -117,7 +120,33 @@ impl View {
         self.placements.get(&partition).copied()
     }
 
-    /// The view as changes to an empty view.
+    /// Whether a control plane that had caught up with its quorum has sent a view during this run. Older metadata could
+    /// have a revoked right, so until then the view shows no ACLs and no credentials.
+    pub fn knows_security(&self) -> bool {
+        self.knows_security
+    }
+
+    pub fn acls(&self) -> Option<&Acls> {
+        self.knows_security.then_some(&self.security.acls)
+    }
+
+    pub fn quotas(&self) -> &Quotas {
+        &self.security.quotas
+    }
+
+    /// `mechanism` is Kafka's number.
+    pub fn scram_credential(&self, name: &str, mechanism: i8) -> Option<&ScramCredential> {
+        let credential = self.security.credentials.get(&(name.to_owned(), mechanism))?;
+        self.knows_security.then_some(&**credential)
+    }
+
+    /// A delegation token. It may have expired.
+    pub fn token(&self, id: &str) -> Option<&ViewToken> {
+        let token = self.security.tokens.get(id)?;
+        self.knows_security.then_some(&**token)
+    }
+
+    /// The view as changes to an empty view, without its ACLs, credentials and quotas.
     pub fn to_changes(&self) -> Vec<ViewChange> {
         let mut changes = Vec::with_capacity(self.topics.len() + self.brokers.len() + 8);
         changes.extend(self.brokers.values().map(|broker| ViewChange::Broker((**broker).clone())));

@@ -218,6 +218,7 @@ impl World {
             listener: base::ListenerId(0),
             listener_name: LISTENER.to_owned(),
             principal: "User:ANONYMOUS".to_owned(),
+            token_authenticated: false,
             client_host: "/127.0.0.1".to_owned(),
             api_key,
             api_version,

@@ -262,7 +262,10 @@ impl Plane {
             }
             ViewChange::BrokerRemoved(id) => self.brokers.retain(|known| known.id != id),
             config @ ViewChange::Config { .. } => self.configs.push(config),
-            ViewChange::Partitions { .. } | ViewChange::Features { .. } | ViewChange::Controller(_) => {}
+            ViewChange::Partitions { .. }
+            | ViewChange::Features { .. }
+            | ViewChange::Controller(_)
+            | ViewChange::Security(_) => {}
         }
     }
 

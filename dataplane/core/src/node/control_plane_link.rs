@@ -359,6 +359,8 @@ mod tests {
         let request = ToControlPlane::AutoCreateTopics {
             topics: vec!["t".repeat(1000)],
             principal: "User:ANONYMOUS".into(),
+            token_authenticated: false,
+            client_id: None,
             client_host: "/127.0.0.1".into(),
         };
         let mut unread = 0;

@@ -101,6 +101,7 @@ impl ForwardedRequests {
             listener: client.listener,
             listener_name: context.node.client_view(client.listener).listener_name.to_owned(),
             principal: PRINCIPAL.into(),
+            token_authenticated: false,
             client_host: format!("/{}", client.host()),
             api_key: info.api.code(),
             api_version: info.version,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 const BUCKETS: usize = 256;
 
 #[derive(Clone)]
-pub(crate) struct SharedMap<K, V, S = RandomState> {
+pub struct SharedMap<K, V, S = RandomState> {
     /// All maps have the same hasher.
     buckets: Vec<Arc<HashMap<K, V, S>>>,
     len: usize,
@@ -55,6 +55,17 @@ impl<K: Hash + Eq + Clone, V: Clone, S: BuildHasher + Clone> SharedMap<K, V, S> 
         Arc::make_mut(&mut self.buckets[bucket]).get_mut(key)
     }
 
+    pub(crate) fn get_or_default(&mut self, key: K) -> &mut V
+    where
+        V: Default,
+    {
+        let bucket = self.bucket(&key);
+        Arc::make_mut(&mut self.buckets[bucket]).entry(key).or_insert_with(|| {
+            self.len += 1;
+            V::default()
+        })
+    }
+
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let bucket = self.bucket(&key);
         let old = Arc::make_mut(&mut self.buckets[bucket]).insert(key, value);
@@ -78,6 +89,10 @@ impl<K: Hash + Eq + Clone, V: Clone, S: BuildHasher + Clone> SharedMap<K, V, S> 
 
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.buckets.iter().flat_map(|bucket| bucket.iter())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
     }
 
     pub fn len(&self) -> usize {

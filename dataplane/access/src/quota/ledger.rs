@@ -1,0 +1,113 @@
+//! How much of each quota is used. Every core has a ledger of the whole node: it adds what its own clients use, and
+//! what the other cores report.
+
+use crate::quota::quotas::{Quota, QuotaKey};
+use crate::quota::sampled_rate::{QuotaWindows, SampledRate};
+use base::Monotonic;
+use std::collections::{BTreeMap, VecDeque};
+
+/// An account takes at most 0.5 KiB with the default windows. With more accounts, the further client ids of each user
+/// share one. With twice as many, all further users share one. So many names neither take memory nor escape a quota.
+const ACCOUNTS_MAX: usize = 16_384;
+
+/// So many old accounts are looked at for each new one. The ledger needs no timer to forget them.
+const SWEPT_AN_ACCOUNT: usize = 4;
+
+/// What one core has used of a quota since its last report.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct QuotaUse {
+    pub key: QuotaKey,
+    pub amount: f64,
+}
+
+#[derive(Debug, Default)]
+pub struct QuotaLedger {
+    windows: QuotaWindows,
+    accounts: BTreeMap<QuotaKey, SampledRate>,
+    /// The keys of all accounts, in the order in which they are looked at.
+    sweep: VecDeque<QuotaKey>,
+}
+
+impl QuotaLedger {
+    pub fn new(windows: QuotaWindows) -> QuotaLedger {
+        QuotaLedger { windows, ..QuotaLedger::default() }
+    }
+
+    pub fn windows(&self) -> QuotaWindows {
+        self.windows
+    }
+
+    /// Returns the key of the account that was charged.
+    pub fn add(&mut self, now: Monotonic, used: QuotaUse) -> QuotaKey {
+        let key = self.account_key(now, used.key);
+        let open = || {
+            self.sweep.push_back(key);
+            SampledRate::default()
+        };
+        self.accounts.entry(key).or_insert_with(open).add(self.windows, now.millis(), used.amount);
+        debug_assert_eq!(self.accounts.len(), self.sweep.len());
+        key
+    }
+
+    /// How long a client has to pause if it uses `amount` now. The amount is not added.
+    pub fn throttle_ms(&mut self, now: Monotonic, quota: Quota, amount: f64) -> u32 {
+        // As in Kafka, the attempt begins a sample. So a refused amount fits after its throttle time.
+        let key = self.add(now, QuotaUse { key: quota.key, amount: 0.0 });
+        self.accounts[&key].throttle_ms(self.windows, now.millis(), amount, quota.per_second)
+    }
+
+    fn account_key(&mut self, now: Monotonic, key: QuotaKey) -> QuotaKey {
+        if self.accounts.contains_key(&key) {
+            return key;
+        }
+        self.forget_some(now);
+        match self.accounts.len() / ACCOUNTS_MAX {
+            0 => key,
+            1 => key.of_all_clients(),
+            _ => key.of_all_users(),
+        }
+    }
+
+    fn forget_some(&mut self, now: Monotonic) {
+        for _ in 0..SWEPT_AN_ACCOUNT {
+            let Some(key) = self.sweep.pop_front() else { return };
+            let account = self.accounts.get_mut(&key).expect("the sweep has the keys of the accounts");
+            if account.expire(self.windows, now.millis()) {
+                self.accounts.remove(&key);
+            } else {
+                self.sweep.push_back(key);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::quota::quotas::{QuotaKind, Quotas};
+    use std::time::Duration;
+
+    #[test]
+    fn many_names_neither_take_memory_nor_escape_their_quota() {
+        let mut quotas = Quotas::default();
+        quotas.apply(&[("client-id".into(), None), ("user".into(), None)], &[("producer_byte_rate".into(), 100.0)]);
+        let quota = |user: &str, client: &str| quotas.find(QuotaKind::Produce, user, client).unwrap();
+        let used = |user: &str, client: &str| QuotaUse { key: quota(user, client).key, amount: 500.0 };
+        let mut ledger = QuotaLedger::default();
+        let start = Monotonic::ZERO;
+        for client in 0..ACCOUNTS_MAX + 100 {
+            ledger.add(start, used("eve", &client.to_string()));
+        }
+        assert_eq!(ledger.accounts.len(), ACCOUNTS_MAX + 1);
+        assert!(ledger.throttle_ms(start, quota("eve", "new"), 1.0) > 0);
+        assert_eq!(ledger.throttle_ms(start, quota("alice", "new"), 1.0), 0);
+        for user in 0..ACCOUNTS_MAX + 100 {
+            ledger.add(start, used(&user.to_string(), "client"));
+        }
+        assert_eq!(ledger.accounts.len(), 2 * ACCOUNTS_MAX + 1);
+        for client in 0..ACCOUNTS_MAX / 2 {
+            ledger.add(start + Duration::from_secs(11), used("alice", &client.to_string()));
+        }
+        assert!(ledger.accounts.len() <= ACCOUNTS_MAX / 2, "old accounts are forgotten");
+    }
+}
