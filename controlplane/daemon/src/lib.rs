@@ -25,5 +25,5 @@ pub use disk_thread::has_run;
 pub use error::DaemonError;
 pub use metrics::dataplane_metrics;
 pub use metrics_server::{MetricsListener, http_response, read_request_head};
-pub use node::InitialVoter;
+pub use node::{InitialUser, InitialVoter};
 pub use process::{DaemonOptions, check_control_plane, format_cluster_member, format_control_plane, run_control_plane};

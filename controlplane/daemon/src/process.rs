@@ -11,7 +11,7 @@ use crate::metrics_server::{self, MetricsListener};
 use crate::network::Network;
 use base::{NodeId, Now, Random, Uuid};
 use link::ToDataplane;
-use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, InitialVoter};
+use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, InitialUser, InitialVoter};
 use quorum::{DirectoryReader, LoadReport, MetadataDirectory};
 use settings::NodeConfig;
 use std::path::{Path, PathBuf};
@@ -37,6 +37,8 @@ pub struct DaemonOptions {
     pub cluster_id: String,
     /// The id that a new directory gets.
     pub directory_id: Uuid,
+    /// The users that a new directory gets.
+    pub users: Vec<InitialUser>,
     pub config: NodeConfig,
     /// Where to answer HTTP requests for metrics and readiness.
     pub metrics: Option<MetricsListener>,
@@ -60,13 +62,14 @@ pub fn format_cluster_member(options: &DaemonOptions, voters: &[InitialVoter]) -
     }
     let node = NodeId(options.config.node.id);
     let now = Clock::start().now();
-    let steps = node::format_member_steps(&options.cluster_id, node, options.directory_id, voters, &[], now);
+    let steps = node::format_member_steps(&options.cluster_id, node, options.directory_id, voters, &options.users, now);
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
 }
 
 fn format_files(files: &mut MetadataDirectory, options: &DaemonOptions) -> Result<(), DaemonError> {
     let node = NodeId(options.config.node.id);
-    let steps = node::format_steps(&options.cluster_id, node, options.directory_id, &[], Clock::start().now());
+    let steps =
+        node::format_steps(&options.cluster_id, node, options.directory_id, &options.users, Clock::start().now());
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
 }
 

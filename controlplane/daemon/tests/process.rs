@@ -144,6 +144,7 @@ fn options(folder: &Path, metrics: SocketAddr) -> DaemonOptions {
         directory_id: Uuid(0x5000),
         config,
         metrics: Some(MetricsListener::Port { address: metrics, required: true }),
+        users: Vec::new(),
         seed: 7,
     }
 }

@@ -267,6 +267,7 @@ impl Environment {
             cluster_id: self.ids.cluster_id.clone(),
             directory_id: self.ids.directory_id,
             config: self.config.clone(),
+            users: Vec::new(),
             // A supervisor listens on the port itself, and forwards the requests.
             metrics: match (args.supervisor, node.metrics) {
                 (_, None) => None,
