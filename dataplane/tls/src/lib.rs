@@ -1,2 +1,32 @@
-//! TLS: key stores, and the sessions of connections.
+//! TLS with Kafka's settings (dataplane/TLS.md).
+//!
+//! `stores` reads keys and certificates. `identity` decides whom a certificate names, and whether it is trusted.
+//! `ServerTls` and `ClientTls` join both into a configuration of rustls. `session` has the handshake and the records of
+//! one connection, without I/O, for `net`. Invariants: no error has a password or a key in its text. Only `Records` is
+//! meant for a loop, because everything else may read files or take a millisecond. Tests: `tests/`.
 #![forbid(unsafe_code)]
+
+mod config;
+mod error;
+mod expiry;
+mod explain;
+mod identity;
+mod node_tls;
+mod renewing;
+mod session;
+mod stores;
+
+pub use config::{ClientTls, ServerTls, server_name};
+pub use error::TlsError;
+pub use expiry::CertificateExpiry;
+pub use explain::explain;
+pub use identity::certificate::Certificate;
+pub use identity::principal_rules::PrincipalRules;
+pub use node_tls::{NodeTls, Side};
+pub use renewing::{FromProperties, Renewing};
+pub use rustls;
+pub use session::handshake::{Established, Handshake};
+pub use session::records::{Opened, Records};
+pub use session::{CONTENT_MAX, HEADER_LEN, OVERHEAD_MAX, RECORD_MAX, record_len};
+pub use stores::pem::private_key_from_pem;
+pub use stores::{Passwords, Store};

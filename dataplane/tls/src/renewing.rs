@@ -1,0 +1,98 @@
+//! Follows the stores when their files or their settings change.
+
+use crate::config::{ClientTls, ServerTls};
+use crate::error::TlsError;
+use crate::stores::{KEY_STORE_LOCATION, TRUST_STORE_LOCATION};
+use settings::SecurityProperties;
+use std::os::unix::fs::MetadataExt;
+
+/// What can be made from the stores.
+pub trait FromProperties: Sized {
+    /// Completes "the stores for" in the log.
+    const PURPOSE: &str;
+    fn load(properties: &SecurityProperties) -> Result<Self, TlsError>;
+}
+
+impl FromProperties for ServerTls {
+    const PURPOSE: &str = "incoming connections";
+    fn load(properties: &SecurityProperties) -> Result<Self, TlsError> {
+        ServerTls::new(properties)
+    }
+}
+
+impl FromProperties for ClientTls {
+    const PURPOSE: &str = "outgoing connections";
+    fn load(properties: &SecurityProperties) -> Result<Self, TlsError> {
+        ClientTls::new(properties)
+    }
+}
+
+/// Changes when a file is written, replaced, or gets another mode. `None` if it cannot be opened.
+type FileVersion = Option<FileFacts>;
+
+#[derive(Debug, PartialEq, Eq)]
+struct FileFacts {
+    inode: u64,
+    len: u64,
+    changed_seconds: i64,
+    changed_nanos: i64,
+}
+
+#[derive(Debug)]
+pub struct Renewing<T> {
+    current: T,
+    /// What the last attempt has read, also if it has failed.
+    properties: SecurityProperties,
+    files: [FileVersion; 2],
+}
+
+impl<T: FromProperties> Renewing<T> {
+    pub fn new(properties: SecurityProperties) -> Result<Renewing<T>, TlsError> {
+        let files = file_versions(&properties);
+        Ok(Renewing { current: T::load(&properties)?, properties, files })
+    }
+
+    /// From the last stores that could be read.
+    pub fn current(&self) -> &T {
+        &self.current
+    }
+
+    /// Reads the stores again if they have changed, and returns whether `current` is new. Without a change, this takes
+    /// a few system calls. A failure is logged once.
+    pub fn refresh(&mut self, properties: &SecurityProperties) -> bool {
+        // The version comes first, so that a write during the reading is noticed by the next call.
+        let files = file_versions(properties);
+        if files == self.files && *properties == self.properties {
+            return false;
+        }
+        self.files = files;
+        self.properties = properties.clone();
+        let listener = properties.listener();
+        match T::load(properties) {
+            Ok(loaded) => {
+                self.current = loaded;
+                tracing::info!(listener, "read the TLS stores for {} again", T::PURPOSE);
+                true
+            }
+            Err(error) => {
+                tracing::warn!(listener, %error, "cannot use the new TLS stores for {}; the old ones stay", T::PURPOSE);
+                false
+            }
+        }
+    }
+}
+
+fn file_versions(properties: &SecurityProperties) -> [FileVersion; 2] {
+    [KEY_STORE_LOCATION, TRUST_STORE_LOCATION].map(|name| {
+        let path = properties.text(name)?;
+        let file = std::fs::metadata(path).ok().filter(std::fs::Metadata::is_file)?;
+        // A process without free descriptors must try again later, although the file stays the same.
+        std::fs::File::open(path).ok()?;
+        Some(FileFacts {
+            inode: file.ino(),
+            len: file.len(),
+            changed_seconds: file.ctime(),
+            changed_nanos: file.ctime_nsec(),
+        })
+    })
+}

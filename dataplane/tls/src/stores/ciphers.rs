@@ -1,0 +1,143 @@
+//! Encryption by a password, as `keytool` and `openssl` use it: PBES2 (RFC 8018), and the older schemes of RFC 7292.
+
+use super::{utf16, wrong_key_password};
+use crate::error::TlsError;
+use aws_lc_rs::cipher::{self, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey};
+use aws_lc_rs::{hmac, pbkdf2};
+use cbc::cipher::block_padding::Pkcs7;
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
+use der::asn1::{Any, ObjectIdentifier, OctetString};
+use der::{Decode, Sequence};
+use pkcs12::MacData;
+use pkcs12::kdf::{Pkcs12KeyType, derive_key};
+use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
+use rustls::pki_types::PrivateKeyDer;
+use sha1::Sha1;
+use sha2::{Sha256, Sha384, Sha512};
+use std::num::NonZeroU32;
+use x509_cert::spki::AlgorithmIdentifierOwned as Algorithm;
+
+/// The JDK has the same limit.
+const ITERATIONS_MAX: i32 = 5_000_000;
+const PBKDF2: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.5.12");
+
+#[derive(Sequence)]
+struct Pbes2Parameters {
+    derivation: Algorithm,
+    encryption: Algorithm,
+}
+
+#[derive(Sequence)]
+struct Pbkdf2Parameters {
+    salt: OctetString,
+    iterations: i32,
+    key_len: Option<u16>,
+    function: Option<Algorithm>,
+}
+
+/// Decrypts an EncryptedPrivateKeyInfo of PKCS #8.
+pub(super) fn decrypt_key(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
+    let info = EncryptedPrivateKeyInfo::from_der(der)?;
+    let plain = decrypt(&info.encryption_algorithm, info.encrypted_data.as_bytes(), password)?;
+    // One wrong password in 256 gives a valid padding.
+    let key = plain.filter(|plain| Vec::<Any>::from_der(plain).is_ok()).ok_or_else(wrong_key_password)?;
+    Ok(PrivateKeyDer::Pkcs8(key.into()))
+}
+
+/// `None` if the padding shows that the password is wrong.
+pub(super) fn decrypt(algorithm: &Algorithm, data: &[u8], password: &str) -> Result<Option<Vec<u8>>, TlsError> {
+    let parameters = parameters(algorithm)?;
+    match algorithm.oid.to_string().as_str() {
+        "1.2.840.113549.1.5.13" => decrypt_pbes2(&parameters.decode_as()?, data, password),
+        "1.2.840.113549.1.12.1.3" => decrypt_older::<des::TdesEde3>(parameters, 24, data, password),
+        "1.2.840.113549.1.12.1.5" => decrypt_older::<rc2::Rc2>(parameters, 16, data, password),
+        "1.2.840.113549.1.12.1.6" => decrypt_older::<rc2::Rc2>(parameters, 5, data, password),
+        other => Err(unsupported(other)),
+    }
+}
+
+fn decrypt_pbes2(scheme: &Pbes2Parameters, data: &[u8], password: &str) -> Result<Option<Vec<u8>>, TlsError> {
+    if scheme.derivation.oid != PBKDF2 {
+        return Err(unsupported(&scheme.derivation.oid.to_string()));
+    }
+    let derivation: Pbkdf2Parameters = parameters(&scheme.derivation)?.decode_as()?;
+    let function = match derivation.function.map(|function| function.oid.to_string()).as_deref() {
+        None | Some("1.2.840.113549.2.7") => pbkdf2::PBKDF2_HMAC_SHA1,
+        Some("1.2.840.113549.2.9") => pbkdf2::PBKDF2_HMAC_SHA256,
+        Some("1.2.840.113549.2.10") => pbkdf2::PBKDF2_HMAC_SHA384,
+        Some("1.2.840.113549.2.11") => pbkdf2::PBKDF2_HMAC_SHA512,
+        Some(other) => return Err(unsupported(other)),
+    };
+    let iterations = checked(derivation.iterations)?;
+    // A shorter key is the beginning of a longer one.
+    let mut key = [0; 32];
+    pbkdf2::derive(function, iterations, derivation.salt.as_bytes(), password.as_bytes(), &mut key);
+    let iv = parameters(&scheme.encryption)?.value();
+    match scheme.encryption.oid.to_string().as_str() {
+        "2.16.840.1.101.3.4.1.2" => Ok(aes_cbc(&cipher::AES_128, &key[..16], iv, data)),
+        "2.16.840.1.101.3.4.1.22" => Ok(aes_cbc(&cipher::AES_192, &key[..24], iv, data)),
+        "2.16.840.1.101.3.4.1.42" => Ok(aes_cbc(&cipher::AES_256, &key, iv, data)),
+        "1.2.840.113549.3.7" => Ok(other_cbc::<des::TdesEde3>(&key[..24], iv, data)),
+        other => Err(unsupported(other)),
+    }
+}
+
+fn decrypt_older<C: KeyInit + BlockCipherDecrypt>(
+    parameters: &Any,
+    key_len: usize,
+    data: &[u8],
+    password: &str,
+) -> Result<Option<Vec<u8>>, TlsError> {
+    let Pkcs12PbeParams { salt, iterations } = parameters.decode_as()?;
+    checked(iterations)?;
+    let derive = |purpose, len| derive_key::<Sha1>(&terminated(password), salt.as_bytes(), purpose, iterations, len);
+    Ok(other_cbc::<C>(&derive(Pkcs12KeyType::EncryptionKey, key_len)?, &derive(Pkcs12KeyType::Iv, 8)?, data))
+}
+
+fn aes_cbc(algorithm: &'static cipher::Algorithm, key: &[u8], iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
+    let key = PaddedBlockDecryptingKey::cbc_pkcs7(UnboundCipherKey::new(algorithm, key).ok()?).ok()?;
+    Some(key.decrypt(&mut data.to_vec(), DecryptionContext::Iv128(iv.try_into().ok()?)).ok()?.to_vec())
+}
+
+fn other_cbc<C: KeyInit + BlockCipherDecrypt>(key: &[u8], iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
+    cbc::Decryptor::<C>::new_from_slices(key, iv).ok()?.decrypt_padded_vec::<Pkcs7>(data).ok()
+}
+
+/// Whether the password and the bytes give the MAC of a PKCS12 file.
+pub(super) fn has_mac(data: &[u8], mac: &MacData, password: &str) -> Result<bool, TlsError> {
+    type Derive = fn(&[u8], &[u8], Pkcs12KeyType, i32, usize) -> der::Result<Vec<u8>>;
+    let (derive, algorithm): (Derive, _) = match mac.mac.algorithm.oid.to_string().as_str() {
+        "1.3.14.3.2.26" => (derive_key::<Sha1>, hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY),
+        "2.16.840.1.101.3.4.2.1" => (derive_key::<Sha256>, hmac::HMAC_SHA256),
+        "2.16.840.1.101.3.4.2.2" => (derive_key::<Sha384>, hmac::HMAC_SHA384),
+        "2.16.840.1.101.3.4.2.3" => (derive_key::<Sha512>, hmac::HMAC_SHA512),
+        other => return Err(unsupported(other)),
+    };
+    checked(mac.iterations)?;
+    let len = algorithm.digest_algorithm().output_len();
+    let key = derive(&terminated(password), mac.mac_salt.as_bytes(), Pkcs12KeyType::Mac, mac.iterations, len)?;
+    Ok(hmac::verify(&hmac::Key::new(algorithm, &key), data, mac.mac.digest.as_bytes()).is_ok())
+}
+
+/// RFC 7292, appendix B.1.
+fn terminated(password: &str) -> Vec<u8> {
+    [utf16(password), vec![0, 0]].concat()
+}
+
+fn parameters(algorithm: &Algorithm) -> Result<&Any, TlsError> {
+    algorithm.parameters.as_ref().ok_or_else(|| unsupported(&algorithm.oid.to_string()))
+}
+
+fn checked(iterations: i32) -> Result<NonZeroU32, TlsError> {
+    let allowed = u32::try_from(iterations).ok().filter(|_| iterations <= ITERATIONS_MAX).and_then(NonZeroU32::new);
+    allowed.ok_or_else(|| {
+        TlsError::new(format!("it asks for {iterations} iterations; export it again with 1 to {ITERATIONS_MAX}"))
+    })
+}
+
+fn unsupported(oid: &str) -> TlsError {
+    TlsError::new(format!(
+        "it is protected with the algorithm {oid}, which is not supported; export it again with the defaults of \
+         keytool or openssl"
+    ))
+}

@@ -1,0 +1,136 @@
+//! Key stores and trust stores. The content decides the format, because the JDK loads JKS and PKCS12 under either name.
+
+mod ciphers;
+mod jks;
+mod p12;
+pub(crate) mod pem;
+
+use crate::error::TlsError;
+use crate::identity::certificate::Certificate;
+use rustls::pki_types::PrivateKeyDer;
+use settings::SecurityProperties;
+use std::io::{self, Read};
+
+/// The largest store. The authorities of a whole operating system take 200 KiB.
+const STORE_BYTES_MAX: u64 = 64 << 20;
+
+pub(crate) const KEY_STORE_LOCATION: &str = "ssl.keystore.location";
+pub(crate) const TRUST_STORE_LOCATION: &str = "ssl.truststore.location";
+
+#[derive(Clone, Copy, Default)]
+pub struct Passwords<'a> {
+    /// Without it, the integrity of the store is not checked, as in the JDK.
+    pub store: Option<&'a str>,
+    /// `None` leaves the keys out. A trust store needs none.
+    pub key: Option<&'a str>,
+}
+
+/// A private key with its certificate, and after that the certificates of the issuers.
+pub(crate) struct KeyEntry {
+    pub(crate) key: PrivateKeyDer<'static>,
+    pub(crate) chain: Vec<Certificate>,
+}
+
+#[derive(Default)]
+pub struct Store {
+    keys: Vec<KeyEntry>,
+    /// What the JDK trusts in this store: the trusted entries, and the first certificate of each key.
+    trusted: Vec<Certificate>,
+}
+
+impl Store {
+    pub fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, TlsError> {
+        match bytes {
+            [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, passwords),
+            [0xce, 0xce, 0xce, 0xce, ..] => Err(TlsError::new(
+                "the format JCEKS is not supported; convert it with `keytool -importkeystore -deststoretype PKCS12`",
+            )),
+            [0x30, 0x80..=0x84, ..] => p12::read(bytes, passwords),
+            _ => pem::read(&String::from_utf8_lossy(bytes), passwords.key),
+        }
+    }
+}
+
+/// An empty value counts as not set.
+fn given<'a>(properties: &'a SecurityProperties, name: &str) -> Option<&'a str> {
+    properties.text(name).filter(|text| !text.is_empty())
+}
+
+/// The entries of the key store. Empty if none is set.
+pub(crate) fn own_keys(properties: &SecurityProperties) -> Result<Vec<KeyEntry>, TlsError> {
+    let store = given(properties, "ssl.keystore.password");
+    let passwords = Passwords { store, key: given(properties, "ssl.key.password").or(store).or(Some("")) };
+    let keys_of = |store: Store| match store.keys.is_empty() {
+        true => Err(TlsError::new("it has no private key; a key store needs the key and its certificate")),
+        false => Ok(store.keys),
+    };
+    let key = given(properties, "ssl.keystore.key");
+    let chain = given(properties, "ssl.keystore.certificate.chain");
+    match (given(properties, KEY_STORE_LOCATION), key, chain) {
+        (None, None, None) => Ok(Vec::new()),
+        (Some(path), None, None) => from_file(path, passwords)
+            .and_then(keys_of)
+            .map_err(|error| error.within(format_args!("{KEY_STORE_LOCATION} {path:?}"))),
+        (None, Some(key), Some(chain)) => pem::read(&format!("{key}\n{chain}"), passwords.key)
+            .and_then(keys_of)
+            .map_err(|error| error.within("ssl.keystore.key or ssl.keystore.certificate.chain")),
+        _ => Err(TlsError::new(
+            "set either ssl.keystore.location, or both ssl.keystore.key and ssl.keystore.certificate.chain",
+        )),
+    }
+}
+
+/// The certificates of the trust store. `None` if none is set.
+pub(crate) fn trusted(properties: &SecurityProperties) -> Result<Option<Vec<Certificate>>, TlsError> {
+    let passwords = Passwords { store: given(properties, "ssl.truststore.password"), key: None };
+    let store = match (given(properties, TRUST_STORE_LOCATION), given(properties, "ssl.truststore.certificates")) {
+        (None, None) => return Ok(None),
+        (Some(path), None) => {
+            from_file(path, passwords).map_err(|error| error.within(format_args!("{TRUST_STORE_LOCATION} {path:?}")))
+        }
+        (None, Some(text)) => pem::read(text, None).map_err(|error| error.within("ssl.truststore.certificates")),
+        (Some(_), Some(_)) => Err(TlsError::new("set either ssl.truststore.location or ssl.truststore.certificates")),
+    };
+    Ok(Some(store?.trusted))
+}
+
+/// The authorities of the operating system, which stand in for the JDK's `cacerts`.
+pub(crate) fn trusted_by_host() -> Vec<Certificate> {
+    rustls_native_certs::load_native_certs().certs.iter().filter_map(|der| Certificate::parse(der).ok()).collect()
+}
+
+fn from_file(path: &str, passwords: Passwords<'_>) -> Result<Store, TlsError> {
+    let cure = "check the path, and that this process may read the file";
+    let bytes = read_file(path).map_err(|error| TlsError::new(format!("{error}; {cure}")))?;
+    Store::read(&bytes, passwords)
+}
+
+fn read_file(path: &str) -> io::Result<Vec<u8>> {
+    // Opening a pipe could wait for ever.
+    let metadata = std::fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > STORE_BYTES_MAX {
+        return Err(io::Error::other(format!("it is no regular file of at most {} MiB", STORE_BYTES_MAX >> 20)));
+    }
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?.take(metadata.len()).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn wrong_store_password() -> TlsError {
+    TlsError::new(
+        "the password is wrong, or the file is damaged; correct ssl.keystore.password or ssl.truststore.password",
+    )
+}
+
+fn wrong_key_password() -> TlsError {
+    TlsError::new("the password of the private key is wrong or missing; correct ssl.key.password")
+}
+
+fn key_without_certificate() -> TlsError {
+    TlsError::new("the private key has no certificate; add the certificate and its chain")
+}
+
+/// A password as Java keeps it: UTF-16, with the high byte first.
+fn utf16(password: &str) -> Vec<u8> {
+    password.encode_utf16().flat_map(u16::to_be_bytes).collect()
+}

@@ -1,0 +1,71 @@
+//! PEM as Kafka reads it. A value in a properties file has lost its line ends, so no line end is needed anywhere.
+
+use super::{KeyEntry, Store, ciphers, key_without_certificate};
+use crate::error::TlsError;
+use crate::identity::certificate::Certificate;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rustls::pki_types::PrivateKeyDer;
+
+const DASHES: &str = "-----";
+
+struct Block<'a> {
+    label: &'a str,
+    base64: &'a str,
+}
+
+/// Leaves the key out if there is no `key_password`. A key that is not encrypted takes any password.
+pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<Store, TlsError> {
+    let blocks = blocks(text)?;
+    let certificates = blocks.iter().filter(|block| matches!(block.label, "CERTIFICATE" | "X509 CERTIFICATE"));
+    let trusted = certificates.map(|block| Certificate::parse(&block.bytes()?)).collect::<Result<Vec<_>, _>>()?;
+    let keys = match key_password.map(|password| only_key(&blocks, password)).transpose()?.flatten() {
+        Some(_) if trusted.is_empty() => return Err(key_without_certificate()),
+        Some(key) => vec![KeyEntry { key, chain: trusted.clone() }],
+        None => Vec::new(),
+    };
+    Ok(Store { keys, trusted })
+}
+
+pub fn private_key_from_pem(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {
+    only_key(&blocks(text)?, password.unwrap_or(""))?
+        .ok_or_else(|| TlsError::new("it has no private key; give a PEM text with BEGIN PRIVATE KEY"))
+}
+
+fn only_key(blocks: &[Block<'_>], password: &str) -> Result<Option<PrivateKeyDer<'static>>, TlsError> {
+    let mut keys = blocks.iter().filter(|block| block.label.ends_with("PRIVATE KEY"));
+    let Some(block) = keys.next() else { return Ok(None) };
+    if keys.next().is_some() {
+        return Err(TlsError::new("it has several private keys; keep only one"));
+    }
+    let has_old_encryption = block.base64.contains("Proc-Type:");
+    Ok(Some(match block.label {
+        "PRIVATE KEY" => PrivateKeyDer::Pkcs8(block.bytes()?.into()),
+        "ENCRYPTED PRIVATE KEY" => ciphers::decrypt_key(&block.bytes()?, password)?,
+        "RSA PRIVATE KEY" if !has_old_encryption => PrivateKeyDer::Pkcs1(block.bytes()?.into()),
+        "EC PRIVATE KEY" if !has_old_encryption => PrivateKeyDer::Sec1(block.bytes()?.into()),
+        _ => return Err(TlsError::new("the private key is not PKCS #8; convert it with `openssl pkcs8 -topk8`")),
+    }))
+}
+
+fn blocks(text: &str) -> Result<Vec<Block<'_>>, TlsError> {
+    let mut blocks = Vec::new();
+    for begun in text.split("-----BEGIN").skip(1) {
+        let parts = begun.split_once("-----END").and_then(|(block, _)| block.split_once(DASHES));
+        let (label, base64) = parts.ok_or_else(|| TlsError::new("a PEM block has no END line; copy all of it"))?;
+        blocks.push(Block { label: label.trim(), base64 });
+    }
+    if blocks.is_empty() {
+        return Err(TlsError::new("it is not JKS, PKCS12, or PEM in ASCII or UTF-8; give one of these formats"));
+    }
+    Ok(blocks)
+}
+
+impl Block<'_> {
+    fn bytes(&self) -> Result<Vec<u8>, TlsError> {
+        // The error of the decoder would show a character of a key.
+        STANDARD
+            .decode(self.base64.split_whitespace().collect::<String>())
+            .map_err(|_| TlsError::new("a PEM block is not valid Base64; copy it again"))
+    }
+}

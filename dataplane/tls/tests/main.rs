@@ -1,0 +1,7 @@
+//! The tests of `tls`, with the files of tests/golden/tls.
+
+mod certificates;
+mod common;
+mod principals;
+mod records;
+mod stores;

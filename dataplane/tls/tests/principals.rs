@@ -1,0 +1,26 @@
+//! Subjects and their mapping, against the answers of Kafka's SslPrincipalMapper in tests/golden/tls/principals.tsv.
+
+use crate::common::{golden, outcome};
+
+#[test]
+fn certificates_get_the_names_that_kafka_gives_them() {
+    let table = std::fs::read_to_string(golden("principals.tsv")).unwrap();
+    assert!(table.lines().count() > 15);
+    for line in table.lines() {
+        let [file, rules, expected] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
+        let server = format!("key=node-renewed.pem|trust=ca.pem|client.auth=required|principal.mapping.rules={rules}");
+        let outcome = outcome(&server, &format!("key={file}|trust=ca.pem"));
+        match expected {
+            "IllegalArgumentException" | "PatternSyntaxException" => assert!(outcome.contains("is invalid"), "{line}"),
+            "NoMatchingRule" => assert!(outcome.contains("no rule applies"), "{line}: {outcome}"),
+            name => assert_eq!(outcome, format!("User:{name}"), "{rules}"),
+        }
+    }
+}
+
+#[test]
+fn a_pattern_that_would_mean_something_else_is_refused() {
+    for pattern in ["CN=(?!admin).*", "CN=.*+x", r"(.)\1", "[a-z&&[^b]]", "a)(b"] {
+        assert!(pollux_tls::PrincipalRules::parse(&format!("RULE:{pattern}/x/")).is_err(), "{pattern}");
+    }
+}
