@@ -80,6 +80,11 @@ impl Rights {
         &self.caller
     }
 
+    /// Whether every check will pass: there is no authorizer, or the caller is a super user.
+    pub fn are_unlimited(&self) -> bool {
+        self.authorizer.0.as_ref().is_none_or(|policy| policy.is_super_user(&self.caller.principal))
+    }
+
     /// For what the client has asked for. A denial goes to the audit log.
     pub fn allows(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
         let is_allowed = self.allows_quietly(operation, resource);

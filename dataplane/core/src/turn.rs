@@ -67,6 +67,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         work += self.follow(FollowStep::Fetch) + self.send();
         if work > 0 {
             self.context.watchdog.end_step(Step::Net);
+            self.clients.on_turn_ended(&self.context);
         }
         // 8. Nobody waits for background work.
         work += self.submit_background();

@@ -120,7 +120,9 @@ impl World {
         let count = self.net.poll(self.node.now, 64, &mut events);
         for event in events {
             self.with(|sessions, turn| match event {
-                StreamEvent::Opened { stream, listener, peer } => sessions.on_opened(turn.now, stream, listener, peer),
+                StreamEvent::Opened { stream, listener, peer } => {
+                    sessions.on_opened(turn.now, stream, listener, peer, base::Principal::anonymous())
+                }
                 StreamEvent::Closed { stream, .. } => sessions.on_closed(stream),
                 event => sessions.on_event(turn, event),
             });

@@ -2,6 +2,7 @@
 
 use crate::cluster::client_view::ClientView;
 use crate::outputs::Effects;
+use access::Authorizer;
 use arena::Arena;
 use base::{ListenerId, Monotonic, NodeId, Now, Random};
 use settings::BrokerSettings;
@@ -53,9 +54,46 @@ pub(crate) struct NodeContext {
     pub facts: Arc<NodeFacts>,
     pub settings: BrokerSettings,
     pub view: Arc<View>,
+    /// It has the ACLs of the view.
+    pub authorizer: Authorizer,
+    /// Some user or client id has a quota.
+    pub has_quotas: bool,
+    /// Requests have to pass `guard::admit`.
+    pub is_guarded: bool,
+    /// Rises when an ACL or a quota changes.
+    pub rules_version: u64,
 }
 
 impl NodeContext {
+    pub fn new(cores: u16, facts: Arc<NodeFacts>, settings: BrokerSettings) -> NodeContext {
+        let authorizer = Authorizer::of(&settings);
+        let is_guarded = authorizer.is_enabled();
+        NodeContext {
+            cores,
+            facts,
+            settings,
+            view: Arc::default(),
+            authorizer,
+            has_quotas: false,
+            is_guarded,
+            rules_version: 0,
+        }
+    }
+
+    /// Returns the view before.
+    pub fn replace_view(&mut self, view: Arc<View>) -> Arc<View> {
+        let new_acls = view.acls().filter(|acls| self.view.acls().is_none_or(|before| !before.is_same(acls)));
+        if let Some(acls) = new_acls {
+            self.authorizer = self.authorizer.with_acls(acls);
+        }
+        if new_acls.is_some() || !view.quotas().is_same(self.view.quotas()) {
+            self.rules_version += 1;
+        }
+        self.has_quotas = view.quotas().limits_clients();
+        self.is_guarded = self.has_quotas || self.authorizer.is_enabled() && !view.knows_security();
+        std::mem::replace(&mut self.view, view)
+    }
+
     /// The cluster as a client on this listener sees it.
     pub fn client_view(&self, listener: ListenerId) -> ClientView<'_> {
         ClientView {

@@ -128,6 +128,24 @@ pub(crate) const FORWARD_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Bytes of the requests on one core that wait so.
 pub(crate) const FORWARD_WAIT_BYTES_MAX: usize = 4 << 20;
 
+/// Topics of which a connection remembers that it may write them, at 16 bytes each. Further ones are decided each time.
+pub(crate) const REMEMBERED_TOPICS_MAX: usize = 1024;
+
+/// A connection remembers what was decided about a client id or a transactional id of up to this length.
+pub(crate) const REMEMBERED_TEXT_BYTES_MAX: usize = 512;
+
+/// The other cores learn within this time what a client has used of its quota.
+pub(crate) const QUOTA_REPORT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Quotas in one message to another core.
+pub(crate) const QUOTA_USES_A_REPORT: usize = 128;
+
+/// When the time of a turn is shared out among its requests, so many bytes weigh as much as a further request.
+pub(crate) const BYTES_LIKE_A_REQUEST: usize = 16 << 10;
+
+/// What the muted connections of one core may have sent ahead. With more, the one that was muted first ends.
+pub(crate) const MUTED_BYTES_MAX: usize = 64 << 20;
+
 /// Requests that begin on a core in one turn. The others begin in the next turn.
 pub const REQUESTS_A_TURN: usize = 64;
 

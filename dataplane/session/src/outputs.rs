@@ -1,12 +1,14 @@
 //! What the sessions leave to be done: messages that their core carries away, and timers.
 
 use crate::connection::end_reason::EndReason;
+use crate::guard::meters::Meters;
 use crate::limits::{BATCHES_AT_ONCE, SPARE_LONG_PRODUCES_MAX, SPARE_PRODUCES_MAX};
 use crate::produce::arriving_batch::ArrivingBatch;
 use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::produce::spread_path::CommandLists;
+use access::{Quota, QuotaUse};
 use arena::BufferRef;
-use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, TimerWheel, Work};
+use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, TimerToken, TimerWheel, Work};
 use handoff::{Command, DirectAppend, DirectRequestId, PendingRequestId};
 use link::ToControlPlane;
 use net::StreamId;
@@ -14,6 +16,7 @@ use std::any::Any;
 use std::collections::VecDeque;
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use wire::ApiKey;
 
@@ -85,6 +88,8 @@ pub struct SessionOutputs {
     pub fetched: u64,
     /// Connections that this node ended.
     pub ended: Vec<(Option<SocketAddr>, EndReason)>,
+    /// For `Sessions::on_quota_report` of all other cores. Only `Sessions::on_time` adds to it.
+    pub quota_reports: Vec<Arc<[QuotaUse]>>,
 }
 
 impl SessionOutputs {
@@ -106,6 +111,8 @@ pub(crate) enum Timer {
     ForwardedRequest(u64),
     /// Requests about the cluster wait no longer for this node to be in service.
     Startup,
+    /// The other cores have to learn what clients have used of their quotas.
+    QuotaReport,
 }
 
 /// Where the components put what they want done.
@@ -119,6 +126,8 @@ pub(crate) struct Effects {
     #[expect(clippy::vec_box, reason = "the boxes go to the connections")]
     pub spare_produces: Vec<Box<OrdinaryProduce>>,
     pub command_lists: CommandLists,
+    pub meters: Meters,
+    report_timer: Option<TimerToken>,
 }
 
 impl Effects {
@@ -129,7 +138,34 @@ impl Effects {
             flushing: VecDeque::new(),
             spare_produces: Vec::new(),
             command_lists: CommandLists::default(),
+            meters: Meters::default(),
+            report_timer: None,
         }
+    }
+
+    /// A client of this core has used so much of its quota, if it has one.
+    pub fn charge(&mut self, now: Monotonic, quota: Option<Quota>, amount: f64) {
+        let due = quota.and_then(|quota| self.meters.charge(now, quota, amount));
+        self.plan_report(due);
+    }
+
+    /// Charges the time of a turn to its requests.
+    #[inline(never)]
+    pub fn charge_turn(&mut self, now: Monotonic, took: Duration) {
+        let due = self.meters.end_turn(now, took);
+        self.plan_report(due);
+    }
+
+    fn plan_report(&mut self, due: Option<Monotonic>) {
+        let Some(due) = due else { return };
+        if let Some(later) = self.report_timer.replace(self.timers.insert(due, Timer::QuotaReport)) {
+            self.timers.cancel(later);
+        }
+    }
+
+    pub fn report_quotas(&mut self) {
+        self.report_timer = None;
+        self.outputs.quota_reports.extend(std::iter::from_fn(|| self.meters.take_report()));
     }
 
     /// Keeps the memory of a request whose response was sent.

@@ -3,14 +3,14 @@
 //!
 //! - `Connections` makes requests of the bytes that clients send, and sends the responses in order.
 //! - `Admission` says whether a request may begin now.
-//! - `view_requests` answers requests about the cluster at once.
+//! - `guard` counts a request towards its quotas.
+//! - `own_answers` answers requests about the cluster at once.
 //! - `direct_path` hands Produce requests to the partitions of this core.
 //! - `PendingRequests` asks the cores of partitions, or helper threads, and collects their answers.
 //! - `ForwardedRequests` sends requests to the control plane.
 
-use crate::api::{api_versions, init_producer_id};
+use crate::cluster::own_answers;
 use crate::cluster::recent_topics::RecentTopics;
-use crate::cluster::view_requests::{self, Thread, ViewResponse};
 use crate::connection::Connection;
 use crate::connection::admission::{Admission, Gate};
 use crate::connection::connections::{Connections, NextRequest};
@@ -20,29 +20,28 @@ use crate::connection::response_queue::ResponseSlot;
 use crate::context::{Context, NodeContext, NodeFacts, Turn};
 use crate::fetch::fetch_session_cache::FetchSessionCounts;
 use crate::forward::forwarded_requests::ForwardedRequests;
-use crate::limits::{BATCHES_A_REQUEST, ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
-use crate::outputs::{AnsweredRequest, Effects, SessionOutputs, Timer, drop_on_helper};
-use crate::produce::direct_path;
+use crate::guard;
+use crate::guard::meters::{Meters, ThrottleCounts};
+use crate::limits::{ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
+use crate::outputs::{Effects, SessionOutputs, Timer, drop_on_helper};
 use crate::produce::ordinary_produce::Expiry;
+use crate::produce::path_choice::begin_ordinary;
+use crate::request::Request;
 use crate::request::pending_requests::{HelperOutcome, PendingRequests};
-use crate::request::response::{Answer, reply, response_bytes};
-use crate::request::{PRINCIPAL, Request, RequestInfo};
+use crate::request::response::{Answer, reply};
 use crate::route::{Route, route};
-use base::{CoreId, ListenerId, Monotonic, Now, ProducerIdStock, Work};
+use access::{QuotaUse, QuotaWindows};
+use base::{CoreId, ListenerId, Monotonic, Now, Principal, ProducerIdStock, Work};
 use bytes::Bytes;
 use handoff::{DirectAnswer, Outcome, PendingRequestId};
-use link::{PART_BYTES, ToControlPlane};
+use link::ToControlPlane;
 use net::{StreamEvent, StreamId, Streams};
 use settings::BrokerSettings;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use view::View;
-use wire::messages::{ApiVersionsRequest, InitProducerIdRequest};
-use wire::{ApiKey, DecodeError, Message};
-
-/// With fewer producer ids left, the core asks for more.
-const PRODUCER_IDS_LOW: u32 = 100;
+use wire::{ApiKey, DecodeError};
 
 #[derive(Debug)]
 pub struct Sessions {
@@ -70,6 +69,7 @@ impl Sessions {
         receive_share: usize,
     ) -> Sessions {
         let mut effects = Effects::new(now.monotonic);
+        effects.meters = Meters::new(QuotaWindows::of(&settings), cores);
         let fetch_sessions = settings.typed().max_incremental_fetch_session_cache_slots.max(1) as usize;
         Sessions {
             core,
@@ -79,7 +79,7 @@ impl Sessions {
             forwarded: ForwardedRequests::new(core),
             producer_ids: ProducerIdStock::default(),
             recent_topics: RecentTopics::default(),
-            node: NodeContext { cores, facts, settings, view: Arc::new(View::default()) },
+            node: NodeContext::new(cores, facts, settings),
             effects,
             expired: Vec::new(),
         }
@@ -100,7 +100,7 @@ impl Sessions {
     }
 
     pub fn on_view(&mut self, view: Arc<View>) {
-        let before = std::mem::replace(&mut self.node.view, view);
+        let before = self.node.replace_view(view);
         self.recent_topics.forget();
         // A view shares unchanged parts with the one before. Dropping the rest takes long if hundreds of topics came at
         // once.
@@ -123,6 +123,23 @@ impl Sessions {
 
     pub fn on_producer_ids(&mut self, first: i64, count: u32) {
         self.producer_ids.add(first, count);
+    }
+
+    /// Another core says what its clients have used of their quotas.
+    pub fn on_quota_report(&mut self, now: Now, report: &[QuotaUse]) {
+        self.effects.meters.on_report(now.monotonic, report);
+    }
+
+    /// A turn with work has ended. Its time counts towards the quotas of its requests.
+    #[inline]
+    pub fn on_turn_ended(&mut self, now: Now, took: impl FnOnce() -> Duration) {
+        if self.effects.meters.has_noted_work() {
+            self.effects.charge_turn(now.monotonic, took());
+        }
+    }
+
+    pub fn throttle_counts(&self) -> ThrottleCounts {
+        self.effects.meters.counts()
     }
 
     /// Says which requests may begin from now on.
@@ -153,10 +170,17 @@ impl Sessions {
         self.connections.get(stream).map(|connection| (connection.client().listener, connection.client().address))
     }
 
-    pub fn on_opened(&mut self, now: Now, stream: StreamId, listener: ListenerId, peer: Option<SocketAddr>) {
+    pub fn on_opened(
+        &mut self,
+        now: Now,
+        stream: StreamId,
+        listener: ListenerId,
+        peer: Option<SocketAddr>,
+        principal: Principal,
+    ) {
         let settings = self.node.settings.typed();
         let frame_bytes_max = settings.socket_request_max_bytes.max(1) as usize;
-        let connection = self.connections.open(now.monotonic, stream, listener, peer, frame_bytes_max);
+        let connection = self.connections.open(now.monotonic, stream, listener, peer, principal, frame_bytes_max);
         connection.watch(settings.connections_max_idle_ms, None, &mut self.effects.timers);
     }
 
@@ -291,9 +315,13 @@ impl Sessions {
     /// A helper thread has finished its work.
     pub fn on_work<S: Streams>(&mut self, turn: &mut Turn<'_, S>, id: PendingRequestId, work: Box<dyn Work>) {
         let stream = self.pending.connection_of(id);
-        match self.pending.on_work(&mut Context::new(turn, &self.node, &mut self.effects), id, work) {
+        let connection = stream.and_then(|stream| self.connections.get(stream));
+        let quota = connection.and_then(|connection| connection.quotas(&self.node).request);
+        match self.pending.on_work(&mut Context::new(turn, &self.node, &mut self.effects), id, work, quota) {
             Some(HelperOutcome::Answer(answer, create)) => {
-                self.create_topics(answer.slot.stream, create);
+                if let Some(connection) = connection {
+                    own_answers::create_topics(&mut self.effects.outputs, connection.client(), create);
+                }
                 self.reply_and_advance(turn, Some(answer));
             }
             Some(HelperOutcome::Forward(slot, request)) => {
@@ -314,7 +342,11 @@ impl Sessions {
                     let answer = self.pending.end_wait(&mut Context::new(turn, &self.node, &mut self.effects), id);
                     self.reply_and_advance(turn, answer);
                 }
-                Timer::Connection(stream) => self.on_connection_timer(turn, stream),
+                Timer::Connection(stream) => {
+                    let context = &mut Context::new(turn, &self.node, &mut self.effects);
+                    self.connections.on_timer(context, stream, || self.forwarded.waiting_since(stream));
+                }
+                Timer::QuotaReport => self.effects.report_quotas(),
                 Timer::ForwardedRequest(id) => {
                     let answer = self.forwarded.on_wait_over(id);
                     self.reply_and_advance(turn, answer);
@@ -409,16 +441,40 @@ impl Sessions {
     }
 
     fn begin<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, mut request: Request) {
-        let api = request.info.api;
-        if api == ApiKey::Produce && self.begin_ordinary(turn, slot, &mut request) {
-            return;
-        }
-        let begun = match route(api) {
-            Some(Route::Partitions) => {
-                let context = &mut Context::new(turn, &self.node, &mut self.effects);
-                self.pending.begin(context, slot, &mut request).map(Begun::Here)
+        let Sessions { core, node, connections, pending, recent_topics, effects, .. } = self;
+        let context = &mut Context::new(turn, node, effects);
+        if node.is_guarded
+            && let Some(connection) = connections.get_mut(slot.stream)
+        {
+            if let Err(reason) = guard::admit(context, connection, &mut request) {
+                return connection.end(context, reason);
             }
-            Some(Route::View) => self.answer_from_view(slot, &request),
+            // The response of an ordinary Produce has no throttle time.
+            if request.info.throttle_ms > 0 {
+                return self.begin_general(turn, slot, request);
+            }
+        }
+        let is_produce = request.info.api == ApiKey::Produce;
+        if !(is_produce && begin_ordinary(context, *core, connections, pending, recent_topics, slot, &mut request)) {
+            self.begin_general(turn, slot, request);
+        }
+    }
+
+    /// Begins any request but an ordinary Produce.
+    #[inline(never)]
+    fn begin_general<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, mut request: Request) {
+        let api = request.info.api;
+        let Some(connection) = self.connections.get_mut(slot.stream) else { return };
+        let requester = connection.requester(&self.node, api);
+        let context = &mut Context::new(turn, &self.node, &mut self.effects);
+        let answered = |reply| Begun::Here(Some(Answer::new(slot, reply)));
+        let begun = match route(api) {
+            Some(Route::Partitions) => self.pending.begin(context, slot, &requester, &mut request).map(Begun::Here),
+            Some(Route::View) => match self.admission.refusal(self.node.client_view(request.info.listener), api) {
+                Some(reason) => Ok(answered(Err(reason))),
+                None => own_answers::respond(context, &mut self.producer_ids, connection, &requester.rights, &request)
+                    .map(|bytes| bytes.map_or(Begun::ForControlPlane, |bytes| answered(Ok(reply(bytes))))),
+            },
             Some(Route::ControlPlane) => Ok(Begun::ForControlPlane),
             None => unreachable!("requests that are not served end their connection"),
         };
@@ -428,117 +484,14 @@ impl Sessions {
             // The request is too long for the loop. It is the only one of its connection until it is answered, since a
             // helper thread finishes it at any time.
             Err(DecodeError::ElementLimitReached) => {
-                if let Some(connection) = self.connections.get_mut(slot.stream) {
-                    connection.responses().make_exclusive(slot.number);
-                }
-                let context = &mut Context::new(turn, &self.node, &mut self.effects);
-                self.pending.begin_on_helper(context, slot, request);
+                connection.responses().make_exclusive(slot.number);
+                self.pending.begin_on_helper(context, slot, requester, request);
                 None
             }
-            Err(error) => Some(Answer { slot, reply: Err(EndReason::malformed(api, error)) }),
+            Err(error) => Some(Answer::new(slot, Err(EndReason::malformed(api, error)))),
         };
         if let Some(answer) = answer {
             self.connections.reply(&mut Context::new(turn, &self.node, &mut self.effects), answer);
-        }
-    }
-
-    /// Begins a Produce on the direct or the spread path. Returns false if it has to take the general one.
-    fn begin_ordinary<S: Streams>(
-        &mut self,
-        turn: &mut Turn<'_, S>,
-        slot: ResponseSlot,
-        request: &mut Request,
-    ) -> bool {
-        let Some(connection) = self.connections.get_mut(slot.stream) else { return false };
-        let context = &mut Context::new(turn, &self.node, &mut self.effects);
-        let Some((produce, acks)) = direct_path::read(context, self.core, &mut self.recent_topics, request) else {
-            connection.note_owner(None);
-            return false;
-        };
-        let further = produce.batches().len() / BATCHES_A_REQUEST;
-        if produce.suits_direct_path() && connection.responses().may_take_direct_path() {
-            direct_path::hand_over(context.effects, &produce, acks, slot, request);
-            connection.begin_direct(slot.number, produce, context.effects);
-        } else {
-            // Before a move, a connection waits for all its answers. One that cannot move must not wait in vain.
-            if context.net.is_movable(slot.stream) {
-                connection.note_owner(produce.only_core().filter(|core| *core != self.core));
-            }
-            self.pending.begin_spread(context, slot, request, produce, acks);
-        }
-        self.connections.count_as_further(further);
-        true
-    }
-
-    /// Answers a request about the cluster.
-    fn answer_from_view(&mut self, slot: ResponseSlot, request: &Request) -> Result<Begun, DecodeError> {
-        let info = request.info;
-        let bytes = match info.api {
-            ApiKey::ApiVersions => self.api_versions(slot.stream, request)?,
-            ApiKey::InitProducerId => {
-                let body = InitProducerIdRequest::decode(&mut request.body(), info.version)?;
-                let response = init_producer_id::answer(&mut self.producer_ids, &body, request.frame.len());
-                let Some(response) = response else { return Ok(Begun::ForControlPlane) };
-                self.effects.outputs.producer_ids_wanted |= self.producer_ids.count() < PRODUCER_IDS_LOW;
-                response_bytes(info, &response)
-            }
-            api => {
-                if let Some(reason) = self.admission.refusal(self.node.client_view(info.listener), api) {
-                    return Ok(Begun::Here(Some(Answer { slot, reply: Err(reason) })));
-                }
-                match view_requests::respond(&self.node, info, request.body(), Thread::Loop)? {
-                    ViewResponse::Ready { bytes, create } => {
-                        self.create_topics(slot.stream, create);
-                        bytes
-                    }
-                    ViewResponse::Forward => return Ok(Begun::ForControlPlane),
-                }
-            }
-        };
-        let answered = AnsweredRequest { api: info.api, took: Duration::ZERO, failed: false };
-        self.effects.outputs.answered.push(answered);
-        Ok(Begun::Here(Some(Answer { slot, reply: Ok(reply(bytes)) })))
-    }
-
-    fn api_versions(&mut self, stream: StreamId, request: &Request) -> Result<Vec<u8>, DecodeError> {
-        let info = request.info;
-        if !ApiKey::ApiVersions.supports(info.version) {
-            // Every client can decode version 0.
-            return Ok(response_bytes(RequestInfo { version: 0, ..info }, &api_versions::unsupported_version()));
-        }
-        let body = ApiVersionsRequest::decode(&mut request.body(), info.version)?;
-        if let Some(connection) = self.connections.get_mut(stream).filter(|_| info.version >= 3) {
-            let (name, version) = (&body.client_software_name, &body.client_software_version);
-            connection.set_software(name.to_string(), version.to_string());
-        }
-        let cluster = self.node.client_view(info.listener);
-        Ok(response_bytes(info, &api_versions::answer(cluster, &body, info.version)))
-    }
-
-    /// Asks the control plane to create topics that a client's Metadata request named, if auto.create.topics.enable is
-    /// set.
-    fn create_topics(&mut self, stream: StreamId, topics: Vec<String>) {
-        if topics.is_empty() || !self.node.settings.typed().auto_create_topics_enable {
-            return;
-        }
-        let Some(client) = self.connections.get(stream).map(Connection::client) else { return };
-        // A request may name more topics than fit into one message.
-        let mut topics = topics.into_iter().peekable();
-        while topics.peek().is_some() {
-            let mut bytes = 0;
-            let mut fits = |topic: &String| {
-                bytes += topic.len();
-                bytes <= PART_BYTES
-            };
-            let topics = std::iter::from_fn(|| topics.next_if(&mut fits)).collect();
-            let (principal, client_host) = (PRINCIPAL.to_owned(), client.host());
-            self.effects.outputs.up.push(ToControlPlane::AutoCreateTopics {
-                topics,
-                principal,
-                token_authenticated: false,
-                client_host,
-                client_id: None,
-            });
         }
     }
 
@@ -585,12 +538,6 @@ impl Sessions {
         }
         let idle_max_ms = self.node.settings.typed().connections_max_idle_ms;
         connection.watch(idle_max_ms, self.forwarded.waiting_since(stream), &mut self.effects.timers);
-    }
-
-    fn on_connection_timer<S: Streams>(&mut self, turn: &mut Turn<'_, S>, stream: StreamId) {
-        let Some(connection) = self.connections.get_mut(stream) else { return };
-        let forwarded_since = connection.is_peer_finishing().then(|| self.forwarded.waiting_since(stream)).flatten();
-        connection.on_timer(&mut Context::new(turn, &self.node, &mut self.effects), forwarded_since);
     }
 }
 

@@ -275,7 +275,7 @@ mod tests {
         assert_eq!(updater.next_deadline(), Some(at(30_000)));
         assert_eq!(run(&mut updater, at(30_000)), [250], "the last change needs no further one to be saved");
         updater.push(ViewUpdate::Place(AssignmentSetId { number: 0, metadata_offset: 250 }, Vec::new()));
-        assert_eq!(run(&mut updater, at(90_000)), []);
+        assert!(run(&mut updater, at(90_000)).is_empty());
         assert_eq!(updater.next_deadline(), None);
     }
 

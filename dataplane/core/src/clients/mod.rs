@@ -46,7 +46,7 @@ impl Clients {
     fn serve(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, client: NewClient) {
         core.counters.add(Counter::Connections, 1);
         core.counters.add(Counter::ConnectionsOpened, 1);
-        self.sessions.on_opened(core.now, client.stream, client.listener, client.peer);
+        self.sessions.on_opened(core.now, client.stream, client.listener, client.peer, base::Principal::anonymous());
     }
 
     /// Serves a client that another core has accepted.
@@ -175,6 +175,7 @@ impl Clients {
             }
             ClientsMessage::NameRefusedTopic(batch) => return self.spread_refusal(core, *batch),
             ClientsMessage::CutOff(is_cut_off) => return self.sessions.on_cut_off(is_cut_off),
+            ClientsMessage::QuotaReport(report) => return self.sessions.on_quota_report(turn.now, &report),
             ClientsMessage::LinkUp => self.sessions.on_link_up(&mut turn),
             ClientsMessage::LinkDown => self.sessions.on_link_down(&mut turn),
             ClientsMessage::ForwardAnswer { id, response } => self.sessions.on_forward_answer(&mut turn, id, response),
@@ -232,7 +233,25 @@ impl Clients {
 
     pub(crate) fn on_time(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         self.sessions.on_time(&mut core.turn());
+        if !self.sessions.outputs().quota_reports.is_empty() {
+            self.send_quota_reports(core);
+        }
         self.send_outputs(core);
+    }
+
+    #[cold]
+    fn send_quota_reports(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        for report in self.sessions.outputs().quota_reports.drain(..) {
+            for to in (0..core.mesh.cores() as u16).map(CoreId).filter(|to| *to != core.id) {
+                core.mesh.send(to, CoreMessage::Clients(ClientsMessage::QuotaReport(report.clone())));
+            }
+        }
+    }
+
+    /// The turn has done all that clients wait for.
+    #[inline]
+    pub(crate) fn on_turn_ended(&mut self, core: &CoreContext<impl Streams, impl Offload>) {
+        self.sessions.on_turn_ended(core.now, || core.watchdog.elapsed());
     }
 
     /// The network has sent what it could: connections with more to send continue.
@@ -312,12 +331,15 @@ impl Clients {
     pub(crate) fn set_gauges(&self, counters: &CoreCounters) {
         let fetch_sessions = self.sessions.fetch_session_counts();
         let (forwarded, waited) = self.sessions.forward_counts();
+        let throttled = self.sessions.throttle_counts();
         counters.set(Counter::FetchSessions, fetch_sessions.sessions as u64);
         counters.set(Counter::LinkForwarded, forwarded as u64);
         for (total, value) in [
             (Counter::FetchSessionsEvicted, fetch_sessions.evictions),
             (Counter::FetchSessionsRefused, fetch_sessions.refusals),
             (Counter::LinkNoCredit, waited),
+            (Counter::ThrottledRequests, throttled.requests),
+            (Counter::ThrottledMillis, throttled.millis),
         ] {
             counters.add(total, value - counters.get(total));
         }

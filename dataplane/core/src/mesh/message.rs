@@ -1,5 +1,6 @@
 //! The messages between cores. Their types say which component of the receiving core handles them.
 
+use access::QuotaUse;
 use arena::Parcel;
 use base::{CoreId, ListenerId, PartitionId};
 use handoff::{ClusterNews, Command, Internal, Outcome, ProposedIsr, RefusedBatch};
@@ -60,7 +61,7 @@ pub struct MovedClient<D> {
     pub connection: MovingConnection,
 }
 
-/// To the sessions of one core. All but `NameRefusedTopic` and `CutOff` come from core 0.
+/// To the sessions of one core. All but `NameRefusedTopic`, `CutOff` and `QuotaReport` come from core 0.
 pub enum ClientsMessage {
     /// The answer to `NodeMessage::ClientArrived`.
     Verdict {
@@ -101,6 +102,8 @@ pub enum ClientsMessage {
     NameRefusedTopic(Box<RefusedBatch>),
     /// The sender has begun or ceased to lead partitions that are cut off from the cluster.
     CutOff(bool),
+    /// What the sender's clients have used of their quotas.
+    QuotaReport(Arc<[QuotaUse]>),
     /// Forward all requests that clients have sent so far. Answered by `NodeMessage::SocketsDrained`.
     DrainSockets {
         drain: u64,
@@ -233,7 +236,7 @@ pub enum NodeMessage {
 /// To describe the producers of one outcome takes about as long as to serve so many partitions.
 const PRODUCERS_WEIGHT: usize = handoff::PRODUCERS_AN_OUTCOME / 64;
 
-/// A follower's session takes so many news in the time that serving one partition takes.
+/// A core takes so many news for followers, or uses of quotas, in the time that serving one partition takes.
 const NEWS_A_PARTITION: usize = 16;
 
 impl<D> CoreMessage<D> {
@@ -242,6 +245,7 @@ impl<D> CoreMessage<D> {
         1 + match self {
             CoreMessage::Command(command) => partitions_asked(command),
             CoreMessage::Outcome(outcome) => partitions_answered(outcome),
+            CoreMessage::Clients(ClientsMessage::QuotaReport(uses)) => uses.len() / NEWS_A_PARTITION,
             CoreMessage::Node(NodeMessage::StoredPartitions { partitions, .. }) => partitions.len(),
             CoreMessage::Storage(StorageMessage::TransactionVerified { error_codes, .. }) => error_codes.len(),
             CoreMessage::Storage(StorageMessage::RefusalsSettled(batches)) => batches.len(),

@@ -12,6 +12,7 @@ use net::Streams;
 use offload::Offload;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use view::View;
 
 #[derive(Debug)]
 pub(crate) struct Acceptor {
@@ -41,8 +42,9 @@ impl Acceptor {
         self.quotas.set_limits(limits);
     }
 
-    pub(crate) fn set_broker_count(&mut self, brokers: usize) {
-        self.quotas.set_broker_count(brokers);
+    pub(crate) fn on_view(&mut self, view: &View) {
+        self.quotas.set_broker_count(view.brokers().count());
+        self.quotas.set_address_quotas(view.quotas());
     }
 
     /// A core has accepted a client. It gets a verdict now, or when there is room for the client.
@@ -53,7 +55,7 @@ impl Acceptor {
         is_movable: bool,
     ) {
         let NewClient { stream, listener, peer } = client;
-        self.quotas.add(NewClient { stream: (stream, is_movable), listener, peer });
+        self.quotas.add(core.now.monotonic, NewClient { stream: (stream, is_movable), listener, peer });
         self.admit_waiting(core);
     }
 
@@ -93,7 +95,7 @@ impl Acceptor {
     fn note_refusal(&mut self, core: &CoreContext<impl Streams, impl Offload>, peer: SocketAddr) {
         core.counters.add(Counter::ConnectionsRefused, 1);
         if self.refused_addresses.begins(core.now.monotonic, peer.ip()) {
-            tracing::info!(%peer, "connection rejected: max.connections.per.ip reached");
+            tracing::info!(%peer, "connection rejected: max.connections.per.ip reached, or the connection_creation_rate of the address");
         }
     }
 

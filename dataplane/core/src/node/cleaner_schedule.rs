@@ -280,7 +280,7 @@ mod tests {
     fn the_dirtiest_log_of_the_node_comes_first_and_the_next_one_follows_at_once() {
         let mut schedule = started(&[]);
         assert_eq!(survey(&mut schedule, [0.6, 0.9, 0.7]).cleaning(), [1]);
-        assert_eq!(survey(&mut schedule, [1.0, 0.9, 0.7]).cleaning(), [], "one pass runs at a time");
+        assert!(survey(&mut schedule, [1.0, 0.9, 0.7]).cleaning().is_empty(), "one pass runs at a time");
         schedule.on_pass_ended(CoreId(1));
         assert_eq!(Orders::of(&mut schedule).surveys, [0, 1, 2]);
         assert_eq!(answer(&mut schedule, START, [0.6, 0.0, 0.7]).cleaning(), [2]);
@@ -292,7 +292,7 @@ mod tests {
         let (core, options) = survey(&mut schedule, [0.0, 0.9, 0.0]).passes[0];
         assert_eq!((core, options.map_bytes, options.load_factor), (1, 32 * MIB, 0.5));
         assert_eq!(survey(&mut schedule, [0.6, 0.9, 0.7]).cleaning(), [2]);
-        assert_eq!(survey(&mut schedule, [0.6, 0.9, 0.7]).cleaning(), []);
+        assert!(survey(&mut schedule, [0.6, 0.9, 0.7]).cleaning().is_empty());
     }
 
     #[test]
@@ -300,7 +300,7 @@ mod tests {
         let mut schedule = started(&[]);
         assert_eq!(survey(&mut schedule, [0.9, 0.0, 0.0]).passes[0].1.map_bytes, 128 * MIB);
         schedule.set_settings(settings(&["threads=2"]));
-        assert_eq!(survey(&mut schedule, [0.9, 0.8, 0.7]).cleaning(), []);
+        assert!(survey(&mut schedule, [0.9, 0.8, 0.7]).cleaning().is_empty());
         schedule.on_pass_ended(CoreId(0));
         assert_eq!(answer(&mut schedule, START, [0.0, 0.8, 0.7]).cleaning(), [1, 2]);
     }

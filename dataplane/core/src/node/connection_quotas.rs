@@ -1,11 +1,14 @@
 //! Kafka's limits on connections: their number, their number from one address, and their rate. Core 0 asks here before
 //! a core serves a client. A client above a limit on the number or the rate waits, in the system's queue or here. A
 //! client whose address has reached its limit is refused: if it waited, that address could keep all other clients out.
+//! The same holds for an address above its own rate (`address_rates.rs`).
 //!
 //! In a cluster with several listeners, the one between the brokers has only its own limits. So clients cannot keep
 //! followers out.
 
 use crate::mesh::message::NewClient;
+use crate::node::address_rates::AddressRates;
+use access::{QuotaWindows, Quotas};
 use base::{ListenerId, Monotonic};
 use settings::BrokerSettings;
 use std::collections::{HashMap, VecDeque};
@@ -40,6 +43,7 @@ pub(crate) struct ConnectionLimits {
     listeners: Vec<Limits>,
     /// The listener between the brokers, unless it is the only one.
     inter_broker: Option<ListenerId>,
+    windows: QuotaWindows,
 }
 
 impl ConnectionLimits {
@@ -80,6 +84,7 @@ impl ConnectionLimits {
             node: limits(Some(typed.max_connections.into()), Some(typed.max_connection_creation_rate.into())),
             per_ip: limit(typed.max_connections_per_ip.into()),
             per_ip_overrides,
+            windows: QuotaWindows::of(settings),
             listeners: listeners.into_iter().map(of_listener).collect(),
         }
     }
@@ -160,6 +165,7 @@ pub(crate) struct ConnectionQuotas<S> {
     /// By listener id.
     listeners: Vec<Usage>,
     by_ip: HashMap<IpAddr, usize>,
+    address_rates: AddressRates<NewClient<S>>,
     waiting: VecDeque<NewClient<S>>,
     /// By listener id: the listener accepts no clients for now.
     paused: Vec<bool>,
@@ -173,6 +179,7 @@ impl<S> ConnectionQuotas<S> {
             node: Usage::default(),
             listeners: vec![Usage::default(); listeners],
             by_ip: HashMap::new(),
+            address_rates: AddressRates::new(),
             waiting: VecDeque::new(),
             paused: vec![false; listeners],
             has_other_brokers: false,
@@ -181,7 +188,12 @@ impl<S> ConnectionQuotas<S> {
 
     /// Sets new limits. Connections above them stay open.
     pub(crate) fn set_limits(&mut self, limits: ConnectionLimits) {
+        self.address_rates.set_windows(limits.windows);
         self.limits = limits;
+    }
+
+    pub(crate) fn set_address_quotas(&mut self, quotas: &Quotas) {
+        self.address_rates.set_quotas(quotas);
     }
 
     pub(crate) fn set_broker_count(&mut self, brokers: usize) {
@@ -189,8 +201,11 @@ impl<S> ConnectionQuotas<S> {
     }
 
     /// Adds a new client, which waits here until `next_admitted` returns it.
-    pub(crate) fn add(&mut self, client: NewClient<S>) {
-        self.waiting.push_back(client);
+    pub(crate) fn add(&mut self, now: Monotonic, client: NewClient<S>) {
+        match client.peer.filter(|_| !self.is_exempt(client.listener)) {
+            Some(peer) => self.waiting.extend(self.address_rates.admit(now, peer.ip(), client)),
+            None => self.waiting.push_back(client),
+        }
     }
 
     /// The connection of a served client has ended.
@@ -210,10 +225,14 @@ impl<S> ConnectionQuotas<S> {
     /// A waiting client has gone.
     pub(crate) fn forget(&mut self, has_gone: impl Fn(&S) -> bool) {
         self.waiting.retain(|client| !has_gone(&client.stream));
+        self.address_rates.forget(|client| has_gone(&client.stream));
     }
 
     /// The next waiting client that there is room for. It is an error if the client's address has reached its limit.
     pub(crate) fn next_admitted(&mut self, now: Monotonic) -> Option<Result<NewClient<S>, NewClient<S>>> {
+        if let Some(client) = self.address_rates.next_refused(now) {
+            return Some(Err(client));
+        }
         let at = (0..self.waiting.len()).find(|at| self.has_room(now, self.waiting[*at].listener))?;
         let client = self.waiting.remove(at)?;
         Some(if self.admit(client.listener, client.peer) { Ok(client) } else { Err(client) })
@@ -221,7 +240,7 @@ impl<S> ConnectionQuotas<S> {
 
     /// Whether a client waits or a listener is paused.
     pub(crate) fn is_restrained(&self) -> bool {
-        !self.waiting.is_empty() || self.paused.contains(&true)
+        !self.waiting.is_empty() || self.paused.contains(&true) || self.address_rates.has_delayed()
     }
 
     /// Whether a listener must start (true) or stop (false) to accept clients. `None` if nothing changes.
@@ -248,7 +267,7 @@ impl<S> ConnectionQuotas<S> {
             let node = if self.is_exempt(ListenerId(at as u16)) { Monotonic::ZERO } else { node? };
             usage.is_below_count(limits).then(|| ready(usage, limits).max(node))
         });
-        listeners.min()
+        listeners.chain(self.address_rates.next_deadline()).min()
     }
 
     fn is_exempt(&self, listener: ListenerId) -> bool {
@@ -306,7 +325,7 @@ mod tests {
 
     impl ConnectionQuotas<u32> {
         fn on_client(&mut self, now: Monotonic, stream: u32, listener: ListenerId, peer: SocketAddr) -> Admission {
-            self.add(NewClient { stream, listener, peer: Some(peer) });
+            self.add(now, NewClient { stream, listener, peer: Some(peer) });
             match self.next_admitted(now) {
                 Some(Ok(client)) if client.stream == stream => Admission::Serve,
                 Some(Err(client)) if client.stream == stream => Admission::Refuse,
@@ -422,6 +441,29 @@ mod tests {
         // After a quiet time, the burst is possible again, and no more than that.
         let served = (0..100).filter(|n| quotas.on_client(at(60_000), *n, PLAIN, peer("10.0.0.1")) == Admission::Serve);
         assert_eq!(served.count(), 40);
+    }
+
+    #[test]
+    fn an_address_above_its_rate_is_closed_after_its_throttle_time_and_keeps_nobody_out() {
+        let mut rates = Quotas::default();
+        rates.apply(&[("ip".into(), None)], &[("connection_creation_rate".into(), 2.0)]);
+        rates.apply(&[("ip".into(), Some("10.0.0.2".into()))], &[("connection_creation_rate".into(), 50.0)]);
+        let mut quotas = quotas(&[("quota.window.num", "3")]);
+        quotas.set_address_quotas(&rates);
+        assert!((0..4).all(|n| quotas.on_client(at(0), n, PLAIN, peer("10.0.0.1")) == Admission::Serve));
+        assert_eq!(quotas.on_client(at(0), 4, PLAIN, peer("[::ffff:10.0.0.1]")), Admission::Wait);
+        assert_eq!(quotas.change_of(at(0), PLAIN), None, "the listener stays open");
+        assert!((0..100).all(|n| quotas.on_client(at(0), n, PLAIN, peer("10.0.0.2")) == Admission::Serve));
+        assert_eq!(quotas.on_client(at(0), 5, PLAIN, peer("10.0.0.3")), Admission::Serve);
+        assert_eq!(quotas.next_deadline(), Some(at(500)));
+        assert_eq!(quotas.next_admitted(at(500)).unwrap().unwrap_err().stream, 4);
+        assert_eq!(quotas.on_client(at(500), 6, PLAIN, peer("10.0.0.1")), Admission::Serve, "4 was not counted");
+        assert!(!quotas.is_restrained());
+        (0..100).for_each(|stream| {
+            quotas.add(at(500), NewClient { stream, listener: PLAIN, peer: Some(peer("10.0.0.1")) })
+        });
+        let closed_early = std::iter::from_fn(|| quotas.next_admitted(at(500))?.err()).count();
+        assert_eq!(closed_early, 84, "few take places in the waiting rooms");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! What core 0 does for the whole node. `node_services.rs` composes the parts.
 
 pub(crate) mod acceptor;
+mod address_rates;
 pub(crate) mod assignment_distributor;
 pub(crate) mod cleaner_schedule;
 pub(crate) mod connection_quotas;

@@ -447,7 +447,7 @@ impl NodeServices {
             core.mesh.send_all(|| CoreMessage::Settings(Box::new(settings.clone())));
             self.cleaner.set_settings(CleanerSettings::of(&settings));
         }
-        self.acceptor.set_broker_count(view.brokers().count());
+        self.acceptor.on_view(view);
         // A stored view may lack a setting of the cluster that keeps records.
         if view.is_confirmed() {
             self.cleaner.start(core.now.monotonic);

@@ -2,6 +2,7 @@
 
 use super::operations;
 use crate::cluster::client_view::ClientView;
+use access::Rights;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use wire::{ErrorCode, KafkaString};
@@ -9,7 +10,12 @@ use wire::{ErrorCode, KafkaString};
 /// The endpoint type of brokers. That of controllers is 2.
 const BROKERS: i8 = 1;
 
-pub fn answer(cluster: ClientView<'_>, request: &DescribeClusterRequest, version: i16) -> DescribeClusterResponse {
+pub fn answer(
+    cluster: ClientView<'_>,
+    rights: &Rights,
+    request: &DescribeClusterRequest,
+    version: i16,
+) -> DescribeClusterResponse {
     if version >= 1 && request.endpoint_type != BROKERS {
         let known = request.endpoint_type == 2;
         let error = if known { ErrorCode::MismatchedEndpointType } else { ErrorCode::UnsupportedEndpointType };
@@ -40,11 +46,7 @@ pub fn answer(cluster: ClientView<'_>, request: &DescribeClusterRequest, version
         cluster_id: KafkaString::from(cluster.cluster_id),
         controller_id: cluster.controller_id(),
         brokers: brokers.collect(),
-        cluster_authorized_operations: if request.include_cluster_authorized_operations {
-            operations::CLUSTER
-        } else {
-            operations::NOT_ASKED
-        },
+        cluster_authorized_operations: operations::of_cluster(rights, request.include_cluster_authorized_operations),
         ..Default::default()
     }
 }

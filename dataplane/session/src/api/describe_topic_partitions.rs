@@ -3,6 +3,7 @@
 
 use super::operations;
 use crate::cluster::client_view::ClientView;
+use access::{AclOperation, AclResource, Rights};
 use view::Topic;
 use wire::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -13,26 +14,35 @@ use wire::{ErrorCode, KafkaString};
 /// `limit` is the setting `max.request.partition.size.limit`.
 pub fn answer(
     cluster: ClientView<'_>,
+    rights: &Rights,
     request: &DescribeTopicPartitionsRequest,
     limit: i32,
 ) -> DescribeTopicPartitionsResponse {
     let mut names: Vec<KafkaString> = if request.topics.is_empty() {
-        cluster.view.topics().map(|topic| KafkaString::from(&*topic.name)).collect()
+        let may_describe = |name: &str| rights.allows_quietly(AclOperation::Describe, AclResource::Topic(name));
+        cluster
+            .view
+            .topics()
+            .filter(|topic| may_describe(&topic.name))
+            .map(|topic| KafkaString::from(&*topic.name))
+            .collect()
     } else {
         request.topics.iter().map(|topic| topic.name.clone()).collect()
     };
     names.sort();
     names.dedup();
-    let mut first = 0;
     if let Some(cursor) = &request.cursor {
         if cursor.partition_index < 0 {
             return refused(request, ErrorCode::InvalidRequest);
         }
         names.retain(|name| *name >= cursor.topic_name);
-        if names.first() == Some(&cursor.topic_name) {
-            first = cursor.partition_index as usize;
-        }
     }
+    let is_denied = |name: &mut KafkaString| {
+        !request.topics.is_empty() && !rights.allows(AclOperation::Describe, AclResource::Topic(name))
+    };
+    let denied: Vec<KafkaString> = names.extract_if(.., is_denied).collect();
+    let resumed = request.cursor.as_ref().filter(|cursor| names.first() == Some(&cursor.topic_name));
+    let mut first = resumed.map_or(0, |cursor| cursor.partition_index as usize);
     let mut room = request.response_partition_limit.min(limit).max(0) as usize;
     let mut response = DescribeTopicPartitionsResponse::default();
     for name in &names {
@@ -43,13 +53,13 @@ pub fn answer(
         let Some(topic) = cluster.view.topic(name) else {
             // A client that lists all topics does not hear of one that was deleted between two of its requests.
             if !request.topics.is_empty() {
-                response.topics.push(missing(cluster, name));
+                response.topics.push(missing(cluster, rights, name));
             }
             first = 0;
             continue;
         };
         let end = topic.partitions.len().min(first + room);
-        response.topics.push(describe(cluster, topic, first..end));
+        response.topics.push(describe(cluster, rights, topic, first..end));
         room -= end.saturating_sub(first);
         if end < topic.partitions.len() {
             response.next_cursor = Some(cursor(name, end));
@@ -57,36 +67,42 @@ pub fn answer(
         }
         first = 0;
     }
+    response.topics.extend(denied.iter().map(|name| refused_topic(name, ErrorCode::TopicAuthorizationFailed)));
     response
 }
 
 fn refused(request: &DescribeTopicPartitionsRequest, error: ErrorCode) -> DescribeTopicPartitionsResponse {
-    let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
+    let topics = request.topics.iter().map(|topic| refused_topic(&topic.name, error));
+    DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() }
+}
+
+fn refused_topic(name: &KafkaString, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic {
         error_code: error.code(),
-        name: Some(topic.name.clone()),
+        name: Some(name.clone()),
         topic_authorized_operations: operations::NOT_ASKED,
         ..Default::default()
-    });
-    DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() }
+    }
 }
 
 fn cursor(name: &KafkaString, partition: usize) -> Cursor {
     Cursor { topic_name: name.clone(), partition_index: partition as i32, ..Default::default() }
 }
 
-fn missing(cluster: ClientView<'_>, name: &KafkaString) -> DescribeTopicPartitionsResponseTopic {
+fn missing(cluster: ClientView<'_>, rights: &Rights, name: &KafkaString) -> DescribeTopicPartitionsResponseTopic {
     let absent = cluster.missing_topic(ErrorCode::UnknownTopicOrPartition);
     let error = if super::is_valid_topic_name(name) { absent } else { ErrorCode::InvalidTopicException };
     DescribeTopicPartitionsResponseTopic {
         error_code: error.code(),
         name: Some(name.clone()),
-        topic_authorized_operations: operations::TOPIC,
+        topic_authorized_operations: rights.authorized_operations(AclResource::Topic(name)),
         ..Default::default()
     }
 }
 
 fn describe(
     cluster: ClientView<'_>,
+    rights: &Rights,
     topic: &Topic,
     range: std::ops::Range<usize>,
 ) -> DescribeTopicPartitionsResponseTopic {
@@ -111,7 +127,7 @@ fn describe(
         topic_id: topic.id.0,
         is_internal: topic.is_internal(),
         partitions: partitions.collect(),
-        topic_authorized_operations: operations::TOPIC,
+        topic_authorized_operations: rights.authorized_operations(AclResource::Topic(&topic.name)),
         ..Default::default()
     }
 }
@@ -119,8 +135,9 @@ fn describe(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::test_view::{broker, topic, view};
+    use crate::api::test_view::{all_rights, broker, topic, view};
     use base::NodeId;
+    use wire::ApiKey;
     use wire::messages::describe_topic_partitions_request as request;
 
     #[test]
@@ -135,7 +152,7 @@ mod tests {
                 request::DescribeTopicPartitionsRequest { response_partition_limit: limit, ..Default::default() };
             let mut seen = Vec::new();
             loop {
-                let page = answer(cluster, &asked, 2000);
+                let page = answer(cluster, &all_rights(ApiKey::DescribeTopicPartitions), &asked, 2000);
                 for topic in &page.topics {
                     let name = topic.name.clone().unwrap();
                     seen.extend(topic.partitions.iter().map(|p| (name.to_string(), p.partition_index)));

@@ -1,8 +1,8 @@
 //! FindCoordinator for groups and transactional ids (KIP-699), once the topic of their coordinators exists.
 
 use crate::cluster::client_view::ClientView;
-use crate::request::PRINCIPAL;
-use base::{AclOperation, AclResource, GROUP_TOPIC, TRANSACTION_TOPIC, authorize, coordinator_partition};
+use access::{AclOperation, AclResource, Rights};
+use base::{GROUP_TOPIC, TRANSACTION_TOPIC, coordinator_partition};
 use view::Topic;
 use wire::messages::find_coordinator_response::Coordinator;
 use wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -16,6 +16,7 @@ const TRANSACTION: i8 = 1;
 /// `None` if the control plane has to answer: the key is of another type, or the topic has to be created.
 pub fn answer(
     cluster: ClientView<'_>,
+    rights: &Rights,
     request: &FindCoordinatorRequest,
     version: i16,
 ) -> Option<FindCoordinatorResponse> {
@@ -27,9 +28,16 @@ pub fn answer(
     };
     let topic = cluster.view.topic(name).filter(|topic| !topic.partitions.is_empty())?;
     let find = |key: &KafkaString| {
-        let is_allowed =
-            key_type != TRANSACTION || authorize(PRINCIPAL, AclOperation::Describe, AclResource::TransactionalId(key));
-        if is_allowed { find(cluster, topic, key) } else { refused(key, ErrorCode::TransactionalIdAuthorizationFailed) }
+        let (resource, error) = match key_type {
+            GROUP => (AclResource::Group(key), ErrorCode::GroupAuthorizationFailed),
+            _ => (AclResource::TransactionalId(key), ErrorCode::TransactionalIdAuthorizationFailed),
+        };
+        if rights.allows(AclOperation::Describe, resource) {
+            return find(cluster, topic, key);
+        }
+        let text =
+            if version >= LISTS_SINCE { "" } else { "The client may not describe this group or transactional id." };
+        Coordinator { error_message: Some(KafkaString::from_static(text)), ..refused(key, error) }
     };
     if version >= LISTS_SINCE {
         // Kafka sends an empty message with each key of a list.
@@ -75,8 +83,17 @@ fn refused(key: &KafkaString, error: ErrorCode) -> Coordinator {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::test_view::{broker, topic, view};
+    use crate::api::test_view::{all_rights, broker, topic, view};
     use base::NodeId;
+    use wire::ApiKey;
+
+    fn answer(
+        cluster: ClientView<'_>,
+        request: &FindCoordinatorRequest,
+        version: i16,
+    ) -> Option<FindCoordinatorResponse> {
+        super::answer(cluster, &all_rights(ApiKey::FindCoordinator), request, version)
+    }
 
     #[test]
     fn a_coordinator_is_known_once_its_topic_exists() {

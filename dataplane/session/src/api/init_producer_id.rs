@@ -1,6 +1,7 @@
 //! InitProducerId for producers without a transactional id (KIP-98). The node has a stock of ids, so that these
 //! producers can start while the control plane is down.
 
+use access::{AclOperation, AclResource, AclResourceType, Rights};
 use base::ProducerIdStock;
 use link::WHOLE_REQUEST_BYTES_MAX;
 use wire::ErrorCode;
@@ -9,6 +10,7 @@ use wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 /// `None` if the transaction coordinator has to answer. `frame_bytes` is the size of the request.
 pub fn answer(
     ids: &mut ProducerIdStock,
+    rights: &Rights,
     request: &InitProducerIdRequest,
     frame_bytes: usize,
 ) -> Option<InitProducerIdResponse> {
@@ -17,6 +19,7 @@ pub fn answer(
         Some(_) if frame_bytes <= WHOLE_REQUEST_BYTES_MAX => return None,
         // Only unknown tagged fields make this request so large, and no memory is set aside to forward it.
         Some(_) => refused(ErrorCode::InvalidRequest),
+        None if !may_write(rights) => refused(ErrorCode::ClusterAuthorizationFailed),
         None if has_id_or_epoch_only => refused(ErrorCode::InvalidRequest),
         None => match ids.take() {
             Some(id) => InitProducerIdResponse { producer_id: id.0, producer_epoch: 0, ..Default::default() },
@@ -24,6 +27,12 @@ pub fn answer(
             None => refused(ErrorCode::CoordinatorLoadInProgress),
         },
     })
+}
+
+/// Whoever may write to some topic may do so idempotently (KIP-679).
+fn may_write(rights: &Rights) -> bool {
+    rights.allows_some(AclOperation::Write, AclResourceType::Topic)
+        || rights.allows(AclOperation::IdempotentWrite, AclResource::Cluster)
 }
 
 pub fn refused(error: ErrorCode) -> InitProducerIdResponse {

@@ -2,6 +2,7 @@
 
 use super::{is_valid_topic_name, operations};
 use crate::cluster::client_view::ClientView;
+use access::{AclOperation, AclResource, Rights};
 use view::{Topic, View};
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
@@ -15,45 +16,40 @@ const ERROR_SINCE: i16 = 13;
 /// From this version on, clients may name topics by id.
 const TOPIC_IDS_SINCE: i16 = 12;
 
-/// The response, and the names of missing topics that the client allows to create.
-pub fn answer(cluster: ClientView<'_>, request: &MetadataRequest, version: i16) -> (MetadataResponse, Vec<String>) {
+/// The response, and the names of the missing topics to create. `creates_on_use` is `auto.create.topics.enable`.
+pub fn answer(
+    cluster: ClientView<'_>,
+    rights: &Rights,
+    request: &MetadataRequest,
+    version: i16,
+    creates_on_use: bool,
+) -> (MetadataResponse, Vec<String>) {
+    let creates = creates_on_use && request.allow_auto_topic_creation;
     let mut create = Vec::new();
-    let topics = match requested_topics(request, version) {
+    let mut topics: Vec<(Finding, MetadataResponseTopic)> = match requested_topics(request, version) {
         RequestedTopics::All => {
-            let mut topics: Vec<_> = cluster.view.topics().collect();
+            let may_describe = |name: &str| rights.allows_quietly(AclOperation::Describe, AclResource::Topic(name));
+            let mut topics: Vec<_> = cluster.view.topics().filter(|topic| may_describe(&topic.name)).collect();
             topics.sort_by(|a, b| a.name.cmp(&b.name));
-            topics.into_iter().map(|topic| describe(cluster, topic, request, version)).collect()
+            topics.into_iter().map(|topic| (Finding::Present, describe(cluster, topic, version))).collect()
         }
         RequestedTopics::Invalid(error) => return (invalid(request, version, error), Vec::new()),
         RequestedTopics::Named => {
-            let asked = request.topics.as_deref().unwrap_or_default();
-            let mut answers = Vec::with_capacity(asked.len());
             let mut seen = std::collections::HashSet::new();
-            for one in asked {
-                if !seen.insert((one.topic_id, one.name.clone())) {
-                    continue;
-                }
-                // With an id, Java's client sends an empty name and not null.
-                let name = one.name.as_ref().filter(|_| one.topic_id.is_zero());
-                let topic = match name {
-                    Some(name) => cluster.view.topic(name),
-                    None => cluster.view.topic_by_id(base::TopicId(one.topic_id)),
-                };
-                answers.push(match (topic, name) {
-                    (Some(topic), _) => describe(cluster, topic, request, version),
-                    (None, Some(name)) => missing_name(cluster, name, request, version, &mut create),
-                    (None, None) => MetadataResponseTopic {
-                        error_code: cluster.missing_topic(ErrorCode::UnknownTopicId).code(),
-                        name: None,
-                        topic_id: one.topic_id,
-                        topic_authorized_operations: topic_operations(request, version),
-                        ..Default::default()
-                    },
-                });
-            }
-            answers
+            let asked = request.topics.iter().flatten().filter(|one| seen.insert((one.topic_id, one.name.clone())));
+            asked.map(|one| look_up(cluster, rights, one, version, creates)).collect()
         }
     };
+    topics.sort_by_key(|(finding, _)| *finding);
+    for (_, topic) in topics.iter_mut().filter(|(finding, _)| matches!(finding, Finding::Present | Finding::Missing)) {
+        let name = topic.name.as_deref().unwrap_or_default();
+        if request.include_topic_authorized_operations {
+            topic.topic_authorized_operations = rights.authorized_operations(AclResource::Topic(name));
+        }
+        if creates && topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+            create.push(name.to_owned());
+        }
+    }
     let brokers = cluster
         .endpoints()
         .map(|endpoint| MetadataResponseBroker {
@@ -69,11 +65,21 @@ pub fn answer(cluster: ClientView<'_>, request: &MetadataRequest, version: i16) 
         brokers,
         cluster_id: Some(KafkaString::from(cluster.cluster_id)),
         controller_id: cluster.controller_id(),
-        topics,
-        cluster_authorized_operations: if asked_operations { operations::CLUSTER } else { operations::NOT_ASKED },
+        topics: topics.into_iter().map(|(_, topic)| topic).collect(),
+        cluster_authorized_operations: operations::of_cluster(rights, asked_operations),
         ..Default::default()
     };
     (response, create)
+}
+
+/// What there is to say about a topic. Kafka's responses have this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Finding {
+    UnknownId,
+    Present,
+    Missing,
+    MayNotCreate,
+    MayNotDescribe,
 }
 
 enum RequestedTopics {
@@ -136,35 +142,49 @@ fn invalid(request: &MetadataRequest, version: i16, error: ErrorCode) -> Metadat
     }
 }
 
-/// The allowed operations, if the client asked for them. Unknown topics have them too.
-fn topic_operations(request: &MetadataRequest, version: i16) -> i32 {
-    let asked = request.include_topic_authorized_operations && version >= 8;
-    if asked { operations::TOPIC } else { operations::NOT_ASKED }
-}
-
-fn missing_name(
+/// A client that may not describe a topic learns neither whether its name exists, nor the name of its id.
+fn look_up(
     cluster: ClientView<'_>,
-    name: &KafkaString,
-    request: &MetadataRequest,
+    rights: &Rights,
+    asked: &MetadataRequestTopic,
     version: i16,
-    create: &mut Vec<String>,
-) -> MetadataResponseTopic {
-    let valid = is_valid_topic_name(name);
-    let absent = cluster.missing_topic(ErrorCode::UnknownTopicOrPartition);
-    if valid && absent == ErrorCode::UnknownTopicOrPartition && request.allow_auto_topic_creation {
-        create.push(name.to_string());
-    }
-    let error = if valid { absent } else { ErrorCode::InvalidTopicException };
-    MetadataResponseTopic {
+    creates: bool,
+) -> (Finding, MetadataResponseTopic) {
+    // With an id, Java's client sends an empty name and not null.
+    let asked_name = asked.name.as_ref().filter(|_| asked.topic_id.is_zero());
+    let refused = |error: ErrorCode| MetadataResponseTopic {
         error_code: error.code(),
-        name: Some(name.clone()),
-        is_internal: base::is_internal_topic(name),
-        topic_authorized_operations: topic_operations(request, version),
+        name: asked_name.cloned(),
+        topic_id: asked.topic_id,
+        topic_authorized_operations: operations::NOT_ASKED,
         ..Default::default()
+    };
+    let topic = match asked_name {
+        Some(name) => cluster.view.topic(name),
+        None => cluster.view.topic_by_id(base::TopicId(asked.topic_id)),
+    };
+    let Some(name) = topic.map(|topic| &*topic.name).or(asked_name.map(KafkaString::as_str)) else {
+        return (Finding::UnknownId, refused(cluster.missing_topic(ErrorCode::UnknownTopicId)));
+    };
+    if !rights.allows(AclOperation::Describe, AclResource::Topic(name)) {
+        return (Finding::MayNotDescribe, refused(ErrorCode::TopicAuthorizationFailed));
     }
+    if let Some(topic) = topic {
+        return (Finding::Present, describe(cluster, topic, version));
+    }
+    let may_create = || {
+        rights.allows_quietly(AclOperation::Create, AclResource::Cluster)
+            || rights.allows(AclOperation::Create, AclResource::Topic(name))
+    };
+    let (finding, error) = match is_valid_topic_name(name) {
+        _ if creates && !may_create() => (Finding::MayNotCreate, ErrorCode::TopicAuthorizationFailed),
+        true => (Finding::Missing, cluster.missing_topic(ErrorCode::UnknownTopicOrPartition)),
+        false => (Finding::Missing, ErrorCode::InvalidTopicException),
+    };
+    (finding, MetadataResponseTopic { is_internal: base::is_internal_topic(name), ..refused(error) })
 }
 
-fn describe(cluster: ClientView<'_>, topic: &Topic, request: &MetadataRequest, version: i16) -> MetadataResponseTopic {
+fn describe(cluster: ClientView<'_>, topic: &Topic, version: i16) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter().map(|partition| {
         // Version 0 lists only the replicas that the client can reach.
         let is_listed = |node: &&base::NodeId| version > 0 || cluster.is_reachable(**node);
@@ -191,7 +211,7 @@ fn describe(cluster: ClientView<'_>, topic: &Topic, request: &MetadataRequest, v
         topic_id: topic.id.0,
         is_internal: topic.is_internal(),
         partitions: partitions.collect(),
-        topic_authorized_operations: topic_operations(request, version),
+        topic_authorized_operations: operations::NOT_ASKED,
         ..Default::default()
     }
 }
@@ -199,14 +219,19 @@ fn describe(cluster: ClientView<'_>, topic: &Topic, request: &MetadataRequest, v
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::test_view::{broker, topic, view};
+    use crate::api::test_view::{all_rights, broker, topic, view};
     use base::{NodeId, Uuid};
+    use wire::ApiKey;
 
     fn request(names: &[&str]) -> MetadataRequest {
         let topics = names
             .iter()
             .map(|name| MetadataRequestTopic { name: Some(KafkaString::from(*name)), ..Default::default() });
         MetadataRequest { topics: Some(topics.collect()), allow_auto_topic_creation: true, ..Default::default() }
+    }
+
+    fn answer(cluster: ClientView<'_>, request: &MetadataRequest, version: i16) -> (MetadataResponse, Vec<String>) {
+        super::answer(cluster, &all_rights(ApiKey::Metadata), request, version, true)
     }
 
     #[test]
@@ -235,7 +260,12 @@ mod tests {
         assert_eq!(first(12).error_code, 0);
         assert_eq!(first(0).replica_nodes, [1]);
         assert_eq!(first(0).error_code, ErrorCode::ReplicaNotAvailable.code());
-        let described = crate::api::describe_topic_partitions::answer(cluster, &Default::default(), 10);
+        let described = crate::api::describe_topic_partitions::answer(
+            cluster,
+            &all_rights(ApiKey::DescribeTopicPartitions),
+            &Default::default(),
+            10,
+        );
         assert_eq!(described.topics[0].partitions[0].offline_replicas, [2]);
         assert_eq!(described.topics[0].partitions[1].error_code, 0, "here a partition without a leader has no error");
     }
@@ -252,7 +282,12 @@ mod tests {
             let view = view(vec![first, broker(2, false, &["A"]), led_by_1.clone()]);
             let cluster = ClientView { view: &view, node: NodeId(2), cluster_id: "c", listener_name: "A" };
             assert_eq!(answer(cluster, &request(&[]), 12).0.controller_id, controller);
-            let cluster = crate::api::describe_cluster::answer(cluster, &Default::default(), 0);
+            let cluster = crate::api::describe_cluster::answer(
+                cluster,
+                &all_rights(ApiKey::DescribeCluster),
+                &Default::default(),
+                0,
+            );
             assert_eq!(cluster.controller_id, controller);
         }
     }

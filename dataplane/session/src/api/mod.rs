@@ -10,18 +10,20 @@ pub mod metadata;
 
 /// The operations that a client is allowed on a resource, as the bit field of Metadata and DescribeCluster (KIP-430).
 pub mod operations {
+    use access::{AclOperation, AclResource, Rights};
+
     /// The value of the field if the client did not ask for it.
     pub const NOT_ASKED: i32 = i32::MIN;
-    const CREATE: i32 = 1 << 5;
-    const ALTER: i32 = 1 << 7;
-    const DESCRIBE: i32 = 1 << 8;
-    const DESCRIBE_CONFIGS: i32 = 1 << 10;
-    const ALTER_CONFIGS: i32 = 1 << 11;
-    /// All operations on a topic. Everything is allowed, since there is no authorizer yet.
-    pub const TOPIC: i32 =
-        (1 << 3) | (1 << 4) | CREATE | (1 << 6) | ALTER | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS;
-    /// All operations on the cluster.
-    pub const CLUSTER: i32 = CREATE | ALTER | DESCRIBE | (1 << 9) | DESCRIBE_CONFIGS | ALTER_CONFIGS | (1 << 12);
+
+    pub fn of_cluster(rights: &Rights, is_asked: bool) -> i32 {
+        match is_asked {
+            false => NOT_ASKED,
+            true if rights.allows(AclOperation::Describe, AclResource::Cluster) => {
+                rights.authorized_operations(AclResource::Cluster)
+            }
+            true => 0,
+        }
+    }
 }
 
 /// Kafka's rule for topic names (`Topic.validate`).
@@ -42,6 +44,12 @@ pub(crate) mod test_view {
     use base::*;
     use link::*;
     use std::sync::Arc;
+
+    /// The rights on a node without an authorizer.
+    pub fn all_rights(api: wire::ApiKey) -> access::Rights {
+        let caller = access::Caller { principal: Principal::anonymous(), address: [127, 0, 0, 1].into() };
+        access::Authorizer::default().rights(api, caller)
+    }
 
     pub fn partition(index: i32, leader: Option<i32>) -> ViewPartition {
         ViewPartition {

@@ -5,10 +5,11 @@
 use crate::api::{describe_cluster, describe_topic_partitions, find_coordinator, metadata};
 use crate::context::NodeContext;
 use crate::limits::{DESCRIBED_ON_THE_LOOP_MAX, ITEMS_ON_THE_LOOP_MAX, TOPICS_ON_THE_LOOP_MAX};
-use crate::request::RequestInfo;
 use crate::request::response::response_bytes;
+use crate::request::{RequestInfo, open_frame};
+use access::Rights;
 use view::View;
-use wire::{ApiKey, DecodeError, Decoder, Message};
+use wire::{ApiKey, DecodeError, Message};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Thread {
@@ -17,9 +18,18 @@ pub enum Thread {
     Helper,
 }
 
+/// Topics that a Metadata request has named, that do not exist, and that its client may create.
+#[derive(Debug, Default)]
+pub struct TopicsToCreate {
+    pub names: Vec<String>,
+    pub client_id: Option<String>,
+}
+
 pub enum ViewResponse {
-    /// `create` has the names of topics that do not exist, and that the client allows to create.
-    Ready { bytes: Vec<u8>, create: Vec<String> },
+    Ready {
+        bytes: Vec<u8>,
+        create: TopicsToCreate,
+    },
     /// Only the control plane can answer the request.
     Forward,
 }
@@ -36,29 +46,33 @@ pub fn is_about_cluster(api: ApiKey) -> bool {
     )
 }
 
-/// Answers a request. `decoder` is at its body.
+/// Answers a request.
 pub fn respond(
     node: &NodeContext,
+    rights: &Rights,
     info: RequestInfo,
-    decoder: Decoder<'_>,
+    frame: &[u8],
     thread: Thread,
 ) -> Result<ViewResponse, DecodeError> {
     let (cluster, version, on_loop) = (node.client_view(info.listener), info.version, thread == Thread::Loop);
+    let (client_id, decoder) = open_frame(frame);
     let mut d = decoder.with_elements_max(if on_loop { ITEMS_ON_THE_LOOP_MAX } else { usize::MAX });
-    let mut create = Vec::new();
+    let mut create = TopicsToCreate::default();
     let bytes = match info.api {
         ApiKey::Metadata => {
             let request = Message::decode(&mut d, version)?;
             if on_loop && metadata::partition_count(cluster.view, &request, version) > DESCRIBED_ON_THE_LOOP_MAX {
                 return Err(DecodeError::ElementLimitReached);
             }
-            let (response, missing) = metadata::answer(cluster, &request, version);
-            create = missing;
+            let creates_on_use = node.settings.typed().auto_create_topics_enable;
+            let (response, names) = metadata::answer(cluster, rights, &request, version, creates_on_use);
+            let client_id = client_id.filter(|_| !names.is_empty()).map(|id| id.lossy().into_owned());
+            create = TopicsToCreate { names, client_id };
             response_bytes(info, &response)
         }
         ApiKey::DescribeCluster => {
             let request = Message::decode(&mut d, version)?;
-            response_bytes(info, &describe_cluster::answer(cluster, &request, version))
+            response_bytes(info, &describe_cluster::answer(cluster, rights, &request, version))
         }
         ApiKey::DescribeTopicPartitions => {
             let request = Message::decode(&mut d, version)?;
@@ -66,11 +80,11 @@ pub fn respond(
                 return Err(DecodeError::ElementLimitReached);
             }
             let partitions_max = node.settings.typed().max_request_partition_size_limit;
-            response_bytes(info, &describe_topic_partitions::answer(cluster, &request, partitions_max))
+            response_bytes(info, &describe_topic_partitions::answer(cluster, rights, &request, partitions_max))
         }
         ApiKey::FindCoordinator => {
             let request = Message::decode(&mut d, version)?;
-            match find_coordinator::answer(cluster, &request, version) {
+            match find_coordinator::answer(cluster, rights, &request, version) {
                 Some(response) => response_bytes(info, &response),
                 None => return Ok(ViewResponse::Forward),
             }

@@ -1,7 +1,8 @@
 //! Who is at the other end of a connection.
 
-use base::{ConnectionId, ListenerId};
-use std::net::SocketAddr;
+use access::Caller;
+use base::{ConnectionId, ListenerId, Principal};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -9,13 +10,22 @@ pub struct Client {
     pub listener: ListenerId,
     /// `None` for a process of this host that connected to a path.
     pub address: Option<SocketAddr>,
+    pub principal: Principal,
     /// Both are empty until the client sends ApiVersions.
     pub software_name: String,
     pub software_version: String,
 }
 
 impl Client {
+    pub fn ip(&self) -> IpAddr {
+        self.address.map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip())
+    }
+
     pub fn host(&self) -> String {
-        self.address.map_or_else(|| "127.0.0.1".into(), |address| address.ip().to_string())
+        self.ip().to_string()
+    }
+
+    pub fn caller(&self) -> Caller {
+        Caller { principal: self.principal.clone(), address: self.ip() }
     }
 }

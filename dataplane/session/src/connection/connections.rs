@@ -12,13 +12,14 @@ use crate::connection::window_read::RecordsToRead;
 use crate::connection::{Connection, ConnectionStep};
 use crate::context::Context;
 use crate::limits::{
-    FRAME_TIME_MAX, FRAME_TIME_SHORT_MEMORY, PACED_REQUEST_BYTES_MIN, REQUESTS_A_TURN, SLOW_CLIENT_INTERVAL,
+    FRAME_TIME_MAX, FRAME_TIME_SHORT_MEMORY, MUTED_BYTES_MAX, PACED_REQUEST_BYTES_MIN, REQUESTS_A_TURN,
+    SLOW_CLIENT_INTERVAL,
 };
 use crate::outputs::{AnsweredRequest, to_id, to_token};
 use crate::produce::direct_path::reply_to;
 use crate::request::Request;
 use crate::request::response::Answer;
-use base::{ConnectionId, CoreId, IdMap, ListenerId, Monotonic, Slots};
+use base::{ConnectionId, CoreId, IdMap, ListenerId, Monotonic, Principal, Slots};
 use handoff::{Command, DirectAnswer, FetchError, PendingRequestId, ReadWindow, WindowRead};
 use net::{StreamEvent, StreamId, Streams};
 use std::collections::VecDeque;
@@ -48,6 +49,8 @@ pub struct Connections {
     awaiting_memory: VecDeque<StreamId>,
     /// Connections that are not read because earlier requests or responses have to leave first.
     paused: PausedConnections,
+    /// Connections that are not read because they have exceeded a quota. They take no room from the others.
+    muted: PausedConnections,
     /// Connections that wait for memory for a large request to the control plane.
     awaiting_large_memory: PausedConnections,
     /// The first of them tries again, so the others do not stand in its way.
@@ -79,6 +82,7 @@ impl Connections {
             begun: 0,
             awaiting_memory: VecDeque::new(),
             paused: PausedConnections::new(receive_share),
+            muted: PausedConnections::new(MUTED_BYTES_MAX),
             awaiting_large_memory: PausedConnections::new(large_requests_bytes_max),
             first_large_tries_again: false,
             next_look_for_slow: Monotonic::ZERO,
@@ -103,11 +107,13 @@ impl Connections {
         stream: StreamId,
         listener: ListenerId,
         address: Option<SocketAddr>,
+        principal: Principal,
         frame_bytes_max: usize,
     ) -> &mut Connection {
         self.last_id += 1;
         let id = ConnectionId(self.last_id);
-        let client = Client { id, listener, address, software_name: String::new(), software_version: String::new() };
+        let client =
+            Client { id, listener, address, principal, software_name: String::new(), software_version: String::new() };
         self.serve(now, stream, client, frame_bytes_max)
     }
 
@@ -127,6 +133,7 @@ impl Connections {
     pub fn remove(&mut self, stream: StreamId) -> Option<Connection> {
         let connection = self.connections.remove(&stream)?;
         self.paused.remove(stream);
+        self.muted.remove(stream);
         self.awaiting_large_memory.remove(stream);
         Some(connection)
     }
@@ -203,6 +210,7 @@ impl Connections {
                     return NextRequest::AwaitLastResponse;
                 }
             }
+            ConnectionStep::Mute => return self.keep_muted(context, stream),
             ConnectionStep::AwaitMemory => {
                 if !self.awaiting_memory.contains(&stream) {
                     self.awaiting_memory.push_back(stream);
@@ -214,6 +222,35 @@ impl Connections {
             ConnectionStep::Read { resumed: false } | ConnectionStep::Nothing => {}
         }
         NextRequest::Nothing
+    }
+
+    #[cold]
+    fn keep_muted<S: Streams>(&mut self, context: &mut Context<'_, S>, stream: StreamId) -> NextRequest {
+        let Some(connection) = self.connections.get_mut(&stream) else { return NextRequest::Nothing };
+        let is_peer_finishing = connection.is_peer_finishing();
+        connection.pause(context.net);
+        self.paused.remove(stream);
+        if let Some(first) = self.muted.add(stream, connection.leave_receive_memory()) {
+            self.end(context, first, EndReason::MutedRequestsOverBudget);
+            self.muted.remove(first);
+        }
+        if is_peer_finishing { NextRequest::AwaitLastResponse } else { NextRequest::Nothing }
+    }
+
+    /// The timer of a connection has fired. `forwarded_since` says since when it waits for the control plane.
+    pub fn on_timer<S: Streams>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        stream: StreamId,
+        forwarded_since: impl FnOnce() -> Option<Monotonic>,
+    ) {
+        let Some(connection) = self.connections.get_mut(&stream) else { return };
+        let was_muted = connection.is_muted();
+        connection.on_timer(context, connection.is_peer_finishing().then(forwarded_since).flatten());
+        if was_muted && !connection.is_muted() {
+            self.muted.remove(stream);
+            self.set_ready(stream);
+        }
     }
 
     fn await_large_memory<S: Streams>(&mut self, context: &mut Context<'_, S>, stream: StreamId) {
@@ -239,8 +276,12 @@ impl Connections {
 
     /// Takes the reply to a request, and sends what may be sent now. If there is none, ends the connection.
     pub fn reply<S: Streams>(&mut self, context: &mut Context<'_, S>, answer: Answer) {
-        let Answer { slot, reply } = answer;
+        let Answer { slot, reply, mute_ms } = answer;
         let Some(connection) = self.connections.get_mut(&slot.stream) else { return };
+        connection.note_answer(context.effects);
+        if mute_ms > 0 {
+            connection.mute(context.now, mute_ms, context.effects);
+        }
         match reply {
             Ok(reply) => {
                 connection.responses().complete(slot.number, reply);
@@ -266,6 +307,7 @@ impl Connections {
         if !is_last {
             return None;
         }
+        connection.note_answer(context.effects);
         let records = connection.send(context);
         let is_held_up = connection.is_held_up();
         self.read_records(context, stream, records);

@@ -1,6 +1,6 @@
 //! Why this node ends a connection. The core logs the reason together with the client's address.
 
-use crate::limits::{FRAME_TIME_MAX, FRAME_TIME_SHORT_MEMORY};
+use crate::limits::{FRAME_TIME_MAX, FRAME_TIME_SHORT_MEMORY, MUTED_BYTES_MAX};
 use thiserror::Error;
 use wire::{ApiKey, DecodeError};
 
@@ -73,6 +73,17 @@ pub enum EndReason {
          with its followers. The client has to ask another broker"
     )]
     CutOff(ApiKey),
+    #[error(
+        "the client sent {0} before this node has got the ACLs from its control plane. Until then it serves only \
+         super.users, and other clients have to connect again"
+    )]
+    AclsNotLoaded(ApiKey),
+    #[error(
+        "clients above their quotas have sent more than {} MiB of further requests, and this one has waited longest. They \
+         should pause for the throttle time in their responses",
+        MUTED_BYTES_MAX >> 20
+    )]
+    MutedRequestsOverBudget,
 }
 
 impl EndReason {

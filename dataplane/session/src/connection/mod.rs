@@ -12,6 +12,7 @@ pub(crate) mod moving_connection;
 pub(crate) mod paused_connections;
 pub(crate) mod response_part;
 pub(crate) mod response_queue;
+mod timeouts;
 pub(crate) mod window_read;
 
 use crate::connection::admission::Admission;
@@ -21,17 +22,18 @@ use crate::connection::end_reason::EndReason;
 use crate::connection::frame_assembler::{FrameAssembler, FrameMemory, ReceiveStep};
 use crate::connection::moving_connection::MovingConnection;
 use crate::connection::response_queue::{ResponseNumber, ResponseQueue, SendStep};
+use crate::connection::timeouts::{Timeout, Timeouts};
 use crate::connection::window_read::RecordsToRead;
-use crate::context::Context;
-use crate::limits::{
-    FINISHED_PEER_TIME_MAX, FRAME_TIME_MAX, FULL_SOCKET_BYTES, PIPELINED_PRODUCES_MAX, UNREAD_BYTES_MAX,
-};
+use crate::context::{Context, NodeContext};
+use crate::guard::decisions::Decisions;
+use crate::guard::requester::{ClientQuotas, Requester};
+use crate::limits::{FULL_SOCKET_BYTES, PIPELINED_PRODUCES_MAX, UNREAD_BYTES_MAX};
 use crate::outputs::{Effects, Timer};
 use crate::produce::arriving_batch::ArrivingBatch;
 use crate::produce::ordinary_produce::{Expiry, OrdinaryProduce};
 use crate::request::Request;
 use arena::{Arena, BufferRef};
-use base::{CoreId, Monotonic, TimerToken, TimerWheel};
+use base::{CoreId, Monotonic, TimerWheel};
 use handoff::DirectRequestId;
 use net::{Close, StreamEvent, StreamId, Streams};
 use std::time::Duration;
@@ -53,17 +55,11 @@ pub struct Connection {
     awaits_flush: bool,
     /// The client will send no more, and everything that it sent has been received.
     peer_finished: bool,
-    /// Since when it is known that the client will send no more. Some of what it sent may still be unread.
-    peer_finishing_since: Option<Monotonic>,
     /// Nothing more is read. The stream closes when its send queue is empty, or when sending takes too long.
     is_closing: bool,
-    last_active: Monotonic,
-    /// When the first byte of the current, incomplete frame came.
-    frame_since: Option<Monotonic>,
-    /// Bytes of that frame, when the idle time was last checked.
-    frame_bytes: usize,
-    /// The timer for timeouts, and when it fires.
-    timer: Option<(TimerToken, Monotonic)>,
+    timeouts: Timeouts,
+    /// `None` on a node without an authorizer and quotas.
+    decisions: Option<Box<Decisions>>,
     affinity: Affinity,
     /// The connection moves to this core when all its requests are answered. Until then, no further one begins.
     moves_to: Option<CoreId>,
@@ -79,6 +75,8 @@ pub enum ConnectionStep {
     /// Do not read from the client: earlier requests or responses have to leave first. `for_last` says that the
     /// connection waits for its last response, since the client sends no more.
     Pause { for_last: bool },
+    /// Do not read from the client: it has exceeded a quota.
+    Mute,
     /// Wait for receive memory.
     AwaitMemory,
     /// Wait for memory for large requests to the control plane.
@@ -89,17 +87,6 @@ pub enum ConnectionStep {
     Move(CoreId),
     /// Wait until the request that was read may begin.
     Nothing,
-}
-
-/// The timeouts of a connection, in the order in which they apply if several are due at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Timeout {
-    /// A Produce on the direct path stops waiting for replicas.
-    Produce,
-    Frame,
-    Idle,
-    /// The client sends no more and waits for the control plane. Nearly always it is gone.
-    LastResponse,
 }
 
 impl Connection {
@@ -114,12 +101,9 @@ impl Connection {
             is_paused: false,
             awaits_flush: false,
             peer_finished: false,
-            peer_finishing_since: None,
             is_closing: false,
-            last_active: now,
-            frame_since: None,
-            frame_bytes: 0,
-            timer: None,
+            timeouts: Timeouts::new(now, stream),
+            decisions: None,
             affinity: Affinity::default(),
             moves_to: None,
         }
@@ -148,7 +132,7 @@ impl Connection {
 
     /// Whether nothing keeps the connection on this core: no request is pending, and no frame is half received.
     pub fn may_move(&self) -> bool {
-        self.responses.pending() == 0 && !self.is_closing && self.assembler.may_move()
+        self.responses.pending() == 0 && !self.is_closing && !self.is_muted() && self.assembler.may_move()
     }
 
     /// Takes what the connection needs on another core.
@@ -170,12 +154,49 @@ impl Connection {
         (self.client.software_name, self.client.software_version) = (name, version);
     }
 
+    /// What has been decided about the client under the current ACLs and quotas.
+    #[inline]
+    pub fn decisions(&mut self, node: &NodeContext) -> &mut Decisions {
+        self.decisions.take_if(|decisions| !decisions.is_current(node));
+        self.decisions.get_or_insert_with(|| Decisions::boxed(node, self.client.caller()))
+    }
+
+    /// The quotas of the newest request.
+    pub fn quotas(&self, node: &NodeContext) -> ClientQuotas {
+        self.decisions.as_deref().filter(|_| node.has_quotas).map(Decisions::quotas).unwrap_or_default()
+    }
+
+    /// The sender of the newest request.
+    pub fn requester(&self, node: &NodeContext, api: ApiKey) -> Requester {
+        Requester { rights: node.authorizer.rights(api, self.client.caller()), quotas: self.quotas(node) }
+    }
+
+    /// A request is answered, and so takes a share of this turn's time.
+    #[inline]
+    pub fn note_answer(&self, effects: &mut Effects) {
+        if let Some(decisions) = &self.decisions {
+            decisions.note_answer(&mut effects.meters);
+        }
+    }
+
+    /// No further request is read for so long. Responses are still sent.
+    #[cold]
+    pub fn mute(&mut self, now: Monotonic, millis: u32, effects: &mut Effects) {
+        debug_assert!(self.next_request.is_none() && self.timeouts.frame_since().is_none(), "no frame is begun");
+        effects.meters.count_throttle(millis);
+        self.timeouts.mute(now + Duration::from_millis(millis.into()), &mut effects.timers);
+    }
+
+    pub fn is_muted(&self) -> bool {
+        self.timeouts.is_muted()
+    }
+
     pub fn is_closing(&self) -> bool {
         self.is_closing
     }
 
     pub fn is_peer_finishing(&self) -> bool {
-        self.peer_finishing_since.is_some()
+        self.timeouts.is_peer_finishing()
     }
 
     /// Whether a request was read and waits to begin.
@@ -191,11 +212,11 @@ impl Connection {
             StreamEvent::Writable { .. } => {}
             finished => {
                 self.peer_finished |= matches!(finished, StreamEvent::PeerFinished { .. });
-                self.peer_finishing_since.get_or_insert(now);
+                self.timeouts.on_peer_finishing(now);
                 return;
             }
         }
-        self.last_active = now;
+        self.timeouts.on_activity(now);
     }
 
     /// Finds the next request and whether it may begin, or what the connection has to wait for. `others_wait` says that
@@ -206,6 +227,9 @@ impl Connection {
         admission: &mut Admission,
         others_wait: bool,
     ) -> ConnectionStep {
+        if self.is_muted() {
+            return ConnectionStep::Mute;
+        }
         if context.net.queued(self.stream) >= UNREAD_BYTES_MAX {
             self.await_flush(context.effects);
             return ConnectionStep::Pause { for_last: false };
@@ -250,7 +274,7 @@ impl Connection {
         self.assembler.set_others_wait(others_wait);
         match self.assembler.next_step(context.arena).map_err(ConnectionStep::End)? {
             ReceiveStep::Frame(frame) => {
-                self.frame_since = None;
+                self.timeouts.stop_frame();
                 context.net.note_frame(self.stream, frame.len());
                 Request::parse(self.client.listener, frame).map_err(ConnectionStep::End)
             }
@@ -259,6 +283,8 @@ impl Connection {
                 // Another buffer gains little if much has to be copied into it.
                 if filled <= size / 2
                     && let Some(batch) = ArrivingBatch::find(&context.node.view, &buffer[..filled], size)
+                    && (!context.node.authorizer.is_enabled()
+                        || self.decisions(context.node).may_write(context.node, batch.partition.topic))
                 {
                     context.effects.outputs.arriving.push((self.stream, batch));
                 }
@@ -266,13 +292,13 @@ impl Connection {
                 if matches!(self.assembler.memory(), FrameMemory::Oversized { .. }) {
                     self.stop_frame_time();
                 }
-                self.note_frame_part(context.now, &mut context.effects.timers);
-                self.frame_bytes = filled;
+                self.timeouts.note_frame_part(context.now, &mut context.effects.timers);
+                self.timeouts.note_filled(filled);
                 context.net.set_target(self.stream, buffer, filled);
                 Err(self.read_on(context))
             }
             ReceiveStep::NoMemory => {
-                self.note_frame_part(context.now, &mut context.effects.timers);
+                self.timeouts.note_frame_part(context.now, &mut context.effects.timers);
                 self.pause(context.net);
                 Err(ConnectionStep::AwaitMemory)
             }
@@ -313,7 +339,7 @@ impl Connection {
     /// connection closes.
     fn read_on<S: Streams>(&mut self, context: &mut Context<'_, S>) -> ConnectionStep {
         if !self.assembler.is_at_boundary() {
-            self.note_frame_part(context.now, &mut context.effects.timers);
+            self.timeouts.note_frame_part(context.now, &mut context.effects.timers);
         }
         let resumed = std::mem::take(&mut self.is_paused);
         if resumed {
@@ -338,7 +364,7 @@ impl Connection {
 
     /// The time in which the client has to send its frame stops, because the node does not read from it.
     pub fn stop_frame_time(&mut self) {
-        self.frame_since = None;
+        self.timeouts.stop_frame();
     }
 
     /// The connection has waited longest for receive memory (see `FrameAssembler::set_privileged`).
@@ -349,7 +375,7 @@ impl Connection {
     /// The newest request takes the direct path. Nearly always the timer fires early enough already.
     pub fn begin_direct(&mut self, number: ResponseNumber, produce: Box<OrdinaryProduce>, effects: &mut Effects) {
         if let Some(deadline) = produce.deadline() {
-            self.arm_timer(deadline, &mut effects.timers);
+            self.timeouts.arm(deadline, &mut effects.timers);
         }
         self.responses.begin_direct(number, produce);
         self.affinity.reset();
@@ -417,7 +443,7 @@ impl Connection {
             self.responses.on_socket_full(returned);
             return false;
         }
-        self.last_active = context.now;
+        self.timeouts.on_activity(context.now);
         self.responses.on_all_sent();
         self.responses.has_more_to_send() || self.is_held_up()
     }
@@ -443,36 +469,14 @@ impl Connection {
         net.close(self.stream, how);
     }
 
-    /// A part of a frame is here, and the rest has to come in time. Nearly always the timer fires early enough already,
-    /// so a request costs a comparison only.
-    fn note_frame_part(&mut self, now: Monotonic, timers: &mut TimerWheel<Timer>) {
-        if self.frame_since.is_none() {
-            self.frame_since = Some(now);
-            self.arm_timer(now + FRAME_TIME_MAX, timers);
-        }
-    }
-
     /// Since when the current frame is incomplete, and which memory it has or needs.
     pub fn incomplete_frame(&self) -> Option<(Monotonic, FrameMemory)> {
-        let since = self.frame_since.filter(|_| !self.is_closing)?;
+        let since = self.timeouts.frame_since().filter(|_| !self.is_closing)?;
         Some((since, self.assembler.memory()))
     }
 
-    /// Makes the timer fire at this time at the latest.
-    fn arm_timer(&mut self, at: Monotonic, timers: &mut TimerWheel<Timer>) {
-        if self.timer.is_some_and(|(_, armed)| armed <= at) {
-            return;
-        }
-        let token = timers.insert(at, Timer::Connection(self.stream));
-        if let Some((later, _)) = self.timer.replace((token, at)) {
-            timers.cancel(later);
-        }
-    }
-
     pub fn cancel_timer(&mut self, timers: &mut TimerWheel<Timer>) {
-        if let Some((token, _)) = self.timer.take() {
-            timers.cancel(token);
-        }
+        self.timeouts.cancel(timers);
     }
 
     /// Tells the partitions which requests of the direct path stop waiting for replicas.
@@ -487,40 +491,32 @@ impl Connection {
     /// plane.
     pub fn watch(&mut self, idle_max_ms: i64, forwarded_since: Option<Monotonic>, timers: &mut TimerWheel<Timer>) {
         if let Some((at, _)) = self.next_timeout(idle_max_ms, forwarded_since) {
-            self.arm_timer(at, timers);
+            self.timeouts.arm(at, timers);
         }
     }
 
-    /// As in Kafka, connections.max.idle.ms also applies while a request waits, so that a client that vanished does not
-    /// keep its socket.
     fn next_timeout(&self, idle_max_ms: i64, forwarded_since: Option<Monotonic>) -> Option<(Monotonic, Timeout)> {
-        let frame = self.frame_since.map(|since| (since + FRAME_TIME_MAX, Timeout::Frame));
-        let idle_max = u64::try_from(idle_max_ms).ok().map(Duration::from_millis);
-        let idle = idle_max.map(|max| (self.last_active + max, Timeout::Idle));
-        let last_response = self.peer_finishing_since.and_then(|finishing| {
-            Some((forwarded_since?.max(finishing) + FINISHED_PEER_TIME_MAX, Timeout::LastResponse))
-        });
-        let produce = self.responses.next_produce_deadline().map(|at| (at, Timeout::Produce));
-        [produce, frame, idle, last_response].into_iter().flatten().min()
+        self.timeouts.next(idle_max_ms, forwarded_since, self.responses.next_produce_deadline())
     }
 
     /// The timer has fired: ends the connection if a timeout is due, or arms the timer again.
     pub fn on_timer<S: Streams>(&mut self, context: &mut Context<'_, S>, forwarded_since: Option<Monotonic>) {
-        self.timer = None;
+        self.timeouts.on_fired();
         let idle_max_ms = context.node.settings.typed().connections_max_idle_ms;
         let timeout = self.next_timeout(idle_max_ms, forwarded_since).filter(|(at, _)| *at <= context.now);
         match timeout.map(|(_, timeout)| timeout) {
             None => {}
             Some(Timeout::Produce) => self.expire_produces(Expiry::At(context.now), context.effects),
+            Some(Timeout::Mute) => self.timeouts.end_mute(context.now),
             Some(Timeout::Frame) => return self.end(context, EndReason::RequestTimedOut),
             Some(Timeout::Idle) => {
                 // The network reports the bytes of a long frame only when its buffer is full. So look whether some
                 // came.
                 let filled = context.net.filled(self.stream);
-                if filled == 0 || std::mem::replace(&mut self.frame_bytes, filled) == filled {
+                if filled == 0 || !self.timeouts.note_filled(filled) {
                     return self.end(context, EndReason::Idle { max_ms: idle_max_ms });
                 }
-                self.last_active = context.now;
+                self.timeouts.on_activity(context.now);
             }
             // The client has closed its side. That is no failure, so there is nothing to log.
             Some(Timeout::LastResponse) => return self.close(context.net, Close::AfterSending),

@@ -10,9 +10,10 @@ use crate::fetch::fetch_request::TOPIC_IDS_SINCE;
 use crate::fetch::fetch_session::{
     FetchSession, PartitionKey, RequestedPartition, ResponseSummary, SentOffsets, TopicKey,
 };
-use crate::fetch::fetch_session_cache::NO_SESSION;
+use crate::fetch::fetch_session_cache::{FetchContext, NO_SESSION};
 use crate::fetch::follower_sessions::FollowerResponse;
 use crate::fetch::pending_fetch::PendingFetch;
+use crate::guard::requester::ClientQuotas;
 use crate::limits::{COPIED_RECORDS_MAX, ITEMS_ON_THE_LOOP_MAX};
 use crate::request::RequestInfo;
 use crate::request::errors;
@@ -42,12 +43,15 @@ pub enum ResponseSession {
 }
 
 /// A response that is encoded but for its records, which belong at some positions in it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct FetchResponse {
     bytes: Vec<u8>,
     records: Vec<(usize, Vec<Records>)>,
     /// Bytes of all records.
     pub record_bytes: u64,
+    /// The rest of the response to a consumer.
+    pub other_bytes: usize,
+    pub quotas: ClientQuotas,
     /// The response has an error for a partition.
     pub failed: bool,
     /// The session to put back into its slot, with its id.
@@ -77,14 +81,18 @@ impl FetchResponse {
         session: ResponseSession,
     ) -> FetchResponse {
         let options = fetch.options();
+        let quotas = fetch.requester().quotas;
         let is_long = fetch.partition_count() > ITEMS_ON_THE_LOOP_MAX;
         let committed = options.reader == ReaderKind::Consumer(Isolation::ReadCommitted);
         // The saved view of an earlier run may name leaders of that time.
         let has_leaders = info.version >= CURRENT_LEADER_SINCE && cluster.view.is_confirmed();
         let (mut record_bytes, mut failed) = (0, false);
         let mut partitions: Vec<(RequestedPartition, PartitionResponse)> = Vec::with_capacity(fetch.partition_count());
-        // Like Kafka, this puts unknown partitions last. Other errors stay where the request has their partition.
-        let (known, unknown): (Vec<_>, Vec<_>) = fetch.into_answers().partition(|(located, _)| !located.is_unknown());
+        // Like Kafka, this puts unknown and denied partitions last, and unknown ids first among them. Other errors stay
+        // where the request has their partition.
+        let (known, mut unknown): (Vec<_>, Vec<_>) =
+            fetch.into_answers().partition(|(located, _)| !located.is_unknown());
+        unknown.sort_by_key(|(located, _)| located.location != Err(ErrorCode::UnknownTopicId));
         for (located, answer) in known.into_iter().chain(unknown) {
             let index = located.requested.key.index.0;
             let mut partition = match (located.location, answer) {
@@ -106,7 +114,8 @@ impl FetchResponse {
         let partitions = partitions.into_iter().map(|(requested, partition)| (requested.key.topic, partition));
         let (bytes, records) = encode(info, 0, session_id, group_by_topic(partitions), &endpoints);
         let session = session.map(|session| (session_id, session));
-        let response = FetchResponse { bytes, records, record_bytes, failed, session };
+        let response =
+            FetchResponse { other_bytes: bytes.len(), bytes, records, record_bytes, quotas, failed, session };
         if is_long { response.with_small_records_copied() } else { response }
     }
 
@@ -129,7 +138,7 @@ impl FetchResponse {
             (TopicKey::Id(id.topic), partition)
         });
         let (bytes, records) = encode(info, 0, session_id, group_by_topic(partitions), &Vec::new());
-        let response = FetchResponse { bytes, records, record_bytes, failed, session: None };
+        let response = FetchResponse { bytes, records, record_bytes, failed, ..FetchResponse::default() };
         if is_long { response.with_small_records_copied() } else { response }
     }
 
@@ -140,6 +149,15 @@ impl FetchResponse {
             .filter(|_| info.version < TOPIC_IDS_SINCE)
             .map(|key| (key.topic, PartitionResponse::unknown(key.index.0, error)));
         encode(info, error.code(), NO_SESSION, group_by_topic(partitions), &Vec::new()).0
+    }
+
+    /// The response to a client above its quota. It creates no session. An existing one goes on, and learns nothing.
+    pub fn throttled(info: RequestInfo, context: FetchContext) -> Vec<u8> {
+        let session_id = match context {
+            FetchContext::Incremental { session_id } => session_id,
+            FetchContext::Sessionless | FetchContext::Full { .. } => NO_SESSION,
+        };
+        encode(info, 0, session_id, Vec::new(), &Vec::new()).0
     }
 
     /// Opens the records on this core.
@@ -352,7 +370,7 @@ fn encode(
     endpoints: &Vec<NodeEndpoint>,
 ) -> (Vec<u8>, Vec<(usize, Vec<Records>)>) {
     let valid = "a response has only fields that its version has";
-    let head = FetchResponseHead { throttle_time_ms: 0, error_code, session_id };
+    let head = FetchResponseHead { throttle_time_ms: info.throttle_ms as i32, error_code, session_id };
     let mut out = BytesMut::with_capacity(256);
     let mut records = Vec::new();
     let mut writer =
@@ -390,9 +408,15 @@ mod tests {
     }
 
     fn response(version: i16, topics: TopicResponses) -> FetchResponse {
-        let info = RequestInfo { listener: base::ListenerId(0), api: ApiKey::Fetch, version, correlation_id: 42 };
+        let info = RequestInfo {
+            listener: base::ListenerId(0),
+            api: ApiKey::Fetch,
+            version,
+            correlation_id: 42,
+            throttle_ms: 0,
+        };
         let (bytes, records) = encode(info, 0, NO_SESSION, topics, &Vec::new());
-        FetchResponse { bytes, records, record_bytes: 0, failed: false, session: None }
+        FetchResponse { bytes, records, ..FetchResponse::default() }
     }
 
     /// The response as the client decodes it.

@@ -1,9 +1,10 @@
 //! The fetch sessions of one core (KIP-227). A session lives on the core of its connection, which the low bits of its
-//! id name. Each core has its share of `max.incremental.fetch.session.cache.slots`.
+//! id name. Each core has its share of `max.incremental.fetch.session.cache.slots`. A session belongs to the principal
+//! that has created it. For all others, it does not exist.
 
 use crate::fetch::fetch_session::FetchSession;
 use crate::limits::{FETCH_SESSION_ID_CORE_BITS, FETCH_SESSION_IDLE_BEFORE_EVICTION};
-use base::{CoreId, IdMap, Monotonic, Random};
+use base::{CoreId, IdMap, Monotonic, Principal, Random};
 use wire::ErrorCode;
 
 /// The id in a request or a response without a session.
@@ -35,10 +36,10 @@ pub enum FetchContext {
 }
 
 #[derive(Debug)]
-enum Slot {
-    Session(Box<FetchSession>),
-    /// A request uses the session, or creates it.
-    Lent,
+struct Slot {
+    owner: Principal,
+    /// `None` while it is lent: a request uses the session, or creates it.
+    session: Option<Box<FetchSession>>,
 }
 
 #[derive(Debug)]
@@ -76,23 +77,22 @@ impl FetchSessionCache {
     pub fn begin_request(
         &mut self,
         now: Monotonic,
+        principal: &Principal,
         metadata: &FetchMetadata,
     ) -> Result<(FetchContext, Option<&mut FetchSession>), ErrorCode> {
         let FetchMetadata { session_id, epoch, privileged, uses_topic_ids } = *metadata;
+        let is_own = self.slots.get(&session_id).is_some_and(|slot| slot.owner.as_str() == principal.as_str());
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
-            if session_id != NO_SESSION {
+            if is_own {
                 self.remove(session_id);
             }
             let is_final = epoch == FINAL_EPOCH;
             let context = if is_final { FetchContext::Sessionless } else { FetchContext::Full { privileged } };
             return Ok((context, None));
         }
-        let session = match self.slots.get_mut(&session_id) {
-            Some(Slot::Session(session)) => session,
-            // The session's last request is not answered, so no other can have the next epoch.
-            Some(Slot::Lent) => return Err(ErrorCode::InvalidFetchSessionEpoch),
-            None => return Err(ErrorCode::FetchSessionIdNotFound),
-        };
+        let slot = self.slots.get_mut(&session_id).filter(|_| is_own).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        // While the session's last request is not answered, no other can have the next epoch.
+        let session = slot.session.as_deref_mut().ok_or(ErrorCode::InvalidFetchSessionEpoch)?;
         if session.epoch() != epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
@@ -106,23 +106,21 @@ impl FetchSessionCache {
 
     /// Gives a session away, for example to a helper thread. Its slot is kept. `None` if the session has ended.
     pub fn lend(&mut self, session_id: i32) -> Option<Box<FetchSession>> {
-        match std::mem::replace(self.slots.get_mut(&session_id)?, Slot::Lent) {
-            Slot::Session(session) => Some(session),
-            Slot::Lent => None,
-        }
+        self.slots.get_mut(&session_id)?.session.take()
     }
 
     /// Takes a session that was lent, or a new one. If it was ended in the meantime, it is not kept.
     pub fn put_back(&mut self, session_id: i32, session: Box<FetchSession>) {
         match self.slots.get_mut(&session_id) {
-            Some(slot @ Slot::Lent) => *slot = Slot::Session(session),
-            Some(Slot::Session(_)) | None => self.ended.push(*session),
+            Some(Slot { session: lent @ None, .. }) => *lent = Some(session),
+            _ => self.ended.push(*session),
         }
     }
 
     /// Ends a session if its last partition was dropped.
     pub fn end_if_empty(&mut self, session_id: i32) {
-        if matches!(self.slots.get(&session_id), Some(Slot::Session(session)) if session.partition_count() == 0) {
+        let session = self.slots.get(&session_id).and_then(|slot| slot.session.as_ref());
+        if session.is_some_and(|session| session.partition_count() == 0) {
             self.slots.remove(&session_id);
         }
     }
@@ -134,7 +132,14 @@ impl FetchSessionCache {
 
     /// Reserves a slot for the session that a response creates: `put_back` fills it. Returns `NO_SESSION` if there is
     /// no room.
-    pub fn reserve(&mut self, now: Monotonic, random: &mut Random, privileged: bool, partition_count: usize) -> i32 {
+    pub fn reserve(
+        &mut self,
+        now: Monotonic,
+        random: &mut Random,
+        owner: &Principal,
+        privileged: bool,
+        partition_count: usize,
+    ) -> i32 {
         if !self.make_room(now, privileged, partition_count) {
             self.refusals += 1;
             return NO_SESSION;
@@ -146,12 +151,12 @@ impl FetchSessionCache {
                 break id;
             }
         };
-        self.slots.insert(id, Slot::Lent);
+        self.slots.insert(id, Slot { owner: owner.clone(), session: None });
         id
     }
 
     fn remove(&mut self, session_id: i32) {
-        if let Some(Slot::Session(session)) = self.slots.remove(&session_id) {
+        if let Some(Slot { session: Some(session), .. }) = self.slots.remove(&session_id) {
             self.ended.push(*session);
         }
     }
@@ -162,10 +167,7 @@ impl FetchSessionCache {
             return true;
         }
         let idle = FETCH_SESSION_IDLE_BEFORE_EVICTION;
-        let sessions = self.slots.iter().filter_map(|(id, slot)| match slot {
-            Slot::Session(session) => Some((*id, session)),
-            Slot::Lent => None,
-        });
+        let sessions = self.slots.iter().filter_map(|(id, slot)| Some((*id, slot.session.as_ref()?)));
         let evictable = sessions.filter(|(_, session)| session.may_be_evicted(now, idle, privileged, partition_count));
         let Some((id, _)) = evictable.min_by_key(|(_, session)| session.eviction_order()) else { return false };
         self.remove(id);
@@ -190,14 +192,20 @@ mod tests {
         forgotten: Vec<PartitionKey>,
     ) -> Result<PartitionFetches, ErrorCode> {
         let metadata = FetchMetadata { session_id, epoch, privileged: false, uses_topic_ids: false };
-        let (_, session) = cache.begin_request(now, &metadata)?;
+        let (_, session) = cache.begin_request(now, &Principal::anonymous(), &metadata)?;
         let partitions = session.expect("the request has a session").update(fetches, &forgotten, visit);
         cache.end_if_empty(session_id);
         Ok(partitions)
     }
 
     fn create(cache: &mut FetchSessionCache, now: Monotonic, privileged: bool, size: i32) -> i32 {
-        let id = cache.reserve(now, &mut Random::from_seed(now.0 ^ size as u64), privileged, size as usize);
+        let id = cache.reserve(
+            now,
+            &mut Random::from_seed(now.0 ^ size as u64),
+            &Principal::anonymous(),
+            privileged,
+            size as usize,
+        );
         if id != NO_SESSION {
             cache.put_back(id, Box::new(session(now, privileged, size)));
         }
@@ -229,17 +237,20 @@ mod tests {
         assert!(cache.lend(id).is_none());
         assert_eq!(cache.counts().sessions, 1);
         let metadata = FetchMetadata { session_id: id, epoch: 1, privileged: false, uses_topic_ids: false };
-        assert_eq!(cache.begin_request(now, &metadata).err(), Some(ErrorCode::InvalidFetchSessionEpoch));
+        assert_eq!(
+            cache.begin_request(now, &Principal::anonymous(), &metadata).err(),
+            Some(ErrorCode::InvalidFetchSessionEpoch)
+        );
         assert_eq!(create(&mut cache, now, true, 9), NO_SESSION, "a lent session is not evicted");
         lent.update(vec![(key(2), fetch_from(3))], &[], visit);
         cache.put_back(id, lent);
-        let (context, session) = cache.begin_request(now, &metadata).unwrap();
+        let (context, session) = cache.begin_request(now, &Principal::anonymous(), &metadata).unwrap();
         assert_eq!(context, FetchContext::Incremental { session_id: id });
         assert_eq!(session.map(|session| session.partition_count()), Some(3));
         // A session that ends while it is lent is not kept. Nor is one without partitions.
         let lent = cache.lend(id).unwrap();
         let last = FetchMetadata { epoch: FINAL_EPOCH, ..metadata };
-        assert_eq!(cache.begin_request(now, &last).unwrap().0, FetchContext::Sessionless);
+        assert_eq!(cache.begin_request(now, &Principal::anonymous(), &last).unwrap().0, FetchContext::Sessionless);
         cache.put_back(id, lent);
         assert_eq!((cache.counts().sessions, cache.take_ended().len()), (0, 1));
         let id = create(&mut cache, now, false, 1);

@@ -1,5 +1,6 @@
 //! Fetch: reads the request, waits for records, keeps fetch sessions, and writes the response.
 
+pub(crate) mod fetch_quota;
 pub(crate) mod fetch_request;
 pub(crate) mod fetch_response;
 pub(crate) mod fetch_session;

@@ -9,9 +9,11 @@ use crate::fetch::fetch_session::{
 };
 use crate::fetch::fetch_session_cache::FetchContext;
 use crate::fetch::response_room::ResponseRoom;
+use crate::guard::requester::Requester;
 use crate::limits::{ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX};
 use crate::outputs::{Effects, drop_on_helper};
 use crate::request::entry_queue::{group_by_core, send_batch};
+use access::{AclOperation, AclResource, Rights};
 use base::{CoreId, PartitionId, PartitionIndex, TimerToken};
 use handoff::{
     Command, EntryIndex, Fetch, FetchEntry, FetchError, FetchProgress, FetchedPartition, FetchedRecords, FollowerFetch,
@@ -38,6 +40,7 @@ pub struct FetchOptions {
 #[derive(Debug)]
 pub struct PendingFetch {
     options: FetchOptions,
+    requester: Box<Requester>,
     follower: Option<Box<FollowerFetch>>,
     partitions: Vec<LocatedPartition>,
     /// The cores of the partitions.
@@ -85,27 +88,33 @@ impl LocatedPartition {
     }
 }
 
-/// Whether the error says that the partition is unknown. As in Kafka, a fetch of other partitions too still waits for
-/// records.
+/// Whether the error says that the partition is unknown, or that the client may not know it. As in Kafka, a fetch of
+/// other partitions too still waits for records.
 fn is_unknown(error: ErrorCode) -> bool {
-    matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)
+    matches!(
+        error,
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::TopicAuthorizationFailed
+    )
 }
 
 impl PendingFetch {
     /// Finds the cores of all partitions, those of the session among them. `bytes_max` is the limit of the response.
+    /// The rights are checked for all of them, so a removed right stops a session.
     pub fn new(
         cluster: ClientView<'_>,
+        requester: Box<Requester>,
         fetch: DecodedFetch,
         context: FetchContext,
         session: Option<&mut FetchSession>,
         bytes_max: u32,
     ) -> PendingFetch {
         let reader = fetch.reader;
+        let mut rights = ReadRights::new(&requester.rights, reader);
         let partitions: Vec<LocatedPartition> = match session {
             Some(session) => session.update(fetch.fetches, &fetch.forgotten, |key, fetch, topic_name| {
                 remember_name(cluster, key, topic_name);
                 let requested = RequestedPartition { key: key.clone(), fetch: fetch.clone(), topic_name: None };
-                locate(cluster, requested, topic_name.as_deref(), reader)
+                locate(cluster, &mut rights, requested, topic_name.as_deref(), reader)
             }),
             None => {
                 let make = |(key, fetch): (PartitionKey, PartitionFetch)| {
@@ -113,7 +122,7 @@ impl PendingFetch {
                     if matches!(context, FetchContext::Full { .. }) {
                         remember_name(cluster, &key, &mut topic_name);
                     }
-                    locate(cluster, RequestedPartition { key, fetch, topic_name }, None, reader)
+                    locate(cluster, &mut rights, RequestedPartition { key, fetch, topic_name }, None, reader)
                 };
                 fetch.fetches.into_iter().map(make).collect()
             }
@@ -136,6 +145,7 @@ impl PendingFetch {
                 max_bytes: bytes_max,
                 is_size_negative: fetch.max_bytes < 0,
             },
+            requester,
             follower: fetch.follower.map(Box::new),
             is_urgent: partitions.iter().all(LocatedPartition::is_unknown) || partitions.iter().any(has_error),
             partitions,
@@ -153,6 +163,15 @@ impl PendingFetch {
 
     pub fn options(&self) -> FetchOptions {
         self.options
+    }
+
+    pub fn requester(&self) -> &Requester {
+        &self.requester
+    }
+
+    /// Bytes of the records that the cores have answered with.
+    pub fn record_bytes(&self) -> u32 {
+        self.room.taken()
     }
 
     pub fn partition_count(&self) -> usize {
@@ -364,15 +383,57 @@ fn remember_name(cluster: ClientView<'_>, key: &PartitionKey, name: &mut TopicNa
     }
 }
 
+/// Decides which topics a fetch may read.
+enum ReadRights<'a> {
+    /// The same for all topics.
+    Fixed(bool),
+    /// `last` is the last decision, since the partitions of a topic mostly follow one another.
+    ByTopic { rights: &'a Rights, last: Option<(String, bool)> },
+}
+
+impl ReadRights<'_> {
+    fn new(rights: &Rights, reader: ReaderKind) -> ReadRights<'_> {
+        match reader {
+            _ if rights.are_unlimited() => ReadRights::Fixed(true),
+            ReaderKind::Follower(_) => {
+                ReadRights::Fixed(rights.allows_quietly(AclOperation::ClusterAction, AclResource::Cluster))
+            }
+            _ => ReadRights::ByTopic { rights, last: None },
+        }
+    }
+
+    /// An unknown id has no name to which a right could apply.
+    fn allow(&mut self, topic: Option<&str>) -> bool {
+        match (self, topic) {
+            (ReadRights::Fixed(is_allowed), _) => *is_allowed,
+            (ReadRights::ByTopic { .. }, None) => true,
+            (ReadRights::ByTopic { last: Some((last, is_allowed)), .. }, Some(topic)) if last == topic => *is_allowed,
+            (ReadRights::ByTopic { rights, last }, Some(topic)) => {
+                let is_allowed = rights.allows(AclOperation::Read, AclResource::Topic(topic));
+                *last = Some((topic.to_owned(), is_allowed));
+                is_allowed
+            }
+        }
+    }
+}
+
 /// `name` is the name that the session remembers of a topic that the client names by id.
 fn locate(
     cluster: ClientView<'_>,
+    rights: &mut ReadRights<'_>,
     requested: RequestedPartition,
     name: Option<&str>,
     reader: ReaderKind,
 ) -> LocatedPartition {
     let key = &requested.key;
     let (topic, by_id) = (key.topic.find(cluster.view), matches!(key.topic, TopicKey::Id(_)));
+    let known_name = match &key.topic {
+        TopicKey::Name(name) => Some(&**name),
+        TopicKey::Id(_) => topic.map(|topic| &*topic.name).or(name),
+    };
+    if !rights.allow(known_name) {
+        return LocatedPartition { requested, location: Err(ErrorCode::TopicAuthorizationFailed), readable: 0 };
+    }
     let replicas = topic.and_then(|topic| topic.partition(key.index)).map(|partition| &partition.replicas);
     let is_no_replica =
         matches!((reader, replicas), (ReaderKind::Follower(node), Some(replicas)) if !replicas.contains(&node));
@@ -398,7 +459,7 @@ fn unknown_id(cluster: ClientView<'_>, name: Option<&str>, index: PartitionIndex
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::test_view::{broker, partition_id, topic, view_on_core};
+    use crate::api::test_view::{all_rights, broker, partition_id, topic, view_on_core};
     use crate::fetch::fetch_session::tests::{fetch_from, key};
     use crate::fetch::fetch_session_cache::FetchMetadata;
     use base::{Monotonic, NodeId};
@@ -423,7 +484,8 @@ mod tests {
             max_wait_ms: 500,
         };
         let effects = Effects::new(Monotonic::ZERO);
-        (PendingFetch::new(cluster, fetch, FetchContext::Sessionless, None, 1000), effects)
+        let requester = Box::new(Requester { rights: all_rights(wire::ApiKey::Fetch), quotas: Default::default() });
+        (PendingFetch::new(cluster, requester, fetch, FetchContext::Sessionless, None, 1000), effects)
     }
 
     fn found(bytes: u32) -> Vec<FetchedPartition> {

@@ -13,8 +13,8 @@ use crate::forward::link_credit::LinkCredit;
 use crate::forward::unavailable_response::unavailable_response;
 use crate::limits::{FORWARD_WAIT_BYTES_MAX, FORWARD_WAIT_MAX};
 use crate::outputs::{AnsweredRequest, Effects, Timer};
-use crate::request::response::{Answer, reply, reply_of_control_plane};
-use crate::request::{PRINCIPAL, Request, RequestInfo, open_frame};
+use crate::request::response::{Answer, answer_of_control_plane, reply};
+use crate::request::{Request, RequestInfo, open_frame};
 use arena::BufferRef;
 use base::{CoreId, Monotonic, TimerToken};
 use bytes::Bytes;
@@ -100,8 +100,8 @@ impl ForwardedRequests {
             connection: client.id,
             listener: client.listener,
             listener_name: context.node.client_view(client.listener).listener_name.to_owned(),
-            principal: PRINCIPAL.into(),
-            token_authenticated: false,
+            principal: client.principal.to_string(),
+            token_authenticated: client.principal.is_token_authenticated(),
             client_host: format!("/{}", client.host()),
             api_key: info.api.code(),
             api_version: info.version,
@@ -193,14 +193,11 @@ impl ForwardedRequests {
         let PendingForward { slot, info, began, mut parts, .. } = self.requests.remove(&id)?;
         let took = context.now.since(began);
         context.effects.outputs.answered.push(AnsweredRequest { api: info.api, took, failed: false });
-        let reply = match last {
-            Some(last) => {
-                parts.push(last);
-                Ok(reply_of_control_plane(parts))
-            }
-            None => Err(EndReason::NoResponseFromControlPlane(info.api)),
+        let Some(last) = last else {
+            return Some(Answer::new(slot, Err(EndReason::NoResponseFromControlPlane(info.api))));
         };
-        Some(Answer { slot, reply })
+        parts.push(last);
+        Some(answer_of_control_plane(slot, info, parts))
     }
 
     /// Since when the connection has waited for a response.
@@ -246,6 +243,6 @@ impl ForwardedRequests {
         };
         let response = unavailable_response(info, body);
         let reply = response.map(reply).ok_or(EndReason::ControlPlaneUnavailable(info.api));
-        Some(Answer { slot, reply })
+        Some(Answer::new(slot, reply))
     }
 }

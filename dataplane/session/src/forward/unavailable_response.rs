@@ -213,7 +213,7 @@ mod tests {
             for version in api.stable_versions().iter() {
                 let mut out = bytes::BytesMut::new();
                 request.encode(&mut out, version).unwrap();
-                let info = RequestInfo { listener: ListenerId(0), api, version, correlation_id: 7 };
+                let info = RequestInfo { listener: ListenerId(0), api, version, correlation_id: 7, throttle_ms: 0 };
                 let bytes = unavailable_response(info, &out).expect("a response");
                 let mut d = Decoder::new(&bytes[4..]);
                 assert_eq!(wire::read_response_header(&mut d, api, version), Ok(7));
@@ -225,7 +225,8 @@ mod tests {
 
     #[test]
     fn admin_requests_and_malformed_ones_get_no_response() {
-        let info = |api, version| RequestInfo { listener: ListenerId(0), api, version, correlation_id: 1 };
+        let info =
+            |api, version| RequestInfo { listener: ListenerId(0), api, version, correlation_id: 1, throttle_ms: 0 };
         let response = |api, version, body: &[u8]| unavailable_response(info(api, version), body);
         assert!(response(ApiKey::CreateTopics, 7, &[]).is_none());
         assert!(response(ApiKey::OffsetCommit, 9, &[1, 2, 3]).is_none());

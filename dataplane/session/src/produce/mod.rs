@@ -4,6 +4,7 @@
 pub(crate) mod arriving_batch;
 pub(crate) mod direct_path;
 pub(crate) mod ordinary_produce;
+pub(crate) mod path_choice;
 pub(crate) mod spread_path;
 pub(crate) mod transactional_batches;
 mod unready_batches;
@@ -16,6 +17,7 @@ use crate::request::entry_queue::{EntryQueue, send_batch};
 use crate::request::errors;
 use crate::request::response::response_bytes;
 use crate::request::{PRODUCE_TOPIC_IDS_SINCE, RequestInfo, open_frame};
+use access::{AclOperation, AclResource, Rights};
 use arena::BufferRef;
 use base::{CoreId, Monotonic, PartitionId, PartitionIndex, TopicId};
 use handoff::{Acks, Command, EntryIndex, PendingRequestId, Produce, ProduceEntry, Produced};
@@ -74,6 +76,7 @@ impl PendingProduce {
     /// `began` is when the request began. The decoder is at the body in the frame.
     pub fn read(
         cluster: ClientView<'_>,
+        rights: &Rights,
         cores: u16,
         version: i16,
         frame: &[u8],
@@ -92,6 +95,11 @@ impl PendingProduce {
             let found = if by_id { view.topic_by_id(id) } else { view.topic(&name) };
             let is_closed =
                 found.is_some_and(|topic| topic.is_internal()) && open_frame(frame).0 != Some(INTERNAL_CLIENT);
+            // An unknown id has no name to which a right could apply.
+            let known_name = if by_id { found.map(|topic| &*topic.name) } else { Some(&*name) };
+            let is_denied =
+                known_name.is_some_and(|name| !rights.allows(AclOperation::Write, AclResource::Topic(name)));
+            let acks = if is_denied { Err(ErrorCode::TopicAuthorizationFailed) } else { acks };
             let mut answers = Vec::with_capacity(topic.partition_data.len());
             for (p, partition) in topic.partition_data.iter().enumerate() {
                 let mut answer = PartitionProduceResponse {
@@ -109,7 +117,7 @@ impl PendingProduce {
                         answer.error_code = error.code();
                         if let (Ok(_), Some(records)) = (acks, partition.records) {
                             let named = if by_id { NamedTopic::ById(id) } else { NamedTopic::ByName(&name) };
-                            pending.unready.add(view, named, PartitionIndex(partition.index), records.bytes());
+                            pending.unready.add(view, rights, named, PartitionIndex(partition.index), records.bytes());
                         }
                     }
                     Ok(_) if is_closed => answer.error_code = ErrorCode::InvalidTopicException.code(),
@@ -130,12 +138,20 @@ impl PendingProduce {
             });
         }
         if !transactional.is_empty() {
-            pending.transactional_id = request.transactional_id.map(|id| Arc::from(id.lossy()));
-            if let Some((error, message)) = transactional.refusal(pending.transactional_id.as_deref()) {
-                pending.refuse_all(error, message);
-            }
+            pending.set_transaction(rights, request.transactional_id, &transactional);
         }
         Ok(pending)
+    }
+
+    /// A request with transactional batches needs a transactional id that the client may write with.
+    fn set_transaction(&mut self, rights: &Rights, id: Option<TextView<'_>>, batches: &TransactionalBatches) {
+        self.transactional_id = id.map(|id| Arc::from(id.lossy()));
+        let may_write = |id: &str| rights.allows(AclOperation::Write, AclResource::TransactionalId(id));
+        if !self.transactional_id.as_deref().is_some_and(may_write) {
+            self.refuse_all(ErrorCode::TransactionalIdAuthorizationFailed, None);
+        } else if let Some((error, message)) = batches.refusal() {
+            self.refuse_all(error, message);
+        }
     }
 
     /// Gives every partition this error, and sends no batch.
@@ -214,6 +230,7 @@ impl PendingProduce {
         if failed {
             add_leaders(cluster, info.version, &mut self.response);
         }
+        self.response.throttle_time_ms = info.throttle_ms as i32;
         (Some(response_bytes(info, &self.response)), failed)
     }
 }

@@ -102,8 +102,7 @@ impl OrdinaryProduce {
         d.end_struct(flexible).ok()?;
         self.transactional_id = None;
         if !transactional.is_empty() {
-            let id =
-                std::str::from_utf8(transactional_id?).ok().filter(|id| transactional.refusal(Some(id)).is_none())?;
+            let id = std::str::from_utf8(transactional_id?).ok().filter(|_| transactional.refusal().is_none())?;
             self.transactional_id = Some((id_end - id.len()) as u32..id_end as u32);
         }
         self.response.end();
@@ -166,7 +165,8 @@ impl OrdinaryProduce {
     /// The response as if no batch was refused.
     pub fn to_response(&self) -> (RequestInfo, ProduceResponse) {
         let (version, correlation_id) = (self.response.version(), self.response.correlation_id());
-        let info = RequestInfo { listener: self.listener, api: ApiKey::Produce, version, correlation_id };
+        let info =
+            RequestInfo { listener: self.listener, api: ApiKey::Produce, version, correlation_id, throttle_ms: 0 };
         (info, self.response.to_response())
     }
 

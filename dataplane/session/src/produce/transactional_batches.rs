@@ -1,8 +1,6 @@
-//! What Kafka demands of the transactional batches of one Produce request as a whole: the request has a transactional
-//! id that the client may write with, and all batches have the same producer id and epoch.
+//! The transactional batches of one Produce request. Kafka demands that they have the same producer id and epoch.
 
-use crate::request::PRINCIPAL;
-use base::{AclOperation, AclResource, ProducerEpoch, ProducerId, authorize};
+use base::{ProducerEpoch, ProducerId};
 use batch::BatchView;
 use batch::header::looks_transactional;
 use wire::ErrorCode;
@@ -39,11 +37,7 @@ impl TransactionalBatches {
     }
 
     /// The error for all partitions of a request that has such batches, and its message.
-    pub fn refusal(&self, transactional_id: Option<&str>) -> Option<(ErrorCode, Option<&'static str>)> {
-        let may_write = |id| authorize(PRINCIPAL, AclOperation::Write, AclResource::TransactionalId(id));
-        if !transactional_id.is_some_and(may_write) {
-            return Some((ErrorCode::TransactionalIdAuthorizationFailed, None));
-        }
+    pub fn refusal(&self) -> Option<(ErrorCode, Option<&'static str>)> {
         let message = "The transactional batches of one request must have the same producer id and epoch.";
         self.has_several_producers.then_some((ErrorCode::InvalidProducerIdMapping, Some(message)))
     }

@@ -3,6 +3,7 @@
 //! takes and whichever core gets the partition (dataplane/FIRST_SEQUENCE.md).
 
 use crate::api::is_valid_topic_name;
+use access::{AclOperation, AclResource, AclResourceType, Rights};
 use base::{CoreId, PartitionIndex, TopicId};
 use batch::BatchView;
 use handoff::{
@@ -14,6 +15,8 @@ use view::View;
 #[derive(Debug, Default)]
 pub struct UnreadyBatches {
     unsent: Vec<RefusedBatch>,
+    /// Whether the client may write any topic, once that was asked.
+    may_write_some: Option<bool>,
 }
 
 /// How a request names a topic.
@@ -26,7 +29,14 @@ pub enum NamedTopic<'a> {
 impl UnreadyBatches {
     /// Adds the records of a partition, if they come from an idempotent producer.
     #[cold]
-    pub fn add(&mut self, view: &View, topic: NamedTopic<'_>, partition: PartitionIndex, records: &[u8]) {
+    pub fn add(
+        &mut self,
+        view: &View,
+        rights: &Rights,
+        topic: NamedTopic<'_>,
+        partition: PartitionIndex,
+        records: &[u8],
+    ) {
         let stamp = BatchView::parse(records).ok().and_then(|(batch, _)| batch.producer());
         let Some(stamp) = stamp.filter(|_| self.unsent.len() < REFUSED_BATCHES_MAX) else { return };
         let topic = match topic {
@@ -37,6 +47,16 @@ impl UnreadyBatches {
                 view.present_or_former_name(id).cloned().map_or(RefusedTopic::Id(id), RefusedTopic::Name)
             }
         };
+        // A note holds back later batches with this producer id, so only a client that may write can leave one.
+        let may_write = match &topic {
+            RefusedTopic::Name(name) => rights.allows_quietly(AclOperation::Write, AclResource::Topic(name)),
+            RefusedTopic::Id(_) => *self
+                .may_write_some
+                .get_or_insert_with(|| rights.allows_some(AclOperation::Write, AclResourceType::Topic)),
+        };
+        if !may_write {
+            return;
+        }
         self.unsent.push(RefusedBatch {
             topic,
             partition,

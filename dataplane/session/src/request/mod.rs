@@ -16,9 +16,6 @@ use base::ListenerId;
 use link::WHOLE_REQUEST_BYTES_MAX;
 use wire::{ApiKey, Decoder, RequestHeaderView, TextView};
 
-/// Who sends a request. No listener authenticates its clients yet.
-pub const PRINCIPAL: &str = "User:ANONYMOUS";
-
 /// From this version on, a Produce request names topics by id (KIP-516).
 pub const PRODUCE_TOPIC_IDS_SINCE: i16 = 13;
 
@@ -30,6 +27,8 @@ pub struct RequestInfo {
     pub api: ApiKey,
     pub version: i16,
     pub correlation_id: i32,
+    /// The client has exceeded a quota, and has to pause for so long.
+    pub throttle_ms: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -48,7 +47,7 @@ impl Request {
         let mut decoder = Decoder::new(&frame);
         let info = match RequestHeaderView::decode(&mut decoder) {
             Ok(RequestHeaderView { api, version, correlation_id, .. }) => {
-                RequestInfo { listener, api, version, correlation_id }
+                RequestInfo { listener, api, version, correlation_id, throttle_ms: 0 }
             }
             Err(error) => {
                 unknown_api_versions(listener, &frame).ok_or(EndReason::MalformedRequest(error.to_string()))?
@@ -87,5 +86,5 @@ fn unknown_api_versions(listener: ListenerId, frame: &[u8]) -> Option<RequestInf
     let mut decoder = Decoder::new(frame);
     let (code, version, correlation_id) = (decoder.i16().ok()?, decoder.i16().ok()?, decoder.i32().ok()?);
     let api = ApiKey::from_code(code).filter(|api| *api == ApiKey::ApiVersions && !api.supports(version))?;
-    Some(RequestInfo { listener, api, version, correlation_id })
+    Some(RequestInfo { listener, api, version, correlation_id, throttle_ms: 0 })
 }

@@ -9,6 +9,7 @@ use crate::request::errors;
 use crate::request::producers_query::ProducersQuery;
 use crate::request::questions::Questions;
 use crate::request::response::response_bytes;
+use access::{AclOperation, AclResource, Rights};
 use arena::BufferRef;
 use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex};
 use handoff::*;
@@ -42,6 +43,8 @@ pub enum PartitionRequest {
     },
     Producers(ProducersQuery),
     LogDirs(LogDirsQuery),
+    /// A DescribeLogDirs of a client that may not describe the cluster.
+    DeniedLogDirs,
 }
 
 #[derive(Debug)]
@@ -62,6 +65,7 @@ impl PartitionRequest {
     /// counts from then.
     pub fn read(
         node: &NodeContext,
+        rights: &Rights,
         info: RequestInfo,
         frame: &[u8],
         began: Monotonic,
@@ -70,15 +74,15 @@ impl PartitionRequest {
         let (cluster, version) = (node.client_view(info.listener), info.version);
         Ok(match info.api {
             ApiKey::Produce => {
-                PartitionRequest::Produce(PendingProduce::read(cluster, node.cores, version, frame, began, d)?)
+                PartitionRequest::Produce(PendingProduce::read(cluster, rights, node.cores, version, frame, began, d)?)
             }
-            ApiKey::ListOffsets => list_offsets(cluster, version, &Message::decode(d, version)?),
-            ApiKey::OffsetForLeaderEpoch => epoch_ends(cluster, &Message::decode(d, version)?),
-            ApiKey::DeleteRecords => delete_records(cluster, began, &Message::decode(d, version)?),
+            ApiKey::ListOffsets => list_offsets(cluster, rights, version, &Message::decode(d, version)?),
+            ApiKey::OffsetForLeaderEpoch => epoch_ends(cluster, rights, &Message::decode(d, version)?),
+            ApiKey::DeleteRecords => delete_records(cluster, rights, began, &Message::decode(d, version)?),
             ApiKey::DescribeProducers => {
-                PartitionRequest::Producers(ProducersQuery::new(cluster, &Message::decode(d, version)?))
+                PartitionRequest::Producers(ProducersQuery::new(cluster, rights, &Message::decode(d, version)?))
             }
-            ApiKey::DescribeLogDirs => describe_log_dirs(cluster, node.cores, &Message::decode(d, version)?),
+            ApiKey::DescribeLogDirs => describe_log_dirs(cluster, rights, node.cores, &Message::decode(d, version)?),
             other => unreachable!("{other:?} is not answered by partitions"),
         })
     }
@@ -91,6 +95,7 @@ impl PartitionRequest {
             PartitionRequest::EpochEnds(questions) => questions.partition_count(),
             PartitionRequest::DeleteRecords { questions, .. } => questions.partition_count(),
             PartitionRequest::Producers(query) => query.item_count(),
+            PartitionRequest::DeniedLogDirs => 0,
             PartitionRequest::LogDirs(query) => query.logs.len().max(query.partitions.as_ref().map_or(0, HashSet::len)),
         }
     }
@@ -127,6 +132,7 @@ impl PartitionRequest {
                 questions.send(commands, command)
             }
             PartitionRequest::Producers(query) => query.send_commands(request_id, commands),
+            PartitionRequest::DeniedLogDirs => 0,
             PartitionRequest::LogDirs(query) => {
                 let mut batch = query.unsent.next_batch(|partition| partition);
                 for core in (0..std::mem::take(&mut query.unasked_cores)).map(CoreId) {
@@ -199,17 +205,33 @@ impl PartitionRequest {
                 response_bytes(info, &DeleteRecordsResponse { topics, ..Default::default() })
             }
             PartitionRequest::Producers(query) => response_bytes(info, &query.into_response()),
+            PartitionRequest::DeniedLogDirs => {
+                let error_code = ErrorCode::ClusterAuthorizationFailed.code();
+                response_bytes(info, &DescribeLogDirsResponse { error_code, ..Default::default() })
+            }
             PartitionRequest::LogDirs(query) => response_bytes(info, &query.response(&node.view, &node.facts.log_dir)),
         };
         (Some(bytes), false)
     }
 }
 
+/// Each topic, and whether it is allowed. As in Kafka, the allowed ones come first.
+fn allowed_first<T>(topics: &[T], is_allowed: impl Fn(&T) -> bool) -> Vec<(&T, bool)> {
+    let mut topics: Vec<_> = topics.iter().map(|topic| (topic, is_allowed(topic))).collect();
+    topics.sort_by_key(|(_, is_allowed)| !is_allowed);
+    topics
+}
+
 fn epoch(epoch: i32) -> Option<LeaderEpoch> {
     (epoch >= 0).then_some(LeaderEpoch(epoch))
 }
 
-fn list_offsets(cluster: ClientView<'_>, version: i16, request: &ListOffsetsRequest) -> PartitionRequest {
+fn list_offsets(
+    cluster: ClientView<'_>,
+    rights: &Rights,
+    version: i16,
+    request: &ListOffsetsRequest,
+) -> PartitionRequest {
     let reader = match request.replica_id {
         -2 => ReaderKind::Debugging,
         node if node >= 0 => ReaderKind::Follower(NodeId(node)),
@@ -223,12 +245,13 @@ fn list_offsets(cluster: ClientView<'_>, version: i16, request: &ListOffsetsRequ
         }
     }
     let mut questions = Questions::new();
-    for topic in &request.topics {
+    let may_describe = |name: &str| rights.allows(AclOperation::Describe, AclResource::Topic(name));
+    for (topic, is_allowed) in allowed_first(&request.topics, |topic| may_describe(&topic.name)) {
         let mut seen = HashSet::new();
         for partition in &topic.partitions {
             let index = partition.partition_index;
             // A partition that the request names twice gets one error.
-            if !seen.insert(index) {
+            if is_allowed && !seen.insert(index) {
                 continue;
             }
             let mut answer = ListOffsetsPartitionResponse {
@@ -239,6 +262,7 @@ fn list_offsets(cluster: ClientView<'_>, version: i16, request: &ListOffsetsRequ
                 ..Default::default()
             };
             match (cluster.locate_by_name(&topic.name, index), offset_query(partition.timestamp, version)) {
+                _ if !is_allowed => answer.error_code = ErrorCode::TopicAuthorizationFailed.code(),
                 _ if times[&(topic.name.as_str(), index)] > 1 => {
                     answer.error_code = ErrorCode::InvalidRequest.code();
                 }
@@ -289,14 +313,17 @@ fn fill_offset(
     }
 }
 
-fn epoch_ends(cluster: ClientView<'_>, request: &OffsetForLeaderEpochRequest) -> PartitionRequest {
+fn epoch_ends(cluster: ClientView<'_>, rights: &Rights, request: &OffsetForLeaderEpochRequest) -> PartitionRequest {
     let mut questions = Questions::new();
-    for topic in &request.topics {
+    let is_broker = rights.allows_quietly(AclOperation::ClusterAction, AclResource::Cluster);
+    let may_describe = |name: &str| is_broker || rights.allows(AclOperation::Describe, AclResource::Topic(name));
+    for (topic, is_allowed) in allowed_first(&request.topics, |topic| may_describe(&topic.topic)) {
         for partition in &topic.partitions {
             let index = partition.partition;
             let mut answer =
                 EpochEndOffset { partition: index, leader_epoch: -1, end_offset: -1, ..Default::default() };
             match cluster.locate_by_name(&topic.topic, index) {
+                _ if !is_allowed => answer.error_code = ErrorCode::TopicAuthorizationFailed.code(),
                 Err(error) => answer.error_code = error.code(),
                 Ok((id, core)) => questions.ask(core, |index| EpochEndsEntry {
                     index,
@@ -312,15 +339,22 @@ fn epoch_ends(cluster: ClientView<'_>, request: &OffsetForLeaderEpochRequest) ->
     PartitionRequest::EpochEnds(questions)
 }
 
-fn delete_records(cluster: ClientView<'_>, began: Monotonic, request: &DeleteRecordsRequest) -> PartitionRequest {
+fn delete_records(
+    cluster: ClientView<'_>,
+    rights: &Rights,
+    began: Monotonic,
+    request: &DeleteRecordsRequest,
+) -> PartitionRequest {
     let mut questions = Questions::new();
     for topic in &request.topics {
+        let is_allowed = rights.allows(AclOperation::Delete, AclResource::Topic(&topic.name));
         // Clients may not delete records of the coordinators' topics.
         let is_internal = cluster.view.topic(&topic.name).is_some_and(|topic| topic.is_internal());
         for partition in &topic.partitions {
             let partition_index = partition.partition_index;
             let mut answer = DeleteRecordsPartitionResult { partition_index, low_watermark: -1, ..Default::default() };
             match cluster.locate_by_name(&topic.name, partition_index) {
+                _ if !is_allowed => answer.error_code = ErrorCode::TopicAuthorizationFailed.code(),
                 Err(error) => answer.error_code = error.code(),
                 Ok(_) if is_internal => answer.error_code = ErrorCode::InvalidTopicException.code(),
                 Ok(_) if partition.offset < -1 => answer.error_code = ErrorCode::OffsetOutOfRange.code(),
@@ -337,7 +371,15 @@ fn delete_records(cluster: ClientView<'_>, began: Monotonic, request: &DeleteRec
     PartitionRequest::DeleteRecords { deadline, questions }
 }
 
-fn describe_log_dirs(cluster: ClientView<'_>, cores: u16, request: &DescribeLogDirsRequest) -> PartitionRequest {
+fn describe_log_dirs(
+    cluster: ClientView<'_>,
+    rights: &Rights,
+    cores: u16,
+    request: &DescribeLogDirsRequest,
+) -> PartitionRequest {
+    if !rights.allows(AclOperation::Describe, AclResource::Cluster) {
+        return PartitionRequest::DeniedLogDirs;
+    }
     let (view, node) = (cluster.view, cluster.node);
     let partitions = request.topics.as_ref().map(|topics| {
         let mut partitions = HashSet::new();

@@ -1,24 +1,28 @@
 //! Requests that wait for other cores or for helper threads. This component collects their answers and makes the reply.
 
-use crate::cluster::view_requests::is_large;
+use crate::cluster::view_requests::{TopicsToCreate, is_large};
 use crate::connection::end_reason::EndReason;
 use crate::connection::response_queue::{Reply, ResponseSlot};
 use crate::context::{Context, NodeContext};
+use crate::fetch::fetch_quota;
 use crate::fetch::fetch_request::DecodedFetch;
 use crate::fetch::fetch_response::{FetchResponse, ResponseSession};
 use crate::fetch::fetch_session_cache::{FetchContext, FetchSessionCache, FetchSessionCounts};
 use crate::fetch::follower_sessions::FollowerSessions;
 use crate::fetch::pending_fetch::PendingFetch;
+use crate::guard::meters::percent_seconds;
+use crate::guard::requester::{ClientQuotas, Requester};
 use crate::limits::ITEMS_ON_THE_LOOP_MAX;
 use crate::outputs::{AnsweredRequest, Effects, HelperJob, NO_REQUEST, Timer, drop_on_helper, to_id, to_token};
 use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::produce::{direct_path, spread_path};
-use crate::request::helper_tasks::{TaskResult, read_request};
+use crate::request::helper_tasks::{FinishedTask, TaskResult, read_request, run_task};
 use crate::request::partition_request::PartitionRequest;
 use crate::request::response::{Answer, reply};
-use crate::request::{PRINCIPAL, Request, RequestInfo};
+use crate::request::{Request, RequestInfo};
+use access::{AclOperation, AclResource, Quota};
 use arena::BufferRef;
-use base::{AclOperation, AclResource, Call, CoreId, Monotonic, PartitionId, SlotToken, Slots, Work, authorize};
+use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, Slots, Work};
 use handoff::{Acks, FollowerNews, FollowerSessionId, Outcome, PendingRequestId, ReaderKind};
 use net::{StreamId, Streams};
 use std::time::Duration;
@@ -58,8 +62,7 @@ enum State {
 
 /// What the result of a helper thread leads to.
 pub enum HelperOutcome {
-    /// The names are those of topics that do not exist, and that the client allows to create.
-    Answer(Answer, Vec<String>),
+    Answer(Answer, TopicsToCreate),
     /// Only the control plane can answer the request.
     Forward(ResponseSlot, Request),
 }
@@ -81,6 +84,7 @@ impl PendingRequests {
         &mut self,
         context: &mut Context<'_, S>,
         slot: ResponseSlot,
+        requester: &Requester,
         request: &mut Request,
     ) -> Result<Option<Answer>, DecodeError> {
         let (info, node, began) = (request.info, context.node, context.now);
@@ -88,12 +92,12 @@ impl PendingRequests {
         if info.api == ApiKey::Fetch {
             let fetch = DecodedFetch::read(info.version, &mut decoder)?;
             let id = self.insert(began, slot, info, BufferRef::empty(), State::Helper);
-            return Ok(self.begin_fetch(context, id, fetch));
+            return Ok(self.begin_fetch(context, id, fetch, Box::new(requester.clone())));
         }
         if info.api == ApiKey::DescribeLogDirs && is_large(&node.view) {
             return Err(DecodeError::ElementLimitReached);
         }
-        let partitions = PartitionRequest::read(node, info, &request.frame, began, &mut decoder)?;
+        let partitions = PartitionRequest::read(node, &requester.rights, info, &request.frame, began, &mut decoder)?;
         let frame = std::mem::replace(&mut request.frame, BufferRef::empty());
         let id = self.insert(began, slot, info, frame, State::Partitions(partitions));
         Ok(self.send_commands(context, id))
@@ -129,10 +133,16 @@ impl PendingRequests {
     }
 
     /// Has a helper thread read the request.
-    pub fn begin_on_helper<S>(&mut self, context: &mut Context<'_, S>, slot: ResponseSlot, request: Request) {
+    pub fn begin_on_helper<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        slot: ResponseSlot,
+        requester: Requester,
+        request: Request,
+    ) {
         let id = self.insert(context.now, slot, request.info, BufferRef::empty(), State::Helper);
         let (frame, began) = (request.frame.into_parcel(), context.now);
-        self.start_task(context, id, move |node, info| read_request(node, info, frame, began));
+        self.start_task(context, id, move |node, info| read_request(node, requester, info, frame, began));
     }
 
     /// The answer of a core to a command.
@@ -226,16 +236,19 @@ impl PendingRequests {
     }
 
     /// A helper thread has finished its work. Returns `None` if the request still waits, or its connection has ended.
+    /// The time that it took counts towards `quota`.
     pub fn on_work<S: Streams>(
         &mut self,
         context: &mut Context<'_, S>,
         id: PendingRequestId,
         work: Box<dyn Work>,
+        quota: Option<Quota>,
     ) -> Option<HelperOutcome> {
         if id == NO_REQUEST {
             return None;
         }
-        let mut result = Call::<TaskResult>::result(work);
+        let FinishedTask { mut result, took } = Call::result(work);
+        context.effects.charge(context.now, quota, percent_seconds(took));
         // The session comes back even if the connection has ended.
         if let TaskResult::FetchLocated { session, .. } | TaskResult::FetchResponse(FetchResponse { session, .. }) =
             &mut result
@@ -260,19 +273,22 @@ impl PendingRequests {
             TaskResult::Forward(frame) => {
                 let PendingRequest { slot, info, .. } = self.requests.remove(to_token(id))?;
                 let request = Request::parse(info.listener, context.arena.open(frame));
-                return Some(HelperOutcome::Forward(slot, request.expect("the header was read before")));
+                return Some(HelperOutcome::Forward(
+                    slot,
+                    Request { info, ..request.expect("the header was read before") },
+                ));
             }
-            TaskResult::Decoded(fetch) => self.begin_fetch(context, id, *fetch),
+            TaskResult::Decoded(fetch, requester) => self.begin_fetch(context, id, *fetch, requester),
             TaskResult::FetchLocated { fetch, max_wait_ms, .. } => {
                 self.ask_for_records(context, id, *fetch, max_wait_ms)
             }
             TaskResult::FetchResponse(response) => Some(self.answer_fetch(context, id, response)),
             TaskResult::Malformed(error) => {
                 let PendingRequest { slot, info, .. } = self.requests.remove(to_token(id))?;
-                Some(Answer { slot, reply: Err(EndReason::malformed(info.api, error)) })
+                Some(Answer::new(slot, Err(EndReason::malformed(info.api, error))))
             }
         };
-        answer.map(|answer| HelperOutcome::Answer(answer, Vec::new()))
+        answer.map(|answer| HelperOutcome::Answer(answer, TopicsToCreate::default()))
     }
 
     fn insert(
@@ -297,7 +313,8 @@ impl PendingRequests {
     ) {
         let Some(request) = self.requests.get(to_token(id)) else { return };
         let (node, info) = (context.node.clone(), request.info);
-        context.effects.outputs.work.push(HelperJob { request: id, work: Call::boxed(move || task(&node, info)) });
+        let work = Call::boxed(move || run_task(&node, || task(&node, info)));
+        context.effects.outputs.work.push(HelperJob { request: id, work });
     }
 
     /// Sends the next commands of a request. If all partitions have answered, makes the reply.
@@ -319,7 +336,7 @@ impl PendingRequests {
         if is_long {
             self.start_task(context, id, |node, info| {
                 let (bytes, failed) = partitions.finish(node, info);
-                TaskResult::Response { bytes, failed, create: Vec::new() }
+                TaskResult::Response { bytes, failed, create: TopicsToCreate::default() }
             });
             return None;
         }
@@ -332,24 +349,30 @@ impl PendingRequests {
         &mut self,
         context: &mut Context<'_, S>,
         id: PendingRequestId,
-        fetch: DecodedFetch,
+        mut fetch: DecodedFetch,
+        mut requester: Box<Requester>,
     ) -> Option<Answer> {
-        let ReaderKind::Follower(node) = fetch.reader else { return self.begin_client_fetch(context, id, fetch) };
-        let request = self.requests.get_mut(to_token(id))?;
-        let begun = if authorize(PRINCIPAL, AclOperation::ClusterAction, AclResource::Cluster) {
-            let is_peer = node != context.node.facts.node && context.node.view.broker(node).is_some();
-            if is_peer {
-                // Producers may hold all other receive memory while they wait for this follower.
-                context.net.set_essential(request.slot.stream);
-            }
-            if !is_peer || !FollowerSessions::can_serve(&fetch) {
-                return self.begin_client_fetch(context, id, fetch);
-            }
-            self.followers.begin(context, id, request.slot.stream, node, fetch)
-        } else {
-            Err(ErrorCode::ClusterAuthorizationFailed)
+        let ReaderKind::Follower(node) = fetch.reader else {
+            return self.begin_client_fetch(context, id, fetch, requester);
         };
-        match begun {
+        let request = self.requests.get_mut(to_token(id))?;
+        if !requester.rights.allows(AclOperation::ClusterAction, AclResource::Cluster) {
+            // It gets an error for each partition, and none of a follower's privileges.
+            self.followers.close(context.effects, request.slot.stream);
+            fetch.metadata.privileged = false;
+            return self.begin_client_fetch(context, id, fetch, requester);
+        }
+        requester.quotas = ClientQuotas::default();
+        let is_peer = node != context.node.facts.node && context.node.view.broker(node).is_some();
+        if is_peer {
+            // Producers may hold all other receive memory while they wait for this follower.
+            context.net.set_essential(request.slot.stream);
+        }
+        if !is_peer || !FollowerSessions::can_serve(&fetch) {
+            return self.begin_client_fetch(context, id, fetch, requester);
+        }
+        fetch_quota::note_work(context, requester.quotas, 0);
+        match self.followers.begin(context, id, request.slot.stream, node, fetch) {
             Ok(session) => {
                 request.state = State::Follower(session);
                 self.advance_follower(context, id)
@@ -384,10 +407,14 @@ impl PendingRequests {
         context: &mut Context<'_, S>,
         id: PendingRequestId,
         fetch: DecodedFetch,
+        requester: Box<Requester>,
     ) -> Option<Answer> {
         let info = self.requests.get(to_token(id))?.info;
+        fetch_quota::note_work(context, requester.quotas, 0);
         let found = match fetch.is_isolation_level_valid {
-            true => self.fetch_sessions.begin_request(context.now, &fetch.metadata),
+            true => {
+                self.fetch_sessions.begin_request(context.now, &requester.rights.caller().principal, &fetch.metadata)
+            }
             false => Err(ErrorCode::UnknownServerError),
         };
         let (fetch_context, session) = match found {
@@ -395,11 +422,13 @@ impl PendingRequests {
             Err(error) => {
                 // Errors of sessions concern no partitions.
                 let named = if fetch.is_isolation_level_valid { Vec::new() } else { fetch.fetches };
+                let info = RequestInfo { throttle_ms: fetch_quota::take(context, requester.quotas, 0), ..info };
                 let bytes = FetchResponse::refusal(info, error, named.into_iter().map(|(key, _)| key));
-                return Some(self.answer(context, id, reply(bytes), false));
+                return Some(Answer { mute_ms: info.throttle_ms, ..self.answer(context, id, reply(bytes), false) });
             }
         };
         let bytes_max = context.node.settings.typed().fetch_max_bytes.min(fetch.max_bytes).max(0) as u32;
+        let bytes_max = bytes_max.min(context.effects.meters.fetch_bytes_max(requester.quotas.fetch));
         let max_wait_ms = fetch.max_wait_ms;
         let in_session = session.as_ref().map_or(0, |session| session.partition_count());
         if fetch.fetches.len() + in_session > ITEMS_ON_THE_LOOP_MAX {
@@ -412,13 +441,13 @@ impl PendingRequests {
             self.drop_ended_sessions(context.effects);
             self.start_task(context, id, move |node, info| {
                 let (cluster, lent) = (node.client_view(info.listener), session.as_mut().map(|(_, lent)| &mut **lent));
-                let fetch = Box::new(PendingFetch::new(cluster, fetch, fetch_context, lent, bytes_max));
+                let fetch = Box::new(PendingFetch::new(cluster, requester, fetch, fetch_context, lent, bytes_max));
                 TaskResult::FetchLocated { fetch, max_wait_ms, session }
             });
             return None;
         }
         let cluster = context.node.client_view(info.listener);
-        let fetch = PendingFetch::new(cluster, fetch, fetch_context, session, bytes_max);
+        let fetch = PendingFetch::new(cluster, requester, fetch, fetch_context, session, bytes_max);
         match fetch_context {
             FetchContext::Incremental { session_id } if fetch.partition_count() == 0 => {
                 self.fetch_sessions.end_if_empty(session_id);
@@ -455,10 +484,19 @@ impl PendingRequests {
         };
         fetch.cancel_timer(context.effects);
         let count = fetch.partition_count();
+        let throttle_ms = fetch_quota::take(context, fetch.requester().quotas, fetch.record_bytes());
+        if throttle_ms > 0 {
+            let bytes = FetchResponse::throttled(RequestInfo { throttle_ms, ..info }, fetch.options().context);
+            if count > ITEMS_ON_THE_LOOP_MAX {
+                drop_on_helper(&mut context.effects.outputs, fetch);
+            }
+            return Some(Answer { mute_ms: throttle_ms, ..self.answer(context, id, reply(bytes), false) });
+        }
         let session = match fetch.options().context {
             FetchContext::Sessionless => ResponseSession::None,
             FetchContext::Full { privileged } => {
-                let id = self.fetch_sessions.reserve(context.now, context.random, privileged, count);
+                let owner = &fetch.requester().rights.caller().principal;
+                let id = self.fetch_sessions.reserve(context.now, context.random, owner, privileged, count);
                 self.drop_ended_sessions(context.effects);
                 ResponseSession::New { id, privileged, now: context.now }
             }
@@ -487,6 +525,7 @@ impl PendingRequests {
         response: FetchResponse,
     ) -> Answer {
         context.effects.outputs.fetched += response.record_bytes;
+        fetch_quota::on_response(context, &response);
         let failed = response.failed;
         self.answer(context, id, response.into_reply(context.arena), failed)
     }
@@ -496,7 +535,7 @@ impl PendingRequests {
         let request = self.requests.remove(to_token(id)).expect("the request is pending");
         let took = context.now.since(request.began);
         context.effects.outputs.answered.push(AnsweredRequest { api: request.info.api, took, failed });
-        Answer { slot: request.slot, reply: Ok(reply) }
+        Answer::new(request.slot, Ok(reply))
     }
 
     fn drop_ended_sessions(&mut self, effects: &mut Effects) {

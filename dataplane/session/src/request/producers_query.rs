@@ -5,6 +5,7 @@ use crate::cluster::client_view::ClientView;
 use crate::limits::DESCRIBED_PRODUCERS_MAX;
 use crate::request::errors;
 use crate::request::questions::Questions;
+use access::{AclOperation, AclResource, Rights};
 use base::{CoreId, PartitionId, ProducerId};
 use handoff::{
     Command, DescribeProducers, DescribeProducersEntry, DescribedProducers, EntryIndex, PRODUCERS_AN_OUTCOME,
@@ -49,11 +50,12 @@ struct PartitionAnswer {
 }
 
 impl ProducersQuery {
-    pub fn new(cluster: ClientView<'_>, request: &DescribeProducersRequest) -> ProducersQuery {
+    pub fn new(cluster: ClientView<'_>, rights: &Rights, request: &DescribeProducersRequest) -> ProducersQuery {
         let mut questions = Questions::new();
         for topic in &request.topics {
+            let is_allowed = rights.allows(AclOperation::Read, AclResource::Topic(&topic.name));
             for partition_index in topic.partition_indexes.iter().copied() {
-                let answer = PartitionAnswer::new(cluster, &topic.name, partition_index);
+                let answer = PartitionAnswer::new(cluster, &topic.name, partition_index, is_allowed);
                 if let Some((partition, core)) = answer.place {
                     questions.ask(core, |index| DescribeProducersEntry {
                         index,
@@ -110,13 +112,17 @@ impl ProducersQuery {
 }
 
 impl PartitionAnswer {
-    fn new(cluster: ClientView<'_>, topic: &KafkaString, partition_index: i32) -> PartitionAnswer {
+    fn new(cluster: ClientView<'_>, topic: &KafkaString, partition_index: i32, is_allowed: bool) -> PartitionAnswer {
         let response = PartitionResponse { partition_index, ..Default::default() };
         let mut answer = PartitionAnswer { response, place: None, slices: Vec::new() };
         match cluster.locate_by_name(topic, partition_index) {
             _ if !is_valid_topic_name(topic) => {
                 let text = KafkaString::from_static("The topic's name is not valid.");
                 answer.fail(ErrorCode::InvalidTopicException, Some(text));
+            }
+            _ if !is_allowed => {
+                let text = KafkaString::from_static("The client may not read this topic.");
+                answer.fail(ErrorCode::TopicAuthorizationFailed, Some(text));
             }
             Err(error) => {
                 let is_unknown = cluster.view.topic(topic).is_none();

@@ -3,6 +3,7 @@
 use crate::connection::end_reason::EndReason;
 use crate::connection::response_part::ResponsePart;
 use crate::connection::response_queue::{Reply, ResponseSlot};
+use crate::guard::throttle_field;
 use crate::request::RequestInfo;
 use arena::BufferRef;
 use bytes::BytesMut;
@@ -13,6 +14,14 @@ use wire::{Response, encode_response};
 pub struct Answer {
     pub slot: ResponseSlot,
     pub reply: Result<Reply, EndReason>,
+    /// A throttle time that was not known when the request began.
+    pub mute_ms: u32,
+}
+
+impl Answer {
+    pub fn new(slot: ResponseSlot, reply: Result<Reply, EndReason>) -> Answer {
+        Answer { slot, reply, mute_ms: 0 }
+    }
 }
 
 /// A whole response: size, header and body.
@@ -20,7 +29,11 @@ pub fn response_bytes<R: Response>(info: RequestInfo, body: &R) -> Vec<u8> {
     let mut out = BytesMut::with_capacity(128);
     encode_response(&mut out, info.version, info.correlation_id, body)
         .expect("a response has only fields that its version has");
-    out.into()
+    let mut bytes = Vec::from(out);
+    if info.throttle_ms > 0 {
+        throttle_field::raise(R::API, info.version, std::slice::from_mut(&mut bytes), info.throttle_ms);
+    }
+    bytes
 }
 
 pub fn reply(bytes: Vec<u8>) -> Reply {
@@ -28,13 +41,16 @@ pub fn reply(bytes: Vec<u8>) -> Reply {
 }
 
 /// A response of the control plane, which has a header and a body but no size. Its parts are not copied into one
-/// buffer, because that would hold the loop.
-pub fn reply_of_control_plane(parts: Vec<bytes::Bytes>) -> Reply {
+/// buffer, because that would hold the loop. The controller puts its throttle time for mutations into the response.
+pub fn answer_of_control_plane(slot: ResponseSlot, info: RequestInfo, parts: Vec<bytes::Bytes>) -> Answer {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let size = (length as i32).to_be_bytes();
-    let parts = match parts.as_slice() {
+    let mut parts = match parts.as_slice() {
         [whole] => vec![[&size[..], whole].concat()],
         _ => std::iter::once(size.to_vec()).chain(parts.into_iter().map(Vec::from)).collect(),
     };
-    Reply::Response(parts.into_iter().map(|part| ResponsePart::Bytes(BufferRef::from_vec(part))).collect())
+    let throttle_ms = throttle_field::raise(info.api, info.version, &mut parts, info.throttle_ms);
+    let parts = parts.into_iter().map(|part| ResponsePart::Bytes(BufferRef::from_vec(part)));
+    let mute_ms = if throttle_ms > info.throttle_ms { throttle_ms } else { 0 };
+    Answer { slot, reply: Ok(Reply::Response(parts.collect())), mute_ms }
 }

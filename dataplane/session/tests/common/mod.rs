@@ -96,7 +96,9 @@ pub fn connect(network: &SimNetwork) -> SimPeer {
 
 pub fn on_event(sessions: &mut Sessions, turn: &mut Turn<'_, SimStreams>, event: StreamEvent) {
     match event {
-        StreamEvent::Opened { stream, listener, peer } => sessions.on_opened(turn.now, stream, listener, peer),
+        StreamEvent::Opened { stream, listener, peer } => {
+            sessions.on_opened(turn.now, stream, listener, peer, base::Principal::anonymous())
+        }
         StreamEvent::Closed { stream, .. } => sessions.on_closed(stream),
         event => sessions.on_event(turn, event),
     }

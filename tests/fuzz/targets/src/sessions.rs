@@ -149,7 +149,9 @@ impl SessionFixture {
 
     fn on_event(&mut self, event: StreamEvent) {
         match event {
-            StreamEvent::Opened { stream, listener, peer } => self.sessions.on_opened(self.now, stream, listener, peer),
+            StreamEvent::Opened { stream, listener, peer } => {
+                self.sessions.on_opened(self.now, stream, listener, peer, base::Principal::anonymous())
+            }
             StreamEvent::Closed { stream, .. } => self.with(|s, _| s.on_closed(stream)),
             event => self.with(|sessions, turn| sessions.on_event(turn, event)),
         }
