@@ -272,6 +272,10 @@ impl Socket for OwnedFd {
         Ok(sent?)
     }
 
+    fn send_bytes(&self, bytes: &[u8]) -> io::Result<usize> {
+        Ok(rustix::net::send(self, bytes, SEND_FLAGS)?)
+    }
+
     fn finish_sending(&mut self) {
         // This fails only if the connection has ended, which the next receive reports.
         let _ = rustix::net::shutdown(&*self, Shutdown::Write);

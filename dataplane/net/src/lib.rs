@@ -3,6 +3,7 @@
 //! `dataplane/core` has one `Streams` per core. This crate knows nothing of Kafka's requests. `Net` implements
 //! `Streams` with two parts. Its `Host` is `kernel_socket` with non-blocking sockets, or `sim` with a simulated
 //! network, so the simulator runs the production code. Its `Ports` run our own TCP on ports that bypass the kernel.
+//! `secure` puts TLS on the sockets of both.
 //! Invariants: an idle stream holds no buffer. A stream that was opened or attached ends with exactly one `Closed`
 //! event, or is detached. The bytes of a stream arrive and leave in order, also when it is paused or moves to another
 //! core. Tests: `tests/`.
@@ -14,6 +15,7 @@ mod ledger;
 mod net;
 mod ports;
 mod receive_memory;
+mod secure;
 mod send_queue;
 #[cfg(feature = "sim")]
 pub mod sim;
@@ -21,14 +23,16 @@ mod stream;
 mod stream_table;
 
 use arena::{Buffer, BufferRef};
-use base::{ListenerId, Monotonic, Now, SlotToken};
+use base::{ListenerId, Monotonic, Now, Principal, SlotToken};
 pub use ports::{PortId, PortNotice, PortStatus, Ports};
+pub use secure::{HandshakeStep, TlsCounts, TlsNews};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use stream::Socket;
 use stream_table::StreamTable;
+use tls::{NodeTls, Side};
 
 /// A stream of this core. On another core, the same connection has another id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -68,6 +72,8 @@ pub enum StreamEvent {
     PeerFinishing { stream: StreamId },
     /// A stream whose socket was full has sent more of its queue. `queued` bytes are left.
     Writable { stream: StreamId, queued: usize },
+    /// Only streams of `start_tls` have this event.
+    Tls { stream: StreamId, news: Box<TlsNews> },
     /// The stream has ended, and its id is invalid.
     Closed { stream: StreamId, reason: CloseReason },
     /// The system refused to accept a client. The listener tries again after a pause.
@@ -128,6 +134,33 @@ pub trait Streams {
         self.table_mut().receive(stream, into)
     }
 
+    /// The stores of this core's listeners, and of its connections to other brokers.
+    fn node_tls(&mut self) -> &mut NodeTls {
+        self.table_mut().node_tls()
+    }
+
+    /// Begins a handshake on a stream that has not moved a byte yet. Until it has succeeded, the stream receives
+    /// nothing, and queued bytes wait.
+    fn start_tls(&mut self, stream: StreamId, side: Side) {
+        self.table_mut().start_tls(stream, side);
+    }
+
+    /// Follows `connect` to another broker. It does nothing if brokers talk without TLS.
+    fn start_client_tls(&mut self, stream: StreamId, host: &str) {
+        if let Some(side) = self.node_tls().to_broker(host) {
+            self.start_tls(stream, side);
+        }
+    }
+
+    /// Takes back a step that has run. Returns a client whose handshake has succeeded with it.
+    fn on_handshake_step(&mut self, step: HandshakeStep) -> Option<(StreamId, Principal)> {
+        self.table_mut().on_handshake_step(step)
+    }
+
+    fn tls_counts(&self) -> TlsCounts {
+        self.table().tls_counts()
+    }
+
     /// A paused listener accepts no clients on this core. New clients wait in the system's queue.
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool);
 
@@ -148,7 +181,7 @@ pub trait Streams {
     }
 
     /// Takes a stream off this core, with its unsent bytes. None if it is not movable, it is closing, its peer has
-    /// finished, or it has a buffer from `set_target`.
+    /// finished, it is in its handshake, or it has a buffer from `set_target`.
     fn detach(&mut self, stream: StreamId) -> Option<Self::Detached>;
 
     /// Puts a detached stream on this core. None if the system refuses, which ends the connection.
@@ -188,7 +221,8 @@ pub trait Streams {
         self.table_mut().take_traffic()
     }
 
-    /// Queued bytes that the socket has not taken. The socket of a port takes only what it sends at once.
+    /// Queued bytes that the socket has not taken. The socket of a port takes only what it sends at once. With
+    /// TLS, bytes count as taken when they are encrypted.
     fn queued(&self, stream: StreamId) -> usize {
         self.table().queued(stream)
     }

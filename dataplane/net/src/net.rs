@@ -49,6 +49,13 @@ impl<S: Socket> Socket for AnySocket<S> {
         }
     }
 
+    fn send_bytes(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            AnySocket::Host(socket) => socket.send_bytes(bytes),
+            AnySocket::Port(socket) => socket.send_bytes(bytes),
+        }
+    }
+
     fn finish_sending(&mut self) {
         match self {
             AnySocket::Host(socket) => socket.finish_sending(),

@@ -81,6 +81,16 @@ impl Socket for PortSocket {
         Ok(room)
     }
 
+    fn send_bytes(&self, bytes: &[u8]) -> io::Result<usize> {
+        let stack = &mut self.shared.borrow_mut().stack;
+        let room = stack.send_room(self.id, bytes.len())?;
+        if room == 0 {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        stack.send_copied(self.id, &bytes[..room]);
+        Ok(room)
+    }
+
     fn finish_sending(&mut self) {
         self.shared.borrow_mut().stack.finish(self.id);
     }

@@ -47,12 +47,25 @@ impl SendQueue {
     /// Drops the queue except for a copy of its first `keep` bytes. Returns how many bytes were dropped.
     pub(crate) fn truncate(&mut self, keep: usize) -> usize {
         let (before, kept) = (self.len, self.len.min(keep));
-        let mut copy = Vec::with_capacity(kept);
-        for piece in self.pieces() {
-            copy.extend_from_slice(&piece[..piece.len().min(kept - copy.len())]);
-        }
+        let mut copy = vec![0; kept];
+        self.copy_first(&mut copy);
         *self = SendQueue { copied: copy, len: kept, ..SendQueue::default() };
         before - kept
+    }
+
+    /// Fills `into` with the first bytes of the queue, which has enough.
+    pub(crate) fn copy_first(&self, mut into: &mut [u8]) {
+        let mut pieces = self.pieces();
+        while !into.is_empty() {
+            let piece = pieces.next().expect("the queue has enough bytes");
+            let (part, rest) = into.split_at_mut(piece.len().min(into.len()));
+            part.copy_from_slice(&piece[..part.len()]);
+            into = rest;
+        }
+    }
+
+    pub(crate) fn first_piece(&self) -> &[u8] {
+        self.buffers.front().map_or(&self.copied, |buffer| &buffer[self.first_sent..])
     }
 
     /// Calls `send` with the first pieces of the queue.

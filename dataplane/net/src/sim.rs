@@ -352,6 +352,12 @@ impl Socket for SimSocket {
         })
     }
 
+    fn send_bytes(&self, bytes: &[u8]) -> io::Result<usize> {
+        let mut queue = SendQueue::default();
+        queue.push_copy(bytes);
+        self.send(&queue)
+    }
+
     fn finish_sending(&mut self) {
         let net = &mut *self.network.0.borrow_mut();
         net.connection(self.id).node_finished = true;

@@ -1,6 +1,7 @@
 //! One stream: its send queue, its receive buffer, and the readiness of its socket.
 
 use crate::CloseReason;
+use crate::secure::Channel;
 use crate::send_queue::SendQueue;
 use arena::Buffer;
 use base::TimerToken;
@@ -13,6 +14,8 @@ pub trait Socket {
     fn receive(&self, into: &mut [u8]) -> io::Result<usize>;
     /// Takes the first bytes of the queue, and returns how many.
     fn send(&self, queue: &SendQueue) -> io::Result<usize>;
+    /// As `send`, for bytes that the socket has to copy.
+    fn send_bytes(&self, bytes: &[u8]) -> io::Result<usize>;
     /// Tells the peer that no more bytes follow.
     fn finish_sending(&mut self);
     /// Whether another core can serve the connection. A network card delivers a connection to one core for ever.
@@ -41,7 +44,7 @@ impl Phase {
 }
 
 /// Bytes that one stream sends in a turn before other streams get their share.
-const SEND_BYTES_PER_CALL: usize = 512 << 10;
+pub(crate) const SEND_BYTES_PER_CALL: usize = 512 << 10;
 
 /// Bytes that a stream receives at the beginning of a frame, if the one before was long. They are copied into the
 /// buffer of this one.
@@ -81,6 +84,8 @@ pub(crate) enum NextReceive {
 #[derive(Debug)]
 pub(crate) struct Stream<S> {
     pub(crate) socket: S,
+    /// Only a stream with TLS has it.
+    pub(crate) channel: Option<Box<Channel>>,
     pub(crate) phase: Phase,
     /// The socket may have unread bytes.
     pub(crate) readable: bool,
@@ -119,6 +124,7 @@ impl<S: Socket> Stream<S> {
     pub(crate) fn new(socket: S) -> Stream<S> {
         Stream {
             socket,
+            channel: None,
             phase: Phase::Open,
             readable: false,
             finish_announced: false,
@@ -170,6 +176,27 @@ impl<S: Socket> Stream<S> {
         waits
     }
 
+    #[inline]
+    pub(crate) fn is_in_handshake(&self) -> bool {
+        self.channel.as_ref().is_some_and(|channel| !channel.is_open())
+    }
+
+    /// Whether the stream has bytes for its socket.
+    #[inline]
+    pub(crate) fn can_send(&self) -> bool {
+        match &self.channel {
+            None => self.queue.len() > 0,
+            Some(channel) => channel.can_send(&self.queue),
+        }
+    }
+
+    /// Whether a receive that has left room shows that nothing is left. The system reports later bytes, but it does not
+    /// report the peer's end twice.
+    #[inline]
+    pub(crate) fn is_empty_after_short_receive(&self) -> bool {
+        !self.finish_announced && self.channel.as_ref().is_none_or(|channel| !channel.may_have_more())
+    }
+
     /// The socket has no more bytes for now.
     pub(crate) fn on_empty(&mut self) {
         (self.readable, self.read_ahead) = (false, 0);
@@ -186,7 +213,7 @@ impl<S: Socket> Stream<S> {
     /// Whether the stream has to be added to the list of streams to send to. Notes that it is.
     #[inline]
     pub(crate) fn joins_sending(&mut self) -> bool {
-        let joins = self.queue.len() > 0 && self.writable && !self.in_sending;
+        let joins = !self.in_sending && self.can_send() && self.writable;
         self.in_sending |= joins;
         joins
     }

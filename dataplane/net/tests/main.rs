@@ -4,4 +4,5 @@ mod common;
 mod kernel;
 mod outgoing;
 mod ports;
+mod secure;
 mod simulated;

@@ -291,3 +291,21 @@ fn the_rest_of_a_long_frame_goes_from_its_burst_straight_to_its_buffer() {
     assert!(matches!(&events[..], [StreamEvent::Filled { buffer, .. }] if buffer[..] == bytes));
     assert!(!link.node.streams.holds_frames());
 }
+
+#[test]
+fn tls_runs_on_a_port() {
+    let mut link = Link::new();
+    link.node.tls = Some(crate::secure::server());
+    let mut client = crate::secure::TlsClient::new();
+    let [request, response] = [1, 2].map(|seed| pattern(seed, 500_000));
+    client.write(&request);
+    let mut carry = |link: &mut Link| {
+        link.unsent.extend(client.exchange(&std::mem::take(&mut link.got)));
+        client.got == response && client.has_seen_close
+    };
+    link.until("the request", |link| !carry(link) && link.node.received.values().any(|bytes| *bytes == request));
+    let stream = link.node.opened[0].0;
+    link.node.streams.send(stream, arena::BufferRef::from_vec(response.clone()));
+    link.node.streams.close(stream, Close::AfterSending);
+    link.until("the response and close_notify", carry);
+}

@@ -26,10 +26,12 @@ pub enum JobClass {
     /// No client waits for the result, for example in the log cleaner. These jobs may take tens of milliseconds. They
     /// have threads of their own, so that no other job waits for them.
     Background,
+    /// A step of a TLS handshake. These jobs have threads of their own, so that strangers cannot delay other jobs.
+    Handshake,
 }
 
 impl JobClass {
-    pub const ALL: [JobClass; 3] = [JobClass::Request, JobClass::Image, JobClass::Background];
+    pub const ALL: [JobClass; 4] = [JobClass::Request, JobClass::Image, JobClass::Background, JobClass::Handshake];
 }
 
 /// Identifies a job of one core. The core chooses it.

@@ -21,6 +21,8 @@ pub struct HelperThreadsOptions {
     /// Threads for `JobClass::Background`.
     pub background_threads: usize,
     pub background_nice: i32,
+    /// Threads for `JobClass::Handshake`, with the nice value `nice`. A node without TLS needs none.
+    pub handshake_threads: usize,
     /// Jobs that one core can have at the helpers.
     pub capacity: usize,
     /// The CPUs of the threads. Empty for all CPUs that the process can use.
@@ -29,6 +31,7 @@ pub struct HelperThreadsOptions {
 
 const FOREGROUND: &[JobClass] = &[JobClass::Request, JobClass::Image];
 const BACKGROUND: &[JobClass] = &[JobClass::Background];
+const HANDSHAKES: &[JobClass] = &[JobClass::Handshake];
 
 /// The finished job, or the panic that ended it.
 type Outcome = Result<Job, Box<dyn Any + Send>>;
@@ -79,7 +82,9 @@ impl HelperThreads {
         let foreground = (0..options.threads).map(|number| (FOREGROUND, options.nice, format!("helper-{number}")));
         let background = (0..options.background_threads)
             .map(|number| (BACKGROUND, options.background_nice, format!("background-{number}")));
-        let helpers: Vec<_> = foreground.chain(background).collect();
+        let handshakes =
+            (0..options.handshake_threads).map(|number| (HANDSHAKES, options.nice, format!("handshake-{number}")));
+        let helpers: Vec<_> = foreground.chain(background).chain(handshakes).collect();
         let capacity = options.capacity;
         let queues = |core| CoreQueues {
             submitted: std::array::from_fn(|_| ArrayQueue::new(capacity)),
@@ -242,7 +247,15 @@ mod tests {
     }
 
     fn options(threads: usize, capacity: usize) -> HelperThreadsOptions {
-        HelperThreadsOptions { threads, nice: 5, background_threads: 2, background_nice: 5, capacity, cpus: vec![] }
+        HelperThreadsOptions {
+            threads,
+            nice: 5,
+            background_threads: 2,
+            background_nice: 5,
+            handshake_threads: 1,
+            capacity,
+            cpus: vec![],
+        }
     }
 
     fn start(threads: usize, cores: usize, capacity: usize) -> (HelperThreads, Vec<ThreadedOffload>) {
@@ -268,7 +281,7 @@ mod tests {
         for (core, end) in ends.iter_mut().enumerate() {
             for i in 0..64 {
                 let answer = core as u64 * 1000 + i;
-                assert!(end.submit(JobClass::ALL[i as usize % 3], JobToken(i), call(move || answer)).is_ok());
+                assert!(end.submit(JobClass::ALL[i as usize % 4], JobToken(i), call(move || answer)).is_ok());
             }
             assert!(end.submit(JobClass::Request, JobToken(99), call(|| 0)).is_err());
         }
@@ -333,7 +346,7 @@ mod tests {
         let end = &mut ends[0];
         let mut finished = Vec::new();
         for i in 0..2000 {
-            assert!(end.submit(JobClass::ALL[i as usize % 3], JobToken(i), call(move || i)).is_ok());
+            assert!(end.submit(JobClass::ALL[i as usize % 4], JobToken(i), call(move || i)).is_ok());
             loop {
                 sleeper.announce();
                 if end.poll(4, &mut finished) > 0 {

@@ -1,9 +1,9 @@
 //! A loop around `Streams` for tests. It collects events, and waits for conditions with a time limit.
 
 use arena::Arena;
-use base::{CoreId, ListenerId, Monotonic, Now, WallMillis};
+use base::{CoreId, ListenerId, Monotonic, Now, WallMillis, Work};
 use pollux_net::kernel_socket::{KernelStreams, Poller, SocketOptions, Waker};
-use pollux_net::{CloseReason, StreamEvent, StreamId, Streams, WaitingStreams};
+use pollux_net::{CloseReason, StreamEvent, StreamId, Streams, TlsNews, WaitingStreams};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -26,6 +26,10 @@ pub struct Node<S> {
     pub closed: BTreeMap<StreamId, CloseReason>,
     pub accept_failures: usize,
     pub turns: usize,
+    /// Each new client gets a handshake with this. Its steps run at once.
+    pub tls: Option<tls::Side>,
+    pub secured: BTreeMap<StreamId, base::Principal>,
+    pub tls_failures: BTreeMap<StreamId, String>,
 }
 
 pub fn kernel_streams(arena: &Arena) -> (KernelStreams, Waker) {
@@ -57,6 +61,9 @@ impl<S: Streams> Node<S> {
             closed: BTreeMap::new(),
             accept_failures: 0,
             turns: 0,
+            tls: None,
+            secured: BTreeMap::new(),
+            tls_failures: BTreeMap::new(),
         }
     }
 
@@ -88,7 +95,20 @@ impl<S: Streams> Node<S> {
                 let Some(peer) = peer else { return self.local.push(stream) };
                 assert_eq!(listener, LISTENER);
                 self.opened.push((stream, peer));
+                if let Some(side) = self.tls.clone() {
+                    self.streams.start_tls(stream, side);
+                }
             }
+            StreamEvent::Tls { stream, news } => match *news {
+                TlsNews::Step(mut step) => {
+                    step.run();
+                    self.secured.extend(self.streams.on_handshake_step(*step));
+                }
+                TlsNews::Failed { cause, .. } => {
+                    assert!(!self.closed.contains_key(&stream));
+                    assert!(self.tls_failures.insert(stream, cause.to_string()).is_none());
+                }
+            },
             StreamEvent::Received { stream, bytes } => {
                 assert!(!bytes.is_empty() && !self.closed.contains_key(&stream));
                 self.received.entry(stream).or_default().extend_from_slice(&bytes);

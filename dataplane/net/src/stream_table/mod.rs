@@ -1,12 +1,16 @@
 //! All streams of a core. The table receives from and sends to the ready ones in turn, within a budget. Its owner
 //! reports which sockets are ready.
 
+mod secure;
+
 use crate::receive_memory::ReceiveMemory;
+use crate::secure::Channel;
 use crate::send_queue::SendQueue;
 use crate::stream::{LONG, NextReceive, Phase, Sent, Socket, Stream, Target, reason};
 use crate::{Close, CloseReason, StreamEvent, StreamId, Traffic};
 use arena::{Arena, Buffer, BufferRef, Parcel};
 use base::{Monotonic, Now, Slots, TimerWheel};
+use secure::SecureStreams;
 use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
@@ -34,6 +38,7 @@ pub struct Readiness {
 #[derive(Debug)]
 pub struct MovingStream<S> {
     socket: S,
+    channel: Option<Box<Channel>>,
     unsent: Vec<Parcel>,
     paused: bool,
     essential: bool,
@@ -41,8 +46,8 @@ pub struct MovingStream<S> {
 
 impl<S> MovingStream<S> {
     pub(crate) fn map_socket<T>(self, map: impl FnOnce(S) -> T) -> MovingStream<T> {
-        let MovingStream { socket, unsent, paused, essential } = self;
-        MovingStream { socket: map(socket), unsent, paused, essential }
+        let MovingStream { socket, channel, unsent, paused, essential } = self;
+        MovingStream { socket: map(socket), channel, unsent, paused, essential }
     }
 }
 
@@ -62,6 +67,7 @@ pub struct StreamTable<S> {
     now: Monotonic,
     traffic: Traffic,
     complete_polls: u64,
+    secure: SecureStreams,
 }
 
 /// Streams that are ready, in the order in which they are served.
@@ -110,6 +116,7 @@ impl<S: Socket> StreamTable<S> {
             now,
             traffic: Traffic::default(),
             complete_polls: 0,
+            secure: SecureStreams::default(),
         }
     }
 
@@ -127,11 +134,15 @@ impl<S: Socket> StreamTable<S> {
         assert!(!into.is_empty(), "the buffer has room");
         let Some(stream) = self.streams.get_mut(id.0) else { return 0 };
         let mut count = 0;
-        match stream.socket.receive(into) {
+        let received = match &mut stream.channel {
+            None => stream.socket.receive(into),
+            Some(channel) => self.secure.receive(self.now, id, channel, &stream.socket, into),
+        };
+        match received {
             Ok(0) => self.end(id, CloseReason::PeerReset),
             Ok(received) => {
                 count = received;
-                if count < into.len() && !stream.finish_announced {
+                if count < into.len() && stream.is_empty_after_short_receive() {
                     stream.on_empty();
                 }
             }
@@ -169,7 +180,7 @@ impl<S: Socket> StreamTable<S> {
         let Some(stream) = self.streams.get_mut(id.0) else { return };
         if readiness.over && stream.phase != Phase::Open {
             // This node had closed it already.
-            let reason = if stream.queue.len() > 0 { CloseReason::PeerReset } else { CloseReason::Local };
+            let reason = if stream.can_send() { CloseReason::PeerReset } else { CloseReason::Local };
             self.end(id, reason);
             return;
         }
@@ -261,6 +272,7 @@ impl<S: Socket> StreamTable<S> {
     }
 
     pub(crate) fn close(&mut self, id: StreamId, close: Close) {
+        self.abandon_handshake(id);
         let Some(stream) = self.streams.get_mut(id.0) else { return };
         match close {
             Close::Now => self.end(id, CloseReason::Local),
@@ -269,7 +281,7 @@ impl<S: Socket> StreamTable<S> {
                 stream.target = None;
                 let timer = self.timers.insert(self.now + SENDING_TIME_MAX, id);
                 stream.phase = Phase::Sending(timer);
-                if stream.queue.len() == 0 {
+                if !stream.can_send() {
                     self.linger(id);
                 }
             }
@@ -279,13 +291,16 @@ impl<S: Socket> StreamTable<S> {
     /// Takes the stream out, if it can move to another core.
     pub(crate) fn detach(&mut self, id: StreamId) -> Option<MovingStream<S>> {
         let stream = self.streams.get(id.0)?;
-        if stream.phase != Phase::Open || stream.target.is_some() || stream.peer_finished {
+        if stream.phase != Phase::Open || stream.is_in_handshake() || stream.target.is_some() || stream.peer_finished {
             return None;
         }
         let (paused, essential) = (stream.paused, stream.essential);
-        let Stream { socket, queue, .. } = self.streams.remove(id.0)?;
+        let Stream { socket, mut channel, queue, .. } = self.streams.remove(id.0)?;
+        if let Some(channel) = &mut channel {
+            self.secure.on_detached(channel);
+        }
         let unsent = queue.into_buffers().into_iter().map(BufferRef::into_parcel).collect();
-        Some(MovingStream { socket, unsent, paused, essential })
+        Some(MovingStream { socket, channel, unsent, paused, essential })
     }
 
     pub(crate) fn attach(&mut self, parts: MovingStream<S>) -> StreamId {
@@ -293,11 +308,17 @@ impl<S: Socket> StreamTable<S> {
         let stream = self.streams.get_mut(id.0).expect("it was just opened");
         stream.paused = parts.paused;
         stream.essential = parts.essential;
+        stream.channel = parts.channel;
+        if let Some(channel) = &mut stream.channel {
+            self.secure.on_attached(channel);
+            // The socket does not report records that the last core has read.
+            stream.readable = true;
+        }
         for parcel in parts.unsent {
             stream.queue.push(self.memory.open(parcel));
         }
         // The last core may not have sent everything. Its owner here learns of the progress.
-        stream.left_behind = stream.queue.len() > 0;
+        stream.left_behind = stream.can_send();
         self.enlist(id);
         id
     }
@@ -325,6 +346,9 @@ impl<S: Socket> StreamTable<S> {
         let streams = &self.streams;
         let open = self.finishing.drain(..).filter(|id| streams.get(id.0).is_some_and(|s| s.phase == Phase::Open));
         events.extend(open.map(|stream| StreamEvent::PeerFinishing { stream }));
+        if self.secure.needs_poll() {
+            self.poll_tls(events);
+        }
         while let Some((stream, reason)) = self.ended.pop_front() {
             events.push(StreamEvent::Closed { stream, reason });
         }
@@ -336,7 +360,8 @@ impl<S: Socket> StreamTable<S> {
         match self.streams.get(id.0).map(|stream| stream.phase) {
             Some(Phase::Sending(_)) => self.end(id, CloseReason::TimedOut),
             Some(Phase::Lingering(_)) => self.end(id, CloseReason::Local),
-            Some(Phase::Open) | None => {}
+            Some(Phase::Open) => self.on_handshake_timer(id),
+            None => {}
         }
     }
 
@@ -367,7 +392,7 @@ impl<S: Socket> StreamTable<S> {
         }
         stream.in_sending = false;
         let before = stream.queue.len();
-        let sent = stream.send_queued();
+        let sent = if stream.channel.is_none() { stream.send_queued() } else { self.secure.send(id, stream) };
         let queued = stream.queue.len();
         if !stream.essential {
             self.traffic.sent += (before - queued) as u64;
@@ -375,7 +400,7 @@ impl<S: Socket> StreamTable<S> {
         if let Some(events) = events.filter(|_| stream.left_behind && queued < before && stream.phase == Phase::Open) {
             events.push(StreamEvent::Writable { stream: id, queued });
         }
-        stream.left_behind = queued > 0;
+        stream.left_behind = !matches!(sent, Sent::All);
         match sent {
             Sent::All if matches!(stream.phase, Phase::Sending(_)) => self.linger(id),
             Sent::All | Sent::Blocked => {}
@@ -389,6 +414,9 @@ impl<S: Socket> StreamTable<S> {
         let Some(stream) = self.streams.get_mut(id.0) else { return };
         if stream.peer_finished {
             return self.end(id, CloseReason::Local);
+        }
+        if let Some(channel) = &mut stream.channel {
+            channel.say_goodbye(&stream.socket, None);
         }
         stream.socket.finish_sending();
         if let Some(timer) = stream.phase.timer() {
@@ -429,6 +457,9 @@ impl<S: Socket> StreamTable<S> {
             self.discard_from(id);
             return Received::Something;
         }
+        if stream.is_in_handshake() {
+            return self.receive_handshake(id);
+        }
         if stream.outgoing {
             events.push(StreamEvent::Readable { stream: id });
             return Received::Something;
@@ -441,17 +472,19 @@ impl<S: Socket> StreamTable<S> {
             },
         };
         let asked = room.len();
-        match stream.socket.receive(room) {
+        let received = match &mut stream.channel {
+            None => stream.socket.receive(room),
+            Some(channel) => self.secure.receive(self.now, id, channel, &stream.socket, room),
+        };
+        match received {
             Ok(0) => {
                 stream.peer_finished = true;
                 stream.readable = false;
                 events.push(StreamEvent::PeerFinished { stream: id });
             }
             Ok(count) => {
-                // If the socket had fewer bytes than there was room for, it is empty, and the system reports later
-                // bytes. That saves a system call for each request. But the system does not report the peer's end
-                // twice.
-                if count < asked && !stream.finish_announced {
+                // This saves a system call for each request.
+                if count < asked && stream.is_empty_after_short_receive() {
                     stream.on_empty();
                 }
                 if !stream.essential {
@@ -500,6 +533,13 @@ impl<S: Socket> StreamTable<S> {
         if let Some(timer) = stream.phase.timer() {
             self.timers.cancel(timer);
         }
+        if let Some(mut channel) = stream.channel {
+            if reason == CloseReason::Local {
+                channel.say_goodbye(&stream.socket, None);
+            }
+            self.secure.give_up(&mut channel, &mut self.timers);
+            self.secure.on_detached(&mut channel);
+        }
         self.ended.push_back((id, reason));
     }
 
@@ -511,7 +551,10 @@ impl<S: Socket> StreamTable<S> {
     /// Whether the next poll has something to do, without timers and without streams that wait for memory.
     pub(crate) fn has_work(&self) -> bool {
         let has_news = !self.ended.is_empty() || !self.finishing.is_empty() || !self.heads.is_empty();
-        has_news || !self.ready.sending.is_empty() || (!self.ready.receiving.is_empty() && !self.starved)
+        has_news
+            || self.secure.has_news()
+            || !self.ready.sending.is_empty()
+            || (!self.ready.receiving.is_empty() && !self.starved)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
