@@ -262,6 +262,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 (JobOwner::Partitions(id), _) => self.storage.on_job(core.now, id, work),
                 (JobOwner::Sessions(request_id), _) => self.clients.on_job(core, request_id, work),
                 (JobOwner::HostOfLeader(leader), _) => self.storage.following().on_resolved(leader, work),
+                (JobOwner::Handshake, _) => self.clients.on_handshake_job(core, work),
                 (JobOwner::Cleaner, _) => self.storage.on_cleaner_job(work),
                 (JobOwner::CacheGrowth, _) => {
                     if self.storage.on_cache_job(work, core.mesh.cores()) {
@@ -370,6 +371,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             CoreMessage::Client(client) => self.clients.attach(core, client),
             CoreMessage::MovedClient(client) => self.clients.on_moved(core, *client),
             CoreMessage::Settings(settings) => {
+                core.net.node_tls().on_settings(&settings);
                 self.clients.set_settings((*settings).clone());
                 self.storage.set_settings(*settings);
             }
@@ -470,7 +472,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         core.counters.set(Counter::ReceiveCapacity, core.arena.capacity() as u64);
         core.jobs.set_gauges();
         self.storage.set_gauges(&core.counters);
-        self.clients.set_gauges(&core.counters);
+        self.clients.set_gauges(&core.counters, core.net.tls_counts());
         if let Some(services) = &mut self.services {
             services.look_for_space(self.device.look_for_room(core.now.monotonic));
         }

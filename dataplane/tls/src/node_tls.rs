@@ -49,6 +49,14 @@ pub enum Side {
 }
 
 impl Side {
+    /// The listener whose settings apply.
+    pub fn listener(&self) -> &str {
+        match self {
+            Side::Server(stores) => stores.properties.listener(),
+            Side::Client { stores, .. } => stores.properties.listener(),
+        }
+    }
+
     /// Whether a trust store decides which clients get in, or who they are.
     pub fn checks_clients(&self) -> bool {
         matches!(self, Side::Server(stores) if client_auth(&stores.properties) != "none")

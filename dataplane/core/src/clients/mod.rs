@@ -2,9 +2,11 @@
 
 pub(crate) mod port_monitor;
 pub(crate) mod socket_drain;
+mod tls_clients;
 pub(crate) mod waiting_room;
 
 use crate::clients::socket_drain::SocketDrain;
+use crate::clients::tls_clients::TlsClients;
 use crate::clients::waiting_room::WaitingRoom;
 use crate::context::CoreContext;
 use crate::driver::watchdog::Step;
@@ -12,9 +14,9 @@ use crate::mesh::jobs::JobOwner;
 use crate::mesh::message::{ClientsMessage, CoreMessage, MovedClient, NewClient, NodeMessage, StorageMessage};
 use arena::Buffer;
 use base::counters::{CoreCounters, Counter};
-use base::{CoreId, Monotonic, Now, RepeatedEvents, Work};
+use base::{CoreId, Monotonic, Now, Principal, RepeatedEvents, Work};
 use handoff::{DirectAnswer, Outcome, PendingRequestId, RefusedBatch, RefusedTopic};
-use net::{StreamEvent, StreamId, Streams};
+use net::{StreamEvent, StreamId, Streams, TlsCounts};
 use offload::Offload;
 use session::{ArrivingBatch, EndReason, Gate, HelperJob, SessionOutputs, Sessions};
 use settings::BrokerSettings;
@@ -25,6 +27,7 @@ use view::View;
 pub(crate) struct Clients {
     sessions: Sessions,
     waiting: WaitingRoom,
+    tls: TlsClients,
     gate: Gate,
     drain: Option<SocketDrain>,
     /// Connections that this node ended, by address and kind of reason. Each is logged once.
@@ -36,6 +39,7 @@ impl Clients {
         Clients {
             sessions,
             waiting: WaitingRoom::default(),
+            tls: TlsClients::default(),
             gate: Gate::Open,
             drain: None,
             ended: RepeatedEvents::default(),
@@ -46,7 +50,20 @@ impl Clients {
     fn serve(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, client: NewClient) {
         core.counters.add(Counter::Connections, 1);
         core.counters.add(Counter::ConnectionsOpened, 1);
-        self.sessions.on_opened(core.now, client.stream, client.listener, client.peer, base::Principal::anonymous());
+        match core.net.node_tls().of_listener(client.listener) {
+            Some(side) => self.tls.begin(&mut core.net, client, side, self.sessions.view().knows_security()),
+            None => self.open_session(core.now, client, Principal::anonymous()),
+        }
+    }
+
+    pub(crate) fn on_handshake_job(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, work: Box<dyn Work>) {
+        if let Some((client, principal)) = self.tls.on_job(core, work) {
+            self.open_session(core.now, client, principal);
+        }
+    }
+
+    fn open_session(&mut self, now: Now, client: NewClient, principal: Principal) {
+        self.sessions.on_opened(now, client.stream, client.listener, client.peer, principal);
     }
 
     /// Serves a client that another core has accepted.
@@ -105,12 +122,19 @@ impl Clients {
                 core.send_to_node(NodeMessage::AcceptFailed(error));
             }
             StreamEvent::Closed { stream, .. } => self.on_closed(core, stream),
+            StreamEvent::Tls { stream, news } => {
+                let served = self.sessions.client_of(stream).and_then(|(_, peer)| peer);
+                self.tls.on_news(core, stream, served, *news);
+            }
+            StreamEvent::PeerFinishing { stream } if self.sessions.client_of(stream).is_none() => {
+                self.tls.on_peer_finishing(&mut core.net, stream);
+            }
             event => self.sessions.on_event(&mut core.turn(), event),
         }
     }
 
     fn on_closed(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, stream: StreamId) {
-        let Some((listener, peer)) = self.sessions.client_of(stream) else {
+        let Some((listener, peer)) = self.sessions.client_of(stream).or_else(|| self.tls.on_closed(stream)) else {
             return self.waiting.on_closed(core, stream);
         };
         self.sessions.on_closed(stream);
@@ -166,7 +190,12 @@ impl Clients {
             ClientsMessage::ListenerAtLimit { listener, is_at_limit } => {
                 return self.waiting.set_at_limit(turn.net, listener, is_at_limit);
             }
-            ClientsMessage::View(view) => return self.sessions.on_view(view),
+            ClientsMessage::View(view) => {
+                if view.knows_security() {
+                    self.tls.on_first_view(turn.net);
+                }
+                return self.sessions.on_view(view);
+            }
             ClientsMessage::ProducerIds { first, count } => return self.sessions.on_producer_ids(first, count),
             ClientsMessage::ForwardPart { id, bytes } => return self.sessions.on_forward_part(id, bytes),
             ClientsMessage::DrainSockets { drain } => {
@@ -328,7 +357,9 @@ impl Clients {
         self.sessions.next_deadline(now)
     }
 
-    pub(crate) fn set_gauges(&self, counters: &CoreCounters) {
+    pub(crate) fn set_gauges(&self, counters: &CoreCounters, tls: TlsCounts) {
+        counters.set(Counter::TlsHandshakesOpen, tls.open_handshakes as u64);
+        counters.set(Counter::TlsHeld, tls.held_bytes as u64);
         let fetch_sessions = self.sessions.fetch_session_counts();
         let (forwarded, waited) = self.sessions.forward_counts();
         let throttled = self.sessions.throttle_counts();

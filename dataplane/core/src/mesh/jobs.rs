@@ -16,6 +16,7 @@ pub(crate) enum JobOwner {
     Calibration,
     Cleaner,
     CacheGrowth,
+    Handshake,
     /// The lookup of the host name of this broker.
     HostOfLeader(NodeId),
 }
@@ -53,6 +54,7 @@ impl<O: Offload> Jobs<O> {
             let class = match owner {
                 JobOwner::Partitions(_) | JobOwner::Sessions(_) => JobClass::Request,
                 JobOwner::View => JobClass::Image,
+                JobOwner::Handshake => JobClass::Handshake,
                 JobOwner::Calibration | JobOwner::Cleaner | JobOwner::CacheGrowth | JobOwner::HostOfLeader(_) => {
                     JobClass::Background
                 }

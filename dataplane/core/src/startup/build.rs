@@ -69,6 +69,7 @@ pub(crate) fn build(
     let request_max = shared.options.config.broker.typed().socket_request_max_bytes.max(0) as usize;
     let arena = map_memory(&mut queue, id, ArenaSize { bytes: receive, oversized_max: request_max })?;
     let mut net = KernelStreams::new(seed.poller, arena.clone(), shared.socket_options(), now);
+    *net.node_tls() = shared.tls.clone();
     if let Some(descriptor) = queue.wake_descriptor() {
         net.watch(descriptor).map_err(system("watch the device's ring"))?;
     }

@@ -33,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) device: Device,
     pub(crate) words: Words,
     pub(crate) facts: Arc<NodeFacts>,
+    pub(crate) tls: tls::NodeTls,
     /// A setting or the measurement of an earlier run says that one durable write is faster than a write and a flush.
     /// With SPDK, this is the default.
     pub(crate) prefers_durable_writes: bool,
@@ -80,6 +81,7 @@ impl Shared {
         Ok(Shared {
             device,
             words: shared_counters(&options, plan.data.len())?,
+            tls: tls::NodeTls::new(&options.config.broker, &facts.listeners)?,
             facts: Arc::new(facts),
             prefers_durable_writes,
             log_dma: None,

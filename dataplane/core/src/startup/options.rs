@@ -62,6 +62,8 @@ pub enum DataplaneError {
     #[error("{0}")]
     Port(#[from] port::PortError),
     #[error("{0}")]
+    Tls(#[from] tls::TlsError),
+    #[error("{0}")]
     Memory(#[from] nvme_device::ArenaError),
     #[error("{0}")]
     Format(#[from] nvme_log::FormatError),

@@ -62,13 +62,15 @@ fn recover_and_run(mut shared: Shared, ports: OpenPorts, listening: impl FnOnce(
 /// Jobs of one core that the helper threads have at a time.
 const HELPER_JOBS: usize = 64;
 
-/// Helper threads for requests grow with the data cores, as far as other CPUs can run them.
+/// Helper threads for requests and for handshakes grow with the data cores, as far as other CPUs can run them.
 ///
 /// Each core cleans one log at a time, with one job at a time. So one background thread for each core is enough for any
 /// value of `log.cleaner.threads`.
-fn helper_options(plan: &CpuPlan) -> HelperThreadsOptions {
+fn helper_options(plan: &CpuPlan, has_tls: bool) -> HelperThreadsOptions {
+    let threads = plan.others.len().clamp(1, plan.data.len());
     HelperThreadsOptions {
-        threads: plan.others.len().clamp(1, plan.data.len()),
+        threads,
+        handshake_threads: if has_tls { threads } else { 0 },
         nice: 5,
         background_threads: plan.data.len(),
         background_nice: 10,
@@ -88,7 +90,7 @@ fn run_cores(
 ) -> Result<(), DataplaneError> {
     let sleeper = |waker: Waker| Arc::new(Sleeper::new(move || waker.wake()));
     let sleepers: Vec<Arc<Sleeper>> = pollers.iter().map(|poller| sleeper(poller.waker())).collect();
-    let helpers = helper_options(&shared.plan);
+    let helpers = helper_options(&shared.plan, shared.tls.is_used());
     let (_helpers, offloads) =
         HelperThreads::start(&helpers, sleepers.clone()).map_err(system("start helper threads"))?;
     let partitions = opened.seeds.iter().map(|seed| (seed.core, seed.partition_ids())).collect();
