@@ -1,8 +1,35 @@
-//! SASL: both sides of a login.
+//! SASL logins for servers and clients: PLAIN, SCRAM, delegation tokens and OAUTHBEARER (dataplane/LOGIN.md).
+//!
+//! `ServerLogin` and `ClientLogin` take whole frames and say what to do next. They do no I/O, take no lock, and hand
+//! slow work to their caller as a job. Sessions, followers, the control plane and `pollux perf` drive them. Threads of
+//! this crate fetch signing keys and access tokens. Invariants: a failed login never succeeds later, and no error shows
+//! a password or a token. Tests: beside the code, `tests/`, and fuzz targets.
 #![forbid(unsafe_code)]
 
+mod classes;
+mod client;
+mod durations;
+mod error;
+mod jaas;
+mod mechanism;
+mod node;
+mod oauth;
+mod plain;
 mod scram;
 mod secrets;
+mod server;
 
+pub use client::SaslClient;
+pub use client::login::{ClientJob, ClientJobResult, ClientLogin, ClientStep};
+pub use error::SaslError;
+pub use jaas::parser::{LoginModule, parse_jaas_config, parse_jaas_file};
+pub use mechanism::Mechanism;
+pub use node::{broker_client, check_settings, controller_client, listener_server};
+pub use oauth::key_set::KeySet;
+pub use oauth::validator::ClaimRules;
 pub use scram::keys::{ScramMechanism, salted_password, scram_credential, token_hmac};
 pub use secrets::{random_text, secrets_are_equal};
+pub use server::exchange::{Credential, CredentialQuery, ServerJob, ServerJobResult};
+pub use server::frames::misplaced_request_reply;
+pub use server::login::{Acceptance, Refusal, ServerLogin, ServerStep};
+pub use server::{LOGIN_FRAME_BYTES_MAX, LOGIN_RETRY_PAUSE, LOGIN_TIME_MAX, SaslServer};

@@ -1,0 +1,92 @@
+//! Finds the login modules of a listener or a client, with Kafka's precedence.
+
+pub(crate) mod parser;
+
+use crate::classes::PACKAGE;
+use crate::{Mechanism, SaslError};
+use parser::{LoginModule, parse_jaas_config, parse_jaas_file};
+use settings::{SecurityProperties, read_settings_file};
+use std::path::Path;
+
+pub(crate) const PLAIN_MODULE: &str = "plain.PlainLoginModule";
+pub(crate) const SCRAM_MODULE: &str = "scram.ScramLoginModule";
+pub(crate) const OAUTH_MODULE: &str = "oauthbearer.OAuthBearerLoginModule";
+/// A section of a file serves all mechanisms. Only GSSAPI would use this module of it.
+const KERBEROS_MODULE: &str = ".Krb5LoginModule";
+
+pub(crate) struct Jaas {
+    modules: Vec<LoginModule>,
+    /// Where an operator can set options, for errors.
+    place: String,
+}
+
+impl Jaas {
+    /// For a listener, and for the node's own logins at such listeners. `properties` are those of the mechanism.
+    pub fn of_node(properties: &SecurityProperties, mechanism: Mechanism) -> Result<Jaas, SaslError> {
+        let listener = properties.listener().to_lowercase();
+        let setting = format!("listener.name.{listener}.{}.sasl.jaas.config", mechanism.name().to_lowercase());
+        Jaas::load(properties, &setting, &[&format!("{listener}.KafkaServer"), "KafkaServer"])
+    }
+
+    pub fn of_client(properties: &SecurityProperties) -> Result<Jaas, SaslError> {
+        Jaas::load(properties, "sasl.jaas.config", &["KafkaClient"])
+    }
+
+    fn load(properties: &SecurityProperties, setting: &str, sections: &[&str]) -> Result<Jaas, SaslError> {
+        let modules = match (properties.text("sasl.jaas.config"), properties.jaas_file()) {
+            (Some(text), _) => vec![parse_jaas_config(text).and_then(known).map_err(|error| error.within(setting))?],
+            (None, Some(path)) => read_section(path, sections)
+                .map_err(|error| error.within(format_args!("the JAAS file {}", path.display())))?,
+            (None, None) => Vec::new(),
+        };
+        Ok(Jaas { modules, place: format!("{setting}, or in the section {} of a JAAS file", sections.join(" or ")) })
+    }
+
+    /// The options of the modules of these classes, in the order of the modules.
+    pub fn options<'a>(&'a self, classes: &'a [&str]) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let modules = self.modules.iter().filter(|module| is_one_of(module, classes));
+        modules.flat_map(|module| &module.options).map(|(name, value)| (name.as_str(), value.expose().as_str()))
+    }
+
+    /// As in Kafka, the first module that has the option wins.
+    pub fn option<'a>(&'a self, classes: &'a [&str], name: &str) -> Option<&'a str> {
+        self.options(classes).find(|(found, _)| *found == name).map(|(_, value)| value)
+    }
+
+    pub fn missing(&self, class: &str, options: &str) -> SaslError {
+        SaslError::new(format!("credentials are missing; put `{PACKAGE}{class} required {options};` in {}", self.place))
+    }
+}
+
+fn is_one_of(module: &LoginModule, classes: &[&str]) -> bool {
+    module.class.strip_prefix(PACKAGE).is_some_and(|class| classes.contains(&class))
+}
+
+fn known(module: LoginModule) -> Result<LoginModule, SaslError> {
+    if is_one_of(&module, &[PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE]) {
+        return Ok(module);
+    }
+    Err(SaslError::new(format!(
+        "Pollux does not have the login module {}; use {PACKAGE}{PLAIN_MODULE}, {PACKAGE}{SCRAM_MODULE} or \
+         {PACKAGE}{OAUTH_MODULE}",
+        module.class
+    )))
+}
+
+/// The modules of the first of these sections that has any.
+fn read_section(path: &Path, names: &[&str]) -> Result<Vec<LoginModule>, SaslError> {
+    let text = read_settings_file("reading", path).map_err(|error| SaslError::new(error.to_string()))?;
+    let mut sections = parse_jaas_file(&text)?;
+    let mut found = names.iter().filter_map(|name| sections.remove(*name));
+    let mut modules = found.find(|modules| !modules.is_empty()).unwrap_or_default();
+    modules.retain(|module| !module.class.ends_with(KERBEROS_MODULE));
+    // Java replaces these. If they were left as they are, the name of the property would become the password.
+    let names_property = |value: &str| value.split_once("${").is_some_and(|(_, after)| after.contains('}'));
+    if modules.iter().flat_map(|module| module.options.values()).any(|value| names_property(value.expose())) {
+        return Err(SaslError::new(
+            "a value refers to a system property of Java with ${...}; write the value itself, or use sasl.jaas.config \
+             with config.providers",
+        ));
+    }
+    modules.into_iter().map(known).collect()
+}
