@@ -1,11 +1,12 @@
 //! Asks the cluster what a client has to know before it can send or read records. Its calls block.
 
-use crate::client::{CallError, Connection, api_versions_request};
+use crate::client::{CallError, ClientSecurity, Connection, api_versions_request};
 use crate::cluster::{Broker, Cluster};
 use crate::error::PerfError;
 use base::{ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -37,20 +38,22 @@ pub(crate) struct NewTopic {
 pub(crate) struct Session {
     connection: Connection,
     versions: BTreeMap<i16, VersionRange>,
-    /// A call was answered. Listeners with SASL answer nothing but ApiVersions.
+    /// A call was answered. Without a login, listeners with SASL answer nothing but ApiVersions.
     has_worked: bool,
 }
 
 pub(crate) struct Admin {
     bootstrap: String,
+    security: ClientSecurity,
     session: Option<Session>,
     /// Brokers from the metadata. They are asked if no bootstrap server answers.
-    brokers: Vec<SocketAddr>,
+    brokers: Vec<Broker>,
 }
 
 impl Session {
-    fn open(address: SocketAddr) -> Result<Session, CallError> {
-        let mut connection = Connection::open(address, CALL_TIME_MAX)?;
+    fn open(host: &str, address: SocketAddr, security: &ClientSecurity) -> Result<Session, CallError> {
+        let stream = TcpStream::connect_timeout(&address, CALL_TIME_MAX)?;
+        let mut connection = Connection::over_secured(stream, host, CALL_TIME_MAX, security)?;
         let response = connection.call(API_VERSIONS_VERSION, &api_versions_request())?;
         let versions = response.api_keys.iter();
         let versions = versions.map(|api| (api.api_key, VersionRange { min: api.min_version, max: api.max_version }));
@@ -81,8 +84,9 @@ impl Session {
 
 impl Admin {
     /// `bootstrap` is a list such as `host1:9092,host2:9092`.
-    pub fn connect(bootstrap: &str) -> Result<Admin, PerfError> {
-        let mut admin = Admin { bootstrap: bootstrap.to_owned(), session: None, brokers: Vec::new() };
+    pub fn connect(bootstrap: &str, security: &ClientSecurity) -> Result<Admin, PerfError> {
+        let mut admin =
+            Admin { bootstrap: bootstrap.to_owned(), security: security.clone(), session: None, brokers: Vec::new() };
         admin.session()?;
         Ok(admin)
     }
@@ -99,11 +103,17 @@ impl Admin {
     fn open(&self) -> Result<Session, PerfError> {
         let mut reasons = Vec::new();
         for server in self.bootstrap.split(',').map(str::trim).filter(|server| !server.is_empty()) {
+            let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
             match server.to_socket_addrs() {
                 Ok(addresses) => {
                     for address in addresses {
-                        match Session::open(address) {
+                        match Session::open(host, address, &self.security) {
                             Ok(session) => return Ok(session),
+                            Err(CallError::Io(error))
+                                if error.kind() == ErrorKind::PermissionDenied && self.brokers.is_empty() =>
+                            {
+                                return Err(PerfError::Cluster(format!("cannot log in at {server}: {error}")));
+                            }
                             Err(error) => reasons.push(format!("{server}: {}", explained(&error))),
                         }
                     }
@@ -111,11 +121,17 @@ impl Admin {
                 Err(error) => reasons.push(format!("{server}: {error}")),
             }
         }
-        if let Some(session) = self.brokers.iter().find_map(|broker| Session::open(*broker).ok()) {
+        if let Some(session) = self.brokers.iter().find_map(|broker| self.connect_to(broker).ok()) {
             return Ok(session);
         }
         reasons.dedup();
         Err(PerfError::Cluster(format!("no broker answers ({}): check --bootstrap-server", reasons.join("; "))))
+    }
+
+    pub fn connect_to(&self, broker: &Broker) -> Result<Session, PerfError> {
+        Session::open(&broker.host, broker.address, &self.security).map_err(|error| {
+            PerfError::Cluster(format!("broker {} at {}: {}", broker.id, broker.address, explained(&error)))
+        })
     }
 
     pub fn version(&mut self, api: ApiKey, newest: i16) -> Result<i16, PerfError> {
@@ -150,7 +166,7 @@ impl Admin {
             }
         }
         let cluster = cluster(&response)?;
-        self.brokers = cluster.brokers.iter().map(|broker| broker.address).collect();
+        self.brokers = cluster.brokers.clone();
         Ok(cluster)
     }
 
@@ -219,7 +235,7 @@ impl Admin {
                 continue;
             }
             let topics = vec![ListOffsetsTopic { name: KafkaString::from(topic), partitions, ..Default::default() }];
-            let mut session = connect_to(broker)?;
+            let mut session = self.connect_to(broker)?;
             let response = session.call(7, &ListOffsetsRequest { replica_id: -1, topics, ..Default::default() })?;
             for found in response.topics.iter().flat_map(|topic| &topic.partitions) {
                 if found.error_code != ErrorCode::None.code() {
@@ -263,17 +279,11 @@ pub(crate) fn retry<R>(
     }
 }
 
-pub(crate) fn connect_to(broker: &Broker) -> Result<Session, PerfError> {
-    Session::open(broker.address).map_err(|error| {
-        PerfError::Cluster(format!("broker {} at {}: {}", broker.id, broker.address, explained(&error)))
-    })
-}
-
-/// A listener with TLS or SASL closes the connection, or answers with bytes that are no response.
+/// A listener with another security protocol closes the connection, or answers with bytes that are no response.
 fn explained(error: &CallError) -> String {
     match error {
         CallError::Closed | CallError::Malformed(_) => {
-            format!("{error} (does this listener use TLS or SASL? They are not supported yet)")
+            format!("{error} (does this listener use TLS or SASL? security.protocol has to match it)")
         }
         _ => error.to_string(),
     }
@@ -288,7 +298,7 @@ fn cluster(response: &MetadataResponse) -> Result<Cluster, PerfError> {
             let id = broker.node_id;
             PerfError::Cluster(format!("broker {id} says that it is at {name}, and this host cannot resolve that"))
         })?;
-        brokers.push(Broker { id: broker.node_id, address });
+        brokers.push(Broker { id: broker.node_id, host: broker.host.to_string(), address });
     }
     let topic = response.topics.first().ok_or_else(|| PerfError::Cluster("the metadata names no topic".to_owned()))?;
     let mut leaders = vec![None; topic.partitions.len()];

@@ -1,10 +1,17 @@
 //! A simple blocking client with one connection. Every call has a deadline. It sends typed requests or any bytes.
 
+pub use crate::security::ClientSecurity;
+
+use crate::security::login_clock;
+use crate::security::transport::Transport;
 use bytes::{BufMut, Bytes, BytesMut};
+use sasl::{ClientLogin, SaslError};
+use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -19,6 +26,13 @@ const FRAME_MAX: usize = 512 << 20;
 const SIZE_BYTES: usize = 4;
 /// The default client id of requests.
 pub(crate) const CLIENT_ID: &str = "pollux-raw";
+
+static DEFAULT_SECURITY: OnceLock<ClientSecurity> = OnceLock::new();
+
+/// Makes `Connection::open` secure every connection of this process. A test program calls it once, at its start.
+pub fn secure_all_connections(security: ClientSecurity) {
+    DEFAULT_SECURITY.set(security).expect("a process chooses its security once");
+}
 
 /// The position of the first frame, without its size. `None` if the frame is incomplete.
 pub(crate) fn next_frame(received: &[u8], bytes_max: usize) -> Result<Option<Range<usize>>, CallError> {
@@ -45,6 +59,7 @@ pub enum CallError {
     Closed,
     /// The deadline has passed. The connection cannot be used any more.
     TimedOut,
+    /// Also a failure of TLS, and a failed login, which has the kind `PermissionDenied`.
     Io(io::Error),
     /// The response does not follow the protocol.
     Malformed(String),
@@ -69,6 +84,12 @@ impl From<DecodeError> for CallError {
     }
 }
 
+impl From<SaslError> for CallError {
+    fn from(error: SaslError) -> CallError {
+        CallError::Io(io::Error::new(io::ErrorKind::PermissionDenied, error))
+    }
+}
+
 impl From<io::Error> for CallError {
     fn from(error: io::Error) -> CallError {
         match error.kind() {
@@ -84,7 +105,10 @@ impl From<io::Error> for CallError {
 }
 
 pub struct Connection {
-    stream: TcpStream,
+    transport: Transport<TcpStream>,
+    login: Option<ClientLogin>,
+    /// Responses to earlier requests that have arrived during a re-authentication.
+    early: VecDeque<Bytes>,
     patience: Duration,
     client_id: &'static str,
     next_correlation: i32,
@@ -94,14 +118,65 @@ pub struct Connection {
 impl Connection {
     /// Connects. `patience` is the deadline for this call and for every later one.
     pub fn open(address: SocketAddr, patience: Duration) -> Result<Connection, CallError> {
-        Connection::over(TcpStream::connect_timeout(&address, patience)?, patience)
+        Connection::open_secured(address, patience, DEFAULT_SECURITY.get().unwrap_or(&ClientSecurity::default()))
     }
 
-    /// Uses an existing socket.
+    /// Connects with TLS and logs in, as `security` says. The server's certificate has to name its IP address.
+    pub fn open_secured(
+        address: SocketAddr,
+        patience: Duration,
+        security: &ClientSecurity,
+    ) -> Result<Connection, CallError> {
+        let stream = TcpStream::connect_timeout(&address, patience)?;
+        Connection::over_secured(stream, &address.ip().to_string(), patience, security)
+    }
+
+    /// Uses an existing socket, in plaintext.
     pub fn over(stream: TcpStream, patience: Duration) -> Result<Connection, CallError> {
+        Connection::over_secured(stream, "", patience, &ClientSecurity::default())
+    }
+
+    /// Secures an existing socket to `host`.
+    pub fn over_secured(
+        stream: TcpStream,
+        host: &str,
+        patience: Duration,
+        security: &ClientSecurity,
+    ) -> Result<Connection, CallError> {
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(patience))?;
-        Ok(Connection { stream, patience, client_id: CLIENT_ID, next_correlation: 1, out: BytesMut::new() })
+        let mut transport = Transport::new(stream, security.new_tls(host)?);
+        if transport.is_handshaking() {
+            transport.socket().set_read_timeout(Some(patience))?;
+            transport.finish_handshake()?;
+        }
+        let mut connection = Connection {
+            transport,
+            login: security.new_login(),
+            early: VecDeque::new(),
+            patience,
+            client_id: CLIENT_ID,
+            next_correlation: 1,
+            out: BytesMut::new(),
+        };
+        connection.log_in_if_due()?;
+        Ok(connection)
+    }
+
+    fn log_in_if_due(&mut self) -> Result<(), CallError> {
+        let Some(mut login) = self.login.take() else { return Ok(()) };
+        let mut request = login.begin_if_due(login_clock());
+        while let Some(frame) = request {
+            self.send_bytes(&frame)?;
+            let mut response = self.read_frame()?;
+            while !login.awaits(&response) {
+                self.early.push_back(response);
+                response = self.read_frame()?;
+            }
+            request = login.on_frame_blocking(login_clock(), &response)?;
+        }
+        self.login = Some(login);
+        Ok(())
     }
 
     pub fn set_patience(&mut self, patience: Duration) {
@@ -134,6 +209,7 @@ impl Connection {
 
     /// Sends a request header of this API and version, followed by any body.
     pub fn send_body(&mut self, api: ApiKey, version: i16, body: &[u8]) -> Result<i32, CallError> {
+        self.log_in_if_due()?;
         let correlation = self.next_correlation;
         self.next_correlation = self.next_correlation.wrapping_add(1);
         self.out.clear();
@@ -143,13 +219,15 @@ impl Connection {
         self.out.put_slice(body);
         let size = (self.out.len() - SIZE_BYTES) as i32;
         self.out[..SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
-        self.stream.write_all(&self.out)?;
+        self.transport.write_all(&self.out)?;
+        self.transport.flush()?;
         Ok(correlation)
     }
 
-    /// Sends bytes without a frame.
+    /// Sends bytes without a frame. Does not renew the login.
     pub fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), CallError> {
-        Ok(self.stream.write_all(bytes)?)
+        self.transport.write_all(bytes)?;
+        Ok(self.transport.flush()?)
     }
 
     pub fn receive<R: Request>(&mut self, version: i16, correlation: i32) -> Result<R::Response, CallError> {
@@ -177,6 +255,10 @@ impl Connection {
     }
 
     pub fn receive_frame(&mut self) -> Result<Bytes, CallError> {
+        self.early.pop_front().map_or_else(|| self.read_frame(), Ok)
+    }
+
+    fn read_frame(&mut self) -> Result<Bytes, CallError> {
         let until = Instant::now() + self.patience;
         let mut size = [0u8; SIZE_BYTES];
         self.read_all(&mut size, until)?;
@@ -195,8 +277,8 @@ impl Connection {
             if left.is_zero() {
                 return Err(CallError::TimedOut);
             }
-            self.stream.set_read_timeout(Some(left))?;
-            match self.stream.read(into) {
+            self.stream().set_read_timeout(Some(left))?;
+            match self.transport.read(into) {
                 Ok(0) => return Err(CallError::Closed),
                 Ok(count) => into = &mut into[count..],
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -208,22 +290,23 @@ impl Connection {
 
     /// Closes the sending side. Responses can still be read.
     pub fn finish_sending(&mut self) -> Result<(), CallError> {
-        Ok(self.stream.shutdown(std::net::Shutdown::Write)?)
+        self.transport.finish_sending()?;
+        Ok(self.stream().shutdown(std::net::Shutdown::Write)?)
     }
 
-    /// Another handle of the socket, for a thread that reads while this one writes.
+    /// Another handle of the socket, for a thread that reads while this one writes. It bypasses TLS.
     pub fn try_clone_stream(&self) -> io::Result<TcpStream> {
-        self.stream.try_clone()
+        self.stream().try_clone()
     }
 
     /// The socket, for tests that look at its buffers.
     pub fn stream(&self) -> &TcpStream {
-        &self.stream
+        self.transport.socket()
     }
 
-    /// The socket, for callers that poll it themselves.
+    /// The socket, for callers that poll it themselves. It bypasses TLS.
     pub fn into_stream(self) -> TcpStream {
-        self.stream
+        self.transport.into_socket()
     }
 }
 

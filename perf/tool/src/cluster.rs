@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Broker {
     pub id: i32,
+    /// What the broker advertises, and its certificate has to name.
+    pub host: String,
     pub address: SocketAddr,
 }
 
@@ -19,7 +21,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub fn address(&self, broker: i32) -> Option<SocketAddr> {
-        self.brokers.iter().find(|known| known.id == broker).map(|known| known.address)
+    pub fn broker(&self, id: i32) -> Option<&Broker> {
+        self.brokers.iter().find(|known| known.id == id)
     }
 }

@@ -175,11 +175,11 @@ pub(crate) fn run(args: &ConsumeArgs, stop: &AtomicBool, out: &mut dyn Write) ->
     let settings = FetchSettings::from_properties(&mut properties)?;
     let buffers = socket_buffers(&mut properties)?;
     let group = args.group.clone().or(properties.take("group.id"));
-    properties.finish()?;
+    let security = properties.finish()?;
     let client_id = settings.options.client_id.clone();
-    let mut admin = Admin::connect(&servers)?;
+    let mut admin = Admin::connect(&servers, &security)?;
     let plan = plan(args, group.as_deref(), &mut admin)?;
-    let mut links = Links::new(buffers, args.run.spin).map_err(refused("epoll"))?;
+    let mut links = Links::new(buffers, security.clone(), args.run.spin).map_err(refused("epoll"))?;
     let mut fetchers = Fetchers::new(settings, &args.topic, &plan.offsets, args.run.connections(), admin, &links)?;
     if !args.hide_header {
         print_line(out, &ConsumeStats::header(args.show_detailed_stats))?;
@@ -200,7 +200,7 @@ pub(crate) fn run(args: &ConsumeArgs, stop: &AtomicBool, out: &mut dyn Write) ->
         print_line(out, &metrics_table("consumer-fetch-manager-metrics", &client_id, &metrics))?;
     }
     if let Some(group) = group {
-        Group::find(&mut Admin::connect(&servers)?, &group)?.commit(&args.topic, &fetchers.offsets())?;
+        Group::find(&mut Admin::connect(&servers, &security)?, &group)?.commit(&args.topic, &fetchers.offsets())?;
     }
     Ok(stats.is_done())
 }

@@ -213,16 +213,16 @@ pub(crate) fn run(args: &EndToEndArgs, stop: &AtomicBool, out: &mut dyn Write) -
     let settings = ProducerSettings::from_properties(&mut properties)?;
     let fetch = FetchSettings::from_properties(&mut properties)?;
     let buffers = socket_buffers(&mut properties)?;
-    properties.finish()?;
+    let security = properties.finish()?;
     let (topic, connections) = (&args.topic.topic, args.run.connections());
-    let mut admin = Admin::connect(&servers)?;
+    let mut admin = Admin::connect(&servers, &security)?;
     args.topic.prepare(&mut admin)?;
     let cluster = admin.led_cluster(topic)?;
     let offsets = admin.offsets(topic, &cluster, END_OFFSET)?;
-    let links = Links::new(buffers, args.run.spin).map_err(refused("epoll"))?;
+    let links = Links::new(buffers, security.clone(), args.run.spin).map_err(refused("epoll"))?;
     let mut run = Run {
         args,
-        fetchers: Fetchers::new(fetch, topic, &offsets, connections, Admin::connect(&servers)?, &links)?,
+        fetchers: Fetchers::new(fetch, topic, &offsets, connections, Admin::connect(&servers, &security)?, &links)?,
         producers: Producers::new(&settings, topic, connections, 0, admin, &links)?,
         links,
         template: Template::new(args),

@@ -154,8 +154,8 @@ impl Fetchers {
         if due > now {
             return due;
         }
-        let address = self.cluster.address(fetcher.broker(owner.lane));
-        let number = match self.routes.connect(owner, address, links, now) {
+        let broker = self.cluster.broker(fetcher.broker(owner.lane));
+        let number = match self.routes.connect(owner, broker, links, now) {
             Ok(number) => number,
             Err(retry_at) => return retry_at,
         };
@@ -180,8 +180,8 @@ impl Fetchers {
         let received = link
             .receive(event, |frame, next| fetcher.answered(owner.lane, frame, now, |request| next.send(request), sink));
         match received {
-            Ok(()) if event.is_readable => self.routes.works(owner),
-            Ok(()) => {}
+            Ok(_) if event.is_readable && link.is_open() => self.routes.works(owner),
+            Ok(_) => {}
             Err(error) => self.disconnected(owner, &error, links, now),
         }
     }

@@ -1,6 +1,6 @@
 //! The offsets that a consumer group has committed. `pollux perf consume` continues there without joining the group.
 
-use crate::admin::{Admin, Session, connect_to, retry};
+use crate::admin::{Admin, Session, retry};
 use crate::cluster::Broker;
 use crate::error::PerfError;
 use std::net::ToSocketAddrs;
@@ -28,7 +28,8 @@ impl Group {
         let resolved = resolved.ok_or_else(|| {
             PerfError::Cluster(format!("this host cannot resolve {address}, the group's coordinator"))
         })?;
-        let session = connect_to(&Broker { id: response.node_id, address: resolved })?;
+        let session =
+            admin.connect_to(&Broker { id: response.node_id, host: response.host.to_string(), address: resolved })?;
         Ok(Group { name: name.to_owned(), session })
     }
 

@@ -1,13 +1,16 @@
 //! Connections that never block, and one place to wait for all of them.
 
 use crate::client::{CallError, next_frame};
+use crate::cluster::Broker;
+use crate::security::transport::Transport;
+use crate::security::{ClientSecurity, login_clock};
 use base::Monotonic;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token, Waker};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::sockopt;
+use sasl::ClientLogin;
 use std::io::{self, Read, Write};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,43 +30,79 @@ pub(crate) struct SocketBuffers {
 
 /// A connection to a broker.
 pub(crate) struct Link {
-    stream: TcpStream,
+    stream: Transport<TcpStream>,
     outbox: Outbox,
     received: Vec<u8>,
     /// Where the bytes in `received` are that belong to frames which nobody has read yet.
     unread: std::ops::Range<usize>,
 }
 
-/// Frames to send. They are kept until the connection is open.
+/// Frames to send. They are kept until the connection is open, and during a login.
 #[derive(Default)]
 struct Outbox {
     bytes: Vec<u8>,
     written: usize,
+    /// The bytes up to here may be sent. The frames of a login are inserted here.
+    released: usize,
     is_open: bool,
+    login: Option<ClientLogin>,
 }
 
 impl Outbox {
-    fn flush(&mut self, mut stream: &TcpStream) -> io::Result<bool> {
+    fn is_logged_in(&self) -> bool {
+        self.login.as_ref().is_none_or(ClientLogin::is_complete)
+    }
+
+    fn insert_login_frame(&mut self, frame: Vec<u8>) {
+        let position = self.released;
+        self.released += frame.len();
+        self.bytes.splice(position..position, frame);
+    }
+
+    /// Returns whether a response belongs to a login. Its jobs hardly block, because the connection that asked for the
+    /// metadata has salted the password or fetched the token.
+    fn takes_response(&mut self, frame: &[u8]) -> Result<bool, CallError> {
+        let Some(login) = self.login.as_mut().filter(|login| login.awaits(frame)) else { return Ok(false) };
+        if let Some(next) = login.on_frame_blocking(login_clock(), frame)? {
+            self.insert_login_frame(next);
+        }
+        Ok(true)
+    }
+
+    fn flush(&mut self, stream: &mut Transport<TcpStream>) -> io::Result<bool> {
         if !self.is_open {
             return Ok(self.bytes.is_empty());
         }
-        while self.written < self.bytes.len() {
-            match stream.write(&self.bytes[self.written..]) {
-                Ok(count) => self.written += count,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+        if let Some(frame) = self.login.as_mut().and_then(|login| login.begin_if_due(login_clock())) {
+            self.insert_login_frame(frame);
+        }
+        if self.is_logged_in() {
+            self.released = self.bytes.len();
+        }
+        while let Err(error) = self.write_released(stream) {
+            match error.kind() {
+                io::ErrorKind::WouldBlock => return Ok(false),
+                io::ErrorKind::Interrupted => {}
+                _ => return Err(error),
             }
         }
-        self.bytes.clear();
+        self.bytes.drain(..self.released);
         self.written = 0;
-        Ok(true)
+        self.released = 0;
+        Ok(self.bytes.is_empty())
+    }
+
+    fn write_released(&mut self, stream: &mut Transport<TcpStream>) -> io::Result<()> {
+        while self.written < self.released {
+            self.written += stream.write(&self.bytes[self.written..self.released])?;
+        }
+        stream.flush()
     }
 }
 
 /// Sends the next request while a response is still being read.
 pub(crate) struct NextRequest<'a> {
-    stream: &'a TcpStream,
+    stream: &'a mut Transport<TcpStream>,
     outbox: &'a mut Outbox,
 }
 
@@ -85,21 +124,9 @@ enum Arrived {
 }
 
 impl Link {
-    /// Begins to connect. Bytes in `out` are sent as soon as the connection is open.
-    fn connect(address: SocketAddr, buffers: SocketBuffers) -> io::Result<Link> {
-        let stream = TcpStream::connect(address)?;
-        stream.set_nodelay(true)?;
-        if let Some(size) = buffers.send {
-            sockopt::set_socket_send_buffer_size(&stream, size)?;
-        }
-        if let Some(size) = buffers.receive {
-            sockopt::set_socket_recv_buffer_size(&stream, size)?;
-        }
-        Ok(Link { stream, outbox: Outbox::default(), received: vec![0; RECEIVED_MIN], unread: 0..0 })
-    }
-
+    /// Whether requests leave at once: TCP, TLS and the login are done.
     pub fn is_open(&self) -> bool {
-        self.outbox.is_open
+        self.outbox.is_open && !self.stream.is_handshaking() && self.outbox.is_logged_in()
     }
 
     /// Frames to send are appended here.
@@ -110,7 +137,7 @@ impl Link {
     /// The socket can be written to, so the connection is open or has failed. Sends as `flush` does.
     pub fn opened(&mut self) -> io::Result<bool> {
         if !self.outbox.is_open {
-            self.stream.take_error()?.map_or(Ok(()), Err)?;
+            self.stream.socket().take_error()?.map_or(Ok(()), Err)?;
             self.outbox.is_open = true;
         }
         self.flush()
@@ -118,7 +145,7 @@ impl Link {
 
     /// Sends what the system takes. Returns whether that was all.
     pub fn flush(&mut self) -> io::Result<bool> {
-        self.outbox.flush(&self.stream)
+        self.outbox.flush(&mut self.stream)
     }
 
     /// Reads once.
@@ -128,7 +155,8 @@ impl Link {
         match self.stream.read(room) {
             Ok(0) => Err(CallError::Closed),
             Ok(count) => {
-                let arrived = if count < room.len() { Arrived::All } else { Arrived::Part };
+                let is_all = count < room.len() && !self.stream.may_have_more();
+                let arrived = if is_all { Arrived::All } else { Arrived::Part };
                 self.unread.end += count;
                 Ok(arrived)
             }
@@ -163,26 +191,32 @@ impl Link {
         Ok(())
     }
 
-    /// Reads what has arrived after an event, and passes each whole frame to `take`, without its size.
+    /// Reads what has arrived after an event, and passes each whole frame to `take`, without its size. Returns whether
+    /// all requests that had waited for the handshake or the login have now been sent.
     pub fn receive(
         &mut self,
         event: LinkEvent,
         mut take: impl FnMut(&[u8], NextRequest<'_>) -> Result<(), CallError>,
-    ) -> Result<(), CallError> {
+    ) -> Result<bool, CallError> {
         if !event.is_readable && !event.is_closed {
-            return Ok(());
+            return Ok(false);
         }
+        let mut has_to_send = self.stream.is_handshaking();
         loop {
             let arrived = self.read()?;
             while let Some(frame) = next_frame(&self.received[self.unread.clone()], FRAME_MAX)? {
                 let start = self.unread.start;
                 self.unread.start += frame.end;
-                let next = NextRequest { stream: &self.stream, outbox: &mut self.outbox };
-                take(&self.received[start + frame.start..start + frame.end], next)?;
+                let frame = &self.received[start + frame.start..start + frame.end];
+                if self.outbox.takes_response(frame)? {
+                    has_to_send = true;
+                } else {
+                    take(frame, NextRequest { stream: &mut self.stream, outbox: &mut self.outbox })?;
+                }
             }
             // The end of the stream comes after its last byte.
             if arrived == Arrived::Nothing || arrived == Arrived::All && !event.is_closed {
-                return Ok(());
+                return Ok(has_to_send && self.flush()?);
             }
         }
     }
@@ -205,18 +239,27 @@ pub(crate) struct Links {
     events: Events,
     links: Vec<Option<Link>>,
     buffers: SocketBuffers,
+    security: ClientSecurity,
     /// Never sleep.
     spins: bool,
 }
 
 impl Links {
-    pub fn new(buffers: SocketBuffers, spins: bool) -> io::Result<Links> {
+    pub fn new(buffers: SocketBuffers, security: ClientSecurity, spins: bool) -> io::Result<Links> {
         // Linux may wake a thread 50 us late to save energy, and records would be sent late.
         #[cfg(target_os = "linux")]
         rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1))?;
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), WAKER)?);
-        Ok(Links { poll, waker, events: Events::with_capacity(EVENTS_MAX), links: Vec::new(), buffers, spins })
+        Ok(Links {
+            poll,
+            waker,
+            events: Events::with_capacity(EVENTS_MAX),
+            links: Vec::new(),
+            buffers,
+            security,
+            spins,
+        })
     }
 
     /// Ends a wait from another thread.
@@ -225,11 +268,24 @@ impl Links {
     }
 
     /// Begins to connect. Returns the number of the connection.
-    pub fn open(&mut self, address: SocketAddr) -> io::Result<usize> {
-        let mut link = Link::connect(address, self.buffers)?;
+    pub fn open(&mut self, broker: &Broker) -> io::Result<usize> {
+        let mut socket = TcpStream::connect(broker.address)?;
+        socket.set_nodelay(true)?;
+        if let Some(size) = self.buffers.send {
+            sockopt::set_socket_send_buffer_size(&socket, size)?;
+        }
+        if let Some(size) = self.buffers.receive {
+            sockopt::set_socket_recv_buffer_size(&socket, size)?;
+        }
         let free = self.links.iter().position(Option::is_none);
         let number = free.unwrap_or(self.links.len());
-        self.poll.registry().register(&mut link.stream, Token(number), Interest::READABLE | Interest::WRITABLE)?;
+        self.poll.registry().register(&mut socket, Token(number), Interest::READABLE | Interest::WRITABLE)?;
+        let link = Link {
+            stream: Transport::new(socket, self.security.new_tls(&broker.host)?),
+            outbox: Outbox { login: self.security.new_login(), ..Outbox::default() },
+            received: vec![0; RECEIVED_MIN],
+            unread: 0..0,
+        };
         match free {
             Some(number) => self.links[number] = Some(link),
             None => self.links.push(Some(link)),

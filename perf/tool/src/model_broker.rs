@@ -27,7 +27,7 @@ pub(crate) struct ModelBroker {
 
 impl ModelBroker {
     pub fn new(partitions: usize) -> ModelBroker {
-        let broker = |id| Broker { id, address: SocketAddr::from((Ipv4Addr::LOCALHOST, 1)) };
+        let broker = |id| Broker { id, host: "localhost".into(), address: SocketAddr::from((Ipv4Addr::LOCALHOST, 1)) };
         let cluster =
             Cluster { brokers: vec![broker(0), broker(1)], topic_id: Uuid(7), leaders: vec![Some(0); partitions] };
         ModelBroker { cluster, logs: vec![Vec::new(); partitions], sequences: HashMap::new() }

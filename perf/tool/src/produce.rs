@@ -262,7 +262,7 @@ pub(crate) fn run(args: &ProduceArgs, stop: &AtomicBool, out: &mut dyn Write) ->
     args.compression.iter().for_each(|codec| properties.set("compression.type", codec));
     let settings = ProducerSettings::from_properties(&mut properties)?;
     let buffers = socket_buffers(&mut properties)?;
-    properties.finish()?;
+    let security = properties.finish()?;
     let mut random = Random::from_seed(args.random_seed);
     let payload = args.payload(settings.compression.codec != batch::Codec::None, &mut random)?;
     let size = record_size_max(20, payload.size_max());
@@ -272,9 +272,9 @@ pub(crate) fn run(args: &ProduceArgs, stop: &AtomicBool, out: &mut dyn Write) ->
             "a record of {size} bytes is larger than {most}, which is the value of max.request.size"
         )));
     }
-    let mut admin = Admin::connect(&servers)?;
+    let mut admin = Admin::connect(&servers, &security)?;
     args.topic.prepare(&mut admin)?;
-    let mut links = Links::new(buffers, args.run.spin).map_err(refused("epoll"))?;
+    let mut links = Links::new(buffers, security, args.run.spin).map_err(refused("epoll"))?;
     let seed = random.next_u64();
     let mut producers = Producers::new(&settings, &args.topic.topic, args.run.connections(), seed, admin, &links)?;
     let duration = args.duration.map(Duration::from_secs_f64);

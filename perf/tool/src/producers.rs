@@ -215,8 +215,8 @@ impl Producers {
     }
 
     fn connect(&mut self, owner: Owner, links: &mut Links, now: Monotonic) -> Result<usize, Monotonic> {
-        let address = self.cluster.address(self.producers[owner.client].broker(owner.lane));
-        self.routes.connect(owner, address, links, now)
+        let broker = self.cluster.broker(self.producers[owner.client].broker(owner.lane));
+        self.routes.connect(owner, broker, links, now)
     }
 
     /// Handles an event of a connection. Events of the consumers' connections have no effect here.
@@ -232,8 +232,9 @@ impl Producers {
             }
         }
         match link.receive(event, |frame, _| producer.answered(owner.lane, frame, now, sink)) {
-            Ok(()) if event.is_readable => self.routes.works(owner),
-            Ok(()) => {}
+            Ok(true) => producer.written(owner.lane, now, sink),
+            Ok(false) if event.is_readable && link.is_open() => self.routes.works(owner),
+            Ok(false) => {}
             Err(error) => self.disconnected(owner, &error, links, now, sink),
         }
     }

@@ -1,7 +1,8 @@
 //! The properties of Kafka's clients, such as `linger.ms`, from files and from the command line.
 
 use crate::error::PerfError;
-use settings::{java_properties, read_settings_file};
+use crate::security::ClientSecurity;
+use settings::{SecurityProperties, java_properties, read_settings_file};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::Path;
@@ -66,20 +67,15 @@ impl Properties {
         Ok(self.take_parsed::<u64>(name)?.map_or(default, Duration::from_millis))
     }
 
-    /// Fails if a property is left that changes how clients connect, and names the others in the log.
-    pub fn finish(mut self) -> Result<(), PerfError> {
-        let protocol = self.take("security.protocol").unwrap_or_else(|| "PLAINTEXT".to_owned());
-        if !protocol.eq_ignore_ascii_case("PLAINTEXT") {
-            let text = format!("security.protocol={protocol} is not supported yet: use a listener with PLAINTEXT");
-            return Err(PerfError::Usage(text));
-        }
+    /// Takes the properties of TLS and SASL, and names all others that are left in the log.
+    pub fn finish(self) -> Result<ClientSecurity, PerfError> {
         for name in self.0.keys() {
             // Kafka's tools set the serializers too.
-            if !name.ends_with("serializer") {
+            if !name.ends_with("serializer") && !SecurityProperties::is_client_property(name) {
                 tracing::warn!("the property {} has no effect here", name.escape_debug());
             }
         }
-        Ok(())
+        ClientSecurity::from_pairs(self.0)
     }
 }
 
@@ -125,9 +121,9 @@ mod tests {
     }
 
     #[test]
-    fn encryption_is_refused_and_not_ignored() {
+    fn kerberos_is_refused_only_if_the_protocol_would_use_it() {
         let with = |value: &str| Properties::read(None, &[format!("security.protocol={value}")]).expect("a pair");
         assert!(with("PLAINTEXT").finish().is_ok());
-        assert!(with("SASL_SSL").finish().expect_err("not supported").to_string().contains("not supported yet"));
+        assert!(with("SASL_PLAINTEXT").finish().expect_err("not supported").to_string().contains("names GSSAPI"));
     }
 }

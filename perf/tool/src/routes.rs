@@ -1,9 +1,9 @@
 //! Which connection belongs to which client and broker. Each client has a connection of its own to each broker.
 
+use crate::cluster::Broker;
 use crate::links::Links;
 use base::Monotonic;
 use std::fmt::Display;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 /// After a connection has failed.
@@ -42,7 +42,7 @@ impl Routes {
     pub fn connect(
         &mut self,
         owner: Owner,
-        address: Option<SocketAddr>,
+        broker: Option<&Broker>,
         links: &mut Links,
         now: Monotonic,
     ) -> Result<usize, Monotonic> {
@@ -56,7 +56,7 @@ impl Routes {
             return Err(route.retry_at);
         }
         route.retry_at = now + RECONNECT_AFTER;
-        let Some(Ok(link)) = address.map(|address| links.open(address)) else { return Err(route.retry_at) };
+        let Some(Ok(link)) = broker.map(|broker| links.open(broker)) else { return Err(route.retry_at) };
         route.link = Some(link);
         self.owners.resize(self.owners.len().max(link + 1), None);
         self.owners[link] = Some(owner);

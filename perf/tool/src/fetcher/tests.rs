@@ -19,7 +19,7 @@ impl RecordSink for Values {
 }
 
 fn cluster(leaders: &[i32]) -> Cluster {
-    let broker = |id| Broker { id, address: SocketAddr::from((Ipv4Addr::LOCALHOST, 1)) };
+    let broker = |id| Broker { id, host: "localhost".into(), address: SocketAddr::from((Ipv4Addr::LOCALHOST, 1)) };
     let leaders = leaders.iter().map(|leader| Some(*leader)).collect();
     Cluster { brokers: vec![broker(0), broker(1)], topic_id: Uuid(7), leaders }
 }

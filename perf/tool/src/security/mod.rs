@@ -1,0 +1,57 @@
+//! TLS and SASL, from the properties of Kafka's clients.
+
+pub(crate) mod transport;
+
+use crate::error::PerfError;
+use base::Monotonic;
+use sasl::{ClientLogin, SaslClient};
+use settings::SecurityProperties;
+use std::io;
+use std::sync::{Arc, LazyLock};
+use std::time::Instant;
+use tls::ClientTls;
+use tls::rustls::{ClientConfig, ClientConnection};
+
+/// How a client secures its connections. The default is PLAINTEXT. A clone is cheap.
+#[derive(Clone, Debug, Default)]
+pub struct ClientSecurity {
+    tls: Option<Arc<ClientConfig>>,
+    sasl: Option<SaslClient>,
+}
+
+impl ClientSecurity {
+    /// Reads the stores and the JAAS file.
+    pub fn new(properties: &SecurityProperties) -> Result<ClientSecurity, PerfError> {
+        let tls = properties.protocol().has_tls().then(|| ClientTls::new(properties));
+        let sasl = properties.protocol().has_sasl().then(|| SaslClient::new(properties));
+        Ok(ClientSecurity {
+            tls: tls.transpose().map_err(|error| PerfError::Usage(error.to_string()))?.map(|tls| tls.config()),
+            sasl: sasl.transpose().map_err(|error| PerfError::Usage(error.to_string()))?,
+        })
+    }
+
+    /// The same from names and values, such as `("security.protocol", "SSL")`.
+    pub fn from_pairs(
+        pairs: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+    ) -> Result<ClientSecurity, PerfError> {
+        let pairs = pairs.into_iter().map(|(name, value)| (name.into(), value.into()));
+        ClientSecurity::new(&SecurityProperties::of_client(pairs).map_err(PerfError::Usage)?)
+    }
+
+    /// The server's certificate has to name `host`.
+    pub(crate) fn new_tls(&self, host: &str) -> io::Result<Option<ClientConnection>> {
+        let Some(config) = &self.tls else { return Ok(None) };
+        let name = tls::server_name(host.trim_matches(['[', ']'])).map_err(io::Error::other)?;
+        ClientConnection::new(Arc::clone(config), name).map(Some).map_err(io::Error::other)
+    }
+
+    pub(crate) fn new_login(&self) -> Option<ClientLogin> {
+        self.sasl.clone().map(ClientLogin::new)
+    }
+}
+
+/// The clock of logins. That of a measurement begins only after the connections are open.
+pub(crate) fn login_clock() -> Monotonic {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    Monotonic::ZERO + START.elapsed()
+}
