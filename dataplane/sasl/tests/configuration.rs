@@ -1,0 +1,74 @@
+//! Which settings stop the start, and where the login modules come from.
+
+use crate::common::*;
+use pollux_sasl::*;
+use settings::NodeConfig;
+
+const SCRAM: &str = "sasl.enabled.mechanisms=SCRAM-SHA-256";
+const OAUTH: &str = "sasl.enabled.mechanisms=OAUTHBEARER";
+
+fn error(set: &[&str]) -> String {
+    check_settings(&settings(set)).unwrap_err()
+}
+
+#[test]
+fn kerberos_and_unknown_classes_stop_the_start_only_where_they_would_be_used() {
+    assert_eq!(check_settings(&NodeConfig::laptop(&[]).unwrap().broker), Ok(()));
+    assert_has(error(&[]), "the listener SASL_PLAINTEXT: sasl.enabled.mechanisms names GSSAPI");
+    assert_has(broker_client(&settings(&[SCRAM])).unwrap_err(), "sasl.mechanism.inter.broker.protocol names GSSAPI");
+    for setting in [
+        "sasl.server.callback.handler.class=com.example.Own",
+        "sasl.login.callback.handler.class=com.example.Own",
+        "sasl.login.class=com.example.Own",
+        "sasl.jaas.config=com.example.Own required;",
+    ] {
+        assert_has(error(&[SCRAM, &format!("{PREFIX}.scram-sha-256.{setting}")]), "com.example.Own");
+        assert_eq!(check_settings(&settings(&[SCRAM, &format!("{PREFIX}.plain.{setting}")])), Ok(()));
+    }
+    assert_has(error(&[OAUTH, "sasl.oauthbearer.jwt.validator.class=com.example.Own"]), "com.example.Own");
+    for setting in ["sasl.client.callback.handler.class", "sasl.oauthbearer.jwt.retriever.class"] {
+        assert_has(client(&["sasl.mechanism=OAUTHBEARER", &format!("{setting}=a.Own")]).unwrap_err(), "a.Own");
+    }
+}
+
+#[test]
+fn oauth_needs_keys_an_audience_and_an_issuer() {
+    assert_has(error(&[OAUTH]), "refuses unsigned tokens");
+    let mut set = vec![OAUTH, "sasl.oauthbearer.jwks.endpoint.url=file:///no/such/keys"];
+    assert_has(error(&set), "needs sasl.oauthbearer.expected.audience");
+    set.push("sasl.oauthbearer.allow.unverified.audience=true");
+    assert_has(error(&set), "needs sasl.oauthbearer.expected.issuer");
+    set.push("sasl.oauthbearer.allow.unverified.issuer=true");
+    assert_has(error(&set), "cannot read /no/such/keys");
+}
+
+#[test]
+fn the_setting_overrides_the_section_of_the_listener_and_that_the_general_one() {
+    let module = |name| format!("{PACKAGE}.plain.PlainLoginModule required username={name} password=p user_{name}=p;");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let jaas_file = format!("jaas_file={}", file.path().display());
+    let base = ["sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", &jaas_file];
+    let who = |content: &str, set: &[&str]| {
+        std::fs::write(&file, content).unwrap();
+        let set = [&base, set].concat();
+        let client = broker_client(&settings(&set)).unwrap().unwrap();
+        Peer::new(&server(&set)).log_in(&client).unwrap().principal.name().to_owned()
+    };
+    let kerberos = "com.sun.security.auth.module.Krb5LoginModule required;";
+    let general = format!("Client {{ org.Other required; }}; KafkaServer {{ {kerberos} {} }};", module("general"));
+    let both = format!("{general} sasl_plaintext.KafkaServer {{ {} }};", module("listener"));
+    assert_eq!(who(&general, &[]), "general");
+    assert_eq!(who(&both, &[&format!("sasl.jaas.config={}", module("unprefixed"))]), "listener");
+    assert_eq!(who(&both, &[&format!("{PREFIX}.plain.sasl.jaas.config={}", module("setting"))]), "setting");
+
+    std::fs::write(&file, general.replace("=p;", "=\"${password}\";")).unwrap();
+    assert_has(error(&base), "system property");
+    assert_has(error(&base[..1]), "credentials are missing");
+}
+
+#[test]
+fn debug_output_shows_no_secret() {
+    let jaas = format!("{PREFIX}.plain.sasl.jaas.config={PACKAGE}.plain.PlainLoginModule required user_a=hunter2;");
+    let server = server(&["sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", &jaas, "delegation.token.secret.key=hunter2"]);
+    assert!(!format!("{server:?} {:?}", user("PLAIN", "username=a password=hunter2")).contains("hunter2"));
+}
