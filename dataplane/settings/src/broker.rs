@@ -144,8 +144,8 @@ impl BrokerSettings {
         capped: Capped,
     ) -> Result<BrokerSettings, InvalidSetting> {
         let mut merged = file.texts.clone();
-        overlay(&mut merged, &resolved(&cluster, &file.providers)?);
-        overlay(&mut merged, &resolved(&own, &file.providers)?);
+        overlay(&mut merged, &resolved(&cluster, &file.texts, &file.providers)?);
+        overlay(&mut merged, &resolved(&own, &file.texts, &file.providers)?);
         if capped == Capped::Yes {
             clamp_assignment_intervals(&mut merged);
         }

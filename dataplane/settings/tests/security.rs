@@ -204,3 +204,12 @@ fn a_client_needs_no_prefixes() {
     assert!(!format!("{client:?}").contains(CANARY));
     assert!(SecurityProperties::of_client(texts(&[("security.protocol", "TLS")])).is_err());
 }
+
+#[test]
+fn a_running_listener_refuses_other_sasl_settings() {
+    let name = "listener.name.sasl_ssl.plain.sasl.jaas.config";
+    let change = [ConfigChange { name, operation: AlterOperation::Set, value: Some(CANARY) }];
+    let outcome = |text: &str| check_broker_change(&read(text).unwrap().broker, true, &change);
+    assert!(outcome("listeners=SASL_SSL://:1").unwrap_err().message.contains("only when the node starts"));
+    assert_eq!(outcome(""), Ok(()));
+}

@@ -4,6 +4,7 @@ use crate::value::SettingTexts;
 use std::fmt;
 
 pub(crate) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const CONTROLLER_NAMES: &str = "controller.listener.names";
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum SecurityProtocol {
@@ -60,11 +61,9 @@ impl SecurityProtocol {
             return Self::named(protocol).map_err(|reason| format!("{PROTOCOL_MAP}: {reason}"));
         }
         // As in Kafka, a controller's listener needs no entry as long as no listener is secured.
-        let entries = |setting: &str| file.get(setting).into_iter().flat_map(|list| list.split(','));
-        let controllers = || entries("controller.listener.names");
-        let mut names = entries("listeners").filter_map(|entry| entry.split("://").next()).chain(controllers());
-        let is_secured = names.any(|name| Self::named(name).is_ok_and(|protocol| protocol != Self::Plaintext));
-        let is_plain_controller = !is_secured && controllers().any(is_meant);
+        let is_secured =
+            listener_names(file).any(|name| Self::named(name).is_ok_and(|protocol| protocol != Self::Plaintext));
+        let is_plain_controller = !is_secured && entries(file, CONTROLLER_NAMES).any(is_meant);
         Self::named(listener).ok().or(is_plain_controller.then_some(Self::Plaintext)).ok_or_else(missing)
     }
 }
@@ -73,4 +72,17 @@ impl fmt::Display for SecurityProtocol {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(self.name())
     }
+}
+
+fn entries<'a>(file: &'a SettingTexts, setting: &'static str) -> impl Iterator<Item = &'a str> {
+    file.get(setting).into_iter().flat_map(|list| list.split(','))
+}
+
+/// The listeners that a node opens or connects to.
+fn listener_names(file: &SettingTexts) -> impl Iterator<Item = &str> {
+    entries(file, "listeners").filter_map(|entry| entry.split("://").next()).chain(entries(file, CONTROLLER_NAMES))
+}
+
+pub(crate) fn uses_sasl(file: &SettingTexts) -> bool {
+    listener_names(file).any(|name| SecurityProtocol::of_listener(file, name).is_ok_and(SecurityProtocol::has_sasl))
 }
