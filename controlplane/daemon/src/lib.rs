@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod acceptor;
+mod certificates;
 mod clock;
 mod directory;
 mod disk_thread;

@@ -2,12 +2,14 @@
 //! connection.
 
 use crate::acceptor::{CONNECTIONS_MAX, serve_connections};
+use crate::certificates::Certificates;
 use crate::error::DaemonError;
 use crate::metrics::{self, ProcessMetrics};
 use base::FileError;
 use node::ControlPlaneStatus;
+use settings::{BrokerSettings, NodeConfig};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -20,7 +22,19 @@ const REQUEST_BYTES_MAX: usize = 8 << 10;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks the main loop for the current status.
-pub(crate) type StatusRequest = oneshot::Sender<(ControlPlaneStatus, ProcessMetrics)>;
+pub(crate) type StatusRequest = oneshot::Sender<LoopStatus>;
+
+pub(crate) struct LoopStatus {
+    pub status: ControlPlaneStatus,
+    pub own: ProcessMetrics,
+    pub settings: BrokerSettings,
+}
+
+/// The metrics that come from files.
+struct FileSources {
+    counters: PathBuf,
+    certificates: Certificates,
+}
 
 /// Where the server listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,16 +52,17 @@ pub enum MetricsListener {
 pub(crate) async fn start(
     listener: Option<MetricsListener>,
     counters: PathBuf,
+    config: &NodeConfig,
 ) -> Result<Receiver<StatusRequest>, DaemonError> {
     let (ask, requests) = channel(CONNECTIONS_MAX);
-    let counters: Arc<Path> = counters.into();
+    let files = Arc::new(FileSources { counters, certificates: Certificates::new(config) });
     match listener {
         None => {}
         Some(MetricsListener::Port { address, required }) => match TcpListener::bind(address).await {
             Ok(listener) => {
                 tracing::info!(%address, "serving metrics and readiness");
                 tokio::spawn(async move {
-                    let serve = |(stream, _)| handle(stream, ask.clone(), Arc::clone(&counters));
+                    let serve = |(stream, _)| handle(stream, ask.clone(), Arc::clone(&files));
                     serve_connections("controlplane", CONNECTION_TIMEOUT, || listener.accept(), serve).await;
                 });
             }
@@ -63,7 +78,7 @@ pub(crate) async fn start(
             }
             let listener = UnixListener::bind(&path).map_err(FileError::on("listening on", &path))?;
             tokio::spawn(async move {
-                let serve = |(stream, _)| handle(stream, ask.clone(), Arc::clone(&counters));
+                let serve = |(stream, _)| handle(stream, ask.clone(), Arc::clone(&files));
                 serve_connections("controlplane", CONNECTION_TIMEOUT, || listener.accept(), serve).await;
             });
         }
@@ -74,7 +89,7 @@ pub(crate) async fn start(
 async fn handle<S: AsyncRead + AsyncWrite + Unpin>(
     mut stream: S,
     ask: Sender<StatusRequest>,
-    counters: Arc<Path>,
+    files: Arc<FileSources>,
 ) -> std::io::Result<()> {
     let Some(head) = read_request_head(&mut stream).await? else {
         return respond(stream, true, "431 Request Header Fields Too Large", "the request is too long\n").await;
@@ -92,8 +107,11 @@ async fn handle<S: AsyncRead + AsyncWrite + Unpin>(
                 return Ok(());
             }
             match state.await {
-                Ok((status, own)) if path == "/metrics" => ("200 OK", metrics::metrics(&status, &own, &counters)),
-                Ok((status, _)) => ready(&status),
+                Ok(LoopStatus { status, own, settings }) if path == "/metrics" => {
+                    let certificates = files.certificates.metrics(settings).await;
+                    ("200 OK", metrics::metrics(&status, &own, &files.counters) + &certificates)
+                }
+                Ok(LoopStatus { status, .. }) => ready(&status),
                 Err(_) => return Ok(()),
             }
         }

@@ -7,7 +7,7 @@ use crate::disk_thread::{self, DiskThread};
 use crate::error::{DaemonError, system};
 use crate::link_client::{self, LinkEvent, Writer};
 use crate::metrics::ProcessMetrics;
-use crate::metrics_server::{self, MetricsListener};
+use crate::metrics_server::{self, LoopStatus, MetricsListener};
 use crate::network::Network;
 use base::{NodeId, Now, Random, Uuid};
 use link::ToDataplane;
@@ -171,7 +171,8 @@ impl Process {
         self.network.listen(&options.config.broker).await?;
         let has_dataplane = options.config.broker.cluster().is_broker;
         let mut link = if has_dataplane { link_client::start(options.link.clone()) } else { mpsc::channel(1).1 };
-        let mut status_requests = metrics_server::start(options.metrics.clone(), options.counters.clone()).await?;
+        let mut status_requests =
+            metrics_server::start(options.metrics.clone(), options.counters.clone(), &options.config).await?;
         let mut terminate = signal(SignalKind::terminate()).map_err(system("a signal handler"))?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(system("a signal handler"))?;
         let mut on_ready = Some(on_ready);
@@ -190,8 +191,9 @@ impl Process {
                 Some(event) = link.recv() => self.on_link(event),
                 Some(request) = status_requests.recv() => {
                     let status = self.node.status(self.clock.now());
+                    let settings = self.node.settings().clone();
                     // The client may have disconnected.
-                    let _result = request.send((status, self.metrics.clone()));
+                    let _result = request.send(LoopStatus { status, own: self.metrics.clone(), settings });
                 }
                 () = tokio::time::sleep_until(deadline.into()) => self.handle(ControlPlaneEvent::Time),
             }

@@ -49,6 +49,11 @@ const BOUNDS: [Duration; 34] = [
 /// The quantiles of a summary. Quantile 1 is the longest time.
 const QUANTILES: [f64; 5] = [0.5, 0.9, 0.99, 0.999, 1.0];
 
+/// Any text as the value of a label.
+pub(crate) fn escaped(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}
+
 /// A text with metrics. Callers pass names without the prefix, and labels as `name="value"`.
 #[derive(Default)]
 pub(crate) struct Page {

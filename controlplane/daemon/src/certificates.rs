@@ -1,0 +1,66 @@
+//! The metric that shows when the certificates of the node expire. It looks for renewed stores when it is asked.
+
+use crate::prometheus::{Page, escaped};
+use settings::{BrokerSettings, NodeConfig};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tls::{CertificateExpiry, Renewing, ServerTls};
+use tokio::sync::Mutex;
+
+const METRIC: &str = "certificate_expiry_timestamp_seconds";
+
+/// By listener. None as long as its stores could never be read.
+type Stores = BTreeMap<String, Option<Renewing<ServerTls>>>;
+
+#[derive(Clone)]
+pub(crate) struct Certificates(Arc<Mutex<Stores>>);
+
+impl Certificates {
+    /// Reads the stores of the listeners that the node opens or connects to.
+    pub(crate) fn new(config: &NodeConfig) -> Certificates {
+        let cluster = config.broker.cluster();
+        let open = config.listeners.iter().map(|listener| listener.name.clone());
+        let used = open.chain(cluster.has_peers.then_some(cluster.controller_listener_name));
+        let with_tls = used.filter(|name| config.broker.security_protocol(name).has_tls());
+        let mut stores = with_tls.map(|name| (name, None)).collect();
+        refresh(&mut stores, &config.broker);
+        Certificates(Arc::new(Mutex::new(stores)))
+    }
+
+    /// Reads changed stores on another thread, for one request at a time.
+    pub(crate) async fn metrics(&self, settings: BrokerSettings) -> String {
+        let mut stores = Arc::clone(&self.0).lock_owned().await;
+        if stores.is_empty() {
+            return page(&stores);
+        }
+        let refreshed = move || {
+            refresh(&mut stores, &settings);
+            page(&stores)
+        };
+        tokio::task::spawn_blocking(refreshed).await.unwrap_or_default()
+    }
+}
+
+fn refresh(stores: &mut Stores, settings: &BrokerSettings) {
+    for (listener, known) in stores {
+        let properties = settings.security_properties(listener);
+        match known {
+            Some(known) => _ = known.refresh(&properties),
+            None => *known = Renewing::new(properties).ok(),
+        }
+    }
+}
+
+fn page(stores: &Stores) -> String {
+    let mut page = Page::default();
+    page.begin(METRIC, "gauge", "When a certificate in a key store or trust store expires, in seconds since 1970.");
+    for (listener, known) in stores {
+        let expiries = known.iter().flat_map(|known| known.current().expiries());
+        for CertificateExpiry { store, subject, serial, expires_at } in expiries {
+            let [listener, subject] = [listener, subject].map(|text| escaped(text));
+            let labels = format!(r#"listener="{listener}",store="{store}",subject="{subject}",serial="{serial}""#);
+            page.sample(METRIC, &labels, expires_at);
+        }
+    }
+    page.into_text()
+}
