@@ -13,7 +13,6 @@ use perf_tool::PerfCommand;
 use settings::{
     ConfigFile, ConfigSources, DEFAULT_DATA_DIRECTORY, HostPaths, NodeConfig, PathContents, read_settings_file,
 };
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 /// A log broker that is compatible with Apache Kafka 4.4.
@@ -97,6 +96,10 @@ pub struct NodeArgs {
     /// file and the variables.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// Give a new cluster a user, as 'SCRAM-SHA-256=[name=admin,password=SECRET]'. A value may be a placeholder of
+    /// config.providers. This counts only when a voter's directory is formatted; give each voter the same users.
+    #[arg(long, short = 'S', value_name = "USER")]
+    pub add_scram: Vec<String>,
     /// For tests: keep all data in memory, choose a free port, print the address as JSON when ready, and end when the
     /// parent process ends.
     #[arg(long)]
@@ -211,10 +214,9 @@ impl NodeArgs {
             // The node will use none of the configured directories.
             host.contents = |_| PathContents::Missing;
         }
-        let lossy = |text: OsString| text.to_string_lossy().into_owned();
         let config = NodeConfig::from_sources(&ConfigSources {
             file: name.as_deref().zip(text.as_deref()).map(|(name, text)| ConfigFile { name, text }),
-            variables: std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect(),
+            variables: settings::process_variables(),
             uses_variables: self.env,
             overrides: &self.overrides(),
             host,
@@ -241,7 +243,8 @@ impl NodeArgs {
         if let Some(data) = &self.data {
             overrides.push(format!("directory={}", quoted(&data.display().to_string())));
         }
-        let listen = self.listen.clone().or_else(|| self.ephemeral.then(|| "127.0.0.1:0".to_owned()));
+        let needs_port = self.ephemeral && !self.set.iter().any(|set| set.starts_with("listeners="));
+        let listen = self.listen.clone().or_else(|| needs_port.then(|| "127.0.0.1:0".to_owned()));
         if let Some(listen) = listen {
             overrides.push(format!("listen={}", quoted(&listen)));
         }
@@ -252,7 +255,7 @@ impl NodeArgs {
         overrides
     }
 
-    /// The same arguments for a child process.
+    /// The same arguments for a child process. They may have secrets, so pass them to `add_arguments`.
     pub fn to_args(&self) -> Vec<String> {
         let mut args = Vec::new();
         let mut option = |name: &str, value: Option<String>| {
@@ -266,6 +269,7 @@ impl NodeArgs {
         for set in &self.set {
             option("--set", Some(set.clone()));
         }
+        args.extend(self.add_scram.iter().map(|user| format!("--add-scram={user}")));
         // With the equals sign, the path may begin with a dash.
         args.extend(self.chosen_data.as_ref().map(|path| format!("--chosen-data={}", path.display())));
         args.extend(self.env.then(|| "--env".to_owned()));

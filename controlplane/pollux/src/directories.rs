@@ -136,7 +136,7 @@ pub fn lock_data(data: &Path) -> Result<Option<DirectoryLock>, StartError> {
 }
 
 pub fn create(path: &Path) -> Result<(), StartError> {
-    Ok(std::fs::create_dir_all(path).map_err(FileError::on("making the directory", path))?)
+    Ok(base::private_files::create_dir_all(path).map_err(FileError::on("making the directory", path))?)
 }
 
 /// A generator with a seed from the system.

@@ -3,6 +3,7 @@
 
 use crate::cli::DoctorArgs;
 use crate::host::{HostFiles, HostFinding, check_host};
+use crate::security::checks::security_warnings;
 use crate::start_checks::start_obstacles;
 use crate::start_error::{EXIT_FAILURE, StartError, system};
 use base::{BLOCK_SIZE, DeviceName, DmaAddresses, TransportId};
@@ -32,6 +33,7 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
                 Vec::new()
             };
             if args.names_configuration() {
+                findings.extend(security_warnings(&config).into_iter().map(HostFinding::of_exposure));
                 findings.extend(HostFinding::of_start(start_obstacles(&config)));
             }
             let code = if findings.iter().any(HostFinding::is_obstacle) { EXIT_FAILURE } else { 0 };

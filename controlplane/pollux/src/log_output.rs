@@ -1,8 +1,10 @@
 //! The log: lines on the standard error, filtered by `POLLUX_LOG`.
 
+use crate::security::audit_log::AuditLayer;
+use access::audit::AUDIT_TARGET;
 use std::sync::OnceLock;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
-use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::filter::{LevelFilter, Targets, filter_fn};
 use tracing_subscriber::prelude::*;
 
 /// Lines that may wait until the standard error takes them. Further lines are dropped. Each takes 32 bytes from the
@@ -19,7 +21,10 @@ pub fn start(reports_invalid: bool) -> WorkerGuard {
     ERRORS.set(writer.error_counter()).expect("the log is started once");
     let (filter, invalid) = parse_filter(&std::env::var("POLLUX_LOG").unwrap_or_default());
     let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(false).with_target(false);
-    tracing_subscriber::registry().with(filter).with(lines).init();
+    // The audit log has its own place, and does not depend on the filter.
+    let lines = lines.with_filter(filter_fn(|event| event.target() != AUDIT_TARGET));
+    let filter = filter.with_target(AUDIT_TARGET, LevelFilter::INFO);
+    tracing_subscriber::registry().with(lines).with(AuditLayer).with(filter).init();
     if reports_invalid && !invalid.is_empty() {
         tracing::error!(
             invalid = invalid.join(","),

@@ -17,6 +17,7 @@ mod namespace_tools;
 mod node_ids;
 mod port_tools;
 mod processes;
+mod security;
 mod start_checks;
 mod start_error;
 mod supervisor;
@@ -29,13 +30,18 @@ use cli::{Cli, Command, FormatArgs, ProcessArgs, StartArgs};
 use cluster::membership::NewMember;
 use directories::RunDirectory;
 use processes::join_if_new;
+use rustix::fs::Mode;
+use security::hidden_arguments::{hide_own_secrets, whole_command_line};
 use start_error::{StartError, system};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let hidden = hide_own_secrets();
+    // This also covers sockets from their first moment, and the files of DPDK and SPDK.
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    let cli = Cli::parse_from(whole_command_line());
     let _flush_on_exit = log_output::start(!matches!(cli.command, Command::Dataplane(_) | Command::Controlplane(_)));
-    match run(cli.command) {
+    match hidden.and_then(|()| run(cli.command)) {
         Ok(code) => code,
         Err(error) => {
             tracing::error!("this process ends: {error}");
@@ -94,6 +100,7 @@ fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
         return Ok(args);
     }
     let config = args.node.config_with_warnings()?;
+    security::checks::ensure_usable(&config)?;
     if !args.node.ephemeral {
         device::ensure_startable(&config)?;
     }
@@ -127,9 +134,13 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, .. }: StartArgs) -> R
             lock
         }
     };
+    security::checks::ensure_usable(&config)?;
+    security::initial_users::initial_users(&args.add_scram, &config)?;
     match cluster_id.filter(|_| launcher.is_some() && args.ephemeral) {
         // The launcher starts each voter of a temporary cluster only once.
-        Some(cluster_id) => processes::format_member_metadata(&config, NewMember::of_cluster(cluster_id)?)?,
+        Some(cluster_id) => {
+            processes::format_member_metadata(&config, NewMember::of_cluster(cluster_id)?, &args.add_scram)?
+        }
         None => join_if_new(&config)?,
     }
     let data = config.data.directory.as_path();

@@ -10,9 +10,8 @@ use nvme_tools::{
 };
 use serde::Serialize;
 use std::fmt::Display;
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::str::FromStr;
@@ -147,7 +146,7 @@ fn ignore_closed_output(error: io::Error) -> Result<(), StartError> {
 fn log_repair(data: &Path, audit: &[String]) -> Result<(), FileError> {
     let path = data.join(REPAIR_LOG);
     let write = || {
-        let mut log = File::options().append(true).create(true).open(&path)?;
+        let mut log = base::private_files::options().append(true).create(true).open(&path)?;
         let seconds = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         for line in audit {
             writeln!(log, "{seconds} {line}")?;
@@ -246,7 +245,7 @@ fn unfinished_file(file: &Path) -> io::Result<NamedTempFile> {
         return Err(rustix::io::Errno::EXIST.into());
     }
     let folder = file.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
-    tempfile::Builder::new().prefix("unfinished-export-").permissions(Permissions::from_mode(0o666)).tempfile_in(folder)
+    tempfile::Builder::new().prefix("unfinished-export-").tempfile_in(folder)
 }
 
 pub fn import(args: &PartitionArgs) -> Result<ExitCode, StartError> {

@@ -1,6 +1,6 @@
 //! The subcommands `dataplane`, `controlplane` and `format`: they work out the options of a process, and run it.
 
-use crate::cli::{FormatArgs, ProcessArgs};
+use crate::cli::{FormatArgs, NodeArgs, ProcessArgs};
 use crate::cluster::marks::mark_as_member;
 use crate::cluster::membership::{NewMember, cluster_to_join};
 use crate::device;
@@ -9,6 +9,8 @@ use crate::directories::{
 };
 use crate::host::{HostFiles, device_obstacles, start_refusal};
 use crate::node_ids::NodeIds;
+use crate::security::audit_log;
+use crate::security::initial_users::initial_users;
 use crate::start_error::{StartError, system};
 use base::Uuid;
 use settings::NodeConfig;
@@ -34,6 +36,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         None => Some(data_core::claim_cpus(&environment.config.node.cores)?),
     };
     let plan = args.cpus.as_ref().or(claimed.as_ref().map(|claimed| &claimed.plan)).expect("one of the two is set");
+    let _flush_on_exit = audit_log::start(&environment.config, "dataplane")?;
     let used = Some(options.namespace.clone()).filter(|_| !args.node.ephemeral);
     let result = data_core::run_dataplane(options, plan.clone(), |bootstrap| {
         if let Some(Err(error)) = used.map(|used| device::remember(&environment.data, &used)) {
@@ -57,6 +60,7 @@ pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let leave_data_cores =
         || args.cpus.as_ref().map_or_else(data_core::keep_off_data_cores, data_core::CpuPlan::keep_off);
     leave_data_cores()?;
+    let _flush_on_exit = audit_log::start(&environment.config, "controlplane")?;
     daemon::run_control_plane(environment.controlplane_options(args)?, || {
         // Without a supervisor, the data plane may have claimed its CPUs after this process started.
         if let Err(error) = leave_data_cores() {
@@ -73,6 +77,7 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
     if !args.node.ephemeral {
         device::ensure_formattable(&config, args.erase.as_deref())?;
     }
+    initial_users(&args.node.add_scram, &config)?;
     let member = NewMember::of_format(args, &config)?;
     let process = ProcessArgs { node: args.node.clone(), ..ProcessArgs::default() };
     let environment = match &member {
@@ -85,7 +90,7 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
         device::remember(&environment.data, &options.namespace)?;
     }
     match member {
-        Some(member) => format_member_metadata(&config, member)?,
+        Some(member) => format_member_metadata(&config, member, &args.node.add_scram)?,
         None => daemon::format_control_plane(&environment.controlplane_options(&process)?)?,
     }
     println!("formatted {} for cluster {}", environment.data.display(), environment.ids.cluster_id);
@@ -93,12 +98,14 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
 }
 
 /// Formats the metadata of a member. Its first start creates a namespace that is missing.
-pub fn format_member_metadata(config: &NodeConfig, member: NewMember) -> Result<(), StartError> {
+pub fn format_member_metadata(config: &NodeConfig, member: NewMember, add_scram: &[String]) -> Result<(), StartError> {
     let environment = Environment::of_new_member(config, member.ids)?;
+    let node = NodeArgs { add_scram: add_scram.to_vec(), ..NodeArgs::default() };
+    let options = environment.controlplane_options(&ProcessArgs { node, ..ProcessArgs::default() })?;
     if config.broker.cluster().has_peers {
         mark_as_member(&environment.data)?;
     }
-    Ok(daemon::format_cluster_member(&environment.controlplane_options(&ProcessArgs::default())?, &member.voters)?)
+    Ok(daemon::format_cluster_member(&options, &member.voters)?)
 }
 
 /// Formats the empty directory of a node with peers as that of an observer.
@@ -106,7 +113,7 @@ pub fn join_if_new(config: &NodeConfig) -> Result<(), StartError> {
     let join = || {
         let Some(cluster_id) = cluster_to_join(config)? else { return Ok(()) };
         tracing::info!(cluster = %cluster_id, "the data directory is new, so this node joins its cluster without a vote");
-        format_member_metadata(config, NewMember::of_cluster(cluster_id)?)
+        format_member_metadata(config, NewMember::of_cluster(cluster_id)?, &[])
     };
     // Without a supervisor, the other process of the node may have been faster.
     join().or_else(|error| if device::is_formatted(config)? { Ok(()) } else { Err(error) })
@@ -266,8 +273,8 @@ impl Environment {
             counters: counters_path(self.run_dir.path()),
             cluster_id: self.ids.cluster_id.clone(),
             directory_id: self.ids.directory_id,
+            users: initial_users(&args.node.add_scram, &self.config)?,
             config: self.config.clone(),
-            users: Vec::new(),
             // A supervisor listens on the port itself, and forwards the requests.
             metrics: match (args.supervisor, node.metrics) {
                 (_, None) => None,

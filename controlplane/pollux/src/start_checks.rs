@@ -4,6 +4,8 @@ use crate::cluster::membership::cluster_to_join;
 use crate::device;
 use crate::directories::{controlplane_path, run_path};
 use crate::processes::planned_options;
+use crate::security::audit_log::audit_directory;
+use crate::security::checks::security_obstacles;
 use crate::start_error::StartError;
 use base::DeviceName;
 use data_core::{DataplaneError, DataplaneOptions};
@@ -26,6 +28,9 @@ const BYTES_OF_START: u64 = 256 << 10;
 /// Returns one sentence for each reason. Changes nothing.
 pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     let mut obstacles = missing_libraries(config);
+    obstacles.extend(security_obstacles(config));
+    let audit = audit_directory(config).filter(|audit| audit.exists() || !audit.starts_with(&config.data.directory));
+    obstacles.extend(audit.as_deref().and_then(unusable_folder));
     obstacles.extend(too_few_descriptors());
     obstacles.extend(unusable_folder(&config.data.directory));
     obstacles.extend(full_file_system(&config.data.directory));

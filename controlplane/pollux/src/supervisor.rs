@@ -2,6 +2,7 @@
 //! both when it ends. A node that is only a controller has no data plane.
 
 use crate::cli::NodeArgs;
+use crate::security::hidden_arguments::add_arguments;
 use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_DEVICE_LOST, EXIT_FAILURE, StartError, system};
 use base::FileError;
 use settings::NodeConfig;
@@ -188,9 +189,8 @@ impl Supervisor {
     fn spawn(&self, role: Role) -> Result<Child, StartError> {
         let executable = std::env::current_exe().map_err(system("the path of its executable"))?;
         let mut command = Command::new(&executable);
+        add_arguments(command.arg(role.subcommand()).as_std_mut(), self.args.to_args());
         command
-            .arg(role.subcommand())
-            .args(self.args.to_args())
             .arg("--run-dir")
             .arg(&self.run_dir)
             .args(["--supervisor", &std::process::id().to_string()])

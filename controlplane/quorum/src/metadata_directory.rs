@@ -28,7 +28,7 @@ pub struct MetadataDirectory {
 impl MetadataDirectory {
     /// Creates the directory if it does not exist, and locks it. Fails if another process has locked it.
     pub fn open(root: &Path) -> Result<MetadataDirectory, LockError> {
-        std::fs::create_dir_all(root).map_err(FileError::on("creating the directory", root))?;
+        base::private_files::create_dir_all(root).map_err(FileError::on("creating the directory", root))?;
         let lock = DirectoryLock::take(root)?;
         Ok(MetadataDirectory::new(root, Some(lock)))
     }

@@ -36,7 +36,7 @@ pub(crate) fn open_first(options: &FileOptions, is_device: bool) -> Result<(File
 
 fn try_open(options: &FileOptions, is_device: bool) -> Result<(File, bool), DeviceOpenError> {
     let writes = options.access == Access::ReadWrite;
-    let mut how = File::options();
+    let mut how = base::private_files::options();
     how.read(true).write(writes).create(writes && !is_device && options.create.is_some());
     if options.direct {
         match sys::open_direct(&mut how, &options.path, is_device) {

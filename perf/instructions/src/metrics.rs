@@ -12,9 +12,12 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Where a node serves its metrics. The command line of its data plane has that setting.
+    /// Where a node serves its metrics. The command line of its supervisor has that setting.
     pub fn address_of(dataplane: u32) -> Result<SocketAddr> {
-        let words = std::fs::read_to_string(format!("/proc/{dataplane}/cmdline"))?;
+        let command_line = |pid: &str| std::fs::read_to_string(format!("/proc/{pid}/cmdline"));
+        let words = command_line(&dataplane.to_string())?;
+        let supervisor = words.split('\0').skip_while(|word| *word != "--supervisor").nth(1);
+        let words = command_line(supervisor.ok_or("the node has no supervisor")?)?;
         let address = words.split('\0').find_map(|word| word.strip_prefix("metrics="));
         Ok(address.ok_or("the node has no setting `metrics`")?.trim_matches('"').parse()?)
     }

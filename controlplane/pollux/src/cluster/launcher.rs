@@ -5,6 +5,7 @@ use super::local_nodes::LocalNodes;
 use crate::cli::{NodeArgs, StartArgs};
 use crate::directories::{lock_data, random};
 use crate::processes::end_with_parent;
+use crate::security::hidden_arguments::add_arguments;
 use crate::start_error::{EXIT_FAILURE, StartError, system};
 use crate::supervisor::{StopSignals, terminate};
 use base::{FileError, Uuid};
@@ -99,7 +100,8 @@ async fn follow(inbox: &mut mpsc::UnboundedReceiver<NodeEvent>, args: &StartArgs
 fn spawn(args: &NodeArgs, cluster_id: Option<Uuid>, log: io::PipeWriter) -> Result<Child, StartError> {
     let executable = std::env::current_exe().map_err(system("the path of its executable"))?;
     let mut command = Command::new(&executable);
-    command.arg("start").args(args.to_args()).arg(format!("--launcher={}", std::process::id()));
+    add_arguments(command.arg("start").as_std_mut(), args.to_args());
+    command.arg(format!("--launcher={}", std::process::id()));
     command.args(cluster_id.map(|id| format!("--cluster-id={id}")));
     // Only this process gets the signals of the terminal.
     command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);

@@ -5,16 +5,19 @@ use super::membership::NewMember;
 use crate::cli::NodeArgs;
 use crate::directories::{contents, controlplane_path, local_cluster_path, random};
 use crate::processes::format_member_metadata;
+use crate::security::listeners::has_secured_listener;
 use crate::start_error::{StartError, system};
 use base::Uuid;
-use settings::{Cores, HostAndPort, NodeConfig, PathContents};
+use settings::{AuditLog, Cores, HostAndPort, NodeConfig, PathContents};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use tokio::net::TcpSocket;
 
+const INTER_BROKER_LISTENER: &str = "inter.broker.listener.name";
+
 /// Each node gets its own value of these settings, derived from the user's.
-const DERIVED: [&str; 9] = [
+const DERIVED: [&str; 11] = [
     "id",
     "node.id",
     "directory",
@@ -24,6 +27,8 @@ const DERIVED: [&str; 9] = [
     "listeners",
     "metrics",
     "node.metrics",
+    "audit_log",
+    "node.audit_log",
 ];
 
 pub struct LocalNodes {
@@ -40,10 +45,12 @@ impl LocalNodes {
         ensure_shareable(config)?;
         let mut sockets = Vec::new();
         let mut voters = Vec::new();
+        let mut controllers = Vec::new();
         for id in 1..=count {
             let (socket, address) = reserve_port().map_err(system("a port for a controller"))?;
             sockets.push(socket);
             voters.push(format!("{id}@{address}"));
+            controllers.push(address);
         }
         if !cfg!(target_os = "linux") {
             sockets.clear();
@@ -56,10 +63,15 @@ impl LocalNodes {
             shared.set.retain(|set| !set.trim_start_matches("node.").starts_with("cores"));
             shared.set.push(format!("cores={}", ((cpus - 1) / usize::from(count)).max(1)));
         }
-        let given = node_args(&shared, config, 0)?.config()?.broker;
+        let is_set = |name: &str| config.broker.file().contains_key(name);
+        if has_secured_listener(config) && !is_set(INTER_BROKER_LISTENER) && !is_set("security.inter.broker.protocol") {
+            shared.set.push(format!("{INTER_BROKER_LISTENER}={}", config.advertised[0].name));
+        }
+        let given = node_args(&shared, config, 0, &controllers)?.config()?.broker;
         let missing = defaults(count).into_iter().filter(|(name, _)| !given.file().contains_key(*name));
         shared.set.extend(missing.map(|(name, value)| format!("{name}={value}")));
-        let nodes = (0..count).map(|index| node_args(&shared, config, index)).collect::<Result<_, _>>()?;
+        let nodes =
+            (0..count).map(|index| node_args(&shared, config, index, &controllers)).collect::<Result<_, _>>()?;
         Ok(LocalNodes { nodes, _controller_ports: sockets })
     }
 
@@ -89,7 +101,8 @@ impl LocalNodes {
             }
         }
         let cluster_id = cluster_id.unwrap_or(Uuid::random(&mut random()?));
-        new.iter().try_for_each(|config| format_member_metadata(config, NewMember::of_cluster(cluster_id)?))?;
+        let users = &self.nodes[0].add_scram;
+        new.iter().try_for_each(|config| format_member_metadata(config, NewMember::of_cluster(cluster_id)?, users))?;
         store_count(data, &count)
     }
 }
@@ -137,7 +150,12 @@ fn defaults(count: u16) -> [(&'static str, String); 6] {
     ]
 }
 
-fn node_args(shared: &NodeArgs, config: &NodeConfig, index: u16) -> Result<NodeArgs, StartError> {
+fn node_args(
+    shared: &NodeArgs,
+    config: &NodeConfig,
+    index: u16,
+    controllers: &[SocketAddr],
+) -> Result<NodeArgs, StartError> {
     let port_after = |first: u16| match first {
         0 => Ok(0),
         _ => first.checked_add(index).ok_or_else(|| {
@@ -148,7 +166,23 @@ fn node_args(shared: &NodeArgs, config: &NodeConfig, index: u16) -> Result<NodeA
     let mut args = shared.clone();
     args.data = Some(config.data.directory.join(format!("node-{id}")));
     let first = &config.advertised[0];
-    args.listen = Some(HostAndPort { host: first.host.clone(), port: port_after(first.port)? }.to_string());
+    let address = HostAndPort { host: first.host.clone(), port: port_after(first.port)? };
+    if has_secured_listener(config) {
+        // The security settings refer to the names of the listeners.
+        let controller =
+            format!("{}://{}", config.broker.cluster().controller_listener_name, controllers[usize::from(index)]);
+        args.listen = None;
+        args.set.push(format!("listeners={}://{address},{controller}", first.name));
+    } else {
+        args.listen = Some(address.to_string());
+    }
+    let audit_log = match &config.node.audit_log {
+        AuditLog::Auto => "auto".to_owned(),
+        AuditLog::Off => "off".to_owned(),
+        AuditLog::StandardError => "stderr".to_owned(),
+        AuditLog::Directory(shared) => format!("{}/node-{id}", shared.display()),
+    };
+    args.set.push(format!("audit_log={audit_log}"));
     args.set.push(format!("id={id}"));
     let mut metrics = "off".to_owned();
     if let Some(mut address) = config.node.metrics {

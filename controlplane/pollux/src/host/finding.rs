@@ -9,6 +9,8 @@ pub(super) enum Severity {
     Fine,
     /// The node works, but more slowly than it could.
     Slow,
+    /// The node works, but strangers can use it or read its files.
+    Exposed,
     /// The node does not start, or cannot serve its clients.
     Obstacle,
 }
@@ -34,6 +36,10 @@ impl HostFinding {
         obstacles.into_iter().map(|text| finding(Severity::Obstacle, text)).collect()
     }
 
+    pub fn of_exposure(warning: String) -> HostFinding {
+        HostFinding::new("security", (Severity::Exposed, warning))
+    }
+
     pub fn is_obstacle(&self) -> bool {
         self.severity == Severity::Obstacle
     }
@@ -43,7 +49,7 @@ impl fmt::Display for HostFinding {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = match self.severity {
             Severity::Fine => "ok",
-            Severity::Slow => "advice",
+            Severity::Slow | Severity::Exposed => "advice",
             Severity::Obstacle => "PROBLEM",
         };
         write!(out, "{word:8}{}: {}", self.subject, self.text)

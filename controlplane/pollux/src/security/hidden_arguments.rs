@@ -1,0 +1,66 @@
+//! Keeps secrets out of `ps`. Every user can read the command line of a process, and only its owner can read its
+//! environment. So settings travel in a variable, and the new process puts them back among its arguments.
+
+use crate::start_error::{StartError, system};
+use settings::override_has_secret;
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+/// Holds a list in JSON with the position and the text of each hidden argument.
+const VARIABLE: &str = "POLLUX_HIDDEN_ARGUMENTS";
+
+/// The command line of this process, with its hidden arguments.
+pub fn whole_command_line() -> Vec<OsString> {
+    let mut words: Vec<OsString> = std::env::args_os().collect();
+    let hidden: Option<Vec<(usize, String)>> =
+        std::env::var(VARIABLE).ok().and_then(|list| serde_json::from_str(&list).ok());
+    for (position, word) in hidden.unwrap_or_default() {
+        words.insert(position.min(words.len()), word.into());
+    }
+    words
+}
+
+/// Gives a command of this executable its next arguments, and hides those with settings or secrets. Call it once.
+pub fn add_arguments(command: &mut Command, words: impl IntoIterator<Item = impl Into<OsString>>) {
+    let mut hidden = Vec::new();
+    let mut follows_set = false;
+    for (position, word) in (command.get_args().len() + 1..).zip(words) {
+        let word: OsString = word.into();
+        match word.to_str().filter(|word| follows_set || *word == "--set" || has_secret(word)) {
+            Some(text) => hidden.push((position, text.to_owned())),
+            None => _ = command.arg(&word),
+        }
+        follows_set = word == "--set";
+    }
+    command.env(VARIABLE, serde_json::json!(hidden).to_string());
+}
+
+/// If the command line shows a secret, runs the same command again in this process, without showing it.
+pub fn hide_own_secrets() -> Result<(), StartError> {
+    if !std::env::args_os().skip(1).any(|word| word.to_str().is_some_and(has_secret)) {
+        return Ok(());
+    }
+    let mut command = Command::new(std::env::current_exe().map_err(system("the path of its executable"))?);
+    add_arguments(&mut command, whole_command_line().into_iter().skip(1));
+    Err(system("a start without passwords on the command line")(command.exec()))
+}
+
+fn has_secret(word: &str) -> bool {
+    let value = word.strip_prefix("--").and_then(|option| option.split_once('=')).map_or(word, |(_, value)| value);
+    value.contains('=') && (override_has_secret(value) || value.to_ascii_lowercase().contains("password"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_hidden_in_every_spelling() {
+        let line = "--set cores=1 --set=ssl.keystore.key=a --data=keys -S SCRAM-SHA-256=[name=a,password=b] \
+                    --command-property acks=1 sasl.jaas.config=c";
+        let mut command = Command::new("pollux");
+        add_arguments(&mut command, line.split(' '));
+        assert_eq!(command.get_args().collect::<Vec<_>>(), ["--data=keys", "-S", "--command-property", "acks=1"]);
+    }
+}
