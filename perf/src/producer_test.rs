@@ -27,7 +27,8 @@ pub fn pollux_perf(words: &[&str]) -> Result<String> {
         #[command(subcommand)]
         command: PerfCommand,
     }
-    let words = Words::try_parse_from([&["pollux perf"], words].concat())?;
+    let given = ["pollux perf"].iter().chain(words).map(ToString::to_string);
+    let words = Words::try_parse_from(given.chain(crate::nodes::secured_run::tool_arguments()))?;
     let mut out = Vec::new();
     let is_complete = perf_tool::run_perf(&words.command, &mut out)?;
     let out = String::from_utf8_lossy(&out).into_owned();

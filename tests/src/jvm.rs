@@ -1,6 +1,7 @@
 //! A JVM that runs the Java cases and Kafka's tools for the whole run.
 
 use crate::node::scratch_folder;
+use crate::node::secured_run::{java_options, tool_arguments};
 use crate::process::prefixed;
 use crate::process::{FinishedProcess, Process};
 use crate::{Result, wait};
@@ -25,7 +26,7 @@ pub fn folder() -> PathBuf {
 
 /// The command for `TransactionLoop.java`. Without a count, it runs transactions until its input ends.
 pub(crate) fn transaction_loop(bootstrap: SocketAddr, topic: &str, count: Option<u32>) -> Result<Command> {
-    let mut command = java(&quick_options(), &[])?;
+    let mut command = java(&[quick_options(), java_options()].concat(), &[])?;
     command.arg(folder().join("conformance/java/TransactionLoop.java")).args([&bootstrap.to_string(), topic]);
     command.args(count.map(|count| count.to_string()));
     Ok(command)
@@ -53,9 +54,14 @@ pub struct Runner {
 
 impl Runner {
     pub fn start(classes: &Arc<Classes>, log: &Path) -> Result<Runner> {
+        Runner::start_with(&java_options(), classes, log)
+    }
+
+    /// The same with further options of the JVM.
+    pub(crate) fn start_with(options: &[String], classes: &Arc<Classes>, log: &Path) -> Result<Runner> {
         let mut command = prefixed(&[], OsStr::new("java"));
         let sources = folder().join("conformance/java");
-        command.args(quick_options());
+        command.args(quick_options()).args(options);
         command.arg(format!("-Dlog4j2.configurationFile={}", sources.join("log4j2.properties").display()));
         command.arg("-cp").arg(format!("{}:{}/*", classes.0.path().display(), jars()?.display())).arg("Runner");
         let mut process = Process::start(command, "the Java runner", log, true)?;
@@ -95,6 +101,11 @@ impl Runner {
 
     /// Runs a command-line tool inside the JVM. That takes a tenth of the time of a new process.
     pub fn tool(&mut self, class: &str, words: &[&str], input: &str) -> Result<FinishedProcess> {
+        let mut words: Vec<String> = words.iter().map(ToString::to_string).collect();
+        let position = |option: &str| words.iter().position(|word| word == option);
+        if let (Some(at), None) = (position("--bootstrap-server"), position("--command-config")) {
+            words.splice(at..at, tool_arguments());
+        }
         let answer = self.ask(&json!({ "tool": class, "words": words, "input": input }))?;
         let text = |name: &str| answer[name].as_str().unwrap_or_default().to_owned();
         let code = answer["code"].as_i64().and_then(|code| i32::try_from(code).ok());

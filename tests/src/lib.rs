@@ -20,6 +20,7 @@ pub mod jvm;
 pub mod outage;
 pub mod raw;
 pub mod recovery;
+pub mod secured;
 pub mod tools;
 pub mod tools_edges;
 mod tools_transactions;

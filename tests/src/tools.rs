@@ -1,6 +1,7 @@
 //! Kafka's command-line tools, and kcat.
 
 use crate::cases::case::{CaseContext, Skip};
+use crate::node::secured_run::{kcat_arguments, tool_arguments};
 use crate::process::{self, FinishedProcess};
 use crate::{Result, jvm, topics, wait};
 use perf::producer_test::ProduceSummary;
@@ -36,7 +37,7 @@ pub const CASES: &[(&str, Run)] = &[
 ];
 
 pub(crate) const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
-const PRODUCER: &str = "org.apache.kafka.tools.ConsoleProducer";
+pub(crate) const PRODUCER: &str = "org.apache.kafka.tools.ConsoleProducer";
 pub(crate) const CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 pub(crate) const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
 pub(crate) const GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
@@ -53,7 +54,7 @@ pub(crate) fn tool(context: &CaseContext<'_>, class: &str, words: &[&str], input
 /// Runs a tool in its own process.
 fn started(context: &CaseContext<'_>, class: &str, words: &[&str], input: &str) -> Result<FinishedProcess> {
     let mut command = jvm::java(&jvm::quick_options(), &[])?;
-    command.arg(class).args(["--bootstrap-server", &context.address().to_string()]).args(words);
+    command.arg(class).args(tool_arguments()).args(["--bootstrap-server", &context.address().to_string()]).args(words);
     there_is(class, process::run(command, class, input.as_bytes(), PATIENCE)?)
 }
 
@@ -244,7 +245,7 @@ fn pollux_perf(context: &mut CaseContext<'_>) -> Result<Value> {
     let address = context.address().to_string();
     let pollux = |words: &[&str]| -> Result<Command> {
         let mut command = Command::new(crate::subject::program()?);
-        command.args(["perf", words[0], "--bootstrap-server", &address]).args(&words[1..]);
+        command.args(["perf", words[0], "--bootstrap-server", &address]).args(tool_arguments()).args(&words[1..]);
         Ok(command)
     };
     let words = |topic| ["--topic", topic, "--num-records", RECORDS, "--record-size", "1000", "--throughput", "1000"];
@@ -437,7 +438,7 @@ fn verifiable(context: &mut CaseContext<'_>) -> Result<Value> {
 
 fn kcat(context: &CaseContext<'_>, words: &[&str], input: &str) -> Result<FinishedProcess> {
     let mut command = Command::new("kcat");
-    command.args(["-b", &context.address().to_string(), "-q"]).args(words);
+    command.args(["-b", &context.address().to_string(), "-q"]).args(kcat_arguments()).args(words);
     match process::run(command, "kcat", input.as_bytes(), PATIENCE) {
         Err(fault) if fault.to_string().contains("does not start") => Err(Skip("kcat is not installed".into()).into()),
         other => other,

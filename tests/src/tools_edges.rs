@@ -3,6 +3,7 @@
 
 use crate::cases::case::CaseContext;
 use crate::cases::traps;
+use crate::node::secured_run::{SecuredRun, properties_text};
 use crate::process::FinishedProcess;
 use crate::tools::{CONFIGS, CONSUMER, GROUPS, OFFSETS, TOPICS, need, placement, tool};
 use crate::{Result, topics, wait};
@@ -322,7 +323,8 @@ fn delete_records_refused(context: &mut CaseContext<'_>) -> Result<Value> {
     let file = scratch.path().join("offsets.json");
     // The client repeats a request for a missing partition until its own timeout. Other requests get the usual time.
     let hasty = scratch.path().join("hasty.properties");
-    std::fs::write(&hasty, "default.api.timeout.ms=3000\nrequest.timeout.ms=2000\n")?;
+    let secured = SecuredRun::of_program().map(SecuredRun::client_properties).unwrap_or_default();
+    std::fs::write(&hasty, properties_text(&secured) + "default.api.timeout.ms=3000\nrequest.timeout.ms=2000\n")?;
     let hasty = hasty.display().to_string();
     let mut found = Vec::new();
     for (topic, partition, offset) in [

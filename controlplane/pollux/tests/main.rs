@@ -22,6 +22,7 @@ mod ports;
 mod promises;
 mod restart;
 mod scrub;
+mod security;
 mod stopping;
 mod store_limits;
 mod version;

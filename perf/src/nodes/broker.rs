@@ -2,6 +2,7 @@
 
 use super::error::Result;
 use super::process::Process;
+use super::secured_run::{SecuredRun, texts_of};
 use super::wait;
 use super::wiring::WiringOptions;
 use crate::client::{CallError, Connection, api_versions_request};
@@ -34,7 +35,9 @@ pub fn common_settings() -> BTreeMap<String, String> {
         ("log.retention.check.interval.ms", "500"),
         ("log.initial.task.delay.ms", "500"),
     ];
-    settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+    let mut texts = texts_of(&settings);
+    texts.extend(SecuredRun::of_program().into_iter().flat_map(SecuredRun::node_settings));
+    texts
 }
 
 /// The processes of a node to kill.

@@ -8,6 +8,7 @@ pub mod network_namespace;
 pub mod nvme_target;
 pub mod process;
 pub mod reference;
+pub mod secured_run;
 pub mod subject;
 pub mod wait;
 pub mod wiring;

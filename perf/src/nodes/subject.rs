@@ -179,6 +179,11 @@ impl Pollux {
         self.scratch.path().join("log")
     }
 
+    /// The id of the supervisor's process.
+    pub fn supervisor(&self) -> Result<u32> {
+        Ok(self.process.as_ref().ok_or("the node was not launched")?.id())
+    }
+
     /// The id of the data plane's process.
     pub fn dataplane(&self) -> Result<u32> {
         self.children("dataplane")?.first().copied().ok_or_else(|| "the node has no dataplane".into())

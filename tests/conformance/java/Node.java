@@ -68,6 +68,9 @@ public final class Node implements AutoCloseable {
     private Properties properties(Object... settings) {
         Properties properties = new Properties();
         properties.put("bootstrap.servers", bootstrap);
+        // A secured run gives its settings as system properties.
+        System.getProperties().stringPropertyNames().stream().filter(name -> name.startsWith("client."))
+            .forEach(name -> properties.put(name.substring("client.".length()), System.getProperty(name)));
         for (int i = 0; i < settings.length; i += 2) {
             properties.put(settings[i], settings[i + 1]);
         }

@@ -37,6 +37,9 @@ public final class TransactionLoop {
     private Map<String, Object> settings(Map<String, Object> own) {
         Map<String, Object> all = new HashMap<>(own);
         all.put("bootstrap.servers", bootstrap);
+        // A secured run gives its settings as system properties.
+        System.getProperties().stringPropertyNames().stream().filter(name -> name.startsWith("client."))
+            .forEach(name -> all.put(name.substring("client.".length()), System.getProperty(name)));
         return all;
     }
 

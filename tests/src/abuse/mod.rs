@@ -9,6 +9,7 @@ pub mod bombs;
 pub mod connections;
 pub mod frames;
 pub mod full;
+pub mod handshakes;
 pub mod hosts_disk;
 pub mod idle;
 pub mod many;

@@ -38,7 +38,7 @@ impl JavaProgram {
     pub(crate) fn command(&self, class: &str) -> Result<Command> {
         // The sources are on the class path for their resources.
         let mut command = java_with_classes(&jvm::quick_options(), &[], &[&self.classes, &self.sources])?;
-        command.arg(class);
+        command.args(crate::node::secured_run::java_options()).arg(class);
         Ok(command)
     }
 }

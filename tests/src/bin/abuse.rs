@@ -3,7 +3,7 @@
 
 use clap::{Parser, Subcommand};
 use pollux_tests::Result;
-use pollux_tests::abuse::{connections, frames, full, hosts_disk, idle, many, neighbours, tricklers};
+use pollux_tests::abuse::{connections, frames, full, handshakes, hosts_disk, idle, many, neighbours, tricklers};
 use pollux_tests::node::wiring::WiringArguments;
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
@@ -67,6 +67,8 @@ enum Mode {
         /// Test only these APIs
         only: Vec<String>,
     },
+    /// Thousands of half and slow TLS handshakes and failed logins, beside a good client
+    Handshakes(handshakes::HandshakeFlood),
     /// A full namespace
     Full {
         #[arg(long, default_value = "64MiB")]
@@ -146,6 +148,7 @@ fn run(arguments: Arguments) -> Result<()> {
         Mode::Frames { count, seconds: time, seed, only } => {
             frames::run(&frames::Plan { frames: count, time: seconds(time), seed, only, own })
         }
+        Mode::Handshakes(flood) => flood.run(own),
         Mode::Full { size } => full::run(&full::Plan { size, own }),
         Mode::HostsDisk => hosts_disk::run(&own),
         Mode::Connections { many } => connections::run(&connections::ConnectionsOptions { many, own }),

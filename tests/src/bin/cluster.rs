@@ -6,6 +6,7 @@ use pollux_tests::applications::ExactlyOnce;
 use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims};
 use pollux_tests::cluster::throughput::Throughput;
 use pollux_tests::cluster::{Cluster, ClusterOptions, Product, SideBySide, admin_tools, failover};
+use pollux_tests::node::secured_run::{Protection, SecuredRun};
 use pollux_tests::{Result, jvm};
 use std::process::ExitCode;
 
@@ -20,6 +21,9 @@ struct Arguments {
     /// Add a broker of Apache Kafka as node 4. It takes every second kill
     #[arg(long, global = true)]
     kafka_broker: bool,
+    /// Give all listeners TLS and SCRAM, and all nodes the authorizer. For kills, cuts and tools
+    #[arg(long, global = true)]
+    secure: bool,
     /// Name the voters in controller.quorum.voters, instead of formatting with --initial-controllers
     #[arg(long, global = true)]
     static_voters: bool,
@@ -101,6 +105,14 @@ fn under_load(arguments: &Arguments, faults: impl FnOnce(&mut LoadedCluster<'_>)
 }
 
 fn run(arguments: &Arguments) -> Result<()> {
+    if arguments.secure
+        && !matches!(arguments.campaign, Campaign::Kills { .. } | Campaign::Cuts { .. } | Campaign::Tools)
+    {
+        return Err("--secure works with kills, cuts and tools".into());
+    }
+    let is_on_loopback = !matches!(arguments.campaign, Campaign::Cuts { .. });
+    let _client_file =
+        arguments.secure.then(|| SecuredRun::begin(Protection::TlsAndLogins, is_on_loopback)).transpose()?;
     let victims = Victims::new(arguments.seed);
     let both = || SideBySide::start(|product| options(arguments, product));
     match arguments.campaign {

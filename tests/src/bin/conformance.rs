@@ -9,7 +9,8 @@ use pollux_tests::cluster::{self, Product};
 use pollux_tests::differential::{self, mask};
 use pollux_tests::jvm::{Classes, Runner};
 use pollux_tests::node::BrokerOptions;
-use pollux_tests::node::wiring::WiringArguments;
+use pollux_tests::node::secured_run::{Protection, SecuredRun};
+use pollux_tests::node::wiring::{WiringArguments, WiringOptions};
 use pollux_tests::node::{BrokerProcess, scratch_folder};
 use pollux_tests::reference::Kafka;
 use pollux_tests::subject::Pollux;
@@ -55,6 +56,9 @@ struct Arguments {
     /// Compare clusters of three nodes. Cases that start a node of their own are skipped
     #[arg(long, conflicts_with_all = ["over", "nvme_tcp"])]
     cluster: bool,
+    /// Give all listeners and clients TLS
+    #[arg(long, conflicts_with = "applications")]
+    tls: bool,
     /// Run so many cases at the same time, each on its own nodes
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -126,6 +130,8 @@ fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &tempfile::Temp
 
 fn run(arguments: &Arguments) -> Result<bool> {
     arguments.wiring.apply()?;
+    let is_on_loopback = WiringOptions::of_program().is_none();
+    let _client_file = arguments.tls.then(|| SecuredRun::begin(Protection::Tls, is_on_loopback)).transpose()?;
     let scratch = scratch_folder("runner")?;
     let classes = Arc::new(Classes::compile()?);
     let first = stand(arguments, &classes, &scratch)?;

@@ -89,6 +89,7 @@ fn other_settings(context: &mut CaseContext<'_>) -> Result<Value> {
 /// kcat reads from the committed offset of a group that has none.
 fn stored_offset(address: SocketAddr, topic: &str) -> Result<Value> {
     let mut command = Command::new("kcat");
+    command.args(crate::node::secured_run::kcat_arguments());
     command.args(["-b", &address.to_string(), "-q", "-C", "-t", topic, "-p", "0", "-o", "stored", "-e"]);
     command.args(["-X", "group.id=firsts", "-X", "auto.offset.reset=earliest"]);
     match process::run(command, "kcat", b"", PATIENCE) {

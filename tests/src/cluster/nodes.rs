@@ -267,7 +267,7 @@ fn format_member(member: &Member, controllers: &[SocketAddr], options: &ClusterO
     let for_voters = controller.map(|address| format!(",CONTROLLER://{address}")).unwrap_or_default();
     lines.push(format!("listeners=PLAINTEXT://{}{for_voters}", member.address));
     lines.push(format!("process.roles=broker{}", if controller.is_some() { ",controller" } else { "" }));
-    let mut flags = Vec::new();
+    let mut flags = crate::node::secured_run::format_arguments();
     if options.static_voters {
         lines.push(format!("controller.quorum.voters={}", list(|id, address| format!("{id}@{address}"))));
     } else {

@@ -65,7 +65,11 @@ public final class OrderedLoad {
     }
 
     private Map<String, Object> settings() {
-        return new HashMap<>(Map.of("bootstrap.servers", bootstrap, "request.timeout.ms", REQUEST_TIMEOUT_MS));
+        Map<String, Object> all = new HashMap<>(Map.of("bootstrap.servers", bootstrap, "request.timeout.ms", REQUEST_TIMEOUT_MS));
+        // A secured run gives its settings as system properties.
+        System.getProperties().stringPropertyNames().stream().filter(name -> name.startsWith("client."))
+            .forEach(name -> all.put(name.substring("client.".length()), System.getProperty(name)));
+        return all;
     }
 
     private void produce(int rate) {

@@ -1,0 +1,70 @@
+//! What the start of a secured node refuses, warns about and sets up.
+
+use super::{ADD_ADMIN, PASSWORD, configure, log_in, pollux, printed};
+use crate::common::{Running, until};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+#[test]
+fn start_and_doctor_name_the_setting_that_cannot_work() {
+    let folder = tempfile::tempdir().unwrap();
+    configure(folder.path());
+    for (set, reason) in [
+        ("ssl.keystore.password=canary", "ssl.keystore.password"),
+        ("ssl.keystore.location=missing.jks", "missing.jks"),
+        ("sasl.enabled.mechanisms=GSSAPI", "GSSAPI"),
+        ("listener.name.clients.scram-sha-256.sasl.server.callback.handler.class=a.Handler", "a.Handler"),
+    ] {
+        for (command, code) in [("start", 78), ("doctor", 1)] {
+            let told = printed(folder.path(), &format!("{command} --config node.properties --set {set}"), code);
+            assert!(told.contains(reason) && told.contains("CLIENTS") && !told.contains("canary"), "{told}");
+        }
+    }
+    printed(folder.path(), "format --config node.properties --add-scram SCRAM-SHA-256=[name=a]", 78);
+    assert!(!folder.path().join("data/namespace").exists());
+}
+
+#[test]
+fn files_that_others_can_read_keep_their_mode_and_get_a_warning() {
+    // Everybody may enter the folders above this one.
+    let scratch = tempfile::tempdir_in("/tmp").unwrap();
+    let folder = scratch.path();
+    let open = |name: &str| fs::set_permissions(folder.join(name), Permissions::from_mode(0o755)).unwrap();
+    configure(folder);
+    printed(folder, "format --config node.properties", 0);
+    ["", "node.properties", "jaas.conf", "data/namespace"].into_iter().for_each(open);
+    let named = |text: String| {
+        let warning = text.lines().find(|line| line.contains("chmod go=")).expect(&text);
+        ["node.properties", "jaas.conf", "data/namespace", "data/controlplane"].map(|name| warning.contains(name))
+    };
+    assert_eq!(named(printed(folder, "doctor --config node.properties", 0)), [true, true, false, false]);
+    open("data");
+    let mut node = Running::spawn(pollux(folder, "start --config node.properties"), &folder.join("data"), 0, 0);
+    assert_eq!(
+        named(until("the start", || Some(node.log()).filter(|log| log.contains(" ready")))),
+        [true, true, true, false]
+    );
+    assert!(node.stop().success());
+    assert_eq!(folder.join("data/namespace").metadata().unwrap().permissions().mode() & 0o777, 0o755);
+}
+
+#[test]
+fn temporary_nodes_stay_secured_and_are_audited_without_a_log() {
+    for (nodes, audit) in [(1, "audit"), (3, "audit/node-1")] {
+        let folder = tempfile::tempdir().unwrap();
+        configure(folder.path());
+        let line =
+            format!("start --ephemeral --nodes {nodes} --config node.properties --set audit_log=audit {ADD_ADMIN}");
+        let mut command = pollux(folder.path(), &line);
+        command.env("POLLUX_LOG", "off");
+        let mut cluster = Running::spawn(command, &folder.path().join("data"), 0, 0);
+        let first = until("the address", || cluster.log().split(['"', ',']).nth(3)?.parse().ok());
+        assert!(log_in(first, PASSWORD).is_some());
+        assert!(log_in(first, "wrong").is_none());
+        assert!(cluster.stop().success());
+        assert_eq!(cluster.log().lines().count(), 1);
+        let lines = fs::read_to_string(folder.path().join(audit).join("dataplane.jsonl")).unwrap();
+        let last: serde_json::Value = serde_json::from_str(lines.lines().last().unwrap()).unwrap();
+        assert!(last["event"] == "failed_login" && last["node"] == 1 && last["time"].is_string(), "{lines}");
+    }
+}

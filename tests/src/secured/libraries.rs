@@ -1,0 +1,76 @@
+//! Runs one small program for each client library. It reads a list of jobs as JSON, each with `settings`, a `topic`
+//! and `values`, and does them all at once. It writes each value, reads it back, and pauses. It prints a list with the
+//! values that each job has read.
+
+use super::login::{Login, Proof};
+use super::secured_node::{BRIEF_SESSION, SecuredListener, SecuredNode, installed_file};
+use super::tools::KafkaTools;
+use crate::node::{BrokerProcess, NODE_PATIENCE, succeeded};
+use crate::process::{self, FinishedProcess};
+use crate::tools::need;
+use crate::{Result, jvm};
+use serde_json::json;
+use std::process::Command;
+
+/// The pause of the programs after each value.
+const PAUSE_MILLIS: u128 = 100;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Library {
+    Java,
+    Librdkafka,
+    FranzGo,
+}
+
+impl Library {
+    /// Each job lasts longer than its session.
+    pub(super) fn check(self, node: &SecuredNode, logins: &[Login], tools: &mut KafkaTools) -> Result<()> {
+        let mut logins = logins.to_vec();
+        // librdkafka cannot use delegation tokens.
+        logins.retain(|login| self != Library::Librdkafka || !matches!(login.proof, Proof::Token(_)));
+        let values: Vec<_> = (0..BRIEF_SESSION.as_millis() / PAUSE_MILLIS + 2).map(|one| one.to_string()).collect();
+        let mut admin = Login::admin().connect(node)?;
+        let mut jobs = Vec::new();
+        let mut with_sasl = 0.0;
+        for mut login in logins {
+            if login.mechanism().is_some() {
+                login.listener = SecuredListener::Brief;
+                with_sasl += 1.0;
+            }
+            let topic = format!("{}-{self:?}", login.user);
+            let created = admin.call(7, &perf::topics::creation(&topic, 1, &[]))?;
+            succeeded("CreateTopics", created.topics.first().map(|topic| topic.error_code))?;
+            let settings =
+                if self == Library::Java { login.java_settings(node) } else { login.librdkafka_settings(node) };
+            jobs.push(json!({ "topic": topic, "values": values, "settings": settings }));
+        }
+        let count = |name: &str| node.pollux.metric(&format!("pollux_{name}_total"));
+        let before = count("reauthentications")?;
+        let printed = need(self.run(&json!(jobs).to_string(), tools)?, "the program")?.out;
+        if serde_json::from_str::<Vec<Vec<String>>>(&printed)? != vec![values; jobs.len()] {
+            return Err(format!("the program has read {printed}").into());
+        }
+        // After a failed re-authentication, a client would connect again and go on.
+        let failed = count("logins_failed")?;
+        let renewed = count("reauthentications")? - before;
+        if renewed < with_sasl || failed > 0.0 {
+            return Err(
+                format!("{with_sasl} jobs have re-authenticated {renewed} times; {failed} logins failed").into()
+            );
+        }
+        Ok(())
+    }
+
+    fn run(self, jobs: &str, tools: &mut KafkaTools) -> Result<FinishedProcess> {
+        let command = match self {
+            Library::Java => return tools.java().tool("Logins", &[], jobs),
+            Library::FranzGo => Command::new(installed_file("franz-go-logins")?),
+            Library::Librdkafka => {
+                let mut command = Command::new(installed_file("python/bin/python")?);
+                command.arg(jvm::folder().join("conformance/applications/python/logins.py"));
+                command
+            }
+        };
+        process::run(command, "the program", jobs.as_bytes(), 2 * NODE_PATIENCE)
+    }
+}
