@@ -1,7 +1,7 @@
 //! Runs `pollux perf` as a process of its own, and reads its JSON report.
 
 use crate::nodes::process::{self, prefixed};
-use crate::nodes::{Result, scratch_folder, subject};
+use crate::nodes::{Result, scratch_folder, secured_run, subject};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,7 +16,7 @@ impl PerfReport {
         let scratch = scratch_folder("report")?;
         let file = scratch.path().join("report.json");
         let mut command = prefixed(&[], subject::program()?.as_os_str());
-        command.arg("perf").args(words);
+        command.arg("perf").args(words).args(secured_run::tool_arguments());
         command.args(["--bootstrap-server", &broker.to_string(), "--topic", topic, "--json"]).arg(&file);
         let finished = process::run(command, "pollux perf", b"", PATIENCE)?;
         if !finished.success {

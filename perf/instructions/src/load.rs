@@ -1,16 +1,31 @@
-//! The cases that are measured: a load, and when the node acknowledges.
+//! The cases that are measured: a load, and the kind of node.
 
 use crate::callgrind::{self, Counter};
 use crate::cpus::Cpus;
 use crate::data_core::DataCore;
 use crate::lockstep::Lockstep;
 use crate::profile::Profile;
+use crate::security::{AUTHORIZER, Endpoint, create_acls};
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerOptions, BrokerProcess, Result, scratch_folder};
 use perf::topics::prepare_topic;
 
-/// The values of the setting `durability`. There is one node for each.
-pub const DURABILITIES: [&str; 2] = ["cache", "flush"];
+/// There is one node for each. The name of a case ends with the name of its variant.
+pub struct Variant {
+    pub name: &'static str,
+    durability: &'static str,
+    has_acls: bool,
+    has_tls: bool,
+}
+
+pub const CACHE: Variant = Variant { name: "cache", durability: "cache", has_acls: false, has_tls: false };
+pub const WITH_ACLS: Variant = Variant { name: "ACLs", has_acls: true, ..CACHE };
+pub const VARIANTS: [Variant; 4] = [
+    CACHE,
+    Variant { name: "flush", durability: "flush", ..CACHE },
+    WITH_ACLS,
+    Variant { name: "TLS", has_tls: true, ..CACHE },
+];
 
 pub struct Load {
     pub name: &'static str,
@@ -43,6 +58,15 @@ const TOPIC: &str = "instructions";
 const PARTITIONS: i32 = 4;
 
 impl Load {
+    pub fn case(&self, variant: &Variant) -> String {
+        format!("{}, {}", self.name, variant.name)
+    }
+
+    /// ACLs get only the load in which they weigh most, and whose count varies least.
+    pub fn runs_on(&self, variant: &Variant) -> bool {
+        !variant.has_acls || (self.connections > 1 && !self.per_megabyte)
+    }
+
     /// By how much the counts of one window are divided.
     pub fn units(&self) -> f64 {
         let requests = (self.connections * self.rounds) as f64;
@@ -51,33 +75,38 @@ impl Load {
 }
 
 /// Starts a node with one data core and runs these loads on it, one after the other. Returns the windows of each.
-pub fn run(cpus: Cpus, durability: &str, settings: &[String], loads: &[&'static Load]) -> Result<Vec<Vec<Profile>>> {
+pub fn run(cpus: Cpus, variant: &Variant, settings: &[String], loads: &[&'static Load]) -> Result<Vec<Vec<Profile>>> {
     let counts = scratch_folder("callgrind")?;
-    let mut own = vec!["cores=1".to_owned(), format!("durability=\"{durability}\"")];
+    let mut own = vec!["cores=1".to_owned(), format!("durability=\"{}\"", variant.durability)];
     own.extend_from_slice(settings);
+    own.extend(AUTHORIZER.into_iter().filter(|_| variant.has_acls).map(str::to_owned));
     let prefix = [cpus.prefix(), callgrind::prefix(counts.path())].concat();
-    let mut node = Pollux::start_new(&BrokerOptions { own, prefix, ..BrokerOptions::default() })?;
+    let mut options = BrokerOptions { own, prefix, ..BrokerOptions::default() };
+    let tls = variant.has_tls.then(|| Endpoint::add_tls(&mut options)).transpose()?;
+    let mut node = Pollux::start_new(&options)?;
+    let plain = Endpoint::plain(node.address());
+    create_acls(node.address(), &options.own)?;
     let pid = node.dataplane()?;
     let mut counter = Counter::new(pid, counts.path());
     let core = DataCore::new(pid, cpus);
     prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
-    warm_up(&node, core, &CACHE_FILLER, CACHE_FILLER.rounds)?;
+    warm_up(&plain, core, &CACHE_FILLER, CACHE_FILLER.rounds)?;
     counter.switch_on()?;
-    let windows = loads.iter().map(|load| windows(&node, core, &mut counter, load)).collect::<Result<_>>()?;
+    let windows = loads.iter().map(|load| windows(tls.as_ref().unwrap_or(&plain), core, &mut counter, load)).collect::<Result<_>>()?;
     node.stop()?;
     Ok(windows)
 }
 
 /// Opens the connections of a load, and sends rounds that are not counted.
-fn warm_up(node: &Pollux, core: DataCore, load: &Load, rounds: usize) -> Result<Lockstep> {
-    let mut lockstep = Lockstep::open(node.address(), core, (TOPIC, PARTITIONS), load.connections, load.size)?;
+fn warm_up(node: &Endpoint, core: DataCore, load: &Load, rounds: usize) -> Result<Lockstep> {
+    let mut lockstep = Lockstep::open(node, core, (TOPIC, PARTITIONS), load.connections, load.size)?;
     for _ in 0..rounds {
         lockstep.round()?;
     }
     Ok(lockstep)
 }
 
-fn windows(node: &Pollux, core: DataCore, counter: &mut Counter, load: &Load) -> Result<Vec<Profile>> {
+fn windows(node: &Endpoint, core: DataCore, counter: &mut Counter, load: &Load) -> Result<Vec<Profile>> {
     let mut lockstep = warm_up(node, core, load, WARM_UP_ROUNDS)?;
     let window = |_| {
         core.wait_until_asleep()?;

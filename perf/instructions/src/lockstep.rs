@@ -3,11 +3,11 @@
 //! number of instructions repeatable.
 
 use crate::data_core::DataCore;
+use crate::security::Endpoint;
 use base::{Random, WallMillis};
 use batch::BatchBuilder;
 use perf::client::{Connection, produce_request};
 use perf::nodes::{Result, succeeded};
-use std::net::SocketAddr;
 use std::time::Duration;
 use wire::messages::{ProduceRequest, ProduceResponse};
 
@@ -26,7 +26,7 @@ impl Lockstep {
     /// Opens the connections. The topic's partitions are assigned to them in turn. Each request holds one record with a
     /// value of `size` bytes.
     pub fn open(
-        address: SocketAddr,
+        endpoint: &Endpoint,
         core: DataCore,
         (topic, partitions): (&str, i32),
         connections: usize,
@@ -34,7 +34,7 @@ impl Lockstep {
     ) -> Result<Lockstep> {
         let lanes = (0..connections).map(|number| {
             let request = one_record(topic, number as i32 % partitions, size);
-            Ok((Connection::open(address, PATIENCE)?, request))
+            Ok((endpoint.connect()?, request))
         });
         Ok(Lockstep { core, lanes: lanes.collect::<Result<_>>()? })
     }

@@ -15,6 +15,7 @@ mod profile;
 mod ranking;
 mod replicated;
 mod saturation;
+mod security;
 mod source_lines;
 mod stages;
 mod system_calls;
@@ -25,7 +26,7 @@ use cases::{CASES, Case};
 use clap::Parser;
 use costs::{Costs, Program};
 use cpus::Cpus;
-use load::{DURABILITIES, LOADS, Load};
+use load::{CACHE, LOADS, Load, VARIANTS, WITH_ACLS};
 use perf::nodes::Result;
 use perf::nodes::subject;
 use perf::nodes::wiring::WiringArguments;
@@ -41,7 +42,8 @@ use system_calls::SystemCalls;
 /// Runs a node with one data core under Valgrind and counts what this core's thread does in user space. POLLUX_BIN
 /// names the executable, which needs line tables. The cases: one request at a time (alone) and 64 connections that send
 /// at the same time, with records of 1 KiB; and batches of 64 KiB from 4 connections, for each MB. All with both
-/// settings of `durability`. Fails when something takes 10 % more than the budget file allows.
+/// settings of `durability`, and with TLS. Fails when something takes 10 % more than the budget file allows, or when
+/// 10,000 ACLs make a request 5 % more expensive.
 ///
 /// Further cases count all threads of the data plane, with `durability = "cache"`. A request with 50 batches of 1 KiB
 /// for 50 partitions is counted per batch, on one core and on four. Batches of 128 KiB with gzip, lz4 and zstd are
@@ -71,6 +73,9 @@ struct Arguments {
     /// Write the measured figures to the budget file
     #[arg(long, conflicts_with = "over")]
     update: bool,
+    /// Run each case without and with 10,000 ACLs, and compare the two instead of using the budget file
+    #[arg(long, conflicts_with_all = ["over", "update"])]
+    acls: bool,
     #[command(flatten)]
     wiring: WiringArguments,
 }
@@ -88,6 +93,9 @@ fn main() -> Result<ExitCode> {
     if arguments.wiring.is_set() {
         return count_on_port(&arguments, program).map(|()| ExitCode::SUCCESS);
     }
+    if arguments.acls {
+ return compare_acls(&arguments, program);
+}
     let path = arguments.budget.display();
     let mut budget = match std::fs::read_to_string(&arguments.budget) {
         Ok(text) => Budget::parse(&text).map_err(|error| format!("{path}: {error}"))?,
@@ -114,7 +122,11 @@ fn main() -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let mut excesses: Vec<String> = measured.iter().flat_map(|costs| budget.excesses(costs)).collect();
-    excesses.extend(replicated::idle_excesses(|case| measured.iter().find(|it| it.case == case).map(Costs::total)));
+    let total = |case: &str| measured.iter().find(|it| it.case == case).map(Costs::total);
+    excesses.extend(replicated::idle_excesses(total));
+    excesses.extend(LOADS.iter().filter_map(|load| {
+        security::acl_excess(load.name, total(&load.case(&WITH_ACLS))?, total(&load.case(&CACHE))?)
+    }));
     excesses.iter().for_each(|sentence| println!("{sentence}"));
     if !excesses.is_empty() {
         println!(
@@ -127,6 +139,24 @@ fn main() -> Result<ExitCode> {
         println!("Some budgets in {path} are more than 10 % too high: `instructions --update` lowers them.");
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn compare_acls(arguments: &Arguments, program: &mut Program<'_>) -> Result<ExitCode> {
+    let cpus = Cpus::divide()?;
+    let is_wanted = |case: &str| case.contains(&arguments.only) && !case.ends_with(WITH_ACLS.name) && !case.contains("TLS");
+    let with_authorizer = [&arguments.settings[..], &security::AUTHORIZER.map(str::to_owned)].concat();
+    let without = measure(cpus, &arguments.settings, program, is_wanted)?;
+    let with = measure(cpus, &with_authorizer, program, is_wanted)?;
+    print_functions(arguments, &with);
+    let mut code = if with.is_empty() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
+    for (with, without) in with.iter().zip(&without) {
+        println!("{:28}{:12.0}{:12.0}{:8.3}", with.case, without.total(), with.total(), with.total() / without.total());
+        if let Some(sentence) = security::acl_excess(&with.case, with.total(), without.total()) {
+            println!("{sentence}");
+            code = ExitCode::FAILURE;
+        }
+    }
+    Ok(code)
 }
 
 fn count_on_port(arguments: &Arguments, program: &mut Program<'_>) -> Result<()> {
@@ -164,21 +194,20 @@ fn measure(
     program: &mut Program<'_>,
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<Vec<Costs>> {
-    let name = |load: &Load, durability: &str| format!("{}, {durability}", load.name);
     let mut measured = Vec::new();
-    for durability in DURABILITIES {
-        let wanted = |load: &&'static Load| is_wanted(&name(load, durability));
+    for variant in &VARIANTS {
+        let wanted = |load: &&'static Load| load.runs_on(variant) && is_wanted(&load.case(variant));
         let loads: Vec<&'static Load> = LOADS.iter().filter(wanted).collect();
         if loads.is_empty() {
             continue;
         }
-        let windows = load::run(cpus, durability, settings, &loads)?;
+        let windows = load::run(cpus, variant, settings, &loads)?;
         for (load, windows) in loads.into_iter().zip(windows) {
             let windows: Vec<_> = windows.into_iter().map(|window| (window, load.units())).collect();
-            measured.push(Costs::of_windows(&name(load, durability), &windows, program)?);
+            measured.push(Costs::of_windows(&load.case(variant), &windows, program)?);
         }
     }
-    // Both settings of a load stand beside each other.
+    // The variants of a load stand beside each other.
     measured.sort_by_key(|costs| LOADS.iter().position(|load| costs.case.starts_with(load.name)));
     let wanted: Vec<&Case> = CASES.iter().filter(|case| is_wanted(case.name)).collect();
     cases::run(cpus, settings, &wanted, |case, windows| {

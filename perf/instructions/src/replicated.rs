@@ -6,6 +6,7 @@ use crate::cpus::Cpus;
 use crate::data_core::DataCore;
 use crate::lockstep::{Lockstep, PATIENCE};
 use crate::profile::Profile;
+use crate::security::{Endpoint, create_acls};
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerOptions, BrokerProcess, ProcessesToKill, Result, free_ports, scratch_folder, wait};
 use perf::topics::prepare_replicated_topic;
@@ -65,8 +66,9 @@ pub fn run(cpus: Cpus, settings: &[String], loads: &[&ReplicatedLoad]) -> Result
     let counted = |pid| CountedNode { core: DataCore::new(pid, cpus), counter: Counter::new(pid, counts.path()) };
     let mut counted = [nodes[0].dataplane()?, nodes[1].dataplane()?].map(counted);
     let leader = nodes[0].address();
+    create_acls(leader, settings)?;
     prepare_replicated_topic(leader, TOPIC, PARTITIONS, &NODES)?;
-    let mut lockstep = Lockstep::open(leader, counted[0].core, (TOPIC, PARTITIONS), CONNECTIONS, RECORD_BYTES)?;
+    let mut lockstep = Lockstep::open(&Endpoint::plain(leader), counted[0].core, (TOPIC, PARTITIONS), CONNECTIONS, RECORD_BYTES)?;
     let mut measured = Vec::new();
     for load in loads {
         if load.idle_partitions > 0 {

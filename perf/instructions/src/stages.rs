@@ -15,6 +15,7 @@ pub const STAGES: &[Stage] = &[
     Stage { name: "port", places: &["dataplane/port/"] },
     Stage { name: "packet headers, checksums", places: &["dataplane/packet/"] },
     Stage { name: "TCP", places: &["dataplane/tcp/"] },
+    Stage { name: "TLS", places: &["dataplane/tls/", "dataplane/net/src/secure/"] },
     Stage {
         name: "receive, cut frames",
         places: &[
@@ -26,7 +27,7 @@ pub const STAGES: &[Stage] = &[
     },
     Stage {
         name: "decode, find partitions",
-        places: &["dataplane/replication/", "dataplane/session/", "dataplane/view/"],
+        places: &["dataplane/access/", "dataplane/replication/", "dataplane/session/", "dataplane/view/"],
     },
     Stage { name: "validate", places: &["dataplane/batch/", "dataplane/partition/src/producers/sequence.rs"] },
     Stage {

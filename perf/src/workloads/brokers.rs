@@ -112,7 +112,7 @@ impl MinimalContender {
             core,
             partitions: workload.partitions.try_into()?,
             kept_batches: match workload.load {
-                Load::Produce { .. } | Load::JavaProduce { .. } => 0,
+                Load::Produce { .. } | Load::JavaProduce { .. } | Load::Connect { .. } => 0,
                 Load::EndToEnd { .. } => 1,
                 Load::Consume { .. } | Load::JavaConsume { .. } | Load::CatchUp => usize::MAX,
             },

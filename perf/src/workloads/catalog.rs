@@ -26,6 +26,8 @@ pub(super) enum Load {
     JavaConsume { records: u64 },
     /// A consumer catches up beside producers, while retention deletes.
     CatchUp,
+    /// Clients connect, send one request, and leave.
+    Connect { seconds: f64 },
 }
 
 #[derive(Debug)]
@@ -139,13 +141,21 @@ const WORKLOADS: &[Workload] = &[
     Workload { name: "catch-up", partitions: 12, load: Load::CatchUp, limits: &[] },
 ];
 
+const TLS_LIMITS: &[(Side, Figure, Limit)] = &[(Cache, Cpu, AtMost(0.7)), (Cache, Rate, AtLeast(1.0))];
+const TLS_WORKLOADS: &[Workload] = &[
+    Workload { name: "tls-produce", partitions: 6, load: Load::Produce { seconds: 1.5, arguments: &[] }, limits: TLS_LIMITS },
+    Workload { name: "tls-backlog", partitions: 12, load: Load::Consume { records: BACKLOG_RECORDS }, limits: TLS_LIMITS },
+    Workload { name: "tls-handshakes", partitions: 1, load: Load::Connect { seconds: 4.0 }, limits: &[(Cache, Rate, AtLeast(1.0))] },
+];
+
 /// The workloads with these names, in the order of the catalog. No name chooses all.
-pub(super) fn choose(names: &[String]) -> Result<Vec<&'static Workload>> {
-    let known: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
+pub(super) fn choose(names: &[String], has_tls: bool) -> Result<Vec<&'static Workload>> {
+    let all = if has_tls { TLS_WORKLOADS } else { WORKLOADS };
+    let known: Vec<&str> = all.iter().map(|workload| workload.name).collect();
     if let Some(unknown) = names.iter().find(|name| !known.contains(&name.as_str())) {
         return Err(format!("there is no workload {unknown}: choose from {}", known.join(", ")).into());
     }
-    Ok(WORKLOADS.iter().filter(|workload| names.is_empty() || names.iter().any(|name| name == workload.name)).collect())
+    Ok(all.iter().filter(|workload| names.is_empty() || names.iter().any(|name| name == workload.name)).collect())
 }
 
 #[cfg(test)]
@@ -154,15 +164,15 @@ mod tests {
 
     #[test]
     fn a_name_chooses_one_workload_and_a_wrong_one_is_refused() {
-        let chosen = choose(&["backlog".to_owned(), "keys-100".to_owned()]).expect("both exist");
+        let chosen = choose(&["backlog".to_owned(), "keys-100".to_owned()], false).expect("both exist");
         assert_eq!(chosen.iter().map(|workload| workload.name).collect::<Vec<_>>(), ["keys-100", "backlog"]);
-        assert_eq!(choose(&[]).expect("all").len(), WORKLOADS.len());
-        assert!(choose(&["keys".to_owned()]).is_err_and(|error| error.to_string().contains("keys-1000")));
+        assert_eq!(choose(&[], false).expect("all").len(), WORKLOADS.len());
+        assert!(choose(&["keys".to_owned()], false).is_err_and(|error| error.to_string().contains("keys-1000")));
     }
 
     #[test]
     fn the_limits_of_a_workload_override_the_usual_ones() {
-        let limit = |name: &str, side, figure| choose(&[name.to_owned()]).expect("it exists")[0].limit(side, figure);
+        let limit = |name: &str, side, figure| choose(&[name.to_owned()], false).expect("it exists")[0].limit(side, figure);
         assert_eq!(limit("keys-100", Cache, Cpu), Some(AtMost(0.4)));
         assert_eq!(limit("keys-100", Cache, Rate), Some(AtLeast(0.98)));
         assert_eq!(limit("keys-100", Cache, P99), Some(AtMost(1.0)));

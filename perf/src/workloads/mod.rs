@@ -6,6 +6,7 @@ mod catalog;
 mod catching_up;
 mod clients;
 mod figures;
+mod handshakes;
 mod run;
 mod table;
 

@@ -5,6 +5,7 @@ use super::catalog::{self, Load, Workload};
 use super::clients::Clients;
 use super::figures::{Figures, Side};
 use super::table::{COUNTERS_HEADER, MINIMAL_HEADER, OLD_HEADER, RATIOS_HEADER, Rounds, number};
+use crate::nodes::secured_run::{Protection, SecuredRun};
 use crate::nodes::{BaseSettings, BrokerOptions, Result, java};
 use crate::process;
 use std::collections::BTreeSet;
@@ -42,6 +43,9 @@ pub struct WorkloadsArguments {
     /// Also measure a minimal broker, which estimates what the machine allows
     #[arg(long)]
     minimal: bool,
+    /// Give all brokers TLS, and run the workloads for it
+    #[arg(long, conflicts_with = "minimal")]
+    tls: bool,
     /// Compare with this executable of Pollux instead of Kafka. No requirement is checked
     #[arg(long, value_name = "OLD", conflicts_with = "minimal")]
     against: Option<PathBuf>,
@@ -58,7 +62,8 @@ impl WorkloadsArguments {
     /// Prints the tables to standard output, and each window to standard error. Returns how many requirements were
     /// missed.
     pub fn run(&self) -> Result<usize> {
-        let workloads = catalog::choose(&self.names)?;
+        let workloads = catalog::choose(&self.names, self.tls)?;
+        let _client_file = self.tls.then(|| SecuredRun::begin(Protection::Tls, true)).transpose()?;
         // The clients inherit this core.
         process::pin_to(self.client_core)?;
         let clients = Clients::new(self.divisor().into())?;

@@ -3,6 +3,7 @@
 use crate::data_core::DataCore;
 use crate::lockstep::PATIENCE;
 use crate::metrics::Metrics;
+use crate::security::Endpoint;
 use perf::client::Connection;
 use perf::nodes::Result;
 use std::net::SocketAddr;
@@ -58,6 +59,8 @@ pub struct Window {
 /// The node of a case, as its clients see it.
 pub struct Node {
     pub address: SocketAddr,
+    /// Only the node of a case with `TLS` in its name has this listener.
+    pub tls: Option<Endpoint>,
     pub metrics: SocketAddr,
     pub topic: String,
     pub cores: usize,

@@ -40,7 +40,14 @@ pub const FROM_THE_DEVICE: Case = Case {
     settings: SMALL_CACHES,
     windows: 3,
     rounds: 24,
-    prepare: FromTheDevice::prepare,
+    prepare: |node| FromTheDevice::prepare(node, node.connect()?, &FROM_THE_DEVICE),
+};
+/// Valgrind takes long for each encrypted MB, so this case has fewer windows.
+pub const WITH_TLS: Case = Case {
+    name: "MB fetched, TLS",
+    windows: 1,
+    prepare: |node| FromTheDevice::prepare(node, node.tls.as_ref().ok_or("the node has no TLS")?.connect()?, &WITH_TLS),
+    ..FROM_THE_DEVICE
 };
 /// So many fetches fill the read cache.
 const FILLING_FETCHES: usize = 2 * SMALL_CACHE_BYTES / FETCH_BYTES;
@@ -53,12 +60,12 @@ struct Consumer {
 }
 
 impl Consumer {
-    fn open(node: &Node, offset: i64) -> Result<Consumer> {
+    fn new(node: &Node, connection: Connection, offset: i64) -> Consumer {
         let mut request = fetch_request(&node.topic, 0, offset, FETCH_BYTES as i32, PATIENCE);
         // The limit of the partition decides, as with the default of `fetch.max.bytes`.
         request.max_bytes = 50 << 20;
         request.session_epoch = 0;
-        Ok(Consumer { connection: node.connect()?, request })
+        Consumer { connection, request }
     }
 
     fn send(&mut self) -> Result<i32> {
@@ -111,7 +118,7 @@ impl AtTheEnd {
                 ensure_appended(&producer.receive::<ProduceRequest>(PRODUCE_VERSION, sent?)?)?;
             }
         }
-        Ok(Box::new(AtTheEnd { consumer: Consumer::open(node, FILLING_RECORDS as i64)?, producer, record }))
+        Ok(Box::new(AtTheEnd { consumer: Consumer::new(node, node.connect()?, FILLING_RECORDS as i64), producer, record }))
     }
 }
 
@@ -148,7 +155,7 @@ struct FromTheDevice {
 }
 
 impl FromTheDevice {
-    fn prepare(node: &Node) -> Result<Box<dyn Workload>> {
+    fn prepare(node: &Node, connection: Connection, case: &Case) -> Result<Box<dyn Workload>> {
         let mut value = [0; RECORD_BYTES];
         Random::from_seed(1).fill(&mut value);
         let mut records = BatchBuilder::new();
@@ -156,14 +163,14 @@ impl FromTheDevice {
             records.append(TIME, None, Some(&value), &[]);
         }
         let request = produce_request(&node.topic, 0, records.build().into(), -1, PATIENCE);
-        let fetches = FILLING_FETCHES + WARM_UP_ROUNDS + FROM_THE_DEVICE.windows * FROM_THE_DEVICE.rounds;
+        let fetches = FILLING_FETCHES + WARM_UP_ROUNDS + case.windows * case.rounds;
         // The consumer stays so far behind that reads ahead of it do not reach the tail cache.
         let log_bytes = fetches * FETCH_BYTES + 3 * SMALL_CACHE_BYTES;
         let mut producer = node.connect()?;
         for _ in 0..log_bytes / records.size() {
             ensure_appended(&producer.call(PRODUCE_VERSION, &request)?)?;
         }
-        let mut workload = FromTheDevice { consumer: Consumer::open(node, 0)? };
+        let mut workload = FromTheDevice { consumer: Consumer::new(node, connection, 0) };
         for _ in 0..FILLING_FETCHES {
             workload.round(node)?;
         }

@@ -13,13 +13,14 @@ use crate::cpus::Cpus;
 use crate::data_core::DataCore;
 use crate::metrics::Metrics;
 use crate::profile::Profile;
+use crate::security::{Endpoint, create_acls};
 use batch::Codec;
 use case::{Node, WARM_UP_ROUNDS, Window, Workload};
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerOptions, BrokerProcess, Result, scratch_folder};
 use perf::topics::prepare_topic;
 
-pub const CASES: [Case; 7] = [
+pub const CASES: [Case; 8] = [
     many_batches::case("50 batches, one core", 1),
     many_batches::case("50 batches, four cores", 4),
     compressed::case("MB of gzip, produced", |node| compressed::prepare(node, Codec::Gzip)),
@@ -27,6 +28,7 @@ pub const CASES: [Case; 7] = [
     compressed::case("MB of zstd, produced", |node| compressed::prepare(node, Codec::Zstd)),
     fetch::AT_THE_END,
     fetch::FROM_THE_DEVICE,
+    fetch::WITH_TLS,
 ];
 
 /// Runs these cases one after the other. Gives the windows of each to `evaluate`, with the number by which their counts
@@ -41,14 +43,18 @@ pub fn run(
         let counts = scratch_folder("callgrind")?;
         let own = node_settings(cases[0], settings);
         let prefix = [cpus.prefix(), callgrind::prefix(counts.path())].concat();
-        let mut pollux = Pollux::start_new(&BrokerOptions { own, prefix, ..BrokerOptions::default() })?;
+        let mut options = BrokerOptions { own, prefix, ..BrokerOptions::default() };
+        let needs_tls = cases.iter().any(|case| case.name.contains("TLS"));
+        let tls = needs_tls.then(|| Endpoint::add_tls(&mut options)).transpose()?;
+        let mut pollux = Pollux::start_new(&options)?;
+        create_acls(pollux.address(), &options.own)?;
         let pid = pollux.dataplane()?;
         let metrics = Metrics::address_of(pid)?;
         let mut counter = Counter::new(pid, counts.path());
         let mut measured = Vec::new();
         for case in cases {
             let process = DataCore::new(pid, cpus);
-            let node = Node { address: pollux.address(), metrics, topic: topic(case), cores: case.cores, process };
+            let node = Node { address: pollux.address(), tls: tls.clone(), metrics, topic: topic(case), cores: case.cores, process };
             let windows = measure(case, &node, &mut counter);
             measured.push(windows.map_err(|fault| format!("{}: {fault}\n{}", case.name, pollux.log_tail()))?);
         }
