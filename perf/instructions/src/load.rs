@@ -92,7 +92,10 @@ pub fn run(cpus: Cpus, variant: &Variant, settings: &[String], loads: &[&'static
     prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
     warm_up(&plain, core, &CACHE_FILLER, CACHE_FILLER.rounds)?;
     counter.switch_on()?;
-    let windows = loads.iter().map(|load| windows(tls.as_ref().unwrap_or(&plain), core, &mut counter, load)).collect::<Result<_>>()?;
+    let windows = loads
+        .iter()
+        .map(|load| windows(tls.as_ref().unwrap_or(&plain), core, &mut counter, load))
+        .collect::<Result<_>>()?;
     node.stop()?;
     Ok(windows)
 }

@@ -94,8 +94,8 @@ fn main() -> Result<ExitCode> {
         return count_on_port(&arguments, program).map(|()| ExitCode::SUCCESS);
     }
     if arguments.acls {
- return compare_acls(&arguments, program);
-}
+        return compare_acls(&arguments, program);
+    }
     let path = arguments.budget.display();
     let mut budget = match std::fs::read_to_string(&arguments.budget) {
         Ok(text) => Budget::parse(&text).map_err(|error| format!("{path}: {error}"))?,
@@ -143,7 +143,8 @@ fn main() -> Result<ExitCode> {
 
 fn compare_acls(arguments: &Arguments, program: &mut Program<'_>) -> Result<ExitCode> {
     let cpus = Cpus::divide()?;
-    let is_wanted = |case: &str| case.contains(&arguments.only) && !case.ends_with(WITH_ACLS.name) && !case.contains("TLS");
+    let is_wanted =
+        |case: &str| case.contains(&arguments.only) && !case.ends_with(WITH_ACLS.name) && !case.contains("TLS");
     let with_authorizer = [&arguments.settings[..], &security::AUTHORIZER.map(str::to_owned)].concat();
     let without = measure(cpus, &arguments.settings, program, is_wanted)?;
     let with = measure(cpus, &with_authorizer, program, is_wanted)?;

@@ -68,7 +68,8 @@ pub fn run(cpus: Cpus, settings: &[String], loads: &[&ReplicatedLoad]) -> Result
     let leader = nodes[0].address();
     create_acls(leader, settings)?;
     prepare_replicated_topic(leader, TOPIC, PARTITIONS, &NODES)?;
-    let mut lockstep = Lockstep::open(&Endpoint::plain(leader), counted[0].core, (TOPIC, PARTITIONS), CONNECTIONS, RECORD_BYTES)?;
+    let mut lockstep =
+        Lockstep::open(&Endpoint::plain(leader), counted[0].core, (TOPIC, PARTITIONS), CONNECTIONS, RECORD_BYTES)?;
     let mut measured = Vec::new();
     for load in loads {
         if load.idle_partitions > 0 {

@@ -96,5 +96,6 @@ fn acl(number: usize) -> AclCreation {
 /// A sentence if the ACLs cost too much.
 pub fn acl_excess(case: &str, with: f64, without: f64) -> Option<String> {
     let ratio = with / without;
-    (ratio > ACL_RATIO_MAX).then(|| format!("With ACLs, `{case}` takes {ratio:.3} times as much. The limit is {ACL_RATIO_MAX}."))
+    (ratio > ACL_RATIO_MAX)
+        .then(|| format!("With ACLs, `{case}` takes {ratio:.3} times as much. The limit is {ACL_RATIO_MAX}."))
 }

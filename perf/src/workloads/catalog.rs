@@ -143,9 +143,24 @@ const WORKLOADS: &[Workload] = &[
 
 const TLS_LIMITS: &[(Side, Figure, Limit)] = &[(Cache, Cpu, AtMost(0.7)), (Cache, Rate, AtLeast(1.0))];
 const TLS_WORKLOADS: &[Workload] = &[
-    Workload { name: "tls-produce", partitions: 6, load: Load::Produce { seconds: 1.5, arguments: &[] }, limits: TLS_LIMITS },
-    Workload { name: "tls-backlog", partitions: 12, load: Load::Consume { records: BACKLOG_RECORDS }, limits: TLS_LIMITS },
-    Workload { name: "tls-handshakes", partitions: 1, load: Load::Connect { seconds: 4.0 }, limits: &[(Cache, Rate, AtLeast(1.0))] },
+    Workload {
+        name: "tls-produce",
+        partitions: 6,
+        load: Load::Produce { seconds: 1.5, arguments: &[] },
+        limits: TLS_LIMITS,
+    },
+    Workload {
+        name: "tls-backlog",
+        partitions: 12,
+        load: Load::Consume { records: BACKLOG_RECORDS },
+        limits: TLS_LIMITS,
+    },
+    Workload {
+        name: "tls-handshakes",
+        partitions: 1,
+        load: Load::Connect { seconds: 4.0 },
+        limits: &[(Cache, Rate, AtLeast(1.0))],
+    },
 ];
 
 /// The workloads with these names, in the order of the catalog. No name chooses all.
@@ -172,7 +187,8 @@ mod tests {
 
     #[test]
     fn the_limits_of_a_workload_override_the_usual_ones() {
-        let limit = |name: &str, side, figure| choose(&[name.to_owned()], false).expect("it exists")[0].limit(side, figure);
+        let limit =
+            |name: &str, side, figure| choose(&[name.to_owned()], false).expect("it exists")[0].limit(side, figure);
         assert_eq!(limit("keys-100", Cache, Cpu), Some(AtMost(0.4)));
         assert_eq!(limit("keys-100", Cache, Rate), Some(AtLeast(0.98)));
         assert_eq!(limit("keys-100", Cache, P99), Some(AtMost(1.0)));

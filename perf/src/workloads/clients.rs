@@ -4,13 +4,13 @@ use super::catalog::{JSON_FILE, Load, Workload};
 use super::catching_up::CatchUp;
 use super::figures::{ClientResult, Figure, Figures};
 use super::handshakes;
-use std::time::Duration;
 use crate::nodes::{Result, scratch_folder};
 use crate::perf_report::PerfReport;
 use crate::producer_test::{produce_with_kafkas_tool, run_kafkas_tool};
 use crate::topics::{prepare_topic, summed_offsets};
 use base::Random;
 use std::net::SocketAddr;
+use std::time::Duration;
 use tempfile::TempDir;
 
 pub(super) struct Clients {
@@ -74,7 +74,9 @@ impl Clients {
                 let rate = run_kafkas_tool("ConsumerPerformance", broker, &words, |out| fetch_rate(out, records))?;
                 Ok(ClientResult::of_consumer(records as f64, rate))
             }
-            Load::Connect { seconds } => handshakes::window(broker, Duration::from_secs_f64(seconds / self.divisor as f64)),
+            Load::Connect { seconds } => {
+                handshakes::window(broker, Duration::from_secs_f64(seconds / self.divisor as f64))
+            }
             Load::CatchUp => CatchUp::new(broker, workload, self.divisor).window(),
         }
     }

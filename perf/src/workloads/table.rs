@@ -148,7 +148,7 @@ mod tests {
     }
 
     fn workload(name: &str) -> &'static Workload {
-        choose(&[name.to_owned()]).expect("it exists")[0]
+        choose(&[name.to_owned()], false).expect("it exists")[0]
     }
 
     fn row(name: &str, figure: Figure, values: &[[f64; 3]]) -> RatioRow {

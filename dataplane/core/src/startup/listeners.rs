@@ -65,7 +65,7 @@ fn as_advertised(shared: &Shared, id: ListenerId, listener: &Listener, address: 
         name,
         advertised_host: if host.is_empty() { host_name() } else { host.to_owned() },
         advertised_port: if port == 0 { address.port() } else { port },
-        security_protocol: 0,
+        security_protocol: shared.options.config.broker.security_protocol(&listener.name).id(),
     }
 }
 

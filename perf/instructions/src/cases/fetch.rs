@@ -118,7 +118,11 @@ impl AtTheEnd {
                 ensure_appended(&producer.receive::<ProduceRequest>(PRODUCE_VERSION, sent?)?)?;
             }
         }
-        Ok(Box::new(AtTheEnd { consumer: Consumer::new(node, node.connect()?, FILLING_RECORDS as i64), producer, record }))
+        Ok(Box::new(AtTheEnd {
+            consumer: Consumer::new(node, node.connect()?, FILLING_RECORDS as i64),
+            producer,
+            record,
+        }))
     }
 }
 

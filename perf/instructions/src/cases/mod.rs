@@ -54,7 +54,14 @@ pub fn run(
         let mut measured = Vec::new();
         for case in cases {
             let process = DataCore::new(pid, cpus);
-            let node = Node { address: pollux.address(), tls: tls.clone(), metrics, topic: topic(case), cores: case.cores, process };
+            let node = Node {
+                address: pollux.address(),
+                tls: tls.clone(),
+                metrics,
+                topic: topic(case),
+                cores: case.cores,
+                process,
+            };
             let windows = measure(case, &node, &mut counter);
             measured.push(windows.map_err(|fault| format!("{}: {fault}\n{}", case.name, pollux.log_tail()))?);
         }
