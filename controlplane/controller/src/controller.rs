@@ -9,6 +9,9 @@ use crate::options::{ControllerOptions, RECORDS_MAX};
 use crate::request_context::{ActiveController, Decision, RequestContext};
 use crate::requests::{decide, refusal};
 use crate::schedule::Schedule;
+use crate::security::mutation_quota::MutationBuckets;
+use crate::security::requester::Requester;
+use crate::security::token_hmacs::TokenHmacs;
 use crate::state_history::StateHistory;
 use base::{Monotonic, Now};
 use image::{MetadataImage, MetadataRecord, ReplayError};
@@ -60,6 +63,8 @@ pub struct Controller {
 struct Leadership {
     sessions: BrokerSessions,
     schedule: Schedule,
+    mutations: MutationBuckets,
+    token_hmacs: Option<TokenHmacs>,
 }
 
 impl Controller {
@@ -70,12 +75,25 @@ impl Controller {
 
     /// Runs a request of one of the `CONTROLLER_APIS`.
     pub fn handle(&mut self, context: RequestContext<'_>, request: &RequestKind) -> ControllerOutcome {
-        let RequestContext { now: Now { monotonic: now, .. }, version, choices, kraft_version } = context;
+        let RequestContext { now, version, choices, kraft_version, requester } = context;
+        let api = request.api();
+        let requester = &requester.cloned().unwrap_or_else(|| Requester::own(api));
         let state = ClusterState::new(&self.options, self.history.latest(), self.history.next_offset());
         let decision = match &mut self.leadership {
-            Some(Leadership { sessions, schedule }) => {
-                let controller =
-                    &mut ActiveController { state, sessions, schedule, now, version, choices, kraft_version };
+            Some(Leadership { sessions, schedule, mutations, token_hmacs }) => {
+                let controller = &mut ActiveController {
+                    state,
+                    sessions,
+                    schedule,
+                    requester,
+                    mutations: mutations.account(requester.mutation_quota, api, version, now.monotonic),
+                    token_hmacs: token_hmacs.as_ref(),
+                    now: now.monotonic,
+                    wall: now.wall,
+                    version,
+                    choices,
+                    kraft_version,
+                };
                 decide(controller, request)
             }
             None => Err(ApiError::with_default_message(ErrorCode::NotController)),
@@ -92,9 +110,8 @@ impl Controller {
 
     /// Does one event of periodic work. `None` if nothing is due.
     pub fn poll(&mut self, now: Now) -> Option<MetadataAppend> {
-        let now = now.monotonic;
         loop {
-            let Leadership { sessions, schedule } = self.leadership.as_mut()?;
+            let Leadership { sessions, schedule, .. } = self.leadership.as_mut()?;
             let state = ClusterState::new(&self.options, self.history.latest(), self.history.next_offset());
             let records = schedule.run(state, sessions, now)?;
             let append = self.append(records);
@@ -119,6 +136,8 @@ impl Controller {
         self.leadership = Some(Leadership {
             sessions: BrokerSessions::new(self.options.session_timeout, &image.cluster, now.monotonic),
             schedule: Schedule::new(&self.options, now.monotonic),
+            mutations: MutationBuckets::new(&self.options.settings),
+            token_hmacs: TokenHmacs::of(&self.options.settings, image),
         });
         Ok(self.append(records))
     }
@@ -179,9 +198,12 @@ impl Controller {
             for record in &batch {
                 // If this record cannot be applied, no node could read the log. Stopping is better than writing it.
                 let applied = self.history.append(record);
-                applied.unwrap_or_else(|error| panic!("the controller made an invalid record {record:?}: {error}"));
+                // The content of a record may be a password.
+                applied
+                    .unwrap_or_else(|error| panic!("the controller made an invalid {}: {error}", record.kind.name()));
                 if let Some(leadership) = &mut self.leadership {
                     leadership.sessions.on_record(&record.kind, &self.history.latest().image().cluster);
+                    leadership.token_hmacs.iter_mut().for_each(|hmacs| hmacs.on_record(&record.kind));
                 }
             }
             self.history.end_batch();

@@ -1,7 +1,11 @@
 //! Responses that only read a published image. Every node answers these requests, whether it is the controller or not.
 
 use crate::error::ApiError;
+use crate::requests::refusal;
+use crate::security::requester::{Requester, check_config_right};
+use crate::security::{acls, client_quotas, scram, tokens};
 use crate::topic_names::check_topic_name;
+use access::{AclOperation, Rights};
 use base::NodeId;
 use image::{MetadataImage, Resource, resource_type};
 use settings::{BrokerSettings, ConfigEntry};
@@ -16,7 +20,7 @@ use wire::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest, DescribeConfigsResponse,
     ListConfigResourcesRequest, ListConfigResourcesResponse, RegisterControllerRecord,
 };
-use wire::{ErrorCode, KafkaString};
+use wire::{ApiKey, ErrorCode, KafkaString, RequestKind, ResponseKind};
 
 /// The size limit of a DescribeConfigs response, which has to fit into the queue to the data plane. All settings of
 /// 25,000 topics fit.
@@ -44,14 +48,46 @@ fn too_many_settings() -> ApiError {
 }
 
 impl ReadContext<'_> {
-    pub fn describe_configs(&self, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
-        self.describe_within(DESCRIBED_BYTES_MAX, request)
+    pub const APIS: [ApiKey; 6] = [
+        ApiKey::DescribeConfigs,
+        ApiKey::ListConfigResources,
+        ApiKey::DescribeAcls,
+        ApiKey::DescribeUserScramCredentials,
+        ApiKey::DescribeClientQuotas,
+        ApiKey::DescribeDelegationToken,
+    ];
+
+    /// Checks the rights for a request of one of the `APIS`, and answers it.
+    pub fn answer(&self, version: i16, request: &RequestKind, requester: &Requester) -> ResponseKind {
+        use RequestKind as Kind;
+        let ReadContext { image, settings, .. } = self;
+        let response = requester.check_cluster(request.api()).and_then(|()| {
+            Ok(match request {
+                Kind::DescribeConfigs(r) => self.describe_configs(r, &requester.rights).into(),
+                Kind::ListConfigResources(r) => self.list_config_resources(version, r).into(),
+                Kind::DescribeAcls(r) => acls::describe(image, settings, r)?.into(),
+                Kind::DescribeUserScramCredentials(r) => scram::describe(image, r).into(),
+                Kind::DescribeClientQuotas(r) => client_quotas::describe(image, r)?.into(),
+                Kind::DescribeDelegationToken(r) => tokens::describe(image, settings, version, r, requester)?.into(),
+                other => unreachable!("{} is none of the APIS", other.api()),
+            })
+        });
+        response.unwrap_or_else(|error| refusal(version, request, &error))
     }
 
-    fn describe_within(&self, bytes_max: usize, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
+    pub fn describe_configs(&self, request: &DescribeConfigsRequest, rights: &Rights) -> DescribeConfigsResponse {
+        self.describe_within(DESCRIBED_BYTES_MAX, request, rights)
+    }
+
+    fn describe_within(
+        &self,
+        bytes_max: usize,
+        request: &DescribeConfigsRequest,
+        rights: &Rights,
+    ) -> DescribeConfigsResponse {
         let mut left = bytes_max;
         let result = |resource: &DescribeConfigsResource| {
-            let described = if left > 0 { self.described(resource) } else { Err(too_many_settings()) };
+            let described = if left > 0 { self.described(resource, rights) } else { Err(too_many_settings()) };
             let (configs, error) = match described {
                 Ok(entries) => (entries, None),
                 Err(error) => (Vec::new(), Some(error)),
@@ -76,9 +112,10 @@ impl ReadContext<'_> {
         DescribeConfigsResponse { results: request.resources.iter().map(result).collect(), ..Default::default() }
     }
 
-    fn described(&self, resource: &DescribeConfigsResource) -> Result<Vec<ConfigEntry>, ApiError> {
+    fn described(&self, resource: &DescribeConfigsResource, rights: &Rights) -> Result<Vec<ConfigEntry>, ApiError> {
         let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
         let name = resource.resource_name.as_str();
+        check_config_right(rights, AclOperation::DescribeConfigs, resource.resource_type, name)?;
         let stored = || {
             let key = Resource { resource_type: resource.resource_type, name: resource.resource_name.clone() };
             self.image.overrides(&key).cloned().unwrap_or_default()
@@ -249,7 +286,8 @@ mod tests {
             ..Default::default()
         };
         let request = DescribeConfigsRequest { resources: vec![broker; 3], ..Default::default() };
-        let results = reading.describe_within(1, &request).results;
+        let rights = Requester::own(ApiKey::DescribeConfigs).rights;
+        let results = reading.describe_within(1, &request, &rights).results;
         let codes: Vec<i16> = results.iter().map(|result| result.error_code).collect();
         assert_eq!(codes, [0, ErrorCode::InvalidRequest.code(), ErrorCode::InvalidRequest.code()]);
         assert!(!results[0].configs.is_empty() && results[1].configs.is_empty());
@@ -257,7 +295,7 @@ mod tests {
         let keys = Some(vec!["no.such.setting".into()]);
         let broker = DescribeConfigsResource { configuration_keys: keys, ..request.resources[0].clone() };
         let request = DescribeConfigsRequest { resources: vec![broker; 3], ..Default::default() };
-        let results = reading.describe_within(READ_SETTING_BYTES * 2, &request).results;
+        let results = reading.describe_within(READ_SETTING_BYTES * 2, &request, &rights).results;
         let codes: Vec<i16> = results.iter().map(|result| result.error_code).collect();
         assert_eq!(codes, [0, ErrorCode::InvalidRequest.code(), ErrorCode::InvalidRequest.code()]);
     }

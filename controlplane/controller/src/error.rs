@@ -18,6 +18,11 @@ impl ApiError {
         ApiError { code, message: Some(message.into()) }
     }
 
+    /// INVALID_REQUEST.
+    pub fn invalid(message: impl Into<String>) -> ApiError {
+        ApiError::new(ErrorCode::InvalidRequest, message)
+    }
+
     /// An error whose message stays null in the response.
     pub const fn code_only(code: ErrorCode) -> ApiError {
         ApiError { code, message: None }
@@ -59,6 +64,9 @@ fn default_message(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NoReassignmentInProgress => "No partition reassignment is in progress.",
         ErrorCode::TopicDeletionDisabled => "Topic deletion is disabled.",
         ErrorCode::UnknownServerError => "The server experienced an unexpected error when processing the request.",
+        ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
+        ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+        ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
         _ => return None,
     })
 }

@@ -1,9 +1,32 @@
 //! Which partitions belong to a broker, a directory or a state, so that no event has to scan all partitions.
+//! Also the ACLs by their content.
 
 use crate::topic_names::collision_key;
 use base::{NodeId, PartitionId, Uuid};
 use image::{CowMap, CowSet, MetadataDelta, MetadataImage, PartitionRegistration};
+use std::sync::Arc;
+use wire::messages::AccessControlEntryRecord;
 use wire::{KafkaString, MetadataRecordKind};
+
+/// An ACL without its id. The name comes first in its order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AclContent {
+    name: KafkaString,
+    principal: KafkaString,
+    host: KafkaString,
+    numbers: [u8; 4],
+}
+
+impl AclContent {
+    pub fn of(acl: &AccessControlEntryRecord) -> AclContent {
+        AclContent {
+            name: acl.resource_name.clone(),
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            numbers: [acl.resource_type, acl.pattern_type, acl.operation, acl.permission_type].map(i8::cast_unsigned),
+        }
+    }
+}
 
 /// Indexes over an image. They follow the image record by record, and can be built from the image at any time.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,6 +43,7 @@ pub(crate) struct MetadataIndex {
     /// Topic names by `collision_key`.
     similar_names: CowMap<String, CowSet<KafkaString>>,
     registered_at: CowMap<NodeId, i64>,
+    acls: CowSet<Arc<(AclContent, Uuid)>>,
 }
 
 impl MetadataIndex {
@@ -38,6 +62,7 @@ impl MetadataIndex {
                 index.update_partition(PartitionId { topic: topic.id, index: *at }, None, Some(partition));
             }
         }
+        index.acls = image.acls.values().map(|acl| (Arc::new((AclContent::of(acl), acl.id)), ())).collect();
         index
     }
 
@@ -94,6 +119,20 @@ impl MetadataIndex {
         self.registered_at.get(&node).copied()
     }
 
+    pub fn has_acl(&self, content: &AclContent) -> bool {
+        self.acls_from(content.clone()).next().is_some_and(|(found, _)| found == content)
+    }
+
+    /// The ids of the ACLs with exactly this resource name.
+    pub fn acls_named(&self, name: &KafkaString) -> impl Iterator<Item = Uuid> {
+        let from = self.acls_from(AclContent { name: name.clone(), ..Default::default() });
+        from.take_while(|(content, _)| content.name == *name).map(|(_, id)| *id)
+    }
+
+    fn acls_from(&self, first: AclContent) -> impl Iterator<Item = &(AclContent, Uuid)> {
+        self.acls.range_from(&(first, Uuid::ZERO)).map(|(entry, ())| &**entry)
+    }
+
     /// Follows a record of any kind. The images are those before and after the record.
     pub fn update(
         &mut self,
@@ -107,6 +146,14 @@ impl MetadataIndex {
         }
         for id in &delta.brokers {
             self.update_broker(*id, before, after);
+        }
+        for id in &delta.acls {
+            if let Some(old) = before.acls.get(id) {
+                self.acls.remove(&(AclContent::of(old), *id));
+            }
+            if let Some(new) = after.acls.get(id) {
+                self.acls.insert(Arc::new((AclContent::of(new), *id)), ());
+            }
         }
         for removed in &delta.removed_topics {
             self.name_removed(&removed.topic.name);

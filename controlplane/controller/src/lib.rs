@@ -4,8 +4,8 @@
 //! The controller knows no sockets, files or voting, and gets time and random numbers as arguments. Invariant: its
 //! state always equals a replay of the metadata log (controlplane/README.md rules 10 to 12).
 //!
-//! `requests` has one function per API. They read `ClusterState`, and `Controller` applies the records that they
-//! return. Tests: in the modules, and in `tests/`, which compares responses and records with those of Kafka's
+//! `requests` and `security` have one function per API. They read `ClusterState`, and `Controller` applies the records
+//! that they return. Tests: in the modules, and in `tests/`, which compares responses and records with those of Kafka's
 //! controller.
 #![forbid(unsafe_code)]
 
@@ -27,6 +27,7 @@ mod replica_moves;
 mod request_context;
 mod requests;
 mod schedule;
+mod security;
 mod state_history;
 mod topic_names;
 
@@ -39,4 +40,7 @@ pub use indexed_image::IndexedImage;
 pub use options::{ControllerOptions, RECORDS_MAX};
 pub use placement::Choices;
 pub use request_context::RequestContext;
-pub use requests::{CONTROLLER_APIS, error_response, timeout_response};
+pub use requests::{CONTROLLER_APIS, error_response, refusal, timeout_response};
+pub use security::acl_filter::is_malformed;
+pub use security::requester::Requester;
+pub use security::tokens::token_refusal;

@@ -9,6 +9,9 @@ use std::time::Duration;
 /// The most records in one batch of the metadata log. Also the most partitions that one request may create.
 pub const RECORDS_MAX: usize = 10_000;
 
+/// The most bytes of ACLs, credentials or quotas in one request. With their framing, they fit into a batch of 8 MiB.
+pub(crate) const BATCH_BYTES_MAX: usize = 7 << 20;
+
 /// The most partitions that one event changes when a broker is fenced, unfenced or registered again. The next event
 /// continues with the rest, so that no event keeps the others waiting for long.
 pub(crate) const SWEEP_MAX: usize = 10_000;

@@ -13,6 +13,10 @@ pub trait Choices {
     /// A number from 0 to `bound - 1`.
     fn below(&mut self, bound: usize) -> usize;
     fn topic_id(&mut self) -> Uuid;
+
+    fn acl_id(&mut self) -> Uuid {
+        self.topic_id()
+    }
 }
 
 impl Choices for Random {

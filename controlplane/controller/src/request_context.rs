@@ -3,10 +3,13 @@
 use crate::broker_sessions::BrokerSessions;
 use crate::cluster_state::ClusterState;
 use crate::error::{ApiError, ApiResult};
-use crate::options::RECORDS_MAX;
+use crate::options::{BATCH_BYTES_MAX, RECORDS_MAX};
 use crate::placement::Choices;
 use crate::schedule::Schedule;
-use base::{Monotonic, Now};
+use crate::security::mutation_quota::MutationAccount;
+use crate::security::requester::Requester;
+use crate::security::token_hmacs::TokenHmacs;
+use base::{Monotonic, Now, WallMillis};
 use image::{FEATURE_KRAFT, MetadataRecord, MetadataVersion};
 use wire::{ErrorCode, ResponseKind};
 
@@ -18,6 +21,8 @@ pub struct RequestContext<'a> {
     pub choices: &'a mut dyn Choices,
     /// The finalized level of kraft.version, which the quorum keeps.
     pub kraft_version: i16,
+    /// `None` if this process asks for itself, and not for a client.
+    pub requester: Option<&'a Requester>,
 }
 
 /// The parts of the active controller that requests may read and change, and the context of the request. Changes to the
@@ -26,7 +31,11 @@ pub(crate) struct ActiveController<'a> {
     pub state: ClusterState<'a>,
     pub sessions: &'a mut BrokerSessions,
     pub schedule: &'a mut Schedule,
+    pub requester: &'a Requester,
+    pub mutations: MutationAccount<'a>,
+    pub token_hmacs: Option<&'a TokenHmacs>,
     pub now: Monotonic,
+    pub wall: WallMillis,
     pub version: i16,
     pub choices: &'a mut dyn Choices,
     pub kraft_version: i16,
@@ -53,10 +62,17 @@ impl Decision {
     /// For records that take effect together or not at all, so all of them must fit into one batch.
     pub fn atomic(records: Vec<MetadataRecord>, response: impl Into<ResponseKind>) -> ApiResult<Decision> {
         if records.len() > RECORDS_MAX {
-            let message = "Unable to perform excessively large batch operation.";
-            return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+            return Err(too_many_records());
         }
         Ok(Decision::divisible(records, response))
+    }
+
+    /// As `atomic`, for records with texts whose length nothing has checked. A batch that the log refuses would also
+    /// fail the requests of other clients.
+    pub fn bounded(records: Vec<MetadataRecord>, response: impl Into<ResponseKind>) -> ApiResult<Decision> {
+        let bytes: Option<usize> = records.iter().map(MetadataRecord::encoded_size).sum();
+        bytes.filter(|bytes| *bytes <= BATCH_BYTES_MAX).ok_or_else(too_many_records)?;
+        Decision::atomic(records, response)
     }
 
     /// For records that are correct one by one: they may be spread over several batches.
@@ -68,4 +84,8 @@ impl Decision {
     pub fn validate_only(self, validate_only: bool) -> Decision {
         if validate_only { Decision { records: Vec::new(), ..self } } else { self }
     }
+}
+
+pub(crate) fn too_many_records() -> ApiError {
+    ApiError::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
 }

@@ -3,10 +3,13 @@
 use crate::broker_sessions::BrokerSessions;
 use crate::cluster_state::ClusterState;
 use crate::event_records::EventRecords;
-use crate::options::ControllerOptions;
+use crate::options::{ControllerOptions, SWEEP_MAX};
 use crate::partition_change::Election;
-use base::{Monotonic, PartitionId};
+use crate::security::token_hmacs::token_secret;
+use crate::security::tokens;
+use base::{Monotonic, Now, PartitionId};
 use image::MetadataRecord;
+use settings::Value;
 use std::time::Duration;
 use wire::messages::NoOpRecord;
 
@@ -25,6 +28,8 @@ enum Task {
     WriteNoOp,
     /// Elect any replica for partitions without a leader, if their topics allow that.
     ElectUnclean,
+    /// Remove the delegation tokens that have expired.
+    SweepTokens,
 }
 
 pub(crate) struct Schedule {
@@ -35,6 +40,8 @@ pub(crate) struct Schedule {
     /// `None` if metadata.max.idle.interval.ms is 0, or if the quorum has no other node.
     no_op: Option<Timer>,
     unclean: Timer,
+    /// `None` if tokens are switched off.
+    tokens: Option<Timer>,
 }
 
 struct Timer {
@@ -51,12 +58,15 @@ impl Timer {
 impl Schedule {
     pub fn new(options: &ControllerOptions, now: Monotonic) -> Schedule {
         let timer = |interval: Duration| Timer::new(interval, now);
+        let sweep_ms = options.settings.value("delegation.token.expiry.check.interval.ms").and_then(Value::as_integer);
+        let sweep_interval = Duration::from_millis(sweep_ms.unwrap_or(0).clamp(1, u32::MAX.into()).unsigned_abs());
         Schedule {
             leaderless_from: None,
             fence: timer((options.session_timeout / 8).max(Duration::from_millis(1))),
             balance: options.leader_balance_interval.map(timer),
             no_op: options.idle_interval.filter(|_| options.quorum_nodes.len() > 1).map(timer),
             unclean: timer(options.unclean_election_interval),
+            tokens: token_secret(&options.settings).map(|_| timer(sweep_interval)),
         }
     }
 
@@ -65,7 +75,7 @@ impl Schedule {
         if self.leaderless_from.is_some() {
             return Monotonic::ZERO;
         }
-        let optional = self.balance.iter().chain(&self.no_op).map(|timer| timer.next);
+        let optional = self.balance.iter().chain(&self.no_op).chain(&self.tokens).map(|timer| timer.next);
         optional.fold(self.fence.next.min(self.unclean.next), Monotonic::min)
     }
 
@@ -79,8 +89,9 @@ impl Schedule {
         &mut self,
         state: ClusterState<'_>,
         sessions: &mut BrokerSessions,
-        now: Monotonic,
+        now: Now,
     ) -> Option<Vec<MetadataRecord>> {
+        let Now { monotonic: now, wall } = now;
         let task = self.due(now)?;
         let mut records = EventRecords::new(state);
         let at_once = |unfinished: bool| unfinished.then_some(Duration::ZERO);
@@ -94,6 +105,11 @@ impl Schedule {
             Task::WriteNoOp => {
                 records.push(MetadataRecord::v0(NoOpRecord::default()));
                 None
+            }
+            Task::SweepTokens => {
+                let mut removals = tokens::sweep(state.image, wall);
+                removals.by_ref().take(SWEEP_MAX).for_each(|removal| records.push(removal));
+                at_once(removals.next().is_some())
             }
             Task::ElectUnclean => {
                 let allows = |id: &&PartitionId| state.automatic_election(id.topic) == Election::Unclean;
@@ -114,6 +130,8 @@ impl Schedule {
             Some(Task::BalanceLeaders)
         } else if self.no_op.as_ref().is_some_and(is_due) {
             Some(Task::WriteNoOp)
+        } else if self.tokens.as_ref().is_some_and(is_due) {
+            Some(Task::SweepTokens)
         } else {
             is_due(&self.unclean).then_some(Task::ElectUnclean)
         }
@@ -126,6 +144,7 @@ impl Schedule {
             Task::FenceBroker => Some(&mut self.fence),
             Task::BalanceLeaders => self.balance.as_mut(),
             Task::WriteNoOp => self.no_op.as_mut(),
+            Task::SweepTokens => self.tokens.as_mut(),
             Task::ElectUnclean => Some(&mut self.unclean),
         };
         let timer = timer.expect("a task without a timer is never due");
@@ -168,6 +187,7 @@ mod tests {
             balance: Some(timer(2)),
             no_op: (!alone).then(|| timer(2)),
             unclean: timer(3),
+            tokens: None,
         }
     }
 

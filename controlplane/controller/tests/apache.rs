@@ -84,7 +84,7 @@ fn ask(
     records: &mut Vec<MetadataRecord>,
 ) -> ResponseKind {
     loop {
-        let context = RequestContext { now: now(millis), version, choices, kraft_version: 1 };
+        let context = RequestContext { now: now(millis), version, choices, kraft_version: 1, requester: None };
         let outcome = controller.handle(context, request);
         records.extend(outcome.append().records().cloned());
         if let ControllerOutcome::Done { response, .. } = outcome {

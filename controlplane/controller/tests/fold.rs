@@ -51,8 +51,13 @@ impl World {
         let mut largest = 0;
         loop {
             let version = request.api().stable_versions().max;
-            let context =
-                RequestContext { now: now(self.millis), version, choices: &mut self.random, kraft_version: 1 };
+            let context = RequestContext {
+                now: now(self.millis),
+                version,
+                choices: &mut self.random,
+                kraft_version: 1,
+                requester: None,
+            };
             let outcome = self.controller.handle(context, &request);
             self.append(outcome.append());
             largest = largest.max(outcome.append().records().count());
@@ -277,7 +282,13 @@ fn bootstrap_records_are_those_of_kafka() {
 fn an_inactive_controller_answers_not_controller() {
     let mut controller = Controller::new(options());
     let request = AllocateProducerIdsRequest { broker_id: 1, ..Default::default() };
-    let context = RequestContext { now: now(0), version: 0, choices: &mut Random::from_seed(1), kraft_version: 1 };
+    let context = RequestContext {
+        now: now(0),
+        version: 0,
+        choices: &mut Random::from_seed(1),
+        kraft_version: 1,
+        requester: None,
+    };
     let outcome = controller.handle(context, &request.into());
     let ControllerOutcome::Done { response: ResponseKind::AllocateProducerIds(response), append, .. } = outcome else {
         panic!("{outcome:?}")

@@ -23,7 +23,13 @@ impl Bench {
         let (mut events, mut longest) = (0, Duration::ZERO);
         loop {
             let version = request.api().stable_versions().max;
-            let context = RequestContext { now: now(1_000), version, choices: &mut self.random, kraft_version: 1 };
+            let context = RequestContext {
+                now: now(1_000),
+                version,
+                choices: &mut self.random,
+                kraft_version: 1,
+                requester: None,
+            };
             let start = Instant::now();
             let outcome = self.controller.handle(context, &request);
             longest = longest.max(start.elapsed());

@@ -54,7 +54,9 @@ fn settings_are_described_with_their_sources() {
         include_synonyms: true,
         ..Default::default()
     };
-    let results = reading.describe_configs(&request).results;
+    let caller = access::Caller { principal: base::Principal::anonymous(), address: [127, 0, 0, 1].into() };
+    let rights = access::Authorizer::default().rights(wire::ApiKey::DescribeConfigs, caller);
+    let results = reading.describe_configs(&request, &rights).results;
     let codes: Vec<i16> = results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [0, 0, 3, 17, 0, 42, 42, 0, 42, 42]);
     assert_eq!(results[0].configs.len(), 2);
@@ -103,7 +105,7 @@ fn controllers_describe_themselves_on_their_own_listener() {
         listeners: vec![listener],
         ..Default::default()
     };
-    let context = RequestContext { now: now(0), version: 0, choices: &mut random, kraft_version: 1 };
+    let context = RequestContext { now: now(0), version: 0, choices: &mut random, kraft_version: 1, requester: None };
     controller.handle(context, &register.into());
     let settings = options().settings;
     let reading =

@@ -4,6 +4,7 @@ use crate::group::no_offset;
 use crate::messages::{Output, TopicLookup};
 use crate::response::{CombinedId, ResponsePart, WaitingClient};
 use crate::transaction_terms::PartitionName;
+use access::{AclOperation, AclResource, Rights};
 use base::Uuid;
 use std::collections::BTreeMap;
 use wire::messages::add_partitions_to_txn_response::AddPartitionsToTxnResult;
@@ -39,9 +40,6 @@ pub(crate) const TOPIC_IDS_SINCE: i16 = 10;
 pub(crate) const BATCHED_ADD_SINCE: i16 = 4;
 /// From this version on, clients expect COORDINATOR_LOAD_IN_PROGRESS from TxnOffsetCommit.
 const COMMIT_KNOWS_LOADING_SINCE: i16 = 2;
-/// The operations on a group, as a bit field of Kafka's AclOperation: read, delete, describe, describe configs and
-/// alter configs. All clients may do all of them, because there are no ACLs yet.
-const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 /// Fits a response to the version of the request.
 pub(crate) fn in_version(response: ResponseKind, version: i16) -> ResponseKind {
@@ -85,10 +83,11 @@ struct CombinedResponse {
 /// The parts of a response, in the order of the request.
 #[derive(Debug)]
 pub(crate) enum Parts {
-    Fetch(Vec<FetchedGroup>),
+    Fetch(Vec<FetchedGroup>, Rights),
     Describe {
         groups: Vec<Option<DescribedGroup>>,
-        with_operations: bool,
+        /// Set if the client asks for its authorized operations.
+        rights: Option<Rights>,
     },
     Delete(Vec<Option<DeletableGroupResult>>),
     List(Result<Vec<ListedGroup>, ErrorCode>),
@@ -102,9 +101,18 @@ pub(crate) enum Parts {
 #[derive(Debug)]
 pub(crate) struct FetchedGroup {
     pub request: OffsetFetchRequestGroup,
-    /// Results for topics that do not exist.
+    /// Results for topics that do not exist, or that the client may not see.
     pub refused: Vec<OffsetFetchResponseTopics>,
     pub response: Option<OffsetFetchResponseGroup>,
+}
+
+impl FetchedGroup {
+    /// A request for all topics gets those that the client may see. Named topics were checked before.
+    fn hide_topics(&mut self, rights: &Rights) {
+        if let (None, Some(response)) = (&self.request.topics, &mut self.response) {
+            response.topics.retain(|it| rights.allows_quietly(AclOperation::Describe, AclResource::Topic(&it.name)));
+        }
+    }
 }
 
 impl CombinedResponses {
@@ -133,11 +141,15 @@ impl CombinedResponses {
         }
         let CombinedResponse { client: WaitingClient { token, version }, parts, .. } = self.waiting.remove(&id)?;
         let response = match parts {
-            Parts::Fetch(groups) => fetch_response(groups, version, topics),
-            Parts::Describe { groups, with_operations } => {
+            Parts::Fetch(mut groups, rights) => {
+                groups.iter_mut().for_each(|group| group.hide_topics(&rights));
+                fetch_response(groups, version, topics)
+            }
+            Parts::Describe { groups, rights } => {
                 let mut groups: Vec<DescribedGroup> = groups.into_iter().flatten().collect();
-                for group in groups.iter_mut().filter(|group| with_operations && group.error_code == 0) {
-                    group.authorized_operations = GROUP_OPERATIONS;
+                for group in groups.iter_mut().filter(|group| group.error_code == 0) {
+                    let Some(rights) = &rights else { break };
+                    group.authorized_operations = rights.authorized_operations(AclResource::Group(&group.group_id));
                 }
                 DescribeGroupsResponse { groups, ..Default::default() }.into()
             }
@@ -164,7 +176,7 @@ impl CombinedResponses {
 impl Parts {
     fn add(&mut self, part: ResponsePart) {
         match (self, part) {
-            (Parts::Fetch(groups), ResponsePart::Fetched(position, response)) => {
+            (Parts::Fetch(groups, _), ResponsePart::Fetched(position, response)) => {
                 groups[position].response = Some(response);
             }
             (Parts::Describe { groups, .. }, ResponsePart::Described(part)) => {

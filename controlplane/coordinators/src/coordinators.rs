@@ -4,7 +4,7 @@ use crate::combined_responses::{CombinedResponses, in_version};
 use crate::deleted_topics::DeletedTopics;
 use crate::group::{GroupSettings, Groups, MembersMemory};
 use crate::marker_writes::MarkerWrites;
-use crate::messages::{Authorize, CoordinatorEvent, CoordinatorKind, Output, TopicLookup};
+use crate::messages::{CoordinatorEvent, CoordinatorKind, Output, TopicLookup};
 use crate::requests::{GROUP_APIS, handle_request};
 use crate::response::Reply;
 use crate::runtime::ShardContext;
@@ -29,8 +29,6 @@ pub struct CoordinatorOptions {
     pub random: Random,
     /// The memory limit for the members of all groups. `MEMBERS_BYTES_MAX`, except in tests.
     pub members_bytes_max: usize,
-    /// `base::authorize`, except in tests.
-    pub authorize: Authorize,
 }
 
 pub struct Coordinators {
@@ -42,7 +40,6 @@ pub struct Coordinators {
     markers: MarkerWrites,
     listings: TransactionListings,
     producer_ids: ProducerIdStock,
-    authorize: Authorize,
     random: Random,
     /// The last number that named an append, a read, a call or markers.
     last_id: u64,
@@ -50,7 +47,7 @@ pub struct Coordinators {
 
 impl Coordinators {
     pub fn new(options: CoordinatorOptions) -> Coordinators {
-        let CoordinatorOptions { settings, random, members_bytes_max, authorize } = options;
+        let CoordinatorOptions { settings, random, members_bytes_max } = options;
         let batch_bytes_max = usize::try_from(settings.typed().message_max_bytes).unwrap_or(0);
         let groups = Groups::new(MembersMemory::new(members_bytes_max));
         let transaction_settings = TransactionSettings::from_broker(&settings, 0);
@@ -63,7 +60,6 @@ impl Coordinators {
             markers: MarkerWrites::default(),
             listings: TransactionListings::default(),
             producer_ids: ProducerIdStock::default(),
-            authorize,
             random,
             last_id: 0,
         }
@@ -83,7 +79,6 @@ impl Coordinators {
             combined: &mut self.combined,
             context: ShardContext::new(now, random, last_id, producer_ids, outputs),
             topics,
-            authorize: self.authorize,
         };
         let (calls, markers) = (&mut self.calls, &mut self.markers);
         match event {

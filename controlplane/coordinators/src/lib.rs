@@ -30,6 +30,6 @@ mod turn;
 pub use coordinators::{CoordinatorOptions, Coordinators};
 pub use group::MEMBERS_BYTES_MAX;
 pub use messages::{
-    AppendId, AppendResult, Authorize, BrokerQuestion, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest,
-    LogSlice, Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup,
+    AppendId, AppendResult, BrokerQuestion, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, LogSlice,
+    Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup,
 };

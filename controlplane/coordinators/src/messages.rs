@@ -1,8 +1,8 @@
 //! The events that the coordinators handle, and the work that they ask for.
 
+use access::Rights;
 use base::{
-    AclOperation, AclResource, GROUP_TOPIC, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex,
-    TRANSACTION_TOPIC, TopicId,
+    GROUP_TOPIC, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex, TRANSACTION_TOPIC, TopicId,
 };
 use bytes::Bytes;
 use link::{MarkersMessage, VerificationMessage};
@@ -20,9 +20,6 @@ pub struct AppendId(pub u64);
 /// Names a read until its result arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
-
-/// Whether a principal may do an operation on a resource.
-pub type Authorize = fn(&str, AclOperation, AclResource<'_>) -> bool;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CoordinatorKind {
@@ -47,15 +44,15 @@ pub struct Client {
     pub client_id: KafkaString,
     /// The address without the port. DescribeGroups shows it with a slash in front, as Kafka does.
     pub host: KafkaString,
-    pub principal: KafkaString,
 }
 
 /// A request of one of the APIs for which `Coordinators::serves` returns true.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct CoordinatorRequest {
     pub token: RequestToken,
     pub version: i16,
     pub client: Client,
+    pub rights: Rights,
     pub body: RequestKind,
 }
 

@@ -11,6 +11,7 @@ use crate::group::{
 use crate::messages::{Client, CoordinatorRequest, TopicLookup};
 use crate::response::{Reply, ResponsePart, WaitingClient};
 use crate::turn::CoordinatorTurn;
+use access::{AclOperation, AclResource, Rights};
 use base::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::delete_groups_response::DeletableGroupResult;
@@ -49,7 +50,7 @@ pub(crate) const GROUP_APIS: [ApiKey; 10] = [
 
 pub(crate) fn handle_request(turn: &mut CoordinatorTurn<'_>, request: CoordinatorRequest) {
     let client = WaitingClient { token: request.token, version: request.version };
-    let mut handler = RequestHandler { turn, client };
+    let mut handler = RequestHandler { turn, client, rights: &request.rights };
     match request.body {
         RequestKind::OffsetCommit(body) => handler.commit_offsets(body),
         RequestKind::OffsetFetch(body) => handler.fetch_offsets(body),
@@ -69,6 +70,7 @@ pub(crate) fn handle_request(turn: &mut CoordinatorTurn<'_>, request: Coordinato
 struct RequestHandler<'a, 'c> {
     turn: &'a mut CoordinatorTurn<'c>,
     client: WaitingClient,
+    rights: &'a Rights,
 }
 
 /// Groups with their positions in the request.
@@ -79,13 +81,22 @@ impl RequestHandler<'_, '_> {
         self.turn.respond(self.client, response);
     }
 
-    /// The shard of a group whose id must not be empty.
-    fn shard_of(&self, group: &str) -> Result<PartitionIndex, ErrorCode> {
+    fn check_right(&self, operation: AclOperation, group: &str) -> Result<(), ErrorCode> {
+        let is_allowed = self.rights.allows(operation, AclResource::Group(group));
+        if is_allowed { Ok(()) } else { Err(ErrorCode::GroupAuthorizationFailed) }
+    }
+
+    /// The shard of a group whose id must not be empty, if the client has this right on the group.
+    fn shard_of(&self, operation: AclOperation, group: &str) -> Result<PartitionIndex, ErrorCode> {
+        self.check_right(operation, group)?;
         if group.is_empty() { Err(ErrorCode::InvalidGroupId) } else { self.turn.groups.of_key(group) }
     }
 
     fn join(&mut self, client: &Client, mut body: JoinGroupRequest) {
         let waiting = self.client;
+        if let Err(error) = self.check_right(AclOperation::Read, &body.group_id) {
+            return self.respond(join_error("", error));
+        }
         if waiting.version == 0 {
             // This version has one timeout for both purposes.
             body.rebalance_timeout_ms = body.session_timeout_ms;
@@ -110,7 +121,7 @@ impl RequestHandler<'_, '_> {
         let shard = if client.version >= SYNC_NAMES_PROTOCOL_SINCE && !has_protocol {
             Err(ErrorCode::InconsistentGroupProtocol)
         } else {
-            self.shard_of(&body.group_id)
+            self.shard_of(AclOperation::Read, &body.group_id)
         };
         match shard {
             Ok(at) => self.turn.run_groups(at, |groups, context| sync(context, groups, client, body)),
@@ -120,7 +131,7 @@ impl RequestHandler<'_, '_> {
 
     fn heartbeat(&mut self, body: &HeartbeatRequest) {
         let client = self.client;
-        match self.shard_of(&body.group_id) {
+        match self.shard_of(AclOperation::Read, &body.group_id) {
             Ok(at) => self.turn.run_groups(at, |groups, context| heartbeat(context, groups, client, body)),
             // The member's session starts anew when the group is loaded, so nothing is wrong.
             Err(ErrorCode::CoordinatorLoadInProgress) => self.respond(HeartbeatResponse::default()),
@@ -132,7 +143,7 @@ impl RequestHandler<'_, '_> {
         let client = self.client;
         let only = [MemberIdentity { member_id: body.member_id.clone(), ..Default::default() }];
         let members = if client.version < LEAVES_SEVERAL_SINCE { &only[..] } else { &body.members[..] };
-        match self.shard_of(&body.group_id) {
+        match self.shard_of(AclOperation::Read, &body.group_id) {
             Ok(at) => {
                 self.turn.run_groups(at, |groups, context| leave(context, groups, client, &body.group_id, members))
             }
@@ -142,9 +153,13 @@ impl RequestHandler<'_, '_> {
 
     fn commit_offsets(&mut self, mut body: OffsetCommitRequest) {
         let client = self.client;
+        if let Err(error) = self.check_right(AclOperation::Read, &body.group_id) {
+            let topics = body.topics.iter().map(|topic| commit_error(topic, &topic.partitions, error)).collect();
+            return self.respond(OffsetCommitResponse { topics, ..Default::default() });
+        }
         let mut refused = Vec::new();
         for topic in std::mem::take(&mut body.topics) {
-            body.topics.extend(check_commit(topic, client.version, self.turn.topics, &mut refused));
+            body.topics.extend(check_commit(topic, client.version, self.turn.topics, self.rights, &mut refused));
         }
         if !body.topics.is_empty() {
             match self.turn.groups.of_key(&body.group_id) {
@@ -164,19 +179,21 @@ impl RequestHandler<'_, '_> {
         let client = self.client;
         let mut refused = Vec::new();
         for topic in &mut body.topics {
-            let count = self.turn.topics.partitions(&topic.name).unwrap_or(0);
+            let may_read = self.rights.allows(AclOperation::Read, AclResource::Topic(&topic.name));
+            let error = if may_read { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::TopicAuthorizationFailed };
+            let count = self.turn.topics.partitions(&topic.name).filter(|_| may_read).unwrap_or(0);
             let unknown: Vec<_> = topic.partitions.extract_if(.., |one| !exists(one.partition_index, count)).collect();
             if !unknown.is_empty() {
                 let refuse = |partition: OffsetDeleteRequestPartition| OffsetDeleteResponsePartition {
                     partition_index: partition.partition_index,
-                    error_code: ErrorCode::UnknownTopicOrPartition.code(),
+                    error_code: error.code(),
                 };
                 let partitions = unknown.into_iter().map(refuse).collect();
                 refused.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions });
             }
         }
         body.topics.retain(|topic| !topic.partitions.is_empty());
-        match self.shard_of(&body.group_id) {
+        match self.shard_of(AclOperation::Delete, &body.group_id) {
             Ok(at) => self.turn.run_groups(at, |groups, _| delete_offsets(groups, client, &body, refused)),
             Err(error) => self.respond(OffsetDeleteResponse { error_code: error.code(), ..Default::default() }),
         }
@@ -189,15 +206,18 @@ impl RequestHandler<'_, '_> {
         for (position, group) in groups.iter_mut().enumerate() {
             name_topics(group, version, self.turn.topics);
             let group_id = &group.request.group_id;
-            match self.shard_once(&mut seen, group_id) {
-                Ok(at) => served.push((at, position, group.request.clone())),
+            match self.shard_once(&mut seen, AclOperation::Describe, group_id) {
+                Ok(at) => {
+                    refuse_hidden_topics(group, self.rights);
+                    served.push((at, position, group.request.clone()));
+                }
                 Err(error) => {
                     let (group_id, error_code) = (group_id.clone(), error.code());
                     group.response = Some(OffsetFetchResponseGroup { group_id, error_code, ..Default::default() });
                 }
             }
         }
-        let id = self.turn.combine(self.client, served.len(), Parts::Fetch(groups));
+        let id = self.turn.combine(self.client, served.len(), Parts::Fetch(groups, self.rights.clone()));
         let mut metadata_left = FETCHED_METADATA_MAX;
         for (at, position, request) in served {
             self.turn.run_groups(at, |groups, _| {
@@ -208,21 +228,28 @@ impl RequestHandler<'_, '_> {
 
     /// As `Shards::of_key`, but each request may name a group only once. Otherwise a short request could name a large
     /// group so often that the response needs too much memory.
-    fn shard_once(&self, seen: &mut BTreeSet<KafkaString>, group: &KafkaString) -> Result<PartitionIndex, ErrorCode> {
+    fn shard_once(
+        &self,
+        seen: &mut BTreeSet<KafkaString>,
+        operation: AclOperation,
+        group: &KafkaString,
+    ) -> Result<PartitionIndex, ErrorCode> {
+        self.check_right(operation, group)?;
         let at = self.turn.groups.of_key(group)?;
         if seen.insert(group.clone()) { Ok(at) } else { Err(ErrorCode::InvalidRequest) }
     }
 
     /// Sorts groups by their shards. The second list has an item for each group: the result from `refuse` if the group
-    /// has no active shard on this node or is named twice, otherwise `None`.
+    /// is denied, has no active shard on this node or is named twice, otherwise `None`.
     fn by_shard<T>(
         &self,
+        operation: AclOperation,
         groups: &[KafkaString],
         refuse: impl Fn(KafkaString, i16) -> T,
     ) -> (BTreeMap<PartitionIndex, PositionedGroups>, Vec<Option<T>>) {
         let mut served: BTreeMap<PartitionIndex, PositionedGroups> = BTreeMap::new();
         let mut seen = BTreeSet::new();
-        let refusal = |(position, group): (usize, &KafkaString)| match self.shard_once(&mut seen, group) {
+        let refusal = |(position, group): (usize, &KafkaString)| match self.shard_once(&mut seen, operation, group) {
             Ok(at) => {
                 served.entry(at).or_default().push((position, group.clone()));
                 None
@@ -236,8 +263,8 @@ impl RequestHandler<'_, '_> {
     fn describe_groups(&mut self, body: &DescribeGroupsRequest) {
         let version = self.client.version;
         let refuse = |group_id, error_code| DescribedGroup { group_id, error_code, ..Default::default() };
-        let (served, groups) = self.by_shard(&body.groups, refuse);
-        let parts = Parts::Describe { groups, with_operations: body.include_authorized_operations };
+        let (served, groups) = self.by_shard(AclOperation::Describe, &body.groups, refuse);
+        let parts = Parts::Describe { groups, rights: body.include_authorized_operations.then(|| self.rights.clone()) };
         let id = self.turn.combine(self.client, served.len(), parts);
         for (at, requested) in served {
             self.turn.run_groups(at, |groups, _| describe_groups(groups, id, &requested, version));
@@ -249,7 +276,7 @@ impl RequestHandler<'_, '_> {
         let mut seen = BTreeSet::new();
         groups.retain(|group| seen.insert(group.clone()));
         let refuse = |group_id, error_code| DeletableGroupResult { group_id, error_code, ..Default::default() };
-        let (served, results) = self.by_shard(&groups, refuse);
+        let (served, results) = self.by_shard(AclOperation::Delete, &groups, refuse);
         let id = self.turn.combine(self.client, served.len(), Parts::Delete(results));
         for (at, requested) in served {
             self.turn.run_groups(at, |groups, _| delete_groups(groups, id, &requested));
@@ -258,11 +285,14 @@ impl RequestHandler<'_, '_> {
 
     fn list_groups(&mut self, body: ListGroupsRequest) {
         let filter = GroupFilter { states: body.states_filter, types: body.types_filter };
+        let may_describe = |resource: AclResource<'_>| self.rights.allows_quietly(AclOperation::Describe, resource);
+        let sees_all = may_describe(AclResource::Cluster);
+        let may_see = |group: &str| sees_all || may_describe(AclResource::Group(group));
         let shards = self.turn.groups.to_list();
         let id = self.turn.combine(self.client, shards.len(), Parts::List(Ok(Vec::new())));
         for (at, refusal) in shards {
             match refusal {
-                None => self.turn.run_groups(at, |groups, _| list_groups(groups, id, &filter)),
+                None => self.turn.run_groups(at, |groups, _| list_groups(groups, id, &filter, may_see)),
                 Some(error) => self.turn.context.replies.push(Reply::Part(id, ResponsePart::Listed(Err(error)))),
             }
         }
@@ -273,12 +303,13 @@ fn exists(partition: i32, count: u32) -> bool {
     u32::try_from(partition).is_ok_and(|partition| partition < count)
 }
 
-/// Removes partitions that do not exist, and adds their results to `refused`. The rest gets both the name and the id of
-/// the topic. `None` if nothing remains.
+/// Removes partitions that are denied or do not exist, and adds their results to `refused`. The rest gets both the name
+/// and the id of the topic. `None` if nothing remains.
 fn check_commit(
     mut topic: OffsetCommitRequestTopic,
     version: i16,
     topics: &dyn TopicLookup,
+    rights: &Rights,
     refused: &mut Vec<OffsetCommitResponseTopic>,
 ) -> Option<OffsetCommitRequestTopic> {
     if version >= TOPIC_IDS_SINCE {
@@ -289,6 +320,10 @@ fn check_commit(
                 return None;
             }
         }
+    }
+    if !rights.allows(AclOperation::Read, AclResource::Topic(&topic.name)) {
+        refused.push(commit_error(&topic, &topic.partitions, ErrorCode::TopicAuthorizationFailed));
+        return None;
     }
     let count = topics.partitions(&topic.name).unwrap_or(0);
     topic.topic_id = topics.id(&topic.name).map_or(topic.topic_id, |id| id.0);
@@ -345,4 +380,11 @@ fn name_topics(group: &mut FetchedGroup, version: i16, topics: &dyn TopicLookup)
     let unknown = requested.iter().filter(|topic| topic.name.is_empty());
     group.refused = unknown.map(|topic| refused_topic(topic, ErrorCode::UnknownTopicId)).collect();
     requested.retain(|topic| !topic.name.is_empty());
+}
+
+/// Removes the named topics that the client may not see. They get their results here.
+fn refuse_hidden_topics(group: &mut FetchedGroup, rights: &Rights) {
+    let Some(requested) = &mut group.request.topics else { return };
+    let hidden = requested.extract_if(.., |it| !rights.allows(AclOperation::Describe, AclResource::Topic(&it.name)));
+    group.refused.extend(hidden.map(|topic| refused_topic(&topic, ErrorCode::TopicAuthorizationFailed)));
 }

@@ -5,7 +5,8 @@ use crate::combined_responses::Parts;
 use crate::response::{CombinedId, Reply, ResponsePart, WaitingClient};
 use crate::transaction::{IdSearch, TransactionOutcome, WorkBudget, unknown_states};
 use crate::turn::CoordinatorTurn;
-use base::{AclOperation, AclResource, Monotonic, PartitionIndex};
+use access::{AclOperation, AclResource, Rights};
+use base::{Monotonic, PartitionIndex};
 use std::collections::VecDeque;
 use std::task::Poll;
 use std::time::Duration;
@@ -31,7 +32,7 @@ pub(crate) struct TransactionListings {
 struct Listing {
     /// It waits for one part from each slice in each shard, and for a last part that ends the listing.
     response: CombinedId,
-    principal: String,
+    rights: Rights,
     search: IdSearch,
     /// The shards that are not finished. The search is in the first one.
     shards: VecDeque<PartitionIndex>,
@@ -45,7 +46,7 @@ impl TransactionListings {
         &mut self,
         turn: &mut CoordinatorTurn<'_>,
         client: WaitingClient,
-        principal: &str,
+        rights: &Rights,
         request: ListTransactionsRequest,
     ) {
         let now = turn.context.now;
@@ -54,7 +55,7 @@ impl TransactionListings {
         let filter_entries = request.producer_id_filters.len() + request.state_filters.len();
         let mut listing = Listing {
             response: turn.combine(client, 1, Parts::ListTransactions(empty)),
-            principal: principal.to_owned(),
+            rights: rights.clone(),
             search: IdSearch::new(request, now.wall),
             shards: shards.iter().map(|(at, _)| *at).collect(),
             weight: 1 + filter_entries / FILTER_ENTRIES_PER_LISTING,
@@ -98,9 +99,8 @@ impl TransactionListings {
 impl Listing {
     fn run_slice(&mut self, turn: &mut CoordinatorTurn<'_>) -> Poll<Result<(), ErrorCode>> {
         self.search.compile()?;
-        let authorize = turn.authorize;
         let may_describe =
-            |id: &str| authorize(&self.principal, AclOperation::Describe, AclResource::TransactionalId(id));
+            |id: &str| self.rights.allows_quietly(AclOperation::Describe, AclResource::TransactionalId(id));
         let mut budget = WorkBudget::of_slice();
         while let Some(at) = self.shards.front().copied() {
             if budget.is_spent() {

@@ -10,10 +10,8 @@ use crate::transaction_calls::{TransactionCaller, TransactionCalls, add_result, 
 use crate::transaction_listings::TransactionListings;
 use crate::transaction_terms::{CallAnswer, PartitionName, PartitionNames, ProducerIdentity, TRANSACTION_VERSION_2};
 use crate::turn::CoordinatorTurn;
-use base::{
-    AclOperation, AclResource, PartitionIndex, ProducerEpoch, ProducerId, TopicId, coordinator_partition,
-    is_internal_topic,
-};
+use access::{AclOperation, AclResource, Rights};
+use base::{PartitionIndex, ProducerEpoch, ProducerId, TopicId, coordinator_partition, is_internal_topic};
 use link::TransactionMarker;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
@@ -58,7 +56,7 @@ pub(crate) fn handle_transaction_request(
     request: CoordinatorRequest,
 ) {
     let client = WaitingClient { token: request.token, version: request.version };
-    let mut handler = TransactionHandler { turn, calls, client, principal: &request.client.principal };
+    let mut handler = TransactionHandler { turn, calls, client, rights: &request.rights };
     match request.body {
         RequestKind::InitProducerId(body) => handler.init_producer_id(&body),
         RequestKind::AddPartitionsToTxn(body) => handler.add_partitions(body),
@@ -67,7 +65,7 @@ pub(crate) fn handle_transaction_request(
         RequestKind::WriteTxnMarkers(body) => handler.write_markers(markers, &body),
         RequestKind::TxnOffsetCommit(body) => handler.commit_offsets(body),
         RequestKind::DescribeTransactions(body) => handler.describe(body),
-        RequestKind::ListTransactions(body) => listings.begin(handler.turn, client, &request.client.principal, body),
+        RequestKind::ListTransactions(body) => listings.begin(handler.turn, client, &request.rights, body),
         other => unreachable!("{:?} is none of TRANSACTION_APIS", other.api()),
     }
 }
@@ -77,12 +75,12 @@ struct TransactionHandler<'a, 't> {
     turn: &'a mut CoordinatorTurn<'t>,
     calls: &'a mut TransactionCalls,
     client: WaitingClient,
-    principal: &'a str,
+    rights: &'a Rights,
 }
 
 impl TransactionHandler<'_, '_> {
     fn may(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
-        (self.turn.authorize)(self.principal, operation, resource)
+        self.rights.allows(operation, resource)
     }
 
     fn check_id(&self, id: &str) -> Result<(), ErrorCode> {
@@ -276,7 +274,7 @@ impl TransactionHandler<'_, '_> {
 
     /// Other brokers send this request, and so do operators who abort a hanging transaction (KIP-664).
     fn write_markers(&mut self, markers: &mut MarkerWrites, body: &WriteTxnMarkersRequest) {
-        let is_allowed = self.may(AclOperation::Alter, AclResource::Cluster)
+        let is_allowed = self.rights.allows_quietly(AclOperation::Alter, AclResource::Cluster)
             || self.may(AclOperation::ClusterAction, AclResource::Cluster);
         let topics = body.markers.iter().flat_map(|entry| &entry.topics);
         if !is_allowed {
@@ -327,8 +325,7 @@ impl TransactionHandler<'_, '_> {
             }
         }
         let response = self.turn.combine(self.client, served.len(), Parts::DescribeTransactions(refused));
-        let (authorize, principal) = (self.turn.authorize, self.principal);
-        let may_describe = |topic: &str| authorize(principal, AclOperation::Describe, AclResource::Topic(topic));
+        let may_describe = |topic: &str| self.rights.allows_quietly(AclOperation::Describe, AclResource::Topic(topic));
         for (at, requested) in served {
             self.turn.run_transactions(at, |ids, _| describe_transactions(ids, response, &requested, may_describe));
         }

@@ -2,7 +2,7 @@
 
 use crate::combined_responses::{CombinedResponses, Parts};
 use crate::group::{GroupContext, GroupOutcome, Groups};
-use crate::messages::{Authorize, TopicLookup};
+use crate::messages::TopicLookup;
 use crate::response::{CombinedId, Reply, WaitingClient};
 use crate::runtime::ShardContext;
 use crate::shards::Shards;
@@ -16,7 +16,6 @@ pub(crate) struct CoordinatorTurn<'a> {
     pub combined: &'a mut CombinedResponses,
     pub context: ShardContext<'a>,
     pub topics: &'a dyn TopicLookup,
-    pub authorize: Authorize,
 }
 
 impl CoordinatorTurn<'_> {

@@ -1,7 +1,9 @@
 //! The checks of requests about transactions, and the requests of operators and other brokers.
 
-use crate::common::World;
 use crate::common::transactions::{Producer, add, add_offsets, commit_offset, end, errors, init, orders};
+use crate::common::{World, denying};
+use access::AclOperation::{Alter, ClusterAction, Describe, Read, Write};
+use access::AclResource::{Cluster, Group, Topic, TransactionalId};
 use pollux_coordinators::{CoordinatorEvent, TopicEvent};
 use wire::ErrorCode;
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
@@ -111,31 +113,31 @@ fn every_handler_asks_for_the_rights_that_kafka_asks_for() {
     let mut world = World::with_transactions(&[]);
     let producer = world.begin();
     let records = world.transaction_records().len();
-    world.principal = r#"not Write TransactionalId("t")"#;
+    world.authorizer = denying(&[(Write, TransactionalId("t"))]);
     let refused = [ErrorCode::TransactionalIdAuthorizationFailed];
     assert_eq!(errors(world.call(5, init(None))), refused);
     assert_eq!(errors(world.call(3, add(producer, "orders", &[2]))), refused);
     assert_eq!(errors(world.call(3, add_offsets(producer))), refused);
     assert_eq!(errors(world.call(5, commit_offset(producer, 1))), refused);
     assert_eq!(errors(world.call(5, end(producer, true))), refused);
-    world.principal = r#"not Read Group("g")"#;
+    world.authorizer = denying(&[(Read, Group("g"))]);
     assert_eq!(errors(world.call(3, add_offsets(producer))), [ErrorCode::GroupAuthorizationFailed]);
     assert_eq!(errors(world.call(5, commit_offset(producer, 1))), [ErrorCode::GroupAuthorizationFailed]);
-    world.principal = r#"not Write Topic("orders"), Read Topic("orders"), Describe Topic("orders")"#;
+    world.authorizer = denying(&[(Write, Topic("orders")), (Read, Topic("orders")), (Describe, Topic("orders"))]);
     assert_eq!(errors(world.call(3, add(producer, "orders", &[2]))), [ErrorCode::TopicAuthorizationFailed]);
     assert_eq!(errors(world.call(6, commit_offset(producer, 1))), [ErrorCode::TopicAuthorizationFailed]);
     let describe = DescribeTransactionsRequest { transactional_ids: vec!["t".into()], ..Default::default() };
     assert_eq!(world.call(0, describe).transaction_states[0].topics, []);
-    world.principal = r#"not Describe TransactionalId("t")"#;
+    world.authorizer = denying(&[(Describe, TransactionalId("t"))]);
     assert_eq!(world.transaction_state(), "TransactionalIdAuthorizationFailed");
     assert_eq!(world.list_transactions(ListTransactionsRequest::default()), Ok(Vec::new()));
 
     let refused = [ErrorCode::ClusterAuthorizationFailed];
-    world.principal = "not ClusterAction Cluster";
+    world.authorizer = denying(&[(ClusterAction, Cluster)]);
     let transactions = vec![batched("t", producer, false, &[2])];
     assert_eq!(errors(world.call(4, AddPartitionsToTxnRequest { transactions, ..Default::default() })), refused);
     assert_eq!(errors(world.call(1, markers(7, &[0]))), [ErrorCode::None], "an operator may abort a transaction");
-    world.principal = "not ClusterAction Cluster, Alter Cluster";
+    world.authorizer = denying(&[(ClusterAction, Cluster), (Alter, Cluster)]);
     assert_eq!(errors(world.call(1, markers(7, &[0]))), refused);
     assert_eq!((world.transaction_records().len(), world.written_markers.len()), (records, 1));
 }

@@ -6,6 +6,7 @@ use crate::image::{FEATURE_KRAFT, MetadataImage, Resource, resource_type};
 use crate::loader::Publication;
 use crate::parts::{ImageOrigin, Parts, config_entries, entries_bytes};
 use crate::record::MetadataVersion;
+use crate::security::{changed_security, security_bytes, whole_security};
 use crate::topics::{PartitionRegistration, TopicImage};
 use base::{NodeId, PartitionId, PartitionIndex, Uuid};
 use link::{ConfigResource, IMAGE_ITEMS_MAX, Provenance, ViewBroker, ViewChange, ViewPart, ViewPartition, ViewTopic};
@@ -17,7 +18,8 @@ pub fn whole_view<'a>(image: &'a MetadataImage, origin: &ImageOrigin) -> impl It
     let topics = image.topics.iter().flat_map(move |topic| view_topic(image, topic));
     let configs = image.configs.keys().filter_map(move |resource| view_config(image, resource));
     let whole = [features(image, origin), ViewChange::Controller(origin.controller)];
-    view_parts(whole.into_iter().chain(brokers).chain(topics).chain(configs), origin.provenance(image), true)
+    let changes = whole.into_iter().chain(brokers).chain(topics).chain(configs);
+    view_parts(changes.chain(whole_security(image).map(ViewChange::Security)), origin.provenance(image), true)
 }
 
 /// What a publication changes in the view. No message if it changes nothing.
@@ -38,6 +40,7 @@ pub fn changed_view<'a>(
     let changed = changed_partitions(publication).into_iter();
     let configs = delta.configs.iter().filter_map(move |resource| view_config(image, resource));
     let changes = features.into_iter().chain(brokers).chain(removed).chain(created).chain(changed).chain(configs);
+    let changes = changes.chain(changed_security(image, delta).map(ViewChange::Security));
     view_parts(changes, origin.provenance(image), false).filter(|part| !part.changes.is_empty())
 }
 
@@ -152,6 +155,7 @@ fn view_parts<I: Iterator<Item = ViewChange>>(
         ViewChange::Topic(topic) => (1 + topic.partitions.len(), 64 + topic.name.len()),
         ViewChange::Partitions { partitions, .. } => (partitions.len(), 64),
         ViewChange::Config { entries, .. } => (1, 64 + entries_bytes(entries)),
+        ViewChange::Security(change) => (1, 256 + security_bytes(change)),
         _ => (1, 256),
     };
     Parts::new(changes, size).map(move |(changes, last)| ViewPart {

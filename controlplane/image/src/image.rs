@@ -56,6 +56,17 @@ pub mod resource_type {
     pub const CLIENT_METRICS: i8 = 16;
     pub const GROUP: i8 = 32;
     pub const ALL: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
+
+    pub fn name(kind: i8) -> &'static str {
+        match kind {
+            TOPIC => "topic",
+            BROKER => "broker",
+            BROKER_LOGGER => "broker logger",
+            CLIENT_METRICS => "client metrics",
+            GROUP => "group",
+            _ => "unknown",
+        }
+    }
 }
 
 /// A resource that can be configured. The broker with the empty name has the defaults of all brokers.

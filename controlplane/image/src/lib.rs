@@ -32,6 +32,6 @@ pub use loader::{MetadataLoadError, MetadataLoader, Publication};
 pub use parts::ImageOrigin;
 pub use record::{MetadataRecord, MetadataVersion};
 pub use replay::{ReplayError, replay};
-pub use security::{Credentials, scram_record};
+pub use security::{Credentials, changed_security, scram_record};
 pub use snapshot::snapshot_records;
 pub use topics::{PartitionRegistration, TopicImage, TopicsImage};

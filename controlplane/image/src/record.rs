@@ -29,6 +29,12 @@ impl MetadataRecord {
         Ok(MetadataRecord { kind, version })
     }
 
+    /// `None` if the record cannot be encoded, because a text is too long.
+    pub fn encoded_size(&self) -> Option<usize> {
+        let mut out = BytesMut::new();
+        self.kind.encode(&mut out, self.version).ok().map(|()| out.len())
+    }
+
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         // The code that makes a record takes the version from `MetadataVersion`. A field that this version lacks is a
@@ -50,6 +56,19 @@ impl MetadataVersion {
     pub const LATEST: MetadataVersion = MetadataVersion(33);
     /// 4.5-IV0. Kafka 4.4 knows this level, but allows it for tests only.
     pub const LATEST_TESTING: MetadataVersion = MetadataVersion(34);
+
+    pub fn has_scram(self) -> bool {
+        self >= MetadataVersion(11)
+    }
+
+    pub fn has_delegation_tokens(self) -> bool {
+        self >= MetadataVersion(14)
+    }
+
+    /// Whether the host of an ACL may be a network.
+    pub fn has_acl_networks(self) -> bool {
+        self >= MetadataVersion(32)
+    }
 
     pub fn has_transactions(self) -> bool {
         self >= MetadataVersion(13)

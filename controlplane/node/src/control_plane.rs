@@ -3,6 +3,7 @@
 
 use crate::admin::AdminRequests;
 use crate::admin::client_request::decode;
+use crate::admin::config_changes::StoreCheck;
 use crate::broker::life_cycle::LifeCycle;
 use crate::broker::requests::{BrokerIdentity, is_of_other_node, missing_producer_id_blocks};
 use crate::broker::run_record::RunRecord;
@@ -16,6 +17,7 @@ use crate::metadata::effective_settings::EffectiveSettings;
 use crate::metadata::startup::{ControlPlaneStartError, load_metadata};
 use crate::network::Network;
 use crate::network::sockets::Sockets;
+use crate::security::sender::Sender;
 use crate::shutdown::{Shutdown, ShutdownProgress, ShutdownStep};
 use crate::status::ControlPlaneStatus;
 use crate::surroundings::SharedParts;
@@ -97,7 +99,12 @@ impl ControlPlane {
 
     /// With these, peers may log in to a controller listener.
     pub fn credentials(&self) -> Credentials {
-        Credentials::of(self.shared.metadata.image())
+        self.shared.metadata.rules().credentials().clone()
+    }
+
+    /// From now on, a change of a listener's TLS settings has to pass this check.
+    pub fn check_stores_with(&mut self, check: StoreCheck) {
+        self.admin.check_stores_with(check);
     }
 
     /// Why a data plane that has applied the metadata up to this offset would be refused. A node with other
@@ -208,17 +215,21 @@ impl ControlPlane {
         }
     }
 
-    /// Pollux would let everyone pass. An image that is still catching up may have ACLs that were deleted later.
+    /// Without an authorizer, this node would be a way around the ACLs of the others. That holds for a controller too,
+    /// because it checks the requests that brokers forward. An image that is still catching up may have ACLs that were
+    /// deleted later.
     fn refuse_acls(&mut self) {
         let metadata = &self.shared.metadata;
         let count = metadata.image().acls.len();
         if count > 0
+            && !metadata.rules().authorizer().is_enabled()
             && metadata.has_other_nodes()
             && (self.broker.life_cycle().has_caught_up() || metadata.is_controller())
         {
             self.refuse(format!(
-                "the cluster has {count} ACLs, and this release cannot enforce ACLs; it refuses to serve, because it would \
-                 allow every request. Remove this node from the cluster, or delete the ACLs with kafka-acls"
+                "the cluster has {count} ACLs, but this node has no authorizer, so it would allow every request. Set \
+                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users, or delete \
+                 the ACLs with kafka-acls"
             ));
         }
     }
@@ -299,8 +310,11 @@ impl ControlPlane {
             },
             ToControlPlane::BodyCancelled { id } => self.shared.link.large_requests().cancel(id),
             ToControlPlane::ConnectionClosed(_) | ToControlPlane::Pong(_) => {}
-            ToControlPlane::AutoCreateTopics { topics, .. } => {
-                self.admin.create_topics(&topics, &self.shared.lend(now))
+            ToControlPlane::AutoCreateTopics { topics, principal, token_authenticated, client_host, client_id } => {
+                match Sender::parse(&principal, token_authenticated, &client_host, client_id) {
+                    Ok(sender) => self.admin.create_topics(&topics, Some(sender), &self.shared.lend(now)),
+                    Err(error) => tracing::error!(error, "topics are not created on use; this is a bug in Pollux"),
+                }
             }
             ToControlPlane::AssignmentsApplied { metadata_offset } => {
                 self.shared.link.on_assignments_applied(metadata_offset);
@@ -394,7 +408,7 @@ impl ControlPlane {
 impl ControlPlane {
     fn on_request(&mut self, forwarded: ForwardedRequest, now: Now) {
         self.forwarded_requests += 1;
-        let (caller, request) = match decode(&forwarded) {
+        let request = match decode(&forwarded) {
             Ok(decoded) => decoded,
             Err(error) => {
                 tracing::warn!(
@@ -405,10 +419,12 @@ impl ControlPlane {
                 return self.reject(forwarded.id);
             }
         };
+        let caller = request.caller;
         if Coordinators::serves(caller.api) {
-            self.coordination.request(caller, &forwarded, request);
+            let rights = self.shared.metadata.rules().authorizer().rights(caller.api, request.sender.caller);
+            self.coordination.request(caller, &forwarded, rights, request.body);
         } else if AdminRequests::serves(caller.api) {
-            self.admin.request(caller, forwarded, request, &mut self.shared.lend(now));
+            self.admin.request(forwarded, request, &mut self.shared.lend(now));
         } else {
             tracing::error!(api = %caller.api, "the data plane forwarded a request that the control plane does not serve; this is a bug in Pollux; closing the client's connection");
             self.reject(caller.id);

@@ -19,10 +19,12 @@ mod dataplane;
 mod events;
 mod metadata;
 mod network;
+mod security;
 mod shutdown;
 mod status;
 mod surroundings;
 
+pub use admin::config_changes::StoreCheck;
 pub use broker::life_cycle::BrokerPhase;
 pub use control_plane::ControlPlane;
 pub use dataplane::link_end::LinkOffsets;

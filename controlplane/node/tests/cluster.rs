@@ -319,7 +319,7 @@ fn a_voter_that_is_started_without_its_quorum_settings_founds_no_cluster() {
 }
 
 #[test]
-fn a_cluster_with_acls_is_refused() {
+fn a_node_without_an_authorizer_refuses_a_cluster_with_acls() {
     let mut records = controller::bootstrap_records(MetadataVersion::LATEST, &Default::default());
     records.push(MetadataRecord::v0(AccessControlEntryRecord { id: Uuid(9), ..Default::default() }));
     let format = QuorumFormatOptions {
@@ -336,7 +336,7 @@ fn a_cluster_with_acls_is_refused() {
     cluster.start(1, member_options(1, &[voter]), disk);
     cluster.start(4, member_options(4, &[voter]), member_disk(4, &[])).connect(plane_of(4));
     cluster.until(|cluster| cluster.node(4).end.is_some());
-    assert!(matches!(&cluster.node(4).end, Some(ExitReason::Refused(why)) if why.contains("cannot enforce ACLs")));
+    assert!(matches!(&cluster.node(4).end, Some(ExitReason::Refused(why)) if why.contains("has no authorizer")));
     assert_eq!(cluster.node(4).plane().heard, []);
     assert_eq!(cluster.node(1).status().fenced_brokers, 0, "the broker has not registered");
 }

@@ -21,7 +21,7 @@ fn exchange(world: &mut World, number: u64, frame: Bytes) -> Option<Bytes> {
     })
 }
 
-fn frame<R: Request>(version: i16, request: &R) -> Bytes {
+pub fn frame<R: Request>(version: i16, request: &R) -> Bytes {
     let mut out = BytesMut::new();
     wire::encode_request(&mut out, version, 5, Some("tool"), request).unwrap();
     out.freeze().slice(4..)
@@ -35,7 +35,12 @@ fn ask<R: Request>(world: &mut World, version: i16, request: &R) -> R::Response 
 }
 
 fn envelope(request_data: Bytes) -> EnvelopeRequest {
-    EnvelopeRequest { request_data, ..Default::default() }
+    EnvelopeRequest {
+        request_data,
+        request_principal: Some(Bytes::from_static(b"\0\0\x05User\x02a\0\0")),
+        client_host_address: Bytes::from_static(&[10, 0, 0, 1]),
+        ..Default::default()
+    }
 }
 
 #[test]

@@ -4,7 +4,9 @@ use crate::cluster_state::ClusterState;
 use crate::error::{ApiError, ApiResult};
 use crate::records::{clear_elr, config};
 use crate::request_context::Decision;
+use crate::security::requester::{Requester, check_config_right};
 use crate::topic_names::check_topic_name;
+use access::AclOperation;
 use base::NodeId;
 use image::{MetadataRecord, Resource, resource_type};
 use settings::{AlterOperation, ConfigChange, Scope, SettingTexts};
@@ -21,7 +23,11 @@ use wire::{ErrorCode, KafkaString, MetadataRecordKind};
 type Changes = Vec<(String, Option<String>)>;
 type Results = Vec<AlterConfigsResourceResponse>;
 
-pub(super) fn alter(state: &ClusterState<'_>, request: &IncrementalAlterConfigsRequest) -> ApiResult<Decision> {
+pub(super) fn alter(
+    state: &ClusterState<'_>,
+    requester: &Requester,
+    request: &IncrementalAlterConfigsRequest,
+) -> ApiResult<Decision> {
     let operation = |config: &AlterableConfig| AlterOperation::from_code(config.config_operation);
     if request.resources.iter().flat_map(|resource| &resource.configs).any(|config| operation(config).is_none()) {
         // Kafka fails the whole request, without a message.
@@ -29,12 +35,15 @@ pub(super) fn alter(state: &ClusterState<'_>, request: &IncrementalAlterConfigsR
     }
     let named = request.resources.iter().map(|r| (r.resource_type, &r.resource_name, &r.configs));
     let (records, responses) = alter_resources(state, named, |resource, configs| {
+        if resource.resource_type == resource_type::BROKER_LOGGER {
+            requester.require(AclOperation::ClusterAction)?;
+        }
         let changes = configs.iter().map(|config| ConfigChange {
             name: &config.name,
             operation: operation(config).expect("all operations of the request are known"),
             value: config.value.as_deref(),
         });
-        alter_resource(state, resource, &changes.collect::<Vec<_>>())
+        alter_resource(state, requester, resource, &changes.collect::<Vec<_>>())
     })?;
     let response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
     Ok(Decision::atomic(records, response)?.validate_only(request.validate_only))
@@ -46,11 +55,15 @@ pub(super) fn refusal(request: &IncrementalAlterConfigsRequest, error: &ApiError
     IncrementalAlterConfigsResponse { responses: refused.collect(), ..Default::default() }
 }
 
-pub(super) fn replace(state: &ClusterState<'_>, request: &AlterConfigsRequest) -> ApiResult<Decision> {
+pub(super) fn replace(
+    state: &ClusterState<'_>,
+    requester: &Requester,
+    request: &AlterConfigsRequest,
+) -> ApiResult<Decision> {
     let named = request.resources.iter().map(|r| (r.resource_type, &r.resource_name, &r.configs));
     let (records, results) = alter_resources(state, named, |resource, configs| {
         let given: Vec<(&str, Option<&str>)> = configs.iter().map(|c| (c.name.as_str(), c.value.as_deref())).collect();
-        alter_resource(state, resource, &settings::replacement(&state.stored_config(resource), &given))
+        alter_resource(state, requester, resource, &settings::replacement(&state.stored_config(resource), &given))
     })?;
     Ok(Decision::atomic(records, legacy_response(results.into_iter()))?.validate_only(request.validate_only))
 }
@@ -133,9 +146,14 @@ fn clear_elr_after(record: &MetadataRecord) -> Option<MetadataRecord> {
 
 fn alter_resource(
     state: &ClusterState<'_>,
+    requester: &Requester,
     resource: &Resource,
     changes: &[ConfigChange<'_>],
 ) -> ApiResult<Vec<MetadataRecord>> {
+    // A resource without a scope is refused for everybody.
+    if scope(resource).is_some() {
+        check_config_right(&requester.rights, AclOperation::AlterConfigs, resource.resource_type, &resource.name)?;
+    }
     let new = changed_configs(state, resource, changes)?;
     check_exists(state, resource)?;
     let record = |(name, value): &(String, Option<String>)| {

@@ -5,6 +5,7 @@ use super::new_partitions::{
 };
 use crate::error::{ApiError, ApiResult};
 use crate::request_context::{ActiveController, Decision};
+use access::{AclOperation, AclResource};
 use base::PartitionIndex;
 use image::MetadataRecord;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,8 +21,11 @@ pub(super) fn decide(controller: &mut ActiveController<'_>, request: &CreatePart
     let duplicate = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     let mut results: Vec<CreatePartitionsTopicResult> =
         repeated.values().map(|topic| result(topic, &duplicate)).collect();
-    let topics: Vec<&CreatePartitionsTopic> =
+    let mut topics: Vec<&CreatePartitionsTopic> =
         request.topics.iter().filter(|topic| !repeated.contains_key(topic.name.as_str())).collect();
+    let rights = &controller.requester.rights;
+    let denied = topics.extract_if(.., |topic| !rights.allows(AclOperation::Alter, AclResource::Topic(&topic.name)));
+    results.extend(denied.map(|topic| result(topic, &ApiError::code_only(ErrorCode::TopicAuthorizationFailed))));
     let added = |topic: &&CreatePartitionsTopic| {
         let present = controller.state.image.topics.named(&topic.name)?.partitions.len() as i64;
         Some((i64::from(topic.count) - present).max(0))
@@ -33,7 +37,11 @@ pub(super) fn decide(controller: &mut ActiveController<'_>, request: &CreatePart
         let error = added.map(|added| records.extend(added)).err().unwrap_or(ApiError::NONE);
         results.push(result(topic, &error));
     }
-    let response = CreatePartitionsResponse { results, ..Default::default() };
+    let response = CreatePartitionsResponse {
+        results,
+        throttle_time_ms: controller.mutations.throttle_ms(),
+        ..Default::default()
+    };
     Ok(Decision::atomic(records, response)?.validate_only(request.validate_only))
 }
 
@@ -86,12 +94,16 @@ fn add_partitions(
             ));
         }
         Some(chosen) => {
+            controller.mutations.charge(added)?;
             let partition = |(assignment, index): (&CreatePartitionsAssignment, i32)| {
                 chosen_partition(&state, index, &assignment.broker_ids, Some(factor))
             };
             chosen.iter().zip(present as i32..).map(partition).collect::<ApiResult<_>>()?
         }
-        None => placed_partitions(&state, &place_replicas(controller, added, factor)?)?,
+        None => {
+            controller.mutations.charge(added)?;
+            placed_partitions(&state, &place_replicas(controller, added, factor)?)?
+        }
     };
     Ok(partition_records(&state, topic.id, present, &partitions))
 }

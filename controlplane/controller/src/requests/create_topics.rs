@@ -10,6 +10,7 @@ use crate::options::RECORDS_MAX;
 use crate::records::{clear_elr, config};
 use crate::request_context::{ActiveController, Decision};
 use crate::topic_names::check_topic_name;
+use access::{AclOperation, AclResource};
 use base::TopicId;
 use image::{MetadataRecord, PartitionRegistration, Resource, resource_type};
 use settings::{AlterOperation, ConfigChange, ConfigEntry, SettingTexts};
@@ -28,7 +29,11 @@ pub(super) fn decide(controller: &mut ActiveController<'_>, request: &CreateTopi
         *counts.entry(&topic.name).or_default() += 1;
     }
     let is_valid = |topic: &&CreatableTopic| counts[&topic.name] == 1 && topic.name != METADATA_TOPIC;
-    let topics: Vec<&CreatableTopic> = request.topics.iter().filter(is_valid).collect();
+    let rights = &controller.requester.rights;
+    let may_create_all = rights.allows_quietly(AclOperation::Create, AclResource::Cluster);
+    let may_create = |name| may_create_all || rights.allows(AclOperation::Create, AclResource::Topic(name));
+    let (topics, denied): (Vec<_>, Vec<_>) =
+        request.topics.iter().filter(is_valid).partition(|topic| may_create(&topic.name));
     let count = |topic: &&CreatableTopic| match topic.num_partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len() as i64,
         -1 => i64::from(controller.state.options.settings.typed().num_partitions),
@@ -50,7 +55,13 @@ pub(super) fn decide(controller: &mut ActiveController<'_>, request: &CreateTopi
         let message = format!("Creation of internal topic {METADATA_TOPIC} is prohibited.");
         results.push(refused(METADATA_TOPIC, &ApiError::new(ErrorCode::InvalidRequest, message)));
     }
-    let response = CreateTopicsResponse { topics: results, ..Default::default() };
+    let denial = ApiError::new(ErrorCode::TopicAuthorizationFailed, "Authorization failed.");
+    results.extend(denied.iter().map(|topic| refused(&topic.name, &denial)));
+    let response = CreateTopicsResponse {
+        topics: results,
+        throttle_time_ms: controller.mutations.throttle_ms(),
+        ..Default::default()
+    };
     Ok(Decision::atomic(records, response)?.validate_only(request.validate_only))
 }
 
@@ -85,6 +96,7 @@ fn create_topic(
     } else {
         chosen_partitions(&state, topic)?
     };
+    controller.mutations.charge(partitions.len())?;
     let id = TopicId(controller.choices.topic_id());
     let record = TopicRecord { name: topic.name.detached(), topic_id: id.0, unknown_tags: Default::default() };
     records.push(MetadataRecord::v0(record));
@@ -93,6 +105,11 @@ fn create_topic(
         records.push(clear_elr(&topic.name));
     }
     records.extend(partition_records(&state, id, 0, &partitions));
+    if !controller.requester.rights.allows_quietly(AclOperation::DescribeConfigs, AclResource::Topic(&topic.name)) {
+        let topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
+        let bare = refused(&topic.name, &ApiError::NONE);
+        return Ok(CreatableTopicResult { topic_id: id.0, topic_config_error_code, ..bare });
+    }
     let described = settings::describe_created_topic(&configs, state.settings);
     Ok(CreatableTopicResult {
         name: topic.name.clone(),

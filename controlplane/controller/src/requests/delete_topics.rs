@@ -3,6 +3,7 @@
 use crate::cluster_state::ClusterState;
 use crate::error::{ApiError, ApiResult};
 use crate::request_context::{ActiveController, Decision};
+use access::{AclOperation, AclResource, Rights};
 use base::{TopicId, Uuid};
 use image::MetadataRecord;
 use std::collections::BTreeMap;
@@ -10,17 +11,25 @@ use wire::messages::delete_topics_response::DeletableTopicResult;
 use wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord};
 use wire::{ErrorCode, KafkaString};
 
-pub(super) fn decide(controller: &ActiveController<'_>, request: &DeleteTopicsRequest) -> ApiResult<Decision> {
+pub(super) fn decide(controller: &mut ActiveController<'_>, request: &DeleteTopicsRequest) -> ApiResult<Decision> {
     if !controller.state.options.settings.typed().delete_topic_enable {
         return Err(deletion_disabled(controller.version));
     }
-    let (topics, mut responses) = find_topics(&controller.state, request);
+    let (topics, mut responses) = find_topics(&controller.state, &controller.requester.rights, request);
     let mut records = Vec::new();
     for (id, name) in topics {
+        let partitions = controller.state.image.topics.get(id).map_or(0, |topic| topic.partitions.len());
+        if let Err(error) = controller.mutations.charge(partitions) {
+            responses.push(result(Some(name), id.0, &error));
+            continue;
+        }
         records.push(MetadataRecord::v0(RemoveTopicRecord { topic_id: id.0, unknown_tags: Default::default() }));
         responses.push(result(Some(name), id.0, &ApiError::NONE));
     }
-    Decision::atomic(records, DeleteTopicsResponse { responses, ..Default::default() })
+    Decision::atomic(
+        records,
+        DeleteTopicsResponse { responses, throttle_time_ms: controller.mutations.throttle_ms(), ..Default::default() },
+    )
 }
 
 /// The response if the request fails as a whole.
@@ -39,9 +48,10 @@ fn deletion_disabled(version: i16) -> ApiError {
     ApiError::code_only(ErrorCode::TopicDeletionDisabled)
 }
 
-/// The topics to delete, and the results for those that the request names wrongly.
+/// The topics to delete, and the results for those that the request names wrongly or may not delete.
 fn find_topics(
     state: &ClusterState<'_>,
+    rights: &Rights,
     request: &DeleteTopicsRequest,
 ) -> (BTreeMap<TopicId, KafkaString>, Vec<DeletableTopicResult>) {
     let invalid = |message: &str| ApiError::new(ErrorCode::InvalidRequest, message);
@@ -67,16 +77,25 @@ fn find_topics(
     responses.extend(repeated.into_iter().map(|(name, _)| duplicate(name)));
     let repeated = ids.iter().filter(|(_, count)| **count > 1);
     responses.extend(repeated.map(|(id, _)| result(None, id.0, &invalid("Duplicate topic id."))));
+    let may_delete_all = rights.allows_quietly(AclOperation::Delete, AclResource::Cluster);
+    let may = |operation, name: &str| may_delete_all || rights.allows(operation, AclResource::Topic(name));
+    let denial = ApiError::with_default_message(ErrorCode::TopicAuthorizationFailed);
     let mut found: BTreeMap<TopicId, KafkaString> = BTreeMap::new();
     for (id, _) in ids.iter().filter(|(_, count)| **count == 1) {
         match state.image.topics.get(*id) {
             None => responses.push(result(None, id.0, &ApiError::with_default_message(ErrorCode::UnknownTopicId))),
+            Some(topic) if !may(AclOperation::Delete, &topic.name) => {
+                let name = may(AclOperation::Describe, &topic.name).then(|| topic.name.clone());
+                responses.push(result(name, id.0, &denial));
+            }
             Some(topic) => drop(found.insert(*id, topic.name.clone())),
         }
     }
     for (name, _) in once {
         let (id, error) = match state.image.topics.id(name) {
+            _ if !may(AclOperation::Describe, name) => (Uuid::ZERO, denial.clone()),
             None => (Uuid::ZERO, ApiError::with_default_message(ErrorCode::UnknownTopicOrPartition)),
+            Some(_) if !may(AclOperation::Delete, name) => (Uuid::ZERO, denial.clone()),
             Some(id) if ids.contains_key(&id) => {
                 found.remove(&id);
                 (id.0, invalid("The provided topic name maps to an ID that was already supplied."))

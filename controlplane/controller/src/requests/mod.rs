@@ -18,15 +18,13 @@ mod reassignments;
 
 use crate::error::{ApiError, ApiResult};
 use crate::request_context::{ActiveController, Decision};
-use wire::messages::{
-    AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse, BrokerHeartbeatResponse,
-    BrokerRegistrationResponse, ControllerRegistrationResponse, ListPartitionReassignmentsResponse,
-    UnregisterBrokerResponse, UnregisterControllerResponse, UpdateFeaturesResponse,
-};
+use crate::security::{acls, client_quotas, scram, tokens};
+use base::Principal;
+use wire::messages::*;
 use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 /// The APIs that the controller serves, in all versions of Kafka 4.4.
-pub const CONTROLLER_APIS: [ApiKey; 17] = [
+pub const CONTROLLER_APIS: [ApiKey; 24] = [
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::AlterConfigs,
@@ -44,19 +42,31 @@ pub const CONTROLLER_APIS: [ApiKey; 17] = [
     ApiKey::ControllerRegistration,
     ApiKey::AssignReplicasToDirs,
     ApiKey::UnregisterController,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::AlterClientQuotas,
+    ApiKey::CreateDelegationToken,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
 ];
 
 /// Decides a request of one of the `CONTROLLER_APIS`.
 pub(crate) fn decide(controller: &mut ActiveController<'_>, request: &RequestKind) -> ApiResult<Decision> {
     use RequestKind as Kind;
     let state = controller.state;
+    let requester = controller.requester;
+    requester.check_cluster(request.api())?;
+    if let Some(response) = tokens::token_refusal(controller.version, request, requester) {
+        return Ok(Decision::divisible(Vec::new(), response));
+    }
     match request {
         Kind::CreateTopics(r) => create_topics::decide(controller, r),
         Kind::DeleteTopics(r) => delete_topics::decide(controller, r),
-        Kind::AlterConfigs(r) => configs::replace(&state, r),
+        Kind::AlterConfigs(r) => configs::replace(&state, requester, r),
         Kind::CreatePartitions(r) => create_partitions::decide(controller, r),
         Kind::ElectLeaders(r) => elect_leaders::decide(controller, r),
-        Kind::IncrementalAlterConfigs(r) => configs::alter(&state, r),
+        Kind::IncrementalAlterConfigs(r) => configs::alter(&state, requester, r),
         Kind::AlterPartitionReassignments(r) => reassignments::alter(&state, r),
         Kind::ListPartitionReassignments(r) => Ok(reassignments::list(&state, r)),
         Kind::AlterPartition(r) => alter_partition::decide(controller, r),
@@ -68,12 +78,19 @@ pub(crate) fn decide(controller: &mut ActiveController<'_>, request: &RequestKin
         Kind::ControllerRegistration(r) => controllers::register(&state, r),
         Kind::AssignReplicasToDirs(r) => assign_replicas_to_dirs::decide(&state, r),
         Kind::UnregisterController(r) => controllers::unregister(&state, r),
+        Kind::CreateAcls(r) => acls::create(controller, r),
+        Kind::DeleteAcls(r) => acls::delete(&state, r),
+        Kind::AlterUserScramCredentials(r) => scram::alter(&state, r),
+        Kind::AlterClientQuotas(r) => client_quotas::alter(state.image, r),
+        Kind::CreateDelegationToken(r) => tokens::create(controller, r),
+        Kind::RenewDelegationToken(r) => tokens::renew(controller, r),
+        Kind::ExpireDelegationToken(r) => tokens::expire(controller, r),
         other => unreachable!("{:?} is not one of the CONTROLLER_APIS", other.api()),
     }
 }
 
-/// The response to a request that fails as a whole.
-pub(crate) fn refusal(version: i16, request: &RequestKind, error: &ApiError) -> ResponseKind {
+/// The response to a request that fails as a whole. It is of the `CONTROLLER_APIS`, or it describes the cluster.
+pub fn refusal(version: i16, request: &RequestKind, error: &ApiError) -> ResponseKind {
     use RequestKind as Kind;
     let (error_code, error_message) = (error.code(), error.message());
     match request {
@@ -106,7 +123,25 @@ pub(crate) fn refusal(version: i16, request: &RequestKind, error: &ApiError) -> 
         Kind::UnregisterController(_) => {
             UnregisterControllerResponse { error_code, error_message, ..Default::default() }.into()
         }
-        other => unreachable!("{:?} is not one of the CONTROLLER_APIS", other.api()),
+        Kind::CreateAcls(r) => acls::creation_refusal(r, error).into(),
+        Kind::DeleteAcls(r) => acls::deletion_refusal(r, error).into(),
+        Kind::AlterUserScramCredentials(r) => scram::refusal(r, error).into(),
+        Kind::AlterClientQuotas(r) => client_quotas::refusal(r, error).into(),
+        Kind::CreateDelegationToken(_) => {
+            tokens::not_created(version, error.code, &Principal::anonymous(), &Principal::anonymous()).into()
+        }
+        Kind::RenewDelegationToken(_) => RenewDelegationTokenResponse { error_code, ..Default::default() }.into(),
+        Kind::ExpireDelegationToken(_) => ExpireDelegationTokenResponse { error_code, ..Default::default() }.into(),
+        Kind::DescribeDelegationToken(_) => DescribeDelegationTokenResponse { error_code, ..Default::default() }.into(),
+        Kind::DescribeAcls(_) => DescribeAclsResponse { error_code, error_message, ..Default::default() }.into(),
+        Kind::DescribeUserScramCredentials(r) => scram::description_refusal(r, error).into(),
+        Kind::DescribeClientQuotas(_) => {
+            DescribeClientQuotasResponse { error_code, error_message, entries: None, ..Default::default() }.into()
+        }
+        Kind::DescribeCluster(_) => DescribeClusterResponse { error_code, error_message, ..Default::default() }.into(),
+        Kind::DescribeQuorum(_) => DescribeQuorumResponse { error_code, error_message, ..Default::default() }.into(),
+        Kind::ListConfigResources(_) => ListConfigResourcesResponse { error_code, ..Default::default() }.into(),
+        other => unreachable!("{:?} does not fail as a whole", other.api()),
     }
 }
 
@@ -132,7 +167,6 @@ pub fn timeout_response(version: i16, request: &RequestKind) -> Option<ResponseK
 #[cfg(test)]
 mod tests {
     use super::*;
-    use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 
     #[test]
     fn a_request_without_time_fails_for_every_topic() {

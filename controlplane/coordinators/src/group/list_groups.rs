@@ -31,8 +31,13 @@ impl GroupFilter {
     }
 }
 
-pub(crate) fn list_groups(groups: &Groups, id: CombinedId, filter: &GroupFilter) -> GroupOutcome {
-    let selected = groups.iter().filter(|group| filter.selects(group.state()));
+pub(crate) fn list_groups(
+    groups: &Groups,
+    id: CombinedId,
+    filter: &GroupFilter,
+    may_see: impl Fn(&str) -> bool,
+) -> GroupOutcome {
+    let selected = groups.iter().filter(|group| filter.selects(group.state()) && may_see(group.id()));
     let listed = selected.map(|group| ListedGroup {
         group_id: group.id().clone(),
         protocol_type: group.protocol_type().cloned().unwrap_or_default(),

@@ -1,9 +1,10 @@
 //! A simulated node: the coordinators with a log for each partition of their topics, other topics, and virtual time.
 //! Requests and responses are encoded and decoded, so a field that a version lacks fails the test.
 
+use access::{AclOperation, AclResource, Acls, Authorizer, Caller};
 use base::{
-    AclOperation, AclResource, LeaderEpoch, Monotonic, NodeId, Now, Offset, PartitionId, PartitionIndex, Random,
-    TopicId, Uuid, WallMillis,
+    LeaderEpoch, Monotonic, NodeId, Now, Offset, PartitionId, PartitionIndex, Principal, Random, TopicId, Uuid,
+    WallMillis,
 };
 use batch::{BatchView, Batches, Records};
 use bytes::{Bytes, BytesMut};
@@ -48,9 +49,27 @@ pub fn settings(more: &[(&str, &str)]) -> BrokerSettings {
     BrokerSettings::from_file(&texts).expect("good settings")
 }
 
-/// A principal such as `not Write Topic("orders")` may do everything but what its name says.
-fn authorize(principal: &str, operation: AclOperation, resource: AclResource<'_>) -> bool {
-    !principal.starts_with("not") || !principal.contains(&format!("{operation:?} {resource:?}"))
+/// An authorizer that allows everything but these.
+pub fn denying(denied: &[(AclOperation, AclResource<'_>)]) -> Authorizer {
+    const LITERAL: i8 = 3;
+    const ALL: i8 = 2;
+    const DENY: i8 = 2;
+    const ALLOW: i8 = 3;
+    let mut acls = Acls::default();
+    for ((operation, resource), id) in denied.iter().zip(0..) {
+        let acl = |operation, permission_type| link::ViewAcl {
+            resource_type: resource.resource_type() as i8,
+            resource_name: resource.name().to_owned(),
+            pattern_type: LITERAL,
+            principal: "User:*".to_owned(),
+            host: "*".to_owned(),
+            operation,
+            permission_type,
+        };
+        acls.insert(Uuid(2 * id), &acl(ALL, ALLOW));
+        acls.insert(Uuid(2 * id + 1), &acl(*operation as i8, DENY));
+    }
+    Authorizer::standard([], true).with_acls(&acls)
 }
 
 /// An append without a result.
@@ -75,7 +94,7 @@ pub struct World {
     pub verified: BTreeMap<RequestToken, Vec<ErrorCode>>,
     /// What other brokers were asked, oldest first.
     pub questions: VecDeque<(NodeId, BrokerQuestion)>,
-    pub principal: &'static str,
+    pub authorizer: Authorizer,
     /// Appends without a result, oldest first. They succeed at once unless `holding` is true.
     pub appends: VecDeque<Waiting>,
     pub reads: VecDeque<(ReadId, PartitionId, Offset)>,
@@ -142,8 +161,7 @@ impl World {
 
     /// A node with a memory limit for the members of groups.
     pub fn limited(more: &[(&str, &str)], partitions: u32, members_bytes_max: usize) -> World {
-        let options =
-            CoordinatorOptions { settings: settings(more), random: Random::from_seed(5), members_bytes_max, authorize };
+        let options = CoordinatorOptions { settings: settings(more), random: Random::from_seed(5), members_bytes_max };
         let mut world = World {
             coordinators: Coordinators::new(options),
             now: Now { monotonic: Monotonic(1_000_000_000), wall: WallMillis(1_700_000_000_000) },
@@ -155,7 +173,7 @@ impl World {
             written_markers: Vec::new(),
             verified: BTreeMap::new(),
             questions: VecDeque::new(),
-            principal: "User:ANONYMOUS",
+            authorizer: Authorizer::default(),
             appends: VecDeque::new(),
             reads: VecDeque::new(),
             holding: false,
@@ -340,8 +358,10 @@ impl World {
         self.tokens += 1;
         let token = RequestToken(self.tokens);
         self.asked.insert(token, version);
-        let client = Client { client_id: client.into(), host: "10.0.0.9".into(), principal: self.principal.into() };
+        let client = Client { client_id: client.into(), host: "10.0.0.9".into() };
+        let caller = Caller { principal: Principal::anonymous(), address: [10, 0, 0, 9].into() };
         self.raw_event(CoordinatorEvent::Request(Box::new(CoordinatorRequest {
+            rights: self.authorizer.rights(body.api(), caller),
             token,
             version,
             client,

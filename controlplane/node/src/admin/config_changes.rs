@@ -1,9 +1,10 @@
 //! Requests that change settings: IncrementalAlterConfigs and AlterConfigs. As in Kafka, the broker that gets such a
 //! request checks the resources first. Those that it does not refuse go to the controller.
 
-use controller::ReadContext;
+use access::AclOperation;
+use controller::{ApiError, ReadContext, Requester};
 use image::{Resource, resource_type};
-use settings::{AlterOperation, ConfigChange};
+use settings::{AlterOperation, BrokerSettings, ConfigChange, Scope, SecurityProperties};
 use std::collections::HashMap;
 use wire::messages::alter_configs_request::AlterConfigsResource as LegacyResource;
 use wire::messages::alter_configs_response::AlterConfigsResourceResponse as LegacyResult;
@@ -12,23 +13,30 @@ use wire::messages::incremental_alter_configs_response::AlterConfigsResourceResp
 use wire::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use wire::{ApiKey, ErrorCode, KafkaString, ResponseKind};
+use wire::{ApiKey, KafkaString, ResponseKind};
+
+/// Says why a listener cannot go from the first TLS settings to the second. It reads their key and trust stores.
+pub type StoreCheck = fn(&SecurityProperties, &SecurityProperties) -> Result<(), String>;
+
+/// What the checks of one request need.
+pub(crate) struct Screen<'a> {
+    pub reading: ReadContext<'a>,
+    pub requester: &'a Requester,
+    pub store_check: StoreCheck,
+}
 
 /// Type and name of a resource.
 type ResourceKey = (i8, KafkaString);
 
-/// The resources of a request in their order. Those that this broker has refused have an error message.
+/// The resources of a request in their order. Those that this broker has refused have an error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ScreenedResources {
-    resources: Vec<(ResourceKey, Option<String>)>,
+    resources: Vec<(ResourceKey, Option<ApiError>)>,
 }
 
 impl ScreenedResources {
     /// Checks a request, and removes the resources that this broker refuses.
-    pub fn screen_incremental(
-        request: &mut IncrementalAlterConfigsRequest,
-        context: &ReadContext<'_>,
-    ) -> ScreenedResources {
+    pub fn screen_incremental(request: &mut IncrementalAlterConfigsRequest, screen: &Screen<'_>) -> ScreenedResources {
         let key = |r: &AlterConfigsResource| (r.resource_type, r.resource_name.clone());
         ScreenedResources::screen(&mut request.resources, key, |resource| {
             let changes = resource.configs.iter().map(|config| {
@@ -37,19 +45,22 @@ impl ScreenedResources {
             });
             // The controller fails the whole request if it has an unknown operation.
             let Some(changes) = changes.collect::<Option<Vec<_>>>() else { return Ok(()) };
-            check(resource.resource_type, &resource.resource_name, &changes, context)
+            screen.check(resource.resource_type, &resource.resource_name, &changes)
         })
     }
 
     /// As `screen_incremental`, for the older request, which replaces all settings of a resource.
-    pub fn screen_replacing(request: &mut AlterConfigsRequest, context: &ReadContext<'_>) -> ScreenedResources {
+    pub fn screen_replacing(request: &mut AlterConfigsRequest, screen: &Screen<'_>) -> ScreenedResources {
         let key = |r: &LegacyResource| (r.resource_type, r.resource_name.clone());
         ScreenedResources::screen(&mut request.resources, key, |resource| {
             let (resource_type, name) = (resource.resource_type, &resource.resource_name);
-            let stored = context.image.overrides(&Resource { resource_type, name: name.clone() });
+            if resource_type == resource_type::BROKER_LOGGER {
+                return Err(unknown_type(resource_type));
+            }
+            let stored = screen.reading.image.overrides(&Resource { resource_type, name: name.clone() });
             let stored = stored.cloned().unwrap_or_default();
             let given = resource.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
-            check(resource_type, name, &settings::replacement(&stored, &given.collect::<Vec<_>>()), context)
+            screen.check(resource_type, name, &settings::replacement(&stored, &given.collect::<Vec<_>>()))
         })
     }
 
@@ -64,12 +75,11 @@ impl ScreenedResources {
 
     /// Adds the refused resources to the controller's response.
     pub fn complete(&self, response: ResponseKind) -> ResponseKind {
-        let code = ErrorCode::InvalidRequest.code();
         match response {
             ResponseKind::IncrementalAlterConfigs(response) => {
-                let refused = |(kind, name): &ResourceKey, why: &str| AlterConfigsResourceResponse {
-                    error_code: code,
-                    error_message: Some(why.into()),
+                let refused = |(kind, name): &ResourceKey, why: &ApiError| AlterConfigsResourceResponse {
+                    error_code: why.code(),
+                    error_message: why.message(),
                     resource_type: *kind,
                     resource_name: name.clone(),
                     ..Default::default()
@@ -79,9 +89,9 @@ impl ScreenedResources {
                 IncrementalAlterConfigsResponse { responses, ..Default::default() }.into()
             }
             ResponseKind::AlterConfigs(response) => {
-                let refused = |(kind, name): &ResourceKey, why: &str| LegacyResult {
-                    error_code: code,
-                    error_message: Some(why.into()),
+                let refused = |(kind, name): &ResourceKey, why: &ApiError| LegacyResult {
+                    error_code: why.code(),
+                    error_message: why.message(),
                     resource_type: *kind,
                     resource_name: name.clone(),
                     ..Default::default()
@@ -97,14 +107,14 @@ impl ScreenedResources {
     fn screen<R>(
         requested: &mut Vec<R>,
         key: impl Fn(&R) -> ResourceKey,
-        check: impl Fn(&R) -> Result<(), String>,
+        check: impl Fn(&R) -> Result<(), ApiError>,
     ) -> ScreenedResources {
         let mut counts: HashMap<ResourceKey, u32> = HashMap::new();
         requested.iter().for_each(|resource| *counts.entry(key(resource)).or_default() += 1);
         let mut resources = Vec::new();
         requested.retain(|resource| {
             let is_repeated = counts[&key(resource)] > 1;
-            let repeated = is_repeated.then(|| "Each resource must appear at most once.".to_owned());
+            let repeated = is_repeated.then(|| ApiError::invalid("Each resource must appear at most once."));
             let refusal = repeated.or_else(|| check(resource).err());
             let is_accepted = refusal.is_none();
             resources.push((key(resource), refusal));
@@ -118,37 +128,83 @@ impl ScreenedResources {
         &self,
         results: Vec<R>,
         key: impl Fn(&R) -> ResourceKey,
-        refused: impl Fn(&ResourceKey, &str) -> R,
+        refused: impl Fn(&ResourceKey, &ApiError) -> R,
     ) -> Vec<R> {
         let mut results: HashMap<ResourceKey, R> = results.into_iter().map(|result| (key(&result), result)).collect();
-        let result = |(key, refusal): &(ResourceKey, Option<String>)| match refusal {
-            Some(message) => Some(refused(key, message)),
+        let result = |(key, refusal): &(ResourceKey, Option<ApiError>)| match refusal {
+            Some(error) => Some(refused(key, error)),
             None => results.remove(key),
         };
         self.resources.iter().filter_map(result).collect()
     }
 }
 
-/// Returns Kafka's error message if this broker refuses to change the settings of a resource.
-fn check(kind: i8, name: &str, changes: &[ConfigChange<'_>], context: &ReadContext<'_>) -> Result<(), String> {
-    settings::ensure_well_formed(changes).map_err(|refusal| refusal.message)?;
-    if matches!(kind, resource_type::BROKER | resource_type::BROKER_LOGGER) && !name.is_empty() {
+impl Screen<'_> {
+    /// The right comes before the checks that read this broker's settings and files.
+    fn check(&self, kind: i8, name: &str, changes: &[ConfigChange<'_>]) -> Result<(), ApiError> {
+        settings::ensure_well_formed(changes).map_err(|refusal| ApiError::invalid(refusal.message))?;
+        match kind {
+            resource_type::BROKER | resource_type::BROKER_LOGGER => {
+                let denial = |error: ApiError| ApiError::code_only(error.code);
+                self.requester.require(AclOperation::AlterConfigs).map_err(denial)?;
+                self.check_own(kind, name, changes).map_err(ApiError::invalid)
+            }
+            resource_type::TOPIC | resource_type::CLIENT_METRICS | resource_type::GROUP => Ok(()),
+            _ => Err(unknown_type(kind)),
+        }
+    }
+
+    /// Returns Kafka's error message if this broker refuses to change its settings.
+    fn check_own(&self, kind: i8, name: &str, changes: &[ConfigChange<'_>]) -> Result<(), String> {
+        let ReadContext { node, settings, .. } = self.reading;
         match name.parse::<i32>() {
+            _ if name.is_empty() => {}
             Err(_) => return Err(format!("Node id must be an integer, but it is: {name}")),
-            Ok(id) if id != context.node.0 => {
-                return Err(format!("Unexpected broker id, expected {}, but received {name}", context.node));
+            Ok(id) if id != node.0 => {
+                return Err(format!("Unexpected broker id, expected {node}, but received {name}"));
             }
             Ok(_) => {}
         }
-    }
-    match kind {
-        resource_type::BROKER => settings::check_broker_change(context.settings, !name.is_empty(), changes)
-            .map_err(|refusal| refusal.message),
-        // Pollux has no loggers that can be set.
-        resource_type::BROKER_LOGGER => {
-            changes.first().map_or(Ok(()), |change| Err(format!("Logger {} does not exist!", change.name)))
+        if kind == resource_type::BROKER_LOGGER {
+            // Pollux has no loggers that can be set.
+            return changes.first().map_or(Ok(()), |change| Err(format!("Logger {} does not exist!", change.name)));
         }
-        resource_type::TOPIC | resource_type::CLIENT_METRICS | resource_type::GROUP => Ok(()),
-        _ => Err(format!("Unknown resource type {kind}")),
+        settings::check_broker_change(settings, !name.is_empty(), changes).map_err(|refusal| refusal.message)?;
+        self.check_stores(!name.is_empty(), changes)
     }
+
+    /// Checks each listener with TLS for which a change names a setting. The value may stay the same, because that is
+    /// how Kafka's operators announce a new file under the old name.
+    fn check_stores(&self, is_own: bool, changes: &[ConfigChange<'_>]) -> Result<(), String> {
+        let current = self.reading.settings;
+        for (listener, _) in current.list("listeners").iter().filter_map(|listener| listener.split_once("://")) {
+            let prefix = format!("listener.name.{}.", listener.to_lowercase());
+            let is_named =
+                changes.iter().any(|it| it.name.to_lowercase().trim_start_matches(&prefix).starts_with("ssl."));
+            if is_named && current.security_protocol(listener).has_tls() {
+                let proposed = changed(current, is_own, changes)?;
+                (self.store_check)(&current.security_properties(listener), &proposed.security_properties(listener))
+                    .map_err(|error| format!("The listener {listener} cannot use these settings: {error}"))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The settings after a change of the broker's own, or of the cluster's defaults.
+fn changed(current: &BrokerSettings, is_own: bool, changes: &[ConfigChange<'_>]) -> Result<BrokerSettings, String> {
+    let mut cluster = current.cluster_defaults().clone();
+    let mut own = current.own().clone();
+    let layer = if is_own { &mut own } else { &mut cluster };
+    for (name, value) in settings::apply_changes(Scope::Broker, layer, changes).map_err(|refusal| refusal.message)? {
+        match value {
+            Some(value) => layer.insert(name, value),
+            None => layer.remove(&name),
+        };
+    }
+    Ok(current.with_dynamic(&cluster, &own).0)
+}
+
+fn unknown_type(kind: i8) -> ApiError {
+    ApiError::invalid(format!("Unknown resource type {kind}"))
 }

@@ -1,10 +1,11 @@
 //! FindCoordinator (KIP-699). The data plane answers most of these requests itself. It forwards a request when the
 //! coordinator's topic does not exist yet, or when the client asks for a kind of coordinator that Pollux does not have.
 
-use base::{AclOperation, AclResource, authorize, coordinator_partition};
+use access::{AclOperation, AclResource, Rights};
+use base::coordinator_partition;
+use controller::ReadContext;
 use coordinators::CoordinatorKind;
 use image::MetadataImage;
-use link::ForwardedRequest;
 use wire::messages::find_coordinator_response::Coordinator;
 use wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use wire::{ErrorCode, KafkaString};
@@ -29,16 +30,22 @@ pub(crate) fn coordinator_kind(request: &FindCoordinatorRequest, version: i16) -
 pub(crate) fn find_coordinator(
     request: &FindCoordinatorRequest,
     version: i16,
-    image: &MetadataImage,
-    from: &ForwardedRequest,
+    reading: &ReadContext<'_>,
+    rights: &Rights,
 ) -> FindCoordinatorResponse {
-    let may_describe = |id: &str| authorize(&from.principal, AclOperation::Describe, AclResource::TransactionalId(id));
+    let may_describe = |resource: AclResource<'_>| rights.allows(AclOperation::Describe, resource);
     let find = |key: &KafkaString| match coordinator_kind(request, version) {
-        Some(CoordinatorKind::Transaction) if !may_describe(key) => {
+        Some(CoordinatorKind::Group) if !may_describe(AclResource::Group(key)) => {
+            refused(key, ErrorCode::GroupAuthorizationFailed, "Group authorization failed.")
+        }
+        Some(CoordinatorKind::Transaction) if !may_describe(AclResource::TransactionalId(key)) => {
             refused(key, ErrorCode::TransactionalIdAuthorizationFailed, "Transactional Id authorization failed.")
         }
-        Some(kind) => find_leader(kind, key, image, &from.listener_name)
+        Some(kind) => find_leader(kind, key, reading.image, reading.listener)
             .unwrap_or_else(|| refused(key, ErrorCode::CoordinatorNotAvailable, "The coordinator is not available.")),
+        None if request.key_type == SHARE && !rights.allows(AclOperation::ClusterAction, AclResource::Cluster) => {
+            refused(key, ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed.")
+        }
         None if request.key_type == SHARE => {
             refused(key, ErrorCode::UnsupportedVersion, "The version of API is not supported.")
         }
@@ -62,6 +69,12 @@ pub(crate) fn find_coordinator(
         port: result.port,
         ..Default::default()
     }
+}
+
+/// Whether the client may use a coordinator that is not there. Only then may its request create a topic.
+pub(crate) fn lacks_coordinator(response: &FindCoordinatorResponse) -> bool {
+    let mut codes = response.coordinators.iter().map(|one| one.error_code).chain([response.error_code]);
+    codes.any(|code| code == ErrorCode::CoordinatorNotAvailable.code())
 }
 
 fn find_leader(kind: CoordinatorKind, key: &KafkaString, image: &MetadataImage, listener: &str) -> Option<Coordinator> {

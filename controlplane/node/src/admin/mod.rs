@@ -4,33 +4,40 @@
 //! them, so that the client's next request finds the change on every core.
 
 pub(crate) mod client_request;
-mod config_changes;
+pub(crate) mod config_changes;
 mod find_coordinator;
 mod refusal_log;
 mod topic_creation;
 
 use crate::dataplane::link_end::{Caller, LinkOffsets};
 use crate::network::controller_client::{CallFailure, ControllerCall, ControllerClient};
-use crate::network::envelope::is_forwarded;
+use crate::network::envelope::{Origin, is_forwarded};
+use crate::network::frames::FrameHead;
 use crate::network::sockets::Sockets;
+use crate::security::audit::RefusalAudit;
+use crate::security::sender::Sender;
 use crate::surroundings::Surroundings;
 use base::{Monotonic, NodeId};
-use config_changes::ScreenedResources;
-use controller::ReadContext;
-use find_coordinator::{coordinator_kind, find_coordinator};
+use client_request::ClientRequest;
+use config_changes::{Screen, ScreenedResources, StoreCheck};
+use controller::{ReadContext, timeout_response, token_refusal};
+use find_coordinator::{coordinator_kind, find_coordinator, lacks_coordinator};
 use link::ForwardedRequest;
 use refusal_log::RefusalLog;
 use std::collections::VecDeque;
 use std::time::Duration;
 use topic_creation::TopicCreation;
-use wire::messages::DescribeQuorumResponse;
 use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 /// How long a request waits for an active controller. Kafka's clients give up after 30 s, so they still get the error.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(25);
+/// Every Kafka with KRaft supports this version.
+const CREATION_ON_USE: FrameHead = FrameHead { api: ApiKey::CreateTopics, version: 7, correlation_id: 0 };
 
 struct AdminCall {
     request: RequestKind,
+    /// `None` for the topics of the coordinators.
+    origin: Option<Origin>,
     /// `None` for topics that are created on use.
     client: Option<Box<WaitingClient>>,
 }
@@ -51,8 +58,8 @@ impl ControllerCall for AdminCall {
         self.request.api() != ApiKey::DescribeQuorum
     }
 
-    fn client(&self) -> Option<&ForwardedRequest> {
-        self.client.as_ref().map(|client| &client.from)
+    fn client(&self) -> Option<&Origin> {
+        self.origin.as_ref()
     }
 }
 
@@ -70,6 +77,8 @@ pub(crate) struct AdminRequests {
     unapplied: VecDeque<Unapplied>,
     topic_creation: TopicCreation,
     refusals: RefusalLog,
+    audit: RefusalAudit,
+    store_check: StoreCheck,
 }
 
 impl AdminRequests {
@@ -80,60 +89,65 @@ impl AdminRequests {
             unapplied: VecDeque::new(),
             topic_creation: TopicCreation::default(),
             refusals: RefusalLog::default(),
+            audit: RefusalAudit::default(),
+            store_check: |_, _| Ok(()),
         }
     }
 
     pub fn serves(api: ApiKey) -> bool {
-        is_forwarded(api)
-            || matches!(api, ApiKey::DescribeConfigs | ApiKey::ListConfigResources | ApiKey::FindCoordinator)
+        is_forwarded(api) || ReadContext::APIS.contains(&api) || api == ApiKey::FindCoordinator
     }
 
-    /// Takes a request of an API that `serves` names.
-    pub fn request(
-        &mut self,
-        caller: Caller,
-        from: ForwardedRequest,
-        mut request: RequestKind,
-        node: &mut Surroundings<'_>,
-    ) {
+    pub fn check_stores_with(&mut self, check: StoreCheck) {
+        self.store_check = check;
+    }
+
+    /// Takes a request of an API that `serves` names. The controller checks the rights for what it decides.
+    pub fn request(&mut self, from: ForwardedRequest, request: ClientRequest, node: &mut Surroundings<'_>) {
+        let ClientRequest { caller, sender, body: mut request } = request;
+        let Caller { api, version, correlation_id, .. } = caller;
         let listener = &from.listener_name;
+        let requester = &node.metadata.rules().requester(api, &sender, node.settings.security_protocol(listener));
         let reading = ReadContext { image: node.metadata.image(), settings: node.settings, node: self.node, listener };
+        let screen = Screen { reading, requester, store_check: self.store_check };
         let screened = match &mut request {
             RequestKind::IncrementalAlterConfigs(request) => {
-                Some(ScreenedResources::screen_incremental(request, &reading))
+                Some(ScreenedResources::screen_incremental(request, &screen))
             }
-            RequestKind::AlterConfigs(request) => Some(ScreenedResources::screen_replacing(request, &reading)),
+            RequestKind::AlterConfigs(request) => Some(ScreenedResources::screen_replacing(request, &screen)),
             _ => None,
         };
         let response = match (&request, &screened) {
-            (_, Some(screened)) => screened.response_if_all_refused(caller.api),
-            (RequestKind::DescribeConfigs(request), _) => Some(reading.describe_configs(request).into()),
-            (RequestKind::ListConfigResources(request), _) => {
-                Some(reading.list_config_resources(caller.version, request).into())
-            }
+            (_, Some(screened)) => screened.response_if_all_refused(api),
+            _ if ReadContext::APIS.contains(&api) => Some(reading.answer(version, &request, requester)),
             (RequestKind::FindCoordinator(request), _) => {
-                if let Some(kind) = coordinator_kind(request, caller.version) {
-                    self.create_topics(&[kind.topic().to_owned()], node);
+                let response = find_coordinator(request, version, &reading, &requester.rights);
+                if let Some(kind) = coordinator_kind(request, version).filter(|_| lacks_coordinator(&response)) {
+                    self.create_topics(&[kind.topic().to_owned()], None, node);
                 }
-                Some(find_coordinator(request, caller.version, node.metadata.image(), &from).into())
+                Some(response.into())
             }
             (RequestKind::DescribeQuorum(request), _) if node.metadata.is_controller() => {
-                Some(node.metadata.describe_quorum(caller.version, request, node.now))
+                Some(node.metadata.describe_quorum(version, request, Some(requester), node.now))
             }
-            _ => controller::timeout_response(caller.version, &request),
+            _ => token_refusal(version, &request, requester).or_else(|| timeout_response(version, &request)),
         };
         if let Some(response) = response {
             self.refusals.on_response(&from, &request, &response, node.now.monotonic);
+            self.audit.on_response(&sender.caller, &response, node.now.monotonic);
             return node.link.respond(caller, &response);
         }
+        let origin = Some(Origin { sender, head: FrameHead { api, version, correlation_id } });
         let client = Some(Box::new(WaitingClient { caller, from, screened }));
-        self.controller.call(AdminCall { request, client }, node.now.monotonic);
+        self.controller.call(AdminCall { request, origin, client }, node.now.monotonic);
     }
 
-    /// Creates those of the topics that do not exist.
-    pub fn create_topics(&mut self, names: &[String], node: &Surroundings<'_>) {
+    /// Creates those of the topics that do not exist, with the rights and the quota of `sender`. Without a sender, the
+    /// node asks for itself.
+    pub fn create_topics(&mut self, names: &[String], sender: Option<Sender>, node: &Surroundings<'_>) {
         if let Some(request) = self.topic_creation.create(names, &node.metadata.image().topics, node.settings) {
-            self.controller.call(AdminCall { request: request.into(), client: None }, node.now.monotonic);
+            let origin = sender.map(|sender| Origin { sender, head: CREATION_ON_USE });
+            self.controller.call(AdminCall { request: request.into(), origin, client: None }, node.now.monotonic);
         }
     }
 
@@ -178,9 +192,6 @@ impl AdminRequests {
         let mut response = match result {
             Ok(response) => response,
             Err(CallFailure::Refused) => return node.link.close_client(caller.id),
-            Err(CallFailure::TimedOut) if caller.api == ApiKey::DescribeQuorum => {
-                DescribeQuorumResponse { error_code: ErrorCode::RequestTimedOut.code(), ..Default::default() }.into()
-            }
             Err(CallFailure::TimedOut) => {
                 controller::error_response(caller.version, request, ErrorCode::RequestTimedOut)
             }

@@ -105,7 +105,7 @@ impl RefusalLog {
             return;
         }
         let message = outcome.message;
-        let resource = resource_name(outcome.resource_type);
+        let resource = resource_type::name(outcome.resource_type);
         let name = shortened(outcome.name);
         let error = ErrorCode::name_of(outcome.code);
         let reason = outcome.reason.as_deref().map(shortened);
@@ -138,17 +138,6 @@ impl RefusalLog {
             );
         }
         false
-    }
-}
-
-fn resource_name(kind: i8) -> &'static str {
-    match kind {
-        resource_type::TOPIC => "topic",
-        resource_type::BROKER => "broker",
-        resource_type::BROKER_LOGGER => "broker logger",
-        resource_type::CLIENT_METRICS => "client metrics",
-        resource_type::GROUP => "group",
-        _ => "unknown",
     }
 }
 

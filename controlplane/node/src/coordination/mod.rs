@@ -7,7 +7,8 @@ mod request_barrier;
 
 use crate::dataplane::link_end::{Caller, DataplaneLink};
 use crate::surroundings::Surroundings;
-use base::{Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents, TopicId, authorize};
+use access::Rights;
+use base::{Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents, TopicId};
 use coordinator_topic::CoordinatorTopic;
 use coordinators::{
     AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, Coordinators, LogSlice,
@@ -89,7 +90,7 @@ impl Coordination {
     pub fn new(node: NodeId, settings: BrokerSettings, random: Random) -> Coordination {
         let members_bytes_max = coordinators::MEMBERS_BYTES_MAX;
         let other_brokers = OtherBrokers::new(node, &settings);
-        let options = coordinators::CoordinatorOptions { settings, random, members_bytes_max, authorize };
+        let options = coordinators::CoordinatorOptions { settings, random, members_bytes_max };
         Coordination {
             node,
             coordinators: Coordinators::new(options),
@@ -106,17 +107,16 @@ impl Coordination {
     }
 
     /// Takes a client's request.
-    pub fn request(&mut self, caller: Caller, forwarded: &ForwardedRequest, body: RequestKind) {
+    pub fn request(&mut self, caller: Caller, forwarded: &ForwardedRequest, rights: Rights, body: RequestKind) {
         self.last_token += 1;
         self.in_flight.callers.insert(self.last_token, caller);
         let client = Client {
             client_id: forwarded.client_id.as_deref().unwrap_or_default().into(),
             // The data plane writes hosts as Kafka does, with a slash.
             host: forwarded.client_host.strip_prefix('/').unwrap_or(&forwarded.client_host).into(),
-            principal: forwarded.principal.as_str().into(),
         };
         let token = RequestToken(self.last_token);
-        let request = CoordinatorRequest { token, version: caller.version, client, body };
+        let request = CoordinatorRequest { token, version: caller.version, client, rights, body };
         self.in_flight.requests.push_back(CoordinatorEvent::Request(Box::new(request)));
     }
 

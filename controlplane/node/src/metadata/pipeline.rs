@@ -2,9 +2,11 @@
 //! images of what is committed.
 
 use crate::events::DiskWork;
+use crate::security::audit::{RefusalAudit, record_changes};
+use crate::security::rules::Rules;
 use base::{LeaderEpoch, Monotonic, Now, Random, WallMillis};
 use bytes::Bytes;
-use controller::{Controller, ControllerOutcome, MetadataAppend, RequestContext};
+use controller::{Controller, ControllerOutcome, MetadataAppend, RequestContext, Requester};
 use image::{
     ImageOrigin, MetadataImage, MetadataLoader, MetadataProvenance, MetadataRecord, Publication, RemovedTopic,
 };
@@ -15,7 +17,7 @@ use quorum::{
 };
 use std::collections::VecDeque;
 use wire::messages::DescribeQuorumRequest;
-use wire::{RequestKind, ResponseKind};
+use wire::{ApiKey, RequestKind, ResponseKind};
 
 /// Records that are encoded at a time when the quorum writes a snapshot.
 const SNAPSHOT_PART: usize = 5_000;
@@ -82,6 +84,8 @@ pub(crate) struct MetadataPipeline {
     quorum: Quorum,
     controller: Controller,
     loader: MetadataLoader,
+    rules: Rules,
+    refusals: RefusalAudit,
     random: Random,
     unsent: VecDeque<UnsentBatch>,
     /// Records of the snapshot that the quorum is delivering.
@@ -108,6 +112,7 @@ impl MetadataPipeline {
         cluster_id: String,
         quorum: Quorum,
         controller: Controller,
+        rules: Rules,
         bootstrap_error: Option<String>,
         random: Random,
     ) -> MetadataPipeline {
@@ -116,6 +121,8 @@ impl MetadataPipeline {
             quorum,
             controller,
             loader: MetadataLoader::default(),
+            rules,
+            refusals: RefusalAudit::default(),
             random,
             unsent: VecDeque::new(),
             snapshot: None,
@@ -156,21 +163,37 @@ impl MetadataPipeline {
         has_work
     }
 
-    /// Lets the active controller handle a request of its APIs, or DescribeQuorum.
-    pub fn request(&mut self, version: i16, request: &RequestKind, now: Now) -> Uncommitted {
+    /// Lets the active controller handle a request of its APIs, or DescribeQuorum. `requester` is `None` only if this
+    /// process asks for itself.
+    pub fn request(
+        &mut self,
+        version: i16,
+        request: &RequestKind,
+        requester: Option<&Requester>,
+        now: Now,
+    ) -> Uncommitted {
         assert!(self.is_controller(), "only the active controller decides");
         let deactivations = self.deactivations;
         if let RequestKind::DescribeQuorum(request) = request {
-            let response = self.describe_quorum(version, request, now);
+            let response = self.describe_quorum(version, request, requester, now);
             return Uncommitted { offset: self.controller.next_offset() - 1, deactivations, response };
         }
+        let caller = requester.map(|requester| requester.rights.caller());
         loop {
+            let before = caller.map(|_| self.controller.image().clone());
             let kraft_version = self.quorum.kraft_version();
-            let context = RequestContext { now, version, choices: &mut self.random, kraft_version };
-            match self.controller.handle(context, request) {
+            let context = RequestContext { now, version, choices: &mut self.random, kraft_version, requester };
+            let outcome = self.controller.handle(context, request);
+            if let Some((caller, before)) = caller.zip(before) {
+                record_changes(caller, request.api(), &before, outcome.append().records());
+            }
+            match outcome {
                 ControllerOutcome::Again { append } => self.append(append),
                 ControllerOutcome::Done { append, answer_at, response } => {
                     self.append(append);
+                    if let Some(caller) = caller {
+                        self.refusals.on_response(caller, &response, now.monotonic);
+                    }
                     return Uncommitted { offset: answer_at, deactivations, response };
                 }
             }
@@ -185,7 +208,16 @@ impl MetadataPipeline {
         (decided.offset <= self.image().provenance.offset).then_some(Fate::Published)
     }
 
-    pub fn describe_quorum(&self, version: i16, request: &DescribeQuorumRequest, now: Now) -> ResponseKind {
+    pub fn describe_quorum(
+        &self,
+        version: i16,
+        request: &DescribeQuorumRequest,
+        requester: Option<&Requester>,
+        now: Now,
+    ) -> ResponseKind {
+        if let Some(Err(error)) = requester.map(|requester| requester.check_cluster(ApiKey::DescribeQuorum)) {
+            return controller::refusal(version, &request.clone().into(), &error);
+        }
         describe_quorum_response(request, self.quorum.describe(now).as_ref(), version).into()
     }
 
@@ -199,7 +231,20 @@ impl MetadataPipeline {
 
     /// The next image, once it includes everything that the quorum has committed.
     pub fn poll_publication(&mut self) -> Option<Publication> {
-        if self.has_caught_up() { self.loader.poll_publication() } else { None }
+        if !self.has_caught_up() {
+            return None;
+        }
+        let publication = self.publish();
+        self.rules.on_caught_up(self.loader.image());
+        publication
+    }
+
+    fn publish(&mut self) -> Option<Publication> {
+        self.loader.poll_publication().inspect(|publication| self.rules.on_publication(publication))
+    }
+
+    pub fn rules(&self) -> &Rules {
+        &self.rules
     }
 
     pub fn take_outputs(&mut self) -> MetadataOutputs {
@@ -366,7 +411,7 @@ impl MetadataPipeline {
         }
         self.loaded = offset;
         // The controller starts from the image that is published.
-        if let Some(publication) = self.loader.poll_publication() {
+        if let Some(publication) = self.publish() {
             self.controller.load_snapshot(publication.image.clone());
             self.outputs.snapshot = Some(publication);
         }

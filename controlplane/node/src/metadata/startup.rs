@@ -4,10 +4,12 @@ use crate::events::ControlPlaneOptions;
 use crate::metadata::features::{highest_levels, supported_features};
 use crate::metadata::pipeline::MetadataPipeline;
 use crate::metadata::quorum_config::{milliseconds, quorum_config, sole_voter};
+use crate::metadata::stored_image::stored_image;
+use crate::security::rules::Rules;
 use base::{NodeId, Now, Random, Uuid};
 use bytes::Bytes;
 use controller::{Controller, ControllerOptions};
-use image::{FeatureRange, MetadataRecord, MetadataVersion};
+use image::{Credentials, FeatureRange, MetadataDelta, MetadataRecord, MetadataVersion};
 use link::ScramCredential;
 use quorum::{
     DirectoryReader, KRaftVersionRange, LoadReport, Quorum, QuorumFormatOptions, QuorumLoadError, ReplicaKey, Step,
@@ -132,9 +134,29 @@ pub(crate) fn load_metadata(
         Ok(records) => (records, None),
         Err(error) => (Vec::new(), Some(error)),
     };
+    let has_logins =
+        cluster.controller_listeners.iter().any(|it| options.settings.security_protocol(&it.name).has_sasl());
+    let credentials = if has_logins { stored_credentials(directory, &bootstrap)? } else { Credentials::default() };
+    let rules = Rules::new(&options.settings, credentials);
     let controller = Controller::new(controller_options(options, &meta.cluster_id, voters, bootstrap));
     let random = Random::from_seed(random.next_u64());
-    Ok((MetadataPipeline::new(meta.cluster_id, quorum, controller, bootstrap_error, random), report))
+    Ok((MetadataPipeline::new(meta.cluster_id, quorum, controller, rules, bootstrap_error, random), report))
+}
+
+/// Voters have to log in to each other before they know what is committed. So the end of the stored log counts until
+/// then. The users of formatting count only in a new cluster, because their passwords may have changed since.
+fn stored_credentials(
+    directory: &dyn DirectoryReader,
+    bootstrap: &[MetadataRecord],
+) -> Result<Credentials, ControlPlaneStartError> {
+    let mut image = stored_image(directory)?;
+    if image.features.metadata_version.is_none() {
+        for user in bootstrap.iter().filter(|it| matches!(it.kind, MetadataRecordKind::UserScramCredential(_))) {
+            image::replay(&mut image, &mut MetadataDelta::default(), &user.kind, 0)
+                .expect("a user contradicts nothing");
+        }
+    }
+    Ok(Credentials::of(&image))
 }
 
 fn controller_options(

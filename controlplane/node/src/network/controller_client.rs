@@ -5,11 +5,10 @@
 //! client then asks for the quorum's high watermark (controlplane/CLUSTER.md rule 1).
 
 use crate::metadata::pipeline::{ControllerPlace, Fate, MetadataPipeline, Uncommitted};
-use crate::network::envelope::{client_head, wrap};
+use crate::network::envelope::{Origin, wrap};
 use crate::network::peer_client::{PeerClient, PeerRequest};
 use crate::network::sockets::{PeerAddress, Sockets};
 use base::{Monotonic, Now};
-use link::ForwardedRequest;
 use quorum::protocol::METADATA_TOPIC;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -30,7 +29,7 @@ pub(crate) trait ControllerCall {
     fn awaits_records(&self) -> bool;
 
     /// The client for which a broker asks.
-    fn client(&self) -> Option<&ForwardedRequest> {
+    fn client(&self) -> Option<&Origin> {
         None
     }
 }
@@ -176,9 +175,12 @@ impl<T: ControllerCall> ControllerClient<T> {
         for open in self.unsent.drain(..) {
             let request = open.call.request();
             let decided = match (&open.response, open.call.client()) {
-                (Some(_), _) => metadata.request(0, &describe_quorum(), now),
-                (None, Some(from)) => metadata.request(from.api_version, request, now),
-                (None, None) => metadata.request(request.api().stable_versions().max, request, now),
+                (Some(_), _) => metadata.request(0, &describe_quorum(), None, now),
+                (None, Some(from)) => {
+                    let requester = metadata.rules().forwarded(request.api(), &from.sender);
+                    metadata.request(from.head.version, request, Some(&requester), now)
+                }
+                (None, None) => metadata.request(request.api().stable_versions().max, request, None, now),
             };
             self.local.push_back((open, decided));
         }
@@ -194,7 +196,7 @@ impl<T: ControllerCall> ControllerClient<T> {
             };
         };
         if let (ResponseKind::Envelope(envelope), Some(from)) = (&response, open.call.client()) {
-            let head = client_head(from, open.call.request());
+            let head = from.head;
             let frame = envelope.response_data.as_ref().filter(|_| envelope.error_code == 0);
             match frame.and_then(|frame| head.decode_response(frame).ok()) {
                 Some(inner) => response = inner,

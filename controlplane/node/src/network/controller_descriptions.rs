@@ -2,6 +2,7 @@
 
 use crate::metadata::features::supported_features;
 use crate::metadata::pipeline::MetadataPipeline;
+use access::{AclOperation, AclResource, Rights};
 use controller::CONTROLLER_APIS;
 use image::{FEATURE_KRAFT, MetadataVersion};
 use wire::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
@@ -11,8 +12,16 @@ use wire::{ApiKey, ErrorCode, KafkaString};
 
 pub(crate) const QUORUM_APIS: [ApiKey; 5] =
     [ApiKey::Fetch, ApiKey::Vote, ApiKey::BeginQuorumEpoch, ApiKey::EndQuorumEpoch, ApiKey::FetchSnapshot];
-const OTHER_APIS: [ApiKey; 5] =
-    [ApiKey::ApiVersions, ApiKey::DescribeConfigs, ApiKey::DescribeQuorum, ApiKey::Envelope, ApiKey::DescribeCluster];
+const OTHER_APIS: [ApiKey; 8] = [
+    ApiKey::ApiVersions,
+    ApiKey::DescribeConfigs,
+    ApiKey::DescribeQuorum,
+    ApiKey::Envelope,
+    ApiKey::DescribeCluster,
+    ApiKey::DescribeAcls,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+];
 
 /// From this version of ApiVersions on, clients accept a feature whose lowest level is 0.
 const ZERO_LEVELS_SINCE: i16 = 4;
@@ -65,12 +74,17 @@ pub(crate) fn api_versions(metadata: &MetadataPipeline, version: i16) -> ApiVers
 /// Lists the voters with their addresses on the listener that got the request.
 pub(crate) fn describe_cluster(
     metadata: &MetadataPipeline,
+    version: i16,
     request: &DescribeClusterRequest,
+    rights: &Rights,
     listener: &str,
 ) -> DescribeClusterResponse {
     if request.endpoint_type != CONTROLLERS {
-        let is_known = request.endpoint_type == BROKERS;
-        let error = if is_known { ErrorCode::MismatchedEndpointType } else { ErrorCode::UnsupportedEndpointType };
+        let error = match request.endpoint_type {
+            _ if version == 0 => ErrorCode::InvalidRequest,
+            BROKERS => ErrorCode::MismatchedEndpointType,
+            _ => ErrorCode::UnsupportedEndpointType,
+        };
         let error_message = Some("This is a controller listener. Connect to the listener of a broker.".into());
         return DescribeClusterResponse { error_code: error.code(), error_message, ..Default::default() };
     }
@@ -83,7 +97,15 @@ pub(crate) fn describe_cluster(
             ..Default::default()
         })
     });
+    let cluster_authorized_operations = match request.include_cluster_authorized_operations {
+        true if rights.allows(AclOperation::Describe, AclResource::Cluster) => {
+            rights.authorized_operations(AclResource::Cluster)
+        }
+        true => 0,
+        false => i32::MIN,
+    };
     DescribeClusterResponse {
+        cluster_authorized_operations,
         endpoint_type: CONTROLLERS,
         cluster_id: metadata.cluster_id().into(),
         controller_id: metadata.quorum().leader().map_or(-1, |leader| leader.0),

@@ -4,22 +4,35 @@ use crate::metadata::pipeline::{Fate, Uncommitted};
 use crate::network::controller_descriptions::{
     QUORUM_APIS, api_versions, describe_cluster, is_served, unsupported_api_versions,
 };
-use crate::network::envelope::is_forwarded;
+use crate::network::denials::quorum_denial;
+use crate::network::envelope::{client_of, is_forwarded};
 use crate::network::events::SocketId;
-use crate::network::frames::{FrameHead, decode_request};
+use crate::network::frames::{FrameHead, RequestFrame, decode_request};
+use crate::network::peer_client::SOFTWARE_NAME;
+use crate::security::sender::Sender;
 use crate::surroundings::Surroundings;
-use base::{Principal, RepeatedEvents};
+use access::{AclOperation, AclResource, Caller};
+use base::{Monotonic, Principal, RepeatedEvents};
 use bytes::Bytes;
-use controller::ReadContext;
+use controller::{ApiError, ReadContext, Requester};
 use quorum::{IncomingRequestId, QuorumEvent, protocol};
+use settings::{BrokerSettings, SecurityProtocol};
 use std::collections::{BTreeMap, VecDeque};
-use wire::messages::{EnvelopeRequest, EnvelopeResponse};
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+use wire::messages::{EnvelopeRequest, EnvelopeResponse, SaslAuthenticateResponse, SaslHandshakeResponse};
 use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 struct Connection {
     listener: String,
-    peer_host: String,
+    protocol: SecurityProtocol,
+    address: IpAddr,
+    /// `None` until the peer has finished TLS and SASL.
     principal: Option<Principal>,
+    /// What the peer says of itself. It gives no right.
+    is_pollux: bool,
+    /// The end of the last throttle time.
+    muted_until: Monotonic,
     /// Of the request that waits for its response.
     open: Option<FrameHead>,
 }
@@ -43,12 +56,25 @@ pub(crate) struct ControllerListener {
     connections: BTreeMap<u64, Connection>,
     /// In the order of their offsets.
     decided: VecDeque<DecidedRequest>,
+    /// The requests of muted connections, by the end of the throttle time and the connection.
+    muted: BTreeMap<(Monotonic, u64), Bytes>,
     bad_requests: RepeatedEvents,
 }
 
 impl ControllerListener {
-    pub fn on_accepted(&mut self, connection: u64, listener: String, peer_host: String) {
-        self.connections.insert(connection, Connection { listener, peer_host, principal: None, open: None });
+    pub fn on_accepted(&mut self, id: u64, listener: String, peer_host: &str, settings: &BrokerSettings) {
+        let protocol = settings.security_protocol(&listener);
+        let connection = Connection {
+            listener,
+            protocol,
+            // Only simulated peers have names.
+            address: peer_host.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+            principal: (protocol == SecurityProtocol::Plaintext).then(Principal::anonymous),
+            is_pollux: false,
+            muted_until: Monotonic::ZERO,
+            open: None,
+        };
+        self.connections.insert(id, connection);
     }
 
     pub fn on_authenticated(&mut self, connection: u64, principal: Principal) {
@@ -58,17 +84,21 @@ impl ControllerListener {
     }
 
     pub fn on_closed(&mut self, connection: u64) {
-        self.connections.remove(&connection);
+        if let Some(closed) = self.connections.remove(&connection) {
+            self.muted.remove(&(closed.muted_until, connection));
+        }
     }
 
     pub fn on_frame(&mut self, connection: u64, frame: &Bytes, context: &mut Surroundings<'_>) {
-        if let Some(response) = self.handle(connection, frame, context).transpose() {
+        if let Some(muted) = self.connections.get(&connection).filter(|it| it.muted_until > context.now.monotonic) {
+            self.muted.insert((muted.muted_until, connection), frame.clone());
+        } else if let Some(response) = self.handle(connection, frame, context).transpose() {
             self.respond(connection, response, context);
         }
     }
 
-    /// Sends the responses that have become valid.
-    pub fn advance(&mut self, context: &mut Surroundings<'_>) {
+    /// Sends the responses that have become valid. Returns true if it has handled a request that was muted.
+    pub fn advance(&mut self, context: &mut Surroundings<'_>) -> bool {
         for (IncomingRequestId(connection), reply) in context.metadata.take_quorum_replies() {
             if let Some(Connection { listener, open: Some(head), .. }) = self.connections.get(&connection) {
                 let response = protocol::encode_reply(&reply, head.version, listener);
@@ -79,32 +109,87 @@ impl ControllerListener {
             let decided = self.decided.pop_front().expect("it was just looked at");
             self.respond(decided.connection, decided.into_response(fate), context);
         }
+        let Some(due) = self.muted.first_entry().filter(|it| it.key().0 <= context.now.monotonic) else { return false };
+        let ((_, connection), frame) = due.remove_entry();
+        self.on_frame(connection, &frame, context);
+        true
     }
 
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.muted.keys().next().map(|(until, _)| *until)
+    }
+
+    /// Answers what needs no right.
     fn handle(&mut self, id: u64, frame: &Bytes, context: &mut Surroundings<'_>) -> Handled {
         let Some(connection) = self.connections.get_mut(&id) else { return Ok(None) };
-        let (head, request) = decode_request(frame, is_served)?;
+        let RequestFrame { head, client_id, request } = decode_request(frame, is_served)?;
         if connection.open.replace(head).is_some() {
             return Err("a request came before the response to the last one".to_owned());
         }
-        let metadata = &mut *context.metadata;
-        let listener = &connection.listener;
+        // The caller has taken the requests that belong to a login.
+        let error_code = ErrorCode::IllegalSaslState.code();
         Ok(Some(match request {
             None if head.api == ApiKey::ApiVersions => {
                 connection.open = Some(FrameHead { version: 0, ..head });
                 unsupported_api_versions().into()
             }
-            None => return Err(format!("a controller does not serve version {} of {}", head.version, head.api)),
-            Some(RequestKind::ApiVersions(_)) => api_versions(metadata, head.version).into(),
-            Some(RequestKind::DescribeCluster(request)) => describe_cluster(metadata, &request, listener).into(),
-            Some(RequestKind::DescribeQuorum(request)) => metadata.describe_quorum(head.version, &request, context.now),
-            Some(RequestKind::DescribeConfigs(request)) => {
+            None => {
+                return Err(format!(
+                    "a controller does not serve version {} of {}; clients have to use the listener of a broker",
+                    head.version, head.api
+                ));
+            }
+            Some(RequestKind::ApiVersions(request)) => {
+                connection.is_pollux = request.client_software_name == SOFTWARE_NAME;
+                api_versions(context.metadata, head.version).into()
+            }
+            Some(RequestKind::SaslHandshake(_)) => SaslHandshakeResponse { error_code, ..Default::default() }.into(),
+            Some(RequestKind::SaslAuthenticate(_)) => {
+                let error_message = Some("No login is under way on this connection.".into());
+                SaslAuthenticateResponse { error_code, error_message, ..Default::default() }.into()
+            }
+            Some(request) => {
+                let requester = connection.requester(head.api, client_id, context)?;
+                return self.handle_as(&requester, id, head, request, context);
+            }
+        }))
+    }
+
+    fn handle_as(
+        &mut self,
+        requester: &Requester,
+        id: u64,
+        head: FrameHead,
+        request: RequestKind,
+        context: &mut Surroundings<'_>,
+    ) -> Handled {
+        let Connection { listener, is_pollux, .. } = &self.connections[&id];
+        let metadata = &mut *context.metadata;
+        let version = head.version;
+        Ok(Some(match &request {
+            RequestKind::DescribeCluster(body) => match requester.require(AclOperation::Alter) {
+                Ok(()) => describe_cluster(metadata, version, body, &requester.rights, listener).into(),
+                Err(error) => controller::refusal(version, &request, &error),
+            },
+            RequestKind::DescribeQuorum(body) => {
+                // Unlike Kafka's, our brokers ask for the high watermark. The right to fetch the log is enough for that.
+                let fetching = metadata.rules().authorizer().rights(ApiKey::Fetch, requester.rights.caller().clone());
+                let is_node = *is_pollux && fetching.allows_quietly(AclOperation::ClusterAction, AclResource::Cluster);
+                metadata.describe_quorum(version, body, Some(requester).filter(|_| !is_node), context.now)
+            }
+            RequestKind::Envelope(envelope) => match requester.check_cluster(head.api) {
+                Ok(()) => return self.open_envelope(id, envelope, context),
+                Err(error) => refused_envelope(error.code),
+            },
+            _ if ReadContext::APIS.contains(&head.api) => {
                 let node = metadata.quorum().local().id;
                 let reading = ReadContext { image: metadata.image(), settings: context.settings, node, listener };
-                reading.describe_configs(&request).into()
+                reading.answer(version, &request, requester)
             }
-            Some(RequestKind::Envelope(envelope)) => return self.open_envelope(id, &envelope, context),
-            Some(request) if QUORUM_APIS.contains(&head.api) => {
+            _ if QUORUM_APIS.contains(&head.api) => {
+                if requester.require(AclOperation::ClusterAction).is_err() {
+                    return Ok(Some(quorum_denial(version, &request)));
+                }
                 match protocol::decode_request(&request, metadata.cluster_id()) {
                     Ok(request) => {
                         let event = QuorumEvent::IncomingRequest { id: IncomingRequestId(id), request };
@@ -114,21 +199,29 @@ impl ControllerListener {
                     Err(refusal) => protocol::refuse(&request, refusal),
                 }
             }
-            Some(request) if !metadata.is_controller() => {
-                controller::error_response(head.version, &request, ErrorCode::NotController)
+            _ if !metadata.is_controller() => {
+                let denial = requester.check_cluster(head.api).err();
+                controller::refusal(version, &request, &denial.unwrap_or(ApiError::code_only(ErrorCode::NotController)))
             }
-            Some(request) => return Ok(self.decide(id, head, request, context)),
+            _ => return Ok(self.decide(requester, id, head, request, context)),
         }))
     }
 
+    /// The request inside has the rights of the client that the envelope names, and not those of the broker.
     fn open_envelope(&mut self, id: u64, envelope: &EnvelopeRequest, context: &mut Surroundings<'_>) -> Handled {
-        let error = match decode_request(&envelope.request_data, is_forwarded) {
-            Err(_) => ErrorCode::InvalidRequest,
-            Ok((_, None)) => ErrorCode::UnsupportedVersion,
-            Ok(_) if !context.metadata.is_controller() => ErrorCode::NotController,
-            Ok((head, Some(request))) => {
-                return self.decide(id, head, request, context).map(|response| enveloped(head, &response)).transpose();
+        let rules = context.metadata.rules();
+        let error = match (client_of(envelope), decode_request(&envelope.request_data, is_forwarded)) {
+            (Err(error), _) => error,
+            (_, Err(_)) => ErrorCode::InvalidRequest,
+            (_, Ok(RequestFrame { request: None, .. })) => ErrorCode::UnsupportedVersion,
+            (Ok(caller), Ok(RequestFrame { head, client_id, request: Some(request) }))
+                if context.metadata.is_controller() && rules.authorizer().is_ready_for(&caller.principal) =>
+            {
+                let requester = rules.forwarded(head.api, &Sender { caller, client_id });
+                let response = self.decide(&requester, id, head, request, context);
+                return response.map(|response| enveloped(head, &response)).transpose();
             }
+            _ => ErrorCode::NotController,
         };
         Ok(Some(refused_envelope(error)))
     }
@@ -136,6 +229,7 @@ impl ControllerListener {
     /// Passes a request to the active controller, unless the request has no time left.
     fn decide(
         &mut self,
+        requester: &Requester,
         connection: u64,
         head: FrameHead,
         request: RequestKind,
@@ -144,7 +238,7 @@ impl ControllerListener {
         let timed_out = controller::timeout_response(head.version, &request);
         if timed_out.is_none() {
             let is_enveloped = self.connections[&connection].open.is_some_and(|outer| outer.api == ApiKey::Envelope);
-            let outcome = context.metadata.request(head.version, &request, context.now);
+            let outcome = context.metadata.request(head.version, &request, Some(requester), context.now);
             self.decided.push_back(DecidedRequest { connection, head, request, is_enveloped, outcome });
         }
         timed_out
@@ -153,21 +247,45 @@ impl ControllerListener {
     fn respond(&mut self, id: u64, response: Result<ResponseKind, String>, context: &mut Surroundings<'_>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let head = connection.open.take();
+        connection.muted_until = context.now.monotonic + response.as_ref().map_or(Duration::ZERO, throttle_time);
         match response.and_then(|response| head.expect("a response has a request").encode_response(&response)) {
             Ok(frame) => context.sockets.send(SocketId::Accepted(id), frame),
             Err(reason) => {
                 if self.bad_requests.begins(context.now.monotonic, ()) {
-                    tracing::warn!(
-                        peer = connection.peer_host,
-                        reason,
-                        "closed a connection to the controller listener; clients have to use the listener of a broker"
-                    );
+                    tracing::warn!(peer = %connection.address, reason, "closed a connection to the controller listener");
                 }
                 self.connections.remove(&id);
                 context.sockets.close(SocketId::Accepted(id));
             }
         }
     }
+}
+
+impl Connection {
+    /// Fails if the peer's rights are not known yet. A peer repeats its request after a close, but not after a denial.
+    fn requester(&self, api: ApiKey, client_id: Option<String>, node: &Surroundings<'_>) -> Result<Requester, String> {
+        let principal = self.principal.clone().ok_or_else(|| format!("{api} came before the login"))?;
+        let rules = node.metadata.rules();
+        if !rules.authorizer().is_ready_for(&principal) {
+            return Err(format!(
+                "this node serves only super users until the quorum has a leader; if {principal} is a controller, add it \
+                 to super.users"
+            ));
+        }
+        let sender = Sender { caller: Caller { principal, address: self.address }, client_id };
+        Ok(rules.requester(api, &sender, self.protocol))
+    }
+}
+
+/// For a response in an envelope, the broker mutes the client.
+fn throttle_time(response: &ResponseKind) -> Duration {
+    let millis = match response {
+        ResponseKind::CreateTopics(response) => response.throttle_time_ms,
+        ResponseKind::CreatePartitions(response) => response.throttle_time_ms,
+        ResponseKind::DeleteTopics(response) => response.throttle_time_ms,
+        _ => 0,
+    };
+    Duration::from_millis(millis.unsigned_abs().into())
 }
 
 impl DecidedRequest {

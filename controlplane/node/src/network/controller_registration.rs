@@ -6,7 +6,7 @@ use crate::metadata::pipeline::MetadataPipeline;
 use crate::network::controller_client::{ControllerCall, ControllerClient};
 use crate::network::sockets::Sockets;
 use base::{Monotonic, NodeId, Now, Uuid};
-use settings::ClusterSettings;
+use settings::BrokerSettings;
 use std::time::Duration;
 use wire::RequestKind;
 use wire::messages::ControllerRegistrationRequest;
@@ -34,11 +34,13 @@ pub(crate) struct ControllerRegistration {
 }
 
 impl ControllerRegistration {
-    pub fn new(node: NodeId, incarnation_id: Uuid, cluster: &ClusterSettings) -> ControllerRegistration {
+    pub fn new(node: NodeId, incarnation_id: Uuid, settings: &BrokerSettings) -> ControllerRegistration {
+        let cluster = settings.cluster();
         let listeners = cluster.controller_listeners.iter().map(|listener| Listener {
             name: listener.name.as_str().into(),
             host: listener.advertised.host.as_str().into(),
             port: listener.advertised.port,
+            security_protocol: settings.security_protocol(&listener.name).id(),
             ..Default::default()
         });
         let features = supported_features().into_iter().map(|(name, range)| Feature {

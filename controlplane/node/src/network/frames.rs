@@ -40,19 +40,29 @@ impl FrameHead {
     }
 }
 
-/// The request is `None` if its API is not served, or not in this version.
-pub(crate) fn decode_request(
-    frame: &Bytes,
-    is_served: impl Fn(ApiKey) -> bool,
-) -> Result<(FrameHead, Option<RequestKind>), String> {
+pub(crate) struct RequestFrame {
+    pub head: FrameHead,
+    pub client_id: Option<String>,
+    /// `None` if its API is not served, or not in this version.
+    pub request: Option<RequestKind>,
+}
+
+pub(crate) fn decode_request(frame: &Bytes, is_served: impl Fn(ApiKey) -> bool) -> Result<RequestFrame, String> {
     let mut decoder = Decoder::shared(frame);
     let header = RequestHeaderView::decode(&mut decoder).map_err(|error| error.to_string())?;
     let head = FrameHead { api: header.api, version: header.version, correlation_id: header.correlation_id };
-    if !is_served(head.api) || !head.api.stable_versions().contains(head.version) {
-        return Ok((head, None));
-    }
-    match RequestKind::decode(head.api, head.version, &mut decoder) {
-        Ok(request) => Ok((head, Some(request))),
-        Err(error) => Err(format!("a request of {} is malformed: {error}", head.api)),
+    let is_known = is_served(head.api) && head.api.stable_versions().contains(head.version);
+    Ok(RequestFrame {
+        head,
+        client_id: header.client_id.map(|id| id.lossy().into_owned()),
+        request: is_known.then(|| decode_body(head.api, head.version, &mut decoder)).transpose()?,
+    })
+}
+
+pub(crate) fn decode_body(api: ApiKey, version: i16, decoder: &mut Decoder<'_>) -> Result<RequestKind, String> {
+    match RequestKind::decode(api, version, decoder) {
+        Ok(request) if controller::is_malformed(&request) => Err(format!("a request of {api} has the value UNKNOWN")),
+        Ok(request) => Ok(request),
+        Err(error) => Err(format!("a request of {api} is malformed: {error}")),
     }
 }

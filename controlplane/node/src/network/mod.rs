@@ -4,9 +4,10 @@ pub(crate) mod controller_client;
 mod controller_descriptions;
 mod controller_listener;
 mod controller_registration;
+mod denials;
 pub(crate) mod envelope;
 pub(crate) mod events;
-mod frames;
+pub(crate) mod frames;
 pub(crate) mod peer_client;
 mod quorum_client;
 pub(crate) mod sockets;
@@ -31,12 +32,11 @@ pub(crate) struct Network {
 impl Network {
     pub fn new(metadata: &MetadataPipeline, settings: &BrokerSettings, mut random: Random) -> Network {
         let node = metadata.quorum().local().id;
-        let cluster = settings.cluster();
         let registers = metadata.quorum().voters().contains(&metadata.quorum().local()) && !metadata.is_sole_voter();
         Network {
             listener: ControllerListener::default(),
             quorum: QuorumClient::new(node, metadata.cluster_id(), settings),
-            registration: registers.then(|| ControllerRegistration::new(node, Uuid::random(&mut random), &cluster)),
+            registration: registers.then(|| ControllerRegistration::new(node, Uuid::random(&mut random), settings)),
         }
     }
 
@@ -44,7 +44,7 @@ impl Network {
         match event {
             NetworkEvent::Accepted { socket, listener, peer_host } => {
                 let SocketId::Accepted(id) = socket else { unreachable!("a dialed socket is not accepted") };
-                self.listener.on_accepted(id, listener, peer_host);
+                self.listener.on_accepted(id, listener, &peer_host, node.settings);
             }
             NetworkEvent::Authenticated { socket, principal } => {
                 let SocketId::Accepted(id) = socket else { unreachable!("only accepted peers authenticate") };
@@ -59,14 +59,14 @@ impl Network {
 
     /// Returns true if another component may have got work.
     pub fn advance(&mut self, node: &mut Surroundings<'_>) -> bool {
-        self.listener.advance(node);
+        let has_requests = self.listener.advance(node);
         let Surroundings { metadata, sockets, now, .. } = node;
         let has_work = self.registration.as_mut().is_some_and(|it| it.advance(metadata, sockets, *now));
-        self.quorum.advance(metadata, sockets, *now) || has_work
+        self.quorum.advance(metadata, sockets, *now) || has_work || has_requests
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let registration = self.registration.as_ref().and_then(ControllerRegistration::next_deadline);
-        Monotonic::earliest([self.quorum.next_deadline(), registration])
+        Monotonic::earliest([self.quorum.next_deadline(), self.listener.next_deadline(), registration])
     }
 }

@@ -3,6 +3,7 @@
 //! A connection carries one request at a time, because a Kafka server answers in order: a request that waits would hold
 //! up those after it. Each request gets exactly one result, and is never repeated here.
 
+use crate::network::denials::missing_right;
 use crate::network::events::{PeerKind, SocketId};
 use crate::network::frames::FrameHead;
 use crate::network::sockets::{PeerAddress, Sockets};
@@ -21,6 +22,7 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 /// The log names a peer whose requests have failed for this long. Shorter gaps are normal while nodes start.
 const FAILING_TO_REPORT: Duration = Duration::from_secs(3);
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const SOFTWARE_NAME: &str = "pollux";
 /// Every Kafka with KRaft supports this version.
 const NEGOTIATION: FrameHead = FrameHead { api: ApiKey::ApiVersions, version: 3, correlation_id: 0 };
 
@@ -48,6 +50,8 @@ struct Peer<T> {
     waiting: VecDeque<(T, Monotonic)>,
     /// Set while requests fail: when the log next says so.
     report_at: Option<Monotonic>,
+    /// Before this time, the log names no further denial.
+    denial_report_at: Monotonic,
 }
 
 struct Connection<T> {
@@ -68,7 +72,12 @@ impl<T: PeerRequest> PeerClient<T> {
 
     /// The request leaves in `advance`.
     pub fn send(&mut self, to: PeerAddress, request: T, now: Monotonic) {
-        let new = || Peer { connections: Vec::new(), waiting: VecDeque::new(), report_at: None };
+        let new = || Peer {
+            connections: Vec::new(),
+            waiting: VecDeque::new(),
+            report_at: None,
+            denial_report_at: Monotonic::ZERO,
+        };
         self.peers.entry(to).or_insert_with(new).waiting.push_back((request, now + self.timeout));
     }
 
@@ -130,6 +139,9 @@ impl<T: PeerRequest> Peer<T> {
             match connection.receive(turn) {
                 Ok(has_response) => {
                     self.report_at = self.report_at.filter(|_| !has_response);
+                    if has_response {
+                        self.report_denial(turn);
+                    }
                     at += 1;
                 }
                 Err(reason) => {
@@ -141,6 +153,20 @@ impl<T: PeerRequest> Peer<T> {
         // If the peer has lost its power, each unused connection would cost another timeout.
         for unused in self.connections.extract_if(.., |one| has_failed && one.request.is_none()) {
             turn.sockets.close(unused.socket);
+        }
+    }
+
+    /// Looks at the response that has just come.
+    fn report_denial(&mut self, turn: &PeerTurn<'_, T>) {
+        let Some((request, Some(response))) = turn.results.last() else { return };
+        if let Some(right) = missing_right(response).filter(|_| turn.now >= self.denial_report_at) {
+            self.denial_report_at = turn.now + REPORT_INTERVAL;
+            tracing::error!(
+                address = %turn.address,
+                api = %request.api(),
+                "another node denies this node's requests; its audit log names this node's principal. Add that principal \
+                 to super.users there, or allow it {right} on the cluster with kafka-acls"
+            );
         }
     }
 
@@ -199,7 +225,7 @@ impl<T: PeerRequest> Connection<T> {
                 request.in_version(self.head.version)?
             }
             None => RequestKind::from(ApiVersionsRequest {
-                client_software_name: "pollux".into(),
+                client_software_name: SOFTWARE_NAME.into(),
                 client_software_version: env!("CARGO_PKG_VERSION").into(),
                 ..Default::default()
             }),
@@ -294,7 +320,7 @@ mod tests {
         sockets.on_arrival(FIRST, Ok(versions(0, 1)));
         assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), []);
         let Some(NetworkWork::Send { frame, .. }) = sockets.take_work().pop() else { panic!("nothing was sent") };
-        let (head, _) = decode_request(&frame, |_| true).unwrap();
+        let head = decode_request(&frame, |_| true).unwrap().head;
         assert_eq!(head.version, 1);
         let response = ResponseKind::from(BrokerHeartbeatResponse::default());
         sockets.on_arrival(FIRST, head.encode_response(&response));

@@ -1,6 +1,7 @@
 //! Carries the requests of this node's quorum replica to the other replicas, and brings back their replies.
 
 use crate::metadata::pipeline::MetadataPipeline;
+use crate::network::denials::missing_right;
 use crate::network::peer_client::{PeerClient, PeerRequest};
 use crate::network::sockets::{PeerAddress, Sockets};
 use base::{Monotonic, NodeId, Now, RepeatedEvents};
@@ -77,6 +78,10 @@ impl QuorumClient {
             Ok(reply) => return Some(reply),
             Err(error) => error,
         };
+        // The peer client has logged a denial, with its cure.
+        if missing_right(response).is_some() {
+            return None;
+        }
         let address = PeerAddress::from(sent.to.endpoint.clone());
         if !self.bad_replies.begins(now, address.clone()) {
             return None;

@@ -68,7 +68,6 @@ impl CoordinatorFixture {
             settings: crate::options::broker().clone(),
             random: Random::from_seed(5),
             members_bytes_max: 1 << 20,
-            authorize: base::authorize,
         };
         CoordinatorFixture {
             coordinators: Coordinators::new(options),
@@ -159,9 +158,10 @@ impl CoordinatorFixture {
         self.tokens += 1;
         let token = RequestToken(self.tokens);
         self.asked.insert(token, version);
-        let client =
-            Client { client_id: "client".into(), host: "127.0.0.1".into(), principal: "User:ANONYMOUS".into() };
-        self.event(CoordinatorEvent::Request(Box::new(CoordinatorRequest { token, version, client, body })));
+        let client = Client { client_id: "client".into(), host: "127.0.0.1".into() };
+        let caller = access::Caller { principal: base::Principal::anonymous(), address: [127, 0, 0, 1].into() };
+        let rights = access::Authorizer::default().rights(body.api(), caller);
+        self.event(CoordinatorEvent::Request(Box::new(CoordinatorRequest { token, version, client, rights, body })));
     }
 
     fn pass(&mut self, time: Duration) {

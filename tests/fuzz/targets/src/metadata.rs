@@ -133,7 +133,8 @@ impl ControllerFixture {
         self.now.monotonic = self.now.monotonic + Duration::from_millis(100);
         crate::depth::reached();
         for _ in 0..3 {
-            let context = RequestContext { now: self.now, version, choices: &mut self.random, kraft_version: 1 };
+            let context =
+                RequestContext { now: self.now, version, choices: &mut self.random, kraft_version: 1, requester: None };
             let outcome = self.controller.handle(context, request);
             for record in outcome.append().records() {
                 let again = MetadataRecord::decode(&record.encode()).expect("our own record is read");

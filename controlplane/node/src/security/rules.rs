@@ -1,0 +1,82 @@
+//! The ACLs, quotas and credentials that are in force on this node. They follow the published image.
+
+use crate::security::sender::Sender;
+use access::{Acls, Authorizer, QuotaKind, Quotas};
+use controller::Requester;
+use image::{Credentials, MetadataImage, Publication, changed_security};
+use link::SecurityChange;
+use settings::{BrokerSettings, SecurityProtocol};
+use wire::ApiKey;
+
+pub(crate) struct Rules {
+    authorizer: Authorizer,
+    acls: Acls,
+    quotas: Quotas,
+    credentials: Credentials,
+    /// The image has once had everything that was committed. An earlier one may still have a revoked right.
+    are_current: bool,
+}
+
+impl Rules {
+    /// Until the node has caught up, `credentials` count, and only super users have rights.
+    pub fn new(settings: &BrokerSettings, credentials: Credentials) -> Rules {
+        let authorizer = Authorizer::of(settings);
+        Rules { authorizer, acls: Acls::default(), quotas: Quotas::default(), credentials, are_current: false }
+    }
+
+    pub fn on_publication(&mut self, publication: &Publication) {
+        for change in changed_security(&publication.image, &publication.delta) {
+            match change {
+                SecurityChange::Acl { id, acl: Some(acl) } => self.acls.insert(id, &acl),
+                SecurityChange::Acl { id, acl: None } => self.acls.remove(id),
+                SecurityChange::Quotas { entity, values } => self.quotas.apply(&entity, &values),
+                SecurityChange::ScramUser { .. } | SecurityChange::Token { .. } => {}
+            }
+        }
+        if self.are_current {
+            self.put_in_force(&publication.image);
+        }
+    }
+
+    /// The published image has everything that is committed. That of a new cluster lacks its first users for a moment.
+    pub fn on_caught_up(&mut self, image: &MetadataImage) {
+        if !self.are_current && image.features.metadata_version.is_some() {
+            self.are_current = true;
+            self.put_in_force(image);
+            if !self.authorizer.is_enabled() && !image.acls.is_empty() {
+                tracing::warn!(
+                    acls = image.acls.len(),
+                    "the metadata has ACLs, but they have no effect on this node; set authorizer.class.name"
+                );
+            }
+        }
+    }
+
+    fn put_in_force(&mut self, image: &MetadataImage) {
+        self.authorizer = self.authorizer.with_acls(&self.acls);
+        self.credentials = Credentials::of(image);
+    }
+
+    pub fn authorizer(&self) -> &Authorizer {
+        &self.authorizer
+    }
+
+    pub fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
+    /// For a request that has come to a listener with this protocol.
+    pub fn requester(&self, api: ApiKey, sender: &Sender, protocol: SecurityProtocol) -> Requester {
+        Requester { has_authenticated: sender.has_authenticated(protocol), ..self.forwarded(api, sender) }
+    }
+
+    /// For a request that a broker has passed on to the controller.
+    pub fn forwarded(&self, api: ApiKey, sender: &Sender) -> Requester {
+        let client_id = sender.client_id.as_deref().unwrap_or_default();
+        Requester {
+            rights: self.authorizer.rights(api, sender.caller.clone()),
+            mutation_quota: self.quotas.find(QuotaKind::ControllerMutation, sender.caller.principal.name(), client_id),
+            has_authenticated: true,
+        }
+    }
+}
