@@ -32,8 +32,12 @@ impl std::io::Write for ThreadLog {
     }
 }
 
-/// The lines that this thread logs during `work`.
-fn logged<T>(work: impl FnOnce() -> T) -> Vec<String> {
+/// The lines that this thread logs during `work`, without those of the audit log.
+pub fn logged<T>(work: impl FnOnce() -> T) -> Vec<String> {
+    logged_and_audited(work).into_iter().filter(|line| !line.contains(" INFO audit: ")).collect()
+}
+
+pub fn logged_and_audited<T>(work: impl FnOnce() -> T) -> Vec<String> {
     static START: Once = Once::new();
     START.call_once(|| tracing_subscriber::fmt().with_writer(|| ThreadLog).with_ansi(false).init());
     LOG.take();
@@ -60,13 +64,13 @@ fn creation(names: &[&str], setting: &str, value: &str) -> CreateTopicsRequest {
     CreateTopicsRequest { topics: names.iter().map(topic).collect(), timeout_ms: 1000, ..Default::default() }
 }
 
-fn change(resource_type: i8, name: &str, config: AlterableConfig) -> IncrementalAlterConfigsRequest {
+pub fn change(resource_type: i8, name: &str, config: AlterableConfig) -> IncrementalAlterConfigsRequest {
     let resource =
         AlterConfigsResource { resource_type, resource_name: name.into(), configs: vec![config], ..Default::default() };
     IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() }
 }
 
-fn setting(name: &str, config_operation: i8, value: &str) -> AlterableConfig {
+pub fn setting(name: &str, config_operation: i8, value: &str) -> AlterableConfig {
     AlterableConfig { name: name.into(), config_operation, value: Some(value.into()), ..Default::default() }
 }
 

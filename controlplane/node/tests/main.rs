@@ -10,4 +10,5 @@ mod life;
 mod log;
 mod reference;
 mod requests;
+mod security;
 mod settings;

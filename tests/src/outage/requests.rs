@@ -201,6 +201,7 @@ pub fn others(member: &str) -> Vec<TestedRequest> {
     let coordinator = |asked: TestedRequest| TestedRequest { error: COORDINATOR, ..asked };
     let close = |asked: TestedRequest| TestedRequest { error: CLOSE, ..asked };
     let group = || vec![text(GROUP)];
+    let acls = DescribeAclsRequest { resource_type_filter: 1, operation: 1, permission_type: 1, ..Default::default() };
     vec![
         coordinator(asked(heartbeat(member), 4)),
         coordinator(asked(join("another-group", ""), 5)),
@@ -225,5 +226,16 @@ pub fn others(member: &str) -> Vec<TestedRequest> {
         close(asked(UpdateFeaturesRequest { timeout_ms: 1000, ..Default::default() }, 1)),
         close(asked(UnregisterBrokerRequest { broker_id: 77, ..Default::default() }, 0)),
         close(asked(ListConfigResourcesRequest::default(), 1)),
+        close(asked(acls, 3)),
+        close(asked(CreateAclsRequest::default(), 3)),
+        close(asked(DeleteAclsRequest::default(), 3)),
+        close(asked(DescribeUserScramCredentialsRequest::default(), 0)),
+        close(asked(AlterUserScramCredentialsRequest::default(), 0)),
+        close(asked(DescribeClientQuotasRequest::default(), 1)),
+        close(asked(AlterClientQuotasRequest::default(), 1)),
+        close(asked(CreateDelegationTokenRequest::default(), 3)),
+        close(asked(RenewDelegationTokenRequest::default(), 2)),
+        close(asked(ExpireDelegationTokenRequest::default(), 2)),
+        close(asked(DescribeDelegationTokenRequest::default(), 3)),
     ]
 }

@@ -359,13 +359,14 @@ impl World {
         let token = RequestToken(self.tokens);
         self.asked.insert(token, version);
         let client = Client { client_id: client.into(), host: "10.0.0.9".into() };
+        let body = RequestKind::from(decoded);
         let caller = Caller { principal: Principal::anonymous(), address: [10, 0, 0, 9].into() };
         self.raw_event(CoordinatorEvent::Request(Box::new(CoordinatorRequest {
             rights: self.authorizer.rights(body.api(), caller),
             token,
             version,
             client,
-            body: decoded.into(),
+            body,
         })));
         token
     }

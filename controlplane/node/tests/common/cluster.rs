@@ -1,9 +1,9 @@
-//! Several control planes on a network without delay. Node N has the host `node-N`.
+//! Several control planes on a network without delay. Node N has the host `node-N`, and logs in under that name.
 
 use super::disk::MemoryDisk;
 use super::plane::Plane;
 use super::{CLUSTER, TryFromKind, World, options};
-use base::{NodeId, Now, Uuid};
+use base::{NodeId, Now, Principal, Uuid};
 use pollux_node::{
     ControlPlaneEvent, ControlPlaneOptions, InitialVoter, NetworkEvent, NetworkWork, SocketId, format_member_steps,
 };
@@ -184,7 +184,11 @@ impl Cluster {
             }
         };
         if !self.cut_off.contains(&from) && !self.cut_off.contains(&to) {
-            self.node(to).event(ControlPlaneEvent::Network(event));
+            self.node(to).event(ControlPlaneEvent::Network(event.clone()));
+            if let NetworkEvent::Accepted { socket, .. } = event {
+                let principal = Principal::user(&format!("node-{from}"));
+                self.node(to).event(ControlPlaneEvent::Network(NetworkEvent::Authenticated { socket, principal }));
+            }
         }
     }
 }

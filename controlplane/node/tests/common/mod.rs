@@ -4,7 +4,7 @@ pub mod cluster;
 pub mod disk;
 pub mod plane;
 
-use base::{Monotonic, NodeId, Now, Random, Uuid, WallMillis};
+use base::{Monotonic, NodeId, Now, Principal, Random, Uuid, WallMillis};
 use bytes::{Bytes, BytesMut};
 use disk::MemoryDisk;
 use link::{ForwardedRequest, ToControlPlane, ToDataplane};
@@ -46,6 +46,8 @@ pub struct World {
     pub disk_stalls: bool,
     /// What the node wants done on its sockets.
     pub network: VecDeque<NetworkWork>,
+    /// Of the client whose requests are forwarded.
+    pub principal: Principal,
     disk_work: VecDeque<DiskWork>,
     forwards: u64,
     options: ControlPlaneOptions,
@@ -77,6 +79,7 @@ impl World {
             disk_stalls: false,
             network: VecDeque::new(),
             disk_work: VecDeque::new(),
+            principal: Principal::anonymous(),
             forwards: 0,
             options,
         })
@@ -217,8 +220,8 @@ impl World {
             connection: base::ConnectionId(7),
             listener: base::ListenerId(0),
             listener_name: LISTENER.to_owned(),
-            principal: "User:ANONYMOUS".to_owned(),
-            token_authenticated: false,
+            principal: self.principal.to_string(),
+            token_authenticated: self.principal.is_token_authenticated(),
             client_host: "/127.0.0.1".to_owned(),
             api_key,
             api_version,
@@ -299,6 +302,13 @@ from_kind! {
     SyncGroup SyncGroupResponse;
     Heartbeat HeartbeatResponse;
     ListGroups ListGroupsResponse;
+    CreateAcls CreateAclsResponse;
+    DeleteAcls DeleteAclsResponse;
+    AlterUserScramCredentials AlterUserScramCredentialsResponse;
+    AlterClientQuotas AlterClientQuotasResponse;
+    CreateDelegationToken CreateDelegationTokenResponse;
+    RenewDelegationToken RenewDelegationTokenResponse;
+    DescribeDelegationToken DescribeDelegationTokenResponse;
 }
 
 /// Counts messages by their kind.
