@@ -3,6 +3,7 @@
 // The tests of `dataplane/partition` share their partitions with these.
 extern crate partition as pollux_partition;
 
+mod access;
 mod cleaner;
 mod common;
 mod connection_quotas;

@@ -4,6 +4,7 @@ mod common;
 mod conversation;
 mod direct_produce;
 mod follower_sessions;
+mod guarded;
 mod large_forwards;
 mod link_credit;
 mod long_requests;

@@ -59,8 +59,8 @@ fn without_secrets(mut changes: Vec<ViewChange>) -> Vec<ViewChange> {
 mod tests {
     use super::*;
     use crate::builder::MetadataError;
-    use base::{NodeId, TopicId, Uuid};
-    use link::ViewTopic;
+    use base::{NodeId, Secret, TopicId, Uuid};
+    use link::{ScramCredential, SecurityChange, ViewAcl, ViewToken, ViewTopic};
 
     #[test]
     fn a_view_survives_its_bytes() {
@@ -86,6 +86,82 @@ mod tests {
         assert_eq!(again.to_changes(), view.to_changes());
         assert_eq!(again.overrides(&ConfigResource::Topic("t".into())).len(), 1);
         assert_eq!(encode_view(&View::default()), None);
+    }
+
+    fn image(caught_up: bool, last: bool, changes: Vec<ViewChange>) -> ViewPart {
+        let provenance = Provenance { cluster_id: "c".into(), quorum_epoch: 1, metadata_offset: 5, caught_up };
+        ViewPart { provenance, is_whole: true, last, changes }
+    }
+
+    /// One of each kind. All have the word "secret".
+    fn secrets() -> Vec<ViewChange> {
+        let text = || "secret".to_owned();
+        let key = || Secret::new(text().into_bytes());
+        let credential = ScramCredential { salt: vec![1], stored_key: key(), server_key: key(), iterations: 4096 };
+        let acl = ViewAcl {
+            resource_type: 2,
+            resource_name: text(),
+            pattern_type: 3,
+            principal: "User:a".into(),
+            host: "*".into(),
+            operation: 2,
+            permission_type: 3,
+        };
+        let security = [
+            SecurityChange::Acl { id: Uuid(1), acl: Some(acl) },
+            SecurityChange::ScramUser { name: text(), mechanism: 1, credential: Some(credential) },
+            SecurityChange::Token { id: text(), token: Some(ViewToken { owner: "User:a".into(), expires_at: 9 }) },
+            SecurityChange::Quotas {
+                entity: vec![("user".into(), Some(text()))],
+                values: vec![("request_percentage".into(), 1.0)],
+            },
+        ];
+        let names = ["listener.name.x.ssl.key.password", "listener.name.x.plain.sasl.jaas.config", "of.a.plugin"];
+        let mut entries = names.map(|name| (name.to_owned(), text())).to_vec();
+        entries.push(("log.retention.ms".into(), "5".into()));
+        let resources = [ConfigResource::BrokerDefault, ConfigResource::Broker(NodeId(1))];
+        let configs = resources.map(|resource| ViewChange::Config { resource, entries: entries.clone() });
+        security.into_iter().map(ViewChange::Security).chain(configs).collect()
+    }
+
+    fn known_secrets(view: &View) -> [bool; 3] {
+        let has_acl = view.acls().is_some_and(|acls| *acls != access::Acls::default());
+        [has_acl, view.scram_credential("secret", 1).is_some(), view.token("secret").is_some()]
+    }
+
+    #[test]
+    fn rights_credentials_and_passwords_are_never_saved() {
+        let view = ViewBuilder::new("c".into(), View::default()).apply(image(true, true, secrets())).unwrap().unwrap();
+        assert_eq!(known_secrets(&view), [true; 3]);
+        let bytes = encode_view(&view).unwrap();
+        assert!(!String::from_utf8_lossy(&bytes).contains("secret"));
+        let saved = decode_view(&bytes).unwrap();
+        assert!(saved.acls().is_none(), "no ACLs would mean that allow.everyone.if.no.acl.found lets everybody in");
+        assert_eq!(saved.overrides(&ConfigResource::BrokerDefault), [("log.retention.ms".into(), "5".into())]);
+    }
+
+    #[test]
+    fn a_view_of_an_older_release_opens_without_its_passwords() {
+        let provenance = b"\x01\x01c\x02\x0a\x01";
+        let changes = b"\x02\x05\x02\x02\x10ssl.key.password\x01x\x10log.retention.ms\x015\x07\x01\x02";
+        let view = decode_view(&[&provenance[..], changes].concat()).unwrap();
+        assert_eq!(view.controller(), Some(NodeId(1)));
+        assert_eq!(view.overrides(&ConfigResource::BrokerDefault), [("log.retention.ms".into(), "5".into())]);
+    }
+
+    #[test]
+    fn rights_and_credentials_hold_from_the_first_current_image_until_the_next_is_whole() {
+        let mut builder = ViewBuilder::new("c".into(), View::default());
+        builder.apply(image(false, true, secrets())).unwrap();
+        assert_eq!(known_secrets(builder.published()), [false; 3], "they may have been revoked since");
+        builder.apply(image(true, true, secrets())).unwrap();
+        builder.on_disconnected();
+        builder.apply(image(true, false, Vec::new())).unwrap();
+        assert_eq!(known_secrets(&builder.place([])), [true; 3]);
+        assert!(builder.published().quotas().limits_clients());
+        let next = builder.apply(image(true, true, Vec::new())).unwrap().unwrap();
+        assert_eq!(known_secrets(&next), [false; 3]);
+        assert!(next.knows_security() && !next.quotas().limits_clients());
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub mod hosts_disk;
 pub mod idle;
 pub mod many;
 pub mod neighbours;
+pub mod quotas;
 mod transactions;
 pub mod tricklers;
 

@@ -3,7 +3,9 @@
 
 use clap::{Parser, Subcommand};
 use pollux_tests::Result;
-use pollux_tests::abuse::{connections, frames, full, handshakes, hosts_disk, idle, many, neighbours, tricklers};
+use pollux_tests::abuse::{
+    connections, frames, full, handshakes, hosts_disk, idle, many, neighbours, quotas, tricklers,
+};
 use pollux_tests::node::wiring::WiringArguments;
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
@@ -98,6 +100,7 @@ enum Mode {
         #[arg(long)]
         longest: Option<u64>,
     },
+    Quotas(quotas::QuotasOptions),
     /// CPU and memory of an idle node
     Idle {
         #[arg(long, default_value_t = 100)]
@@ -158,6 +161,7 @@ fn run(arguments: Arguments) -> Result<()> {
         Mode::Many { topics, longest } => {
             many::run(&many::Plan { topics, longest: longest.map(Duration::from_micros), own })
         }
+        Mode::Quotas(options) => quotas::run(&options, own),
         Mode::Idle { connections, duration, percent_max, resident_max } => {
             idle::run(&idle::Plan { connections, duration: seconds(duration), percent_max, resident_max, own })
         }

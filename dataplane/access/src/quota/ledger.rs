@@ -1,31 +1,39 @@
 //! How much of each quota is used. Every core has a ledger of the whole node: it adds what its own clients use, and
 //! what the other cores report.
 
-use crate::quota::quotas::{Quota, QuotaKey};
+use crate::quota::debt::Debt;
+use crate::quota::quotas::{Quota, QuotaKey, QuotaKind};
 use crate::quota::sampled_rate::{QuotaWindows, SampledRate};
 use base::Monotonic;
 use std::collections::{BTreeMap, VecDeque};
 
-/// An account takes at most 0.5 KiB with the default windows. With more accounts, the further client ids of each user
+/// An account takes about 0.5 KiB with the default windows. With more accounts, the further client ids of each user
 /// share one. With twice as many, all further users share one. So many names neither take memory nor escape a quota.
 const ACCOUNTS_MAX: usize = 16_384;
 
 /// So many old accounts are looked at for each new one. The ledger needs no timer to forget them.
 const SWEPT_AN_ACCOUNT: usize = 4;
 
-/// What one core has used of a quota since its last report.
+/// So much of a quota is used.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct QuotaUse {
-    pub key: QuotaKey,
+    pub quota: Quota,
     pub amount: f64,
 }
 
 #[derive(Debug, Default)]
 pub struct QuotaLedger {
     windows: QuotaWindows,
-    accounts: BTreeMap<QuotaKey, SampledRate>,
+    accounts: BTreeMap<QuotaKey, Account>,
     /// The keys of all accounts, in the order in which they are looked at.
     sweep: VecDeque<QuotaKey>,
+}
+
+#[derive(Debug, Default)]
+struct Account {
+    rate: SampledRate,
+    /// Only for Produce.
+    debt: Option<Debt>,
 }
 
 impl QuotaLedger {
@@ -39,21 +47,29 @@ impl QuotaLedger {
 
     /// Returns the key of the account that was charged.
     pub fn add(&mut self, now: Monotonic, used: QuotaUse) -> QuotaKey {
-        let key = self.account_key(now, used.key);
+        let key = self.account_key(now, used.quota.key);
         let open = || {
             self.sweep.push_back(key);
-            SampledRate::default()
+            Account::default()
         };
-        self.accounts.entry(key).or_insert_with(open).add(self.windows, now.millis(), used.amount);
+        let account = self.accounts.entry(key).or_insert_with(open);
+        account.rate.add(self.windows, now.millis(), used.amount);
+        if key.is_of(QuotaKind::Produce) {
+            account.debt.get_or_insert_default().add(now.millis(), used.amount, used.quota.per_second);
+        }
         debug_assert_eq!(self.accounts.len(), self.sweep.len());
         key
     }
 
     /// How long a client has to pause if it uses `amount` now. The amount is not added.
     pub fn throttle_ms(&mut self, now: Monotonic, quota: Quota, amount: f64) -> u32 {
-        // As in Kafka, the attempt begins a sample. So a refused amount fits after its throttle time.
-        let key = self.add(now, QuotaUse { key: quota.key, amount: 0.0 });
-        self.accounts[&key].throttle_ms(self.windows, now.millis(), amount, quota.per_second)
+        // As in Kafka, the attempt begins a sample. The span of the samples grows from then on.
+        let key = self.add(now, QuotaUse { quota, amount: 0.0 });
+        let Account { rate, debt } = &self.accounts[&key];
+        // A debt matters only beyond the largest burst that the windows allow.
+        let debt_ms = debt.as_ref().map_or(0, |debt| debt.ms_with(now.millis(), amount) as u64);
+        let for_debt = debt_ms.saturating_sub(self.windows.span_ms_max()) as u32;
+        rate.throttle_ms(self.windows, now.millis(), amount, quota.per_second).max(for_debt)
     }
 
     fn account_key(&mut self, now: Monotonic, key: QuotaKey) -> QuotaKey {
@@ -72,7 +88,8 @@ impl QuotaLedger {
         for _ in 0..SWEPT_AN_ACCOUNT {
             let Some(key) = self.sweep.pop_front() else { return };
             let account = self.accounts.get_mut(&key).expect("the sweep has the keys of the accounts");
-            if account.expire(self.windows, now.millis()) {
+            let is_paid = account.debt.as_ref().is_none_or(|debt| debt.is_paid(now.millis()));
+            if account.rate.expire(self.windows, now.millis()) && is_paid {
                 self.accounts.remove(&key);
             } else {
                 self.sweep.push_back(key);
@@ -84,7 +101,7 @@ impl QuotaLedger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quota::quotas::{QuotaKind, Quotas};
+    use crate::quota::quotas::Quotas;
     use std::time::Duration;
 
     #[test]
@@ -92,7 +109,7 @@ mod tests {
         let mut quotas = Quotas::default();
         quotas.apply(&[("client-id".into(), None), ("user".into(), None)], &[("producer_byte_rate".into(), 100.0)]);
         let quota = |user: &str, client: &str| quotas.find(QuotaKind::Produce, user, client).unwrap();
-        let used = |user: &str, client: &str| QuotaUse { key: quota(user, client).key, amount: 500.0 };
+        let used = |user: &str, client: &str| QuotaUse { quota: quota(user, client), amount: 500.0 };
         let mut ledger = QuotaLedger::default();
         let start = Monotonic::ZERO;
         for client in 0..ACCOUNTS_MAX + 100 {

@@ -34,6 +34,10 @@ pub struct QuotaKey {
 }
 
 impl QuotaKey {
+    pub(crate) fn is_of(self, kind: QuotaKind) -> bool {
+        self.kind == Some(kind as u8)
+    }
+
     pub(crate) fn of_all_clients(self) -> QuotaKey {
         QuotaKey { client: 0, ..self }
     }

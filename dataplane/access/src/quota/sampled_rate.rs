@@ -32,6 +32,10 @@ impl QuotaWindows {
         per_second * self.span_ms_min() as f64 / 1000.0
     }
 
+    pub(crate) fn span_ms_max(self) -> u64 {
+        (self.count + 1).saturating_mul(self.length_ms)
+    }
+
     fn span_ms_min(self) -> u64 {
         (self.count - 1).saturating_mul(self.length_ms)
     }

@@ -39,7 +39,7 @@ impl<C> AddressRates<C> {
         let Some(quota) = self.quotas.of_address(address) else { return Some(client) };
         let throttle_ms = self.ledger.throttle_ms(now, quota, 1.0).min(self.ledger.windows().length_ms());
         if throttle_ms == 0 {
-            self.ledger.add(now, QuotaUse { key: quota.key, amount: 1.0 });
+            self.ledger.add(now, QuotaUse { quota, amount: 1.0 });
             return Some(client);
         }
         self.delayed.push((now + Duration::from_millis(throttle_ms.into()), client));

@@ -12,7 +12,7 @@ use std::time::Duration;
 pub struct Meters {
     ledger: QuotaLedger,
     has_other_cores: bool,
-    unreported: BTreeMap<QuotaKey, f64>,
+    unreported: BTreeMap<QuotaKey, QuotaUse>,
     /// Set while something is unreported.
     report_at: Option<Monotonic>,
     /// The requests of this turn that have a quota on their time, each with its weight.
@@ -51,14 +51,14 @@ impl Meters {
 
     /// Returns when `take_report` is due, if that is earlier than before.
     pub fn charge(&mut self, now: Monotonic, quota: Quota, amount: f64) -> Option<Monotonic> {
-        let key = self.ledger.add(now, QuotaUse { key: quota.key, amount });
+        self.ledger.add(now, QuotaUse { quota, amount });
         if !self.has_other_cores {
             return None;
         }
-        let unreported = self.unreported.entry(key).or_default();
-        *unreported += amount;
+        let unreported = self.unreported.entry(quota.key).or_insert(QuotaUse { quota, amount: 0.0 });
+        unreported.amount += amount;
         // Otherwise a fast client could take a whole burst on each core.
-        let is_much = *unreported >= quota.per_second * QUOTA_REPORT_INTERVAL.as_secs_f64();
+        let is_much = unreported.amount >= quota.per_second * QUOTA_REPORT_INTERVAL.as_secs_f64();
         let is_urgent = is_much || self.unreported.len() >= QUOTA_USES_A_REPORT;
         let due = if is_urgent { now } else { now + QUOTA_REPORT_INTERVAL };
         self.report_at.is_none_or(|at| due < at).then(|| *self.report_at.insert(due))
@@ -68,7 +68,7 @@ impl Meters {
     pub fn take_report(&mut self) -> Option<Arc<[QuotaUse]>> {
         self.report_at = None;
         let uses = std::iter::from_fn(|| self.unreported.pop_first()).take(QUOTA_USES_A_REPORT);
-        let report: Arc<[QuotaUse]> = uses.map(|(key, amount)| QuotaUse { key, amount }).collect();
+        let report: Arc<[QuotaUse]> = uses.map(|(_, used)| used).collect();
         (!report.is_empty()).then_some(report)
     }
 

@@ -1,0 +1,4 @@
+//! The integration tests of `dataplane/access`, in one executable to save linking time.
+
+mod audit;
+mod kafka;

@@ -1,0 +1,5 @@
+//! Rights and quotas of clients.
+
+mod node;
+mod quotas;
+mod rights;
