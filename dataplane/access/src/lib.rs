@@ -15,11 +15,11 @@ mod quota;
 mod shared_map;
 
 pub use acl::acls::Acls;
-pub use acl::host::{check_acl_host, java_host_address};
+pub use acl::host::check_acl_host;
 pub use acl::terms::{AclOperation, AclResource, AclResourceType};
 pub use authorizer::{Authorizer, Rights};
 pub use caller::Caller;
-pub use checks::{RightCheck, checks_of, rights_text};
+pub use checks::{checks_of, rights_text};
 pub use quota::ledger::{QuotaLedger, QuotaUse};
 pub use quota::quotas::{Quota, QuotaKey, QuotaKind, Quotas};
 pub use quota::sampled_rate::QuotaWindows;

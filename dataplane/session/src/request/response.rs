@@ -7,7 +7,7 @@ use crate::guard::throttle_field;
 use crate::request::RequestInfo;
 use arena::BufferRef;
 use bytes::BytesMut;
-use wire::{Response, encode_response};
+use wire::{ApiKey, Response, encode_response};
 
 /// The reply to a request, or why its connection has to end instead.
 #[derive(Debug)]
@@ -51,6 +51,7 @@ pub fn answer_of_control_plane(slot: ResponseSlot, info: RequestInfo, parts: Vec
     };
     let throttle_ms = throttle_field::raise(info.api, info.version, &mut parts, info.throttle_ms);
     let parts = parts.into_iter().map(|part| ResponsePart::Bytes(BufferRef::from_vec(part)));
-    let mute_ms = if throttle_ms > info.throttle_ms { throttle_ms } else { 0 };
+    let is_mutation = matches!(info.api, ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics);
+    let mute_ms = if is_mutation && throttle_ms > info.throttle_ms { throttle_ms } else { 0 };
     Answer { slot, reply: Ok(Reply::Response(parts.collect())), mute_ms }
 }
