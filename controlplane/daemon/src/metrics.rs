@@ -1,6 +1,7 @@
 //! The text of `/metrics`: the data plane's counters, which its file shares with this process, and the control plane's
 //! own.
 
+use crate::network::LoginCounts;
 use crate::prometheus::Page;
 use arena::SharedPages;
 use base::counters::{self, CoreReadings, Counter, Histogram, HistogramSnapshot, Words};
@@ -20,6 +21,7 @@ const EVENT_DIGITS: u8 = 2;
 #[derive(Clone, Debug)]
 pub(crate) struct ProcessMetrics {
     links_lost: u64,
+    logins: LoginCounts,
     events: HdrHistogram<u64>,
     event_time: Duration,
 }
@@ -27,13 +29,22 @@ pub(crate) struct ProcessMetrics {
 impl Default for ProcessMetrics {
     fn default() -> ProcessMetrics {
         let events = HdrHistogram::new_with_bounds(1, EVENT_MICROS_MAX, EVENT_DIGITS);
-        ProcessMetrics { links_lost: 0, events: events.expect("the bounds are right"), event_time: Duration::ZERO }
+        ProcessMetrics {
+            links_lost: 0,
+            logins: LoginCounts::default(),
+            events: events.expect("the bounds are right"),
+            event_time: Duration::ZERO,
+        }
     }
 }
 
 impl ProcessMetrics {
     pub fn count_lost_link(&mut self) {
         self.links_lost += 1;
+    }
+
+    pub fn set_logins(&mut self, logins: LoginCounts) {
+        self.logins = logins;
     }
 
     /// Counts an event of the control plane with the time that it took.
@@ -198,6 +209,10 @@ fn put_link(page: &mut Page, status: &ControlPlaneStatus, own: &ProcessMetrics) 
     let silence = status.link_silence.unwrap_or(Duration::ZERO).as_secs_f64();
     page.gauge("link_silence_seconds", "Time since the last message from the data plane.", silence);
     page.counter("links_lost_total", "Lost connections to the data plane.", own.links_lost);
+    let help = "Peers that TLS or SASL has let in on a controller listener, with re-authentications.";
+    page.counter("controller_logins_total", help, own.logins.accepted);
+    let help = "TLS handshakes and SASL logins that have failed on a controller listener.";
+    page.counter("controller_logins_failed_total", help, own.logins.refused);
     page.begin("link_metadata_offset", "gauge", "Metadata offsets that the data plane was sent and has applied.");
     for (what, state, offset) in [
         ("assignments", "sent", status.sent.assignments),
