@@ -118,8 +118,10 @@ impl Default for Budget {
 impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     pub fn new(parts: CoreParts<S, N, O>) -> Core<S, N, O> {
         let counters = parts.counters;
+        let mut storage = Storage::new(parts.directory, parts.store, &parts.store_arena, parts.partitions);
+        storage.following().log_in_with(parts.sessions.facts().sasl.clone());
         let mut core = Core {
-            storage: Storage::new(parts.directory, parts.store, &parts.store_arena, parts.partitions),
+            storage,
             memory: CoreMemory::new([parts.store_arena, parts.arena.clone()]),
             context: CoreContext {
                 id: parts.id,
@@ -263,6 +265,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 (JobOwner::Sessions(request_id), _) => self.clients.on_job(core, request_id, work),
                 (JobOwner::HostOfLeader(leader), _) => self.storage.following().on_resolved(leader, work),
                 (JobOwner::Handshake, _) => self.clients.on_handshake_job(core, work),
+                (JobOwner::LoginAtLeader, _) => self.storage.following().on_login_job(core, work),
                 (JobOwner::Cleaner, _) => self.storage.on_cleaner_job(work),
                 (JobOwner::CacheGrowth, _) => {
                     if self.storage.on_cache_job(work, core.mesh.cores()) {

@@ -101,6 +101,7 @@ impl World {
             cluster_id: "c".into(),
             listeners: vec!["PLAINTEXT".into()],
             log_dir: "/data".into(),
+            sasl: Default::default(),
         };
         let settings = NodeConfig::laptop(&[]).unwrap().broker;
         let mut sessions = Sessions::new(node.now, sessions_core, 1, Arc::new(facts), settings, 1 << 20);

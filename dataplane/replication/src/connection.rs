@@ -1,6 +1,7 @@
-//! The connection to one leader: it connects, carries one request at a time, and pauses after a failure.
+//! The connection to one leader: it connects, logs in, carries one request at a time, and pauses after a failure.
 
 use crate::addresses::{Addresses, HostLookup};
+use crate::login_job::{LoginJob, LoginJobResult};
 use crate::options::Options;
 use crate::response_buffer::{FrameError, ResponseBuffer};
 use crate::setback::Trouble;
@@ -8,21 +9,25 @@ use crate::turn::FollowerTurn;
 use base::{Monotonic, NodeId};
 use bytes::{Bytes, BytesMut};
 use net::{Close, CloseReason, StreamId, Streams};
+use sasl::{ClientLogin, ClientStep, SaslError};
+use settings::SecurityProtocol;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 use wire::{DecodeError, Decoder, ErrorCode, Request, Response};
 
-/// Kafka's number for the security protocol PLAINTEXT.
-const PLAINTEXT: i16 = 0;
-
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectionError {
     #[error("the cluster's metadata has no registration of broker {0}; check the connection to the controller")]
     Unregistered(NodeId),
-    #[error("it has no PLAINTEXT listener named {0}; give all brokers the same inter.broker.listener.name")]
-    NoListener(String),
+    #[error(
+        "it has no {1} listener named {0}; give all brokers the same inter.broker.listener.name and \
+         listener.security.protocol.map"
+    )]
+    NoListener(String, SecurityProtocol),
+    #[error(transparent)]
+    Login(#[from] SaslError),
     #[error("{0}; check that the broker runs, and that this host can reach its advertised listener")]
     Network(io::Error),
     #[error("it has not answered within replica.socket.timeout.ms; check the broker and the network")]
@@ -49,6 +54,10 @@ pub(crate) struct Connection {
     options: Rc<Options>,
     state: State,
     addresses: Addresses,
+    /// Of the open stream, if the listener has SASL.
+    login: Option<ClientLogin>,
+    /// It stays here until the core takes it.
+    login_job: Option<LoginJob>,
     request: BytesMut,
     /// Of the last request.
     correlation_id: i32,
@@ -69,6 +78,8 @@ impl Connection {
             options,
             state: State::Closed { retry_at: Monotonic::ZERO },
             addresses: Addresses::default(),
+            login: None,
+            login_job: None,
             request: BytesMut::new(),
             correlation_id: 0,
             version: 0,
@@ -84,12 +95,12 @@ impl Connection {
         if let State::Open(stream) = self.state { Some(stream) } else { None }
     }
 
-    /// When `open` can succeed. `None` while a helper thread resolves the name.
+    /// When `open` can succeed. `None` while a helper thread resolves the name, and during a login.
     pub(crate) fn usable_at(&self) -> Option<Monotonic> {
         match self.state {
             State::Closed { retry_at } => Some(retry_at),
             State::Resolving(_) => None,
-            State::Open(_) => Some(Monotonic::ZERO),
+            State::Open(_) => self.is_logged_in().then_some(Monotonic::ZERO),
         }
     }
 
@@ -106,25 +117,72 @@ impl Connection {
         self.trouble.is_some()
     }
 
-    /// Connects if that is needed and due. Returns whether `send` may follow.
+    /// Connects and logs in if that is needed and due. Returns whether `send` may follow.
     pub(crate) fn open(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> Result<bool, ConnectionError> {
         if matches!(self.state, State::Closed { retry_at } if retry_at <= turn.now.monotonic) {
             let broker = turn.view.broker(self.leader).ok_or(ConnectionError::Unregistered(self.leader))?;
             let wanted = &self.options.listener;
             let listener = broker.listeners.iter().find(|(name, ..)| name.eq_ignore_ascii_case(wanted));
-            let Some((_, host, port, PLAINTEXT)) = listener else {
-                return Err(ConnectionError::NoListener(wanted.clone()));
+            let protocol = self.options.protocol;
+            let Some((_, host, port, _)) = listener.filter(|(.., id)| *id == protocol.id()) else {
+                return Err(ConnectionError::NoListener(wanted.clone(), protocol));
             };
             let advertised = HostLookup { leader: self.leader, host: host.clone(), port: *port };
             self.state = match self.addresses.choose(&advertised) {
                 Some(address) => {
+                    let login = self.options.sasl.clone()?.map(ClientLogin::new);
                     let stream = turn.net.connect(address, self.options.receive_buffer);
-                    State::Open(stream.map_err(ConnectionError::Network)?)
+                    let stream = stream.map_err(ConnectionError::Network)?;
+                    turn.net.start_client_tls(stream, host);
+                    self.login = login;
+                    State::Open(stream)
                 }
                 None => State::Resolving(Some(advertised)),
             };
         }
-        Ok(self.stream().is_some())
+        if let Some(frame) = self.login.as_mut().and_then(|login| login.begin_if_due(turn.now.monotonic)) {
+            self.send_login_frame(turn.now.monotonic, turn.net, &frame);
+        }
+        Ok(self.stream().is_some() && self.is_logged_in())
+    }
+
+    fn is_logged_in(&self) -> bool {
+        self.login.as_ref().is_none_or(ClientLogin::is_complete)
+    }
+
+    fn send_login_frame(&mut self, now: Monotonic, net: &mut impl Streams, frame: &[u8]) {
+        debug_assert!(self.times_out_at.is_none() && self.response.is_none(), "one request at a time");
+        self.times_out_at = Some(now + self.options.socket_timeout);
+        net.send_copied(self.stream().expect("a login has a stream"), frame);
+    }
+
+    /// Goes on with a login whose response has arrived.
+    pub(crate) fn take_login_response(
+        &mut self,
+        now: Monotonic,
+        net: &mut impl Streams,
+    ) -> Result<(), ConnectionError> {
+        let (Some(login), State::Open(stream)) = (&mut self.login, &self.state) else { return Ok(()) };
+        let Some(frame) = self.response.take() else { return Ok(()) };
+        match login.on_frame(now, &frame)? {
+            ClientStep::Send(frame) => self.send_login_frame(now, net, &frame),
+            ClientStep::Work(job) => self.login_job = Some(LoginJob { leader: self.leader, stream: *stream, job }),
+            ClientStep::Done => {}
+        }
+        Ok(())
+    }
+
+    pub(crate) fn take_login_job(&mut self) -> Option<LoginJob> {
+        self.login_job.take()
+    }
+
+    pub(crate) fn on_login_job(&mut self, now: Monotonic, net: &mut impl Streams, done: LoginJobResult) {
+        let is_current = self.stream() == Some(done.stream) && self.error.is_none();
+        let Some(login) = self.login.as_mut().filter(|_| is_current) else { return };
+        match login.on_job(done.result) {
+            Ok(frame) => self.send_login_frame(now, net, &frame),
+            Err(error) => self.error = Some(error.into()),
+        }
     }
 
     pub(crate) fn take_lookup(&mut self) -> Option<HostLookup> {
@@ -233,6 +291,8 @@ impl Connection {
             self.state = State::Closed { retry_at: Monotonic::ZERO };
         }
         self.times_out_at = None;
+        self.login = None;
+        self.login_job = None;
         self.request = BytesMut::new();
         self.buffer = ResponseBuffer::default();
         self.response = None;

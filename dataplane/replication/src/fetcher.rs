@@ -188,7 +188,8 @@ impl Fetcher {
                     self.round = Round::Settling;
                 }
             }
-            Round::Settling | Round::Applying(_) => {}
+            Round::Settling => self.connection.take_login_response(turn.now.monotonic, turn.net)?,
+            Round::Applying(_) => {}
         }
         self.connection.check(turn.now.monotonic)
     }
@@ -272,7 +273,7 @@ impl Fetcher {
         match &self.round {
             Round::Settling => {
                 let sends_at = self.connection.usable_at().filter(|_| self.partitions.has_request());
-                Monotonic::earliest([sends_at, self.partitions.next_retry()])
+                Monotonic::earliest([sends_at, self.partitions.next_retry(), self.connection.times_out_at()])
             }
             Round::Fetching { gives_up_at, .. } => Monotonic::earliest([*gives_up_at, self.connection.times_out_at()]),
             Round::ListingOffsets { .. } => self.connection.times_out_at(),

@@ -15,6 +15,7 @@ mod connection;
 mod fetch_session;
 mod fetcher;
 mod followed_partitions;
+mod login_job;
 mod options;
 mod replication;
 mod requests;
@@ -23,5 +24,6 @@ mod setback;
 mod turn;
 
 pub use addresses::HostLookup;
+pub use login_job::{LoginJob, LoginJobResult};
 pub use replication::Replication;
 pub use turn::FollowerTurn;

@@ -1,7 +1,8 @@
 //! The settings of followers. None of them changes while the node runs.
 
 use base::NodeId;
-use settings::BrokerSettings;
+use sasl::{NodeSasl, SaslClient, SaslError};
+use settings::{BrokerSettings, SecurityProtocol};
 use std::time::Duration;
 
 /// Room in a response for one batch above the limits, and for the fields of all partitions. It is Kafka's default of
@@ -13,6 +14,8 @@ pub(crate) struct Options {
     pub client_id: String,
     /// The name of the inter-broker listener.
     pub listener: String,
+    pub protocol: SecurityProtocol,
+    pub sasl: Result<Option<SaslClient>, SaslError>,
     pub wait_max: Duration,
     pub bytes_min: i32,
     pub partition_bytes_max: i32,
@@ -25,15 +28,18 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    pub(crate) fn of(broker: &BrokerSettings) -> Options {
+    pub(crate) fn of(broker: &BrokerSettings, sasl: &NodeSasl) -> Options {
         let values = broker.typed();
         let millis = |value: i32| Duration::from_millis(value.try_into().unwrap_or(0));
         let bytes = |value: i32| usize::try_from(value).unwrap_or(0);
         let excess = bytes(values.socket_request_max_bytes).max(RESPONSE_EXCESS_MIN);
+        let listener = broker.cluster().inter_broker_listener;
         Options {
             node: NodeId(values.node_id),
             client_id: format!("broker-{}-fetcher", values.node_id),
-            listener: broker.cluster().inter_broker_listener,
+            protocol: broker.security_protocol(&listener),
+            listener,
+            sasl: sasl.to_brokers(),
             wait_max: millis(values.replica_fetch_wait_max_ms),
             bytes_min: values.replica_fetch_min_bytes,
             partition_bytes_max: values.replica_fetch_max_bytes,

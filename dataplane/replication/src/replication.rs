@@ -2,12 +2,14 @@
 
 use crate::addresses::HostLookup;
 use crate::fetcher::Fetcher;
+use crate::login_job::{LoginJob, LoginJobResult};
 use crate::options::Options;
 use crate::turn::{Budget, FollowerTurn};
 use base::counters::{CoreCounters, Counter};
 use base::{Monotonic, NodeId};
 use net::{StreamEvent, Streams};
 use partition::FollowChange;
+use sasl::NodeSasl;
 use settings::BrokerSettings;
 use std::io;
 use std::net::SocketAddr;
@@ -22,8 +24,8 @@ pub struct Replication {
 }
 
 impl Replication {
-    pub fn new(broker: &BrokerSettings) -> Replication {
-        Replication { options: Rc::new(Options::of(broker)), fetchers: Vec::new(), has_left_over: false }
+    pub fn new(broker: &BrokerSettings, sasl: &NodeSasl) -> Replication {
+        Replication { options: Rc::new(Options::of(broker, sasl)), fetchers: Vec::new(), has_left_over: false }
     }
 
     fn fetcher(&mut self, leader: NodeId) -> &mut Fetcher {
@@ -91,6 +93,16 @@ impl Replication {
 
     pub fn on_resolved(&mut self, leader: NodeId, addresses: io::Result<Vec<SocketAddr>>) {
         self.fetcher(leader).connection().on_resolved(addresses);
+    }
+
+    /// The caller asks after `apply_responses`.
+    pub fn take_login_job(&mut self) -> Option<LoginJob> {
+        self.fetchers.iter_mut().find_map(|fetcher| fetcher.connection().take_login_job())
+    }
+
+    /// `apply_responses` has to follow in the same turn.
+    pub fn on_login_job(&mut self, now: Monotonic, net: &mut impl Streams, result: LoginJobResult) {
+        self.fetcher(result.leader).connection().on_login_job(now, net, result);
     }
 
     /// Closes all connections, because the node stops.

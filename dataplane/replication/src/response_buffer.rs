@@ -13,8 +13,8 @@ const SMALL_RESPONSES_MAX: u32 = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameError {
     #[error(
-        "it announces a response of {size} bytes, and this node takes {limit}; check that the listener is PLAINTEXT, or \
-         raise socket.request.max.bytes"
+        "it announces a response of {size} bytes, and this node takes {limit}; check its security protocol, or raise \
+         socket.request.max.bytes"
     )]
     TooLarge { size: usize, limit: usize },
     #[error("it sent bytes that were not asked for; check that a Kafka broker listens there")]

@@ -24,7 +24,7 @@ pub use client::login::{ClientJob, ClientJobResult, ClientLogin, ClientStep};
 pub use error::SaslError;
 pub use jaas::parser::{LoginModule, parse_jaas_config, parse_jaas_file};
 pub use mechanism::Mechanism;
-pub use node::{broker_client, check_settings, controller_client, listener_server};
+pub use node::{NodeSasl, broker_client, check_settings, controller_client, listener_server};
 pub use oauth::key_set::KeySet;
 pub use oauth::validator::ClaimRules;
 pub use scram::keys::{ScramMechanism, salted_password, scram_credential, token_hmac};

@@ -1,8 +1,35 @@
-//! Which logins the settings of a node ask for. Each function may read files. It returns `None` for a listener without
-//! SASL, whatever the SASL settings say.
+//! Which logins the settings of a node ask for. Finding that out may read files. A listener without SASL
+//! gives `None`, whatever the SASL settings say.
 
 use crate::{SaslClient, SaslError, SaslServer};
+use base::ListenerId;
 use settings::BrokerSettings;
+
+/// The logins of a data plane. All cores share it. The default has no SASL.
+#[derive(Clone, Debug, Default)]
+pub struct NodeSasl {
+    /// By `ListenerId`.
+    listeners: Vec<Option<SaslServer>>,
+    to_brokers: Option<Result<SaslClient, SaslError>>,
+}
+
+impl NodeSasl {
+    /// `listeners` are the names by `ListenerId`. Begins to fetch their signing keys.
+    pub fn new(settings: &BrokerSettings, listeners: &[String]) -> Result<NodeSasl, SaslError> {
+        let listeners = listeners.iter().map(|name| listener_server(settings, name)).collect::<Result<Vec<_>, _>>()?;
+        listeners.iter().flatten().for_each(SaslServer::prefetch_keys);
+        Ok(NodeSasl { listeners, to_brokers: broker_client(settings).transpose() })
+    }
+
+    pub fn of_listener(&self, listener: ListenerId) -> Option<&SaslServer> {
+        self.listeners.get(usize::from(listener.0))?.as_ref()
+    }
+
+    /// Fails on a node that has started without peers and without credentials of its own.
+    pub fn to_brokers(&self) -> Result<Option<SaslClient>, SaslError> {
+        self.to_brokers.clone().transpose()
+    }
+}
 
 pub fn listener_server(settings: &BrokerSettings, listener: &str) -> Result<Option<SaslServer>, SaslError> {
     let properties = settings.security_properties(listener);

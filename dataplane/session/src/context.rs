@@ -5,6 +5,7 @@ use crate::outputs::Effects;
 use access::Authorizer;
 use arena::Arena;
 use base::{ListenerId, Monotonic, NodeId, Now, Random};
+use sasl::NodeSasl;
 use settings::BrokerSettings;
 use std::sync::Arc;
 use view::View;
@@ -44,6 +45,7 @@ pub struct NodeFacts {
     pub listeners: Vec<String>,
     /// The name of the namespace in DescribeLogDirs.
     pub log_dir: String,
+    pub sasl: NodeSasl,
 }
 
 /// What is known of this node and its cluster. A clone is cheap, and a helper thread can use it.
@@ -66,6 +68,10 @@ pub(crate) struct NodeContext {
 
 impl NodeContext {
     pub fn new(cores: u16, facts: Arc<NodeFacts>, settings: BrokerSettings) -> NodeContext {
+        for (index, name) in facts.listeners.iter().enumerate() {
+            let has_logins = facts.sasl.of_listener(ListenerId(index as _)).is_some();
+            assert_eq!(has_logins, settings.security_protocol(name).has_sasl(), "logins on the listener {name}");
+        }
         let authorizer = Authorizer::of(&settings);
         let is_guarded = authorizer.is_enabled();
         NodeContext {

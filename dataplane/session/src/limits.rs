@@ -149,6 +149,12 @@ pub(crate) const MUTED_BYTES_MAX: usize = 64 << 20;
 /// Requests that begin on a core in one turn. The others begin in the next turn.
 pub const REQUESTS_A_TURN: usize = 64;
 
+/// What the connections of a core that have never logged in may have sent together. Beyond it, the oldest one ends.
+pub const LOGINS_BYTES_MAX: usize = 16 << 20;
+
+/// What each of them counts for beside its bytes. This limits their number.
+pub const LOGIN_BYTES_MIN: usize = 1 << 10;
+
 /// Timers that fire in one turn. The others fire in the next turn.
 pub(crate) const TIMERS_A_TURN: usize = 32;
 

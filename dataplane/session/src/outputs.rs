@@ -107,6 +107,8 @@ pub(crate) enum Timer {
     /// A fetch has waited as long as its client allows.
     Fetch(PendingRequestId),
     Connection(StreamId),
+    /// A login tries again, has taken too long, or may tell its client that it has failed.
+    Login(StreamId),
     /// A request has waited too long for the control plane to come back.
     ForwardedRequest(u64),
     /// Requests about the cluster wait no longer for this node to be in service.

@@ -2,6 +2,7 @@
 //! that it concerns:
 //!
 //! - `Connections` makes requests of the bytes that clients send, and sends the responses in order.
+//! - `Logins` takes the bytes of connections that have to log in first.
 //! - `Admission` says whether a request may begin now.
 //! - `guard` counts a request towards its quotas.
 //! - `own_answers` answers requests about the cluster at once.
@@ -23,6 +24,7 @@ use crate::forward::forwarded_requests::ForwardedRequests;
 use crate::guard;
 use crate::guard::meters::{Meters, ThrottleCounts};
 use crate::limits::{ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
+use crate::login::{LOGIN_JOB, LoginCounts, LoginTurn, Logins};
 use crate::outputs::{Effects, SessionOutputs, Timer, drop_on_helper};
 use crate::produce::ordinary_produce::Expiry;
 use crate::produce::path_choice::begin_ordinary;
@@ -36,6 +38,7 @@ use bytes::Bytes;
 use handoff::{DirectAnswer, Outcome, PendingRequestId};
 use link::ToControlPlane;
 use net::{StreamEvent, StreamId, Streams};
+use sasl::ServerLogin;
 use settings::BrokerSettings;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -48,6 +51,7 @@ pub struct Sessions {
     core: CoreId,
     node: NodeContext,
     connections: Connections,
+    logins: Logins,
     admission: Admission,
     pending: PendingRequests,
     forwarded: ForwardedRequests,
@@ -74,6 +78,7 @@ impl Sessions {
         Sessions {
             core,
             connections: Connections::new(core, cores, receive_share),
+            logins: Logins::default(),
             admission: Admission::new(now.monotonic, cores, &mut effects.timers),
             pending: PendingRequests::new(core, (fetch_sessions / usize::from(cores)).max(1)),
             forwarded: ForwardedRequests::new(core),
@@ -93,6 +98,10 @@ impl Sessions {
     /// Whether `SessionOutputs::appends` has batches.
     pub fn has_appends(&self) -> bool {
         !self.effects.outputs.appends.is_empty()
+    }
+
+    pub fn facts(&self) -> &NodeFacts {
+        &self.node.facts
     }
 
     pub fn view(&self) -> &View {
@@ -136,6 +145,10 @@ impl Sessions {
         if self.effects.meters.has_noted_work() {
             self.effects.charge_turn(now.monotonic, took());
         }
+    }
+
+    pub fn login_counts(&self) -> LoginCounts {
+        self.logins.counts()
     }
 
     pub fn throttle_counts(&self) -> ThrottleCounts {
@@ -182,11 +195,17 @@ impl Sessions {
         let frame_bytes_max = settings.socket_request_max_bytes.max(1) as usize;
         let connection = self.connections.open(now.monotonic, stream, listener, peer, principal, frame_bytes_max);
         connection.watch(settings.connections_max_idle_ms, None, &mut self.effects.timers);
+        if let Some(server) = self.node.facts.sasl.of_listener(listener) {
+            connection.require_login(ServerLogin::new(server.clone()));
+            self.logins.on_opened(now.monotonic, stream, &mut self.effects);
+            // Even a silent client may have to displace another one.
+            self.connections.set_ready(stream);
+        }
     }
 
     /// Whether a connection that `SessionOutputs::moves` has named can move now.
     pub fn may_move(&self, stream: StreamId) -> bool {
-        self.connections.get(stream).is_some_and(Connection::may_move)
+        self.connections.get(stream).is_some_and(Connection::may_move) && !self.logins.is_under_way(stream)
     }
 
     /// Takes a connection off this core that `may_move`.
@@ -236,6 +255,7 @@ impl Sessions {
 
     pub fn on_closed(&mut self, stream: StreamId) {
         let Some(mut connection) = self.connections.remove(stream) else { return };
+        self.logins.on_closed(&self.node, &mut self.effects, stream, &mut connection);
         connection.cancel_timer(&mut self.effects.timers);
         connection.expire_produces(Expiry::ConnectionClosed, &mut self.effects);
         self.pending.on_connection_closed(&mut self.effects, stream);
@@ -314,6 +334,9 @@ impl Sessions {
 
     /// A helper thread has finished its work.
     pub fn on_work<S: Streams>(&mut self, turn: &mut Turn<'_, S>, id: PendingRequestId, work: Box<dyn Work>) {
+        if id == LOGIN_JOB {
+            return self.logins(turn).on_job(work);
+        }
         let stream = self.pending.connection_of(id);
         let connection = stream.and_then(|stream| self.connections.get(stream));
         let quota = connection.and_then(|connection| connection.quotas(&self.node).request);
@@ -346,6 +369,7 @@ impl Sessions {
                     let context = &mut Context::new(turn, &self.node, &mut self.effects);
                     self.connections.on_timer(context, stream, || self.forwarded.waiting_since(stream));
                 }
+                Timer::Login(stream) => self.logins(turn).on_timer(stream),
                 Timer::QuotaReport => self.effects.report_quotas(),
                 Timer::ForwardedRequest(id) => {
                     let answer = self.forwarded.on_wait_over(id);
@@ -435,6 +459,7 @@ impl Sessions {
                 NextRequest::Begin(slot, request) => self.begin(turn, slot, request),
                 NextRequest::AwaitLastResponse => return self.shorten_wait(turn, stream),
                 NextRequest::Move(core) => return self.effects.outputs.moves.push((core, stream)),
+                NextRequest::LogIn => return self.logins(turn).on_received(stream),
                 NextRequest::Nothing => return,
             }
         }
@@ -465,6 +490,9 @@ impl Sessions {
     fn begin_general<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, mut request: Request) {
         let api = request.info.api;
         let Some(connection) = self.connections.get_mut(slot.stream) else { return };
+        if connection.is_renewed_by(api, turn.now.monotonic) {
+            return self.logins(turn).on_handshake(slot, &request);
+        }
         let requester = connection.requester(&self.node, api);
         let context = &mut Context::new(turn, &self.node, &mut self.effects);
         let answered = |reply| Begun::Here(Some(Answer::new(slot, reply)));
@@ -493,6 +521,10 @@ impl Sessions {
         if let Some(answer) = answer {
             self.connections.reply(&mut Context::new(turn, &self.node, &mut self.effects), answer);
         }
+    }
+
+    fn logins<'a, S>(&'a mut self, turn: &'a mut Turn<'_, S>) -> LoginTurn<'a, S> {
+        self.logins.in_turn(turn, &self.node, &mut self.effects, &mut self.connections)
     }
 
     fn forward<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, request: Request) -> Option<Answer> {

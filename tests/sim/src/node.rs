@@ -276,6 +276,7 @@ impl<D: Disk> Node<D> {
             cluster_id: CLUSTER.into(),
             listeners: vec!["PLAINTEXT".into()],
             log_dir: "/data".into(),
+            sasl: Default::default(),
         });
         let held: Held = opened.seeds.iter().map(|seed| (seed.core, seed.partition_ids())).collect();
         let report = opened.report.clone();

@@ -362,6 +362,7 @@ impl Clients {
         counters.set(Counter::TlsHeld, tls.held_bytes as u64);
         let fetch_sessions = self.sessions.fetch_session_counts();
         let (forwarded, waited) = self.sessions.forward_counts();
+        let logins = self.sessions.login_counts();
         let throttled = self.sessions.throttle_counts();
         counters.set(Counter::FetchSessions, fetch_sessions.sessions as u64);
         counters.set(Counter::LinkForwarded, forwarded as u64);
@@ -371,6 +372,10 @@ impl Clients {
             (Counter::LinkNoCredit, waited),
             (Counter::ThrottledRequests, throttled.requests),
             (Counter::ThrottledMillis, throttled.millis),
+            (Counter::Logins, logins.logins),
+            (Counter::LoginsFailed, logins.failed),
+            (Counter::Reauthentications, logins.reauthentications),
+            (Counter::LoginsExpired, logins.expired),
         ] {
             counters.add(total, value - counters.get(total));
         }

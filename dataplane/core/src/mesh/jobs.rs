@@ -19,6 +19,7 @@ pub(crate) enum JobOwner {
     Handshake,
     /// The lookup of the host name of this broker.
     HostOfLeader(NodeId),
+    LoginAtLeader,
 }
 
 pub(crate) struct Jobs<O> {
@@ -55,9 +56,11 @@ impl<O: Offload> Jobs<O> {
                 JobOwner::Partitions(_) | JobOwner::Sessions(_) => JobClass::Request,
                 JobOwner::View => JobClass::Image,
                 JobOwner::Handshake => JobClass::Handshake,
-                JobOwner::Calibration | JobOwner::Cleaner | JobOwner::CacheGrowth | JobOwner::HostOfLeader(_) => {
-                    JobClass::Background
-                }
+                JobOwner::Calibration
+                | JobOwner::Cleaner
+                | JobOwner::CacheGrowth
+                | JobOwner::HostOfLeader(_)
+                | JobOwner::LoginAtLeader => JobClass::Background,
             };
             let token = JobToken(self.next_token);
             if let Err(work) = self.offload.submit(class, token, work) {

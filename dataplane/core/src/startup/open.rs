@@ -72,10 +72,12 @@ impl Shared {
             method => method == SyncMethod::Dsync,
         };
         tracing::debug!(%device, "opened the device");
+        let listeners: Vec<String> = options.client_listeners().map(|(_, listener)| listener.name.clone()).collect();
         let facts = NodeFacts {
             node: NodeId(options.config.node.id),
             cluster_id: options.cluster_id.clone(),
-            listeners: options.client_listeners().map(|(_, listener)| listener.name.clone()).collect(),
+            sasl: sasl::NodeSasl::new(&options.config.broker, &listeners)?,
+            listeners,
             log_dir: options.config.data.directory.display().to_string(),
         };
         Ok(Shared {

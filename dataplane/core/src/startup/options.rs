@@ -64,6 +64,8 @@ pub enum DataplaneError {
     #[error("{0}")]
     Tls(#[from] tls::TlsError),
     #[error("{0}")]
+    Sasl(#[from] sasl::SaslError),
+    #[error("{0}")]
     Memory(#[from] nvme_device::ArenaError),
     #[error("{0}")]
     Format(#[from] nvme_log::FormatError),

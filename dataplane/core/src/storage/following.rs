@@ -10,6 +10,7 @@ use nvme_log::Store;
 use offload::Offload;
 use partition::Partitions;
 use replication::{FollowerTurn, HostLookup, Replication};
+use sasl::NodeSasl;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use view::View;
@@ -29,10 +30,15 @@ pub(crate) enum FollowStep {
 pub(crate) struct Following {
     /// `None` until the core follows a partition, so a node without peers pays one comparison for each step.
     replication: Option<Box<Replication>>,
+    sasl: NodeSasl,
     has_stopped: bool,
 }
 
 impl Following {
+    pub(crate) fn log_in_with(&mut self, sasl: NodeSasl) {
+        self.sasl = sasl;
+    }
+
     pub(crate) fn is_active(&self) -> bool {
         self.replication.is_some()
     }
@@ -54,7 +60,7 @@ impl Following {
         view: &View,
     ) -> usize {
         for change in partitions.take_follow_changes().into_iter().filter(|_| !self.has_stopped) {
-            let new = || Box::new(Replication::new(partitions.broker_settings()));
+            let new = || Box::new(Replication::new(partitions.broker_settings(), &self.sasl));
             self.replication.get_or_insert_with(new).on_change(core.now.monotonic, &mut core.net, change);
         }
         let Some(replication) = &mut self.replication else { return 0 };
@@ -67,6 +73,9 @@ impl Following {
             let job = Call::<Resolved>::boxed(move || (host, port).to_socket_addrs().map(Vec::from_iter));
             core.jobs.submit(core.now.monotonic, JobOwner::HostOfLeader(leader), job);
         }
+        while let Some(job) = replication.take_login_job() {
+            core.jobs.submit(core.now.monotonic, JobOwner::LoginAtLeader, Call::boxed(|| job.run()));
+        }
         if count > 0 {
             core.watchdog.end_step(Step::Partition);
         }
@@ -76,6 +85,12 @@ impl Following {
     pub(crate) fn on_resolved(&mut self, leader: NodeId, work: Box<dyn Work>) {
         if let Some(replication) = &mut self.replication {
             replication.on_resolved(leader, Call::<Resolved>::result(work));
+        }
+    }
+
+    pub(crate) fn on_login_job(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, work: Box<dyn Work>) {
+        if let Some(replication) = &mut self.replication {
+            replication.on_login_job(core.now.monotonic, &mut core.net, Call::result(work));
         }
     }
 

@@ -1,5 +1,6 @@
 //! A data plane as a follower. The tests play its leader over loopback.
 
+mod logins;
 mod logs;
 mod rounds;
 mod script;

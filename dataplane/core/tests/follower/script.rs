@@ -49,7 +49,7 @@ impl Script {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         rustix::net::sockopt::set_socket_timeout(&listener, rustix::net::sockopt::Timeout::Recv, Some(DEADLINE))
             .unwrap();
-        let name = plane.hello.as_ref().unwrap().listeners[0].name.clone();
+        let BoundListener { name, security_protocol, .. } = plane.hello.as_ref().unwrap().listeners[0].clone();
         let leader = ViewBroker {
             id: NodeId(2),
             epoch: BrokerEpoch(2),
@@ -57,7 +57,7 @@ impl Script {
             rack: None,
             fenced: false,
             in_controlled_shutdown: false,
-            listeners: vec![(name, "localhost".into(), listener.local_addr().unwrap().port(), 0)],
+            listeners: vec![(name, "localhost".into(), listener.local_addr().unwrap().port(), security_protocol)],
         };
         let mut script = Script {
             dataplane,
@@ -114,7 +114,7 @@ impl Script {
     }
 
     /// The next request, also if it comes on a new connection.
-    fn request<R: Request>(&mut self) -> R {
+    pub fn request<R: Request>(&mut self) -> R {
         let mut size = [0; 4];
         loop {
             let socket = self.socket.get_or_insert_with(|| self.listener.accept().expect("the follower connects").0);

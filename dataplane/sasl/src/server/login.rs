@@ -113,6 +113,12 @@ impl ServerLogin {
         matches!(self.phase, Phase::LoggedIn { .. })
     }
 
+    /// Whether a SaslHandshake would begin a re-authentication. Only a session with an end can be renewed, also after
+    /// that end.
+    pub fn may_reauthenticate(&self, now: Monotonic) -> bool {
+        matches!(self.phase, Phase::LoggedIn { expires_at: Some(_) }) && self.may_reauthenticate_at <= now
+    }
+
     /// The limit of the next frame, while the login is not valid.
     pub fn frame_bytes_max(&self) -> usize {
         let has_token = self.mechanism() == Some(Mechanism::OAuthBearer)
@@ -145,7 +151,12 @@ impl ServerLogin {
 
     /// Takes a frame without its size.
     pub fn on_frame(&mut self, now: Now, frame: &[u8]) -> ServerStep {
+        let may_reauthenticate = self.may_reauthenticate(now.monotonic);
         match (self.take_phase(), Header::read(frame)) {
+            (_, Some(header)) if may_reauthenticate && header.api == ApiKey::SaslHandshake => {
+                self.may_reauthenticate_at = now.monotonic + REAUTHENTICATION_INTERVAL_MIN;
+                self.on_handshake(header, frame)
+            }
             (Phase::LoggedIn { expires_at }, _) => self.on_request(now.monotonic, expires_at, frame),
             (Phase::AwaitsMessage { is_bare: true, awaited }, _) => {
                 self.on_message(now, Wrapping::Bare, awaited, frame)
@@ -197,15 +208,8 @@ impl ServerLogin {
         self.offer.map(|_| self.offer().mechanism)
     }
 
-    /// A frame after a successful login. Only a session with an end can be renewed, also after that end.
+    /// A frame after a successful login.
     fn on_request(&mut self, now: Monotonic, expires_at: Option<Monotonic>, frame: &[u8]) -> ServerStep {
-        if let Some(header) = Header::read(frame).filter(|header| header.api == ApiKey::SaslHandshake)
-            && expires_at.is_some()
-            && self.may_reauthenticate_at <= now
-        {
-            self.may_reauthenticate_at = now + REAUTHENTICATION_INTERVAL_MIN;
-            return self.on_handshake(header, frame);
-        }
         if expires_at.is_some_and(|at| at <= now) {
             return ServerStep::Expired;
         }

@@ -1,5 +1,5 @@
-//! The requests that a core answers by itself: ApiVersions, InitProducerId without a transactional id, and those of
-//! `view_requests.rs`.
+//! The requests that a core answers by itself: ApiVersions, InitProducerId without a transactional id, SASL requests
+//! outside a login, and those of `view_requests.rs`.
 
 use crate::api::{api_versions, init_producer_id};
 use crate::cluster::view_requests::{self, Thread, TopicsToCreate, ViewResponse};
@@ -14,7 +14,7 @@ use base::ProducerIdStock;
 use link::{PART_BYTES, ToControlPlane};
 use std::time::Duration;
 use wire::messages::{ApiVersionsRequest, InitProducerIdRequest};
-use wire::{ApiKey, DecodeError, Message};
+use wire::{ApiKey, DecodeError, Message, RequestKind};
 
 /// With fewer producer ids left, the core asks for more.
 const PRODUCER_IDS_LOW: u32 = 100;
@@ -31,6 +31,10 @@ pub fn respond<S>(
     let outputs = &mut context.effects.outputs;
     let bytes = match info.api {
         ApiKey::ApiVersions => api_versions(context.node, connection, request)?,
+        ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => {
+            RequestKind::decode(info.api, info.version, &mut request.body())?;
+            sasl::misplaced_request_reply(&request.frame).expect("the request was just decoded")
+        }
         ApiKey::InitProducerId => {
             let body = InitProducerIdRequest::decode(&mut request.body(), info.version)?;
             let response = init_producer_id::answer(producer_ids, rights, &body, request.frame.len());

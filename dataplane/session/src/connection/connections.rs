@@ -64,6 +64,8 @@ pub enum NextRequest {
     /// The client sends no more, and its last request is pending.
     AwaitLastResponse,
     Move(CoreId),
+    /// The connection has no valid login.
+    LogIn,
     Nothing,
 }
 
@@ -211,6 +213,11 @@ impl Connections {
                 }
             }
             ConnectionStep::Mute => return self.keep_muted(context, stream),
+            ConnectionStep::LogIn => {
+                self.begun += 1;
+                self.paused.remove(stream);
+                return NextRequest::LogIn;
+            }
             ConnectionStep::AwaitMemory => {
                 if !self.awaiting_memory.contains(&stream) {
                     self.awaiting_memory.push_back(stream);
@@ -268,7 +275,7 @@ impl Connections {
     }
 
     /// Ends a connection from our side.
-    fn end<S: Streams>(&mut self, context: &mut Context<'_, S>, stream: StreamId, reason: EndReason) {
+    pub fn end<S: Streams>(&mut self, context: &mut Context<'_, S>, stream: StreamId, reason: EndReason) {
         if let Some(connection) = self.get_mut(stream) {
             connection.end(context, reason);
         }

@@ -84,6 +84,13 @@ pub enum EndReason {
         MUTED_BYTES_MAX >> 20
     )]
     MutedRequestsOverBudget,
+    #[error("the SASL login has failed: {0}")]
+    LoginFailed(String),
+    #[error(
+        "the client's login has expired with its token or after connections.max.reauth.ms, and it sent a request \
+         instead of re-authenticating"
+    )]
+    LoginExpired,
 }
 
 impl EndReason {

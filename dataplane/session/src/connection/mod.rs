@@ -33,9 +33,10 @@ use crate::produce::arriving_batch::ArrivingBatch;
 use crate::produce::ordinary_produce::{Expiry, OrdinaryProduce};
 use crate::request::Request;
 use arena::{Arena, BufferRef};
-use base::{CoreId, Monotonic, TimerWheel};
+use base::{CoreId, Monotonic, Principal, TimerWheel};
 use handoff::DirectRequestId;
 use net::{Close, StreamEvent, StreamId, Streams};
+use sasl::ServerLogin;
 use std::time::Duration;
 use wire::ApiKey;
 
@@ -60,6 +61,8 @@ pub struct Connection {
     timeouts: Timeouts,
     /// `None` on a node without an authorizer and quotas.
     decisions: Option<Box<Decisions>>,
+    /// `None` on a listener without SASL.
+    login: Option<Box<ServerLogin>>,
     affinity: Affinity,
     /// The connection moves to this core when all its requests are answered. Until then, no further one begins.
     moves_to: Option<CoreId>,
@@ -77,6 +80,8 @@ pub enum ConnectionStep {
     Pause { for_last: bool },
     /// Do not read from the client: it has exceeded a quota.
     Mute,
+    /// The client's bytes belong to its login.
+    LogIn,
     /// Wait for receive memory.
     AwaitMemory,
     /// Wait for memory for large requests to the control plane.
@@ -104,6 +109,7 @@ impl Connection {
             is_closing: false,
             timeouts: Timeouts::new(now, stream),
             decisions: None,
+            login: None,
             affinity: Affinity::default(),
             moves_to: None,
         }
@@ -112,6 +118,7 @@ impl Connection {
     /// Goes on with a connection of another core.
     pub fn on_moved(&mut self, moving: MovingConnection, arena: &Arena) {
         self.affinity = moving.affinity;
+        self.login = moving.login;
         moving.unread.into_iter().for_each(|bytes| self.assembler.push(arena.open(bytes)));
     }
 
@@ -143,11 +150,51 @@ impl Connection {
             unread.splice(0..0, [size, request.frame]);
         }
         let unread = unread.into_iter().map(BufferRef::into_parcel).collect();
-        MovingConnection { client: self.client.clone(), affinity: self.affinity.after_move(), unread }
+        MovingConnection {
+            client: self.client.clone(),
+            login: self.login.take(),
+            affinity: self.affinity.after_move(),
+            unread,
+        }
     }
 
     pub fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// No request begins until the client has logged in.
+    pub fn require_login(&mut self, login: ServerLogin) {
+        self.login = Some(Box::new(login));
+    }
+
+    pub fn login(&mut self) -> Option<&mut ServerLogin> {
+        self.login.as_deref_mut()
+    }
+
+    /// Whether a request of this API begins a re-authentication.
+    pub fn is_renewed_by(&self, api: ApiKey, now: Monotonic) -> bool {
+        api == ApiKey::SaslHandshake && self.login.as_ref().is_some_and(|login| login.may_reauthenticate(now))
+    }
+
+    /// `None` if the login has expired in the middle of a request.
+    pub fn take_login_bytes(&mut self) -> Option<Vec<BufferRef>> {
+        self.timeouts.stop_frame();
+        self.assembler.may_move().then(|| self.assembler.take_received())
+    }
+
+    /// Reads on, unless the login has just ended the connection or has given bytes back.
+    pub fn await_login_bytes<S: Streams>(&mut self, context: &mut Context<'_, S>) {
+        if !self.is_closing && self.assembler.is_at_boundary() {
+            self.read_on(context);
+        }
+    }
+
+    /// `unread` is what the login has taken beyond its last frame.
+    pub fn on_logged_in(&mut self, principal: Principal, unread: Vec<u8>) {
+        self.client.principal = principal;
+        self.decisions = None;
+        let later = self.assembler.take_received();
+        [BufferRef::from_vec(unread)].into_iter().chain(later).for_each(|bytes| self.assembler.push(bytes));
     }
 
     pub fn set_software(&mut self, name: String, version: String) {
@@ -270,6 +317,10 @@ impl Connection {
         let pending_max = if self.moves_to.is_some() { 1 } else { PIPELINED_PRODUCES_MAX };
         if self.responses.produces() >= pending_max {
             return Err(ConnectionStep::Pause { for_last: false });
+        }
+        if self.login.as_ref().is_some_and(|login| !login.is_valid(context.now)) {
+            let is_answered = self.responses.pending() == 0;
+            return Err(if is_answered { ConnectionStep::LogIn } else { ConnectionStep::Pause { for_last: false } });
         }
         self.assembler.set_others_wait(others_wait);
         match self.assembler.next_step(context.arena).map_err(ConnectionStep::End)? {

@@ -24,6 +24,10 @@ pub(crate) fn admit<S>(
 ) -> Result<(), EndReason> {
     let Context { now, node, .. } = *context;
     let api = request.info.api;
+    // As in Kafka, a login counts towards no quota.
+    if connection.is_renewed_by(api, now) {
+        return Ok(());
+    }
     if api != ApiKey::ApiVersions && !node.authorizer.is_ready_for(&connection.client().principal) {
         return Err(EndReason::AclsNotLoaded(api));
     }

@@ -76,6 +76,7 @@ impl SessionFixture {
             cluster_id: "c".into(),
             listeners: vec!["PLAINTEXT".into()],
             log_dir: "/data".into(),
+            sasl: Default::default(),
         };
         let settings = NodeConfig::laptop(&[]).expect("the built-in configuration is good").broker;
         let mut sessions = Sessions::new(now, CoreId(0), 1, Arc::new(facts), settings, RECEIVE_SHARE);
