@@ -1,7 +1,8 @@
-//! The metric that shows when the certificates of the node expire. It looks for renewed stores when it is asked.
+//! The certificates of the node: the check of new ones, and the metric that shows when they expire. The metric looks
+//! for renewed stores when it is asked.
 
 use crate::prometheus::{Page, escaped};
-use settings::{BrokerSettings, NodeConfig};
+use settings::{BrokerSettings, NodeConfig, SecurityProperties};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tls::{CertificateExpiry, Renewing, ServerTls};
@@ -41,6 +42,13 @@ impl Certificates {
     }
 }
 
+/// The node's `StoreCheck`. It blocks while it reads the files.
+pub(crate) fn check_stores(current: &SecurityProperties, proposed: &SecurityProperties) -> Result<(), String> {
+    let newer = ServerTls::new(proposed).map_err(|error| error.to_string())?;
+    // Old files that are gone or damaged must not prevent their replacement.
+    ServerTls::new(current).map_or(Ok(()), |older| older.check_renewal(&newer).map_err(|error| error.to_string()))
+}
+
 fn refresh(stores: &mut Stores, settings: &BrokerSettings) {
     for (listener, known) in stores {
         let properties = settings.security_properties(listener);
@@ -63,4 +71,22 @@ fn page(stores: &Stores) -> String {
         }
     }
     page.into_text()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_key_store_must_be_readable_and_keep_the_subject() {
+        let with = |file: &str| {
+            let store = format!("ssl.keystore.location={}/../../tests/golden/tls/{file}", env!("CARGO_MANIFEST_DIR"));
+            NodeConfig::laptop(&[store]).unwrap().broker.security_properties("SSL")
+        };
+        let check = |current, proposed| check_stores(&with(current), &with(proposed));
+        assert_eq!(check("node.pem", "node-renewed.pem"), Ok(()));
+        assert_eq!(check("gone.pem", "node.pem"), Ok(()));
+        assert!(check("node.pem", "gone.pem").unwrap_err().contains("gone.pem"));
+        assert!(check("node.pem", "alice.pem").unwrap_err().contains("ssl.allow.dn.changes"));
+    }
 }

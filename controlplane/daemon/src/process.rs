@@ -97,7 +97,8 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
         Some(_) => {}
     }
     let mut clock = Clock::start();
-    let (node, report) = load(&options.config, path, &files, clock.now(), Random::from_seed(options.seed))?;
+    let (mut node, report) = load(&options.config, path, &files, clock.now(), Random::from_seed(options.seed))?;
+    node.check_stores_with(crate::certificates::check_stores);
     if report.torn_bytes > 0 {
         tracing::warn!(bytes = report.torn_bytes, "cut an incomplete or damaged end off the metadata log");
     }
