@@ -7,7 +7,7 @@ mod listener;
 use crate::host::{Accepted, Host};
 use crate::net::Net;
 use crate::send_queue::SendQueue;
-use crate::stream::Socket;
+use crate::socket::Socket;
 use crate::stream_table::Readiness;
 use crate::{StreamId, WaitingStreams};
 use arena::Arena;

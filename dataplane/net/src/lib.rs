@@ -19,6 +19,7 @@ mod secure;
 mod send_queue;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod socket;
 mod stream;
 mod stream_table;
 
@@ -26,11 +27,11 @@ use arena::{Buffer, BufferRef};
 use base::{ListenerId, Monotonic, Now, Principal, SlotToken};
 pub use ports::{PortId, PortNotice, PortStatus, Ports};
 pub use secure::{HandshakeStep, TlsCounts, TlsNews};
+use socket::Socket;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
-use stream::Socket;
 use stream_table::StreamTable;
 use tls::{NodeTls, Side};
 
@@ -140,7 +141,7 @@ pub trait Streams {
     }
 
     /// Begins a handshake on a stream that has not moved a byte yet. Until it has succeeded, the stream receives
-    /// nothing, and queued bytes wait.
+    /// nothing, and queued bytes wait. While the stream has stayed paused, another call replaces the `side` of a server.
     fn start_tls(&mut self, stream: StreamId, side: Side) {
         self.table_mut().start_tls(stream, side);
     }

@@ -4,7 +4,7 @@
 use crate::host::Host;
 use crate::ports::{PortId, PortSocket, Ports};
 use crate::send_queue::SendQueue;
-use crate::stream::Socket;
+use crate::socket::Socket;
 use crate::stream_table::{MovingStream, StreamTable};
 use crate::{StreamEvent, StreamId, Streams};
 use arena::Arena;

@@ -6,7 +6,7 @@
 use crate::StreamId;
 use crate::ledger::{Ledger, Leftovers};
 use crate::send_queue::SendQueue;
-use crate::stream::Socket;
+use crate::socket::Socket;
 use crate::stream_table::Readiness;
 use base::{ListenerId, Monotonic};
 use port::{Port, PortCounts, PortLoss};

@@ -8,7 +8,7 @@ use crate::StreamId;
 use crate::host::{Accepted, Host};
 use crate::net::Net;
 use crate::send_queue::SendQueue;
-use crate::stream::Socket;
+use crate::socket::Socket;
 use crate::stream_table::Readiness;
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now, Random, SlotToken, Slots};

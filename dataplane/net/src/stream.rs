@@ -3,24 +3,11 @@
 use crate::CloseReason;
 use crate::secure::Channel;
 use crate::send_queue::SendQueue;
+use crate::socket::Socket;
 use arena::Buffer;
 use base::TimerToken;
 use base::limits::RECEIVE_CHUNK;
 use std::io;
-
-/// A socket of any kind. Calls never block. After `WouldBlock`, the socket's readiness is reported later.
-pub trait Socket {
-    /// Returns 0 if the peer has finished.
-    fn receive(&self, into: &mut [u8]) -> io::Result<usize>;
-    /// Takes the first bytes of the queue, and returns how many.
-    fn send(&self, queue: &SendQueue) -> io::Result<usize>;
-    /// As `send`, for bytes that the socket has to copy.
-    fn send_bytes(&self, bytes: &[u8]) -> io::Result<usize>;
-    /// Tells the peer that no more bytes follow.
-    fn finish_sending(&mut self);
-    /// Whether another core can serve the connection. A network card delivers a connection to one core for ever.
-    fn is_movable(&self) -> bool;
-}
 
 /// The life of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -270,14 +270,28 @@ fn a_handshake_has_a_time_limit_and_an_open_stream_has_none() {
 }
 
 #[test]
-fn the_oldest_handshakes_make_room_for_a_good_client() {
+fn tiny_records_get_one_receive_in_a_poll() {
     let mut world = World::new(1, SimFaults::none());
-    let almost_a_record = [&[22, 3, 1, 64, 0][..], &[1; 16_000]].concat();
+    let mut client = world.connect();
+    (0..2000).for_each(|_| client.tls.write(b"x"));
+    client.peer.write(&client.tls.exchange(&[]));
+    world.turns(1);
+    assert!((1..=256).contains(&world.node.received(client.stream).len()));
+    world.until(&mut client, |node, client| node.received(client.stream).len() == 2000);
+}
+
+#[test]
+fn the_largest_handshakes_make_room_for_good_clients() {
+    let mut world = World::new(1, SimFaults::none());
+    let mut early = world.accept();
+    early.peer.write(&early.tls.exchange(&[]));
+    let almost_a_record = [&[22, 3, 1, 64, 0][..], &[1; 16_383]].concat();
     let mut peers: Vec<SimPeer> = (0..4400).map(|_| world.dial()).collect();
     peers.iter_mut().for_each(|peer| peer.write(&almost_a_record));
     world.turns(300);
     assert!((60 << 20..=64 << 20).contains(&world.held()));
-    assert!(world.node.tls_failures[&world.node.opened[0].0].contains("this is the oldest"));
+    assert!(world.node.tls_failures[&world.node.opened[1].0].contains("makes room"));
+    world.until(&mut early, |node, client| node.secured.contains_key(&client.stream));
     world.connect();
 }
 

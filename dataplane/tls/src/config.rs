@@ -5,7 +5,8 @@ use crate::expiry::{CertificateExpiry, expiries};
 use crate::identity::certificate::Certificate;
 use crate::identity::principal_rules::PrincipalRules;
 use crate::identity::verifier::{ClientVerifier, ServerVerifier};
-use crate::stores::{self, KeyEntry};
+use crate::stores;
+use crate::stores::contents::KeyEntry;
 use base::Principal;
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::CryptoProvider;
@@ -39,7 +40,7 @@ impl ServerTls {
         let trusted = stores::trusted(properties)?;
         let expiries = expiries(&entries, trusted.as_deref().unwrap_or_default()).into();
         let keys = OwnKeys::new(entries, &provider)?;
-        if keys.signers.is_empty() {
+        if keys.0.is_empty() {
             return Err(TlsError::new("TLS needs a key and a certificate; set ssl.keystore.location"));
         }
         let builder = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(&versions)?;
@@ -93,7 +94,7 @@ impl ServerTls {
 
     /// Kafka's rule for a key store that an administrator sets while the node runs: it keeps the node's names.
     pub fn check_renewal(&self, newer: &ServerTls) -> Result<(), TlsError> {
-        for (old, new) in self.keys.certificates.iter().zip(&newer.keys.certificates) {
+        for (old, new) in self.keys.certificates().zip(newer.keys.certificates()) {
             if !newer.allows_new_subject && old.subject().to_lowercase() != new.subject().to_lowercase() {
                 return Err(TlsError::new(format!(
                     "the new certificate has the subject {:?} instead of {:?}; keep it, or set ssl.allow.dn.changes",
@@ -177,49 +178,69 @@ fn java_name(suite: &SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
 
-/// The keys of this side. A handshake uses the first one whose signatures the peer can check.
-#[derive(Debug, Default)]
-struct OwnKeys {
-    signers: Vec<Arc<CertifiedKey>>,
-    /// The first certificate of each.
-    certificates: Vec<Certificate>,
+/// The keys of this side. A handshake uses the first one that suits the peer.
+#[derive(Debug)]
+struct OwnKeys(Vec<OwnKey>);
+
+#[derive(Debug)]
+struct OwnKey {
+    signer: Arc<CertifiedKey>,
+    chain: Vec<Certificate>,
+}
+
+impl OwnKey {
+    fn new(KeyEntry { key, chain }: KeyEntry, provider: &CryptoProvider) -> Result<OwnKey, TlsError> {
+        let refusal = |cause| TlsError::new(format!("the private key for {:?} {cause}", chain[0].subject()));
+        let key = provider
+            .key_provider
+            .load_private_key(key)
+            .map_err(|_| refusal("is not supported; use RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"))?;
+        if key.public_key().is_some_and(|public| *public != chain[0].public_key()) {
+            return Err(refusal("does not belong to this certificate; put the key's own certificate first"));
+        }
+        Ok(OwnKey {
+            signer: Arc::new(CertifiedKey::new(chain.iter().map(|it| it.der().clone()).collect(), key)),
+            chain,
+        })
+    }
 }
 
 impl OwnKeys {
+    /// Leaves out keys that cannot be used, if another one remains.
     fn new(entries: Vec<KeyEntry>, provider: &CryptoProvider) -> Result<Arc<OwnKeys>, TlsError> {
-        let mut keys = OwnKeys::default();
-        for KeyEntry { key, chain } in entries {
-            let own = &chain[0];
-            let refusal = |cause| TlsError::new(format!("the private key for {:?} {cause}", own.subject()));
-            let key = provider.key_provider.load_private_key(key).map_err(|_| {
-                refusal("is not supported; use RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519")
-            })?;
-            if key.public_key().is_some_and(|public| *public != own.public_key()) {
-                return Err(refusal("does not belong to this certificate; put the key's own certificate first"));
-            }
-            keys.certificates.push(own.clone());
-            keys.signers.push(Arc::new(CertifiedKey::new(chain.iter().map(|it| it.der().clone()).collect(), key)));
+        let mut keys: Vec<_> = entries.into_iter().map(|entry| OwnKey::new(entry, provider)).collect();
+        if keys.iter().any(Result::is_ok) {
+            keys.retain(Result::is_ok);
         }
-        Ok(Arc::new(keys))
+        Ok(Arc::new(OwnKeys(keys.into_iter().collect::<Result<_, _>>()?)))
     }
 
-    fn choose(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.signers.iter().find(|signer| signer.key.choose_scheme(schemes).is_some()).or(self.signers.first()).cloned()
+    fn certificates(&self) -> impl Iterator<Item = &Certificate> {
+        self.0.iter().map(|key| &key.chain[0])
+    }
+
+    /// Without a key that suits, the first one gives the peer an error that names the cause.
+    fn choose(&self, authorities: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let drawbacks = |key: &&OwnKey| {
+            let has_unknown_issuer = !key.chain.iter().any(|certificate| certificate.has_issuer_among(authorities));
+            (key.signer.key.choose_scheme(schemes).is_none(), has_unknown_issuer)
+        };
+        self.0.iter().min_by_key(drawbacks).map(|key| key.signer.clone())
     }
 }
 
 impl ResolvesServerCert for OwnKeys {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.choose(hello.signature_schemes())
+        self.choose(&[], hello.signature_schemes())
     }
 }
 
 impl ResolvesClientCert for OwnKeys {
-    fn resolve(&self, _authorities: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.choose(schemes)
+    fn resolve(&self, authorities: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.choose(authorities, schemes)
     }
 
     fn has_certs(&self) -> bool {
-        !self.signers.is_empty()
+        !self.0.is_empty()
     }
 }

@@ -1,7 +1,7 @@
 //! When the certificates of a listener expire.
 
 use crate::identity::certificate::Certificate;
-use crate::stores::KeyEntry;
+use crate::stores::contents::KeyEntry;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CertificateExpiry {

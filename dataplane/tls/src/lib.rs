@@ -2,7 +2,7 @@
 //!
 //! `stores` reads keys and certificates. `identity` decides whom a certificate names, and whether it is trusted.
 //! `ServerTls` and `ClientTls` join both into a configuration of rustls. `session` has the handshake and the records of
-//! one connection, without I/O, for `net`. Invariants: no error has a password or a key in its text. Only `Records` is
+//! one connection, without I/O, for `net`. Invariants: no error has a password or a key in its text. Only `RecordLayer` is
 //! meant for a loop, because everything else may read files or take a millisecond. Tests: `tests/`.
 #![forbid(unsafe_code)]
 
@@ -23,10 +23,10 @@ pub use explain::explain;
 pub use identity::certificate::Certificate;
 pub use identity::principal_rules::PrincipalRules;
 pub use node_tls::{NodeTls, Side};
-pub use renewing::{FromProperties, Renewing};
+pub use renewing::Renewing;
 pub use rustls;
 pub use session::handshake::{Established, Handshake};
-pub use session::records::{Opened, Records};
+pub use session::records::{RecordContent, RecordLayer};
 pub use session::{CONTENT_MAX, HEADER_LEN, OVERHEAD_MAX, RECORD_MAX, record_len};
+pub use stores::contents::{KeyStore, Passwords};
 pub use stores::pem::private_key_from_pem;
-pub use stores::{Passwords, Store};

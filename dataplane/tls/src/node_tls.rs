@@ -10,8 +10,22 @@ use std::sync::{Arc, Mutex};
 /// The stores of a listener. All cores share them, but only handshake threads take the lock.
 #[derive(Clone, Debug)]
 pub struct SharedStores<T> {
-    stores: Arc<Mutex<Renewing<T>>>,
-    /// The settings as this core knows them.
+    shared: Arc<Mutex<Shared<T>>>,
+    /// As this core knew them when it made this value.
+    settings: Numbered,
+}
+
+#[derive(Debug)]
+struct Shared<T> {
+    stores: Renewing<T>,
+    /// The newest that any handshake has brought.
+    settings: Numbered,
+}
+
+/// All cores get the same changes of the settings, so they number them alike.
+#[derive(Clone, Debug)]
+struct Numbered {
+    number: u64,
     properties: Arc<SecurityProperties>,
 }
 
@@ -25,19 +39,24 @@ impl<T: FromProperties + Clone> SharedStores<T> {
     }
 
     fn new(properties: SecurityProperties) -> Result<SharedStores<T>, TlsError> {
-        let stores = Arc::new(Mutex::new(Renewing::new(properties.clone())?));
-        Ok(SharedStores { stores, properties: Arc::new(properties) })
+        let settings = Numbered { number: 0, properties: Arc::new(properties.clone()) };
+        let shared = Shared { stores: Renewing::new(properties)?, settings: settings.clone() };
+        Ok(SharedStores { shared: Arc::new(Mutex::new(shared)), settings })
     }
 
     fn on_settings(&mut self, settings: &BrokerSettings) {
-        self.properties = Arc::new(settings.security_properties(self.properties.listener()));
+        self.settings.number += 1;
+        self.settings.properties = Arc::new(settings.security_properties(self.settings.properties.listener()));
     }
 
     /// May read files.
-    pub(crate) fn newest(&self) -> T {
-        let mut stores = self.stores.lock().expect("a panic ends the process");
-        stores.refresh(&self.properties);
-        stores.current().clone()
+    pub(crate) fn newest(&self) -> Result<T, TlsError> {
+        let Shared { stores, settings } = &mut *self.shared.lock().expect("a panic ends the process");
+        if settings.number < self.settings.number {
+            *settings = self.settings.clone();
+        }
+        stores.refresh(&settings.properties);
+        stores.usable().cloned()
     }
 }
 
@@ -52,14 +71,14 @@ impl Side {
     /// The listener whose settings apply.
     pub fn listener(&self) -> &str {
         match self {
-            Side::Server(stores) => stores.properties.listener(),
-            Side::Client { stores, .. } => stores.properties.listener(),
+            Side::Server(stores) => stores.settings.properties.listener(),
+            Side::Client { stores, .. } => stores.settings.properties.listener(),
         }
     }
 
     /// Whether a trust store decides which clients get in, or who they are.
     pub fn checks_clients(&self) -> bool {
-        matches!(self, Side::Server(stores) if client_auth(&stores.properties) != "none")
+        matches!(self, Side::Server(stores) if client_auth(&stores.settings.properties) != "none")
     }
 
     /// Reads the stores.

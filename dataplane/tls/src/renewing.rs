@@ -41,6 +41,8 @@ struct FileFacts {
 #[derive(Debug)]
 pub struct Renewing<T> {
     current: T,
+    /// The settings that name the trust store of `current`.
+    trust_source: [Option<String>; 2],
     /// What the last attempt has read, also if it has failed.
     properties: SecurityProperties,
     files: [FileVersion; 2],
@@ -49,12 +51,23 @@ pub struct Renewing<T> {
 impl<T: FromProperties> Renewing<T> {
     pub fn new(properties: SecurityProperties) -> Result<Renewing<T>, TlsError> {
         let files = file_versions(&properties);
-        Ok(Renewing { current: T::load(&properties)?, properties, files })
+        Ok(Renewing { current: T::load(&properties)?, trust_source: trust_source(&properties), properties, files })
     }
 
     /// From the last stores that could be read.
     pub fn current(&self) -> &T {
         &self.current
+    }
+
+    /// As `current`, for a new connection. It fails while the settings name another trust store that cannot be used,
+    /// because the old one may have an authority that was removed on purpose.
+    pub fn usable(&self) -> Result<&T, TlsError> {
+        if self.trust_source == trust_source(&self.properties) {
+            return Ok(&self.current);
+        }
+        Err(TlsError::new(
+            "the stores that the settings name cannot be used; an earlier line of this log has the cause",
+        ))
     }
 
     /// Reads the stores again if they have changed, and returns whether `current` is new. Without a change, this takes
@@ -71,15 +84,20 @@ impl<T: FromProperties> Renewing<T> {
         match T::load(properties) {
             Ok(loaded) => {
                 self.current = loaded;
+                self.trust_source = trust_source(properties);
                 tracing::info!(listener, "read the TLS stores for {} again", T::PURPOSE);
                 true
             }
             Err(error) => {
-                tracing::warn!(listener, %error, "cannot use the new TLS stores for {}; the old ones stay", T::PURPOSE);
+                tracing::warn!(listener, %error, "cannot use the new TLS stores for {}", T::PURPOSE);
                 false
             }
         }
     }
+}
+
+fn trust_source(properties: &SecurityProperties) -> [Option<String>; 2] {
+    [TRUST_STORE_LOCATION, "ssl.truststore.certificates"].map(|name| properties.text(name).map(str::to_owned))
 }
 
 fn file_versions(properties: &SecurityProperties) -> [FileVersion; 2] {

@@ -16,6 +16,9 @@ fn both_sides_accept_only_trusted_certificates() {
         ("chained", "ca", "User:"),
         ("version-1", "ca", "User:"),
         ("pinned", "pinned", "User:"),
+        ("marked-as-authority", "ca", "User:"),
+        ("marked-as-authority", "pinned", "the peer's certificate is"),
+        ("by-unfit", "ca", "not signed by a trusted"),
         ("pinned", "ca", "not signed by a trusted"),
         ("stranger", "ca", "not signed by a trusted"),
         ("by-pinned", "pinned", "not signed by a trusted"),
@@ -74,6 +77,7 @@ fn a_server_must_have_the_name_of_its_host() {
         ("node", "node", false),
         ("version-1", "LocalHost", true),
         ("version-1", "other", false),
+        ("by-constrained", "localhost", false),
         ("version-1", "127.0.0.1", false),
     ] {
         let server = Side::server(properties(&format!("key={certificate}.pem"))).unwrap();

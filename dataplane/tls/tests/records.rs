@@ -50,23 +50,23 @@ pub fn meet<D>(mut ours: Handshake, peer: &mut ConnectionCommon<D>) -> Result<Es
     }
 }
 
-fn seal(records: &mut Records, content: &[u8]) -> Vec<u8> {
+fn seal(records: &mut RecordLayer, content: &[u8]) -> Vec<u8> {
     let mut out = vec![0; content.len() + OVERHEAD_MAX];
     let len = records.seal(content, &mut out).unwrap();
     out[..len].to_vec()
 }
 
-fn open(records: &mut Records, mut bytes: &mut [u8], room: usize) -> Result<Vec<u8>, Error> {
+fn open(records: &mut RecordLayer, mut bytes: &mut [u8], room: usize) -> Result<Vec<u8>, Error> {
     let mut plain = Vec::new();
     let mut into = vec![0; room];
     while !bytes.is_empty() {
         let len = record_len(bytes)?.min(bytes.len());
         let record = bytes.split_off_mut(..len).unwrap();
         match records.open(record, &mut into)? {
-            Opened::Delivered(len) => plain.extend(&into[..len]),
-            Opened::InRecord(range) => plain.extend(&record[range]),
-            Opened::Control => {}
-            Opened::Finished => plain.extend(b"finished"),
+            RecordContent::Delivered(len) => plain.extend(&into[..len]),
+            RecordContent::InRecord(range) => plain.extend(&record[range]),
+            RecordContent::Control => {}
+            RecordContent::Finished => plain.extend(b"finished"),
         }
     }
     Ok(plain)

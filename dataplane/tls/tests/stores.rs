@@ -1,7 +1,7 @@
 //! Stores from keytool and openssl.
 
 use crate::common::{connect_to, expect, golden, outcome, properties};
-use pollux_tls::{Passwords, ServerTls, Side, Store};
+use pollux_tls::{KeyStore, Passwords, ServerTls, Side};
 
 #[test]
 fn key_stores_of_each_format_serve_a_client() {
@@ -72,8 +72,8 @@ fn a_bad_store_gets_a_cure_and_shows_no_password() {
 fn a_store_that_is_cut_off_is_refused() {
     for name in ["self-signed.jks", "node-open.p12"] {
         let bytes = std::fs::read(golden(name)).unwrap();
-        assert!(Store::read(&bytes, Passwords::default()).is_ok());
-        assert!((0..bytes.len()).all(|len| Store::read(&bytes[..len], Passwords::default()).is_err()));
+        assert!(KeyStore::read(&bytes, Passwords::default()).is_ok());
+        assert!((0..bytes.len()).all(|len| KeyStore::read(&bytes[..len], Passwords::default()).is_err()));
     }
 }
 
@@ -105,4 +105,27 @@ fn each_certificate_has_its_expiry() {
     let tls = ServerTls::new(&properties("key=expired.pem|trust=ca.pem")).unwrap();
     let all: Vec<_> = tls.expiries().iter().map(|one| (one.store, one.subject.as_str(), one.expires_at)).collect();
     assert_eq!(all, [("key", "CN=expired", 1_609_459_200), ("trust", "CN=Pollux test authority", 4_733_510_400)]);
+}
+
+#[test]
+fn a_replaced_trust_store_never_comes_back() {
+    let settings = |trusted| {
+        let texts = [
+            "listeners=SSL://127.0.0.1:0".to_owned(),
+            "security.inter.broker.protocol=SSL".to_owned(),
+            "ssl.client.auth=required".to_owned(),
+            format!("ssl.keystore.location={}", golden("node.pem").display()),
+            format!("ssl.truststore.location={}", golden(trusted).display()),
+        ];
+        settings::NodeConfig::laptop(&texts).unwrap().broker
+    };
+    for replacement in ["pinned.pem", "absent"] {
+        let mut node = pollux_tls::NodeTls::new(&settings("ca.pem"), &["SSL".to_owned()]).unwrap();
+        let admits_alice = |side| connect_to(side, "key=alice.pem|trust=ca.pem", "localhost").is_ok();
+        let accepted_before = node.of_listener(base::ListenerId(0)).unwrap();
+        assert!(admits_alice(accepted_before.clone()));
+        node.on_settings(&settings(replacement));
+        assert!(!admits_alice(node.of_listener(base::ListenerId(0)).unwrap()));
+        assert!(!admits_alice(accepted_before));
+    }
 }

@@ -34,7 +34,7 @@ impl Lockstep {
     ) -> Result<Lockstep> {
         let lanes = (0..connections).map(|number| {
             let request = one_record(topic, number as i32 % partitions, size);
-            Ok((endpoint.connect()?, request))
+            Ok((endpoint.connect(PATIENCE)?, request))
         });
         Ok(Lockstep { core, lanes: lanes.collect::<Result<_>>()? })
     }

@@ -1,10 +1,11 @@
 //! Nodes with 10,000 ACLs, and listeners with TLS.
 
-use crate::lockstep::PATIENCE;
 use perf::client::{ClientSecurity, Connection};
+use perf::nodes::NODE_PATIENCE;
 use perf::nodes::secured_run::{texts_of, tls_file};
 use perf::nodes::{BrokerOptions, Result, free_ports, succeeded, wait};
 use std::net::SocketAddr;
+use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::metadata_request::MetadataRequestTopic;
@@ -54,8 +55,8 @@ impl Endpoint {
         Ok(Endpoint { address: ([127, 0, 0, 1], port).into(), security: ClientSecurity::from_pairs(client)? })
     }
 
-    pub fn connect(&self) -> Result<Connection> {
-        Ok(Connection::open_secured(self.address, PATIENCE, &self.security)?)
+    pub fn connect(&self, patience: Duration) -> Result<Connection> {
+        Ok(Connection::open_secured(self.address, patience, &self.security)?)
     }
 }
 
@@ -64,7 +65,7 @@ pub fn create_acls(node: SocketAddr, settings: &[String]) -> Result<()> {
     if !settings.iter().any(|setting| setting == AUTHORIZER[0]) {
         return Ok(());
     }
-    let mut connection = Connection::open(node, PATIENCE)?;
+    let mut connection = Connection::open(node, NODE_PATIENCE)?;
     let acls: Vec<AclCreation> = (0..ACLS).map(acl).collect();
     for part in acls.chunks(ACLS_PER_REQUEST) {
         let response = connection.call(3, &CreateAclsRequest { creations: part.to_vec(), ..Default::default() })?;
@@ -72,7 +73,7 @@ pub fn create_acls(node: SocketAddr, settings: &[String]) -> Result<()> {
     }
     let last = MetadataRequestTopic { name: Some(acl(ACLS - 1).resource_name), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![last]), allow_auto_topic_creation: false, ..Default::default() };
-    wait::until("the last ACL", PATIENCE, || {
+    wait::until("the last ACL", NODE_PATIENCE, || {
         let topics = connection.call(12, &request)?.topics;
         Ok(topics.iter().any(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed.code()).then_some(()))
     })

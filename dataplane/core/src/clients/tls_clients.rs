@@ -18,7 +18,7 @@ const AUDITED_MECHANISM: &str = "SSL";
 #[derive(Default)]
 pub(crate) struct TlsClients {
     clients: IdMap<StreamId, NewClient>,
-    /// Paused until the first view of this run, because the cluster's settings may replace the trust store.
+    /// Paused until the first view of this run, because the cluster's settings may replace the stores.
     awaiting_view: BTreeSet<StreamId>,
     /// By host and cause. Each is logged once.
     failures: RepeatedEvents<(String, TlsError)>,
@@ -27,11 +27,11 @@ pub(crate) struct TlsClients {
 impl TlsClients {
     pub(crate) fn begin(&mut self, net: &mut impl Streams, client: NewClient, side: Side, has_view: bool) {
         self.clients.insert(client.stream, client);
-        if has_view || !side.checks_clients() {
-            return net.start_tls(client.stream, side);
+        net.start_tls(client.stream, side);
+        if !has_view {
+            net.pause(client.stream);
+            self.awaiting_view.insert(client.stream);
         }
-        net.pause(client.stream);
-        self.awaiting_view.insert(client.stream);
     }
 
     /// The settings of this view are in force already.

@@ -3,11 +3,11 @@
 use super::inbox::{Inbox, Stop};
 use super::memory::{Scratch, TlsMemory};
 use crate::send_queue::SendQueue;
-use crate::stream::Socket;
+use crate::socket::Socket;
 use base::{Monotonic, TimerToken};
 use std::io;
 use tls::rustls::Error;
-use tls::{CONTENT_MAX, Handshake, OVERHEAD_MAX, Records, TlsError};
+use tls::{CONTENT_MAX, Handshake, OVERHEAD_MAX, RecordLayer, TlsError};
 
 /// A shorter piece of the send queue is copied together with the next ones, because each record costs the peer time.
 const OWN_RECORD_MIN: usize = 8 << 10;
@@ -39,13 +39,14 @@ pub(crate) struct Negotiation {
 }
 
 pub(crate) struct OpenChannel {
-    records: Records,
+    records: RecordLayer,
     inbox: Inbox,
     /// What the next receive reports, after the last one has returned the bytes before it.
     end: Option<Stop>,
     /// Since when an incomplete record waits for the peer.
     stalled_since: Option<Monotonic>,
     may_have_more: bool,
+    has_used_share: bool,
 }
 
 /// Why a call on a channel has moved no bytes.
@@ -84,19 +85,30 @@ impl Channel {
     }
 
     /// Returns the stage before.
-    pub(crate) fn give_up(&mut self) -> Stage {
+    pub(crate) fn end_stage(&mut self) -> Stage {
         std::mem::replace(&mut self.stage, Stage::Over)
     }
 
-    pub(crate) fn open(&mut self, records: Records, unread: Vec<u8>) {
-        let open =
-            OpenChannel { records, inbox: Inbox::new(unread), end: None, stalled_since: None, may_have_more: true };
+    pub(crate) fn open(&mut self, records: RecordLayer, unread: Vec<u8>) {
+        let open = OpenChannel {
+            records,
+            inbox: Inbox::new(unread),
+            end: None,
+            stalled_since: None,
+            may_have_more: true,
+            has_used_share: false,
+        };
         self.stage = Stage::Open(Box::new(open));
     }
 
     /// Whether the last receive has left something that the socket will not report.
     pub(crate) fn may_have_more(&self) -> bool {
         matches!(&self.stage, Stage::Open(open) if open.may_have_more)
+    }
+
+    /// Whether the last receive has met so many records that the next one has to wait for another poll.
+    pub(crate) fn has_used_share(&self) -> bool {
+        matches!(&self.stage, Stage::Open(open) if open.has_used_share)
     }
 
     pub(crate) fn stalled_since(&self) -> Option<Monotonic> {
@@ -148,15 +160,16 @@ impl Channel {
             None => open.inbox.read(&mut open.records, socket, memory, into),
         };
         open.may_have_more = !matches!(stop, Stop::Dry);
+        open.has_used_share = matches!(stop, Stop::ShareUsed);
         let is_stalled = !open.may_have_more && open.inbox.held_bytes() > 0;
         open.stalled_since = is_stalled.then(|| open.stalled_since.filter(|_| count == 0).unwrap_or(now));
         let result = match stop {
-            Stop::MayHaveMore | Stop::Dry if count > 0 => Ok(count),
+            Stop::Full | Stop::ShareUsed | Stop::Dry if count > 0 => Ok(count),
             stop if count > 0 => {
                 open.end = Some(stop);
                 Ok(count)
             }
-            Stop::MayHaveMore => Err(Fault::Socket(io::ErrorKind::Interrupted.into())),
+            Stop::Full | Stop::ShareUsed => Err(Fault::Socket(io::ErrorKind::Interrupted.into())),
             Stop::Dry => Err(Fault::Socket(io::ErrorKind::WouldBlock.into())),
             Stop::Finished => {
                 open.inbox = Inbox::default();
@@ -219,7 +232,12 @@ impl Channel {
 }
 
 /// Encrypts about `most` bytes from the front of the queue.
-fn seal<'a>(records: &mut Records, queue: &mut SendQueue, most: usize, room: Scratch<'a>) -> Result<&'a [u8], Error> {
+fn seal<'a>(
+    records: &mut RecordLayer,
+    queue: &mut SendQueue,
+    most: usize,
+    room: Scratch<'a>,
+) -> Result<&'a [u8], Error> {
     let mut len = 0;
     while queue.len() > 0 && len < most {
         let wanted = queue.len().min(CONTENT_MAX).min(most);

@@ -2,15 +2,19 @@
 
 use crate::StreamId;
 use base::Work;
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tls::{Established, Handshake, TlsError};
 
 /// Kafka's clients give up after this time too (`socket.connection.setup.timeout.max.ms`).
 pub(crate) const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(30);
-/// Beyond either limit, the oldest handshake ends. So peers that stall cannot keep a new client out.
+/// Beyond this, the oldest handshake ends, so that a new client gets in.
 const OPEN_MAX: usize = 16_384;
+/// Beyond this, the oldest of the largest handshakes ends.
 const HELD_BYTES_MAX: usize = 64 << 20;
+/// Sizes are rounded down to multiples of this, so that ordinary handshakes count as equally large.
+const SIZE_CLASS: usize = 16 << 10;
 /// Steps at the handshake threads. The other jobs of the core keep most of its room at the helpers.
 const RUNNING_MAX: usize = 16;
 /// An ordinary handshake takes up to this many steps. Those after the first go before new handshakes, so that a crowd
@@ -59,6 +63,8 @@ pub(crate) struct Handshakes {
     /// The oldest has the lowest number.
     open: BTreeMap<u64, OpenHandshake>,
     waiting: BTreeMap<Place, (StreamId, Handshake)>,
+    /// The size classes and numbers of the clients' handshakes that hold memory.
+    by_size: BTreeSet<(Reverse<usize>, u64)>,
     last_number: u64,
     running: usize,
     held_bytes: usize,
@@ -83,6 +89,7 @@ impl Handshakes {
     pub(crate) fn end(&mut self, number: u64) {
         let open = self.open.remove(&number).expect("a handshake ends once");
         self.held_bytes -= open.held_bytes;
+        self.by_size.remove(&(Reverse(open.held_bytes / SIZE_CLASS), number));
         if let Some(place) = open.place {
             self.waiting.remove(&place);
         }
@@ -92,7 +99,11 @@ impl Handshakes {
     pub(crate) fn offer(&mut self, number: u64, handshake: Handshake) -> Option<Handshake> {
         let open = self.open.get_mut(&number).expect("the handshake is open");
         self.held_bytes = self.held_bytes - open.held_bytes + handshake.held_bytes();
+        self.by_size.remove(&(Reverse(open.held_bytes / SIZE_CLASS), number));
         open.held_bytes = handshake.held_bytes();
+        if open.held_bytes > 0 && !open.is_own {
+            self.by_size.insert((Reverse(open.held_bytes / SIZE_CLASS), number));
+        }
         if !handshake.is_due() {
             return Some(handshake);
         }
@@ -103,6 +114,11 @@ impl Handshakes {
         open.place = Some(place);
         self.waiting.insert(place, (open.stream, handshake));
         None
+    }
+
+    pub(crate) fn awaits_first_step(&self, number: u64) -> bool {
+        let open = &self.open[&number];
+        open.steps == 1 && !open.is_own && open.place.is_some_and(|place| self.waiting.contains_key(&place))
     }
 
     /// The next step, if the threads have room for it.
@@ -121,7 +137,10 @@ impl Handshakes {
 
     /// The stream that has to end because a limit is exceeded.
     pub(crate) fn surplus(&self) -> Option<StreamId> {
-        if self.open.len() <= OPEN_MAX && self.held_bytes <= HELD_BYTES_MAX {
+        if self.held_bytes > HELD_BYTES_MAX {
+            return self.by_size.first().map(|(_, number)| self.open[number].stream);
+        }
+        if self.open.len() <= OPEN_MAX {
             return None;
         }
         self.open.values().find(|open| !open.is_own).map(|open| open.stream)

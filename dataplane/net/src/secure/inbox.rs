@@ -1,21 +1,23 @@
 //! The received records of one stream. It has a buffer only while something in it is unread.
 
 use super::memory::{INBOX_BYTES, TlsMemory};
-use crate::stream::Socket;
+use crate::socket::Socket;
 use std::io;
 use std::ops::Range;
 use tls::rustls::Error;
-use tls::{Opened, Records, record_len};
+use tls::{RecordContent, RecordLayer, record_len};
 
-/// Records that one call decrypts. A peer could otherwise hold the loop with thousands of tiny ones.
-const RECORDS_PER_CALL: usize = 256;
+/// Records and reads of one call. A peer could otherwise hold the loop with thousands of tiny records.
+const STEPS_PER_CALL: usize = 256;
 /// A record for TLS itself counts as this many, because it may bring a new key.
 const CONTROL_RECORD_WEIGHT: usize = 32;
 
 /// Why a call has read no more.
 pub(super) enum Stop {
-    /// The destination is full, or the call has had its share.
-    MayHaveMore,
+    /// The destination is full.
+    Full,
+    /// The call has had its `STEPS_PER_CALL`.
+    ShareUsed,
     /// The socket is empty, and will report further bytes.
     Dry,
     Finished,
@@ -44,25 +46,28 @@ impl Inbox {
     /// Fills `into` with plaintext, as far as possible. Returns the number of bytes.
     pub(super) fn read(
         &mut self,
-        records: &mut Records,
+        records: &mut RecordLayer,
         socket: &impl Socket,
         memory: &mut TlsMemory,
         into: &mut [u8],
     ) -> (usize, Stop) {
         let mut count = 0;
-        let mut opened = 0;
+        let mut steps = 0;
         let mut is_socket_empty = false;
         let stop = loop {
             count += self.take_plain(memory, &mut into[count..]);
-            if count == into.len() || opened >= RECORDS_PER_CALL {
-                break Stop::MayHaveMore;
+            if count == into.len() {
+                break Stop::Full;
+            }
+            if steps >= STEPS_PER_CALL {
+                break Stop::ShareUsed;
             }
             let start = self.sealed.start;
             let end = match record_len(&self.buffer[self.sealed.clone()]) {
                 Ok(len) => start + len,
                 Err(error) => break Stop::Refused(error),
             };
-            opened += 1;
+            steps += 1;
             if end > self.sealed.end {
                 // Without plaintext, only another read shows whether the peer has finished.
                 if is_socket_empty && count > 0 {
@@ -76,10 +81,10 @@ impl Inbox {
             }
             self.sealed.start = end;
             match records.open(&mut self.buffer[start..end], &mut into[count..]) {
-                Ok(Opened::Delivered(len)) => count += len,
-                Ok(Opened::InRecord(content)) => self.plain = start + content.start..start + content.end,
-                Ok(Opened::Control) => opened += CONTROL_RECORD_WEIGHT,
-                Ok(Opened::Finished) => break Stop::Finished,
+                Ok(RecordContent::Delivered(len)) => count += len,
+                Ok(RecordContent::InRecord(content)) => self.plain = start + content.start..start + content.end,
+                Ok(RecordContent::Control) => steps += CONTROL_RECORD_WEIGHT,
+                Ok(RecordContent::Finished) => break Stop::Finished,
                 Err(error) => break Stop::Refused(error),
             }
         };

@@ -6,7 +6,8 @@ mod secure;
 use crate::receive_memory::ReceiveMemory;
 use crate::secure::Channel;
 use crate::send_queue::SendQueue;
-use crate::stream::{LONG, NextReceive, Phase, Sent, Socket, Stream, Target, reason};
+use crate::socket::Socket;
+use crate::stream::{LONG, NextReceive, Phase, Sent, Stream, Target, reason};
 use crate::{Close, CloseReason, StreamEvent, StreamId, Traffic};
 use arena::{Arena, Buffer, BufferRef, Parcel};
 use base::{Monotonic, Now, Slots, TimerWheel};
@@ -474,7 +475,14 @@ impl<S: Socket> StreamTable<S> {
         let asked = room.len();
         let received = match &mut stream.channel {
             None => stream.socket.receive(room),
-            Some(channel) => self.secure.receive(self.now, id, channel, &stream.socket, room),
+            Some(channel) => {
+                let received = self.secure.receive(self.now, id, channel, &stream.socket, room);
+                if channel.has_used_share() {
+                    stream.next_receive = NextReceive::AfterNextPoll;
+                    self.heads.push(id);
+                }
+                received
+            }
         };
         match received {
             Ok(0) => {
@@ -492,9 +500,7 @@ impl<S: Socket> StreamTable<S> {
                 }
                 if let Some(target) = &mut stream.target {
                     target.filled += count;
-                    if target.filled == target.buffer.len()
-                        && let Some(Target { buffer, .. }) = stream.target.take()
-                    {
+                    if let Some(Target { buffer, .. }) = stream.target.take_if(|it| it.filled == it.buffer.len()) {
                         events.push(StreamEvent::Filled { stream: id, buffer });
                     }
                 } else {
@@ -537,7 +543,7 @@ impl<S: Socket> StreamTable<S> {
             if reason == CloseReason::Local {
                 channel.say_goodbye(&stream.socket, None);
             }
-            self.secure.give_up(&mut channel, &mut self.timers);
+            self.secure.end_stage(&mut channel, &mut self.timers);
             self.secure.on_detached(&mut channel);
         }
         self.ended.push_back((id, reason));

@@ -3,7 +3,8 @@
 use super::{Received, StreamTable};
 use crate::secure::{Channel, Fault, HANDSHAKE_TIME_MAX, HandshakeStep, Handshakes, Negotiation, Stage, TlsMemory};
 use crate::send_queue::SendQueue;
-use crate::stream::{Phase, SEND_BYTES_PER_CALL, Sent, Socket, Stream, reason};
+use crate::socket::Socket;
+use crate::stream::{Phase, SEND_BYTES_PER_CALL, Sent, Stream, reason};
 use crate::{Close, CloseReason, StreamEvent, StreamId, TlsCounts, TlsNews};
 use base::{Monotonic, Principal, TimerWheel};
 use std::io;
@@ -84,8 +85,8 @@ impl SecureStreams {
     }
 
     /// Ends the handshake or the records of a channel.
-    pub(super) fn give_up(&mut self, channel: &mut Channel, timers: &mut TimerWheel<StreamId>) {
-        if let Stage::Handshake(negotiation) = channel.give_up() {
+    pub(super) fn end_stage(&mut self, channel: &mut Channel, timers: &mut TimerWheel<StreamId>) {
+        if let Stage::Handshake(negotiation) = channel.end_stage() {
             self.handshakes.end(negotiation.number);
             timers.cancel(negotiation.timer);
         }
@@ -123,6 +124,10 @@ impl<S: Socket> StreamTable<S> {
 
     pub(crate) fn start_tls(&mut self, id: StreamId, side: Side) {
         let Some(stream) = self.streams.get_mut(id.0) else { return };
+        if let Some(negotiation) = stream.channel.as_mut().and_then(|channel| channel.negotiation()) {
+            let unused = negotiation.handshake.replace(Handshake::new(side));
+            return assert!(unused.is_some_and(|it| it.is_silent()), "the handshake has not read a byte");
+        }
         assert!(stream.channel.is_none(), "a stream has one handshake");
         let host = if let Side::Client { host, .. } = &side { Some(host.clone()) } else { None };
         let number = self.secure.handshakes.begin(id, stream.outgoing);
@@ -149,7 +154,7 @@ impl<S: Socket> StreamTable<S> {
         match step.result {
             Ok(None) => channel.negotiation()?.handshake = self.secure.handshakes.offer(number, step.handshake),
             Ok(Some(established)) => {
-                self.secure.give_up(channel, &mut self.timers);
+                self.secure.end_stage(channel, &mut self.timers);
                 channel.open(established.records, established.unread);
                 stream.readable = true;
                 return established.principal;
@@ -163,10 +168,19 @@ impl<S: Socket> StreamTable<S> {
     /// Receives once from a stream in its handshake.
     #[inline(never)]
     pub(super) fn receive_handshake(&mut self, id: StreamId) -> Received {
-        let Some(Stream { channel: Some(channel), socket, readable, outgoing, .. }) = self.streams.get_mut(id.0) else {
+        let Some(Stream { channel: Some(channel), socket, readable, outgoing, finish_announced, .. }) =
+            self.streams.get_mut(id.0)
+        else {
             unreachable!("the stream has TLS")
         };
         let Some(negotiation) = channel.negotiation() else { return Received::NotRead };
+        if *finish_announced && self.secure.handshakes.awaits_first_step(negotiation.number) {
+            // A signature for a client that has given up would only delay the others.
+            let text =
+                "the peer has left before its handshake could begin; check that it uses TLS, and this node's load";
+            self.fail(id, TlsError::new(text), Close::Now);
+            return Received::Something;
+        }
         // When its step returns, the stream is listed again.
         let Some(mut handshake) = negotiation.handshake.take() else { return Received::NotRead };
         match Channel::receive_flight(&mut handshake, socket, &mut self.secure.memory) {
@@ -202,7 +216,7 @@ impl<S: Socket> StreamTable<S> {
     pub(super) fn abandon_handshake(&mut self, id: StreamId) {
         let Some(Stream { channel: Some(channel), queue, .. }) = self.streams.get_mut(id.0) else { return };
         if !channel.is_open() {
-            self.secure.give_up(channel, &mut self.timers);
+            self.secure.end_stage(channel, &mut self.timers);
             *queue = SendQueue::default();
         }
     }
@@ -235,7 +249,7 @@ impl<S: Socket> StreamTable<S> {
     /// Keeps the limits, and hands out the steps that may run.
     fn run_handshakes(&mut self) {
         while let Some(id) = self.secure.handshakes.surplus() {
-            let text = "too many handshakes are open, and this is the oldest; limit them with max.connections.per.ip";
+            let text = "too many handshakes are open, and this one makes room; limit them with max.connections.per.ip";
             self.fail(id, TlsError::new(text), Close::Now);
         }
         while let Some(step) = self.secure.handshakes.next_step() {

@@ -3,13 +3,14 @@
 use super::java_name::java_name;
 use crate::error::TlsError;
 use der::asn1::{Any, AnyRef};
+use der::oid::AssociatedOid;
 use der::oid::db::rfc4519::COMMON_NAME;
 use der::{Decode, Encode, Reader, SliceReader};
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
 use rustls::{CertificateError, DistinguishedName};
 use x509_cert::certificate::{CertificateInner, Raw, TbsCertificateInner, Version};
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName};
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAltName};
 use x509_cert::spki::AlgorithmIdentifierOwned;
 
 #[derive(Clone, Debug)]
@@ -59,9 +60,30 @@ impl Certificate {
     /// Whether the certificate may sign others. Version 1 cannot say so, and the JDK allows it if it signs itself.
     pub(crate) fn is_authority(&self) -> bool {
         match self.fields().get_extension::<BasicConstraints>() {
-            Ok(Some((_, constraints))) => constraints.ca,
+            Ok(Some((_, constraints))) => {
+                let usage = self.fields().get_extension::<KeyUsage>();
+                constraints.ca && usage.is_ok_and(|usage| usage.is_none_or(|(_, usage)| usage.key_cert_sign()))
+            }
             _ => self.is_version_1() && self.names_as_issuer(self),
         }
+    }
+
+    /// Whether the certificate limits the names in those that it signs.
+    pub(crate) fn has_name_constraints(&self) -> bool {
+        self.fields().extensions().into_iter().flatten().any(|extension| extension.extn_id == NameConstraints::OID)
+    }
+
+    /// Whether no extension restricts the use of the key.
+    pub(crate) fn is_for_any_purpose(&self) -> bool {
+        self.fields().extensions().into_iter().flatten().all(|extension| match extension.extn_id {
+            id if id == KeyUsage::OID || id == ExtendedKeyUsage::OID => false,
+            id => id == BasicConstraints::OID || !extension.critical,
+        })
+    }
+
+    /// `names` are in DER.
+    pub(crate) fn has_issuer_among(&self, names: &[&[u8]]) -> bool {
+        !names.is_empty() && self.fields().issuer().to_der().is_ok_and(|issuer| names.contains(&issuer.as_slice()))
     }
 
     /// `None` if the extension is damaged.

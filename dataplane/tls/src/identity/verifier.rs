@@ -31,14 +31,24 @@ impl Trust {
         Trust { certificates, roots: Arc::new(roots), algorithms: provider.signature_verification_algorithms }
     }
 
-    /// Whether the certificate is in the trust store, or is of version 1 and signed by an authority there.
+    /// Whether the certificate is in the trust store, or has a form that rustls refuses and is signed by an authority
+    /// there.
     fn needs_no_chain(&self, peer: &Certificate, now: UnixTime) -> Result<bool, Error> {
         peer.check_dates(now)?;
-        let is_issuer = |it: &Certificate| peer.names_as_issuer(it) && it.is_authority() && peer.is_signed_by(it);
         let is_stored = self.certificates.iter().any(|it| it.der() == peer.der());
-        // This path does not apply the name constraints of an authority.
-        let is_unconstrained = self.roots.roots.iter().all(|root| root.name_constraints.is_none());
-        Ok(is_stored || (peer.is_version_1() && is_unconstrained && self.certificates.iter().any(is_issuer)))
+        let has_refused_form = peer.is_version_1() || (peer.is_authority() && peer.is_for_any_purpose());
+        // This path does not apply name constraints.
+        let is_issuer = |it: &Certificate| {
+            peer.names_as_issuer(it) && it.is_authority() && !it.has_name_constraints() && peer.is_signed_by(it)
+        };
+        Ok(is_stored || (has_refused_form && self.certificates.iter().any(is_issuer)))
+    }
+
+    /// Whether an authority that may be in the peer's chain limits names. rustls does not apply that to a common name.
+    fn constrains_names(&self, peer: &Certificate, intermediates: &[CertificateDer<'_>]) -> bool {
+        let sent: Vec<Certificate> = intermediates.iter().filter_map(|der| parse(der).ok()).collect();
+        let mut constraining = self.certificates.iter().chain(&sent).filter(|it| it.has_name_constraints());
+        constraining.any(|authority| sent.iter().chain([peer]).any(|it| it.names_as_issuer(authority)))
     }
 
     fn verify_tls12(
@@ -72,6 +82,11 @@ impl Trust {
 
 fn parse(der: &CertificateDer<'_>) -> Result<Certificate, Error> {
     Certificate::parse(der).map_err(|_| CertificateError::BadEncoding.into())
+}
+
+/// rustls does not check whether the key usage of an intermediate certificate allows it to sign others.
+fn only_authorities<'a>(intermediates: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
+    intermediates.iter().filter(|der| parse(der).is_ok_and(|it| it.is_authority())).cloned().collect()
 }
 
 /// Both traits of rustls have these methods.
@@ -150,7 +165,11 @@ impl ClientCertVerifier for ClientVerifier {
         if self.trust.needs_no_chain(&parse(peer)?, now)? {
             return Ok(ClientCertVerified::assertion());
         }
-        self.chains.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify_client_cert(peer, intermediates, now)
+        self.chains.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify_client_cert(
+            peer,
+            &only_authorities(intermediates),
+            now,
+        )
     }
 }
 
@@ -179,11 +198,14 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let certificate = parse(peer)?;
+        let intermediates = &only_authorities(intermediates);
         let Trust { roots, algorithms, .. } = &self.trust;
         if !self.trust.needs_no_chain(&certificate, now)? {
             verify_server_cert_signed_by_trust_anchor(&peer.try_into()?, roots, intermediates, now, algorithms.all)?;
         }
-        if self.checks_host && !certificate.common_name_as_host().is_some_and(|name| is_name_of(name, host)) {
+        let common_name =
+            certificate.common_name_as_host().filter(|_| !self.trust.constrains_names(&certificate, intermediates));
+        if self.checks_host && !common_name.is_some_and(|name| is_name_of(name, host)) {
             let parsed = ParsedCertificate::try_from(peer).map_err(|_| CertificateError::NotValidForName)?;
             verify_server_name(&parsed, host)?;
         }

@@ -1,7 +1,7 @@
 //! A handshake in steps. The loop collects the peer's bytes, and a handshake thread calls `step`.
 
 use super::record_len;
-use super::records::{KeySchedule, Records};
+use super::records::{KeySchedule, RecordLayer};
 use crate::config::{ServerTls, server_name};
 use crate::error::TlsError;
 use crate::node_tls::Side;
@@ -28,7 +28,7 @@ pub struct Handshake {
 
 /// The result of a successful handshake.
 pub struct Established {
-    pub records: Records,
+    pub records: RecordLayer,
     /// Records that the peer has sent after its handshake.
     pub unread: Vec<u8>,
     /// `None` on the side of the client.
@@ -132,11 +132,15 @@ impl Handshake {
             Connection::Server(server, tls) => {
                 let principal = Some(tls.principal(server.peer_certificates())?);
                 let (secrets, schedule) = server.dangerous_into_kernel_connection()?;
-                Ok(Established { records: Records::new(secrets, KeySchedule::Server(schedule))?, unread, principal })
+                Ok(Established {
+                    records: RecordLayer::new(secrets, KeySchedule::Server(schedule))?,
+                    unread,
+                    principal,
+                })
             }
             Connection::Client(client) => {
                 let (secrets, schedule) = client.dangerous_into_kernel_connection()?;
-                let records = Records::new(secrets, KeySchedule::Client(schedule))?;
+                let records = RecordLayer::new(secrets, KeySchedule::Client(schedule))?;
                 Ok(Established { records, unread, principal: None })
             }
         }
@@ -170,11 +174,11 @@ impl Connection {
     fn new(side: &Side) -> Result<Connection, TlsError> {
         Ok(match side {
             Side::Server(stores) => {
-                let tls = stores.newest();
+                let tls = stores.newest()?;
                 Connection::Server(UnbufferedServerConnection::new(tls.config())?, tls)
             }
             Side::Client { stores, host } => {
-                Connection::Client(UnbufferedClientConnection::new(stores.newest().config(), server_name(host)?)?)
+                Connection::Client(UnbufferedClientConnection::new(stores.newest()?.config(), server_name(host)?)?)
             }
         })
     }

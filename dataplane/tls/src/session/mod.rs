@@ -1,4 +1,4 @@
-//! One TLS connection, without I/O. rustls runs the handshake, and then hands its keys to `Records`.
+//! One TLS connection, without I/O. rustls runs the handshake, and then hands its keys to `RecordLayer`.
 
 mod direction;
 pub(crate) mod handshake;
@@ -12,7 +12,7 @@ pub const HEADER_LEN: usize = 5;
 pub const CONTENT_MAX: usize = 1 << 14;
 /// A whole record (RFC 8446, section 5.2). The cipher suites of TLS 1.2 that rustls has stay below it too.
 pub const RECORD_MAX: usize = HEADER_LEN + CONTENT_MAX + 256;
-/// What one call of `Records::seal` adds to its plaintext, with a KeyUpdate before it.
+/// What one call of `RecordLayer::seal` adds to its plaintext, with a KeyUpdate before it.
 pub const OVERHEAD_MAX: usize = 64;
 
 const CHANGE_CIPHER_SPEC: u8 = 20;

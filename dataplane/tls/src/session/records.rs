@@ -28,7 +28,7 @@ pub(super) enum KeySchedule {
 
 /// What a record has brought.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Opened {
+pub enum RecordContent {
     /// This many bytes are at the beginning of the destination.
     Delivered(usize),
     /// The destination was too short. The bytes lie here in the record.
@@ -39,7 +39,7 @@ pub enum Opened {
     Finished,
 }
 
-pub struct Records {
+pub struct RecordLayer {
     sending: Direction,
     receiving: Direction,
     schedule: KeySchedule,
@@ -52,14 +52,14 @@ pub struct Records {
     ticket_bytes_left: usize,
 }
 
-impl Records {
-    pub(super) fn new(secrets: ExtractedSecrets, schedule: KeySchedule) -> Result<Records, Error> {
+impl RecordLayer {
+    pub(super) fn new(secrets: ExtractedSecrets, schedule: KeySchedule) -> Result<RecordLayer, Error> {
         let version = match &schedule {
             KeySchedule::Server(schedule) => schedule.protocol_version(),
             KeySchedule::Client(schedule) => schedule.protocol_version(),
         };
         let is_tls13 = version == ProtocolVersion::TLSv1_3;
-        Ok(Records {
+        Ok(RecordLayer {
             sending: Direction::new(secrets.tx, is_tls13)?,
             receiving: Direction::new(secrets.rx, is_tls13)?,
             schedule,
@@ -96,30 +96,30 @@ impl Records {
     }
 
     /// Decrypts one whole record. It may overwrite any byte of `into`. After an error, the connection must end.
-    pub fn open(&mut self, record: &mut [u8], into: &mut [u8]) -> Result<Opened, Error> {
+    pub fn open(&mut self, record: &mut [u8], into: &mut [u8]) -> Result<RecordContent, Error> {
         let plain = self.receiving.open(record, into)?;
         if plain.kind != HANDSHAKE && (!self.message.is_empty() || self.ticket_bytes_left > 0) {
             return Err(PeerMisbehaved::MessageInterleavedWithHandshakeMessage.into());
         }
         match (plain.kind, plain.is_in_record) {
-            (APPLICATION_DATA, false) => Ok(Opened::Delivered(plain.content.len())),
-            (APPLICATION_DATA, true) => Ok(Opened::InRecord(plain.content)),
+            (APPLICATION_DATA, false) => Ok(RecordContent::Delivered(plain.content.len())),
+            (APPLICATION_DATA, true) => Ok(RecordContent::InRecord(plain.content)),
             (kind, false) => self.on_control(kind, &into[plain.content]),
             (kind, true) => self.on_control(kind, &record[plain.content]),
         }
     }
 
     #[cold]
-    fn on_control(&mut self, kind: u8, content: &[u8]) -> Result<Opened, Error> {
+    fn on_control(&mut self, kind: u8, content: &[u8]) -> Result<RecordContent, Error> {
         match (kind, content) {
             (ALERT, &[level, alert]) => match AlertDescription::from(alert) {
-                AlertDescription::CloseNotify => Ok(Opened::Finished),
+                AlertDescription::CloseNotify => Ok(RecordContent::Finished),
                 // The JDK sends this before close_notify.
-                AlertDescription::UserCanceled => Ok(Opened::Control),
-                _ if level == WARNING && !self.is_tls13 => Ok(Opened::Control),
+                AlertDescription::UserCanceled => Ok(RecordContent::Control),
+                _ if level == WARNING && !self.is_tls13 => Ok(RecordContent::Control),
                 alert => Err(Error::AlertReceived(alert)),
             },
-            (HANDSHAKE, [_, ..]) if self.is_tls13 => self.on_messages(content).map(|()| Opened::Control),
+            (HANDSHAKE, [_, ..]) if self.is_tls13 => self.on_messages(content).map(|()| RecordContent::Control),
             (HANDSHAKE, _) => Err(InvalidMessage::UnexpectedMessage("renegotiation").into()),
             _ => Err(InvalidMessage::UnexpectedMessage("record after the handshake").into()),
         }

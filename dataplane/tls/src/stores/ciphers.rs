@@ -1,6 +1,6 @@
 //! Encryption by a password, as `keytool` and `openssl` use it: PBES2 (RFC 8018), and the older schemes of RFC 7292.
 
-use super::{utf16, wrong_key_password};
+use super::contents::{utf16, wrong_key_password};
 use crate::error::TlsError;
 use aws_lc_rs::cipher::{self, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey};
 use aws_lc_rs::{hmac, pbkdf2};

@@ -1,6 +1,8 @@
 //! The JDK's own format, JKS: a count, the entries, and a SHA-1 digest of the password and all bytes before.
 
-use super::{KeyEntry, Passwords, Store, key_without_certificate, utf16, wrong_key_password, wrong_store_password};
+use super::contents::{
+    KeyEntry, KeyStore, Passwords, key_without_certificate, utf16, wrong_key_password, wrong_store_password,
+};
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
 use der::Decode;
@@ -14,7 +16,7 @@ const DIGEST_LEN: usize = 20;
 /// The format hashes these words between the password and the entries.
 const DIGEST_WORDS: &[u8] = b"Mighty Aphrodite";
 
-pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, TlsError> {
+pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
     let mut reader = Reader { rest: bytes };
     let _magic = reader.number()?;
     let version = reader.number()?;
@@ -47,7 +49,7 @@ pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, TlsE
             keys.push(KeyEntry { key: recover_key(key, &utf16(password))?, chain });
         }
     }
-    Ok(Store { keys, trusted })
+    Ok(KeyStore { keys, trusted })
 }
 
 /// A protected key is a salt, the key XOR a chain of digests, and a digest of the key.

@@ -1,13 +1,14 @@
 //! Key stores and trust stores. The content decides the format, because the JDK loads JKS and PKCS12 under either name.
 
 mod ciphers;
+pub(crate) mod contents;
 mod jks;
 mod p12;
 pub(crate) mod pem;
 
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
-use rustls::pki_types::PrivateKeyDer;
+use contents::{KeyEntry, KeyStore, Passwords};
 use settings::SecurityProperties;
 use std::io::{self, Read};
 
@@ -17,29 +18,8 @@ const STORE_BYTES_MAX: u64 = 64 << 20;
 pub(crate) const KEY_STORE_LOCATION: &str = "ssl.keystore.location";
 pub(crate) const TRUST_STORE_LOCATION: &str = "ssl.truststore.location";
 
-#[derive(Clone, Copy, Default)]
-pub struct Passwords<'a> {
-    /// Without it, the integrity of the store is not checked, as in the JDK.
-    pub store: Option<&'a str>,
-    /// `None` leaves the keys out. A trust store needs none.
-    pub key: Option<&'a str>,
-}
-
-/// A private key with its certificate, and after that the certificates of the issuers.
-pub(crate) struct KeyEntry {
-    pub(crate) key: PrivateKeyDer<'static>,
-    pub(crate) chain: Vec<Certificate>,
-}
-
-#[derive(Default)]
-pub struct Store {
-    keys: Vec<KeyEntry>,
-    /// What the JDK trusts in this store: the trusted entries, and the first certificate of each key.
-    trusted: Vec<Certificate>,
-}
-
-impl Store {
-    pub fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, TlsError> {
+impl KeyStore {
+    pub fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
         match bytes {
             [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, passwords),
             [0xce, 0xce, 0xce, 0xce, ..] => Err(TlsError::new(
@@ -60,7 +40,7 @@ fn given<'a>(properties: &'a SecurityProperties, name: &str) -> Option<&'a str> 
 pub(crate) fn own_keys(properties: &SecurityProperties) -> Result<Vec<KeyEntry>, TlsError> {
     let store = given(properties, "ssl.keystore.password");
     let passwords = Passwords { store, key: given(properties, "ssl.key.password").or(store).or(Some("")) };
-    let keys_of = |store: Store| match store.keys.is_empty() {
+    let keys_of = |store: KeyStore| match store.keys.is_empty() {
         true => Err(TlsError::new("it has no private key; a key store needs the key and its certificate")),
         false => Ok(store.keys),
     };
@@ -99,10 +79,10 @@ pub(crate) fn trusted_by_host() -> Vec<Certificate> {
     rustls_native_certs::load_native_certs().certs.iter().filter_map(|der| Certificate::parse(der).ok()).collect()
 }
 
-fn from_file(path: &str, passwords: Passwords<'_>) -> Result<Store, TlsError> {
+fn from_file(path: &str, passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
     let cure = "check the path, and that this process may read the file";
     let bytes = read_file(path).map_err(|error| TlsError::new(format!("{error}; {cure}")))?;
-    Store::read(&bytes, passwords)
+    KeyStore::read(&bytes, passwords)
 }
 
 fn read_file(path: &str) -> io::Result<Vec<u8>> {
@@ -114,23 +94,4 @@ fn read_file(path: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)?.take(metadata.len()).read_to_end(&mut bytes)?;
     Ok(bytes)
-}
-
-fn wrong_store_password() -> TlsError {
-    TlsError::new(
-        "the password is wrong, or the file is damaged; correct ssl.keystore.password or ssl.truststore.password",
-    )
-}
-
-fn wrong_key_password() -> TlsError {
-    TlsError::new("the password of the private key is wrong or missing; correct ssl.key.password")
-}
-
-fn key_without_certificate() -> TlsError {
-    TlsError::new("the private key has no certificate; add the certificate and its chain")
-}
-
-/// A password as Java keeps it: UTF-16, with the high byte first.
-fn utf16(password: &str) -> Vec<u8> {
-    password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }

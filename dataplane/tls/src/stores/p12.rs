@@ -1,6 +1,7 @@
 //! PKCS #12 (RFC 7292): lists of bags with keys and certificates. Each list and each key may be encrypted.
 
-use super::{KeyEntry, Passwords, Store, ciphers, key_without_certificate, wrong_store_password};
+use super::ciphers;
+use super::contents::{KeyEntry, KeyStore, Passwords, key_without_certificate, wrong_store_password};
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
 use cms::content_info::ContentInfo;
@@ -19,13 +20,13 @@ const LOCAL_KEY_ID: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113
 /// `keytool -importcert` marks a trusted entry with this attribute.
 const TRUSTED_BY_JDK: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113894.746875.1.1");
 
-pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, TlsError> {
+pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
     let bags = bags(bytes, passwords.store)?;
     let mut certificates = Vec::new();
     for bag in bags.iter().filter(|bag| bag.bag_id == PKCS_12_CERT_BAG_OID) {
         certificates.push((bag, Certificate::parse(CertBag::from_der(value(bag)?)?.cert_value.as_bytes())?));
     }
-    let mut store = Store::default();
+    let mut store = KeyStore::default();
     for bag in bags.iter().filter(|bag| [PKCS_12_KEY_BAG_OID, PKCS_12_PKCS8_KEY_BAG_OID].contains(&bag.bag_id)) {
         let id = attribute(bag, LOCAL_KEY_ID);
         let own = certificates.iter().find(|(bag, _)| attribute(bag, LOCAL_KEY_ID) == id).or(certificates.first());

@@ -1,6 +1,7 @@
 //! PEM as Kafka reads it. A value in a properties file has lost its line ends, so no line end is needed anywhere.
 
-use super::{KeyEntry, Store, ciphers, key_without_certificate};
+use super::ciphers;
+use super::contents::{KeyEntry, KeyStore, key_without_certificate};
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
 use base64::Engine;
@@ -15,7 +16,7 @@ struct Block<'a> {
 }
 
 /// Leaves the key out if there is no `key_password`. A key that is not encrypted takes any password.
-pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<Store, TlsError> {
+pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<KeyStore, TlsError> {
     let blocks = blocks(text)?;
     let certificates = blocks.iter().filter(|block| matches!(block.label, "CERTIFICATE" | "X509 CERTIFICATE"));
     let trusted = certificates.map(|block| Certificate::parse(&block.bytes()?)).collect::<Result<Vec<_>, _>>()?;
@@ -24,7 +25,7 @@ pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<Store, TlsE
         Some(key) => vec![KeyEntry { key, chain: trusted.clone() }],
         None => Vec::new(),
     };
-    Ok(Store { keys, trusted })
+    Ok(KeyStore { keys, trusted })
 }
 
 pub fn private_key_from_pem(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {

@@ -46,7 +46,9 @@ pub const FROM_THE_DEVICE: Case = Case {
 pub const WITH_TLS: Case = Case {
     name: "MB fetched, TLS",
     windows: 1,
-    prepare: |node| FromTheDevice::prepare(node, node.tls.as_ref().ok_or("the node has no TLS")?.connect()?, &WITH_TLS),
+    prepare: |node| {
+        FromTheDevice::prepare(node, node.tls.as_ref().ok_or("the node has no TLS")?.connect(PATIENCE)?, &WITH_TLS)
+    },
     ..FROM_THE_DEVICE
 };
 /// So many fetches fill the read cache.
