@@ -81,7 +81,6 @@ table! {
     // Transactions
     InitProducerId => [
         Write TransactionalId "with a transactional id",
-        TwoPhaseCommit TransactionalId "for two-phase commit",
         IdempotentWrite Cluster "without a transactional id",
         Write Topic "instead, on any topic"
     ]

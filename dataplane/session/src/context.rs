@@ -60,8 +60,8 @@ pub(crate) struct NodeContext {
     pub authorizer: Authorizer,
     /// Some user or client id has a quota.
     pub has_quotas: bool,
-    /// Requests have to pass `guard::admit`.
-    pub is_guarded: bool,
+    /// Requests have to pass `guard::screen`: there are quotas, or the ACLs are not known yet.
+    pub screens_requests: bool,
     /// Rises when an ACL or a quota changes.
     pub rules_version: u64,
 }
@@ -73,7 +73,7 @@ impl NodeContext {
             assert_eq!(has_logins, settings.security_protocol(name).has_sasl(), "logins on the listener {name}");
         }
         let authorizer = Authorizer::of(&settings);
-        let is_guarded = authorizer.is_enabled();
+        let screens_requests = authorizer.is_enabled();
         NodeContext {
             cores,
             facts,
@@ -81,7 +81,7 @@ impl NodeContext {
             view: Arc::default(),
             authorizer,
             has_quotas: false,
-            is_guarded,
+            screens_requests,
             rules_version: 0,
         }
     }
@@ -96,7 +96,7 @@ impl NodeContext {
             self.rules_version += 1;
         }
         self.has_quotas = view.quotas().limits_clients();
-        self.is_guarded = self.has_quotas || self.authorizer.is_enabled() && !view.knows_security();
+        self.screens_requests = self.has_quotas || self.authorizer.is_enabled() && !view.knows_security();
         std::mem::replace(&mut self.view, view)
     }
 

@@ -9,6 +9,9 @@ pub const FETCH_SESSION_ID_CORE_BITS: u32 = 8;
 /// `min.incremental.fetch.session.eviction.ms`.
 pub(crate) const FETCH_SESSION_IDLE_BEFORE_EVICTION: Duration = Duration::from_secs(120);
 
+/// Memory of the consumers' fetch sessions on one core. With more, the largest one ends.
+pub(crate) const FETCH_SESSIONS_BYTES_MAX: usize = 256 << 20;
+
 /// Partitions in the sessions of all followers on one core, at about 250 bytes each. A session that exceeds this ends.
 pub(crate) const FOLLOWED_PARTITIONS_MAX: usize = 1_000_000;
 
@@ -143,7 +146,10 @@ pub(crate) const QUOTA_USES_A_REPORT: usize = 128;
 /// When the time of a turn is shared out among its requests, so many bytes weigh as much as a further request.
 pub(crate) const BYTES_LIKE_A_REQUEST: usize = 16 << 10;
 
-/// What the muted connections of one core may have sent ahead. With more, the one that was muted first ends.
+/// The most that such a weight pays of a turn. A longer turn has had other work, for example for followers.
+pub(crate) const REQUEST_SHARE_MAX: Duration = Duration::from_micros(100);
+
+/// What the muted connections of one core may have sent ahead. With more, the one with the most bytes ends.
 pub(crate) const MUTED_BYTES_MAX: usize = 64 << 20;
 
 /// Requests that begin on a core in one turn. The others begin in the next turn.

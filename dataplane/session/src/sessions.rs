@@ -111,6 +111,9 @@ impl Sessions {
     pub fn on_view(&mut self, view: Arc<View>) {
         let before = self.node.replace_view(view);
         self.recent_topics.forget();
+        if !before.quotas().is_same(self.node.view.quotas()) {
+            self.connections.end_mutes(&mut self.effects.timers);
+        }
         // A view shares unchanged parts with the one before. Dropping the rest takes long if hundreds of topics came at
         // once.
         if before.topic_count() > ITEMS_ON_THE_LOOP_MAX {
@@ -338,11 +341,9 @@ impl Sessions {
             return self.logins(turn).on_job(work);
         }
         let stream = self.pending.connection_of(id);
-        let connection = stream.and_then(|stream| self.connections.get(stream));
-        let quota = connection.and_then(|connection| connection.quotas(&self.node).request);
-        match self.pending.on_work(&mut Context::new(turn, &self.node, &mut self.effects), id, work, quota) {
+        match self.pending.on_work(&mut Context::new(turn, &self.node, &mut self.effects), id, work) {
             Some(HelperOutcome::Answer(answer, create)) => {
-                if let Some(connection) = connection {
+                if let Some(connection) = self.connections.get(answer.slot.stream) {
                     own_answers::create_topics(&mut self.effects.outputs, connection.client(), create);
                 }
                 self.reply_and_advance(turn, Some(answer));
@@ -468,10 +469,10 @@ impl Sessions {
     fn begin<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, mut request: Request) {
         let Sessions { core, node, connections, pending, recent_topics, effects, .. } = self;
         let context = &mut Context::new(turn, node, effects);
-        if node.is_guarded
+        if node.screens_requests
             && let Some(connection) = connections.get_mut(slot.stream)
         {
-            if let Err(reason) = guard::admit(context, connection, &mut request) {
+            if let Err(reason) = guard::screen(context, connection, &mut request) {
                 return connection.end(context, reason);
             }
             // The response of an ordinary Produce has no throttle time.

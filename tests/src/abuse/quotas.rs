@@ -91,7 +91,7 @@ pub fn run(options: &QuotasOptions, own: Vec<String>) -> Result<()> {
 /// Users log in on a second listener. The password of each is its name.
 fn node_options(users: &[User], port: u16, own: Vec<String>) -> BrokerOptions {
     let names = users.iter().map(|user| user.name).chain([FREE_USER]);
-    let passwords: Vec<String> = names.map(|name| format!("user_{name}=\"{name}\"")).collect();
+    let passwords: Vec<String> = names.map(|name| format!("user_{name}={name}")).collect();
     let jaas = format!("{LOGIN_MODULE} {};", passwords.join(" "));
     let settings = [
         ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,OTHER:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
@@ -128,7 +128,7 @@ fn prepare(raw: &mut RawConnection, users: &[User], options: &QuotasOptions) -> 
 }
 
 fn log_in(address: SocketAddr, user: &str) -> Result<Connection> {
-    let jaas = format!("{LOGIN_MODULE} username=\"{user}\" password=\"{user}\";");
+    let jaas = format!("{LOGIN_MODULE} username={user} password={user};");
     let properties =
         [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", &jaas)];
     Ok(Connection::open_secured(address, MUTED_PATIENCE, &ClientSecurity::from_pairs(properties)?)?)

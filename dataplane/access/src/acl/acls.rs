@@ -1,7 +1,7 @@
 //! All ACLs of a cluster. A decision takes one look-up for the resource's name, one for `*`, and one for each length
 //! that a prefix has. So its cost does not grow with the number of ACLs.
 
-use crate::acl::rule::{Pattern, Rule};
+use crate::acl::rule::{ALL_OPERATIONS, Pattern, Rule};
 use crate::acl::terms::{AclOperation, AclResourceType};
 use crate::caller::Caller;
 use crate::shared_map::SharedMap;
@@ -14,6 +14,8 @@ const ANY_NAME: &str = "*";
 const ANY_PRINCIPAL: &str = "User:*";
 
 type ByPrincipal = BTreeMap<Arc<str>, Vec<Arc<Rule>>>;
+/// By resource type, operation and id.
+type ByOperation = BTreeMap<(i8, i8, Uuid), Arc<Rule>>;
 
 /// A clone is cheap, and does not see later changes. A change copies a small part.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +26,7 @@ pub struct Acls(Arc<Index>);
 struct Index {
     by_id: SharedMap<Uuid, Arc<Rule>>,
     by_name: SharedMap<Arc<str>, Arc<BTreeMap<Pattern, ByPrincipal>>>,
-    by_principal: SharedMap<Arc<str>, Arc<BTreeMap<Uuid, Arc<Rule>>>>,
+    by_principal: SharedMap<Arc<str>, Arc<ByOperation>>,
     /// The number of prefixed ACLs, by resource type and length of the prefix.
     prefix_lengths: BTreeMap<(i8, usize), usize>,
 }
@@ -44,7 +46,8 @@ impl Acls {
         let rule = Arc::new(Rule::new(id, acl));
         let principals = own(&mut index.by_name, &rule.name).entry(rule.pattern).or_default();
         principals.entry(Arc::clone(&rule.principal)).or_default().push(Arc::clone(&rule));
-        own(&mut index.by_principal, &rule.principal).insert(id, Arc::clone(&rule));
+        own(&mut index.by_principal, &rule.principal)
+            .insert((rule.pattern.resource_type, rule.operation, id), Arc::clone(&rule));
         if rule.pattern.is_prefix {
             *index.prefix_lengths.entry((rule.pattern.resource_type, rule.name.len())).or_default() += 1;
         }
@@ -67,7 +70,7 @@ impl Acls {
             index.by_name.remove(&rule.name);
         }
         let of_principal = own(&mut index.by_principal, &rule.principal);
-        of_principal.remove(&id);
+        of_principal.remove(&(rule.pattern.resource_type, rule.operation, id));
         if of_principal.is_empty() {
             index.by_principal.remove(&rule.principal);
         }
@@ -118,9 +121,9 @@ impl Acls {
             false => self.prefixes(kind, &rule.name).chain(self.literal(kind, &rule.name)).any(denies),
         };
         let own = principals_of(caller).filter_map(|principal| self.0.by_principal.get(principal));
-        own.flat_map(|rules| rules.values())
-            .filter(|rule| rule.allows && rule.pattern.resource_type == kind as i8)
-            .any(|rule| rule.names(operation, caller.address) && !is_overruled(rule))
+        let keys = |operation| (kind as i8, operation, Uuid(0))..=(kind as i8, operation, Uuid(u128::MAX));
+        own.flat_map(|rules| rules.range(keys(operation as i8)).chain(rules.range(keys(ALL_OPERATIONS))))
+            .any(|(_, rule)| rule.allows && rule.names(operation, caller.address) && !is_overruled(rule))
     }
 
     fn literal(&self, kind: AclResourceType, name: &str) -> Option<&ByPrincipal> {

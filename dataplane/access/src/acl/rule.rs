@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// Kafka's numbers of a pattern type, an operation and a permission type.
 const LITERAL: i8 = 3;
-const ALL_OPERATIONS: i8 = 2;
+pub(super) const ALL_OPERATIONS: i8 = 2;
 const ALLOW: i8 = 3;
 
 /// How an ACL's name is meant.
@@ -27,7 +27,7 @@ pub(super) struct Rule {
     pub principal: Arc<str>,
     pub allows: bool,
     host: Host,
-    operation: i8,
+    pub operation: i8,
 }
 
 impl Rule {

@@ -47,7 +47,7 @@ impl QuotaLedger {
 
     /// Returns the key of the account that was charged.
     pub fn add(&mut self, now: Monotonic, used: QuotaUse) -> QuotaKey {
-        let key = self.account_key(now, used.quota.key);
+        let key = self.account_key(now, used.quota);
         let open = || {
             self.sweep.push_back(key);
             Account::default()
@@ -66,20 +66,21 @@ impl QuotaLedger {
         // As in Kafka, the attempt begins a sample. The span of the samples grows from then on.
         let key = self.add(now, QuotaUse { quota, amount: 0.0 });
         let Account { rate, debt } = &self.accounts[&key];
-        // A debt matters only beyond the largest burst that the windows allow.
+        // A debt matters only beyond the longest time that the windows can span.
         let debt_ms = debt.as_ref().map_or(0, |debt| debt.ms_with(now.millis(), amount) as u64);
         let for_debt = debt_ms.saturating_sub(self.windows.span_ms_max()) as u32;
         rate.throttle_ms(self.windows, now.millis(), amount, quota.per_second).max(for_debt)
     }
 
-    fn account_key(&mut self, now: Monotonic, key: QuotaKey) -> QuotaKey {
+    fn account_key(&mut self, now: Monotonic, quota: Quota) -> QuotaKey {
+        let key = quota.key;
         if self.accounts.contains_key(&key) {
             return key;
         }
         self.forget_some(now);
         match self.accounts.len() / ACCOUNTS_MAX {
             0 => key,
-            1 => key.of_all_clients(),
+            1 => quota.key_of_all_clients(),
             _ => key.of_all_users(),
         }
     }
@@ -107,7 +108,7 @@ mod tests {
     #[test]
     fn many_names_neither_take_memory_nor_escape_their_quota() {
         let mut quotas = Quotas::default();
-        quotas.apply(&[("client-id".into(), None), ("user".into(), None)], &[("producer_byte_rate".into(), 100.0)]);
+        quotas.apply(&[("client-id".into(), None)], &[("producer_byte_rate".into(), 100.0)]);
         let quota = |user: &str, client: &str| quotas.find(QuotaKind::Produce, user, client).unwrap();
         let used = |user: &str, client: &str| QuotaUse { quota: quota(user, client), amount: 500.0 };
         let mut ledger = QuotaLedger::default();
@@ -123,7 +124,7 @@ mod tests {
         }
         assert_eq!(ledger.accounts.len(), 2 * ACCOUNTS_MAX + 1);
         for client in 0..ACCOUNTS_MAX / 2 {
-            ledger.add(start + Duration::from_secs(11), used("alice", &client.to_string()));
+            ledger.add(start + Duration::from_secs(11), used("alice", &format!("later-{client}")));
         }
         assert!(ledger.accounts.len() <= ACCOUNTS_MAX / 2, "old accounts are forgotten");
     }

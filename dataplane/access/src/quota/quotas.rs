@@ -38,10 +38,6 @@ impl QuotaKey {
         self.kind == Some(kind as u8)
     }
 
-    pub(crate) fn of_all_clients(self) -> QuotaKey {
-        QuotaKey { client: 0, ..self }
-    }
-
     pub(crate) fn of_all_users(self) -> QuotaKey {
         QuotaKey { user: 0, client: 0, ..self }
     }
@@ -52,6 +48,15 @@ impl QuotaKey {
 pub struct Quota {
     pub key: QuotaKey,
     pub per_second: f64,
+    /// The hash of the client's user, also if the quota is not one of a user.
+    user: u64,
+}
+
+impl Quota {
+    /// A key for all clients of the user that have this rate.
+    pub(crate) fn key_of_all_clients(self) -> QuotaKey {
+        QuotaKey { user: self.user, client: self.per_second.to_bits(), ..self.key }
+    }
 }
 
 /// A clone is cheap, and does not see later changes.
@@ -152,12 +157,13 @@ impl Quotas {
     /// entry without one. As in Kafka, an empty client id matches only the last.
     pub fn find(&self, kind: QuotaKind, user: &str, client_id: &str) -> Option<Quota> {
         let at = kind as usize;
-        let among = |rates: &UserRates, user: Option<&str>| {
+        let among = |rates: &UserRates, owner: Option<&str>| {
             let of_client = rates.clients.get(client_id).and_then(|rates| rates[at]).or(rates.default_client[at]);
             let of_client = of_client.filter(|_| !client_id.is_empty());
             let per_second = of_client.or(rates.whole[at])?;
-            let key = QuotaKey { kind: Some(kind as u8), user: hash(user), client: hash(of_client.map(|_| client_id)) };
-            Some(Quota { key, per_second })
+            let key =
+                QuotaKey { kind: Some(kind as u8), user: hash(owner), client: hash(of_client.map(|_| client_id)) };
+            Some(Quota { key, per_second, user: hash(user) })
         };
         let own = self.0.users.get(user).and_then(|rates| among(rates, Some(user)));
         own.or_else(|| among(&self.0.default_user, Some(user))).or_else(|| among(&self.0.without_user, None))
@@ -167,7 +173,7 @@ impl Quotas {
     pub fn of_address(&self, address: IpAddr) -> Option<Quota> {
         let address = address.to_canonical();
         let per_second = *self.0.addresses.get(&Some(address)).or(self.0.addresses.get(&None))?;
-        Some(Quota { key: QuotaKey { kind: None, user: 0, client: hash(address) }, per_second })
+        Some(Quota { key: QuotaKey { kind: None, user: 0, client: hash(address) }, per_second, user: 0 })
     }
 }
 

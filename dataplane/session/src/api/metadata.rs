@@ -36,7 +36,7 @@ pub fn answer(
         RequestedTopics::Invalid(error) => return (invalid(request, version, error), Vec::new()),
         RequestedTopics::Named => {
             let mut seen = std::collections::HashSet::new();
-            let asked = request.topics.iter().flatten().filter(|one| seen.insert((one.topic_id, one.name.clone())));
+            let asked = request.topics.iter().flatten().filter(|one| seen.insert((one.topic_id, name_of(one))));
             asked.map(|one| look_up(cluster, rights, one, version, creates)).collect()
         }
     };
@@ -88,9 +88,14 @@ enum RequestedTopics {
     Invalid(ErrorCode),
 }
 
+/// Beside an id, the name does not count. Java's client sends an empty one there.
+fn name_of(asked: &MetadataRequestTopic) -> Option<&KafkaString> {
+    asked.name.as_ref().filter(|_| asked.topic_id.is_zero())
+}
+
 /// How many topics and partitions the response will have.
 pub fn partition_count(view: &View, request: &MetadataRequest, version: i16) -> usize {
-    let named = |topic: &MetadataRequestTopic| match topic.name.as_ref().filter(|_| topic.topic_id.is_zero()) {
+    let named = |topic: &MetadataRequestTopic| match name_of(topic) {
         Some(name) => view.topic(name),
         None => view.topic_by_id(base::TopicId(topic.topic_id)),
     };
@@ -150,8 +155,7 @@ fn look_up(
     version: i16,
     creates: bool,
 ) -> (Finding, MetadataResponseTopic) {
-    // With an id, Java's client sends an empty name and not null.
-    let asked_name = asked.name.as_ref().filter(|_| asked.topic_id.is_zero());
+    let asked_name = name_of(asked);
     let refused = |error: ErrorCode| MetadataResponseTopic {
         error_code: error.code(),
         name: asked_name.cloned(),
@@ -315,6 +319,9 @@ mod tests {
         assert_eq!(answer(cluster, &by_id(0), 12).0.topics[0].error_code, -1);
         assert_eq!(answer(cluster, &by_id(7), 12).0.topics[0].name.as_deref(), Some("t"));
         assert_eq!(answer(cluster, &by_id(8), 12).0.topics[0].error_code, 100);
+        let mut under_two_names = request(&["a", "b"]);
+        under_two_names.topics.iter_mut().flatten().for_each(|topic| topic.topic_id = Uuid(7));
+        assert_eq!(answer(cluster, &under_two_names, 12).0.topics.len(), 1, "a request cannot multiply a topic");
         let mut as_java_asks = by_id(8);
         as_java_asks.topics.as_mut().unwrap()[0].name = Some(KafkaString::from_static(""));
         let missing = answer(cluster, &as_java_asks, 12).0.topics.remove(0);

@@ -15,11 +15,11 @@ use crate::limits::{
     FRAME_TIME_MAX, FRAME_TIME_SHORT_MEMORY, MUTED_BYTES_MAX, PACED_REQUEST_BYTES_MIN, REQUESTS_A_TURN,
     SLOW_CLIENT_INTERVAL,
 };
-use crate::outputs::{AnsweredRequest, to_id, to_token};
+use crate::outputs::{AnsweredRequest, Timer, to_id, to_token};
 use crate::produce::direct_path::reply_to;
 use crate::request::Request;
 use crate::request::response::Answer;
-use base::{ConnectionId, CoreId, IdMap, ListenerId, Monotonic, Principal, Slots};
+use base::{ConnectionId, CoreId, IdMap, ListenerId, Monotonic, Principal, Slots, TimerWheel};
 use handoff::{Command, DirectAnswer, FetchError, PendingRequestId, ReadWindow, WindowRead};
 use net::{StreamEvent, StreamId, Streams};
 use std::collections::VecDeque;
@@ -237,11 +237,16 @@ impl Connections {
         let is_peer_finishing = connection.is_peer_finishing();
         connection.pause(context.net);
         self.paused.remove(stream);
-        if let Some(first) = self.muted.add(stream, connection.leave_receive_memory()) {
-            self.end(context, first, EndReason::MutedRequestsOverBudget);
-            self.muted.remove(first);
+        if let Some(largest) = self.muted.add_and_find_largest(stream, connection.leave_receive_memory()) {
+            self.end(context, largest, EndReason::MutedRequestsOverBudget);
+            self.muted.remove(largest);
         }
         if is_peer_finishing { NextRequest::AwaitLastResponse } else { NextRequest::Nothing }
+    }
+
+    /// A quota has changed. One that was set too low by mistake may have muted its clients for hours.
+    pub fn end_mutes(&mut self, timers: &mut TimerWheel<Timer>) {
+        self.connections.values_mut().for_each(|connection| connection.cut_mute_short(timers));
     }
 
     /// The timer of a connection has fired. `forwarded_since` says since when it waits for the control plane.
@@ -285,7 +290,7 @@ impl Connections {
     pub fn reply<S: Streams>(&mut self, context: &mut Context<'_, S>, answer: Answer) {
         let Answer { slot, reply, mute_ms } = answer;
         let Some(connection) = self.connections.get_mut(&slot.stream) else { return };
-        connection.note_answer(context.effects);
+        connection.note_answer(context);
         if mute_ms > 0 {
             connection.mute(context.now, mute_ms, context.effects);
         }
@@ -314,7 +319,7 @@ impl Connections {
         if !is_last {
             return None;
         }
-        connection.note_answer(context.effects);
+        connection.note_answer(context);
         let records = connection.send(context);
         let is_held_up = connection.is_held_up();
         self.read_records(context, stream, records);

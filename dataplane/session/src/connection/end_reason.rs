@@ -79,7 +79,7 @@ pub enum EndReason {
     )]
     AclsNotLoaded(ApiKey),
     #[error(
-        "clients above their quotas have sent more than {} MiB of further requests, and this one has waited longest. They \
+        "clients above their quotas have sent more than {} MiB of further requests, and this one the most. They \
          should pause for the throttle time in their responses",
         MUTED_BYTES_MAX >> 20
     )]

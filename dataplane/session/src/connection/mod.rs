@@ -26,7 +26,7 @@ use crate::connection::timeouts::{Timeout, Timeouts};
 use crate::connection::window_read::RecordsToRead;
 use crate::context::{Context, NodeContext};
 use crate::guard::decisions::Decisions;
-use crate::guard::requester::{ClientQuotas, Requester};
+use crate::guard::requester::Requester;
 use crate::limits::{FULL_SOCKET_BYTES, PIPELINED_PRODUCES_MAX, UNREAD_BYTES_MAX};
 use crate::outputs::{Effects, Timer};
 use crate::produce::arriving_batch::ArrivingBatch;
@@ -208,21 +208,19 @@ impl Connection {
         self.decisions.get_or_insert_with(|| Decisions::boxed(node, self.client.caller()))
     }
 
-    /// The quotas of the newest request.
-    pub fn quotas(&self, node: &NodeContext) -> ClientQuotas {
-        self.decisions.as_deref().filter(|_| node.has_quotas).map(Decisions::quotas).unwrap_or_default()
-    }
-
     /// The sender of the newest request.
     pub fn requester(&self, node: &NodeContext, api: ApiKey) -> Requester {
-        Requester { rights: node.authorizer.rights(api, self.client.caller()), quotas: self.quotas(node) }
+        let quotas = self.decisions.as_deref().filter(|_| node.has_quotas).map(Decisions::quotas).unwrap_or_default();
+        Requester { rights: node.authorizer.rights(api, self.client.caller()), quotas }
     }
 
     /// A request is answered, and so takes a share of this turn's time.
     #[inline]
-    pub fn note_answer(&self, effects: &mut Effects) {
-        if let Some(decisions) = &self.decisions {
-            decisions.note_answer(&mut effects.meters);
+    pub fn note_answer<S>(&self, context: &mut Context<'_, S>) {
+        if context.node.has_quotas
+            && let Some(decisions) = &self.decisions
+        {
+            decisions.note_answer(&mut context.effects.meters);
         }
     }
 
@@ -232,6 +230,10 @@ impl Connection {
         debug_assert!(self.next_request.is_none() && self.timeouts.frame_since().is_none(), "no frame is begun");
         effects.meters.count_throttle(millis);
         self.timeouts.mute(now + Duration::from_millis(millis.into()), &mut effects.timers);
+    }
+
+    pub fn cut_mute_short(&mut self, timers: &mut TimerWheel<Timer>) {
+        self.timeouts.cut_mute_short(timers);
     }
 
     pub fn is_muted(&self) -> bool {

@@ -38,6 +38,12 @@ impl PausedConnections {
         (self.bytes > self.bytes_max).then(|| self.connections[0].0)
     }
 
+    /// As `add`, but returns the connection with the most bytes. Without it, the others are within the limit.
+    pub fn add_and_find_largest(&mut self, stream: StreamId, bytes: usize) -> Option<StreamId> {
+        self.add(stream, bytes)?;
+        self.connections.iter().max_by_key(|(_, bytes)| *bytes).map(|(largest, _)| *largest)
+    }
+
     pub fn remove(&mut self, stream: StreamId) {
         if let Some(at) = self.connections.iter().position(|(known, _)| *known == stream) {
             self.bytes -= self.connections.remove(at).map_or(0, |(_, bytes)| bytes);
@@ -76,6 +82,7 @@ mod tests {
         assert_eq!(paused.add(third, 1), Some(second));
         paused.remove(second);
         assert_eq!(paused.add(third, 40), None);
+        assert_eq!(paused.add_and_find_largest(second, 70), Some(second));
     }
 
     #[test]

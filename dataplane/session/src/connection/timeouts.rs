@@ -86,6 +86,13 @@ impl Timeouts {
         self.arm(until, timers);
     }
 
+    /// Has the timer end a mute at once.
+    pub fn cut_mute_short(&mut self, timers: &mut TimerWheel<Timer>) {
+        if self.muted_until.take().is_some() {
+            self.mute(Monotonic::ZERO, timers);
+        }
+    }
+
     pub fn end_mute(&mut self, now: Monotonic) {
         self.muted_until = None;
         self.last_active = now;

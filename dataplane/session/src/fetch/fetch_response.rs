@@ -81,7 +81,7 @@ impl FetchResponse {
         session: ResponseSession,
     ) -> FetchResponse {
         let options = fetch.options();
-        let quotas = fetch.requester().quotas;
+        let quotas = fetch.client().quotas;
         let is_long = fetch.partition_count() > ITEMS_ON_THE_LOOP_MAX;
         let committed = options.reader == ReaderKind::Consumer(Isolation::ReadCommitted);
         // The saved view of an earlier run may name leaders of that time.
@@ -91,12 +91,12 @@ impl FetchResponse {
         // Like Kafka, this puts unknown and denied partitions last, and unknown ids first among them. Other errors stay
         // where the request has their partition.
         let (known, mut unknown): (Vec<_>, Vec<_>) =
-            fetch.into_answers().partition(|(located, _)| !located.is_unknown());
+            fetch.into_answers().partition(|(located, _)| !located.is_unknown_or_denied());
         unknown.sort_by_key(|(located, _)| located.location != Err(ErrorCode::UnknownTopicId));
         for (located, answer) in known.into_iter().chain(unknown) {
             let index = located.requested.key.index.0;
             let mut partition = match (located.location, answer) {
-                (Err(error), _) if located.is_unknown() => PartitionResponse::unknown(index, error),
+                (Err(error), _) if located.is_unknown_or_denied() => PartitionResponse::unknown(index, error),
                 (Err(error), _) => PartitionResponse::error(index, error),
                 (Ok(_), Some(Err(error))) => PartitionResponse::error(index, errors::of_fetch(error)),
                 (Ok(_), Some(Ok(records))) => PartitionResponse::new(index, records, committed),

@@ -30,6 +30,14 @@ pub struct PartitionKey {
     pub index: PartitionIndex,
 }
 
+impl PartitionKey {
+    /// About what the partition takes in a session. Its two tables are about half full.
+    fn session_bytes(&self) -> usize {
+        let name = if let TopicKey::Name(name) = &self.topic { name.len() } else { 0 };
+        name + 2 * (2 * size_of::<PartitionKey>() + size_of::<CachedPartition>())
+    }
+}
+
 /// What a client asks of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionFetch {
@@ -96,6 +104,8 @@ pub struct FetchSession {
     partitions: BTreeMap<u64, (PartitionKey, CachedPartition)>,
     ranks: HashMap<PartitionKey, u64>,
     next_rank: u64,
+    /// The memory of the partitions.
+    bytes: usize,
 }
 
 impl FetchSession {
@@ -115,6 +125,7 @@ impl FetchSession {
             partitions: BTreeMap::new(),
             ranks: HashMap::new(),
             next_rank: 0,
+            bytes: 0,
         };
         for (RequestedPartition { key, fetch, topic_name }, sent) in partitions {
             let cached = session.put(key, fetch);
@@ -125,6 +136,10 @@ impl FetchSession {
 
     pub fn partition_count(&self) -> usize {
         self.partitions.len()
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub fn epoch(&self) -> i32 {
@@ -155,8 +170,10 @@ impl FetchSession {
         for key in forgotten {
             if let Some(rank) = self.ranks.remove(key) {
                 self.partitions.remove(&rank);
+                self.bytes -= key.session_bytes();
             }
         }
+        self.ranks.shrink_to(2 * self.ranks.len());
         self.partitions.values_mut().map(|(key, cached)| visit(key, &cached.fetch, &mut cached.topic_name)).collect()
     }
 
@@ -196,6 +213,7 @@ impl FetchSession {
                 let rank = self.next_rank;
                 self.next_rank += 1;
                 self.ranks.insert(key.clone(), rank);
+                self.bytes += key.session_bytes();
                 rank
             }
         };

@@ -3,7 +3,7 @@
 //! that has created it. For all others, it does not exist.
 
 use crate::fetch::fetch_session::FetchSession;
-use crate::limits::{FETCH_SESSION_ID_CORE_BITS, FETCH_SESSION_IDLE_BEFORE_EVICTION};
+use crate::limits::{FETCH_SESSION_ID_CORE_BITS, FETCH_SESSION_IDLE_BEFORE_EVICTION, FETCH_SESSIONS_BYTES_MAX};
 use base::{CoreId, IdMap, Monotonic, Principal, Random};
 use wire::ErrorCode;
 
@@ -40,13 +40,18 @@ struct Slot {
     owner: Principal,
     /// `None` while it is lent: a request uses the session, or creates it.
     session: Option<Box<FetchSession>>,
+    /// Of the session, when it was last counted.
+    bytes: usize,
 }
 
 #[derive(Debug)]
 pub struct FetchSessionCache {
     core: CoreId,
     slots_max: usize,
+    bytes_max: usize,
     slots: IdMap<i32, Slot>,
+    /// Of all slots.
+    bytes: usize,
     /// Sessions that have ended. The caller drops them, since that takes long for large ones.
     ended: Vec<FetchSession>,
     evictions: u64,
@@ -66,7 +71,16 @@ pub struct FetchSessionCounts {
 impl FetchSessionCache {
     pub fn new(core: CoreId, slots_max: usize) -> FetchSessionCache {
         assert!(core.0 < 1 << FETCH_SESSION_ID_CORE_BITS, "a session id has room for the number of the core");
-        FetchSessionCache { core, slots_max, slots: IdMap::default(), ended: Vec::new(), evictions: 0, refusals: 0 }
+        FetchSessionCache {
+            core,
+            slots_max,
+            bytes_max: FETCH_SESSIONS_BYTES_MAX,
+            slots: IdMap::default(),
+            bytes: 0,
+            ended: Vec::new(),
+            evictions: 0,
+            refusals: 0,
+        }
     }
 
     pub fn counts(&self) -> FetchSessionCounts {
@@ -115,13 +129,26 @@ impl FetchSessionCache {
             Some(Slot { session: lent @ None, .. }) => *lent = Some(session),
             _ => self.ended.push(*session),
         }
+        self.count(session_id);
+    }
+
+    /// A session may have grown. Any client can add partitions that do not exist, so the memory needs a limit.
+    pub fn count(&mut self, session_id: i32) {
+        let Some(Slot { session: Some(session), bytes, .. }) = self.slots.get_mut(&session_id) else { return };
+        self.bytes = self.bytes - std::mem::replace(bytes, session.bytes()) + session.bytes();
+        if self.bytes > self.bytes_max {
+            let (largest, _) = self.slots.iter().max_by_key(|(_, slot)| slot.bytes).expect("a session has grown");
+            self.remove(*largest);
+            self.evictions += 1;
+        }
+        debug_assert!(self.bytes <= self.bytes_max);
     }
 
     /// Ends a session if its last partition was dropped.
     pub fn end_if_empty(&mut self, session_id: i32) {
         let session = self.slots.get(&session_id).and_then(|slot| slot.session.as_ref());
         if session.is_some_and(|session| session.partition_count() == 0) {
-            self.slots.remove(&session_id);
+            self.remove(session_id);
         }
     }
 
@@ -151,13 +178,14 @@ impl FetchSessionCache {
                 break id;
             }
         };
-        self.slots.insert(id, Slot { owner: owner.clone(), session: None });
+        self.slots.insert(id, Slot { owner: owner.clone(), session: None, bytes: 0 });
         id
     }
 
     fn remove(&mut self, session_id: i32) {
-        if let Some(Slot { session: Some(session), .. }) = self.slots.remove(&session_id) {
-            self.ended.push(*session);
+        if let Some(slot) = self.slots.remove(&session_id) {
+            self.bytes -= slot.bytes;
+            self.ended.extend(slot.session.map(|session| *session));
         }
     }
 
@@ -180,7 +208,7 @@ impl FetchSessionCache {
 mod tests {
     use super::*;
     use crate::fetch::fetch_session::tests::{fetch_from, key, session, visit};
-    use crate::fetch::fetch_session::{PartitionFetches, PartitionKey};
+    use crate::fetch::fetch_session::{PartitionFetches, PartitionKey, TopicKey};
     use std::time::Duration;
 
     /// A request as a loop handles it. Returns the partitions to read.
@@ -194,6 +222,7 @@ mod tests {
         let metadata = FetchMetadata { session_id, epoch, privileged: false, uses_topic_ids: false };
         let (_, session) = cache.begin_request(now, &Principal::anonymous(), &metadata)?;
         let partitions = session.expect("the request has a session").update(fetches, &forgotten, visit);
+        cache.count(session_id);
         cache.end_if_empty(session_id);
         Ok(partitions)
     }
@@ -259,6 +288,22 @@ mod tests {
         cache.put_back(id, lent);
         cache.end_if_empty(id);
         assert_eq!(cache.counts().sessions, 0);
+    }
+
+    #[test]
+    fn the_largest_session_ends_when_the_memory_is_used_up() {
+        let mut cache = FetchSessionCache { bytes_max: 100_000, ..FetchSessionCache::new(CoreId(0), 10) };
+        let now = Monotonic::ZERO;
+        let [modest, greedy] = [2, 1].map(|size| create(&mut cache, now, false, size));
+        let long = |index| PartitionKey { topic: TopicKey::Name("x".repeat(30_000).into()), ..key(index) };
+        let grows = |epoch: &i32| {
+            request(&mut cache, now, (greedy, *epoch), vec![(long(*epoch), fetch_from(0))], vec![]).is_ok()
+        };
+        assert_eq!((1..10).take_while(grows).count(), 4);
+        create(&mut cache, now, false, 1000);
+        assert_eq!(cache.counts().evictions, 2);
+        request(&mut cache, now, (modest, 1), vec![], vec![key(0), key(1)]).unwrap();
+        assert_eq!(cache.bytes, 0);
     }
 
     #[test]

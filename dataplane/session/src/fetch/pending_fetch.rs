@@ -9,12 +9,12 @@ use crate::fetch::fetch_session::{
 };
 use crate::fetch::fetch_session_cache::FetchContext;
 use crate::fetch::response_room::ResponseRoom;
-use crate::guard::requester::Requester;
+use crate::guard::requester::{ClientQuotas, Requester};
 use crate::limits::{ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX};
 use crate::outputs::{Effects, drop_on_helper};
 use crate::request::entry_queue::{group_by_core, send_batch};
 use access::{AclOperation, AclResource, Rights};
-use base::{CoreId, PartitionId, PartitionIndex, TimerToken};
+use base::{CoreId, PartitionId, PartitionIndex, Principal, TimerToken};
 use handoff::{
     Command, EntryIndex, Fetch, FetchEntry, FetchError, FetchProgress, FetchedPartition, FetchedRecords, FollowerFetch,
     PendingRequestId, ReaderKind, counted_bytes,
@@ -37,10 +37,17 @@ pub struct FetchOptions {
     pub is_size_negative: bool,
 }
 
+/// What a fetch keeps of its sender while it waits. It keeps no ACLs, because it could be the last owner of old ones.
+#[derive(Debug)]
+pub struct FetchClient {
+    pub principal: Principal,
+    pub quotas: ClientQuotas,
+}
+
 #[derive(Debug)]
 pub struct PendingFetch {
     options: FetchOptions,
-    requester: Box<Requester>,
+    client: Box<FetchClient>,
     follower: Option<Box<FollowerFetch>>,
     partitions: Vec<LocatedPartition>,
     /// The cores of the partitions.
@@ -83,14 +90,14 @@ pub struct LocatedPartition {
 }
 
 impl LocatedPartition {
-    pub fn is_unknown(&self) -> bool {
-        self.location.is_err_and(is_unknown)
+    pub fn is_unknown_or_denied(&self) -> bool {
+        self.location.is_err_and(is_unknown_or_denied)
     }
 }
 
 /// Whether the error says that the partition is unknown, or that the client may not know it. As in Kafka, a fetch of
 /// other partitions too still waits for records.
-fn is_unknown(error: ErrorCode) -> bool {
+fn is_unknown_or_denied(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::TopicAuthorizationFailed
@@ -102,7 +109,7 @@ impl PendingFetch {
     /// The rights are checked for all of them, so a removed right stops a session.
     pub fn new(
         cluster: ClientView<'_>,
-        requester: Box<Requester>,
+        requester: &Requester,
         fetch: DecodedFetch,
         context: FetchContext,
         session: Option<&mut FetchSession>,
@@ -129,7 +136,7 @@ impl PendingFetch {
         };
         // A session without partitions has ended.
         let has_ended = matches!(context, FetchContext::Incremental { .. }) && partitions.is_empty();
-        let has_error = |partition: &LocatedPartition| partition.location.is_err() && !partition.is_unknown();
+        let has_error = |partition: &LocatedPartition| partition.location.is_err() && !partition.is_unknown_or_denied();
         let mut cores: Vec<CoreId> = Vec::new();
         for (_, core) in partitions.iter().filter_map(|partition| partition.location.ok()) {
             if !cores.contains(&core) {
@@ -145,9 +152,13 @@ impl PendingFetch {
                 max_bytes: bytes_max,
                 is_size_negative: fetch.max_bytes < 0,
             },
-            requester,
+            client: Box::new(FetchClient {
+                principal: requester.rights.caller().principal.clone(),
+                quotas: requester.quotas,
+            }),
             follower: fetch.follower.map(Box::new),
-            is_urgent: partitions.iter().all(LocatedPartition::is_unknown) || partitions.iter().any(has_error),
+            is_urgent: partitions.iter().all(LocatedPartition::is_unknown_or_denied)
+                || partitions.iter().any(has_error),
             partitions,
             cores,
             phase: Phase::First,
@@ -165,8 +176,8 @@ impl PendingFetch {
         self.options
     }
 
-    pub fn requester(&self) -> &Requester {
-        &self.requester
+    pub fn client(&self) -> &FetchClient {
+        &self.client
     }
 
     /// Bytes of the records that the cores have answered with.
@@ -484,7 +495,7 @@ mod tests {
             max_wait_ms: 500,
         };
         let effects = Effects::new(Monotonic::ZERO);
-        let requester = Box::new(Requester { rights: all_rights(wire::ApiKey::Fetch), quotas: Default::default() });
+        let requester = &Requester { rights: all_rights(wire::ApiKey::Fetch), quotas: Default::default() };
         (PendingFetch::new(cluster, requester, fetch, FetchContext::Sessionless, None, 1000), effects)
     }
 

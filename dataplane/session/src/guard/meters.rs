@@ -1,7 +1,7 @@
 //! What clients have used of their quotas. A quota holds for the whole node, so each core reports to the others what
 //! its own clients have used (dataplane/ACCESS.md#quotas).
 
-use crate::limits::{BYTES_LIKE_A_REQUEST, QUOTA_REPORT_INTERVAL, QUOTA_USES_A_REPORT};
+use crate::limits::{BYTES_LIKE_A_REQUEST, QUOTA_REPORT_INTERVAL, QUOTA_USES_A_REPORT, REQUEST_SHARE_MAX};
 use access::{Quota, QuotaKey, QuotaLedger, QuotaUse, QuotaWindows};
 use base::Monotonic;
 use std::collections::BTreeMap;
@@ -93,6 +93,7 @@ impl Meters {
     /// Shares out the time of a turn among its requests. Returns the same as `charge`.
     pub fn end_turn(&mut self, now: Monotonic, took: Duration) -> Option<Monotonic> {
         let each = percent_seconds(took) / std::mem::take(&mut self.weight) as f64;
+        let each = each.min(percent_seconds(REQUEST_SHARE_MAX) / BYTES_LIKE_A_REQUEST as f64);
         let mut due = None;
         while let Some((quota, weight)) = self.shares.pop() {
             due = self.charge(now, quota, each * weight as f64).or(due);

@@ -17,7 +17,7 @@ use wire::{ApiKey, Message};
 /// Counts a request towards its quotas. If one is exceeded, the request gets a throttle time and is the last that its
 /// connection begins for so long.
 #[inline(never)]
-pub(crate) fn admit<S>(
+pub(crate) fn screen<S>(
     context: &mut Context<'_, S>,
     connection: &mut Connection,
     request: &mut Request,
@@ -31,8 +31,7 @@ pub(crate) fn admit<S>(
     if api != ApiKey::ApiVersions && !node.authorizer.is_ready_for(&connection.client().principal) {
         return Err(EndReason::AclsNotLoaded(api));
     }
-    // The header of an unknown version of ApiVersions cannot be read.
-    if !node.has_quotas || !api.supports(request.info.version) {
+    if !node.has_quotas {
         return Ok(());
     }
     let is_exempt = match api {
@@ -44,7 +43,9 @@ pub(crate) fn admit<S>(
         }
         _ => false,
     };
-    let client_id = open_frame(&request.frame).0.map(|id| id.lossy()).unwrap_or_default();
+    // The header of an unknown version of ApiVersions cannot be read.
+    let client_id = if api.supports(request.info.version) { open_frame(&request.frame).0 } else { None };
+    let client_id = client_id.map(|id| id.lossy()).unwrap_or_default();
     let quotas = connection.decisions(node).begin_request(node, api, &client_id, is_exempt);
     // Only its body says whether a Fetch is exempt, and only its response how large it is.
     if api == ApiKey::Fetch {

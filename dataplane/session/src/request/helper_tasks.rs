@@ -12,6 +12,7 @@ use crate::guard::requester::Requester;
 use crate::request::partition_request::PartitionRequest;
 use crate::request::{RequestInfo, open_frame};
 use crate::route::{Route, route};
+use access::Quota;
 use arena::Parcel;
 use base::Monotonic;
 use std::time::{Duration, Instant};
@@ -37,13 +38,15 @@ pub enum TaskResult {
 
 pub struct FinishedTask {
     pub result: TaskResult,
-    /// For the quota on request time. Zero on a node without quotas, which reads no clock for it.
+    /// The quota on request time. It is charged even if the client has left.
+    pub quota: Option<Quota>,
+    /// Zero without a quota, so that no clock is read.
     pub took: Duration,
 }
 
-pub fn run_task(node: &NodeContext, task: impl FnOnce() -> TaskResult) -> FinishedTask {
-    let began = node.has_quotas.then(Instant::now);
-    FinishedTask { result: task(), took: began.map_or(Duration::ZERO, |began| began.elapsed()) }
+pub fn run_task(quota: Option<Quota>, task: impl FnOnce() -> TaskResult) -> FinishedTask {
+    let began = quota.map(|_| Instant::now());
+    FinishedTask { result: task(), quota, took: began.map_or(Duration::ZERO, |began| began.elapsed()) }
 }
 
 /// Reads a request. Answers it from the view, or finds the cores of its partitions.

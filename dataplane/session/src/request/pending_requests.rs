@@ -45,6 +45,8 @@ struct PendingRequest {
     frame: BufferRef,
     /// Commands whose last outcome has not come. Fetches count theirs themselves.
     outstanding: usize,
+    /// Helper threads charge their time to it.
+    time_quota: Option<Box<Quota>>,
     state: State,
 }
 
@@ -91,15 +93,15 @@ impl PendingRequests {
         let mut decoder = request.body().with_elements_max(ITEMS_ON_THE_LOOP_MAX);
         if info.api == ApiKey::Fetch {
             let fetch = DecodedFetch::read(info.version, &mut decoder)?;
-            let id = self.insert(began, slot, info, BufferRef::empty(), State::Helper);
-            return Ok(self.begin_fetch(context, id, fetch, Box::new(requester.clone())));
+            let id = self.insert(began, slot, info, BufferRef::empty(), State::Helper, requester.quotas.request);
+            return Ok(self.begin_fetch(context, id, fetch, requester.clone()));
         }
         if info.api == ApiKey::DescribeLogDirs && is_large(&node.view) {
             return Err(DecodeError::ElementLimitReached);
         }
         let partitions = PartitionRequest::read(node, &requester.rights, info, &request.frame, began, &mut decoder)?;
         let frame = std::mem::replace(&mut request.frame, BufferRef::empty());
-        let id = self.insert(began, slot, info, frame, State::Partitions(partitions));
+        let id = self.insert(began, slot, info, frame, State::Partitions(partitions), requester.quotas.request);
         Ok(self.send_commands(context, id))
     }
 
@@ -112,7 +114,7 @@ impl PendingRequests {
         produce: Box<OrdinaryProduce>,
         acks: Acks,
     ) {
-        let id = self.insert(context.now, slot, request.info, BufferRef::empty(), State::Spread(produce));
+        let id = self.insert(context.now, slot, request.info, BufferRef::empty(), State::Spread(produce), None);
         let Some(PendingRequest { state: State::Spread(produce), .. }) = self.requests.get(to_token(id)) else {
             unreachable!("the request was just inserted")
         };
@@ -140,7 +142,8 @@ impl PendingRequests {
         requester: Requester,
         request: Request,
     ) {
-        let id = self.insert(context.now, slot, request.info, BufferRef::empty(), State::Helper);
+        let id =
+            self.insert(context.now, slot, request.info, BufferRef::empty(), State::Helper, requester.quotas.request);
         let (frame, began) = (request.frame.into_parcel(), context.now);
         self.start_task(context, id, move |node, info| read_request(node, requester, info, frame, began));
     }
@@ -236,18 +239,16 @@ impl PendingRequests {
     }
 
     /// A helper thread has finished its work. Returns `None` if the request still waits, or its connection has ended.
-    /// The time that it took counts towards `quota`.
     pub fn on_work<S: Streams>(
         &mut self,
         context: &mut Context<'_, S>,
         id: PendingRequestId,
         work: Box<dyn Work>,
-        quota: Option<Quota>,
     ) -> Option<HelperOutcome> {
         if id == NO_REQUEST {
             return None;
         }
-        let FinishedTask { mut result, took } = Call::result(work);
+        let FinishedTask { mut result, quota, took } = Call::result(work);
         context.effects.charge(context.now, quota, percent_seconds(took));
         // The session comes back even if the connection has ended.
         if let TaskResult::FetchLocated { session, .. } | TaskResult::FetchResponse(FetchResponse { session, .. }) =
@@ -278,7 +279,7 @@ impl PendingRequests {
                     Request { info, ..request.expect("the header was read before") },
                 ));
             }
-            TaskResult::Decoded(fetch, requester) => self.begin_fetch(context, id, *fetch, requester),
+            TaskResult::Decoded(fetch, requester) => self.begin_fetch(context, id, *fetch, *requester),
             TaskResult::FetchLocated { fetch, max_wait_ms, .. } => {
                 self.ask_for_records(context, id, *fetch, max_wait_ms)
             }
@@ -298,8 +299,10 @@ impl PendingRequests {
         info: RequestInfo,
         frame: BufferRef,
         state: State,
+        time_quota: Option<Quota>,
     ) -> PendingRequestId {
-        let request = PendingRequest { slot, info, began, frame, outstanding: 0, state };
+        let request =
+            PendingRequest { slot, info, began, frame, outstanding: 0, time_quota: time_quota.map(Box::new), state };
         to_id(self.core, self.requests.insert(request))
     }
 
@@ -313,7 +316,8 @@ impl PendingRequests {
     ) {
         let Some(request) = self.requests.get(to_token(id)) else { return };
         let (node, info) = (context.node.clone(), request.info);
-        let work = Call::boxed(move || run_task(&node, || task(&node, info)));
+        let quota = request.time_quota.as_deref().copied();
+        let work = Call::boxed(move || run_task(quota, || task(&node, info)));
         context.effects.outputs.work.push(HelperJob { request: id, work });
     }
 
@@ -350,7 +354,7 @@ impl PendingRequests {
         context: &mut Context<'_, S>,
         id: PendingRequestId,
         mut fetch: DecodedFetch,
-        mut requester: Box<Requester>,
+        mut requester: Requester,
     ) -> Option<Answer> {
         let ReaderKind::Follower(node) = fetch.reader else {
             return self.begin_client_fetch(context, id, fetch, requester);
@@ -363,6 +367,7 @@ impl PendingRequests {
             return self.begin_client_fetch(context, id, fetch, requester);
         }
         requester.quotas = ClientQuotas::default();
+        request.time_quota = None;
         let is_peer = node != context.node.facts.node && context.node.view.broker(node).is_some();
         if is_peer {
             // Producers may hold all other receive memory while they wait for this follower.
@@ -407,7 +412,7 @@ impl PendingRequests {
         context: &mut Context<'_, S>,
         id: PendingRequestId,
         fetch: DecodedFetch,
-        requester: Box<Requester>,
+        requester: Requester,
     ) -> Option<Answer> {
         let info = self.requests.get(to_token(id))?.info;
         fetch_quota::note_work(context, requester.quotas, 0);
@@ -441,20 +446,18 @@ impl PendingRequests {
             self.drop_ended_sessions(context.effects);
             self.start_task(context, id, move |node, info| {
                 let (cluster, lent) = (node.client_view(info.listener), session.as_mut().map(|(_, lent)| &mut **lent));
-                let fetch = Box::new(PendingFetch::new(cluster, requester, fetch, fetch_context, lent, bytes_max));
+                let fetch = Box::new(PendingFetch::new(cluster, &requester, fetch, fetch_context, lent, bytes_max));
                 TaskResult::FetchLocated { fetch, max_wait_ms, session }
             });
             return None;
         }
         let cluster = context.node.client_view(info.listener);
-        let fetch = PendingFetch::new(cluster, requester, fetch, fetch_context, session, bytes_max);
-        match fetch_context {
-            FetchContext::Incremental { session_id } if fetch.partition_count() == 0 => {
-                self.fetch_sessions.end_if_empty(session_id);
-            }
-            FetchContext::Incremental { .. } => {}
-            FetchContext::Sessionless | FetchContext::Full { .. } => self.drop_ended_sessions(context.effects),
+        let fetch = PendingFetch::new(cluster, &requester, fetch, fetch_context, session, bytes_max);
+        if let FetchContext::Incremental { session_id } = fetch_context {
+            self.fetch_sessions.count(session_id);
+            self.fetch_sessions.end_if_empty(session_id);
         }
+        self.drop_ended_sessions(context.effects);
         self.ask_for_records(context, id, fetch, max_wait_ms)
     }
 
@@ -484,7 +487,7 @@ impl PendingRequests {
         };
         fetch.cancel_timer(context.effects);
         let count = fetch.partition_count();
-        let throttle_ms = fetch_quota::take(context, fetch.requester().quotas, fetch.record_bytes());
+        let throttle_ms = fetch_quota::take(context, fetch.client().quotas, fetch.record_bytes());
         if throttle_ms > 0 {
             let bytes = FetchResponse::throttled(RequestInfo { throttle_ms, ..info }, fetch.options().context);
             if count > ITEMS_ON_THE_LOOP_MAX {
@@ -495,7 +498,7 @@ impl PendingRequests {
         let session = match fetch.options().context {
             FetchContext::Sessionless => ResponseSession::None,
             FetchContext::Full { privileged } => {
-                let owner = &fetch.requester().rights.caller().principal;
+                let owner = &fetch.client().principal;
                 let id = self.fetch_sessions.reserve(context.now, context.random, owner, privileged, count);
                 self.drop_ended_sessions(context.effects);
                 ResponseSession::New { id, privileged, now: context.now }

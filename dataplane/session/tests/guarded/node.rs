@@ -44,6 +44,8 @@ pub struct Partitions {
     /// What each partition has for a fetch.
     pub record_bytes: u32,
     pub high_watermark: i64,
+    /// The helper thread does not get to its jobs.
+    pub holds_jobs: bool,
 }
 
 pub struct Client {
@@ -86,6 +88,7 @@ impl Node {
             cluster_id: "c".into(),
             listeners: vec!["PLAINTEXT".into()],
             log_dir: "/data".into(),
+            sasl: Default::default(),
         });
         let core = |id| {
             let mut bench = Bench::new(SimFaults::none(), 8 << 20, 64 << 10, &[]);
@@ -202,7 +205,8 @@ impl Node {
 
 impl Partitions {
     fn serve(&mut self, sessions: &mut Sessions, turn: &mut Turn<'_, SimStreams>) {
-        for HelperJob { request, mut work } in std::mem::take(&mut sessions.outputs().work) {
+        let jobs = if self.holds_jobs { Vec::new() } else { std::mem::take(&mut sessions.outputs().work) };
+        for HelperJob { request, mut work } in jobs {
             work.run();
             sessions.on_work(turn, request, work);
         }

@@ -119,7 +119,7 @@ fn a_follower_has_no_quota_but_a_pretender_has() {
     node.turn_time = Duration::from_secs(1);
     node.secure(SecurityChange::Quotas {
         entity: vec![("user".into(), None)],
-        values: vec![(FETCH.into(), 1.0), (TIME.into(), 1.0)],
+        values: vec![(FETCH.into(), 1.0), (TIME.into(), 0.001)],
     });
     let [mut broker, mut eve] = ["root", "eve"].map(|user| node.connect(0, user));
     let request = FetchRequest { replica_id: 2, session_epoch: 0, ..fetch(&["t"]) };
@@ -134,13 +134,13 @@ fn a_follower_has_no_quota_but_a_pretender_has() {
 #[test]
 fn the_time_of_a_turn_counts_for_its_requests_and_throttles_for_at_most_one_window() {
     let mut node = Node::new(1, &[]);
-    limit(&mut node, "alice", TIME, 1.0);
+    limit(&mut node, "alice", TIME, 0.001);
     let [mut alice, mut bob] = ["alice", "bob"].map(|user| node.connect(0, user));
-    node.turn_time = Duration::from_millis(210);
+    node.turn_time = Duration::from_micros(210);
     let metadata = MetadataRequest::default();
     bob.send(12, &metadata);
     assert_eq!(node.ask(&mut alice, 12, &metadata).throttle_time_ms, 0);
-    assert_eq!(node.ask(&mut alice, 12, &metadata).throttle_time_ms, 500, "105 ms are 1 % of 10.5 s");
+    assert_eq!(node.ask(&mut alice, 12, &metadata).throttle_time_ms, 500, "105 us are 0.001 % of 10.5 s");
     expect_muted(&mut node, &mut alice, 500);
     macro_rules! expect_throttled {
         ($version:literal, $request:expr) => {
@@ -159,11 +159,55 @@ fn the_time_of_a_turn_counts_for_its_requests_and_throttles_for_at_most_one_wind
 }
 
 #[test]
+fn a_request_does_not_pay_for_the_other_work_of_a_long_turn() {
+    let mut node = Node::new(1, &[]);
+    limit(&mut node, "alice", TIME, 1.0);
+    node.turn_time = Duration::from_millis(50);
+    let mut alice = node.connect(0, "alice");
+    assert!((0..20).all(|_| node.ask(&mut alice, 2, &ApiVersionsRequest::default()).throttle_time_ms == 0));
+}
+
+#[test]
+fn neither_an_unknown_version_nor_a_reset_escapes_the_quota_on_time() {
+    let mut node = Node::new(1, &[]);
+    limit(&mut node, "alice", TIME, 1e-9);
+    let [mut leaving, mut staying] = [(); 2].map(|()| node.connect(0, "alice"));
+    node.partitions.holds_jobs = true;
+    assert!(node.try_ask(&mut leaving, 12, &fetch(&["t"; 300])).is_none());
+    leaving.peer.reset();
+    node.settle();
+    assert_eq!(node.cores[0].sessions.connections(), 1);
+    node.partitions.holds_jobs = false;
+    node.settle();
+    staying.peer.write(&[0, 0, 0, 8, 0, 18, 0, 99, 0, 0, 0, 1]);
+    node.settle();
+    assert!(staying.response::<ApiVersionsRequest>(0).is_some());
+    expect_muted(&mut node, &mut staying, 1000);
+}
+
+#[test]
+fn a_removed_quota_wakes_its_clients_and_is_charged_no_more() {
+    let mut node = Node::new(2, &[]);
+    let entity = vec![("user".into(), None)];
+    node.secure(SecurityChange::Quotas {
+        entity: entity.clone(),
+        values: vec![(PRODUCE.into(), 1.0), (TIME.into(), 50.0)],
+    });
+    let mut alice = node.connect(0, "alice");
+    assert!(node.ask(&mut alice, 8, &produce_of(10_000)).throttle_time_ms > 3_600_000);
+    node.pass(200);
+    node.secure(SecurityChange::Quotas { entity, values: Vec::new() });
+    node.ask(&mut alice, 2, &ApiVersionsRequest::default());
+    let core = &node.cores[0];
+    assert!(core.sessions.next_timer() > Some(core.now.monotonic + Duration::from_secs(1)), "no report is due");
+}
+
+#[test]
 fn a_forwarded_request_is_throttled_for_the_longer_of_both_times() {
     for (turn_time, of_controller, expected) in [(0, 300, 300), (5, 300, 1000), (5, 4000, 4000)] {
         let mut node = Node::new(1, &[]);
         node.on_core_0(|sessions, turn| sessions.on_link_up(turn));
-        limit(&mut node, "alice", TIME, 1.0);
+        limit(&mut node, "alice", TIME, 0.001);
         node.turn_time = Duration::from_secs(turn_time);
         let mut alice = node.connect(0, "alice");
         node.ask(&mut alice, 0, &ApiVersionsRequest::default());
