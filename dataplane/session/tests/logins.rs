@@ -67,7 +67,12 @@ impl World {
     fn new(view: Arc<View>, set: &[&str]) -> World {
         let mut bench = Bench::knowing(view, SimFaults::none(), 8 << 20, 1 << 20, set);
         let mut random = Random::from_seed(3);
-        bench.sessions.on_link_up(&mut Turn { now: bench.now, random: &mut random, net: &mut bench.net, arena: &bench.arena });
+        bench.sessions.on_link_up(&mut Turn {
+            now: bench.now,
+            random: &mut random,
+            net: &mut bench.net,
+            arena: &bench.arena,
+        });
         World { bench, random }
     }
 
@@ -133,7 +138,8 @@ fn no_other_api_is_served_before_or_during_a_login_or_after_a_failed_one() {
         let mut header = bytes::BytesMut::new();
         wire::put_request_header(&mut header, api, api.versions().min, 1, None).unwrap();
         let request = [&(header.len() as i32 + 64).to_be_bytes(), &header[..], &[0; 64]].concat();
-        for (before, responses) in [(vec![], 0), (login("SCRAM-SHA-256", "n,,n=alice,r=x"), 2), (login("PLAIN", ""), 2)] {
+        for (before, responses) in [(vec![], 0), (login("SCRAM-SHA-256", "n,,n=alice,r=x"), 2), (login("PLAIN", ""), 2)]
+        {
             let mut peer = world.connect(&[before, request.clone()].concat());
             world.pass(101);
             assert_eq!(errors(&mut peer).len(), responses, "{api}");
@@ -238,7 +244,10 @@ fn an_expired_login_can_only_be_renewed() {
     for peer in [&mut never, &mut halfway] {
         world.assert_ended(peer, &EndReason::LoginExpired.to_string());
     }
-    assert_eq!(world.bench.sessions.login_counts(), LoginCounts { logins: 4, reauthentications: 2, failed: 0, expired: 2 });
+    assert_eq!(
+        world.bench.sessions.login_counts(),
+        LoginCounts { logins: 4, reauthentications: 2, failed: 0, expired: 2 }
+    );
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod follower_sessions;
 mod guarded;
 mod large_forwards;
 mod link_credit;
+mod logins;
 mod long_requests;
 mod short_memory;
 mod slow_readers;

@@ -3,6 +3,7 @@
 mod founding;
 mod one_host;
 mod replication;
+mod secured;
 
 use crate::common::records::one_record;
 use crate::common::{PATIENCE, until};

@@ -17,6 +17,7 @@ pub mod depth;
 pub mod frames;
 pub mod golden;
 pub mod key_stores;
+pub mod logins;
 pub mod media;
 pub mod memory;
 pub mod messages;
@@ -91,6 +92,17 @@ targets! {
     key_stores::principal_rules, principal_rules_seeds, 1500;
     key_stores::tls_handshake, tls_handshake_seeds, 400;
     socket::connection, connection_seeds, 300;
+    logins::plain_message, plain_message_seeds, 1500;
+    logins::scram_client_first, scram_client_first_seeds, 1500;
+    logins::scram_client_final, scram_client_final_seeds, 1500;
+    logins::bearer_message, bearer_message_seeds, 600;
+    logins::sasl_response, sasl_response_seeds, 1500;
+    logins::scram_server_first, scram_server_first_seeds, 1500;
+    logins::scram_server_final, scram_server_final_seeds, 500;
+    logins::jaas_text, jaas_text_seeds, 1500;
+    logins::signing_keys, signing_keys_seeds, 500;
+    logins::token_claims, token_claims_seeds, 1500;
+    logins::login_connection, login_connection_seeds, 100;
     frames::ethernet_frame, ethernet_frame_seeds, 30000;
     stacks::tcp_stack, tcp_stack_seeds, 4000;
 }

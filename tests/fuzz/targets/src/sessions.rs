@@ -17,7 +17,7 @@ use link::*;
 use net::sim::{PeerState, SimFaults, SimNetwork, SimPeer, SimStreams};
 use net::{StreamEvent, Streams};
 use owner::{Owner, good_outcome, is_good};
-use settings::NodeConfig;
+use settings::{BrokerSettings, NodeConfig};
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -66,23 +66,26 @@ fn address() -> SocketAddr {
 
 impl SessionFixture {
     pub fn new(seed: u64, faults: SimFaults) -> SessionFixture {
+        let settings = NodeConfig::laptop(&[]).expect("the built-in configuration is good").broker;
+        SessionFixture::with_settings(seed, faults, settings, "PLAINTEXT")
+    }
+
+    /// The client that behaves well has a listener of its own, with this name.
+    pub fn with_settings(seed: u64, faults: SimFaults, settings: BrokerSettings, listener: &str) -> SessionFixture {
         let arena = Arena::heap(CoreId(0), ARENA_BYTES);
         let now = Now { monotonic: Monotonic(1_000_000_000), wall: WallMillis(1) };
         let network = SimNetwork::new(Random::from_seed(seed ^ 5), faults);
         let mut net = SimStreams::new(network.clone(), arena.clone(), now);
         net.listen(ListenerId(0), address()).expect("nobody listens yet");
-        let facts = NodeFacts {
-            node: NodeId(1),
-            cluster_id: "c".into(),
-            listeners: vec!["PLAINTEXT".into()],
-            log_dir: "/data".into(),
-            sasl: Default::default(),
-        };
-        let settings = NodeConfig::laptop(&[]).expect("the built-in configuration is good").broker;
+        let other = SocketAddr::from(([127, 0, 0, 1], 9094));
+        net.listen(ListenerId(1), other).expect("nobody listens yet");
+        let listeners = vec!["PLAINTEXT".into(), listener.into()];
+        let sasl = sasl::NodeSasl::new(&settings, &listeners).expect("valid settings");
+        let facts = NodeFacts { node: NodeId(1), cluster_id: "c".into(), listeners, log_dir: "/data".into(), sasl };
         let mut sessions = Sessions::new(now, CoreId(0), 1, Arc::new(facts), settings, RECEIVE_SHARE);
         sessions.on_view(view());
         sessions.on_producer_ids(1000, 100_000_000);
-        let good = network.connect(address(), SocketAddr::from(([10, 0, 0, 1], 1))).expect("the core listens");
+        let good = network.connect(other, SocketAddr::from(([10, 0, 0, 1], 1))).expect("the core listens");
         let mut fixture = SessionFixture {
             now,
             random: Random::from_seed(seed),
