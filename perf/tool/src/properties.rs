@@ -26,7 +26,7 @@ impl Properties {
         }
         for pair in pairs {
             let (name, value) =
-                pair.split_once('=').ok_or_else(|| PerfError::Usage(format!("Invalid property: {pair}")))?;
+                pair.split_once('=').ok_or_else(|| PerfError::Usage(format!("Invalid property: {}", shown(pair))))?;
             properties.set(name, value);
         }
         Ok(properties)
@@ -72,11 +72,19 @@ impl Properties {
         for name in self.0.keys() {
             // Kafka's tools set the serializers too.
             if !name.ends_with("serializer") && !SecurityProperties::is_client_property(name) {
-                tracing::warn!("the property {} has no effect here", name.escape_debug());
+                tracing::warn!("the property {} has no effect here", shown(name));
             }
         }
         ClientSecurity::from_pairs(self.0)
     }
+}
+
+/// The name at the start of a text, if it looks like one. After a missing quote or backslash, the text may be a part of
+/// a password or a key.
+fn shown(text: &str) -> &str {
+    let name = text.split([':', ' ']).next().unwrap_or_default();
+    let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'.') && name.contains('.');
+    if is_name || ["acks", "retries"].contains(&name) { name } else { "[hidden]" }
 }
 
 #[cfg(test)]
@@ -118,6 +126,14 @@ mod tests {
         assert!(error.expect_err("no number").to_string().contains("Invalid value soon for configuration linger.ms"));
         let error = Properties::read(None, &["acks".to_owned()]).expect_err("no pair");
         assert_eq!(error.to_string(), "Invalid property: acks");
+    }
+
+    #[test]
+    fn a_malformed_property_shows_no_secret() {
+        for (pair, shown) in [("ssl.key.password:hunter", "ssl.key.password"), ("MIIEvQIBADANBg", "[hidden]")] {
+            let error = Properties::read(None, &[pair.to_owned()]).expect_err("no pair");
+            assert_eq!(error.to_string(), format!("Invalid property: {shown}"));
+        }
     }
 
     #[test]
