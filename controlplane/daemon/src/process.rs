@@ -182,23 +182,23 @@ impl Process {
             let latest = Instant::now() + WAIT_MAX;
             let deadline = self.node.next_deadline().map_or(latest, |at| self.clock.instant(at).min(latest));
             tokio::select! {
-                            biased;
-                            // Signals come first: busy clients must not keep the process from stopping.
-                            _ = terminate.recv() => self.handle(ControlPlaneEvent::Stop),
-                            _ = interrupt.recv() => self.handle(ControlPlaneEvent::Stop),
-                            Some(event) = self.disk.results().recv() => self.handle(event),
-                            // The quorum comes before clients, so that their load causes no election.
-                            event = self.network.next(&self.node) => self.handle(ControlPlaneEvent::Network(event)),
-                            Some(event) = link.recv() => self.on_link(event),
-                            Some(request) = status_requests.recv() => {
-            self.metrics.set_logins(self.network.login_counts());
-                                let status = self.node.status(self.clock.now());
-                                let settings = self.node.settings().clone();
-                                // The client may have disconnected.
-                                let _result = request.send(LoopStatus { status, own: self.metrics.clone(), settings });
-                            }
-                            () = tokio::time::sleep_until(deadline.into()) => self.handle(ControlPlaneEvent::Time),
-                        }
+                biased;
+                // Signals come first: busy clients must not keep the process from stopping.
+                _ = terminate.recv() => self.handle(ControlPlaneEvent::Stop),
+                _ = interrupt.recv() => self.handle(ControlPlaneEvent::Stop),
+                Some(event) = self.disk.results().recv() => self.handle(event),
+                // The quorum comes before clients, so that their load causes no election.
+                event = self.network.next(&self.node) => self.handle(ControlPlaneEvent::Network(event)),
+                Some(event) = link.recv() => self.on_link(event),
+                Some(request) = status_requests.recv() => {
+                    self.metrics.set_logins(self.network.login_counts());
+                    let status = self.node.status(self.clock.now());
+                    let settings = self.node.settings().clone();
+                    // The client may have disconnected.
+                    let _result = request.send(LoopStatus { status, own: self.metrics.clone(), settings });
+                }
+                () = tokio::time::sleep_until(deadline.into()) => self.handle(ControlPlaneEvent::Time),
+            }
             self.handle_burst(&mut link);
             self.flush();
             self.clock.note_work();

@@ -1,6 +1,6 @@
 //! SASL logins for servers and clients: PLAIN, SCRAM, delegation tokens and OAUTHBEARER (dataplane/LOGIN.md).
 //!
-//! `ServerLogin` and `ClientLogin` take whole frames and say what to do next. They do no I/O, take no lock, and hand
+//! `ServerLogin` and `ClientLogin` take whole frames and say what to do next. They do no I/O, wait for no lock, and hand
 //! slow work to their caller as a job. Sessions, followers, the control plane and `pollux perf` drive them. Threads of
 //! this crate fetch signing keys and access tokens. Invariants: a failed login never succeeds later, and no error shows
 //! a password or a token. Tests: beside the code, `tests/`, and fuzz targets.
@@ -28,8 +28,9 @@ pub use node::{NodeSasl, broker_client, check_settings, controller_client, liste
 pub use oauth::key_set::KeySet;
 pub use oauth::validator::ClaimRules;
 pub use scram::keys::{ScramMechanism, salted_password, scram_credential, token_hmac};
-pub use secrets::{random_text, secrets_are_equal};
+pub use secrets::random_text;
 pub use server::exchange::{Credential, CredentialQuery, ServerJob, ServerJobResult};
 pub use server::frames::misplaced_request_reply;
 pub use server::login::{Acceptance, Refusal, ServerLogin, ServerStep};
+pub use server::strangers::Strangers;
 pub use server::{LOGIN_FRAME_BYTES_MAX, LOGIN_RETRY_PAUSE, LOGIN_TIME_MAX, SaslServer};

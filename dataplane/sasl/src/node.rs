@@ -5,6 +5,9 @@ use crate::{SaslClient, SaslError, SaslServer};
 use base::ListenerId;
 use settings::BrokerSettings;
 
+const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
+const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
+
 /// The logins of a data plane. All cores share it. The default has no SASL.
 #[derive(Clone, Debug, Default)]
 pub struct NodeSasl {
@@ -39,12 +42,12 @@ pub fn listener_server(settings: &BrokerSettings, listener: &str) -> Result<Opti
 
 /// How this node logs in at other brokers.
 pub fn broker_client(settings: &BrokerSettings) -> Result<Option<SaslClient>, SaslError> {
-    client(settings, &settings.cluster().inter_broker_listener, "sasl.mechanism.inter.broker.protocol")
+    client(settings, &settings.cluster().inter_broker_listener, BROKER_MECHANISM)
 }
 
 /// How this node logs in at controllers.
 pub fn controller_client(settings: &BrokerSettings) -> Result<Option<SaslClient>, SaslError> {
-    client(settings, &settings.cluster().controller_listener_name, "sasl.mechanism.controller.protocol")
+    client(settings, &settings.cluster().controller_listener_name, CONTROLLER_MECHANISM)
 }
 
 fn client(settings: &BrokerSettings, listener: &str, setting: &str) -> Result<Option<SaslClient>, SaslError> {
@@ -65,11 +68,20 @@ fn check(settings: &BrokerSettings) -> Result<(), SaslError> {
         listener_server(settings, &name.to_uppercase())?;
     }
     let cluster = settings.cluster();
-    if cluster.has_peers {
-        controller_client(settings)?;
+    if cluster.has_peers && controller_client(settings)?.is_some() && cluster.is_controller {
+        check_enabled(settings, &cluster.controller_listener_name, CONTROLLER_MECHANISM)?;
     }
-    if cluster.has_peers && cluster.is_broker {
-        broker_client(settings)?;
+    if cluster.has_peers && cluster.is_broker && broker_client(settings)?.is_some() {
+        check_enabled(settings, &cluster.inter_broker_listener, BROKER_MECHANISM)?;
     }
     Ok(())
+}
+
+/// Peers with the same settings have to be able to log in here.
+fn check_enabled(settings: &BrokerSettings, listener: &str, setting: &str) -> Result<(), SaslError> {
+    let name = settings.text(setting).unwrap_or_default();
+    if settings.security_properties(listener).list("sasl.enabled.mechanisms").contains(&name) {
+        return Ok(());
+    }
+    Err(SaslError::new(format!("{setting} is {name}; add that to sasl.enabled.mechanisms of the listener {listener}")))
 }

@@ -1,8 +1,9 @@
 //! PLAIN (RFC 4616): one message with a name and a password.
 
+use crate::SaslError;
 use crate::jaas::{Jaas, PLAIN_MODULE};
-use crate::server::exchange::Denial;
-use crate::{SaslError, secrets_are_equal};
+use crate::secrets::secrets_are_equal;
+use crate::server::cause::Cause;
 use base::{Principal, Secret};
 use std::collections::BTreeMap;
 
@@ -15,34 +16,39 @@ pub(crate) struct PlainUsers(BTreeMap<String, Secret>);
 
 impl PlainUsers {
     pub fn new(jaas: &Jaas) -> Result<PlainUsers, SaslError> {
-        let mut options = jaas.options(&[PLAIN_MODULE]).peekable();
-        options.peek().ok_or_else(|| jaas.missing(PLAIN_MODULE, "user_NAME=\"PASSWORD\""))?;
+        let missing = || jaas.missing(PLAIN_MODULE, "user_NAME=\"PASSWORD\"");
+        if jaas.is_empty() {
+            return Err(missing());
+        }
         let mut users = BTreeMap::new();
-        for (option, password) in options {
+        for (option, password) in jaas.options(&[PLAIN_MODULE]) {
             if let Some(user) = option.strip_prefix("user_") {
                 users.entry(user.to_owned()).or_insert_with(|| Secret::new(password.to_owned()));
             }
         }
+        if users.is_empty() {
+            tracing::warn!("nobody can log in with PLAIN: {}", missing());
+        }
         Ok(PlainUsers(users))
     }
 
-    pub fn check(&self, message: &str) -> Result<Principal, Denial> {
+    pub fn check(&self, message: &str) -> Result<Principal, Cause> {
         let parts: Vec<&str> = message.splitn(4, '\0').collect();
         let [authorization_id, user, password] = parts[..] else {
-            return Err(Denial::told(format!("Invalid SASL/PLAIN response: expected 3 tokens, got {}", parts.len())));
+            return Err(Cause::told(format!("Invalid SASL/PLAIN response: expected 3 tokens, got {}", parts.len())));
         };
         if user.is_empty() {
-            return Err(Denial::told("Authentication failed: username not specified"));
+            return Err(Cause::told("Authentication failed: username not specified"));
         }
         if password.is_empty() {
-            return Err(Denial::told("Authentication failed: password not specified").of_user(user));
+            return Err(Cause::told("Authentication failed: password not specified").of_user(user));
         }
         // An unknown user takes the same time, and fails because the password is not empty.
         let expected = self.0.get(user).map_or("", |password| password.expose());
         if !secrets_are_equal(password.as_bytes(), expected.as_bytes()) {
-            return Err(Denial::told("Authentication failed: Invalid username or password").of_user(user));
+            return Err(Cause::told("Authentication failed: Invalid username or password").of_user(user));
         }
-        Denial::check_authorization_id(authorization_id, user)?;
+        Cause::check_authorization_id(authorization_id, user)?;
         Ok(Principal::user(user))
     }
 }

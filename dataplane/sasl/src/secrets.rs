@@ -4,7 +4,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
 
 /// Compares digests, so the time shows neither the first difference nor whether the lengths are equal.
-pub fn secrets_are_equal(one: &[u8], other: &[u8]) -> bool {
+pub(crate) fn secrets_are_equal(one: &[u8], other: &[u8]) -> bool {
     verify_slices_are_equal(digest(&SHA256, one).as_ref(), digest(&SHA256, other).as_ref()).is_ok()
 }
 

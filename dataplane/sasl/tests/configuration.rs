@@ -40,6 +40,22 @@ fn oauth_needs_keys_an_audience_and_an_issuer() {
     assert_has(error(&set), "needs sasl.oauthbearer.expected.issuer");
     set.push("sasl.oauthbearer.allow.unverified.issuer=true");
     assert_has(error(&set), "cannot read /no/such/keys");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, r#"{"keys": [{"kty": "oct", "k": "AA"}]}"#).unwrap();
+    let url = format!("sasl.oauthbearer.jwks.endpoint.url=file:{}", file.path().display());
+    set[1] = &url;
+    assert_has(error(&set), "has no public key");
+}
+
+#[test]
+fn a_node_with_peers_has_to_offer_the_mechanism_that_it_uses() {
+    let jaas =
+        format!("{PREFIX}.plain.sasl.jaas.config={PACKAGE}.plain.PlainLoginModule required username=a password=b;");
+    let voters = "controller.quorum.voters=2@127.0.0.1:2";
+    let mut set = [SCRAM, "sasl.mechanism.inter.broker.protocol=PLAIN", &jaas, voters, "process.roles=broker"];
+    assert_has(error(&set), "is PLAIN; add that to sasl.enabled.mechanisms");
+    set[0] = "sasl.enabled.mechanisms=PLAIN";
+    assert_eq!(check_settings(&settings(&set)), Ok(()));
 }
 
 #[test]

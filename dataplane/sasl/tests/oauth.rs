@@ -148,7 +148,7 @@ fn the_last_good_keys_stay_until_the_provider_withdraws_them() {
         (200, &signer.key_set()[..], "User:alice"),
         (500, r#"{"keys":[]}"#, "User:alice"),
         (200, "<html>", "User:alice"),
-        (200, r#"{"keys":[]}"#, "names a key"),
+        (200, r#"{"keys":[]}"#, "has no public key"),
     ] {
         http.answer(status, body);
         http.await_two_requests();
@@ -173,6 +173,10 @@ fn a_client_gets_one_token_with_its_secret_from_a_server_that_it_trusts() {
     let client = fetching(&tokens.url, &set);
     let mut peer = Peer::new(&server);
     assert!(peer.log_in(&client).is_ok() && peer.log_in(&client).unwrap().is_reauthentication);
+    let mut login = ClientLogin::new(client.clone());
+    let handshake = login.begin_if_due(peer.now.monotonic).unwrap();
+    let ServerStep::Reply(reply) = Peer::new(&server).take(&handshake[4..]) else { panic!("no reply") };
+    assert!(matches!(login.on_frame(peer.now.monotonic, &reply[4..]), Ok(ClientStep::Send(_))), "it needs no job");
     peer.pass(1_000_000);
     assert!(!peer.is_valid(), "the session ends with the token");
     let [request] = &tokens.requests()[..] else { panic!("both logins use one token") };

@@ -155,11 +155,17 @@ pub(crate) const MUTED_BYTES_MAX: usize = 64 << 20;
 /// Requests that begin on a core in one turn. The others begin in the next turn.
 pub const REQUESTS_A_TURN: usize = 64;
 
-/// What the connections of a core that have never logged in may have sent together. Beyond it, the oldest one ends.
+/// A client of a listener with SASL has this long for its first frame.
+pub const FIRST_LOGIN_FRAME_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// And this long for its whole login. A consumer of Kafka may take only one step of it in each call of `poll`.
+pub const CLIENT_LOGIN_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// What the connections of one listener and core that have never logged in may have sent together.
 pub const LOGINS_BYTES_MAX: usize = 16 << 20;
 
 /// What each of them counts for beside its bytes. This limits their number.
-pub const LOGIN_BYTES_MIN: usize = 1 << 10;
+pub(crate) const LOGIN_BYTES_MIN: usize = 1 << 10;
 
 /// Timers that fire in one turn. The others fire in the next turn.
 pub(crate) const TIMERS_A_TURN: usize = 32;

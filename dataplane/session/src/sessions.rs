@@ -200,7 +200,7 @@ impl Sessions {
         connection.watch(settings.connections_max_idle_ms, None, &mut self.effects.timers);
         if let Some(server) = self.node.facts.sasl.of_listener(listener) {
             connection.require_login(ServerLogin::new(server.clone()));
-            self.logins.on_opened(now.monotonic, stream, &mut self.effects);
+            self.logins.on_opened(now.monotonic, stream, connection.client(), &mut self.effects);
             // Even a silent client may have to displace another one.
             self.connections.set_ready(stream);
         }

@@ -4,7 +4,7 @@ use crate::common::{self, Bench, TOPIC, frame};
 use base::*;
 use link::*;
 use net::sim::{PeerState, SimFaults, SimPeer};
-use pollux_session::limits::LOGINS_BYTES_MAX;
+use pollux_session::limits::{CLIENT_LOGIN_TIME_MAX, FIRST_LOGIN_FRAME_TIME_MAX, LOGINS_BYTES_MAX};
 use pollux_session::{EndReason, HelperJob, LoginCounts, Turn};
 use sasl::{LOGIN_FRAME_BYTES_MAX, LOGIN_TIME_MAX, ScramMechanism};
 use std::sync::Arc;
@@ -168,7 +168,7 @@ fn a_login_has_little_time_and_small_frames() {
         let mut world = World::secured(set);
         let mut slow = world.connect(&size.to_be_bytes());
         let mut large = world.connect(&(size + 1).to_be_bytes());
-        world.pass(LOGIN_TIME_MAX.as_millis() as u64 - 10);
+        world.pass(FIRST_LOGIN_FRAME_TIME_MAX.as_millis() as u64 - 10);
         world.assert_ended(&mut large, &format!("a login allows {size}"));
         world.send(&mut slow, &[0]);
         world.pass(20);
@@ -177,11 +177,25 @@ fn a_login_has_little_time_and_small_frames() {
 }
 
 #[test]
+fn a_consumer_that_polls_rarely_gets_in_but_no_login_lasts_forever() {
+    let mut world = World::secured(&["connections.max.idle.ms=-1"]);
+    let [mut slow, mut stuck] = [(); 2].map(|()| world.connect(&versions()));
+    world.pass(CLIENT_LOGIN_TIME_MAX.as_millis() as u64 - 100);
+    world.send(&mut slow, &alice());
+    assert_eq!([errors(&mut slow), errors(&mut stuck)], [vec![0; 3], vec![0]]);
+    world.pass(200);
+    world.assert_ended(&mut stuck, "has not logged in within");
+}
+
+#[test]
 fn half_logins_hold_no_receive_memory_and_displace_only_each_other() {
     let mut world = World::secured(&[]);
     let mut renewing = world.connect(&alice());
     let free = world.bench.arena.free_bytes();
     world.send(&mut renewing, &alice()[..40]);
+    let elsewhere = world.bench.network.connect("127.0.0.1:9092".parse().unwrap(), "10.0.0.8:1".parse().unwrap());
+    let mut elsewhere = elsewhere.unwrap();
+    world.send(&mut elsewhere, &alice()[..40]);
     let half = [&8001i32.to_be_bytes()[..], &[0; 8000]].concat();
     let mut flood: Vec<SimPeer> = (0..2500).map(|_| common::connect(&world.bench.network)).collect();
     flood.iter_mut().for_each(|peer| peer.write(&half));
@@ -191,6 +205,8 @@ fn half_logins_hold_no_receive_memory_and_displace_only_each_other() {
     assert!(world.bench.arena.free_bytes() >= free);
     world.assert_ended(&mut flood[0], "too many clients");
     world.send(&mut renewing, &alice()[40..]);
+    world.send(&mut elsewhere, &alice()[40..]);
+    assert_eq!(errors(&mut elsewhere), [0; 2]);
     assert_eq!(errors(&mut renewing), [0; 4]);
     assert_eq!(errors(&mut world.connect(&alice())), [0, 0]);
 }
@@ -278,4 +294,8 @@ fn a_login_moves_with_its_connection_but_not_while_it_is_under_way() {
 fn a_listener_without_sasl_answers_illegal_state_and_goes_on() {
     let mut world = World::new(view_with_credentials(), &[]);
     assert_eq!(errors(&mut world.connect(&[alice(), versions()].concat())), [34, 34, 0]);
+    // Its length field is invalid, which shows that a large message is not decoded.
+    let mut large = frame(1, &SaslAuthenticateRequest { auth_bytes: vec![0; 9000].into(), ..Default::default() });
+    large[18..].fill(0x7f);
+    assert_eq!(errors(&mut world.connect(&large)), [34]);
 }

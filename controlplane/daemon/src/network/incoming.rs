@@ -1,79 +1,25 @@
 //! A connection that a controller listener has accepted: TLS, the login, and then one request at a time.
 
+use super::failures::{describe, in_time, is_hang_up};
 use super::frames::FrameStream;
-use super::handshake_thread::HandshakeThread;
-use super::task::{Notice, SocketTask, describe, in_time, is_hang_up, now};
+use super::listener::Listener;
+use super::task::{Notice, SocketTask, now};
 use access::audit;
 use base::Principal;
 use bytes::Bytes;
 use node::NetworkEvent;
-use sasl::{LOGIN_RETRY_PAUSE, Mechanism, Refusal, SaslServer, ServerLogin, ServerStep};
+use sasl::{LOGIN_RETRY_PAUSE, Mechanism, Refusal, ServerLogin, ServerStep};
 use settings::BrokerSettings;
 use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tls::{Renewing, ServerTls};
 use tokio::net::TcpStream;
-use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
 
 /// A controller listener closes a connection that takes this long for a request and its response.
 const EXCHANGE_TIME_MAX: Duration = Duration::from_secs(600);
-
-pub(super) struct Listener {
-    pub name: String,
-    stores: Option<Arc<Mutex<Renewing<ServerTls>>>>,
-    sasl: Option<SaslServer>,
-    thread: HandshakeThread,
-    request_bytes_max: usize,
-}
-
-impl Listener {
-    /// Reads the stores and the JAAS file.
-    pub fn new(settings: &BrokerSettings, name: String) -> Result<Listener, String> {
-        let properties = settings.security_properties(&name);
-        let stores = properties.protocol().has_tls().then(|| Renewing::new(properties));
-        let stores = stores.transpose().map_err(|error| format!("the listener {name}: {error}"))?;
-        let sasl = sasl::listener_server(settings, &name).map_err(|error| error.to_string())?;
-        Ok(Listener {
-            name,
-            stores: stores.map(Mutex::new).map(Arc::new),
-            sasl: sasl.inspect(SaslServer::prefetch_keys),
-            thread: HandshakeThread::default(),
-            request_bytes_max: usize::try_from(settings.typed().socket_request_max_bytes).unwrap_or(0),
-        })
-    }
-
-    pub fn is_plaintext(&self) -> bool {
-        self.stores.is_none() && self.sasl.is_none()
-    }
-
-    /// Also returns the principal, if TLS decides it.
-    async fn handshake(
-        &self,
-        socket: TcpStream,
-        settings: BrokerSettings,
-    ) -> io::Result<(FrameStream, Option<Principal>)> {
-        let Some(stores) = self.stores.clone() else { return Ok((FrameStream::new(socket), None)) };
-        let name = self.name.clone();
-        let handshake = async move {
-            let properties = settings.security_properties(&name);
-            let server = {
-                let mut stores = stores.lock().await;
-                stores.refresh(&properties);
-                stores.current().clone()
-            };
-            let stream = TlsAcceptor::from(server.config()).accept(socket).await?;
-            let chain = stream.get_ref().1.peer_certificates();
-            let principal = (!properties.protocol().has_sasl()).then(|| server.principal(chain));
-            Ok((FrameStream::new(stream), principal.transpose().map_err(io::Error::other)?))
-        };
-        in_time("the TLS handshake", self.thread.run(handshake)).await
-    }
-}
 
 pub(super) struct Incoming {
     pub task: SocketTask,

@@ -1,21 +1,24 @@
 //! The TCP connections with other nodes. Each has a task that passes whole frames between its socket and the main loop.
 //! The tasks also do TLS and SASL (dataplane/LOGIN.md).
 
+mod failures;
 mod frames;
 mod handshake_thread;
 mod incoming;
+mod listener;
 mod outgoing;
-mod strangers;
 mod task;
 
 use crate::error::DaemonError;
 use base::RepeatedEvents;
 use bytes::Bytes;
-use incoming::{Incoming, Listener};
+use failures::describe;
+use incoming::Incoming;
+use listener::Listener;
 use node::{ControlPlane, Credentials, NetworkEvent, NetworkWork, PeerKind, SocketId};
 use outgoing::Dialer;
 use rustix::process::{Resource, getrlimit};
-use sasl::{Credential, CredentialQuery};
+use sasl::{Credential, CredentialQuery, Strangers};
 use settings::{BrokerSettings, HostAndPort};
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -23,8 +26,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use strangers::Strangers;
-use task::{Notice, SocketTask, describe, now};
+use task::{Notice, SocketTask, now};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{self, Receiver, Sender, UnboundedSender};
 use tokio::task::AbortHandle;
@@ -61,7 +63,7 @@ impl Drop for Connection {
 pub(crate) struct Network {
     connections: HashMap<SocketId, Connection>,
     accepted: u64,
-    strangers: Strangers,
+    strangers: Strangers<u64>,
     /// A stranger that has made room. The control plane learns of that next.
     displaced: Option<SocketId>,
     logins: LoginCounts,
@@ -158,7 +160,8 @@ impl Network {
         self.accepted += 1;
         if !listener.is_plaintext() {
             let count_max = (connections_max() / 2).clamp(1, STRANGERS_MAX) as usize;
-            self.displaced = self.strangers.add(self.accepted, peer, count_max).map(SocketId::Accepted);
+            self.strangers.add(self.accepted, peer, 1);
+            self.displaced = self.strangers.displaced(count_max).map(SocketId::Accepted);
             self.displaced.into_iter().for_each(|socket| self.close(socket));
         }
         let socket = SocketId::Accepted(self.accepted);

@@ -1,8 +1,9 @@
 //! A connection to a controller or a broker: TLS, the login, and then one request at a time.
 
+use super::failures::{in_time, is_hang_up};
 use super::frames::FrameStream;
 use super::handshake_thread::HandshakeThread;
-use super::task::{SocketTask, in_time, is_hang_up, now};
+use super::task::{SocketTask, now};
 use sasl::{ClientLogin, ClientStep, LOGIN_FRAME_BYTES_MAX, SaslClient, SaslError};
 use settings::{BrokerSettings, HostAndPort};
 use std::convert::Infallible;
@@ -79,7 +80,7 @@ impl Dialer {
             unread => unread.insert(Renewing::new(properties.clone())?),
         };
         stores.refresh(&properties);
-        Ok(stores.current().config().into())
+        Ok(stores.usable()?.config().into())
     }
 }
 

@@ -1,10 +1,10 @@
 //! What the task of a connection exchanges with the main loop.
 
-use super::incoming::Listener;
+use super::listener::Listener;
 use base::{Monotonic, Now, WallMillis};
 use bytes::Bytes;
 use node::{NetworkEvent, SocketId};
-use sasl::{Credential, CredentialQuery, LOGIN_TIME_MAX};
+use sasl::{Credential, CredentialQuery};
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
@@ -61,25 +61,4 @@ pub(super) fn now() -> Now {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Now { monotonic: Monotonic::ZERO + START.elapsed(), wall: WallMillis(since_epoch.as_millis() as i64) }
-}
-
-/// Limits the time of a handshake or a login.
-pub(super) async fn in_time<T>(what: &str, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    tokio::time::timeout(LOGIN_TIME_MAX, work).await.map_err(|_| {
-        let seconds = LOGIN_TIME_MAX.as_secs();
-        io::Error::other(format!("{what} took more than {seconds} s; check the peer's security protocol and its load"))
-    })?
-}
-
-pub(super) fn is_hang_up(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
-}
-
-/// Why a connection has ended, for the log.
-pub(super) fn describe(error: &io::Error) -> String {
-    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        Some(error) => format!("TLS has failed: {}", tls::explain(error)),
-        None if error.kind() == io::ErrorKind::UnexpectedEof => "the other node closed the connection".to_owned(),
-        None => error.to_string(),
-    }
 }

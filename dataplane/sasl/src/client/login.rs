@@ -147,7 +147,11 @@ impl ClientLogin {
                 NextMessage { bytes: start.message().into(), awaited: Awaited::Challenge(start, account) }
             }
             Method::OAuth(tokens) => {
-                return Ok(self.work(move || Ok(NextMessage { bytes: tokens.message()?, awaited: Awaited::Success })));
+                let bearer = |bytes| NextMessage { bytes, awaited: Awaited::Success };
+                let Some(bytes) = tokens.ready_message() else {
+                    return Ok(self.work(move || tokens.message().map(bearer)));
+                };
+                bearer(bytes)
             }
         };
         Ok(ClientStep::Send(self.send(message)))

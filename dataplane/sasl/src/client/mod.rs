@@ -27,7 +27,8 @@ struct Account {
     password: Secret,
     /// The user is the id of a delegation token.
     is_token: bool,
-    /// The first result of PBKDF2. All nodes have the same salt for a user, so later logins need no job.
+    /// The first result of PBKDF2. All nodes have the same salt for a user, so later logins need no job. For a
+    /// delegation token, each listener has its own salt.
     salted: OnceLock<(Salting, Secret<Vec<u8>>)>,
 }
 

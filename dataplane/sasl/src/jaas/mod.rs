@@ -42,6 +42,10 @@ impl Jaas {
         Ok(Jaas { modules, place: format!("{setting}, or in the section {} of a JAAS file", sections.join(" or ")) })
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.modules.is_empty()
+    }
+
     /// The options of the modules of these classes, in the order of the modules.
     pub fn options<'a>(&'a self, classes: &'a [&str]) -> impl Iterator<Item = (&'a str, &'a str)> {
         let modules = self.modules.iter().filter(|module| is_one_of(module, classes));

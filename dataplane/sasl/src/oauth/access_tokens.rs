@@ -48,7 +48,13 @@ impl AccessTokens {
         Ok(AccessTokens { token, extensions: Secret::new(extensions) })
     }
 
-    /// The message of a login. Blocks if there is no valid token yet.
+    /// The message of a login, if it can be made without waiting.
+    pub fn ready_message(&self) -> Option<Vec<u8>> {
+        let token = self.token.try_current().filter(|token| token.is_valid())?;
+        Some(message::write(token.text.expose(), self.extensions.expose()))
+    }
+
+    /// The same, but blocks if there is no valid token yet.
     pub fn message(&self) -> Result<Vec<u8>, SaslError> {
         // After a step of the clock, a token expires before its planned refresh.
         if let Some(expired) = self.token.current().filter(|token| !token.is_valid()) {

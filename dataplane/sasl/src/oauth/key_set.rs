@@ -32,6 +32,10 @@ impl KeySet {
         Ok(KeySet { keys: keys.iter().filter_map(Key::parse).collect() })
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.iter().all(|key| key.algorithms.is_empty())
+    }
+
     /// Returns the claims of a token that one of the keys has signed.
     pub fn verify(&self, token: &str) -> Result<Value, TokenError> {
         let jwt = Jwt::split(token).filter(|jwt| jwt.header.get("crit").is_none()).ok_or(TokenError::Malformed)?;

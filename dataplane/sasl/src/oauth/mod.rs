@@ -20,7 +20,7 @@ fn text<'a>(properties: &'a SecurityProperties, name: &str) -> Option<&'a str> {
     properties.text(name).map(str::trim).filter(|text| !text.is_empty())
 }
 
-/// For the threads that fetch tokens. A login gets the time from its caller.
+/// For a client's own tokens. A server gets the time from its caller.
 fn wall_clock() -> WallMillis {
     WallMillis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64)
 }

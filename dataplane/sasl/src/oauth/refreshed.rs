@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 const ASKED_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// The shortest pause between two planned fetches, whatever the settings say.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// While fetching fails, withdrawn keys stay valid. So the log repeats its warning.
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 const NO_PANIC: &str = "no holder of the lock panics";
 
 pub(super) struct Fetched<T> {
@@ -89,6 +91,11 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
         self.started().value.clone()
     }
 
+    /// For a loop: `None` also while another thread has the lock.
+    pub fn try_current(&self) -> Option<Arc<T>> {
+        self.0.state.try_lock().ok()?.value.clone()
+    }
+
     /// Waits for a usable value, unless the last fetch has failed.
     pub fn wait_for(&self, time_max: Duration, is_usable: impl Fn(&T) -> bool) -> Result<Arc<T>, SaslError> {
         let usable = |state: &State<T>| state.value.clone().filter(|value| is_usable(value));
@@ -116,6 +123,7 @@ impl<T> Shared<T> {
 
     fn run(&self) {
         let mut pause = Duration::ZERO;
+        let mut warned_at = Instant::now();
         loop {
             let began = Instant::now();
             let result = (self.fetch)();
@@ -129,9 +137,12 @@ impl<T> Shared<T> {
                     state.value = Some(Arc::new(fetched.value));
                     pause = fetched.refresh_after;
                 }
-                Err(_) if had_failed => pause = (pause * 2).min(self.backoff.max),
+                Err(_) if had_failed && warned_at.elapsed() < WARNING_INTERVAL => {
+                    pause = (pause * 2).min(self.backoff.max)
+                }
                 Err(error) => {
                     tracing::warn!("cannot fetch {} of OAUTHBEARER; trying again: {error}", self.what);
+                    warned_at = began;
                     pause = self.backoff.first;
                 }
             }

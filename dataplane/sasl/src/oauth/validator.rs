@@ -12,7 +12,7 @@ use settings::SecurityProperties;
 use std::time::Duration;
 
 const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
-/// How often a file with keys is read again.
+/// How often a file with keys is read again. A server is asked as often if the setting is not positive.
 const FILE_REFRESH: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +23,8 @@ pub enum TokenError {
     Unsigned,
     #[error("the token names a key that {JWKS_URL} does not have")]
     UnknownKey,
+    #[error("{JWKS_URL} has no public key for signatures with RSA, P-256, P-384, P-521 or Ed25519; publish one")]
+    NoKeys,
     #[error("the keys are being fetched")]
     KeysPending,
     #[error("the token names an algorithm that its key does not allow")]
@@ -120,13 +122,13 @@ impl Validator {
         let endpoint = Endpoint::new(properties, JWKS_URL, jaas)?;
         let rules = ClaimRules::new(properties)?;
         let is_file = endpoint.is_file();
-        let refresh = millis(properties, "sasl.oauthbearer.jwks.endpoint.refresh.ms").unwrap_or_default();
+        let refresh = millis(properties, "sasl.oauthbearer.jwks.endpoint.refresh.ms").unwrap_or(FILE_REFRESH);
         let fetch = move || {
             let keys = endpoint.get().and_then(|text| KeySet::parse(&text)).map_err(|error| error.within(JWKS_URL))?;
             Ok(Fetched { value: keys, refresh_after: if is_file { FILE_REFRESH } else { refresh } })
         };
-        if is_file {
-            fetch()?;
+        if is_file && fetch()?.value.is_empty() {
+            return Err(SaslError::new(TokenError::NoKeys.to_string()));
         }
         let backoff = Backoff::new(properties, "sasl.oauthbearer.jwks.endpoint");
         Ok(Validator { keys: Refreshed::new("the signing keys", backoff, fetch), rules })
@@ -141,6 +143,7 @@ impl Validator {
         let keys = self.keys.current().ok_or(TokenError::KeysPending)?;
         match keys.verify(token) {
             Err(TokenError::UnknownKey) if self.keys.ask_for_newer(&keys) => Err(TokenError::KeysPending),
+            Err(TokenError::UnknownKey) if keys.is_empty() => Err(TokenError::NoKeys),
             claims => self.rules.check(&claims?, now),
         }
     }

@@ -1,7 +1,8 @@
 //! The client's three steps of SCRAM.
 
 use super::{EMPTY_BINDING, escape_name, xor};
-use crate::{SaslError, ScramMechanism, secrets_are_equal};
+use crate::secrets::secrets_are_equal;
+use crate::{SaslError, ScramMechanism};
 use base64::prelude::{BASE64_STANDARD, Engine};
 
 pub(crate) struct ClientStart {

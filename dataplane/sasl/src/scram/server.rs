@@ -1,7 +1,8 @@
 //! The server's two steps of SCRAM. Neither runs PBKDF2.
 
 use super::{EMPTY_BINDING, split_header, unescape_name, xor};
-use crate::{ScramMechanism, secrets_are_equal};
+use crate::ScramMechanism;
+use crate::secrets::secrets_are_equal;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use link::ScramCredential;
 

@@ -1,10 +1,12 @@
 //! The messages of one mechanism on the server, without the frames around them.
 
-use super::Verifier;
+use super::cause::Cause;
 use crate::error::printable;
 use crate::oauth::message::{BearerMessage, INVALID_TOKEN};
 use crate::oauth::validator::{TokenError, Validator};
+use crate::plain::PlainUsers;
 use crate::scram::server::{AwaitedProof, ClientFirst};
+use crate::scram::tokens::TokenCredentials;
 use crate::{ScramMechanism, random_text};
 use base::{Principal, WallMillis};
 use link::{ScramCredential, ViewToken};
@@ -41,36 +43,12 @@ impl fmt::Debug for ServerJob {
     }
 }
 
-/// Why a mechanism refuses a client.
-pub(crate) struct Denial {
-    /// For the operator.
-    pub(super) reason: String,
-    /// Kafka's message for the client, if that says more than "invalid credentials".
-    pub(super) message: Option<String>,
-    pub(super) user: Option<String>,
-}
-
-impl Denial {
-    /// The client learns the reason.
-    pub fn told(message: impl Into<String>) -> Denial {
-        let message = message.into();
-        Denial { reason: printable(&message), message: Some(message), user: None }
-    }
-
-    pub fn hidden(reason: impl Into<String>) -> Denial {
-        Denial { reason: reason.into(), message: None, user: None }
-    }
-
-    pub fn of_user(self, user: &str) -> Denial {
-        Denial { user: Some(printable(user)), ..self }
-    }
-
-    /// Nobody may act as another user.
-    pub fn check_authorization_id(id: &str, user: &str) -> Result<(), Denial> {
-        const MESSAGE: &str =
-            "Authentication failed: Client requested an authorization id that is different from username";
-        if id.is_empty() || id == user { Ok(()) } else { Err(Denial::told(MESSAGE).of_user(user)) }
-    }
+/// What a listener needs to check the messages of a mechanism.
+#[derive(Debug)]
+pub(super) enum Verifier {
+    Plain(PlainUsers),
+    Scram { mechanism: ScramMechanism, tokens: Option<Arc<TokenCredentials>> },
+    OAuth(Arc<Validator>),
 }
 
 /// Who the client is once the mechanism has succeeded.
@@ -84,7 +62,7 @@ pub(super) enum Awaited {
     First,
     Proof(Box<AwaitedProof>, Identity),
     /// The client of OAUTHBEARER confirms an error before the login fails (RFC 7628, section 3.2.3).
-    Confirmation(Denial),
+    Confirmation(Cause),
 }
 
 pub(super) enum Progress {
@@ -93,12 +71,12 @@ pub(super) enum Progress {
     Work(ServerJob),
     WorkLater(ServerJob),
     Success(Identity, String),
-    Failure(Denial),
+    Failure(Cause),
 }
 
 pub(super) fn on_message(verifier: &Verifier, awaited: Awaited, message: &[u8], now: WallMillis) -> Progress {
     let Ok(message) = str::from_utf8(message) else {
-        return Progress::Failure(Denial::hidden("the SASL message is not UTF-8"));
+        return Progress::Failure(Cause::hidden("the SASL message is not UTF-8"));
     };
     let progress = match (awaited, verifier) {
         (Awaited::First, Verifier::Plain(users)) => {
@@ -106,15 +84,15 @@ pub(super) fn on_message(verifier: &Verifier, awaited: Awaited, message: &[u8], 
         }
         (Awaited::First, Verifier::Scram { mechanism, .. }) => ClientFirst::parse(*mechanism, message)
             .map(|first| Progress::LookUp(Box::new(first)))
-            .ok_or_else(|| Denial::hidden("the first SCRAM message is malformed, or asks for channel binding")),
+            .ok_or_else(|| Cause::hidden("the first SCRAM message is malformed, or asks for channel binding")),
         (Awaited::First, Verifier::OAuth(validator)) => {
             Ok(Progress::Work(bearer_job(Arc::clone(validator), message.to_owned(), now)))
         }
         (Awaited::Proof(proof, identity), _) => match proof.verify(message) {
             Ok(signature) => Ok(Progress::Success(identity, signature)),
-            Err(reason) => Err(Denial::hidden(reason).of_user(proof.user())),
+            Err(reason) => Err(Cause::hidden(reason).of_user(proof.user())),
         },
-        (Awaited::Confirmation(denial), _) => Err(denial),
+        (Awaited::Confirmation(cause), _) => Err(cause),
     };
     progress.unwrap_or_else(Progress::Failure)
 }
@@ -133,7 +111,7 @@ pub(super) fn on_credential(
     found: Option<Credential>,
     now: WallMillis,
 ) -> Progress {
-    let deny = |reason: &str| Progress::Failure(Denial::hidden(reason).of_user(&first.user));
+    let deny = |reason: &str| Progress::Failure(Cause::hidden(reason).of_user(&first.user));
     match found {
         Some(Credential::User(credential)) if !first.is_token => {
             if credential.iterations < ScramMechanism::ITERATIONS_MIN {
@@ -164,8 +142,8 @@ pub(super) fn on_credential(
 }
 
 fn challenge(first: ClientFirst, credential: ScramCredential, identity: Identity) -> Progress {
-    if let Err(denial) = Denial::check_authorization_id(&first.authorization_id, &first.user) {
-        return Progress::Failure(denial);
+    if let Err(cause) = Cause::check_authorization_id(&first.authorization_id, &first.user) {
+        return Progress::Failure(cause);
     }
     let (proof, message) = first.challenge(credential, &random_text());
     Progress::Challenge(Awaited::Proof(Box::new(proof), identity), message)
@@ -174,7 +152,7 @@ fn challenge(first: ClientFirst, credential: ScramCredential, identity: Identity
 fn bearer_job(validator: Arc<Validator>, message: String, now: WallMillis) -> ServerJob {
     ServerJob(Box::new(move || {
         let Some(BearerMessage { authorization_id, token }) = BearerMessage::parse(&message) else {
-            return Progress::Failure(Denial::hidden("the OAUTHBEARER message is malformed"));
+            return Progress::Failure(Cause::hidden("the OAUTHBEARER message is malformed"));
         };
         match validator.validate(token, now) {
             Ok(claims) if authorization_id.is_empty() || authorization_id == claims.subject => {
@@ -188,12 +166,12 @@ fn bearer_job(validator: Arc<Validator>, message: String, now: WallMillis) -> Se
                     printable(&authorization_id),
                     printable(&claims.subject)
                 );
-                Progress::Failure(Denial::told(message).of_user(&claims.subject))
+                Progress::Failure(Cause::told(message).of_user(&claims.subject))
             }
             Err(TokenError::KeysPending) => Progress::WorkLater(bearer_job(validator, message, now)),
             Err(error) => {
-                let denial = Denial { reason: error.to_string(), ..Denial::told(INVALID_TOKEN) };
-                Progress::Challenge(Awaited::Confirmation(denial), INVALID_TOKEN.to_owned())
+                let cause = Cause { reason: error.to_string(), ..Cause::told(INVALID_TOKEN) };
+                Progress::Challenge(Awaited::Confirmation(cause), INVALID_TOKEN.to_owned())
             }
         }
     }))

@@ -61,14 +61,9 @@ pub(super) fn sasl_message(frame: &[u8]) -> Option<Bytes> {
 }
 
 /// Kafka's reply to a SASL request on a listener without SASL, or after the login. The connection goes on. `None` if
-/// the frame is no valid SASL request.
+/// the header is not that of such a request. The body may be large, and is not read.
 pub fn misplaced_request_reply(frame: &[u8]) -> Option<Vec<u8>> {
-    let header = Header::read(frame)?;
-    match header.api {
-        ApiKey::SaslHandshake => wanted_mechanism(frame).and(header.illegal_state()),
-        ApiKey::SaslAuthenticate => sasl_message(frame).and(header.illegal_state()),
-        _ => None,
-    }
+    Header::read(frame).filter(|header| header.api != ApiKey::ApiVersions)?.illegal_state()
 }
 
 /// How the message of a mechanism has come, and so how it is answered.

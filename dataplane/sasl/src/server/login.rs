@@ -1,6 +1,7 @@
 //! The login of one connection on the server, and its re-authentications (KIP-368).
 
-use super::exchange::{self, Awaited, Denial, Identity, Progress};
+use super::cause::Cause;
+use super::exchange::{self, Awaited, Identity, Progress};
 use super::frames::{self, Header, Wrapping};
 use super::{LOGIN_FRAME_BYTES_MAX, Offer, SaslServer, TOKEN_FRAME_BYTES_MAX};
 use crate::durations::from_millis;
@@ -129,18 +130,23 @@ impl ServerLogin {
     /// The client has announced a frame beyond that limit.
     pub fn on_invalid_size(&mut self, size: i32) -> ServerStep {
         let max = self.frame_bytes_max();
+        let cure = if self.is_under_way() {
+            "use smaller credentials, or check sasl.server.max.receive.size"
+        } else {
+            CHECK_PROTOCOL
+        };
         if let Phase::LoggedIn { .. } = self.take_phase() {
             return ServerStep::Expired;
         }
-        self.refuse(None, format!("a request has {size} bytes, and a login allows {max}; {CHECK_PROTOCOL}"))
+        self.refuse(None, format!("a request has {size} bytes, and a login allows {max}; {cure}"))
     }
 
     /// Ends a login that is not complete, for example because it takes too long. If the client's token was refused
     /// already, that is the reason.
     pub fn abandon(&mut self, reason: &str) -> Refusal {
         match self.take_phase() {
-            Phase::AwaitsMessage { awaited: Awaited::Confirmation(denial), .. } => self.refusal(None, denial),
-            _ => self.refusal(None, Denial::hidden(reason)),
+            Phase::AwaitsMessage { awaited: Awaited::Confirmation(cause), .. } => self.refusal(None, cause),
+            _ => self.refusal(None, Cause::hidden(reason)),
         }
     }
 
@@ -263,7 +269,7 @@ impl ServerLogin {
                 ServerStep::WorkLater(job)
             }
             Progress::Success(identity, message) => self.accept(now, wrapping, identity, message),
-            Progress::Failure(denial) => self.deny(wrapping, denial),
+            Progress::Failure(cause) => self.deny(wrapping, cause),
         }
     }
 
@@ -272,7 +278,7 @@ impl ServerLogin {
         if let Some(before) = self.principal.as_ref().filter(|before| before.as_str() != principal.as_str()) {
             let [before, after] = [before, &principal].map(|one| format!("{}.{}", one.kind(), printable(one.name())));
             let message = format!("Cannot change principals during re-authentication from {before}: {after}");
-            return self.deny(wrapping, Denial::told(message).of_user(principal.name()));
+            return self.deny(wrapping, Cause::told(message).of_user(principal.name()));
         }
         let credential_left = expires_at.map(|at| from_millis(at.0.saturating_sub(now.wall.0)));
         let session = credential_left.into_iter().chain(self.offer().session_max).min();
@@ -285,13 +291,13 @@ impl ServerLogin {
         })
     }
 
-    fn deny(&self, wrapping: Wrapping, mut denial: Denial) -> ServerStep {
-        let message = denial.message.take().unwrap_or_else(|| {
+    fn deny(&self, wrapping: Wrapping, mut cause: Cause) -> ServerStep {
+        let message = cause.message.take().unwrap_or_else(|| {
             let step = if self.principal.is_some() { "re-authentication" } else { "authentication" };
             let mechanism = self.offer().mechanism.name();
             format!("Authentication failed during {step} due to invalid credentials with SASL mechanism {mechanism}")
         });
-        ServerStep::Refuse(self.refusal(wrapping.failure(&message), denial))
+        ServerStep::Refuse(self.refusal(wrapping.failure(&message), cause))
     }
 
     fn out_of_order(&self) -> ServerStep {
@@ -299,12 +305,12 @@ impl ServerLogin {
     }
 
     fn refuse(&self, reply: Option<Vec<u8>>, reason: impl Into<String>) -> ServerStep {
-        ServerStep::Refuse(self.refusal(reply, Denial::hidden(reason)))
+        ServerStep::Refuse(self.refusal(reply, Cause::hidden(reason)))
     }
 
-    fn refusal(&self, reply: Option<Vec<u8>>, denial: Denial) -> Refusal {
+    fn refusal(&self, reply: Option<Vec<u8>>, cause: Cause) -> Refusal {
         debug_assert!(matches!(self.phase, Phase::Failed));
-        let user = denial.user.or_else(|| self.principal.as_ref().map(|principal| printable(principal.name())));
-        Refusal { reply, delay: self.server.failure_delay, mechanism: self.mechanism(), user, reason: denial.reason }
+        let user = cause.user.or_else(|| self.principal.as_ref().map(|principal| printable(principal.name())));
+        Refusal { reply, delay: self.server.failure_delay, mechanism: self.mechanism(), user, reason: cause.reason }
     }
 }

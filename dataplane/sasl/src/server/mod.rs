@@ -1,20 +1,23 @@
 //! The SASL settings of a listener.
 
+pub(crate) mod cause;
 pub(crate) mod exchange;
 pub(crate) mod frames;
 pub(crate) mod login;
+pub(crate) mod strangers;
 
 use crate::durations::millis;
 use crate::jaas::Jaas;
 use crate::oauth::validator::Validator;
 use crate::plain::PlainUsers;
 use crate::scram::tokens::TokenCredentials;
-use crate::{Mechanism, SaslError, ScramMechanism, classes};
+use crate::{Mechanism, SaslError, classes};
+use exchange::Verifier;
 use settings::SecurityProperties;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A server ends a connection whose login takes longer.
+/// The time for a login between control planes, and for a step in which a client waits for the data plane.
 pub const LOGIN_TIME_MAX: Duration = Duration::from_secs(10);
 /// A login that waits for credentials or signing keys looks again this often.
 pub const LOGIN_RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -38,13 +41,6 @@ struct Offer {
     verifier: Verifier,
     /// `connections.max.reauth.ms`.
     session_max: Option<Duration>,
-}
-
-#[derive(Debug)]
-enum Verifier {
-    Plain(PlainUsers),
-    Scram { mechanism: ScramMechanism, tokens: Option<Arc<TokenCredentials>> },
-    OAuth(Arc<Validator>),
 }
 
 impl SaslServer {

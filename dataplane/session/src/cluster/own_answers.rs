@@ -32,8 +32,11 @@ pub fn respond<S>(
     let bytes = match info.api {
         ApiKey::ApiVersions => api_versions(context.node, connection, request)?,
         ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => {
-            RequestKind::decode(info.api, info.version, &mut request.body())?;
-            sasl::misplaced_request_reply(&request.frame).expect("the request was just decoded")
+            // Decoding copies the message, so a large one would hold the loop.
+            if request.frame.len() <= sasl::LOGIN_FRAME_BYTES_MAX {
+                RequestKind::decode(info.api, info.version, &mut request.body())?;
+            }
+            sasl::misplaced_request_reply(&request.frame).expect("the version is supported")
         }
         ApiKey::InitProducerId => {
             let body = InitProducerIdRequest::decode(&mut request.body(), info.version)?;

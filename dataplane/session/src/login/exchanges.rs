@@ -1,11 +1,12 @@
 //! The logins of a core that are under way: their bytes, their timers, and the limit on their memory.
 
-use crate::limits::{LOGIN_BYTES_MIN, LOGINS_BYTES_MAX};
+use crate::connection::client::Client;
+use crate::limits::{CLIENT_LOGIN_TIME_MAX, FIRST_LOGIN_FRAME_TIME_MAX, LOGIN_BYTES_MIN, LOGINS_BYTES_MAX};
 use crate::outputs::Timer;
 use arena::BufferRef;
-use base::{IdMap, Monotonic, TimerToken, TimerWheel};
+use base::{IdMap, ListenerId, Monotonic, TimerToken, TimerWheel};
 use net::StreamId;
-use sasl::{LOGIN_TIME_MAX, Refusal, ServerJob, ServerStep};
+use sasl::{Refusal, ServerJob, ServerStep, Strangers};
 use std::collections::BTreeMap;
 
 /// What a login waits for.
@@ -24,14 +25,13 @@ pub enum Wait {
 #[derive(Debug)]
 pub struct Exchange {
     pub wait: Wait,
+    /// For the whole login.
     pub deadline: Monotonic,
+    /// For the answer to the last frame. `None` before the first frame.
+    pub step_deadline: Option<Monotonic>,
     timer: TimerToken,
     /// Copied out of the receive memory, so that strangers cannot keep any of it.
     unread: Vec<u8>,
-    /// Its place among the first logins. A re-authentication has none, so a flood does not displace it.
-    place: Option<u64>,
-    /// What it counts towards `LOGINS_BYTES_MAX`. Frames that were read still count, because the login keeps parts.
-    weight: usize,
 }
 
 impl Exchange {
@@ -58,12 +58,11 @@ impl Exchange {
 #[derive(Debug, Default)]
 pub struct Exchanges {
     by_stream: IdMap<StreamId, Box<Exchange>>,
-    /// The oldest one first.
-    first_logins: BTreeMap<u64, StreamId>,
-    weight: usize,
+    /// The first logins, so a flood displaces neither a re-authentication nor a follower on another listener. Frames
+    /// that were read still count towards their weight, because a login keeps parts of them.
+    strangers: BTreeMap<ListenerId, Strangers<StreamId>>,
     queued_jobs: BTreeMap<u64, (StreamId, ServerJob)>,
-    /// Numbers places and jobs.
-    last_number: u64,
+    last_job: u64,
 }
 
 impl Exchanges {
@@ -75,30 +74,26 @@ impl Exchanges {
         self.by_stream.get_mut(&stream).map(Box::as_mut)
     }
 
-    pub fn begin(&mut self, now: Monotonic, stream: StreamId, is_first: bool, timers: &mut TimerWheel<Timer>) {
+    pub fn begin(&mut self, now: Monotonic, stream: StreamId, timers: &mut TimerWheel<Timer>) {
         debug_assert!(!self.contains(stream));
-        self.last_number += 1;
-        let place = is_first.then_some(self.last_number);
-        let weight = if is_first { LOGIN_BYTES_MIN } else { 0 };
-        self.first_logins.extend(place.map(|place| (place, stream)));
-        self.weight += weight;
-        let deadline = now + LOGIN_TIME_MAX;
-        let timer = timers.insert(deadline, Timer::Login(stream));
-        let exchange = Exchange { wait: Wait::Frame, deadline, timer, unread: Vec::new(), place, weight };
+        let deadline = now + CLIENT_LOGIN_TIME_MAX;
+        let timer = timers.insert(now + FIRST_LOGIN_FRAME_TIME_MAX, Timer::Login(stream));
+        let exchange = Exchange { wait: Wait::Frame, deadline, step_deadline: None, timer, unread: Vec::new() };
         self.by_stream.insert(stream, Box::new(exchange));
+    }
+
+    pub fn add_stranger(&mut self, stream: StreamId, client: &Client) {
+        self.strangers.entry(client.listener).or_default().add(stream, client.ip(), LOGIN_BYTES_MIN);
     }
 
     pub fn end(&mut self, stream: StreamId, timers: &mut TimerWheel<Timer>) -> Option<Exchange> {
         let exchange = *self.by_stream.remove(&stream)?;
         timers.cancel(exchange.timer);
-        self.weight -= exchange.weight;
-        if let Some(place) = exchange.place {
-            self.first_logins.remove(&place);
-        }
+        self.strangers.values_mut().for_each(|strangers| strangers.remove(stream));
         if let Wait::Job(number) = exchange.wait {
             self.queued_jobs.remove(&number);
         }
-        debug_assert!(!self.by_stream.is_empty() || self.weight == 0 && self.queued_jobs.is_empty());
+        debug_assert!(!self.by_stream.is_empty() || self.queued_jobs.is_empty());
         Some(exchange)
     }
 
@@ -109,15 +104,12 @@ impl Exchanges {
             return;
         }
         exchange.unread.extend_from_slice(bytes);
-        if exchange.place.is_some() {
-            exchange.weight += bytes.len();
-            self.weight += bytes.len();
-        }
+        self.strangers.values_mut().for_each(|strangers| strangers.reweigh(stream, |weight| weight + bytes.len()));
     }
 
     /// The login that has to end, because all together take too much memory.
     pub fn displaced(&self) -> Option<StreamId> {
-        self.first_logins.values().next().copied().filter(|_| self.weight > LOGINS_BYTES_MAX)
+        self.strangers.values().find_map(|strangers| strangers.displaced(LOGINS_BYTES_MAX))
     }
 
     /// Replaces what the login waits for, and its timer.
@@ -126,21 +118,19 @@ impl Exchanges {
         debug_assert!(matches!(exchange.wait, Wait::Frame));
         timers.cancel(exchange.timer);
         exchange.timer = timers.insert(at, Timer::Login(stream));
-        // Large bytes that are refused at once must not displace other logins.
+        // Bytes that are refused must not displace other logins.
         if matches!(wait, Wait::Delay(_)) {
             exchange.unread = Vec::new();
-            let freed = exchange.weight.saturating_sub(LOGIN_BYTES_MIN);
-            exchange.weight -= freed;
-            self.weight -= freed;
+            self.strangers.values_mut().for_each(|strangers| strangers.reweigh(stream, |_| LOGIN_BYTES_MIN));
         }
         exchange.wait = wait;
     }
 
     pub fn queue_job(&mut self, stream: StreamId, job: ServerJob) {
         let Some(exchange) = self.by_stream.get_mut(&stream) else { return };
-        self.last_number += 1;
-        exchange.wait = Wait::Job(self.last_number);
-        self.queued_jobs.insert(self.last_number, (stream, job));
+        self.last_job += 1;
+        exchange.wait = Wait::Job(self.last_job);
+        self.queued_jobs.insert(self.last_job, (stream, job));
     }
 
     pub fn next_job(&mut self) -> Option<(StreamId, ServerJob)> {

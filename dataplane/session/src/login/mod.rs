@@ -5,6 +5,7 @@ mod exchanges;
 
 use crate::cluster::own_answers;
 use crate::connection::Connection;
+use crate::connection::client::Client;
 use crate::connection::connections::Connections;
 use crate::connection::end_reason::EndReason;
 use crate::connection::response_queue::{Reply, ResponseSlot};
@@ -54,8 +55,9 @@ impl Logins {
         self.exchanges.contains(stream)
     }
 
-    pub fn on_opened(&mut self, now: Monotonic, stream: StreamId, effects: &mut Effects) {
-        self.exchanges.begin(now, stream, true, &mut effects.timers);
+    pub fn on_opened(&mut self, now: Monotonic, stream: StreamId, client: &Client, effects: &mut Effects) {
+        self.exchanges.begin(now, stream, &mut effects.timers);
+        self.exchanges.add_stranger(stream, client);
     }
 
     /// A client of OAUTHBEARER may leave instead of confirming that its token was refused. That is a failure too.
@@ -104,12 +106,12 @@ impl<S: Streams> LoginTurn<'_, S> {
         let Some(received) = self.connection(stream).take_login_bytes() else { return self.on_expired(stream) };
         // A login that has expired is renewed when the client has something to say.
         if !received.is_empty() && !self.logins.is_under_way(stream) {
-            self.logins.exchanges.begin(self.now.monotonic, stream, false, &mut self.context.effects.timers);
+            self.logins.exchanges.begin(self.now.monotonic, stream, &mut self.context.effects.timers);
         }
         received.iter().for_each(|bytes| self.logins.exchanges.receive(stream, bytes));
         self.read_frames(stream);
-        while let Some(oldest) = self.logins.exchanges.displaced() {
-            self.abandon(oldest, "too many clients are logging in, and this one has taken longest");
+        while let Some(displaced) = self.logins.exchanges.displaced() {
+            self.abandon(displaced, "too many clients are logging in, most of them from this address");
         }
     }
 
@@ -118,7 +120,7 @@ impl<S: Streams> LoginTurn<'_, S> {
     pub fn on_handshake(&mut self, slot: ResponseSlot, request: &Request) {
         // Each reply of a login takes a slot when it is ready.
         self.connections.reply(&mut self.context, Answer::new(slot, Ok(Reply::Nothing)));
-        self.logins.exchanges.begin(self.now.monotonic, slot.stream, false, &mut self.context.effects.timers);
+        self.logins.exchanges.begin(self.now.monotonic, slot.stream, &mut self.context.effects.timers);
         self.on_frame(slot.stream, &request.frame);
     }
 
@@ -139,19 +141,27 @@ impl<S: Streams> LoginTurn<'_, S> {
     #[cold]
     pub fn on_timer(&mut self, stream: StreamId) {
         let Some(exchange) = self.logins.exchanges.get(stream) else { return };
-        let deadline = exchange.deadline;
-        let late = match exchange.wait {
-            Wait::Retry(_) if self.now.monotonic < deadline => {
+        let now = self.now.monotonic;
+        match (&exchange.wait, exchange.step_deadline) {
+            (Wait::Delay(_), _) => self.end_failed(stream, None),
+            (Wait::Frame, Some(_)) if now < exchange.deadline => {
+                let deadline = exchange.deadline;
+                self.wait_until(stream, Wait::Frame, deadline);
+            }
+            (Wait::Frame, _) => self.abandon(stream, "the client has not logged in within its time"),
+            (Wait::Retry(_), Some(deadline)) if now < deadline => {
                 let Wait::Retry(step) = std::mem::take(&mut exchange.wait) else { unreachable!("it was just matched") };
                 self.wait_until(stream, Wait::Frame, deadline);
                 self.carry_out(stream, step);
-                return self.connections.set_ready(stream);
+                self.connections.set_ready(stream);
             }
-            Wait::Retry(ServerStep::LookUp(_)) => "the control plane has not sent the credentials",
-            Wait::Retry(_) | Wait::Job(_) => "the node has not got the signing keys, or has not checked the token",
-            Wait::Frame | Wait::Delay(_) => "the client has not logged in",
-        };
-        self.abandon(stream, &format!("{late} within {} s", LOGIN_TIME_MAX.as_secs()));
+            (Wait::Retry(ServerStep::LookUp(_)), _) => {
+                self.abandon(stream, "the control plane has not sent the credentials yet")
+            }
+            (Wait::Retry(_) | Wait::Job(_), _) => {
+                self.abandon(stream, "the node is overloaded, or cannot fetch the signing keys")
+            }
+        }
     }
 
     fn connection(&mut self, stream: StreamId) -> &mut Connection {
@@ -188,6 +198,9 @@ impl<S: Streams> LoginTurn<'_, S> {
 
     fn on_frame(&mut self, stream: StreamId, frame: &[u8]) {
         let now = self.now;
+        let deadline = now.monotonic + LOGIN_TIME_MAX;
+        self.logins.exchanges.get(stream).expect("a frame belongs to an exchange").step_deadline = Some(deadline);
+        self.wait_until(stream, Wait::Frame, deadline);
         match self.login(stream).on_frame(now, frame) {
             ServerStep::AnswerApiVersions => match self.api_versions(stream, frame) {
                 Ok(response) => self.send(stream, response),
@@ -253,14 +266,16 @@ impl<S: Streams> LoginTurn<'_, S> {
 
     /// Ends the connection now. A login that has failed before keeps its own reason and reply.
     fn abandon(&mut self, stream: StreamId, reason: &str) {
+        let has_failed = self.logins.exchanges.get(stream).is_some_and(|it| matches!(it.wait, Wait::Delay(_)));
+        let refusal = (!has_failed).then(|| self.login(stream).abandon(reason));
+        refusal.iter().for_each(|refusal| self.record_failure(stream, refusal));
+        self.end_failed(stream, refusal);
+    }
+
+    /// Without a `refusal`, the exchange has one that waits for its delay.
+    fn end_failed(&mut self, stream: StreamId, refusal: Option<Refusal>) {
         let exchange = self.logins.exchanges.end(stream, &mut self.context.effects.timers).expect("it was under way");
-        let refusal = if let Wait::Delay(refusal) = exchange.wait {
-            refusal
-        } else {
-            let refusal = self.login(stream).abandon(reason);
-            self.record_failure(stream, &refusal);
-            refusal
-        };
+        let refusal = if let Wait::Delay(delayed) = exchange.wait { delayed } else { refusal.expect("a new refusal") };
         refusal.reply.into_iter().for_each(|bytes| self.send(stream, bytes));
         self.connections.end(&mut self.context, stream, EndReason::LoginFailed(refusal.reason));
     }

@@ -35,7 +35,7 @@ fn settings(mechanisms: &str) -> BrokerSettings {
     let set = [
         "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,OPEN:PLAINTEXT,CONTROLLER:PLAINTEXT",
         "inter.broker.listener.name=PLAINTEXT",
-        "connections.max.reauth.ms=30",
+        "connections.max.reauth.ms=50",
         "connection.failed.authentication.delay.ms=5",
         "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256",
         "sasl.oauthbearer.expected.audience=kafka",
@@ -296,7 +296,7 @@ pub fn login_connection(data: &[u8]) {
 
 pub fn login_connection_seeds() -> Vec<Vec<u8>> {
     let versions = request(0, &ApiVersionsRequest::default());
-    let requests = [ApiKey::Produce, ApiKey::Metadata].map(|api| frames_about_the_topic(api).pop().unwrap_or_default());
+    let requests = [ApiKey::Metadata, ApiKey::Produce].map(|api| frames_about_the_topic(api).pop().unwrap_or_default());
     let logins = [
         [handshake(1, "PLAIN"), authenticate(b"\0alice\0secret")],
         [handshake(0, "PLAIN"), b"\0\0\0\x0d\0alice\0secret".to_vec()],
@@ -304,5 +304,8 @@ pub fn login_connection_seeds() -> Vec<Vec<u8>> {
         [handshake(1, SCRAM), authenticate(b"n,,n=alice,r=abc")],
     ];
     let twice = |login: &[Vec<u8>; 2]| [login.concat(), requests.concat()].concat().repeat(2);
-    logins.iter().flat_map(|login| [20, 255].map(|piece| [&[piece], &versions[..], &twice(login)].concat())).collect()
+    logins
+        .iter()
+        .flat_map(|login| [40, 120, 255].map(|piece| [&[piece], &versions[..], &twice(login)].concat()))
+        .collect()
 }
