@@ -52,7 +52,8 @@ fn a_node_with_peers_has_to_offer_the_mechanism_that_it_uses() {
     let jaas =
         format!("{PREFIX}.plain.sasl.jaas.config={PACKAGE}.plain.PlainLoginModule required username=a password=b;");
     let voters = "controller.quorum.voters=2@127.0.0.1:2";
-    let mut set = [SCRAM, "sasl.mechanism.inter.broker.protocol=PLAIN", &jaas, voters, "process.roles=broker"];
+    let map = "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
+    let mut set = [SCRAM, "sasl.mechanism.inter.broker.protocol=PLAIN", &jaas, voters, map, "process.roles=broker"];
     assert_has(error(&set), "is PLAIN; add that to sasl.enabled.mechanisms");
     set[0] = "sasl.enabled.mechanisms=PLAIN";
     assert_eq!(check_settings(&settings(&set)), Ok(()));
