@@ -23,6 +23,8 @@ use tokio::sync::mpsc::{self, Receiver};
 const BURST: usize = 64;
 /// The log names events that take longer.
 const SLOW_EVENT: Duration = Duration::from_millis(100);
+/// A request that takes this long counts towards its client's quota on time. A shorter one is not worth a message.
+const CHARGED_REQUEST: Duration = Duration::from_micros(50);
 
 #[derive(Clone, Debug)]
 pub struct DaemonOptions {
@@ -253,6 +255,7 @@ impl Process {
     fn handle(&mut self, event: ControlPlaneEvent) {
         let began = Instant::now();
         let name = event_name(&event);
+        let request = request_id(&event);
         let outputs = self.node.handle(event, self.clock.now());
         let took = began.elapsed();
         self.clock.note_work();
@@ -264,6 +267,8 @@ impl Process {
                 "handling an event took long; clients had to wait"
             );
         }
+        self.messages
+            .extend(request.filter(|_| took >= CHARGED_REQUEST).map(|id| ToDataplane::RequestTime { id, took }));
         self.messages.extend(outputs.messages);
         outputs.network.into_iter().for_each(|work| self.network.carry_out(work, self.node.settings()));
         for work in outputs.disk {
@@ -291,6 +296,14 @@ impl Process {
             tracing::error!("the data plane does not read its messages; closing the connection");
             self.writer.take().expect("the writer was just used").close();
         }
+    }
+}
+
+fn request_id(event: &ControlPlaneEvent) -> Option<u64> {
+    match event {
+        ControlPlaneEvent::Message(link::ToControlPlane::Forward(request)) => Some(request.id),
+        ControlPlaneEvent::Message(link::ToControlPlane::BodyPart { id, .. }) => Some(*id),
+        _ => None,
     }
 }
 

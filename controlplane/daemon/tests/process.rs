@@ -151,7 +151,10 @@ fn options(folder: &Path, metrics: SocketAddr) -> DaemonOptions {
 
 fn create_topic(plane: &mut Plane, name: &str) {
     let topic = CreatableTopic { name: name.into(), num_partitions: 2, replication_factor: 1, ..Default::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
+    // The duplicates are refused. They make the request take long enough to be charged.
+    let duplicates = vec![CreatableTopic { name: "twice".into(), ..topic.clone() }; 1000];
+    let request =
+        CreateTopicsRequest { topics: [vec![topic], duplicates].concat(), timeout_ms: 1000, ..Default::default() };
     plane.say(&ToControlPlane::Forward(Box::new(ForwardedRequest {
         id: 1,
         connection: base::ConnectionId(1),
@@ -168,6 +171,7 @@ fn create_topic(plane: &mut Plane, name: &str) {
         client_software_version: String::new(),
         body: request.to_bytes(7).unwrap(),
     })));
+    plane.next(|down| matches!(down, ToDataplane::RequestTime { id: 1, .. }));
     let ToDataplane::Answer { response: Some(bytes), .. } =
         plane.next(|down| matches!(down, ToDataplane::Answer { .. }))
     else {
@@ -176,7 +180,7 @@ fn create_topic(plane: &mut Plane, name: &str) {
     let mut decoder = wire::Decoder::shared(&bytes);
     assert_eq!(wire::read_response_header(&mut decoder, wire::ApiKey::CreateTopics, 7), Ok(5));
     let response = CreateTopicsResponse::decode(&mut decoder, 7).unwrap();
-    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+    assert!(response.topics.iter().any(|topic| topic.name.as_str() == name && topic.error_code == 0), "{response:?}");
 }
 
 /// Compares the tables in metrics.md with a page of metrics. The table of Kafka's metrics names only existing ones, and

@@ -7,6 +7,7 @@ use crate::view::ViewPart;
 use base::{LeaderEpoch, NodeId, Offset, PartitionId, Uuid};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToDataplane {
@@ -16,7 +17,7 @@ pub enum ToDataplane {
     /// Part of the metadata that the data plane needs to answer clients: of a whole image, or of the changes to it.
     View(Box<ViewPart>),
     /// The response to a forwarded request, with its header. `None` closes the client's connection. A throttle time in
-    /// the response mutes the connection.
+    /// the response to a mutation mutes the connection.
     Answer {
         id: u64,
         response: Option<Bytes>,
@@ -65,6 +66,12 @@ pub enum ToDataplane {
     IsrAnswers(Vec<IsrAnswer>),
     /// The controller has accepted a heartbeat, and the broker is not fenced. A node without peers does not send this.
     SessionRenewed,
+    /// The control plane has worked for so long on a forwarded request. That counts towards the client's quota. It comes
+    /// before `Answer` and `ReleaseCredit`.
+    RequestTime {
+        id: u64,
+        took: Duration,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -22,7 +22,7 @@ use crate::context::{Context, NodeContext, NodeFacts, Turn};
 use crate::fetch::fetch_session_cache::FetchSessionCounts;
 use crate::forward::forwarded_requests::ForwardedRequests;
 use crate::guard;
-use crate::guard::meters::{Meters, ThrottleCounts};
+use crate::guard::meters::{Meters, ThrottleCounts, percent_seconds};
 use crate::limits::{ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
 use crate::login::{LOGIN_JOB, LoginCounts, LoginTurn, Logins};
 use crate::outputs::{Effects, SessionOutputs, Timer, drop_on_helper};
@@ -439,6 +439,11 @@ impl Sessions {
         self.use_credit(turn);
     }
 
+    /// The control plane has worked for so long on a request.
+    pub fn on_forward_time(&mut self, now: Now, id: u64, took: Duration) {
+        self.effects.charge(now.monotonic, self.admission.credit().time_quota(id), percent_seconds(took));
+    }
+
     /// A part of the control plane's response, but not its last.
     pub fn on_forward_part(&mut self, id: u64, bytes: Bytes) {
         self.forwarded.on_response_part(id, bytes);
@@ -529,9 +534,9 @@ impl Sessions {
     }
 
     fn forward<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, request: Request) -> Option<Answer> {
-        let (client, credit) = (self.connections.get(slot.stream)?.client(), self.admission.credit());
+        let connection = self.connections.get(slot.stream)?;
         let context = &mut Context::new(turn, &self.node, &mut self.effects);
-        self.forwarded.forward(context, credit, client, slot, request)
+        self.forwarded.forward(context, self.admission.credit(), connection, slot, request)
     }
 
     /// Requests that waited for credit go to the control plane: first those that have begun, then those of connections.

@@ -324,6 +324,7 @@ pub fn count_downs(downs: &[ToDataplane]) -> BTreeMap<&'static str, usize> {
             ToDataplane::IsrAnswers(_) => "ISR answers",
             ToDataplane::SessionRenewed => "session renewed",
             ToDataplane::SendBody { .. } => "body wanted",
+            ToDataplane::RequestTime { .. } => "time",
             ToDataplane::ReleaseCredit { .. } => "in hand",
             ToDataplane::InternalAppendPart { .. } => "part of an append",
             ToDataplane::InternalAppend(_) => "append",

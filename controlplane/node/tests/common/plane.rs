@@ -208,7 +208,10 @@ impl Plane {
                 Some(body) => self.ups.extend(cut(&body).map(|bytes| ToControlPlane::BodyPart { id, bytes })),
                 None => self.ups.push_back(ToControlPlane::BodyCancelled { id }),
             },
-            ToDataplane::ReleaseCredit { .. } | ToDataplane::IsrAnswers(_) | ToDataplane::SessionRenewed => {}
+            ToDataplane::ReleaseCredit { .. }
+            | ToDataplane::IsrAnswers(_)
+            | ToDataplane::SessionRenewed
+            | ToDataplane::RequestTime { .. } => {}
             ToDataplane::InternalAppendPart { id, bytes } => {
                 self.appends.entry(id).or_default().extend_from_slice(&bytes)
             }

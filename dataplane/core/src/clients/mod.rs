@@ -198,6 +198,7 @@ impl Clients {
             }
             ClientsMessage::ProducerIds { first, count } => return self.sessions.on_producer_ids(first, count),
             ClientsMessage::ForwardPart { id, bytes } => return self.sessions.on_forward_part(id, bytes),
+            ClientsMessage::ForwardTime { id, took } => return self.sessions.on_forward_time(turn.now, id, took),
             ClientsMessage::DrainSockets { drain } => {
                 self.drain = Some(SocketDrain::new(drain, turn.net.complete_polls()));
                 return;

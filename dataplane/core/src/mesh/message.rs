@@ -11,6 +11,7 @@ use session::MovingConnection;
 use settings::BrokerSettings;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use view::View;
 
 /// `D` is a client's connection on its way to another core.
@@ -89,6 +90,11 @@ pub enum ClientsMessage {
     ForwardAnswer {
         id: u64,
         response: Option<bytes::Bytes>,
+    },
+    /// The control plane has worked for so long on a forwarded request.
+    ForwardTime {
+        id: u64,
+        took: Duration,
     },
     /// The control plane has room for the body of a large request.
     SendBody {

@@ -272,6 +272,7 @@ impl NodeServices {
             ToDataplane::IsrAnswers(answers) => send_answers(core, &self.assignments, answers),
             ToDataplane::SessionRenewed => tell_all(core, &ClusterNews::SessionRenewed),
             ToDataplane::SendBody { id } => forward(core, id, ClientsMessage::SendBody { id }),
+            ToDataplane::RequestTime { id, took } => forward(core, id, ClientsMessage::ForwardTime { id, took }),
             ToDataplane::ReleaseCredit { id } => forward(core, id, ClientsMessage::ReleaseCredit { id }),
             ToDataplane::InternalAppendPart { id, bytes } => self.link.begin_append(id, &bytes),
             ToDataplane::InternalAppend(append) => {

@@ -5,7 +5,7 @@
 //! A large request is announced first. Its body stays here until the control plane has memory for it, so it cannot have
 //! taken effect before, and is announced again after the link was down.
 
-use crate::connection::client::Client;
+use crate::connection::Connection;
 use crate::connection::end_reason::EndReason;
 use crate::connection::response_queue::ResponseSlot;
 use crate::context::Context;
@@ -15,6 +15,7 @@ use crate::limits::{FORWARD_WAIT_BYTES_MAX, FORWARD_WAIT_MAX};
 use crate::outputs::{AnsweredRequest, Effects, Timer};
 use crate::request::response::{Answer, answer_of_control_plane, reply};
 use crate::request::{Request, RequestInfo, open_frame};
+use access::Quota;
 use arena::BufferRef;
 use base::{CoreId, Monotonic, TimerToken};
 use bytes::Bytes;
@@ -39,6 +40,7 @@ struct PendingForward {
     info: RequestInfo,
     body: Body,
     began: Monotonic,
+    time_quota: Option<Quota>,
     /// The first parts of the response, if it takes several messages.
     parts: Vec<Bytes>,
 }
@@ -84,11 +86,13 @@ impl ForwardedRequests {
         &mut self,
         context: &mut Context<'_, S>,
         credit: &mut LinkCredit,
-        client: &Client,
+        connection: &Connection,
         slot: ResponseSlot,
         request: Request,
     ) -> Option<Answer> {
         let Request { info, frame, .. } = request;
+        let client = connection.client();
+        let time_quota = connection.requester(context.node, info.api).quotas.request;
         let (client_id, decoder) = open_frame(&frame);
         let body = decoder.position();
         let is_large = frame.len() > WHOLE_REQUEST_BYTES_MAX;
@@ -115,7 +119,8 @@ impl ForwardedRequests {
             true => Body::Announced(message.clone(), frame.slice(body..frame.len())),
             false => Body::Whole(whole),
         };
-        self.requests.insert(id, PendingForward { slot, info, body, began: context.now, parts: Vec::new() });
+        let pending = PendingForward { slot, info, body, began: context.now, time_quota, parts: Vec::new() };
+        self.requests.insert(id, pending);
         if credit.covers(message.body.len()) {
             self.send(context.effects, credit, id, message);
         } else if self.unsent_bytes + message.body.len() > FORWARD_WAIT_BYTES_MAX {
@@ -219,7 +224,7 @@ impl ForwardedRequests {
     }
 
     fn send(&mut self, effects: &mut Effects, credit: &mut LinkCredit, id: u64, request: Box<ForwardedRequest>) {
-        credit.charge(id, request.body.len());
+        credit.charge(id, request.body.len(), self.requests.get(&id).and_then(|request| request.time_quota));
         effects.outputs.up.push(match self.requests.get(&id).map(|request| &request.body) {
             Some(Body::Announced(_, body)) => ToControlPlane::ForwardLarge { request, body_bytes: body.len() as u32 },
             _ => ToControlPlane::Forward(request),

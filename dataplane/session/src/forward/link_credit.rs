@@ -1,6 +1,7 @@
 //! Limits the bytes of requests that the control plane has and has not answered, so that a slow control plane does not
 //! make memory grow. The node's credit is shared out to its cores.
 
+use access::Quota;
 use link::{FORWARD_CREDIT_BYTES, FORWARD_OVERHEAD_BYTES, WHOLE_REQUEST_BYTES_MAX};
 use net::StreamId;
 use std::collections::{HashMap, VecDeque};
@@ -10,7 +11,7 @@ pub struct LinkCredit {
     is_link_up: bool,
     bytes_max: usize,
     /// What each request takes of the credit until the control plane answers it, even if its client has gone.
-    charges: HashMap<u64, usize>,
+    charges: HashMap<u64, Charge>,
     charged: usize,
     /// Connections whose next request waits for credit, first come first served.
     waiting: VecDeque<StreamId>,
@@ -18,6 +19,13 @@ pub struct LinkCredit {
     first_tries_again: bool,
     /// How many requests had to wait so far.
     waited: u64,
+}
+
+#[derive(Debug)]
+struct Charge {
+    bytes: usize,
+    /// It pays for the time that the control plane takes.
+    time_quota: Option<Quota>,
 }
 
 impl LinkCredit {
@@ -58,15 +66,19 @@ impl LinkCredit {
         self.waiting.contains(&stream)
     }
 
-    pub fn charge(&mut self, request: u64, bytes: usize) {
+    pub fn charge(&mut self, request: u64, bytes: usize, time_quota: Option<Quota>) {
         let charge = bytes + FORWARD_OVERHEAD_BYTES;
         self.charged += charge;
-        self.charges.insert(request, charge);
+        self.charges.insert(request, Charge { bytes: charge, time_quota });
+    }
+
+    pub fn time_quota(&self, request: u64) -> Option<Quota> {
+        self.charges.get(&request)?.time_quota
     }
 
     /// The control plane has answered the request, or will not.
     pub fn release(&mut self, request: u64) {
-        self.charged -= self.charges.remove(&request).unwrap_or(0);
+        self.charged -= self.charges.remove(&request).map_or(0, |charge| charge.bytes);
     }
 
     pub fn is_link_up(&self) -> bool {
@@ -123,13 +135,13 @@ mod tests {
         let mut credit = LinkCredit::new(u16::MAX);
         credit.on_link_up();
         assert!(credit.admit(first, WHOLE_REQUEST_BYTES_MAX), "one request may always be sent");
-        credit.charge(1, WHOLE_REQUEST_BYTES_MAX);
+        credit.charge(1, WHOLE_REQUEST_BYTES_MAX, None);
         assert!(!credit.admit(second, 10) && !credit.admit(third, 0));
         credit.release(1);
         assert!(!credit.admit(first, 0), "those that wait come first");
         assert_eq!(credit.begin_retry(), Some(second));
         assert!(credit.admit(second, 10));
-        credit.charge(2, WHOLE_REQUEST_BYTES_MAX);
+        credit.charge(2, WHOLE_REQUEST_BYTES_MAX, None);
         assert!(!credit.end_retry(second));
         assert_eq!(credit.begin_retry(), Some(third));
         assert!(!credit.admit(third, 0));
@@ -143,7 +155,7 @@ mod tests {
         let mut credit = LinkCredit::new(1);
         assert!(credit.admit(stream, 10) && !credit.covers(10));
         credit.on_link_up();
-        credit.charge(1, 10);
+        credit.charge(1, 10, None);
         credit.on_link_down();
         assert_eq!(credit.counts(), (0, 0), "nothing that was sent will be answered");
     }

@@ -224,6 +224,20 @@ fn a_forwarded_request_is_throttled_for_the_longer_of_both_times() {
 }
 
 #[test]
+fn the_time_of_the_control_plane_counts_even_if_the_client_has_left() {
+    let mut node = Node::new(1, &[]);
+    node.on_core_0(|sessions, turn| sessions.on_link_up(turn));
+    limit(&mut node, "alice", TIME, 1.0);
+    let [mut leaving, mut staying] = [(); 2].map(|()| node.connect(0, "alice"));
+    assert!(node.try_ask(&mut leaving, 4, &ListGroupsRequest::default()).is_none());
+    let [ToControlPlane::Forward(forward)] = &node.take_up()[..] else { panic!("one request") };
+    leaving.peer.reset();
+    node.settle();
+    node.on_core_0(|sessions, turn| sessions.on_forward_time(turn.now, forward.id, Duration::from_millis(103)));
+    assert_eq!(node.ask(&mut staying, 2, &ApiVersionsRequest::default()).throttle_time_ms, 300);
+}
+
+#[test]
 fn cores_report_much_at_once_and_little_soon_and_then_rest() {
     let mut node = Node::new(3, &["connections.max.idle.ms=-1"]);
     limit(&mut node, "alice", PRODUCE, 1000.0);
