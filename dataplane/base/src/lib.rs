@@ -6,7 +6,6 @@
 //! Tests: beside the code.
 #![forbid(unsafe_code)]
 
-pub mod authorization;
 pub mod clock;
 pub mod counters;
 pub mod crc32c;
@@ -33,7 +32,6 @@ pub mod units;
 pub mod uuid;
 pub mod work;
 
-pub use authorization::{AclOperation, AclResource, authorize};
 pub use clock::{DeletionClock, Monotonic, Now, WallMillis};
 pub use device_name::{DeviceName, DmaAddresses, TransportId};
 pub use directory_lock::{DirectoryLock, LockError};
