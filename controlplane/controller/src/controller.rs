@@ -86,7 +86,7 @@ impl Controller {
                     sessions,
                     schedule,
                     requester,
-                    mutations: mutations.account(requester.mutation_quota, api, version, now.monotonic),
+                    mutations: mutations.account(requester, api, version, now.monotonic),
                     token_hmacs: token_hmacs.as_ref(),
                     now: now.monotonic,
                     wall: now.wall,

@@ -61,7 +61,10 @@ impl ReadContext<'_> {
     pub fn answer(&self, version: i16, request: &RequestKind, requester: &Requester) -> ResponseKind {
         use RequestKind as Kind;
         let ReadContext { image, settings, .. } = self;
-        let response = requester.check_cluster(request.api()).and_then(|()| {
+        // Of these APIs, Kafka explains a denial only in DescribeAcls.
+        let is_explained = request.api() == ApiKey::DescribeAcls;
+        let denial = |error: ApiError| if is_explained { error } else { ApiError::code_only(error.code) };
+        let response = requester.check_cluster(request.api()).map_err(denial).and_then(|()| {
             Ok(match request {
                 Kind::DescribeConfigs(r) => self.describe_configs(r, &requester.rights).into(),
                 Kind::ListConfigResources(r) => self.list_config_resources(version, r).into(),

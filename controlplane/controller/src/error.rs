@@ -37,8 +37,9 @@ impl ApiError {
         self.code.code()
     }
 
+    /// A message may quote the request, so it is cut to what a response can hold.
     pub fn message(&self) -> Option<KafkaString> {
-        self.message.as_deref().map(KafkaString::from)
+        self.message.as_deref().map(|text| text[..text.floor_char_boundary(i16::MAX as usize)].into())
     }
 }
 

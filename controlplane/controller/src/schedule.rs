@@ -5,8 +5,8 @@ use crate::cluster_state::ClusterState;
 use crate::event_records::EventRecords;
 use crate::options::{ControllerOptions, SWEEP_MAX};
 use crate::partition_change::Election;
+use crate::security::token_expiry;
 use crate::security::token_hmacs::token_secret;
-use crate::security::tokens;
 use base::{Monotonic, Now, PartitionId};
 use image::MetadataRecord;
 use settings::Value;
@@ -107,7 +107,7 @@ impl Schedule {
                 None
             }
             Task::SweepTokens => {
-                let mut removals = tokens::sweep(state.image, wall);
+                let mut removals = token_expiry::sweep(state.image, wall);
                 removals.by_ref().take(SWEEP_MAX).for_each(|removal| records.push(removal));
                 at_once(removals.next().is_some())
             }

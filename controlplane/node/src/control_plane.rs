@@ -92,9 +92,9 @@ impl ControlPlane {
         self.shared.metadata.cluster_id()
     }
 
-    /// The settings in force, with those that are stored in the cluster.
+    /// The settings for TLS and SASL, with those that are stored in the cluster.
     pub fn settings(&self) -> &BrokerSettings {
-        self.shared.settings.current()
+        self.shared.metadata.rules().stored_settings().unwrap_or(self.shared.settings.current())
     }
 
     /// With these, peers may log in to a controller listener.
@@ -224,7 +224,9 @@ impl ControlPlane {
         if count > 0
             && !metadata.rules().authorizer().is_enabled()
             && metadata.has_other_nodes()
-            && (self.broker.life_cycle().has_caught_up() || metadata.is_controller())
+            && (self.broker.life_cycle().has_caught_up()
+                || metadata.is_controller()
+                || self.network.has_registered(metadata))
         {
             self.refuse(format!(
                 "the cluster has {count} ACLs, but this node has no authorizer, so it would allow every request. Set \

@@ -57,7 +57,7 @@ pub(crate) fn decide(controller: &mut ActiveController<'_>, request: &RequestKin
     let state = controller.state;
     let requester = controller.requester;
     requester.check_cluster(request.api())?;
-    if let Some(response) = tokens::token_refusal(controller.version, request, requester) {
+    if let Some(response) = tokens::denial(controller.version, request, requester) {
         return Ok(Decision::divisible(Vec::new(), response));
     }
     match request {
@@ -82,7 +82,7 @@ pub(crate) fn decide(controller: &mut ActiveController<'_>, request: &RequestKin
         Kind::DeleteAcls(r) => acls::delete(&state, r),
         Kind::AlterUserScramCredentials(r) => scram::alter(&state, r),
         Kind::AlterClientQuotas(r) => client_quotas::alter(state.image, r),
-        Kind::CreateDelegationToken(r) => tokens::create(controller, r),
+        Kind::CreateDelegationToken(r) => Ok(tokens::create(controller, r)),
         Kind::RenewDelegationToken(r) => tokens::renew(controller, r),
         Kind::ExpireDelegationToken(r) => tokens::expire(controller, r),
         other => unreachable!("{:?} is not one of the CONTROLLER_APIS", other.api()),

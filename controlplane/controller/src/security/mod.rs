@@ -6,5 +6,6 @@ pub(crate) mod client_quotas;
 pub(crate) mod mutation_quota;
 pub(crate) mod requester;
 pub(crate) mod scram;
+pub(crate) mod token_expiry;
 pub(crate) mod token_hmacs;
 pub(crate) mod tokens;

@@ -1,6 +1,7 @@
 //! The quota on partitions that a client creates or deletes (KIP-599). Each quota has a token bucket, which may be
 //! overdrawn once. The buckets are not stored, so they are full again when another controller takes over.
 
+use super::requester::Requester;
 use crate::error::{ApiError, ApiResult};
 use access::{Quota, QuotaKey};
 use base::Monotonic;
@@ -9,7 +10,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::{ApiKey, ErrorCode};
 
-/// Further clients share one bucket. So new client ids take no more memory, and still have a quota.
+/// With more buckets, the further client ids of each user share one. With twice as many, all further users do. So new
+/// names take no more memory, and still have a quota.
 const BUCKETS_MAX: usize = 16_384;
 /// How often the full buckets are forgotten at most.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -17,9 +19,15 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct MutationBuckets {
     /// A bucket holds the quota of so many seconds.
     burst_seconds: f64,
-    /// `None` is the shared one.
-    buckets: BTreeMap<Option<QuotaKey>, Bucket>,
+    buckets: BTreeMap<BucketKey, Bucket>,
     next_sweep: Monotonic,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum BucketKey {
+    Quota(QuotaKey),
+    User(String),
+    Everybody,
 }
 
 #[derive(Default)]
@@ -44,7 +52,7 @@ impl MutationBuckets {
     }
 
     /// The account of one request.
-    pub fn account(&mut self, quota: Option<Quota>, api: ApiKey, version: i16, now: Monotonic) -> MutationAccount<'_> {
+    pub fn account(&mut self, requester: &Requester, api: ApiKey, version: i16, now: Monotonic) -> MutationAccount<'_> {
         let strict_since = match api {
             ApiKey::CreateTopics => 6,
             ApiKey::DeleteTopics => 5,
@@ -52,17 +60,20 @@ impl MutationBuckets {
             _ => return MutationAccount::default(),
         };
         let burst_seconds = self.burst_seconds;
-        let bucket = quota.map(|quota| self.refilled(quota, now));
+        let bucket = requester.mutation_quota.map(|quota| self.refilled(quota, requester.principal().as_str(), now));
         MutationAccount { bucket, burst_seconds, is_strict: version >= strict_since, throttle_ms: 0 }
     }
 
-    fn refilled(&mut self, quota: Quota, now: Monotonic) -> &mut Bucket {
+    fn refilled(&mut self, quota: Quota, user: &str, now: Monotonic) -> &mut Bucket {
         if now >= self.next_sweep {
             self.next_sweep = now + SWEEP_INTERVAL;
             self.buckets.retain(|_, bucket| bucket.used_at(now) > 0.0);
         }
-        let has_own = self.buckets.len() < BUCKETS_MAX || self.buckets.contains_key(&Some(quota.key));
-        let bucket = self.buckets.entry(has_own.then_some(quota.key)).or_default();
+        let fits = |key: &BucketKey, limit| self.buckets.len() < limit || self.buckets.contains_key(key);
+        let own = Some(BucketKey::Quota(quota.key)).filter(|key| fits(key, BUCKETS_MAX));
+        let of_user = || Some(BucketKey::User(user.to_owned())).filter(|key| fits(key, 2 * BUCKETS_MAX));
+        let key = own.or_else(of_user).unwrap_or(BucketKey::Everybody);
+        let bucket = self.buckets.entry(key).or_default();
         *bucket = Bucket { used: bucket.used_at(now), at: now, per_second: quota.per_second };
         bucket
     }
@@ -100,20 +111,26 @@ impl MutationAccount<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use access::{QuotaKind, Quotas};
+    use access::{Authorizer, Caller, QuotaKind, Quotas};
 
     #[test]
     fn new_client_ids_neither_take_memory_nor_escape_the_quota() {
         let mut quotas = Quotas::default();
         quotas.apply(&[("client-id".to_owned(), None)], &[("controller_mutation_rate".to_owned(), 1.0)]);
         let mut buckets = MutationBuckets::new(&settings::NodeConfig::laptop(&[]).unwrap().broker);
-        let mut is_served = |client: usize, seconds| {
-            let quota = quotas.find(QuotaKind::ControllerMutation, "user", &client.to_string());
+        let mut is_served = |user, client: usize, seconds| {
+            let caller = Caller { principal: base::Principal::user(user), address: [10, 0, 0, 1].into() };
+            let requester = Requester {
+                rights: Authorizer::default().rights(ApiKey::CreateTopics, caller),
+                mutation_quota: quotas.find(QuotaKind::ControllerMutation, user, &client.to_string()),
+                has_authenticated: true,
+            };
             let now = Monotonic::ZERO + Duration::from_secs(seconds);
-            buckets.account(quota, ApiKey::CreateTopics, 7, now).charge(20).is_ok()
+            buckets.account(&requester, ApiKey::CreateTopics, 7, now).charge(20).is_ok()
         };
-        assert_eq!((0..2 * BUCKETS_MAX).filter(|client| is_served(*client, 0)).count(), BUCKETS_MAX + 1);
-        assert!(is_served(0, 20));
+        assert_eq!((0..2 * BUCKETS_MAX).filter(|client| is_served("ann", *client, 0)).count(), BUCKETS_MAX + 1);
+        assert!(is_served("bob", 2 * BUCKETS_MAX, 0), "another user does not pay for them");
+        assert!(is_served("ann", 0, 20));
         assert_eq!(buckets.buckets.len(), 1);
     }
 }

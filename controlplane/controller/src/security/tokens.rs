@@ -1,11 +1,12 @@
-//! The four APIs of delegation tokens (KIP-48, KIP-373), and the removal of expired ones.
+//! The four APIs of delegation tokens (KIP-48, KIP-373).
 
 use super::requester::Requester;
+use super::token_expiry::{check_alive, removal};
 use super::token_hmacs::{TokenHmacs, token_secret};
 use crate::error::{ApiError, ApiResult};
 use crate::request_context::{ActiveController, Decision};
 use access::{AclOperation, AclResource};
-use base::{Principal, Uuid, WallMillis};
+use base::{Principal, Uuid};
 use image::{MetadataImage, MetadataRecord};
 use settings::{BrokerSettings, Value};
 use std::collections::BTreeSet;
@@ -13,12 +14,14 @@ use wire::messages::describe_delegation_token_response::{DescribedDelegationToke
 use wire::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DelegationTokenRecord, DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse, ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
-    RemoveDelegationTokenRecord, RenewDelegationTokenRequest, RenewDelegationTokenResponse,
+    RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
 use wire::{ErrorCode, KafkaString, RequestKind, ResponseKind};
 
 /// Everyone who can log in may create tokens, so their number and the size of their records are limited.
 const TOKENS_MAX: usize = 100_000;
+const TOKENS_OF_ONE_MAX: usize = 2_000;
+const RENEWERS_MAX: usize = 16;
 const TOKEN_BYTES_MAX: usize = 4096;
 /// From this version on, responses say who has asked for a token.
 const REQUESTER_SINCE: i16 = 3;
@@ -31,14 +34,23 @@ fn may_use_tokens(requester: &Requester) -> bool {
     requester.has_authenticated && !requester.principal().is_token_authenticated()
 }
 
-/// The response if the sender may not make this change to tokens. The broker asks before it forwards the request,
-/// because only it knows the listener. The controller asks again.
+/// The response if a broker refuses this change to tokens. It asks before it forwards the request, because only it
+/// knows the client's listener.
 pub fn token_refusal(version: i16, request: &RequestKind, requester: &Requester) -> Option<ResponseKind> {
+    denial(version, request, requester).or_else(|| {
+        let RequestKind::CreateDelegationToken(request) = request else { return None };
+        let owner = owner_of(request, requester);
+        Some(not_created(version, check_types(request, &owner).err()?.code, &owner, requester.principal()).into())
+    })
+}
+
+/// The response if the sender may not make this change to tokens.
+pub(crate) fn denial(version: i16, request: &RequestKind, requester: &Requester) -> Option<ResponseKind> {
     let error_code = ErrorCode::DelegationTokenRequestNotAllowed.code();
     match request {
         RequestKind::CreateDelegationToken(request) => {
             let owner = owner_of(request, requester);
-            let error = check_creation(request, &owner, requester).err()?;
+            let error = check_owner(&owner, requester).err()?;
             Some(not_created(version, error, &owner, requester.principal()).into())
         }
         _ if may_use_tokens(requester) => None,
@@ -59,22 +71,21 @@ fn owner_of(request: &CreateDelegationTokenRequest, requester: &Requester) -> Pr
     }
 }
 
-fn check_creation(
-    request: &CreateDelegationTokenRequest,
-    owner: &Principal,
-    requester: &Requester,
-) -> Result<(), ErrorCode> {
+fn check_owner(owner: &Principal, requester: &Requester) -> Result<(), ErrorCode> {
     let may_act_for = |owner| requester.rights.allows(AclOperation::CreateTokens, AclResource::User(owner));
     if !may_use_tokens(requester) {
         Err(ErrorCode::DelegationTokenRequestNotAllowed)
     } else if owner != requester.principal() && !may_act_for(owner.as_str()) {
         Err(ErrorCode::DelegationTokenAuthorizationFailed)
-    } else if owner.kind() != "User" || request.renewers.iter().any(|renewer| renewer.principal_type != "User") {
-        // A login with a token has the type User. So the right to act for `Other:admin` must not give a token.
-        Err(ErrorCode::InvalidPrincipalType)
     } else {
         Ok(())
     }
+}
+
+/// A login with a token has the type User. So the right to act for `Other:admin` must not give a token.
+fn check_types(request: &CreateDelegationTokenRequest, owner: &Principal) -> ApiResult<()> {
+    let are_users = owner.kind() == "User" && request.renewers.iter().all(|renewer| renewer.principal_type == "User");
+    if are_users { Ok(()) } else { Err(ApiError::code_only(ErrorCode::InvalidPrincipalType)) }
 }
 
 pub(crate) fn not_created(
@@ -128,10 +139,33 @@ fn new_id() -> KafkaString {
     }
 }
 
-pub(crate) fn create(controller: &ActiveController<'_>, request: &CreateDelegationTokenRequest) -> ApiResult<Decision> {
-    let hmacs = hmacs(controller)?;
+pub(crate) fn create(controller: &ActiveController<'_>, request: &CreateDelegationTokenRequest) -> Decision {
     let owner = owner_of(request, controller.requester);
+    create_for(&owner, controller, request).unwrap_or_else(|error| {
+        // Unlike a denial, this answer of Kafka has the time 0.
+        let response = CreateDelegationTokenResponse {
+            issue_timestamp_ms: 0,
+            expiry_timestamp_ms: 0,
+            max_timestamp_ms: 0,
+            ..not_created(controller.version, error.code, &owner, controller.requester.principal())
+        };
+        Decision::divisible(Vec::new(), response)
+    })
+}
+
+fn create_for(
+    owner: &Principal,
+    controller: &ActiveController<'_>,
+    request: &CreateDelegationTokenRequest,
+) -> ApiResult<Decision> {
+    let hmacs = hmacs(controller)?;
+    check_types(request, owner)?;
     let requester = controller.requester.principal();
+    let tokens = &controller.state.image.tokens;
+    let own_count = tokens.values().filter(|token| token.requester == requester.as_str()).count();
+    if tokens.len() >= TOKENS_MAX || own_count >= TOKENS_OF_ONE_MAX || request.renewers.len() > RENEWERS_MAX {
+        return Err(ApiError::code_only(ErrorCode::PolicyViolation));
+    }
     let max_timestamp = period_end(controller, LIFETIME, request.max_lifetime_ms);
     let token = DelegationTokenRecord {
         owner: owner.as_str().into(),
@@ -149,11 +183,10 @@ pub(crate) fn create(controller: &ActiveController<'_>, request: &CreateDelegati
         max_timestamp_ms: max_timestamp,
         token_id: token.token_id.clone(),
         hmac: hmacs.hmac(&token.token_id).into(),
-        ..not_created(controller.version, ErrorCode::None, &owner, requester)
+        ..not_created(controller.version, ErrorCode::None, owner, requester)
     };
     let record = MetadataRecord::v0(token);
-    let is_too_large = record.encoded_size().is_none_or(|size| size > TOKEN_BYTES_MAX);
-    if is_too_large || controller.state.image.tokens.len() >= TOKENS_MAX {
+    if record.encoded_size().is_none_or(|size| size > TOKEN_BYTES_MAX) {
         return Err(ApiError::code_only(ErrorCode::PolicyViolation));
     }
     Decision::atomic(vec![record], response)
@@ -162,11 +195,6 @@ pub(crate) fn create(controller: &ActiveController<'_>, request: &CreateDelegati
 fn find<'a>(controller: &ActiveController<'a>, hmac: &[u8]) -> ApiResult<&'a DelegationTokenRecord> {
     let token = hmacs(controller)?.id(hmac).and_then(|id| controller.state.image.tokens.get(id));
     token.map(AsRef::as_ref).ok_or(ApiError::code_only(ErrorCode::DelegationTokenNotFound))
-}
-
-fn check_alive(token: &DelegationTokenRecord, now: WallMillis) -> ApiResult<()> {
-    let is_alive = now.0 <= token.expiration_timestamp.min(token.max_timestamp);
-    if is_alive { Ok(()) } else { Err(ApiError::code_only(ErrorCode::DelegationTokenExpired)) }
 }
 
 /// Not even a super user may change the token of another.
@@ -199,15 +227,6 @@ pub(crate) fn expire(controller: &ActiveController<'_>, request: &ExpireDelegati
 
 fn ending_at(token: &DelegationTokenRecord, expiration_timestamp: i64) -> MetadataRecord {
     MetadataRecord::v0(DelegationTokenRecord { expiration_timestamp, ..token.clone() })
-}
-
-fn removal(token: &DelegationTokenRecord) -> MetadataRecord {
-    MetadataRecord::v0(RemoveDelegationTokenRecord { token_id: token.token_id.clone(), ..Default::default() })
-}
-
-/// The records that remove the expired tokens.
-pub(crate) fn sweep(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = MetadataRecord> {
-    image.tokens.values().filter(move |token| check_alive(token, now).is_err()).map(|token| removal(token))
 }
 
 /// The response has the HMACs, so whoever may see a token can log in with it.

@@ -155,6 +155,9 @@ impl AdminRequests {
     pub fn advance(&mut self, node: &mut Surroundings<'_>) -> bool {
         let has_work = self.controller.advance(node.metadata, node.sockets, node.now);
         for (call, result) in self.controller.take_results() {
+            if let (Some(origin), Ok(response), false) = (&call.origin, &result, node.metadata.is_controller()) {
+                self.audit.on_forwarded(&origin.sender.caller, response, node.now.monotonic);
+            }
             match call.client {
                 Some(client) => self.on_result(*client, &call.request, result, node),
                 None => self.on_created(&call.request, result, node.now.monotonic),

@@ -9,13 +9,14 @@ use crate::security::rules::Rules;
 use base::{NodeId, Now, Random, Uuid};
 use bytes::Bytes;
 use controller::{Controller, ControllerOptions};
-use image::{Credentials, FeatureRange, MetadataDelta, MetadataRecord, MetadataVersion};
+use image::{FeatureRange, MetadataDelta, MetadataImage, MetadataRecord, MetadataVersion};
 use link::ScramCredential;
 use quorum::{
     DirectoryReader, KRaftVersionRange, LoadReport, Quorum, QuorumFormatOptions, QuorumLoadError, ReplicaKey, Step,
     Voter, VoterEndpoint, VoterSet,
 };
 use sasl::ScramMechanism;
+use settings::SecurityProtocol;
 use wire::MetadataRecordKind;
 
 /// Why the control plane cannot start from a directory.
@@ -134,10 +135,11 @@ pub(crate) fn load_metadata(
         Ok(records) => (records, None),
         Err(error) => (Vec::new(), Some(error)),
     };
-    let has_logins =
-        cluster.controller_listeners.iter().any(|it| options.settings.security_protocol(&it.name).has_sasl());
-    let credentials = if has_logins { stored_credentials(directory, &bootstrap)? } else { Credentials::default() };
-    let rules = Rules::new(&options.settings, credentials);
+    let opened = cluster.controller_listeners.iter().map(|listener| &listener.name);
+    let mut used = opened.chain(cluster.has_peers.then_some(&cluster.controller_listener_name));
+    let is_secured = used.any(|name| options.settings.security_protocol(name) != SecurityProtocol::Plaintext);
+    let stored = if is_secured { image_for_logins(directory, &bootstrap)? } else { MetadataImage::default() };
+    let rules = Rules::new(options.node, &options.settings, &stored);
     let controller = Controller::new(controller_options(options, &meta.cluster_id, voters, bootstrap));
     let random = Random::from_seed(random.next_u64());
     Ok((MetadataPipeline::new(meta.cluster_id, quorum, controller, rules, bootstrap_error, random), report))
@@ -145,10 +147,10 @@ pub(crate) fn load_metadata(
 
 /// Voters have to log in to each other before they know what is committed. So the end of the stored log counts until
 /// then. The users of formatting count only in a new cluster, because their passwords may have changed since.
-fn stored_credentials(
+fn image_for_logins(
     directory: &dyn DirectoryReader,
     bootstrap: &[MetadataRecord],
-) -> Result<Credentials, ControlPlaneStartError> {
+) -> Result<MetadataImage, ControlPlaneStartError> {
     let mut image = stored_image(directory)?;
     if image.features.metadata_version.is_none() {
         for user in bootstrap.iter().filter(|it| matches!(it.kind, MetadataRecordKind::UserScramCredential(_))) {
@@ -156,7 +158,7 @@ fn stored_credentials(
                 .expect("a user contradicts nothing");
         }
     }
-    Ok(Credentials::of(&image))
+    Ok(image)
 }
 
 fn controller_options(

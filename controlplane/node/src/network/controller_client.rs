@@ -38,7 +38,7 @@ pub(crate) trait ControllerCall {
 pub(crate) enum CallFailure {
     /// The controller may or may not have carried out the request.
     TimedOut,
-    /// The request's records do not fit into the metadata log, or the controller has refused its envelope.
+    /// The request's records do not fit into the metadata log, or its envelope is impossible or refused.
     Refused,
 }
 
@@ -167,6 +167,14 @@ impl<T: ControllerCall> ControllerClient<T> {
         if let Some(address) = address {
             let may_send = self.paused_until.is_none();
             while let Some(open) = self.unsent.pop_front_if(|_| may_send && self.remote.has_room(&address)) {
+                // This would fail in every attempt, and each time it would cost the others their connection.
+                if open.api() == ApiKey::Envelope
+                    && let Err(error) = open.in_version(0)
+                {
+                    tracing::debug!(error, "a request cannot be forwarded");
+                    self.results.push((open.call, Err(CallFailure::Refused)));
+                    continue;
+                }
                 self.remote.send(address.clone(), open, now.monotonic);
             }
             return false;

@@ -113,3 +113,25 @@ pub(crate) fn describe_cluster(
         ..Default::default()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use access::{Authorizer, Caller, checks_of};
+    use controller::Requester;
+
+    #[test]
+    fn every_served_api_has_its_checks_and_only_these_need_no_right_on_the_cluster() {
+        let passes = |api: &ApiKey| {
+            assert!(checks_of(*api).is_some(), "the table lacks {api}");
+            let caller = Caller { principal: base::Principal::anonymous(), address: [10, 0, 0, 1].into() };
+            let rights = Authorizer::standard([], false).rights(*api, caller);
+            Requester { rights, mutation_quota: None, has_authenticated: true }.check_cluster(*api).is_ok()
+        };
+        let passing = ApiKey::ALL.iter().copied().filter(|api| is_served(*api)).filter(passes);
+        let with_own_checks = "Fetch SaslHandshake ApiVersions CreateTopics DeleteTopics DescribeConfigs AlterConfigs \
+            SaslAuthenticate CreatePartitions CreateDelegationToken RenewDelegationToken ExpireDelegationToken \
+            IncrementalAlterConfigs DescribeCluster";
+        assert_eq!(passing.map(ApiKey::name).collect::<Vec<_>>().join(" "), with_own_checks);
+    }
+}

@@ -29,7 +29,7 @@ struct Connection {
     address: IpAddr,
     /// `None` until the peer has finished TLS and SASL.
     principal: Option<Principal>,
-    /// What the peer says of itself. It gives no right.
+    /// What the peer says of itself. It counts only together with the right ClusterAction.
     is_pollux: bool,
     /// The end of the last throttle time.
     muted_until: Monotonic,
@@ -107,7 +107,7 @@ impl ControllerListener {
         }
         while let Some(fate) = self.decided.front().and_then(|decided| context.metadata.fate(&decided.outcome)) {
             let decided = self.decided.pop_front().expect("it was just looked at");
-            self.respond(decided.connection, decided.into_response(fate), context);
+            self.respond(decided.connection, Ok(decided.into_response(fate)), context);
         }
         let Some(due) = self.muted.first_entry().filter(|it| it.key().0 <= context.now.monotonic) else { return false };
         let ((_, connection), frame) = due.remove_entry();
@@ -219,7 +219,7 @@ impl ControllerListener {
             {
                 let requester = rules.forwarded(head.api, &Sender { caller, client_id });
                 let response = self.decide(&requester, id, head, request, context);
-                return response.map(|response| enveloped(head, &response)).transpose();
+                return Ok(response.map(|response| enveloped(head, &response)));
             }
             _ => ErrorCode::NotController,
         };
@@ -289,22 +289,26 @@ fn throttle_time(response: &ResponseKind) -> Duration {
 }
 
 impl DecidedRequest {
-    fn into_response(self, fate: Fate) -> Result<ResponseKind, String> {
+    fn into_response(self, fate: Fate) -> ResponseKind {
         let error = match fate {
             Fate::Published if self.is_enveloped => return enveloped(self.head, &self.outcome.into_response()),
-            Fate::Published => return Ok(self.outcome.into_response()),
+            Fate::Published => return self.outcome.into_response(),
             Fate::Resigned => ErrorCode::NotController,
             Fate::Dropped => ErrorCode::UnknownServerError,
         };
-        Ok(match self.is_enveloped {
+        match self.is_enveloped {
             true => refused_envelope(error),
             false => controller::error_response(self.head.version, &self.request, error),
-        })
+        }
     }
 }
 
-fn enveloped(head: FrameHead, response: &ResponseKind) -> Result<ResponseKind, String> {
-    Ok(EnvelopeResponse { response_data: Some(head.encode_response(response)?), ..Default::default() }.into())
+/// A failure must not close the connection, because the broker would then repeat the change.
+fn enveloped(head: FrameHead, response: &ResponseKind) -> ResponseKind {
+    match head.encode_response(response) {
+        Ok(frame) => EnvelopeResponse { response_data: Some(frame), ..Default::default() }.into(),
+        Err(_) => refused_envelope(ErrorCode::UnknownServerError),
+    }
 }
 
 fn refused_envelope(error: ErrorCode) -> ResponseKind {

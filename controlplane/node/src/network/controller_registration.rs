@@ -6,6 +6,7 @@ use crate::metadata::pipeline::MetadataPipeline;
 use crate::network::controller_client::{ControllerCall, ControllerClient};
 use crate::network::sockets::Sockets;
 use base::{Monotonic, NodeId, Now, Uuid};
+use image::MetadataImage;
 use settings::BrokerSettings;
 use std::time::Duration;
 use wire::RequestKind;
@@ -64,10 +65,8 @@ impl ControllerRegistration {
     pub fn advance(&mut self, metadata: &mut MetadataPipeline, sockets: &mut Sockets, now: Now) -> bool {
         let image = metadata.image();
         let is_possible = image.features.metadata_version.is_some_and(|level| level.has_controller_registration());
-        let known = image.cluster.controllers.get(&NodeId(self.request.controller_id));
-        let is_registered = known.is_some_and(|known| known.incarnation_id == self.request.incarnation_id);
         self.repeat_at = self.repeat_at.filter(|at| *at > now.monotonic);
-        if is_possible && !is_registered && self.repeat_at.is_none() {
+        if is_possible && !self.is_in(image) && self.repeat_at.is_none() {
             self.repeat_at = Some(now.monotonic + INTERVAL);
             self.client.call(RegistrationCall(self.request.clone().into()), now.monotonic);
         }
@@ -75,6 +74,11 @@ impl ControllerRegistration {
         // The metadata tells whether the request has succeeded.
         self.client.take_results();
         has_work
+    }
+
+    pub fn is_in(&self, image: &MetadataImage) -> bool {
+        let known = image.cluster.controllers.get(&NodeId(self.request.controller_id));
+        known.is_some_and(|known| known.incarnation_id == self.request.incarnation_id)
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {

@@ -65,6 +65,11 @@ impl Network {
         self.quorum.advance(metadata, sockets, *now) || has_work || has_requests
     }
 
+    /// The image has the registration of this run as a voter, so it has everything that was committed at the start.
+    pub fn has_registered(&self, metadata: &MetadataPipeline) -> bool {
+        self.registration.as_ref().is_some_and(|registration| registration.is_in(metadata.image()))
+    }
+
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let registration = self.registration.as_ref().and_then(ControllerRegistration::next_deadline);
         Monotonic::earliest([self.quorum.next_deadline(), self.listener.next_deadline(), registration])

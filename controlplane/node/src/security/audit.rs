@@ -1,5 +1,5 @@
-//! The audit log's entries about admin changes. The active controller writes them when it decides, so no change can
-//! commit without its entry. They are made from the records, and name no password, key or HMAC.
+//! The audit log's entries about admin changes. The active controller writes them when it decides, before the
+//! commit. They are made from the records, and name no password, key or HMAC.
 
 use access::{Caller, audit};
 use base::{Monotonic, TopicId, Uuid};
@@ -11,6 +11,8 @@ use wire::{ApiKey, ErrorCode, MetadataRecordKind, ResponseKind};
 
 /// Anybody can cause a refusal, so only this many get an entry each second. The next entry counts the others.
 const REFUSALS_A_SECOND: u32 = 100;
+/// A request with more changes first gets an entry with their number, in case the audit log cannot take them all.
+const UNANNOUNCED_MAX: usize = 10;
 
 /// The words of `kafka-acls.sh`, in the order of Kafka's numbers.
 const RESOURCE_TYPES: &str = "Unknown Any Topic Group Cluster TransactionalId DelegationToken User";
@@ -27,7 +29,11 @@ pub(crate) fn record_changes<'a>(
     before: &MetadataImage,
     records: impl Iterator<Item = &'a MetadataRecord>,
 ) {
-    for change in records.filter_map(|record| change(api, before, &record.kind)) {
+    let changes: Vec<String> = records.filter_map(|record| change(api, before, &record.kind)).collect();
+    if changes.len() > UNANNOUNCED_MAX {
+        audit::admin_change(caller, api, &format!("{} changes follow", changes.len()));
+    }
+    for change in changes {
         audit::admin_change(caller, api, &change);
     }
 }
@@ -101,7 +107,7 @@ fn quota_change(record: &ClientQuotaRecord) -> String {
     if record.remove { format!("removed {quota}") } else { format!("set {quota} to {}", record.value) }
 }
 
-/// Writes one entry for each request of which this node has refused a part.
+/// Writes one entry for each request of which a part is refused.
 #[derive(Default)]
 pub(crate) struct RefusalAudit {
     second_ends: Monotonic,
@@ -110,6 +116,14 @@ pub(crate) struct RefusalAudit {
 }
 
 impl RefusalAudit {
+    /// For the answer of another node's controller, which may be one of Apache Kafka and have no audit log.
+    pub fn on_forwarded(&mut self, caller: &Caller, response: &ResponseKind, now: Monotonic) {
+        if error_codes(response).contains(&ErrorCode::None.code()) {
+            audit::admin_change(caller, response.api(), "forwarded to the active controller, which has accepted it");
+        }
+        self.on_response(caller, response, now);
+    }
+
     pub fn on_response(&mut self, caller: &Caller, response: &ResponseKind, now: Monotonic) {
         let refused = error_codes(response).into_iter().filter(|code| *code != ErrorCode::None.code());
         let names: Vec<String> = refused.map(|code| ErrorCode::name_of(code).to_string()).collect();

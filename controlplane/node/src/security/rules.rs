@@ -2,6 +2,7 @@
 
 use crate::security::sender::Sender;
 use access::{Acls, Authorizer, QuotaKind, Quotas};
+use base::NodeId;
 use controller::Requester;
 use image::{Credentials, MetadataImage, Publication, changed_security};
 use link::SecurityChange;
@@ -13,15 +14,25 @@ pub(crate) struct Rules {
     acls: Acls,
     quotas: Quotas,
     credentials: Credentials,
-    /// The image has once had everything that was committed. An earlier one may still have a revoked right.
-    are_current: bool,
+    /// The settings at the end of the stored log. `None` once the image has had everything that was committed. An
+    /// earlier image may still have a revoked right, or a replaced trust store.
+    stored_settings: Option<BrokerSettings>,
 }
 
 impl Rules {
-    /// Until the node has caught up, `credentials` count, and only super users have rights.
-    pub fn new(settings: &BrokerSettings, credentials: Credentials) -> Rules {
-        let authorizer = Authorizer::of(settings);
-        Rules { authorizer, acls: Acls::default(), quotas: Quotas::default(), credentials, are_current: false }
+    /// Until the node has caught up, the credentials and settings of `stored` count, and only super users have rights.
+    pub fn new(node: NodeId, file: &BrokerSettings, stored: &MetadataImage) -> Rules {
+        Rules {
+            authorizer: Authorizer::of(file),
+            acls: Acls::default(),
+            quotas: Quotas::default(),
+            credentials: Credentials::of(stored),
+            stored_settings: Some(controller::effective_broker_settings(file, stored, node).0),
+        }
+    }
+
+    pub fn stored_settings(&self) -> Option<&BrokerSettings> {
+        self.stored_settings.as_ref()
     }
 
     pub fn on_publication(&mut self, publication: &Publication) {
@@ -33,15 +44,15 @@ impl Rules {
                 SecurityChange::ScramUser { .. } | SecurityChange::Token { .. } => {}
             }
         }
-        if self.are_current {
+        if self.stored_settings.is_none() {
             self.put_in_force(&publication.image);
         }
     }
 
     /// The published image has everything that is committed. That of a new cluster lacks its first users for a moment.
     pub fn on_caught_up(&mut self, image: &MetadataImage) {
-        if !self.are_current && image.features.metadata_version.is_some() {
-            self.are_current = true;
+        if self.stored_settings.is_some() && image.features.metadata_version.is_some() {
+            self.stored_settings = None;
             self.put_in_force(image);
             if !self.authorizer.is_enabled() && !image.acls.is_empty() {
                 tracing::warn!(

@@ -16,6 +16,8 @@ impl Sender {
     pub fn parse(principal: &str, has_token: bool, host: &str, client_id: Option<String>) -> Result<Sender, String> {
         let principal = Principal::parse(principal).ok_or("the principal has no type")?;
         let address = host.trim_start_matches('/').parse().map_err(|_| "the client's host is no IP address")?;
+        // Bytes that are no UTF-8 were replaced by longer ones. The id still has to fit into an envelope.
+        let client_id = client_id.map(|id| id[..id.floor_char_boundary(i16::MAX as usize)].to_owned());
         Ok(Sender { caller: Caller { principal: principal.with_token_authenticated(has_token), address }, client_id })
     }
 

@@ -48,6 +48,7 @@ pub struct World {
     pub network: VecDeque<NetworkWork>,
     /// Of the client whose requests are forwarded.
     pub principal: Principal,
+    pub client_id: String,
     disk_work: VecDeque<DiskWork>,
     forwards: u64,
     options: ControlPlaneOptions,
@@ -80,6 +81,7 @@ impl World {
             network: VecDeque::new(),
             disk_work: VecDeque::new(),
             principal: Principal::anonymous(),
+            client_id: "client".to_owned(),
             forwards: 0,
             options,
         })
@@ -226,7 +228,7 @@ impl World {
             api_key,
             api_version,
             correlation_id: 1000 + id as i32,
-            client_id: Some("client".to_owned()),
+            client_id: Some(self.client_id.clone()),
             client_software_name: String::new(),
             client_software_version: String::new(),
             body,

@@ -111,13 +111,22 @@ fn what_would_not_fit_into_the_log_is_refused() {
     let large = acls((0..300).map(|at| allow(&at.to_string(), Read, Topic(&long))));
     assert_eq!(world.ask(3, &large).results[0].error_code, refused);
     assert_eq!(world.ask(0, &password("a", &long)).results[0].error_code, ErrorCode::UnacceptableCredential.code());
-    for name in [&long, &long[..5000]] {
+    for (name, count) in [(&long[..], 1), (&long[..5000], 1), ("", 17)] {
         let one =
             CreatableRenewers { principal_type: "User".into(), principal_name: name.into(), ..Default::default() };
-        let request = CreateDelegationTokenRequest { renewers: vec![one], ..Default::default() };
+        let request = CreateDelegationTokenRequest { renewers: vec![one; count], ..Default::default() };
         assert_eq!(world.ask(3, &request).error_code, refused);
     }
     assert_eq!(in_view(&mut world), []);
+}
+
+#[test]
+fn one_user_cannot_take_all_tokens() {
+    let mut world = secured(&[TOKENS]);
+    let creation = CreateDelegationTokenRequest::default();
+    assert_eq!((0..2010).filter(|_| world.ask(3, &creation).error_code == 0).count(), 2000);
+    world.principal = Principal::user("ann");
+    assert_eq!(world.ask(3, &creation).error_code, 0);
 }
 
 #[test]

@@ -4,10 +4,10 @@ use super::*;
 use crate::common::CLUSTER;
 use crate::common::cluster::{Cluster, STATIC_VOTERS, member_disk, member_options, plane_of};
 use crate::common::disk::MemoryDisk;
-use crate::log::logged;
+use crate::log::{change, logged, logged_and_audited, setting};
 use access::{AclOperation, AclResource};
 use base::{NodeId, Now, Uuid};
-use pollux_node::{InitialUser, format_member_steps, stored_image};
+use pollux_node::{ExitReason, InitialUser, format_member_steps, stored_image};
 use sasl::ScramMechanism;
 use std::time::Duration;
 use wire::ErrorCode;
@@ -81,4 +81,48 @@ fn the_password_of_formatting_counts_only_until_it_is_changed() {
     cluster.ask(2, 0, &password("admin", "second"));
     assert_eq!(salt(cluster.node(2)), b"second");
     assert_eq!(salt(&cluster.kill(2).restart_node()), b"second", "it has not heard of a leader yet");
+}
+
+#[test]
+fn a_request_with_long_texts_is_not_repeated() {
+    let mut cluster = Cluster::of_three(&SECURED);
+    let began = cluster.now.monotonic;
+    let long = "x".repeat(32_767);
+    let quoted = AclCreation { principal: long.as_str().into(), ..allow("", AclOperation::Read, AclResource::Cluster) };
+    assert_eq!(cluster.ask(2, 3, &acls([quoted])).results[0].error_code, ErrorCode::InvalidRequest.code());
+    cluster.node(2).client_id = "\u{FFFD}".repeat(11_000);
+    assert_eq!(cluster.ask(2, 7, &topic("t", 1)).topics[0].error_code, 0);
+    cluster.node(2).principal = Principal::user(&long.repeat(2));
+    let id = cluster.node(2).forward(7, &topic("u", 1));
+    assert!(cluster.node(2).is_closed(id));
+    assert!(cluster.now.monotonic.since(began) < Duration::from_secs(2));
+}
+
+#[test]
+fn the_broker_and_the_controller_both_audit_a_forwarded_change() {
+    let mut cluster = Cluster::of_three(&SECURED);
+    let creation = acls((0..11).map(|user| allow(&user.to_string(), AclOperation::Alter, AclResource::Cluster)));
+    let lines = logged_and_audited(|| cluster.ask(2, 3, &creation));
+    assert_eq!(lines.len(), 13, "{lines:#?}");
+    assert!(lines[0].contains("11 changes follow") && lines[12].contains("forwarded to the active controller"));
+}
+
+#[test]
+fn a_standby_controller_without_an_authorizer_stops_at_the_first_acl() {
+    let mut cluster = Cluster::of_three(&SECURED);
+    let disk = cluster.kill(3).disk;
+    cluster.start(3, member_options(3, &[STATIC_VOTERS, "process.roles=controller"]), disk);
+    cluster.until_ready();
+    cluster.ask(1, 3, &acls([allow("ann", AclOperation::Alter, AclResource::Cluster)]));
+    cluster.until(|cluster| matches!(cluster.node(3).end, Some(ExitReason::Refused(_))));
+}
+
+#[test]
+fn a_restart_does_not_bring_back_a_replaced_trust_store() {
+    let mut cluster = Cluster::of_three(&SECURED);
+    let request = change(4, "2", setting("listener.name.controller.ssl.truststore.location", 0, "new"));
+    assert_eq!(cluster.ask(2, 1, &request).responses[0].error_code, 0);
+    let without_leader = cluster.kill(2).restart_node();
+    let properties = without_leader.node.settings().security_properties("CONTROLLER");
+    assert_eq!(properties.text("ssl.truststore.location"), Some("new"));
 }
