@@ -28,7 +28,8 @@ use wire::{ApiKey, VersionRange};
 /// Returns all cases in the order in which they run. `advertised` lists the APIs of Pollux. Each API and version is a
 /// case, and one without a script fails.
 pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<Case> {
-    let mut cases = Vec::new();
+    // The longest case comes first, so that the others run beside it.
+    let mut cases = vec![Case::new("raw/secured", differential::secured::run)];
     for name in java {
         let case = name.clone();
         cases.push(Case::new(format!("java/{name}"), move |context| {

@@ -11,6 +11,8 @@ pub const FIELDS: &[(&str, &str)] = &[
     ("VoterDirectoryId", "ids are random"),
     ("ProducerId", "ids are handed out in blocks"),
     ("MemberId", "ids are random"),
+    ("TokenId", "ids are random"),
+    ("Hmac", "it follows from a random id"),
     ("SessionId", "ids are random"),
     ("Port", "each broker has its own"),
     ("LogDir", "paths differ"),
@@ -56,6 +58,14 @@ pub const UNORDERED: &[&str] = &[
     "Brokers",
     "CurrentVoters",
     "Nodes",
+    "Resources",
+    "Acls",
+    "MatchingAcls",
+    "Entries",
+    "Entity",
+    "Values",
+    "CredentialInfos",
+    "Tokens",
 ];
 
 /// The timestamps of a batch and of its records. In a marker, they come from the broker's clock.

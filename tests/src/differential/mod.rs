@@ -9,6 +9,7 @@ mod malformed;
 pub mod mask;
 mod script;
 pub mod scripts;
+pub(crate) mod secured;
 
 use crate::Result;
 use crate::raw::RawConnection;

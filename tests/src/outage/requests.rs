@@ -96,6 +96,7 @@ pub fn find_coordinator() -> FindCoordinatorRequest {
 /// Requests that the data plane answers itself. `producer` is the id of a new producer.
 pub fn answered(producer: i64) -> Vec<TestedRequest> {
     let unknown = |asked: TestedRequest| TestedRequest { error: 3, ..asked };
+    let without_login = |asked: TestedRequest| TestedRequest { error: 34, ..asked };
     let topic = describe_topic_partitions_request::TopicRequest { name: text(TOPIC), ..Default::default() };
     let partitions =
         DescribeTopicPartitionsRequest { topics: vec![topic], response_partition_limit: 100, ..Default::default() };
@@ -122,6 +123,8 @@ pub fn answered(producer: i64) -> Vec<TestedRequest> {
         asked(delete_records(), 2),
         asked(DescribeProducersRequest { topics: vec![producers], ..Default::default() }, 0),
         asked(DescribeLogDirsRequest::default(), 4),
+        without_login(asked(SaslHandshakeRequest::default(), 1)),
+        without_login(asked(SaslAuthenticateRequest::default(), 2)),
     ]
 }
 

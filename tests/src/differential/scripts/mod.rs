@@ -10,6 +10,7 @@ mod transactional_records;
 mod transactions;
 
 use super::script::Script;
+use super::secured::without_security;
 use crate::Result;
 use serde_json::Value;
 use wire::ApiKey;
@@ -63,6 +64,19 @@ const SCRIPTS: &[(ApiKey, Run)] = &[
     (ApiKey::ListTransactions, transactions::list),
     (ApiKey::ListConfigResources, cluster::list_config_resources),
     (ApiKey::DescribeTopicPartitions, topics::describe_topic_partitions),
+    (ApiKey::SaslHandshake, |s| without_security(s, ApiKey::SaslHandshake)),
+    (ApiKey::SaslAuthenticate, |s| without_security(s, ApiKey::SaslAuthenticate)),
+    (ApiKey::DescribeAcls, |s| without_security(s, ApiKey::DescribeAcls)),
+    (ApiKey::CreateAcls, |s| without_security(s, ApiKey::CreateAcls)),
+    (ApiKey::DeleteAcls, |s| without_security(s, ApiKey::DeleteAcls)),
+    (ApiKey::CreateDelegationToken, |s| without_security(s, ApiKey::CreateDelegationToken)),
+    (ApiKey::RenewDelegationToken, |s| without_security(s, ApiKey::RenewDelegationToken)),
+    (ApiKey::ExpireDelegationToken, |s| without_security(s, ApiKey::ExpireDelegationToken)),
+    (ApiKey::DescribeDelegationToken, |s| without_security(s, ApiKey::DescribeDelegationToken)),
+    (ApiKey::DescribeClientQuotas, |s| without_security(s, ApiKey::DescribeClientQuotas)),
+    (ApiKey::AlterClientQuotas, |s| without_security(s, ApiKey::AlterClientQuotas)),
+    (ApiKey::DescribeUserScramCredentials, |s| without_security(s, ApiKey::DescribeUserScramCredentials)),
+    (ApiKey::AlterUserScramCredentials, |s| without_security(s, ApiKey::AlterUserScramCredentials)),
 ];
 
 const EDITS: &[(ApiKey, Edit)] = &[
