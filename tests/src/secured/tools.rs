@@ -51,8 +51,9 @@ impl KafkaTools {
         as_admin(CONFIGS, "--alter --user sam --add-config SCRAM-SHA-256=[password=sam-secret]")?;
         as_admin(CONFIGS, "--alter --user sue --add-config SCRAM-SHA-512=[iterations=4100,password=sue-secret]")?;
         expect_in(&as_admin(CONFIGS, "--describe --user sue")?, "SCRAM-SHA-512=iterations=4100")?;
+        let principals = format!("--owner-principal User:{TOKEN_OWNER} --renewer-principal User:admin");
         let table =
-            as_admin(TOKENS, &format!("--create --max-life-time-period -1 --owner-principal User:{TOKEN_OWNER}"))?;
+            as_admin(TOKENS, &format!("--create --max-life-time-period -1 {principals}"))?;
         let words: Vec<&str> = table.split_whitespace().collect();
         let found = words.windows(2).find(|pair| pair[1].len() == HMAC_CHARS);
         let found = found.ok_or_else(|| format!("no token is in: {table}"))?;
