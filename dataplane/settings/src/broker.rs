@@ -7,7 +7,7 @@ use crate::consistency::{connections_per_ip, ensure_consistent};
 use crate::kind::{Mutability, Scope};
 use crate::node::cluster::ClusterSettings;
 use crate::security::authorizer::AuthorizerSettings;
-use crate::security::dynamic::resolved;
+use crate::security::dynamic::{ensure_permitted, provided_passwords};
 use crate::security::names::is_secret_setting;
 use crate::security::properties::SecurityProperties;
 use crate::security::protocol::SecurityProtocol;
@@ -40,8 +40,10 @@ struct Inner {
     file: Arc<Static>,
     cluster: SettingTexts,
     own: SettingTexts,
-    /// All layers merged, with the values of their placeholders.
+    /// All layers merged.
     merged: SettingTexts,
+    /// The values of the dynamic passwords that have placeholders.
+    provided: SettingTexts,
     /// By position in the catalog.
     values: Vec<Value>,
     typed: BrokerValues,
@@ -87,7 +89,14 @@ impl BrokerSettings {
         // A valid value of the broker itself hides an invalid one of the cluster.
         let in_effect = |one: &&IgnoredSetting| !settings.own().contains_key(&one.name);
         settings.invalid_topic_defaults = inheriting_settings(ignored.iter().filter(in_effect));
+        settings.provide_passwords(&mut ignored);
         (settings, ignored)
+    }
+
+    /// Only the settings of one broker can have passwords.
+    fn provide_passwords(&mut self, failures: &mut Vec<IgnoredSetting>) {
+        let inner = Arc::get_mut(&mut self.inner).expect("these settings were just built");
+        inner.provided = provided_passwords(&inner.own, &inner.file.providers, failures);
     }
 
     /// The file with as many of the dynamic settings as fit together. They are added one by one. Refused ones are tried
@@ -134,7 +143,10 @@ impl BrokerSettings {
         cluster: SettingTexts,
         own: SettingTexts,
     ) -> Result<BrokerSettings, InvalidSetting> {
-        BrokerSettings::build(self.inner.file.clone(), cluster, own, Capped::No)
+        let mut tried = BrokerSettings::build(self.inner.file.clone(), cluster, own, Capped::No)?;
+        let mut failures = Vec::new();
+        tried.provide_passwords(&mut failures);
+        failures.pop().map_or(Ok(tried), |failure| Err(InvalidSetting(failure.why)))
     }
 
     fn build(
@@ -143,9 +155,12 @@ impl BrokerSettings {
         own: SettingTexts,
         capped: Capped,
     ) -> Result<BrokerSettings, InvalidSetting> {
+        for (name, text) in cluster.iter().chain(&own) {
+            ensure_permitted(name, text, &file.texts, &file.providers).map_err(InvalidSetting)?;
+        }
         let mut merged = file.texts.clone();
-        overlay(&mut merged, &resolved(&cluster, &file.texts, &file.providers)?);
-        overlay(&mut merged, &resolved(&own, &file.texts, &file.providers)?);
+        overlay(&mut merged, &cluster);
+        overlay(&mut merged, &own);
         if capped == Capped::Yes {
             clamp_assignment_intervals(&mut merged);
         }
@@ -164,7 +179,7 @@ impl BrokerSettings {
         ensure_consistent(&find, &merged)?;
         let typed = BrokerValues::from_values(&find);
         let topic_defaults = topic_defaults(&find);
-        let inner = Inner { file, cluster, own, merged, values, typed, topic_defaults };
+        let inner = Inner { file, cluster, own, merged, provided: SettingTexts::new(), values, typed, topic_defaults };
         Ok(BrokerSettings { inner: Arc::new(inner), invalid_topic_defaults: Arc::default() })
     }
 
@@ -200,7 +215,8 @@ impl BrokerSettings {
     /// The settings for TLS and SASL on a listener, also for this node's connections to that listener of other nodes.
     pub fn security_properties(&self, listener: &str) -> SecurityProperties {
         let jaas_file = self.inner.file.jaas_file.clone();
-        SecurityProperties::of_listener(listener, self.security_protocol(listener), self.merged(), jaas_file)
+        let texts = self.merged().iter().chain(&self.inner.provided);
+        SecurityProperties::of_listener(listener, self.security_protocol(listener), texts, jaas_file)
     }
 
     /// None if every client may do everything. Only the file counts.

@@ -3,12 +3,12 @@
 use crate::broker::BrokerSettings;
 use crate::input::command_line::read_override;
 use crate::input::environment::{
-    cluster_id, jaas_file_of_java, listeners_for, read_secret_files, read_variables, warn_of_unused,
+    cluster_id, file_named_by, jaas_file_of_java, listeners_for, read_secret_files, read_variables, warn_of_unused,
 };
 use crate::input::file::read_file;
 use crate::input::findings::{ConfigError, Findings, Place};
 use crate::input::item::{Item, kafka_item, overlay, written_texts};
-use crate::input::placeholders::resolved;
+use crate::input::placeholders::{check_providers_exist, resolved};
 use crate::node::cluster_rules::{Member, ignore_peers, listen_as_voter};
 use crate::node::data_directory::{HostPaths, PathContents, data_directory, report_only};
 use crate::node::kafka_settings::{
@@ -16,7 +16,7 @@ use crate::node::kafka_settings::{
 };
 use crate::node::listener_list::Listener;
 use crate::node::listeners::{ListenerPorts, listeners};
-use crate::node::moved_listener::keep_secured_listeners;
+use crate::node::moved_listener::keep_secured_listener;
 use crate::node::options::{DataOptions, NetworkOptions, NodeOptions, OwnSettings};
 use crate::node::ports::{PortSettings, read_ports};
 use crate::node::security_rules::{check_authorizer, check_listeners};
@@ -85,12 +85,13 @@ impl ConfigSources<'_> {
             item_named_in(&reason, items.iter()).map_or(&Place::Whole, |item| &item.place).says(reason)
         });
         let providers = findings.keep(providers).unwrap_or_default();
-        let secret_files = secret_files(&items, &providers);
+        let secret_files = secret_files(&items, &providers, &self.variables);
         let replaced = earlier_listeners.filter(|_| kafka_item(&items, "listeners").is_none());
         let mut items: Vec<Item> = items.into_iter().filter_map(|item| resolved(item, &providers, findings)).collect();
         if let Some(replaced) = replaced.and_then(|item| resolved(item, &providers, findings)) {
-            keep_secured_listeners(&mut items, &replaced);
+            keep_secured_listener(&mut items, &replaced);
         }
+        check_providers_exist(&items, &providers, findings);
         Combined { items, providers, secret_files }
     }
 
@@ -206,15 +207,21 @@ impl NodeConfig {
     }
 }
 
-fn secret_files(items: &[Item], providers: &ConfigProviders) -> Vec<PathBuf> {
+fn secret_files(items: &[Item], providers: &ConfigProviders, variables: &BTreeMap<String, String>) -> Vec<PathBuf> {
     let files = |item: &Item| {
         let text = item.kafka_text().unwrap_or_default();
-        // A login module without options has no secret.
-        let is_bare_module = item.key.identity().ends_with("sasl.jaas.config") && !text.contains('=');
-        match &item.place {
-            Place::Line { file, .. } if !is_bare_module && !providers.has_provider_for(&text) => vec![file.into()],
-            _ => providers.files_for(&text),
-        }
+        let is_literal = |text: &str| !providers.has_provider_for(text);
+        let is_secret_option = |word: &&str| word.contains('=') && !word.starts_with("username=");
+        let has_literal = match item.key.identity().ends_with("sasl.jaas.config") {
+            true => text.split_whitespace().filter(is_secret_option).any(is_literal),
+            false => is_literal(&text),
+        };
+        let own = match &item.place {
+            Place::Line { file, .. } if has_literal => Some(file.into()),
+            Place::Variable { name } => file_named_by(name, variables),
+            _ => None,
+        };
+        providers.files_for(&text).into_iter().chain(own)
     };
     items.iter().filter(|item| item.key.is_secret()).flat_map(files).collect()
 }

@@ -74,7 +74,10 @@ fn a_secured_node_gets_no_plain_listener_by_accident() {
     assert!(reason.contains("no protocol for the listener CONTROLLER"), "{reason}");
     let moved = NodeConfig::read("s.properties", "listeners=SASL_SSL://:1,SSL://:2", &["listen=7".into()]).unwrap();
     let listeners: Vec<_> = moved.listeners.iter().map(|one| (one.name.as_str(), one.port)).collect();
-    assert_eq!(listeners, [("SASL_SSL", 7), ("SSL", 2)]);
+    assert_eq!(listeners, [("SASL_SSL", 7)]);
+    let mistyped =
+        "listeners=C://:1\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,C:TLS\nssl.client.auth=required";
+    assert!(NodeConfig::read("s.properties", mistyped, &["listen=7".into()]).unwrap_err().reason.contains("TLS is no"));
     let stored = texts(&[("listener.security.protocol.map", "SSL:PLAINTEXT")]);
     assert!(moved.broker.with_dynamic(&texts(&[]), &stored).0.security_protocol("SSL").has_tls());
 }
@@ -155,6 +158,9 @@ fn dynamic_placeholders_reveal_no_file() {
     let (dynamic, ignored) = broker.with_dynamic(&texts(&[]), &stored);
     assert_eq!(key_password(&dynamic), CANARY);
     assert!(!format!("{:?} {ignored:?} {dynamic:?}", describe_broker(&dynamic)).contains(CANARY));
+    assert!(refusal(password, &word_in("in/all").repeat(33)).contains("more than 32"));
+    std::fs::remove_file(root.path().join("in/all")).unwrap();
+    assert_eq!(key_password(&broker.with_dynamic(&texts(&[]), &stored).0), word_in("in/all"), "no older value returns");
     let url = "listener.name.ssl.oauthbearer.sasl.oauthbearer.token.endpoint.url";
     assert!(refusal(url, "file:/a").contains("only when the node starts"));
 }
@@ -167,6 +173,7 @@ fn a_password_is_taken_as_written_and_never_shown() {
     assert_eq!(key_password(&read("ssl.key.password='a'").unwrap().broker), "'a'");
     let set = ["ssl.key.password=canary", "ssl.key.password=canary2", "ssl.key.pasword=canary", "password:canary"];
     let told = [
+        read("ssl.client.auth=required \\\nssl.key.password=canary").unwrap_err(),
         NodeConfig::laptop(&set.map(str::to_owned)).unwrap_err().reason,
         format!("{:?}", read("ssl.keystore.key=-----BEGIN PRIVATE KEY-----\ncanary1\ncanary2==\n").unwrap()),
         NodeConfig::read("f.toml", "[kafka]\nssl.key.password = 77777777777777777777", &[]).unwrap_err().reason,
@@ -187,6 +194,7 @@ fn the_variables_of_the_image_name_stores_and_the_jaas_file() {
     ];
     let config = read_with("", &variables).unwrap();
     assert_eq!(config.warnings, [""; 0]);
+    assert!(config.secret_files.contains(&credentials));
     assert_eq!(key_password(&config.broker), CANARY);
     let properties = config.broker.security_properties("SSL");
     assert_eq!(properties.text("ssl.keystore.location"), Some("/etc/kafka/secrets/node.jks"));
@@ -212,4 +220,20 @@ fn a_running_listener_refuses_other_sasl_settings() {
     let outcome = |text: &str| check_broker_change(&read(text).unwrap().broker, true, &change);
     assert!(outcome("listeners=SASL_SSL://:1").unwrap_err().message.contains("only when the node starts"));
     assert_eq!(outcome(""), Ok(()));
+}
+
+#[test]
+fn the_text_of_a_placeholder_never_becomes_a_secret_for_logins() {
+    let secret = "delegation.token.secret.key=${env:MY_WORD}";
+    assert!(read(secret).unwrap().warnings[0].contains("missing in config.providers"));
+    assert!(read(&format!("{secret}\nlisteners=SASL_SSL://:1")).unwrap_err().contains("missing in config.providers"));
+}
+
+#[test]
+fn a_file_is_secret_if_it_has_a_literal_password() {
+    let (_root, lines) = providers();
+    for (more, files) in [("", 0), ("user_b=\"b\"", 1)] {
+        let jaas = format!("sasl.jaas.config=Module required username=\"a\" password=\"${{env:MY_WORD}}\" {more};");
+        assert_eq!(read(&format!("{lines}{jaas}")).unwrap().secret_files.len(), files);
+    }
 }

@@ -44,11 +44,17 @@ pub(crate) fn jaas_file_of_java(variables: &BTreeMap<String, String>) -> Option<
     Some(value.strip_prefix("file:").unwrap_or(value).into())
 }
 
+/// The file that one of the variables in `SECRET_FILES` names.
+pub(crate) fn file_named_by(variable: &str, variables: &BTreeMap<String, String>) -> Option<PathBuf> {
+    SECRET_FILES.iter().find(|(known, _)| *known == variable)?;
+    let file = variables.get(variable).filter(|file| !file.is_empty())?;
+    Some(Path::new(SECRETS).join(file.trim().trim_matches(['"', '\''])))
+}
+
 /// The settings that the variables in `SECRET_FILES` give. They override other variables, as in the image.
 pub(crate) fn read_secret_files(variables: &BTreeMap<String, String>, findings: &mut Findings) -> Vec<Item> {
     let item = |(variable, setting): (&str, &str)| {
-        let file = variables.get(variable).filter(|file| !file.is_empty())?;
-        let path = Path::new(SECRETS).join(file.trim().trim_matches(['"', '\'']));
+        let path = file_named_by(variable, variables)?;
         let key = Key::of_kafka(setting)?;
         let place = Place::Variable { name: variable.to_owned() };
         let text = if key.is_secret() { read_secret_file(&path).ok() } else { Some(path.display().to_string()) };

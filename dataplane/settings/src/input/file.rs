@@ -1,11 +1,13 @@
 //! Reads a configuration file in either format: TOML, or Kafka's `server.properties`.
 
+use crate::catalog::Catalog;
 use crate::input::findings::{Findings, Place};
 use crate::input::item::{Item, kafka_item};
 use crate::input::java_properties::{JavaProperty, java_properties};
 use crate::input::keys::{Key, advice, all_names};
 use crate::input::toml_file::read_toml;
 use crate::input::written::Written;
+use crate::kind::Scope;
 use std::collections::BTreeMap;
 
 pub(crate) fn read_file(file: &str, text: &str, findings: &mut Findings) -> Vec<Item> {
@@ -59,6 +61,9 @@ fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item>
         let value = match key {
             // Quotes are a part of a password, as in Kafka.
             _ if key.is_secret() => Ok(Written::Text(value)),
+            _ if has_swallowed_secret(&value) => {
+                Err(place.says(format!("the value of {name} runs into a password; remove the backslash at its end")))
+            }
             Key::Kafka(..) => Ok(Written::plain(&value)),
             Key::Own(_) | Key::Port(..) => Written::parse(value.trim()).map_err(|reason| place.says(reason)),
         };
@@ -66,6 +71,12 @@ fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item>
     }
     items.extend(default_listeners(&items));
     items
+}
+
+/// Whether a value has the next line of the file, and that line sets a secret. Errors about the value would show it.
+fn has_swallowed_secret(value: &str) -> bool {
+    let mut secrets = Catalog::get().settings(Scope::Broker).iter().filter(|setting| setting.kind.is_sensitive());
+    secrets.any(|secret| value.split_once(secret.name).is_some_and(|(_, rest)| rest.trim_start().starts_with('=')))
 }
 
 /// A file of Kafka that advertises an address without `listeners` relies on Kafka's default: all addresses.

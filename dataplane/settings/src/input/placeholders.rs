@@ -1,19 +1,26 @@
 //! Replaces the placeholders in the items of a configuration.
 
 use crate::input::findings::Findings;
-use crate::input::item::Item;
+use crate::input::item::{Item, written_texts};
 use crate::input::keys::Key;
 use crate::input::written::Written;
+use crate::security::protocol::uses_sasl;
 use crate::security::providers::{ConfigProviders, PROVIDERS};
+
+/// Reports the placeholders that have no provider. With SASL, the text of one would be a password that is easy to guess.
+pub(crate) fn check_providers_exist(items: &[Item], providers: &ConfigProviders, findings: &mut Findings) {
+    let has_logins = uses_sasl(&written_texts(items));
+    for item in items.iter().filter(|item| item.kafka_text().is_some_and(|text| providers.lacks_provider_for(&text))) {
+        let name = item.key.identity();
+        let finding = item.place.says(format!("{name} has a placeholder whose provider is missing in {PROVIDERS}"));
+        if has_logins && item.key.is_secret() { findings.refuse(finding) } else { findings.warn(finding) }
+    }
+}
 
 /// The item with the values of the providers. None after an error.
 pub(crate) fn resolved(item: Item, providers: &ConfigProviders, findings: &mut Findings) -> Option<Item> {
     let Key::Kafka(setting, name) = &item.key else { return Some(item) };
     let Some(text) = item.kafka_text().filter(|_| !name.starts_with(PROVIDERS)) else { return Some(item) };
-    if providers.lacks_provider_for(&text) {
-        let text = format!("{name} has a placeholder that stays as it is, because {PROVIDERS} lacks its provider");
-        findings.warn(item.place.says(text));
-    }
     if !providers.has_provider_for(&text) {
         return Some(item);
     }

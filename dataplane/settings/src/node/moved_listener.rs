@@ -1,27 +1,29 @@
-//! `listen` stands for one listener with the name PLAINTEXT. If it replaced secured listeners with that, `--listen`
-//! would open the node to everybody. So it only moves the first of them.
+//! `listen` stands for one listener with the name PLAINTEXT. If it replaced a secured listener with that, `--listen`
+//! would open the node to everybody. So the first listener for clients keeps its name then.
 
 use crate::input::item::{Item, written_texts};
 use crate::input::written::Written;
+use crate::security::names::is_security_setting;
 use crate::security::protocol::SecurityProtocol;
 
 /// `replaced` is the item for `listeners` that an item for `listen` has overridden.
-pub(crate) fn keep_secured_listeners(items: &mut [Item], replaced: &Item) {
-    let mut texts = written_texts(items);
+pub(crate) fn keep_secured_listener(items: &mut [Item], replaced: &Item) {
+    let texts = written_texts(items);
     let Some(listen) = items.iter_mut().find(|item| item.key.is_own("listen")) else { return };
     let (Some(address), Some(listeners)) = (listen.value.address(), replaced.kafka_text()) else { return };
-    let mut entries: Vec<String> = listeners.split(',').map(str::to_owned).collect();
-    texts.insert("listeners".to_owned(), listeners);
     let name_of = |entry: &str| entry.split("://").next().unwrap_or_default().trim().to_uppercase();
-    let protocols = entries.iter().map(|entry| SecurityProtocol::of_listener(&texts, &name_of(entry)));
-    if protocols.flatten().all(|protocol| protocol == SecurityProtocol::Plaintext) {
-        return;
-    }
     let controllers = texts.get("controller.listener.names").map_or("CONTROLLER", String::as_str);
-    let is_for_clients = |entry: &&mut String| controllers.split(',').all(|name| name_of(name) != name_of(entry));
-    if let Some(first) = entries.iter_mut().find(is_for_clients) {
-        *first = format!("{}://{address}", name_of(first));
+    let is_controllers = |entry: &&str| controllers.split(',').any(|name| name_of(name) == name_of(entry));
+    let Some(name) = listeners.split(',').find(|entry| !is_controllers(entry)).map(name_of) else { return };
+    let is_secured = match SecurityProtocol::of_listener(&texts, &name) {
+        Ok(protocol) => protocol != SecurityProtocol::Plaintext,
+        // The protocol is missing or mistyped. If the name stays, the user gets that error.
+        Err(_) => texts.keys().any(|name| is_security_setting(name)),
+    };
+    if is_secured {
+        // A node that asks for a free port must not take fixed ones.
+        let kept = listeners.split(',').filter(|entry| is_controllers(entry) && !address.ends_with(":0"));
+        listen.key = replaced.key.clone();
+        listen.value = Written::Text(kept.fold(format!("{name}://{address}"), |list, entry| list + "," + entry));
     }
-    listen.key = replaced.key.clone();
-    listen.value = Written::Text(entries.join(","));
 }

@@ -32,11 +32,11 @@ impl SecurityProperties {
         SecurityProperties { listener: listener.to_owned(), protocol, values, by_mechanism: BTreeMap::new(), jaas_file }
     }
 
-    /// Applies Kafka's rules for prefixes to the settings of a broker.
-    pub(crate) fn of_listener(
+    /// Applies Kafka's rules for prefixes to the settings of a broker. Of two with the same name, the later one holds.
+    pub(crate) fn of_listener<'a>(
         listener: &str,
         protocol: SecurityProtocol,
-        texts: &SettingTexts,
+        texts: impl Iterator<Item = (&'a String, &'a String)>,
         jaas_file: Option<PathBuf>,
     ) -> SecurityProperties {
         let mut properties = SecurityProperties::with_defaults(listener, protocol, jaas_file);

@@ -80,7 +80,8 @@ fn entries<'a>(file: &'a SettingTexts, setting: &'static str) -> impl Iterator<I
 
 /// The listeners that a node opens or connects to.
 fn listener_names(file: &SettingTexts) -> impl Iterator<Item = &str> {
-    entries(file, "listeners").filter_map(|entry| entry.split("://").next()).chain(entries(file, CONTROLLER_NAMES))
+    let open = file.get("listeners").map_or("PLAINTEXT", String::as_str).split(',');
+    open.filter_map(|entry| entry.split("://").next()).chain(entries(file, CONTROLLER_NAMES))
 }
 
 pub(crate) fn uses_sasl(file: &SettingTexts) -> bool {

@@ -55,7 +55,7 @@ impl ConfigProviders {
     }
 
     /// The files that `resolve` reads for this text.
-    pub(crate) fn files_for(&self, text: &str) -> Vec<PathBuf> {
+    pub fn files_for(&self, text: &str) -> Vec<PathBuf> {
         let file = |placeholder: Placeholder<'_>| match self.0.get(placeholder.provider)? {
             Provider::File(_) => Some(PathBuf::from(placeholder.path)),
             Provider::Directory(_) => Some(Path::new(placeholder.path).join(placeholder.key)),
