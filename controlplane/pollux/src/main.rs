@@ -25,13 +25,12 @@ mod tables;
 mod topic_names;
 mod version;
 
-use clap::Parser;
 use cli::{Cli, Command, FormatArgs, ProcessArgs, StartArgs};
 use cluster::membership::NewMember;
 use directories::RunDirectory;
 use processes::join_if_new;
 use rustix::fs::Mode;
-use security::hidden_arguments::{hide_own_secrets, whole_command_line};
+use security::hidden_arguments::{hide_own_secrets, parse_command_line};
 use start_error::{StartError, system};
 use std::process::ExitCode;
 
@@ -39,7 +38,7 @@ fn main() -> ExitCode {
     let hidden = hide_own_secrets();
     // This also covers sockets from their first moment, and the files of DPDK and SPDK.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    let cli = Cli::parse_from(whole_command_line());
+    let cli = parse_command_line::<Cli>();
     let _flush_on_exit = log_output::start(!matches!(cli.command, Command::Dataplane(_) | Command::Controlplane(_)));
     match hidden.and_then(|()| run(cli.command)) {
         Ok(code) => code,
@@ -89,6 +88,7 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
 
 fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
     let config = args.node.config_with_warnings()?;
+    security::checks::warn_of_readable_passwords(&config, &args.node.add_scram);
     args.cluster_id = args.cluster_id.or(config.node.cluster_id.map(|id| id.to_string()));
     args.node.chosen_data = Some(config.data.directory);
     processes::format(&args)
@@ -100,7 +100,7 @@ fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
         return Ok(args);
     }
     let config = args.node.config_with_warnings()?;
-    security::checks::ensure_usable(&config)?;
+    security::checks::ensure_usable(&config, &args.node.add_scram)?;
     if !args.node.ephemeral {
         device::ensure_startable(&config)?;
     }
@@ -134,14 +134,16 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, .. }: StartArgs) -> R
             lock
         }
     };
-    security::checks::ensure_usable(&config)?;
-    security::initial_users::initial_users(&args.add_scram, &config)?;
+    security::checks::ensure_usable(&config, &args.add_scram)?;
     match cluster_id.filter(|_| launcher.is_some() && args.ephemeral) {
         // The launcher starts each voter of a temporary cluster only once.
         Some(cluster_id) => {
             processes::format_member_metadata(&config, NewMember::of_cluster(cluster_id)?, &args.add_scram)?
         }
         None => join_if_new(&config)?,
+    }
+    if launcher.is_none() {
+        security::initial_users::warn_if_unused(&args.add_scram, &config)?;
     }
     let data = config.data.directory.as_path();
     args.chosen_data = Some(data.to_owned());

@@ -15,9 +15,9 @@ pub fn table(name: &str) -> Option<String> {
     }
 }
 
-/// Each API with its versions in Pollux and in Kafka 4.4, and with the reason for what Pollux leaves out.
+/// Each API with its versions in Pollux and in Kafka 4.4, its rights, and the reason for what Pollux leaves out.
 fn apis() -> String {
-    let mut out = String::from("| API | key | Pollux | Kafka 4.4 | left out |\n|---|---|---|---|---|\n");
+    let mut out = String::from("| API | key | Pollux | Kafka 4.4 | rights | left out |\n|---|---|---|---|---|---|\n");
     for api in ApiKey::ALL.iter().filter(|api| api.info().on_broker) {
         let kafka = api.advertised_versions();
         let ours = match route::route(*api) {
@@ -25,8 +25,16 @@ fn apis() -> String {
             None => "no".to_owned(),
         };
         let left_out = left_out(*api).unwrap_or_default();
-        writeln!(out, "| {} | {} | {ours} | {}-{} | {left_out} |", api.name(), api.code(), kafka.min, kafka.max)
-            .expect("writing to a string cannot fail");
+        let rights = route::route(*api).and_then(|_| access::rights_text(*api)).unwrap_or_default();
+        writeln!(
+            out,
+            "| {} | {} | {ours} | {}-{} | {rights} | {left_out} |",
+            api.name(),
+            api.code(),
+            kafka.min,
+            kafka.max
+        )
+        .expect("writing to a string cannot fail");
     }
     out
 }
@@ -36,15 +44,7 @@ fn left_out(api: ApiKey) -> Option<&'static str> {
     use ApiKey::*;
     Some(match api {
         InitProducerId => "version 6: two-phase commit (KIP-939) is unstable in Kafka 4.4",
-        SaslHandshake | SaslAuthenticate | DescribeUserScramCredentials | AlterUserScramCredentials => {
-            "there is no SASL yet"
-        }
-        CreateDelegationToken | RenewDelegationToken | ExpireDelegationToken | DescribeDelegationToken => {
-            "delegation tokens need SASL"
-        }
-        DescribeAcls | CreateAcls | DeleteAcls => "there are no ACLs yet",
         AlterReplicaLogDirs => "a node has one namespace, so a replica has nowhere to move",
-        DescribeClientQuotas | AlterClientQuotas => "there are no quotas yet",
         ConsumerGroupHeartbeat | ConsumerGroupDescribe => "the new consumer protocol (KIP-848) is not there yet",
         GetTelemetrySubscriptions | PushTelemetry => "Kafka advertises client metrics (KIP-714) only with a plugin",
         ShareGroupHeartbeat

@@ -3,7 +3,8 @@
 use crate::device;
 use crate::directories::{controlplane_path, run_path};
 use crate::security::audit_log::audit_directory;
-use crate::security::listeners::open_listener;
+use crate::security::initial_users::initial_users;
+use crate::security::listeners::{open_controller, open_listener, unprotected_url};
 use crate::start_error::StartError;
 use base::DeviceName;
 use settings::{Listener, NodeConfig};
@@ -11,8 +12,17 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+/// Settings that may name a file with which this node logs in.
+const OAUTH_FILES: [&str; 3] = [
+    "sasl.oauthbearer.assertion.file",
+    "sasl.oauthbearer.assertion.private.key.file",
+    "sasl.oauthbearer.token.endpoint.url",
+];
+
 /// Logs the warnings, and fails if there are obstacles.
-pub fn ensure_usable(config: &NodeConfig) -> Result<(), StartError> {
+pub fn ensure_usable(config: &NodeConfig, add_scram: &[String]) -> Result<(), StartError> {
+    initial_users(add_scram, config)?;
+    warn_of_readable_passwords(config, add_scram);
     for warning in security_warnings(config) {
         tracing::warn!("{warning}");
     }
@@ -44,14 +54,24 @@ pub fn security_obstacles(config: &NodeConfig) -> Vec<String> {
 /// Where strangers can get in, or read.
 pub fn security_warnings(config: &NodeConfig) -> Vec<String> {
     let mut warnings: Vec<String> = config.listeners.iter().filter_map(|one| open_listener(config, one)).collect();
-    let exposed = private_paths(config).into_iter().filter(|path| others_can_read(path));
-    let exposed: Vec<String> = exposed.map(|path| format!("{path:?}")).collect();
-    if !exposed.is_empty() {
-        let paths = exposed.join(" ");
-        warnings
-            .push(format!("other users can read data or secrets of this node; to end that, run: chmod go= {paths}"));
-    }
+    warnings.extend(config.listeners.iter().filter_map(|one| open_controller(config, one)));
+    warnings.extend(config.listeners.iter().filter_map(|one| unprotected_url(config, one)));
+    warnings.extend(readable(private_paths(config)));
     warnings
+}
+
+/// Looks at the files that the placeholders of `--add-scram` name.
+pub fn warn_of_readable_passwords(config: &NodeConfig, add_scram: &[String]) {
+    let files = add_scram.iter().flat_map(|user| config.broker.providers().files_for(user));
+    if let Some(warning) = readable(files.collect()) {
+        tracing::warn!("{warning}");
+    }
+}
+
+fn readable(paths: BTreeSet<PathBuf>) -> Option<String> {
+    let paths: String = paths.iter().filter(|path| others_can_read(path)).map(|path| format!(" {path:?}")).collect();
+    let warning = format!("other users can read data or secrets of this node; to end that, run: chmod go={paths}");
+    (!paths.is_empty()).then_some(warning)
 }
 
 /// The files and directories with records or secrets.
@@ -63,7 +83,11 @@ fn private_paths(config: &NodeConfig) -> BTreeSet<PathBuf> {
     if let Ok(DeviceName::Path(namespace)) = device::configured(config) {
         paths.insert(namespace);
     }
-    for properties in config.listeners.iter().map(|listener| config.broker.security_properties(&listener.name)) {
+    let of_controllers = config.broker.cluster().controller_listener_name;
+    for name in config.listeners.iter().map(|listener| &listener.name).chain([&of_controllers]) {
+        let properties = config.broker.security_properties(name).for_mechanism("OAUTHBEARER");
+        let of_oauth = OAUTH_FILES.iter().filter_map(|setting| properties.text(setting));
+        paths.extend(of_oauth.map(|file| PathBuf::from(file.trim_start_matches("file:"))));
         let protocol = properties.protocol();
         paths.extend(properties.text("ssl.keystore.location").filter(|_| protocol.has_tls()).map(PathBuf::from));
         paths.extend(properties.jaas_file().filter(|_| protocol.has_sasl()).map(PathBuf::from));

@@ -2,6 +2,7 @@
 //! environment. So settings travel in a variable, and the new process puts them back among its arguments.
 
 use crate::start_error::{StartError, system};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use settings::override_has_secret;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -10,8 +11,25 @@ use std::process::Command;
 /// Holds a list in JSON with the position and the text of each hidden argument.
 const VARIABLE: &str = "POLLUX_HIDDEN_ARGUMENTS";
 
+/// Reads the arguments of this process, or ends it. The error does not quote a stray argument that may be a secret.
+pub fn parse_command_line<T: clap::Parser>() -> T {
+    let words = whole_command_line();
+    T::try_parse_from(&words).unwrap_or_else(|mut error| {
+        let quoted = match error.kind() {
+            ErrorKind::UnknownArgument => ContextKind::InvalidArg,
+            ErrorKind::InvalidSubcommand => ContextKind::InvalidSubcommand,
+            _ => ContextKind::InvalidValue,
+        };
+        let is_no_option = error.get(quoted).is_some_and(|word| !word.to_string().starts_with("--"));
+        if is_no_option && words.iter().any(|word| word.to_str().is_some_and(has_secret)) {
+            error.insert(quoted, ContextValue::String("[hidden]".to_owned()));
+        }
+        error.exit()
+    })
+}
+
 /// The command line of this process, with its hidden arguments.
-pub fn whole_command_line() -> Vec<OsString> {
+fn whole_command_line() -> Vec<OsString> {
     let mut words: Vec<OsString> = std::env::args_os().collect();
     let hidden: Option<Vec<(usize, String)>> =
         std::env::var(VARIABLE).ok().and_then(|list| serde_json::from_str(&list).ok());

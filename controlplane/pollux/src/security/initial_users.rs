@@ -31,6 +31,14 @@ pub fn initial_users(arguments: &[String], config: &NodeConfig) -> Result<Vec<In
     Ok(users)
 }
 
+/// For a start, after it has formatted what it formats without users.
+pub fn warn_if_unused(arguments: &[String], config: &NodeConfig) -> Result<(), StartError> {
+    if !arguments.is_empty() && is_formatted(config)? {
+        tracing::warn!("--add-scram is ignored, because the cluster exists already; add users with kafka-configs.sh");
+    }
+    Ok(())
+}
+
 fn read_user(argument: &str, providers: &ConfigProviders) -> Result<InitialUser, String> {
     let (mechanism, list) = argument.split_once('=').ok_or(SYNTAX)?;
     let mechanism = ScramMechanism::from_name(mechanism.trim());

@@ -77,8 +77,9 @@ fn no_secret_is_shown_and_all_files_are_private() {
     let options = "--config node.properties --set delegation.token.secret.key=canary-on-the-command-line";
     assert_clean(&printed(folder, &format!("format {options} {ADD_ADMIN}"), 0));
     assert_clean(&printed(folder, &format!("doctor {options}"), 0));
+    assert_clean(&printed(folder, "start ssl.key.password=canary-without-set", 2));
     let (port, metrics) = ports();
-    let mut command = pollux(folder, &format!("start {options} --listen {port} --set metrics={metrics}"));
+    let mut command = pollux(folder, &format!("start {options} {ADD_ADMIN} --listen {port} --set metrics={metrics}"));
     command.env("POLLUX_LOG", "trace");
     let mut node = Running::spawn(command, &data, port, metrics).ready();
 
@@ -95,6 +96,7 @@ fn no_secret_is_shown_and_all_files_are_private() {
     assert_private(&data);
     assert!(node.stop().success());
 
+    assert!(node.log().contains("--add-scram is ignored"));
     assert_clean(&node.log());
     for line in ["dump data roots", "dump data lane=0", "dump data partitions", "export data t-0 data/exported"] {
         assert_clean(&printed(folder, line, 0));
