@@ -83,6 +83,8 @@ impl Pollux {
         if let Some(second) = options.second_listener {
             let mut listeners = format!("PLAINTEXT://{host}:{port},OTHER://{host}:{second}");
             listeners.extend(options.controller_listener.map(|port| format!(",CONTROLLER://{host}:{port}")));
+            // The settings may name further listeners.
+            listeners.extend(settings.get("listeners").map(|further| format!(",{further}")));
             settings.insert("listeners".to_owned(), listeners);
             settings.entry(PROTOCOLS.0.to_owned()).or_insert_with(|| PROTOCOLS.1.to_owned());
         }

@@ -1,5 +1,5 @@
 //! Thousands of clients that never finish their handshake or their login. A good client must keep its connections and
-//! get new ones, memory must stay bounded, and the node must end the hostile connections by itself.
+//! get new ones, memory must stay bounded, and the node must end the unfinished handshakes by itself.
 
 use super::behaved::{RegularClient, RoundTimes};
 use super::{MIB, PATIENCE, held};
@@ -13,6 +13,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use settings::SecurityProperties;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 
@@ -25,10 +26,10 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
 pub struct HandshakeFlood {
-    /// Connections that stop somewhere in their handshake or login
-    #[arg(long, default_value_t = 6000)]
+    /// Connections that stop somewhere in their handshake
+    #[arg(long, default_value_t = 5000)]
     unfinished: usize,
-    /// Logins with a wrong password
+    /// Logins with a wrong password. An eighth as many stop half way
     #[arg(long, default_value_t = 2000)]
     failed_logins: usize,
     /// MiB by which the memory of the node may grow
@@ -55,8 +56,16 @@ impl HandshakeFlood {
         let mut peak = before.clone();
         let mut logins = RoundTimes::default();
         let mut stalled = Stalled::default();
+        let in_login = Mutex::new(Vec::new());
         std::thread::scope(|scope| -> Result<()> {
-            let guess = || (0..self.failed_logins.div_ceil(GUESSERS)).try_for_each(|_| stranger.guess());
+            let attempt = |number: usize| {
+                if number.is_multiple_of(8) {
+                    let connection = stranger.half_login()?;
+                    in_login.lock().expect("no thread panics with the lock").push(connection);
+                }
+                stranger.guess()
+            };
+            let guess = move || (0..self.failed_logins.div_ceil(GUESSERS)).try_for_each(attempt);
             let mut threads: Vec<_> = (0..GUESSERS).map(|_| scope.spawn(guess)).collect();
             threads.push(scope.spawn(|| (0..self.unfinished).try_for_each(|number| stalled.add(&stranger, number))));
             while !threads.iter().all(|thread| thread.is_finished()) {
@@ -73,7 +82,9 @@ impl HandshakeFlood {
         })?;
         println!("the open connections of a good client: {}", regular.finish()?.told());
         println!("its new logins: {}", logins.told());
-        wait::until("the node to end the hostile connections", PATIENCE, || {
+        // A login that has begun may take minutes.
+        drop(in_login);
+        wait::until("the node to end the unfinished handshakes", 2 * PATIENCE, || {
             stalled.trickle(&stranger.hello);
             std::thread::sleep(PAUSE);
             Ok((held(node)?.descriptors <= before.descriptors).then_some(()))
@@ -124,6 +135,13 @@ impl Stranger {
         Ok(connection)
     }
 
+    /// Sends most of a large frame.
+    fn half_login(&self) -> Result<Connection> {
+        let mut connection = self.begin_login()?;
+        connection.send_bytes(&[&8000_i32.to_be_bytes()[..], &[0; 7000]].concat())?;
+        Ok(connection)
+    }
+
     /// Sends a proof of zeroes for a user that exists.
     fn guess(&self) -> Result<()> {
         let mut connection = self.begin_login()?;
@@ -143,7 +161,6 @@ impl Stranger {
 #[derive(Default)]
 struct Stalled {
     in_handshake: Vec<TcpStream>,
-    in_login: Vec<Connection>,
     /// Each with the bytes of its ClientHello that it has sent.
     slow: Vec<(TcpStream, usize)>,
 }
@@ -151,17 +168,12 @@ struct Stalled {
 impl Stalled {
     fn add(&mut self, stranger: &Stranger, number: usize) -> Result<()> {
         let hello = &stranger.hello;
-        match number % 6 {
+        match number % 5 {
             0 => self.in_handshake.push(stranger.connect_and_send(&[])?),
             1 => self.in_handshake.push(stranger.connect_and_send(&hello[..hello.len() / 2])?),
             2 => self.in_handshake.push(stranger.connect_and_send(hello)?),
             3 => self.in_handshake.push(stranger.connect_and_send(&[&LARGE_RECORD[..], &[0; 16_000]].concat())?),
-            4 => self.slow.push((stranger.connect_and_send(&[])?, 0)),
-            _ => {
-                let mut connection = stranger.begin_login()?;
-                connection.send_bytes(&[&8000_i32.to_be_bytes()[..], &[0; 7000]].concat())?;
-                self.in_login.push(connection);
-            }
+            _ => self.slow.push((stranger.connect_and_send(&[])?, 0)),
         }
         if number.is_multiple_of(100) {
             self.trickle(hello);

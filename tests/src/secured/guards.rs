@@ -11,7 +11,6 @@ use base::WallMillis;
 use batch::BatchBuilder;
 use perf::client::{api_versions_request, fetch_request, produce_request};
 use perf::process::PausedProcesses;
-use serde_json::Value;
 use settings::SecurityProperties;
 use std::net::TcpStream;
 use std::time::Duration;
@@ -89,12 +88,9 @@ fn renewal(node: &SecuredNode, login: &Login, renew: impl FnOnce() -> Result<()>
 }
 
 pub(super) fn audited(node: &SecuredNode, logins: &[Login]) -> Result<()> {
-    let read = |name: &str| std::fs::read_to_string(node.pollux.data().join("audit").join(name));
     let expect = |event: &str, user: &str| {
         wait::until(&format!("the event {event} of {user}"), NODE_PATIENCE, || {
-            let text = read("dataplane.jsonl")? + &read("controlplane.jsonl")?;
-            let mut lines = text.lines().flat_map(serde_json::from_str::<Value>);
-            Ok(lines.find(|line| {
+            Ok(node.audit_log()?.into_iter().find(|line| {
                 line["event"] == event && line["principal"] == format!("User:{user}") && line["address"] == "127.0.0.1"
             }))
         })

@@ -14,6 +14,9 @@ use std::process::Command;
 
 /// The pause of the programs after each value.
 const PAUSE_MILLIS: u128 = 100;
+const REAUTHENTICATIONS: &str = "pollux_reauthentications_total";
+/// A program may end while one of its connections logs in.
+const CLIENT_HAS_LEFT: &str = "the connection has ended during the login";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Library {
@@ -44,19 +47,19 @@ impl Library {
                 if self == Library::Java { login.java_settings(node) } else { login.librdkafka_settings(node) };
             jobs.push(json!({ "topic": topic, "values": values, "settings": settings }));
         }
-        let count = |name: &str| node.pollux.metric(&format!("pollux_{name}_total"));
-        let before = count("reauthentications")?;
+        let before = node.pollux.metric(REAUTHENTICATIONS)?;
         let printed = need(self.run(&json!(jobs).to_string(), tools)?, "the program")?.out;
         if serde_json::from_str::<Vec<Vec<String>>>(&printed)? != vec![values; jobs.len()] {
             return Err(format!("the program has read {printed}").into());
         }
         // After a failed re-authentication, a client would connect again and go on.
-        let failed = count("logins_failed")?;
-        let renewed = count("reauthentications")? - before;
-        if renewed < with_sasl || failed > 0.0 {
-            return Err(
-                format!("{with_sasl} jobs have re-authenticated {renewed} times; {failed} logins failed").into()
-            );
+        let mut failures = node.audit_log()?.into_iter().filter(|line| line["event"] == "failed_login");
+        if let Some(failure) = failures.find(|line| line["reason"] != CLIENT_HAS_LEFT) {
+            return Err(format!("a login was refused: {failure}").into());
+        }
+        let renewed = node.pollux.metric(REAUTHENTICATIONS)? - before;
+        if renewed < with_sasl {
+            return Err(format!("{with_sasl} jobs have re-authenticated only {renewed} times").into());
         }
         Ok(())
     }

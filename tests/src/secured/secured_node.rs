@@ -2,7 +2,7 @@
 
 use crate::node::java::workspace;
 use crate::node::secured_run::{STORE_PASSWORD, texts_of, tls_file};
-use crate::node::{BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, free_ports, scratch_folder};
+use crate::node::{BrokerOptions, BrokerProcess, NODE_PATIENCE, free_ports, scratch_folder};
 use crate::process::Process;
 use crate::subject::Pollux;
 use crate::{Result, wait};
@@ -13,7 +13,6 @@ use std::time::Duration;
 
 /// How long a login holds on the listener `Brief`.
 pub(super) const BRIEF_SESSION: Duration = Duration::from_millis(1500);
-const SMALL: [&str; 4] = ["size=512MiB", "lane_ring=16MiB", "tail_cache=16MiB", "read_cache=16MiB"];
 
 const JAAS: &str = r#"KafkaServer {
     org.apache.kafka.common.security.plain.PlainLoginModule required user_paula="paula-secret";
@@ -23,7 +22,7 @@ const JAAS: &str = r#"KafkaServer {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SecuredListener {
-    /// TLS 1.3 alone, with a key in PEM.
+    /// TLS 1.3 alone, with a key in PEM. It has the name OTHER.
     Ssl,
     /// TLS 1.2 with client certificates, and a key in PKCS12.
     Mutual,
@@ -58,17 +57,16 @@ impl SecuredNode {
         let [key_store, jaas] = ["node.pem", "jaas.conf"].map(|name| scratch.path().join(name).display().to_string());
         std::fs::copy(tls_file("node.pem"), &key_store)?;
         std::fs::write(&jaas, JAAS)?;
-        let secured = ["SSL", "MUTUAL", "SASL", "BRIEF"].iter().zip(&ports);
-        let secured: String = secured.map(|(name, port)| format!(",{name}://127.0.0.1:{port}")).collect();
+        let further = ["MUTUAL", "SASL", "BRIEF"].iter().zip(&ports[1..]);
+        let further: Vec<String> = further.map(|(name, port)| format!("{name}://127.0.0.1:{port}")).collect();
         let settings = texts_of(&[
-            // `--listen` gives the first listener its port.
-            ("listeners", &format!("PLAINTEXT://127.0.0.1:0{secured}")),
-            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SSL,MUTUAL:SSL,SASL:SASL_SSL,BRIEF:SASL_SSL"),
+            ("listeners", &further.join(",")),
+            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,OTHER:SSL,MUTUAL:SSL,SASL:SASL_SSL,BRIEF:SASL_SSL"),
             ("ssl.keystore.location", &tls_file("node.jks")),
             ("ssl.keystore.password", STORE_PASSWORD),
             ("ssl.truststore.location", &tls_file("trust.jks")),
-            ("listener.name.ssl.ssl.keystore.location", &key_store),
-            ("listener.name.ssl.ssl.enabled.protocols", "TLSv1.3"),
+            ("listener.name.other.ssl.keystore.location", &key_store),
+            ("listener.name.other.ssl.enabled.protocols", "TLSv1.3"),
             ("listener.name.mutual.ssl.keystore.location", &tls_file("node.p12")),
             ("listener.name.mutual.ssl.enabled.protocols", "TLSv1.2"),
             ("listener.name.mutual.ssl.client.auth", "required"),
@@ -83,8 +81,8 @@ impl SecuredNode {
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
             ("super.users", "User:admin"),
         ]);
-        let own = [&SMALL.map(str::to_owned), own, &[format!("jaas_file={jaas}")]].concat();
-        let options = BrokerOptions { settings, own, base_settings: BaseSettings::Server, ..BrokerOptions::default() };
+        let own = [own, &[format!("jaas_file={jaas}")]].concat();
+        let options = BrokerOptions { settings, own, second_listener: Some(ports[0]), ..BrokerOptions::default() };
         let mut pollux = Pollux::prepare(&options)?;
         pollux.format(&["--add-scram", "SCRAM-SHA-512=[name=admin,password=admin-secret]"])?;
         pollux.start()?;
@@ -93,6 +91,13 @@ impl SecuredNode {
 
     pub(super) fn address(&self, listener: SecuredListener) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.ports[listener as usize]).into()
+    }
+
+    /// The whole lines that both processes have written so far.
+    pub(super) fn audit_log(&self) -> Result<Vec<serde_json::Value>> {
+        let read = |name: &str| std::fs::read_to_string(self.pollux.data().join("audit").join(name));
+        let text = read("dataplane.jsonl")? + &read("controlplane.jsonl")?;
+        Ok(text.lines().flat_map(serde_json::from_str).collect())
     }
 
     pub(super) fn token_endpoint(&self) -> String {

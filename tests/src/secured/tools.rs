@@ -52,14 +52,13 @@ impl KafkaTools {
         as_admin(CONFIGS, "--alter --user sue --add-config SCRAM-SHA-512=[iterations=4100,password=sue-secret]")?;
         expect_in(&as_admin(CONFIGS, "--describe --user sue")?, "SCRAM-SHA-512=iterations=4100")?;
         let principals = format!("--owner-principal User:{TOKEN_OWNER} --renewer-principal User:admin");
-        let table =
-            as_admin(TOKENS, &format!("--create --max-life-time-period -1 {principals}"))?;
+        let table = as_admin(TOKENS, &format!("--create --max-life-time-period -1 {principals}"))?;
         let words: Vec<&str> = table.split_whitespace().collect();
         let found = words.windows(2).find(|pair| pair[1].len() == HMAC_CHARS);
         let found = found.ok_or_else(|| format!("no token is in: {table}"))?;
         let token = IssuedToken { id: found[0].to_owned(), hmac: found[1].to_owned() };
         as_admin(TOKENS, &format!("--renew --renew-time-period -1 --hmac {}", token.hmac))?;
-        expect_in(&as_admin(TOKENS, "--describe")?, &token.id)?;
+        expect_in(&as_admin(TOKENS, &format!("--describe --owner-principal User:{TOKEN_OWNER}"))?, &token.id)?;
         for Login { user, .. } in Login::of_every_kind(token.clone()) {
             let own = format!("--topic {user}- --group {user}- --resource-pattern-type prefixed");
             as_admin(ACLS, &format!("--add --allow-principal User:{user} --operation All {own}"))?;
