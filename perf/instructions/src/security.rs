@@ -81,7 +81,7 @@ pub fn create_acls(node: SocketAddr, settings: &[String]) -> Result<()> {
 
 /// The first ACL lets the clients in. A tenth gives the measured topics to other users. The rest names other topics.
 fn acl(number: usize) -> AclCreation {
-    let name = if number.is_multiple_of(10) { MEASURED.to_owned() } else { format!("{MEASURED}.{number:05}") };
+    let name = if number.is_multiple_of(10) { MEASURED.to_owned() } else { format!("instruction-{number:05}") };
     AclCreation {
         resource_type: TOPIC,
         resource_name: name.into(),
