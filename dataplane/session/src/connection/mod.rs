@@ -211,7 +211,11 @@ impl Connection {
     /// The sender of the newest request.
     pub fn requester(&self, node: &NodeContext, api: ApiKey) -> Requester {
         let quotas = self.decisions.as_deref().filter(|_| node.has_quotas).map(Decisions::quotas).unwrap_or_default();
-        Requester { rights: node.authorizer.rights(api, self.client.caller()), quotas }
+        Requester {
+            rights: node.authorizer.rights(api, self.client.caller()),
+            rules_version: node.rules_version,
+            quotas,
+        }
     }
 
     /// A request is answered, and so takes a share of this turn's time.

@@ -88,15 +88,14 @@ impl FetchResponse {
         let has_leaders = info.version >= CURRENT_LEADER_SINCE && cluster.view.is_confirmed();
         let (mut record_bytes, mut failed) = (0, false);
         let mut partitions: Vec<(RequestedPartition, PartitionResponse)> = Vec::with_capacity(fetch.partition_count());
-        // Like Kafka, this puts unknown and denied partitions last, and unknown ids first among them. Other errors stay
-        // where the request has their partition.
-        let (known, mut unknown): (Vec<_>, Vec<_>) =
-            fetch.into_answers().partition(|(located, _)| !located.is_unknown_or_denied());
-        unknown.sort_by_key(|(located, _)| located.location != Err(ErrorCode::UnknownTopicId));
-        for (located, answer) in known.into_iter().chain(unknown) {
+        let mut unknown = Vec::new();
+        for (located, answer) in fetch.into_answers() {
             let index = located.requested.key.index.0;
             let mut partition = match (located.location, answer) {
-                (Err(error), _) if located.is_unknown_or_denied() => PartitionResponse::unknown(index, error),
+                (Err(error), _) if located.is_unknown_or_denied() => {
+                    unknown.push((located.requested, error));
+                    continue;
+                }
                 (Err(error), _) => PartitionResponse::error(index, error),
                 (Ok(_), Some(Err(error))) => PartitionResponse::error(index, errors::of_fetch(error)),
                 (Ok(_), Some(Ok(records))) => PartitionResponse::new(index, records, committed),
@@ -108,6 +107,14 @@ impl FetchResponse {
                 partition.add_leader(cluster, &located.requested.key);
             }
             partitions.push((located.requested, partition));
+        }
+        // Like Kafka, this puts unknown and denied partitions last, and unknown ids first among them. Other errors stay
+        // where the request has their partition.
+        unknown.sort_by_key(|(_, error)| *error != ErrorCode::UnknownTopicId);
+        for (requested, error) in unknown {
+            failed = true;
+            let partition = PartitionResponse::unknown(requested.key.index.0, error);
+            partitions.push((requested, partition));
         }
         let endpoints = leader_endpoints(cluster, &partitions);
         let (session_id, session) = update_session(session, options.uses_topic_ids, &mut partitions);

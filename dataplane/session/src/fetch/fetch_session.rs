@@ -1,6 +1,7 @@
 //! One fetch session (KIP-227): what a client asked of each partition last, and what it was sent last. So a request
 //! names only the partitions that it asks something new of, and a response only those that have changed.
 
+use crate::fetch::read_rights::ReadableTopics;
 use base::{LeaderEpoch, Monotonic, Offset, PartitionIndex, TopicId};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -106,6 +107,7 @@ pub struct FetchSession {
     next_rank: u64,
     /// The memory of the partitions.
     bytes: usize,
+    readable: Option<Box<ReadableTopics>>,
 }
 
 impl FetchSession {
@@ -126,6 +128,7 @@ impl FetchSession {
             ranks: HashMap::new(),
             next_rank: 0,
             bytes: 0,
+            readable: None,
         };
         for (RequestedPartition { key, fetch, topic_name }, sent) in partitions {
             let cached = session.put(key, fetch);
@@ -140,6 +143,14 @@ impl FetchSession {
 
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub fn take_readable(&mut self) -> Option<Box<ReadableTopics>> {
+        self.readable.take()
+    }
+
+    pub fn remember_readable(&mut self, topics: Option<Box<ReadableTopics>>) {
+        self.readable = topics;
     }
 
     pub fn epoch(&self) -> i32 {

@@ -9,4 +9,5 @@ mod followed_partitions;
 mod follower_request;
 pub(crate) mod follower_sessions;
 pub(crate) mod pending_fetch;
-mod response_room;
+mod read_rights;
+pub(crate) mod response_room;

@@ -8,12 +8,12 @@ use crate::fetch::fetch_session::{
     FetchSession, PartitionFetch, PartitionKey, RequestedPartition, TopicKey, TopicName,
 };
 use crate::fetch::fetch_session_cache::FetchContext;
+use crate::fetch::read_rights::ReadRights;
 use crate::fetch::response_room::ResponseRoom;
 use crate::guard::requester::{ClientQuotas, Requester};
 use crate::limits::{ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX};
 use crate::outputs::{Effects, drop_on_helper};
 use crate::request::entry_queue::{group_by_core, send_batch};
-use access::{AclOperation, AclResource, Rights};
 use base::{CoreId, PartitionId, PartitionIndex, Principal, TimerToken};
 use handoff::{
     Command, EntryIndex, Fetch, FetchEntry, FetchError, FetchProgress, FetchedPartition, FetchedRecords, FollowerFetch,
@@ -112,12 +112,12 @@ impl PendingFetch {
         requester: &Requester,
         fetch: DecodedFetch,
         context: FetchContext,
-        session: Option<&mut FetchSession>,
+        mut session: Option<&mut FetchSession>,
         bytes_max: u32,
     ) -> PendingFetch {
         let reader = fetch.reader;
-        let mut rights = ReadRights::new(&requester.rights, reader);
-        let partitions: Vec<LocatedPartition> = match session {
+        let mut rights = ReadRights::new(requester, reader, session.as_mut().and_then(|it| it.take_readable()));
+        let partitions: Vec<LocatedPartition> = match &mut session {
             Some(session) => session.update(fetch.fetches, &fetch.forgotten, |key, fetch, topic_name| {
                 remember_name(cluster, key, topic_name);
                 let requested = RequestedPartition { key: key.clone(), fetch: fetch.clone(), topic_name: None };
@@ -134,6 +134,9 @@ impl PendingFetch {
                 fetch.fetches.into_iter().map(make).collect()
             }
         };
+        if let Some(session) = session {
+            session.remember_readable(rights.into_remembered());
+        }
         // A session without partitions has ended.
         let has_ended = matches!(context, FetchContext::Incremental { .. }) && partitions.is_empty();
         let has_error = |partition: &LocatedPartition| partition.location.is_err() && !partition.is_unknown_or_denied();
@@ -394,40 +397,6 @@ fn remember_name(cluster: ClientView<'_>, key: &PartitionKey, name: &mut TopicNa
     }
 }
 
-/// Decides which topics a fetch may read.
-enum ReadRights<'a> {
-    /// The same for all topics.
-    Fixed(bool),
-    /// `last` is the last decision, since the partitions of a topic mostly follow one another.
-    ByTopic { rights: &'a Rights, last: Option<(String, bool)> },
-}
-
-impl ReadRights<'_> {
-    fn new(rights: &Rights, reader: ReaderKind) -> ReadRights<'_> {
-        match reader {
-            _ if rights.are_unlimited() => ReadRights::Fixed(true),
-            ReaderKind::Follower(_) => {
-                ReadRights::Fixed(rights.allows_quietly(AclOperation::ClusterAction, AclResource::Cluster))
-            }
-            _ => ReadRights::ByTopic { rights, last: None },
-        }
-    }
-
-    /// An unknown id has no name to which a right could apply.
-    fn allow(&mut self, topic: Option<&str>) -> bool {
-        match (self, topic) {
-            (ReadRights::Fixed(is_allowed), _) => *is_allowed,
-            (ReadRights::ByTopic { .. }, None) => true,
-            (ReadRights::ByTopic { last: Some((last, is_allowed)), .. }, Some(topic)) if last == topic => *is_allowed,
-            (ReadRights::ByTopic { rights, last }, Some(topic)) => {
-                let is_allowed = rights.allows(AclOperation::Read, AclResource::Topic(topic));
-                *last = Some((topic.to_owned(), is_allowed));
-                is_allowed
-            }
-        }
-    }
-}
-
 /// `name` is the name that the session remembers of a topic that the client names by id.
 fn locate(
     cluster: ClientView<'_>,
@@ -442,7 +411,7 @@ fn locate(
         TopicKey::Name(name) => Some(&**name),
         TopicKey::Id(_) => topic.map(|topic| &*topic.name).or(name),
     };
-    if !rights.allow(known_name) {
+    if !rights.allow(known_name, topic.map(|topic| topic.id)) {
         return LocatedPartition { requested, location: Err(ErrorCode::TopicAuthorizationFailed), readable: 0 };
     }
     let replicas = topic.and_then(|topic| topic.partition(key.index)).map(|partition| &partition.replicas);
@@ -495,7 +464,8 @@ mod tests {
             max_wait_ms: 500,
         };
         let effects = Effects::new(Monotonic::ZERO);
-        let requester = &Requester { rights: all_rights(wire::ApiKey::Fetch), quotas: Default::default() };
+        let requester =
+            &Requester { rights: all_rights(wire::ApiKey::Fetch), quotas: Default::default(), rules_version: 0 };
         (PendingFetch::new(cluster, requester, fetch, FetchContext::Sessionless, None, 1000), effects)
     }
 

@@ -5,6 +5,8 @@ use access::{Quota, Rights};
 #[derive(Clone, Debug)]
 pub struct Requester {
     pub rights: Rights,
+    /// `NodeContext::rules_version` when the rights were taken.
+    pub rules_version: u64,
     pub quotas: ClientQuotas,
 }
 
