@@ -51,7 +51,7 @@ fn verdict(server: &SaslServer, token: &str) -> String {
 
 fn verdict_as(server: &SaslServer, authorization: &str, token: &str) -> String {
     let mut peer = Peer::new(server);
-    peer.ask(0, &SaslHandshakeRequest { mechanism: "OAUTHBEARER".into(), ..Default::default() });
+    peer.ask(0, &SaslHandshakeRequest { mechanism: "OAUTHBEARER".into() });
     match peer.take(format!("n,{authorization},\x01auth=Bearer {token}\x01\x01").as_bytes()) {
         ServerStep::Accept(acceptance) => acceptance.principal.to_string(),
         ServerStep::Refuse(refusal) => refusal.reason,

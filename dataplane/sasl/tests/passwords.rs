@@ -15,7 +15,7 @@ fn peer(set: &[&str]) -> Peer {
 }
 
 fn handshake(mechanism: &str) -> SaslHandshakeRequest {
-    SaslHandshakeRequest { mechanism: mechanism.into(), ..Default::default() }
+    SaslHandshakeRequest { mechanism: mechanism.into() }
 }
 
 fn message(text: &'static str) -> SaslAuthenticateRequest {

@@ -35,7 +35,7 @@ fn view_with_credentials() -> Arc<View> {
 }
 
 fn login(mechanism: &str, message: &'static str) -> Vec<u8> {
-    let handshake = frame(1, &SaslHandshakeRequest { mechanism: mechanism.into(), ..Default::default() });
+    let handshake = frame(1, &SaslHandshakeRequest { mechanism: mechanism.into() });
     [handshake, frame(1, &SaslAuthenticateRequest { auth_bytes: message.into(), ..Default::default() })].concat()
 }
 

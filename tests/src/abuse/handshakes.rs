@@ -131,7 +131,7 @@ impl Stranger {
 
     fn begin_login(&self) -> Result<Connection> {
         let mut connection = Connection::open_secured(self.address, PATIENCE, &self.tls_alone)?;
-        connection.call(1, &SaslHandshakeRequest { mechanism: "SCRAM-SHA-512".into(), ..Default::default() })?;
+        connection.call(1, &SaslHandshakeRequest { mechanism: "SCRAM-SHA-512".into() })?;
         Ok(connection)
     }
 

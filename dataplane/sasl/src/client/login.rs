@@ -84,7 +84,7 @@ impl ClientLogin {
             _ => return None,
         }
         self.phase = Phase::AwaitsHandshake;
-        Some(request(&SaslHandshakeRequest { mechanism: self.client.mechanism().name().into(), ..Default::default() }))
+        Some(request(&SaslHandshakeRequest { mechanism: self.client.mechanism().name().into() }))
     }
 
     pub fn is_complete(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Encryption by a password, as `keytool` and `openssl` use it: PBES2 (RFC 8018), and the older schemes of RFC 7292.
 
-use super::contents::{utf16, wrong_key_password};
 use crate::error::TlsError;
+use crate::stores::contents::{utf16, wrong_key_password};
 use aws_lc_rs::cipher::{self, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey};
 use aws_lc_rs::{hmac, pbkdf2};
 use cbc::cipher::block_padding::Pkcs7;

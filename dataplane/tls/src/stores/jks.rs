@@ -1,10 +1,10 @@
 //! The JDK's own format, JKS: a count, the entries, and a SHA-1 digest of the password and all bytes before.
 
-use super::contents::{
-    KeyEntry, KeyStore, Passwords, key_without_certificate, utf16, wrong_key_password, wrong_store_password,
-};
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
+use crate::stores::contents::{
+    KeyEntry, KeyStore, Passwords, key_without_certificate, utf16, wrong_key_password, wrong_store_password,
+};
 use der::Decode;
 use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 use rustls::pki_types::PrivateKeyDer;

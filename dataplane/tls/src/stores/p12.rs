@@ -1,9 +1,9 @@
 //! PKCS #12 (RFC 7292): lists of bags with keys and certificates. Each list and each key may be encrypted.
 
-use super::ciphers;
-use super::contents::{KeyEntry, KeyStore, Passwords, key_without_certificate, wrong_store_password};
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
+use crate::stores::ciphers;
+use crate::stores::contents::{KeyEntry, KeyStore, Passwords, key_without_certificate, wrong_store_password};
 use cms::content_info::ContentInfo;
 use cms::encrypted_data::EncryptedData;
 use der::Decode;

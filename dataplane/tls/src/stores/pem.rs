@@ -1,9 +1,9 @@
 //! PEM as Kafka reads it. A value in a properties file has lost its line ends, so no line end is needed anywhere.
 
-use super::ciphers;
-use super::contents::{KeyEntry, KeyStore, key_without_certificate};
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
+use crate::stores::ciphers;
+use crate::stores::contents::{KeyEntry, KeyStore, key_without_certificate};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::PrivateKeyDer;

@@ -63,7 +63,7 @@ fn request(version: i16, body: &impl Request) -> Vec<u8> {
 }
 
 fn handshake(version: i16, mechanism: &str) -> Vec<u8> {
-    request(version, &SaslHandshakeRequest { mechanism: mechanism.into(), ..Default::default() })
+    request(version, &SaslHandshakeRequest { mechanism: mechanism.into() })
 }
 
 fn authenticate(message: &[u8]) -> Vec<u8> {
@@ -196,7 +196,7 @@ pub fn sasl_response(data: &[u8]) {
 pub fn sasl_response_seeds() -> Vec<Vec<u8>> {
     let mechanisms = vec!["PLAIN".into(), SCRAM.into()];
     vec![
-        response(&SaslHandshakeResponse { error_code: 33, mechanisms, ..Default::default() }),
+        response(&SaslHandshakeResponse { error_code: 33, mechanisms }),
         response(&SaslAuthenticateResponse { error_code: 58, error_message: Some("no".into()), ..Default::default() }),
         server_message(CHALLENGE.into()),
     ]
