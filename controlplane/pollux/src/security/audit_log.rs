@@ -123,13 +123,25 @@ impl Queue {
     }
 
     fn push(&self, object: &str) {
-        let line = self.line(object);
+        let line = self.line(&escaped(object));
         let bytes = line.len();
         if self.bytes.fetch_add(bytes, Relaxed) + bytes > WAITING_BYTES_MAX || self.lines.try_send(line).is_err() {
             self.bytes.fetch_sub(bytes, Relaxed);
             self.dropped.fetch_add(1, Relaxed);
         }
     }
+}
+
+/// JSON allows some characters in strings that terminals obey, or that end a line for other programs.
+fn escaped(object: &str) -> String {
+    let mut text = String::with_capacity(object.len());
+    for character in object.chars() {
+        match character {
+            '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' => text.push_str(&format!("\\u{:04x}", u32::from(character))),
+            _ => text.push(character),
+        }
+    }
+    text
 }
 
 struct LineWriter<'a> {
@@ -178,6 +190,16 @@ impl LineWriter<'_> {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+
+    #[test]
+    fn a_name_neither_ends_a_line_nor_controls_a_terminal() {
+        let name = "a\n\u{2028}\u{85}\u{9b}\x1b";
+        let (queue, lines) = Queue::new(7);
+        queue.push(&json!({ "principal": name }).to_string());
+        let line = lines.try_recv().unwrap();
+        assert!(line.trim_end().bytes().all(|byte| byte.is_ascii_graphic()), "{line:?}");
+        assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["principal"], name);
+    }
 
     #[test]
     fn each_line_is_written_or_counted_with_a_full_queue_and_a_full_disk() {

@@ -4,7 +4,7 @@ use crate::device;
 use crate::directories::{controlplane_path, run_path};
 use crate::security::audit_log::audit_directory;
 use crate::security::initial_users::initial_users;
-use crate::security::listeners::{open_controller, open_listener, unprotected_url};
+use crate::security::listeners::{open_controller, open_listener, public_authorities, unprotected_url};
 use crate::start_error::StartError;
 use base::DeviceName;
 use settings::{Listener, NodeConfig};
@@ -56,6 +56,7 @@ pub fn security_warnings(config: &NodeConfig) -> Vec<String> {
     let mut warnings: Vec<String> = config.listeners.iter().filter_map(|one| open_listener(config, one)).collect();
     warnings.extend(config.listeners.iter().filter_map(|one| open_controller(config, one)));
     warnings.extend(config.listeners.iter().filter_map(|one| unprotected_url(config, one)));
+    warnings.extend(config.listeners.iter().filter_map(|one| public_authorities(config, one)));
     warnings.extend(readable(private_paths(config)));
     warnings
 }

@@ -72,7 +72,12 @@ fn read_user(argument: &str, providers: &ConfigProviders) -> Result<InitialUser,
         (None, Some(salted)) if fields.contains_key("salt") => salted,
         _ => return Err("it needs either password, or saltedpassword with its salt".to_owned()),
     };
-    Ok(InitialUser { name, mechanism, credential: sasl::scram_credential(mechanism, &salted, &salt, iterations) })
+    let credential = sasl::scram_credential(mechanism, &salted, &salt, iterations);
+    let hash_len = credential.stored_key.expose().len();
+    if salted.len() != hash_len {
+        return Err(format!("saltedpassword has to have {hash_len} bytes for this mechanism"));
+    }
+    Ok(InitialUser { name, mechanism, credential })
 }
 
 /// Reads `[FIELD=VALUE,...]`. None if a field is unknown or repeated.
@@ -121,6 +126,7 @@ mod tests {
             ("name=a,password=", "password is empty"),
             ("name=a,password=canary,iterations=1", "from 4096"),
             ("name=a,saltedpassword=canary12", "with its salt"),
+            ("name=a,salt=YQ,saltedpassword=canary12", "32 bytes"),
             ("name=a,password=${env:canary}", "config.providers"),
         ] {
             let reason = read(fields).map(drop).unwrap_err();

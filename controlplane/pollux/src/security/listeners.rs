@@ -40,6 +40,16 @@ pub(super) fn open_controller(config: &NodeConfig, Listener { name, controller, 
     Some(format!("every client of the listener {name} can read all credentials, because {cause}; see {MANUAL}"))
 }
 
+/// The warning for a listener at which any public authority can name a principal.
+pub(super) fn public_authorities(config: &NodeConfig, Listener { name, .. }: &Listener) -> Option<String> {
+    let properties = config.broker.security_properties(name);
+    let is_set = |setting| properties.text(setting).is_some_and(|text| !["", "none"].contains(&text));
+    let has_store = is_set("ssl.truststore.location") || is_set("ssl.truststore.certificates");
+    (properties.protocol().has_tls() && is_set("ssl.client.auth") && !has_store).then(|| {
+        format!("the listener {name} accepts client certificates from every authority of this host; set ssl.truststore.location")
+    })
+}
+
 /// The warning for keys or tokens that cross the network without TLS.
 pub(super) fn unprotected_url(config: &NodeConfig, Listener { name, .. }: &Listener) -> Option<String> {
     let properties = config.broker.security_properties(name).for_mechanism("OAUTHBEARER");
@@ -75,6 +85,14 @@ mod tests {
             let warnings =
                 [open_controller(&config, &config.listeners[0]), unprotected_url(&config, &config.listeners[1])];
             assert_eq!(warnings.map(|warning| warning.is_some()), expected, "{set}");
+        }
+    }
+
+    #[test]
+    fn client_certificates_without_a_trust_store_get_a_warning() {
+        for (set, warns) in [("none", false), ("required", true), ("required ssl.truststore.location=ca.pem", false)] {
+            let config = read(&format!("listeners=SSL://:1 ssl.client.auth={set}"));
+            assert_eq!(public_authorities(&config, &config.listeners[0]).is_some(), warns, "{set}");
         }
     }
 
