@@ -1,8 +1,8 @@
 //! The host's part of a core's network: the sockets of the operating system, or those of the simulator.
 
 use crate::StreamId;
+use crate::readiness::Readiness;
 use crate::socket::Socket;
-use crate::stream_table::Readiness;
 use base::{ListenerId, Monotonic, Now};
 use std::io;
 use std::net::SocketAddr;

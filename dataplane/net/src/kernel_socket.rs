@@ -6,9 +6,9 @@ mod listener;
 
 use crate::host::{Accepted, Host};
 use crate::net::Net;
+use crate::readiness::Readiness;
 use crate::send_queue::SendQueue;
 use crate::socket::Socket;
-use crate::stream_table::Readiness;
 use crate::{StreamId, WaitingStreams};
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now, SlotToken};

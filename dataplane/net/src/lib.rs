@@ -14,8 +14,10 @@ pub mod kernel_socket;
 mod ledger;
 mod net;
 mod ports;
+mod readiness;
 mod receive_memory;
 mod secure;
+mod secure_streams;
 mod send_queue;
 #[cfg(feature = "sim")]
 pub mod sim;
@@ -137,7 +139,7 @@ pub trait Streams {
 
     /// The stores of this core's listeners, and of its connections to other brokers.
     fn node_tls(&mut self) -> &mut NodeTls {
-        self.table_mut().node_tls()
+        self.table_mut().secure_mut().node()
     }
 
     /// Begins a handshake on a stream that has not moved a byte yet. Until it has succeeded, the stream receives
@@ -159,7 +161,7 @@ pub trait Streams {
     }
 
     fn tls_counts(&self) -> TlsCounts {
-        self.table().tls_counts()
+        self.table().secure().counts()
     }
 
     /// A paused listener accepts no clients on this core. New clients wait in the system's queue.

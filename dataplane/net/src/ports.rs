@@ -5,9 +5,9 @@
 
 use crate::StreamId;
 use crate::ledger::{Ledger, Leftovers};
+use crate::readiness::Readiness;
 use crate::send_queue::SendQueue;
 use crate::socket::Socket;
-use crate::stream_table::Readiness;
 use base::{ListenerId, Monotonic};
 use port::{Port, PortCounts, PortLoss};
 use std::cell::RefCell;

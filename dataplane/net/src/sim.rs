@@ -7,9 +7,9 @@
 use crate::StreamId;
 use crate::host::{Accepted, Host};
 use crate::net::Net;
+use crate::readiness::Readiness;
 use crate::send_queue::SendQueue;
 use crate::socket::Socket;
-use crate::stream_table::Readiness;
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now, Random, SlotToken, Slots};
 use std::cell::RefCell;

@@ -1,7 +1,7 @@
 //! Stores from keytool and openssl.
 
 use crate::common::{connect_to, expect, golden, outcome, properties};
-use pollux_tls::{KeyStore, Passwords, ServerTls, Side};
+use pollux_tls::{Passwords, ServerTls, Side, read_key_store};
 
 #[test]
 fn key_stores_of_each_format_serve_a_client() {
@@ -72,8 +72,8 @@ fn a_bad_store_gets_a_cure_and_shows_no_password() {
 fn a_store_that_is_cut_off_is_refused() {
     for name in ["self-signed.jks", "node-open.p12"] {
         let bytes = std::fs::read(golden(name)).unwrap();
-        assert!(KeyStore::read(&bytes, Passwords::default()).is_ok());
-        assert!((0..bytes.len()).all(|len| KeyStore::read(&bytes[..len], Passwords::default()).is_err()));
+        assert!(read_key_store(&bytes, Passwords::default()).is_ok());
+        assert!((0..bytes.len()).all(|len| read_key_store(&bytes[..len], Passwords::default()).is_err()));
     }
 }
 

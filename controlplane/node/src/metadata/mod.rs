@@ -4,5 +4,6 @@ pub(crate) mod effective_settings;
 pub(crate) mod features;
 pub(crate) mod pipeline;
 mod quorum_config;
+pub(crate) mod start_error;
 pub(crate) mod startup;
 pub(crate) mod stored_image;

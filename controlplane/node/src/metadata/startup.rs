@@ -4,6 +4,7 @@ use crate::events::ControlPlaneOptions;
 use crate::metadata::features::{highest_levels, supported_features};
 use crate::metadata::pipeline::MetadataPipeline;
 use crate::metadata::quorum_config::{milliseconds, quorum_config, sole_voter};
+use crate::metadata::start_error::ControlPlaneStartError;
 use crate::metadata::stored_image::stored_image;
 use crate::security::rules::Rules;
 use base::{NodeId, Now, Random, Uuid};
@@ -18,25 +19,6 @@ use quorum::{
 use sasl::ScramMechanism;
 use settings::SecurityProtocol;
 use wire::MetadataRecordKind;
-
-/// Why the control plane cannot start from a directory.
-#[derive(Debug, thiserror::Error)]
-pub enum ControlPlaneStartError {
-    #[error(transparent)]
-    Load(#[from] QuorumLoadError),
-    #[error(
-        "this node is one of the voters {0}, but it is not configured as a controller with peers: give it the role \
-         controller in process.roles, a controller listener, and the quorum settings of its cluster"
-    )]
-    VoterWithoutListener(String),
-    #[error(
-        "the metadata log names the voters {0}, and this node and directory are none of them: set \
-         controller.quorum.bootstrap.servers, or put back the meta.properties that belongs to this log"
-    )]
-    OtherVoters(String),
-    #[error(transparent)]
-    Records(image::MetadataLoadError),
-}
 
 /// One of the voters with which a cluster is formatted.
 #[derive(Clone, Debug, PartialEq, Eq)]

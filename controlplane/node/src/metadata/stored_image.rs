@@ -1,6 +1,6 @@
 //! The metadata of a stopped node, for tools.
 
-use crate::metadata::startup::ControlPlaneStartError;
+use crate::metadata::start_error::ControlPlaneStartError;
 use image::{MetadataImage, MetadataLoader, MetadataProvenance};
 use quorum::{DirectoryReader, StoredRecords};
 

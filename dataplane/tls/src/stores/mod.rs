@@ -18,16 +18,14 @@ const STORE_BYTES_MAX: u64 = 64 << 20;
 pub(crate) const KEY_STORE_LOCATION: &str = "ssl.keystore.location";
 pub(crate) const TRUST_STORE_LOCATION: &str = "ssl.truststore.location";
 
-impl KeyStore {
-    pub fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
-        match bytes {
-            [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, passwords),
-            [0xce, 0xce, 0xce, 0xce, ..] => Err(TlsError::new(
-                "the format JCEKS is not supported; convert it with `keytool -importkeystore -deststoretype PKCS12`",
-            )),
-            [0x30, 0x80..=0x84, ..] => p12::read(bytes, passwords),
-            _ => pem::read(&String::from_utf8_lossy(bytes), passwords.key),
-        }
+pub fn read_key_store(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
+    match bytes {
+        [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, passwords),
+        [0xce, 0xce, 0xce, 0xce, ..] => Err(TlsError::new(
+            "the format JCEKS is not supported; convert it with `keytool -importkeystore -deststoretype PKCS12`",
+        )),
+        [0x30, 0x80..=0x84, ..] => p12::read(bytes, passwords),
+        _ => pem::read(&String::from_utf8_lossy(bytes), passwords.key),
     }
 }
 
@@ -82,7 +80,7 @@ pub(crate) fn trusted_by_host() -> Vec<Certificate> {
 fn from_file(path: &str, passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
     let cure = "check the path, and that this process may read the file";
     let bytes = read_file(path).map_err(|error| TlsError::new(format!("{error}; {cure}")))?;
-    KeyStore::read(&bytes, passwords)
+    read_key_store(&bytes, passwords)
 }
 
 fn read_file(path: &str) -> io::Result<Vec<u8>> {

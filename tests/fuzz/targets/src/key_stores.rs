@@ -4,7 +4,7 @@ use crate::{depth, golden, memory};
 use settings::SecurityProperties;
 use std::sync::LazyLock;
 use tls::rustls::pki_types::{CertificateDer, pem::PemObject};
-use tls::{Certificate, Handshake, KeyStore, Passwords, PrincipalRules, Side};
+use tls::{Certificate, Handshake, Passwords, PrincipalRules, Side, read_key_store};
 
 const PASSWORD: &str = "store-secret";
 const WIDE_PASSWORD: &str = "pässwörd-密码";
@@ -17,7 +17,7 @@ fn files(names: &[&str]) -> Vec<Vec<u8>> {
 /// without them.
 fn read_store(data: &[u8], password: &str) {
     for store in [None, Some(password)] {
-        let read = |key| memory::bounded(data, 200, 1 << 16, || KeyStore::read(data, Passwords { store, key }).is_ok());
+        let read = |key| memory::bounded(data, 200, 1 << 16, || read_key_store(data, Passwords { store, key }).is_ok());
         let as_trust_store = read(None);
         assert!(as_trust_store >= read(Some(password)));
         if as_trust_store {

@@ -1,20 +1,20 @@
 //! All streams of a core. The table receives from and sends to the ready ones in turn, within a budget. Its owner
 //! reports which sockets are ready.
 
-mod secure;
-
+use crate::readiness::{Readiness, ReadyStreams};
 use crate::receive_memory::ReceiveMemory;
-use crate::secure::Channel;
+use crate::secure::{Channel, HandshakeStep};
+use crate::secure_streams::SecureStreams;
 use crate::send_queue::SendQueue;
 use crate::socket::Socket;
 use crate::stream::{LONG, NextReceive, Phase, Sent, Stream, Target, reason};
 use crate::{Close, CloseReason, StreamEvent, StreamId, Traffic};
 use arena::{Arena, Buffer, BufferRef, Parcel};
-use base::{Monotonic, Now, Slots, TimerWheel};
-use secure::SecureStreams;
+use base::{Monotonic, Now, Principal, Slots, TimerWheel};
 use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
+use tls::Side;
 
 /// How long a closed stream may take to send its queued bytes.
 const SENDING_TIME_MAX: Duration = Duration::from_secs(30);
@@ -24,16 +24,6 @@ const LINGER_TIME_MAX: Duration = Duration::from_secs(1);
 const STARVED_PAUSE: Duration = Duration::from_millis(1);
 /// Bytes that one receive call on a lingering stream drops.
 const DISCARD: usize = 16 << 10;
-
-/// News about a socket. `false` means no news.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Readiness {
-    pub(crate) readable: bool,
-    pub(crate) writable: bool,
-    pub(crate) peer_finished: bool,
-    /// The connection has ended in both directions. There may be unread bytes.
-    pub(crate) over: bool,
-}
 
 /// A stream on its way to the table of another core.
 #[derive(Debug)]
@@ -69,28 +59,6 @@ pub struct StreamTable<S> {
     traffic: Traffic,
     complete_polls: u64,
     secure: SecureStreams,
-}
-
-/// Streams that are ready, in the order in which they are served.
-#[derive(Default)]
-struct ReadyStreams {
-    /// They may have unread bytes.
-    receiving: VecDeque<StreamId>,
-    /// They have bytes to send, and their sockets may have room.
-    sending: VecDeque<StreamId>,
-}
-
-impl ReadyStreams {
-    /// Adds the stream to each list where it belongs and is not yet.
-    #[inline]
-    fn add<S: Socket>(&mut self, id: StreamId, stream: &mut Stream<S>) {
-        if stream.joins_receiving() {
-            self.receiving.push_back(id);
-        }
-        if stream.joins_sending() {
-            self.sending.push_back(id);
-        }
-    }
 }
 
 /// What an attempt to receive has done.
@@ -273,8 +241,8 @@ impl<S: Socket> StreamTable<S> {
     }
 
     pub(crate) fn close(&mut self, id: StreamId, close: Close) {
-        self.abandon_handshake(id);
         let Some(stream) = self.streams.get_mut(id.0) else { return };
+        self.secure.on_closing(stream, &mut self.timers);
         match close {
             Close::Now => self.end(id, CloseReason::Local),
             Close::AfterSending if stream.phase != Phase::Open => {}
@@ -287,6 +255,50 @@ impl<S: Socket> StreamTable<S> {
                 }
             }
         }
+    }
+
+    pub(crate) fn secure(&self) -> &SecureStreams {
+        &self.secure
+    }
+
+    pub(crate) fn secure_mut(&mut self) -> &mut SecureStreams {
+        &mut self.secure
+    }
+
+    pub(crate) fn start_tls(&mut self, id: StreamId, side: Side) {
+        let Some(stream) = self.streams.get_mut(id.0) else { return };
+        self.secure.start(id, stream, side, |time_max| self.timers.insert(self.now + time_max, id));
+        self.continue_handshakes(id);
+    }
+
+    pub(crate) fn on_handshake_step(&mut self, step: HandshakeStep) -> Option<(StreamId, Principal)> {
+        let id = step.stream;
+        let outcome = self.secure.on_step(self.streams.get_mut(id.0), step, &mut self.timers);
+        if let Err(close) = outcome {
+            self.close(id, close);
+        }
+        self.continue_handshakes(id);
+        Some(id).zip(outcome.ok().flatten())
+    }
+
+    #[inline(never)]
+    fn receive_handshake(&mut self, id: StreamId) -> Received {
+        match self.secure.receive_handshake(id, self.streams.get_mut(id.0).expect("the stream is open")) {
+            Ok(true) => self.continue_handshakes(id),
+            // When its step returns, the stream is listed again.
+            Ok(false) => return Received::NotRead,
+            Err(reason) => self.end(id, reason),
+        }
+        Received::Something
+    }
+
+    /// The handshake of this stream has changed.
+    fn continue_handshakes(&mut self, id: StreamId) {
+        self.enlist(id);
+        while let Some(surplus) = self.secure.take_surplus() {
+            self.end(surplus, CloseReason::Local);
+        }
+        self.secure.hand_out_steps();
     }
 
     /// Takes the stream out, if it can move to another core.
@@ -348,7 +360,9 @@ impl<S: Socket> StreamTable<S> {
         let open = self.finishing.drain(..).filter(|id| streams.get(id.0).is_some_and(|s| s.phase == Phase::Open));
         events.extend(open.map(|stream| StreamEvent::PeerFinishing { stream }));
         if self.secure.needs_poll() {
-            self.poll_tls(events);
+            for stalled in self.secure.poll(self.now, &self.streams, events) {
+                self.end(stalled, CloseReason::Local);
+            }
         }
         while let Some((stream, reason)) = self.ended.pop_front() {
             events.push(StreamEvent::Closed { stream, reason });
@@ -358,12 +372,12 @@ impl<S: Socket> StreamTable<S> {
     }
 
     fn on_timer(&mut self, id: StreamId) {
-        match self.streams.get(id.0).map(|stream| stream.phase) {
-            Some(Phase::Sending(_)) => self.end(id, CloseReason::TimedOut),
-            Some(Phase::Lingering(_)) => self.end(id, CloseReason::Local),
-            Some(Phase::Open) => self.on_handshake_timer(id),
-            None => {}
+        let Some(stream) = self.streams.get(id.0) else { return };
+        if stream.phase == Phase::Open {
+            self.secure.on_handshake_timeout(id, stream);
         }
+        let has_lingered = matches!(stream.phase, Phase::Lingering(_));
+        self.end(id, if has_lingered { CloseReason::Local } else { CloseReason::TimedOut });
     }
 
     pub(crate) fn flush(&mut self, now: Now) {
@@ -539,13 +553,7 @@ impl<S: Socket> StreamTable<S> {
         if let Some(timer) = stream.phase.timer() {
             self.timers.cancel(timer);
         }
-        if let Some(mut channel) = stream.channel {
-            if reason == CloseReason::Local {
-                channel.say_goodbye(&stream.socket, None);
-            }
-            self.secure.end_stage(&mut channel, &mut self.timers);
-            self.secure.on_detached(&mut channel);
-        }
+        self.secure.on_ended(stream, reason, &mut self.timers);
         self.ended.push_back((id, reason));
     }
 
