@@ -12,10 +12,12 @@ use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Kafka gets this many uncounted windows, in which the JVM compiles its code. The other brokers get one each.
 const KAFKA_WARM_UPS: usize = 4;
+/// With TLS, Kafka first works for this time, because the JVM compiles its cryptography late.
+const KAFKA_TLS_WARM_UP: Duration = Duration::from_secs(60);
 /// After a stop, a broker gets this time for its overdue timers.
 const WAKING_TIME: Duration = Duration::from_millis(1500);
 /// Kafka goes on working for this time for each partition that it has created.
@@ -162,6 +164,10 @@ impl WorkloadsArguments {
         sleep(WAKING_TIME / self.divisor());
         clients.prepare(broker.address(), workload)?;
         sleep(CREATION_TIME * workload.partitions.unsigned_abs() / self.divisor());
+        let began = Instant::now();
+        while self.tls && !self.quick && broker.side() == Side::Kafka && began.elapsed() < KAFKA_TLS_WARM_UP {
+            clients.window(broker.address(), workload)?;
+        }
         let windows = match broker.side() {
             _ if self.quick => 0,
             Side::Kafka => KAFKA_WARM_UPS,
