@@ -99,7 +99,8 @@ fn ensure_stored_as_sent(window: &Window, batch_bytes: usize) -> Result<()> {
     if stored != sent {
         return Err(format!("the node stored {stored} bytes for batches of {sent} bytes").into());
     }
-    if window.growth.sum("pollux_offload_jobs_total")? > 0.0 && window.threads < 2 {
+    // The metrics span more time than the counts, so they may have a job of the clock, such as the saving of the view.
+    if window.growth.sum("pollux_offload_jobs_total")? >= window.rounds as f64 && window.threads < 2 {
         return Err("helper threads have worked, but callgrind counted none".into());
     }
     Ok(())
@@ -135,7 +136,7 @@ mod tests {
             let page = format!("pollux_produce_bytes_total {stored}\npollux_offload_jobs_total {jobs}\n");
             ensure_stored_as_sent(&Window::of_test(2, 1.0, threads, &page), 100).is_ok()
         };
-        assert!(holds(200, 2, 2) && holds(200, 0, 1));
+        assert!(holds(200, 2, 2) && holds(200, 0, 1) && holds(200, 1, 1));
         assert!(!holds(200, 2, 1) && !holds(400, 2, 2));
     }
 }
