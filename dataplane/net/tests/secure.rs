@@ -45,7 +45,7 @@ impl TlsClient {
         self.connection.writer().write_all(bytes).unwrap();
     }
 
-    /// Takes the node's bytes, and returns those for the node.
+    /// Reads the records that the node has sent. Returns the records that this client sends next.
     pub fn exchange(&mut self, mut bytes: &[u8]) -> Vec<u8> {
         while !bytes.is_empty() && self.error.is_none() {
             self.connection.read_tls(&mut bytes).unwrap();

@@ -54,9 +54,9 @@ pub(crate) struct Connection {
     options: Rc<Options>,
     state: State,
     addresses: Addresses,
-    /// Of the open stream, if the listener has SASL.
+    /// The login on the open stream. `None` if the leader's listener has no SASL.
     login: Option<ClientLogin>,
-    /// It stays here until the core takes it.
+    /// The job of the login, until the core takes it.
     login_job: Option<LoginJob>,
     request: BytesMut,
     /// Of the last request.

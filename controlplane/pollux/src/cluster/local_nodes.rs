@@ -168,7 +168,7 @@ fn node_args(
     let first = &config.advertised[0];
     let address = HostAndPort { host: first.host.clone(), port: port_after(first.port)? };
     if has_secured_listener(config) {
-        // The security settings refer to the names of the listeners.
+        // The listeners keep their configured names, because the security settings refer to them.
         let controller =
             format!("{}://{}", config.broker.cluster().controller_listener_name, controllers[usize::from(index)]);
         args.listen = None;

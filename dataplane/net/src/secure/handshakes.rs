@@ -17,8 +17,8 @@ const HELD_BYTES_MAX: usize = 64 << 20;
 const SIZE_CLASS: usize = 16 << 10;
 /// Steps at the handshake threads. The other jobs of the core keep most of its room at the helpers.
 const RUNNING_MAX: usize = 16;
-/// An ordinary handshake takes up to this many steps. Those after the first go before new handshakes, so that a crowd
-/// of clients does not leave all of them half done.
+/// The most steps that an ordinary handshake takes. Up to this number, a handshake that has begun goes before new ones.
+/// Otherwise a burst of clients would leave every handshake half done.
 const PREFERRED_STEPS: u32 = 6;
 
 /// A job for a handshake thread.

@@ -30,7 +30,7 @@ impl ClientSecurity {
         })
     }
 
-    /// The same from names and values, such as `("security.protocol", "SSL")`.
+    /// Reads a client's properties from pairs, such as `("security.protocol", "SSL")`.
     pub fn from_pairs(
         pairs: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
     ) -> Result<ClientSecurity, PerfError> {
