@@ -5,11 +5,13 @@
 
 import java.nio.ByteBuffer;
 import java.time.Duration;
+import java.util.ArrayDeque;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
+import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicLongArray;
 import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
@@ -25,6 +27,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 public final class OrderedLoad {
     /** The most records of a partition that wait for their answer. So a stalled partition does not hold up the others. */
     private static final int WAITING_MAX = 500;
+    /** A broker recognises only so many batches of a producer when they come again. */
+    private static final int REMEMBERED_BATCHES = 5;
     private static final int PATIENCE_MS = 180_000;
     private static final int REQUEST_TIMEOUT_MS = 5000;
     private static final Duration STEP = Duration.ofMillis(100);
@@ -56,7 +60,7 @@ public final class OrderedLoad {
         return ByteBuffer.wrap(value).putLong(number).array();
     }
 
-    /** The only producer numbers its records from 0. So each record is there once and in order if its offset is its number. */
+    /** The only producer of a partition numbers its records from 0. So each record is there once and in order if its offset is its number. */
     private static void check(ConsumerRecord<byte[], byte[]> record, long offset) {
         if (record.offset() != offset || !Arrays.equals(record.value(), value(record.partition(), offset))) {
             fail("partition %d has record %d at offset %d, where record %d belongs"
@@ -72,25 +76,42 @@ public final class OrderedLoad {
         return all;
     }
 
-    private void produce(int rate) {
+    private KafkaProducer<byte[], byte[]> producer(int requestsInFlight) {
         Map<String, Object> settings = settings();
         settings.putAll(Map.of("acks", "all", "delivery.timeout.ms", PATIENCE_MS, "max.block.ms", PATIENCE_MS));
+        settings.put("max.in.flight.requests.per.connection", requestsInFlight);
+        return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+    }
+
+    /**
+     * Kafka's client limits the requests of each connection, and not those of a partition. While the old leader owes it an
+     * answer, it goes on at the new one. It then repeats a batch that no broker recognises any more, until its delivery times
+     * out. So even partitions have one batch in flight. Odd ones have several, but no more records than a broker remembers batches.
+     */
+    private void produce(int rate) {
         long[] sent = new long[partitions.size()];
-        try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+        var waiting = partitions.stream().map(one -> new ArrayDeque<Future<?>>()).toList();
+        try (var serial = producer(1); var pipelined = producer(REMEMBERED_BATCHES)) {
             long start = System.nanoTime();
             for (long turn = 0; !isEnding; turn++) {
                 LockSupport.parkNanos(start + turn * 1_000_000_000L / rate - System.nanoTime());
                 int partition = (int) (turn % sent.length);
-                if (sent[partition] - acknowledged.get(partition) >= WAITING_MAX) {
+                boolean isSerial = partition % 2 == 0;
+                var answers = waiting.get(partition);
+                while (!answers.isEmpty() && answers.peek().isDone()) {
+                    answers.remove();
+                }
+                if (answers.size() >= (isSerial ? WAITING_MAX : REMEMBERED_BATCHES)) {
                     continue;
                 }
                 long number = sent[partition]++;
-                producer.send(new ProducerRecord<>(topic, partition, null, value(partition, number)), (stored, error) -> {
+                var record = new ProducerRecord<byte[], byte[]>(topic, partition, null, value(partition, number));
+                answers.add((isSerial ? serial : pipelined).send(record, (stored, error) -> {
                     if (error != null || stored.offset() != number) {
                         fail("record " + number + " was answered with " + stored + " and " + error);
                     }
                     acknowledged.incrementAndGet(partition);
-                });
+                }));
             }
         }
         hasSentAll = true;
