@@ -5,7 +5,6 @@ use crate::cluster::{Broker, Cluster};
 use crate::error::PerfError;
 use base::{ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 use wire::messages::create_topics_request::CreatableTopic;
@@ -110,7 +109,8 @@ impl Admin {
                         match Session::open(host, address, &self.security) {
                             Ok(session) => return Ok(session),
                             Err(CallError::Io(error))
-                                if error.kind() == ErrorKind::PermissionDenied && self.brokers.is_empty() =>
+                                if error.get_ref().is_some_and(|cause| cause.is::<sasl::SaslError>())
+                                    && self.brokers.is_empty() =>
                             {
                                 return Err(PerfError::Cluster(format!("cannot log in at {server}: {error}")));
                             }

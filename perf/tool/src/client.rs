@@ -59,7 +59,7 @@ pub enum CallError {
     Closed,
     /// The deadline has passed. The connection cannot be used any more.
     TimedOut,
-    /// Also a failure of TLS, and a failed login, which has the kind `PermissionDenied`.
+    /// Also a failure of TLS, and a failed login, whose cause is a `SaslError`.
     Io(io::Error),
     /// The response does not follow the protocol.
     Malformed(String),
@@ -82,6 +82,11 @@ impl From<DecodeError> for CallError {
     fn from(error: DecodeError) -> CallError {
         CallError::Malformed(error.to_string())
     }
+}
+
+/// For so long, a broker reads no further request of the connection (KIP-219).
+pub(crate) fn read_throttle_time(decoder: &mut Decoder<'_>) -> Result<Duration, DecodeError> {
+    Ok(Duration::from_millis(decoder.i32()?.try_into().unwrap_or(0)))
 }
 
 impl From<SaslError> for CallError {

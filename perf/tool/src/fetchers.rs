@@ -177,10 +177,13 @@ impl Fetchers {
             return self.disconnected(owner, &error, links, now);
         }
         let fetcher = &mut self.fetchers[owner.client];
-        let received = link
-            .receive(event, |frame, next| fetcher.answered(owner.lane, frame, now, |request| next.send(request), sink));
+        let mut has_response = false;
+        let received = link.receive(event, |frame, next| {
+            has_response = true;
+            fetcher.answered(owner.lane, frame, now, |request| next.send(request), sink)
+        });
         match received {
-            Ok(_) if event.is_readable && link.is_open() => self.routes.works(owner),
+            Ok(_) if has_response => self.routes.works(owner),
             Ok(_) => {}
             Err(error) => self.disconnected(owner, &error, links, now),
         }

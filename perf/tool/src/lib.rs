@@ -2,11 +2,11 @@
 //! Kafka's own tools.
 //!
 //! The executable `pollux` calls it, and `perf` and the tests use its simple client. It works with any broker that
-//! speaks Kafka's protocol, also with TLS and SASL. One thread moves all records. It never blocks and allocates no
-//! memory for a record, so that the client is not what is measured. A second thread asks for metadata. Latencies count
-//! from the time at which a record was due, so a broker that stalls is charged for every record that had to wait (no
-//! coordinated omission). Tests are beside the code, and in `controlplane/pollux/tests`, which runs the executable
-//! against a node.
+//! speaks Kafka's protocol, also with TLS and SASL. One thread moves all records. It allocates no memory for a record,
+//! and blocks only if a login finds its access token expired. So the client is not what is measured. A second thread
+//! asks for metadata. Latencies count from the time at which a record was due, so a broker that stalls is charged for
+//! every record that had to wait (no coordinated omission). Tests are beside the code, and in
+//! `controlplane/pollux/tests`, which runs the executable against a node.
 #![forbid(unsafe_code)]
 
 mod admin;

@@ -56,7 +56,14 @@ impl Routes {
             return Err(route.retry_at);
         }
         route.retry_at = now + RECONNECT_AFTER;
-        let Some(Ok(link)) = broker.map(|broker| links.open(broker)) else { return Err(route.retry_at) };
+        let broker = broker.ok_or(route.retry_at)?;
+        let link = match links.open(broker) {
+            Ok(link) => link,
+            Err(error) => {
+                self.fail(owner, broker.id, &error, links, now);
+                return Err(now + RECONNECT_AFTER);
+            }
+        };
         route.link = Some(link);
         self.owners.resize(self.owners.len().max(link + 1), None);
         self.owners[link] = Some(owner);

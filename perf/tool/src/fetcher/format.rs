@@ -2,13 +2,14 @@
 //!
 //! The requests of one connection differ only in offsets. So `wire` encodes one, and the offsets are written into it.
 
-use crate::client::{CallError, read_header};
+use crate::client::{CallError, read_header, read_throttle_time};
 use base::Uuid;
 use bytes::BytesMut;
 use std::ops::Range;
+use std::time::Duration;
 use wire::messages::FetchRequest;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use wire::{ApiKey, Decoder, EncodeError, KafkaString, encode_request};
+use wire::{ApiKey, Decoder, EncodeError, ErrorCode, KafkaString, encode_request};
 
 /// The newest version that is used here. It has topic ids instead of names.
 pub(crate) const NEWEST: i16 = 13;
@@ -98,19 +99,21 @@ pub(crate) struct FetchedPart {
     pub batches: Range<usize>,
 }
 
-/// Reads a response, whose size was removed, and appends its partitions to `parts`. Returns the error of the response.
+/// Reads a response, whose size was removed, and appends its partitions to `parts`. Returns its throttle time.
 pub(crate) fn read_response(
     frame: &[u8],
     version: i16,
     correlation: i32,
     parts: &mut Vec<FetchedPart>,
-) -> Result<i16, CallError> {
+) -> Result<Duration, CallError> {
     let flexible = ApiKey::Fetch.request_header_version(version) >= 2;
     let mut d = Decoder::new(frame);
     read_header(&mut d, ApiKey::Fetch, version, correlation)?;
-    // The throttle time.
-    d.i32()?;
+    let throttle = read_throttle_time(&mut d)?;
     let error = if version >= 7 { d.i16()? } else { 0 };
+    if error != ErrorCode::None.code() {
+        return Err(CallError::Malformed(format!("Fetch answered {}", ErrorCode::name_of(error))));
+    }
     if version >= 7 {
         // The fetch session, which is not used.
         d.i32()?;
@@ -127,7 +130,7 @@ pub(crate) fn read_response(
         d.end_struct(flexible)?;
     }
     d.end_struct(flexible)?;
-    Ok(error)
+    Ok(throttle)
 }
 
 fn read_partition(d: &mut Decoder<'_>, frame: &[u8], version: i16, flexible: bool) -> Result<FetchedPart, CallError> {
@@ -204,7 +207,7 @@ mod tests {
             let mut frame = BytesMut::new();
             wire::encode_response(&mut frame, version, 9, &response).expect("it encodes");
             let (frame, mut parts) = (&frame[4..], Vec::new());
-            assert_eq!(read_response(frame, version, 9, &mut parts).expect("a good response"), 0);
+            assert_eq!(read_response(frame, version, 9, &mut parts).expect("a good response"), Duration::ZERO);
             let found = parts.iter().map(|part| (part.partition, part.code, &frame[part.batches.clone()]));
             assert_eq!(found.collect::<Vec<_>>(), [(3, 0, &b"batches"[..]), (0, 6, b"")], "version {version}");
             assert!(read_response(&frame[..frame.len() - 1], version, 9, &mut parts).is_err(), "cut");

@@ -46,6 +46,8 @@ struct FetchLane {
     /// Correlation id and time of the request that waits for its response.
     in_flight: Option<(i32, Monotonic)>,
     next_correlation: i32,
+    /// The timeouts of requests count from here at the earliest.
+    throttled_until: Monotonic,
     retry_at: Monotonic,
 }
 
@@ -186,10 +188,7 @@ impl Fetcher {
             return Err(CallError::Malformed("an answer that nobody asked for".to_owned()));
         };
         let mut found = Vec::with_capacity(self.lanes[lane].members.len());
-        let error = read_response(frame, self.topic.version, correlation, &mut found)?;
-        if error != ErrorCode::None.code() {
-            return Err(CallError::Malformed(format!("Fetch answered {}", ErrorCode::name_of(error))));
-        }
+        self.lanes[lane].throttled_until = now + read_response(frame, self.topic.version, correlation, &mut found)?;
         let mut parts = std::mem::take(&mut self.parts);
         parts.clear();
         for part in found {
@@ -289,7 +288,8 @@ impl Fetcher {
 
     /// Whether a response is overdue, so that the connection has to be closed.
     pub fn is_overdue(&self, lane: usize, timeout: Duration, now: Monotonic) -> bool {
-        self.lanes[lane].in_flight.is_some_and(|(_, sent_at)| sent_at + timeout < now)
+        let FetchLane { in_flight, throttled_until, .. } = self.lanes[lane];
+        in_flight.is_some_and(|(_, sent_at)| sent_at.max(throttled_until) + timeout < now)
     }
 }
 
@@ -302,6 +302,7 @@ fn lane_of(lanes: &mut Vec<FetchLane>, broker: i32) -> usize {
             is_stale: true,
             in_flight: None,
             next_correlation: 1,
+            throttled_until: Monotonic::ZERO,
             retry_at: Monotonic::ZERO,
         });
         lanes.len() - 1

@@ -130,3 +130,14 @@ fn a_damaged_batch_is_an_error() {
     let read = fetcher.answered(0, &response, Monotonic::ZERO, |_| Ok(()), &mut Values::default());
     assert!(read.expect_err("a wrong CRC").to_string().contains("CRC"));
 }
+
+#[test]
+fn a_throttle_time_does_not_count_towards_the_request_timeout() {
+    let mut fetcher = fetcher(&[0], &cluster(&[0]));
+    let (_, mut response) = answer(fetcher.request(0, Monotonic::ZERO), &[]);
+    response[5..9].copy_from_slice(&5000_i32.to_be_bytes());
+    fetcher.answered(0, &response, Monotonic::ZERO, |_| Ok(()), &mut Values::default()).unwrap();
+    let is_overdue =
+        |seconds| fetcher.is_overdue(0, Duration::from_secs(1), Monotonic::ZERO + Duration::from_secs(seconds));
+    assert_eq!([6, 7].map(is_overdue), [false, true]);
+}

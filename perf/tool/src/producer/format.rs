@@ -3,7 +3,7 @@
 //! `wire` encodes what all requests of a run have in common. The rest is written here, because the structs of `wire`
 //! would allocate memory for each request.
 
-use crate::client::{CallError, read_header};
+use crate::client::{CallError, read_header, read_throttle_time};
 use base::Uuid;
 use bytes::BytesMut;
 use std::time::Duration;
@@ -102,8 +102,13 @@ impl ProduceFormat {
         out.push(left as u8);
     }
 
-    /// Reads a response, whose size was removed, and appends its partitions to `answers`.
-    pub fn read(&self, frame: &[u8], correlation: i32, answers: &mut Vec<PartitionAnswer>) -> Result<(), CallError> {
+    /// Reads a response, whose size was removed, and appends its partitions to `answers`. Returns its throttle time.
+    pub fn read(
+        &self,
+        frame: &[u8],
+        correlation: i32,
+        answers: &mut Vec<PartitionAnswer>,
+    ) -> Result<Duration, CallError> {
         let mut d = Decoder::new(frame);
         read_header(&mut d, ApiKey::Produce, self.version, correlation)?;
         for _ in 0..d.nullable_count(self.flexible)?.unwrap_or(0) {
@@ -117,9 +122,9 @@ impl ProduceFormat {
             }
             d.end_struct(self.flexible)?;
         }
-        // The throttle time. A broker delays the next request by itself (KIP-219).
-        d.i32()?;
-        Ok(d.end_struct(self.flexible)?)
+        let throttle = read_throttle_time(&mut d)?;
+        d.end_struct(self.flexible)?;
+        Ok(throttle)
     }
 
     fn read_partition(&self, d: &mut Decoder<'_>) -> Result<PartitionAnswer, CallError> {

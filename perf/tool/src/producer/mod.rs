@@ -106,6 +106,8 @@ struct Lane {
     ready: VecDeque<usize>,
     in_flight: VecDeque<SentRequest>,
     next_correlation: i32,
+    /// The timeouts of requests count from here at the earliest.
+    throttled_until: Monotonic,
 }
 
 pub(crate) struct Producer {
@@ -189,7 +191,7 @@ impl Producer {
     fn lane_of(&mut self, broker: i32) -> usize {
         self.lanes.iter().position(|lane| lane.broker == broker).unwrap_or_else(|| {
             let (ready, in_flight) = (VecDeque::new(), VecDeque::new());
-            self.lanes.push(Lane { broker, ready, in_flight, next_correlation: 1 });
+            self.lanes.push(Lane { broker, ready, in_flight, next_correlation: 1, throttled_until: Monotonic::ZERO });
             self.lanes.len() - 1
         })
     }
@@ -434,7 +436,8 @@ impl Producer {
             self.spare_lists.push(request.batches);
         }
         self.answers = answers;
-        read
+        self.lanes[lane].throttled_until = now + read?;
+        Ok(())
     }
 
     /// Without acknowledgements (acks=0), records are delivered when the system has taken their bytes.
@@ -507,8 +510,10 @@ impl Producer {
 
     /// Whether a response is overdue, so that the connection has to be closed.
     pub fn is_overdue(&self, lane: usize, now: Monotonic) -> bool {
-        let oldest = self.lanes[lane].in_flight.front();
-        oldest.is_some_and(|request| request.sent_at + self.settings.request_timeout < now)
+        let Lane { in_flight, throttled_until, .. } = &self.lanes[lane];
+        in_flight
+            .front()
+            .is_some_and(|oldest| oldest.sent_at.max(*throttled_until) + self.settings.request_timeout < now)
     }
 
     fn fail(&mut self, batch: PendingBatch, reason: &str, sink: &mut impl DeliverySink) {

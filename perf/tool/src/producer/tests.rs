@@ -196,3 +196,16 @@ fn run_with_faults(seed: u64) {
 fn no_fault_loses_doubles_or_reorders_records() {
     (0..300).for_each(run_with_faults);
 }
+
+#[test]
+fn a_throttle_time_does_not_count_towards_the_request_timeout() {
+    let mut model = ModelBroker::new(1);
+    let mut producer = model.producer(&["linger.ms=0", "batch.size=1", "request.timeout.ms=1000"], 1);
+    assert!([b"0", b"1"].iter().all(|value| append(&mut producer, at(0), None, *value)));
+    let mut out = Vec::new();
+    producer.write_requests(0, at(0).monotonic, &mut out);
+    let mut answer = model.answer_all(&out)[0].to_vec();
+    answer.last_chunk_mut::<5>().unwrap()[..4].copy_from_slice(&5000_i32.to_be_bytes());
+    producer.answered(0, &answer, at(0).monotonic, &mut Outcome::default()).unwrap();
+    assert_eq!([6000, 6001].map(|millis| producer.is_overdue(0, at(millis).monotonic)), [false, true]);
+}
