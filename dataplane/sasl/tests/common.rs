@@ -3,7 +3,7 @@
 use base::{Monotonic, Now, WallMillis};
 use link::ViewToken;
 use pollux_sasl::*;
-use settings::{BrokerSettings, NodeConfig, SecurityProperties};
+use settings::{BrokerSettings, ConfigSources, NodeConfig, SecurityProperties};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use wire::{Decoder, Request, Response};
 
@@ -12,8 +12,14 @@ pub const LISTENER: &str = "SASL_PLAINTEXT";
 pub const PREFIX: &str = "listener.name.sasl_plaintext";
 
 pub fn settings(set: &[&str]) -> BrokerSettings {
+    settings_with_java(set, "")
+}
+
+pub fn settings_with_java(set: &[&str], options: &str) -> BrokerSettings {
     let base = ["listeners=SASL_PLAINTEXT://127.0.0.1:0", "inter.broker.listener.name=SASL_PLAINTEXT"];
-    NodeConfig::laptop(&base.iter().chain(set).map(|text| text.to_string()).collect::<Vec<_>>()).unwrap().broker
+    let overrides = &base.iter().chain(set).map(|text| text.to_string()).collect::<Vec<_>>();
+    let variables = [("KAFKA_OPTS".to_owned(), options.to_owned())].into();
+    NodeConfig::from_sources(&ConfigSources { overrides, variables, ..ConfigSources::default() }).unwrap().broker
 }
 
 pub fn server(set: &[&str]) -> SaslServer {

@@ -44,7 +44,7 @@ fn oauth_needs_keys_an_audience_and_an_issuer() {
     std::fs::write(&file, r#"{"keys": [{"kty": "oct", "k": "AA"}]}"#).unwrap();
     let url = format!("sasl.oauthbearer.jwks.endpoint.url=file:{}", file.path().display());
     set[1] = &url;
-    assert_has(error(&set), "has no public key");
+    assert_eq!(check_settings(&settings(&set)), Ok(()), "a node restarts after all keys were withdrawn");
 }
 
 #[test]
@@ -77,9 +77,6 @@ fn the_setting_overrides_the_section_of_the_listener_and_that_the_general_one() 
     assert_eq!(who(&general, &[]), "general");
     assert_eq!(who(&both, &[&format!("sasl.jaas.config={}", module("unprefixed"))]), "listener");
     assert_eq!(who(&both, &[&format!("{PREFIX}.plain.sasl.jaas.config={}", module("setting"))]), "setting");
-
-    std::fs::write(&file, general.replace("=p;", "=\"${password}\";")).unwrap();
-    assert_has(error(&base), "system property");
     assert_has(error(&base[..1]), "credentials are missing");
 }
 
@@ -88,4 +85,28 @@ fn debug_output_shows_no_secret() {
     let jaas = format!("{PREFIX}.plain.sasl.jaas.config={PACKAGE}.plain.PlainLoginModule required user_a=hunter2;");
     let server = server(&["sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", &jaas, "delegation.token.secret.key=hunter2"]);
     assert!(!format!("{server:?} {:?}", user("PLAIN", "username=a password=hunter2")).contains("hunter2"));
+}
+
+#[test]
+fn a_jaas_file_takes_system_properties() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let server_with = |value: &str| {
+        std::fs::write(
+            &file,
+            format!("KafkaServer {{ {PACKAGE}.plain.PlainLoginModule required user_a='{value}'; }};"),
+        )
+        .unwrap();
+        let options =
+            format!("-Djava.security.auth.login.config={} -Dp=old -Dp=x=${{p}} -Dempty", file.path().display());
+        listener_server(&settings_with_java(&["sasl.enabled.mechanisms=PLAIN"], &options), LISTENER)
+    };
+    for (value, password) in [("${p}", "x=${p}"), ("a${/}${empty}b${p", "a/b${p"), ("${{p}}${/}", "${{p}}/")] {
+        let server = server_with(value).unwrap().unwrap();
+        let log_in = |password| Peer::new(&server).log_in(&user("PLAIN", &format!("username=a password='{password}'")));
+        assert!(log_in(password).is_ok() && log_in(value).is_err(), "{value}");
+    }
+    for value in ["${canary}", "${empty}"] {
+        let error = server_with(value).unwrap_err().to_string();
+        assert!(error.contains("KAFKA_OPTS") && !error.contains("canary"), "{error}");
+    }
 }

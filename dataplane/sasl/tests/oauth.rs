@@ -7,6 +7,8 @@ use aws_lc_rs::signature::{KeyPair, RsaKeyPair};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use pollux_sasl::*;
 use serde_json::{Value, json};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
 use tempfile::NamedTempFile;
 use wire::messages::SaslHandshakeRequest;
 
@@ -26,13 +28,17 @@ fn claims() -> Value {
 }
 
 fn validating(url: &str, set: &[&str]) -> SaslServer {
+    validating_with_java(url, set, "").unwrap()
+}
+
+fn validating_with_java(url: &str, set: &[&str], options: &str) -> Result<SaslServer, SaslError> {
     let base = [
         "sasl.enabled.mechanisms=OAUTHBEARER",
         "sasl.oauthbearer.expected.audience=other,kafka",
         "sasl.oauthbearer.expected.issuer=us",
         &format!("sasl.oauthbearer.jwks.endpoint.url={url}"),
     ];
-    server(&[&base, set].concat())
+    listener_server(&settings_with_java(&[&base, set].concat(), options), LISTENER).map(Option::unwrap)
 }
 
 fn fetching(url: &str, set: &[&str]) -> SaslClient {
@@ -198,12 +204,14 @@ fn a_client_replaces_its_token_and_reports_a_refused_one_or_a_silent_server() {
     let server = validating(&url(&keys), &[]);
     let mut foreign = claims();
     foreign["aud"] = "another".into();
+    let lasting = file(&signer.token(&foreign));
+    assert_has(Peer::new(&server).log_in(&fetching(&url(&lasting), &[])).unwrap_err().told, "invalid_token");
     foreign["exp"] = (seconds_since_1970() + 3).into();
     let token = file(&signer.token(&foreign));
     let client = fetching(&url(&token), &["sasl.login.refresh.window.factor=0.5"]);
-    assert_has(Peer::new(&server).log_in(&client).unwrap_err().told, "invalid_token");
+    assert!(Peer::new(&server).log_in(&client).is_err());
     std::fs::write(&token, signer.token(&claims()) + "\n").unwrap();
-    let began = std::time::Instant::now();
+    let began = Instant::now();
     while Peer::new(&server).log_in(&client).is_err() {
         assert!(began.elapsed() < LOGIN_TIME_MAX);
         std::thread::sleep(LOGIN_RETRY_PAUSE);
@@ -213,6 +221,12 @@ fn a_client_replaces_its_token_and_reports_a_refused_one_or_a_silent_server() {
     let set = ["sasl.login.read.timeout.ms=20", &module("clientId=a clientSecret=b")];
     let client = fetching(&format!("http://{}", silent.local_addr().unwrap()), &set);
     assert_has(Peer::new(&server).log_in(&client).unwrap_err().told, "timeout");
+
+    // The kernel answers no further client once the queue of a listener is full.
+    let address = silent.local_addr().unwrap();
+    while TcpStream::connect_timeout(&address, Duration::from_millis(200)).is_ok() {}
+    let client = fetching(&format!("http://{address}"), &["sasl.login.connect.timeout.ms=20", set[1]]);
+    assert_has(Peer::new(&server).log_in(&client).unwrap_err().told, "timeout: connect");
 }
 
 /// Logs in with these settings of `sasl.oauthbearer.assertion.*`. Returns the form that the token server has got.
@@ -254,7 +268,55 @@ fn a_client_proves_itself_with_an_assertion() {
     let key = tls::private_key_from_pem(&std::fs::read_to_string(&path).unwrap(), Some("key-secret")).unwrap();
     let key = RsaKeyPair::from_pkcs8(key.secret_der()).unwrap();
     let modulus = [&[0], key.public_key().modulus().big_endian_without_leading_zero()].concat();
-    let keys = json!({"keys": [{"kty": "RSA", "n": encode(modulus), "e": "AQAB"}]}).to_string();
+    let keys = json!({"keys": [{"kty": "RSA", "n": BASE64_STANDARD.encode(modulus), "e": "AQAB"}]}).to_string();
     let set = ["claim.iss=i", "private.key.passphrase=key-secret", &format!("private.key.file={path}")];
     assert_eq!(signed_claims(&form_with_assertion("ClientCredentials", &set), &keys).unwrap()["iss"], "i");
+}
+
+#[test]
+fn keys_come_through_the_proxy_unless_their_host_is_exempt() {
+    let signer = Signer::new("k", "ES256");
+    for (exempt, is_proxied) in [("-Dhttp.nonProxyHosts=", true), ("", false), ("-Dhttp.nonProxyHosts=a|*.b", false)] {
+        let [provider, proxy] = [(); 2].map(|()| Http::start("http", &signer.key_set()));
+        let options = format!("-Dhttp.proxyHost=127.0.0.1 -Dhttp.proxyPort={} {exempt}", proxy.address.port());
+        let server = validating_with_java(&provider.url, &[], &options).unwrap();
+        assert_eq!(verdict(&server, &signer.token(&claims())), "User:alice");
+        assert_eq!(proxy.requests().concat().contains(&provider.url), is_proxied, "{exempt}");
+        assert_eq!(provider.requests().is_empty(), is_proxied);
+    }
+    for options in ["-Dhttp.proxyHost=http://localhost", "-Dhttp.proxyHost=localhost -Dhttp.proxyPort=70000"] {
+        assert_has(validating_with_java("http://localhost/", &[], options).unwrap_err(), "-Dhttp.proxyPort=NUMBER");
+    }
+}
+
+#[test]
+fn tls_passes_through_the_proxy() {
+    let signer = Signer::new("k", "ES256");
+    let provider = Http::start("https", &signer.key_set());
+    let (port, requests) = start_tunnel(provider.address);
+    let options = format!("-Dhttps.proxyHost=127.0.0.1 -Dhttps.proxyPort={port} -Dhttp.nonProxyHosts=");
+    let trust = format!("{PREFIX}.oauthbearer.{}", module(&format!("ssl.truststore.location='{GOLDEN}/ca.pem'")));
+    let server = validating_with_java(&provider.url, &[&trust], &options).unwrap();
+    assert_eq!(verdict(&server, &signer.token(&claims())), "User:alice");
+    assert_has(requests.try_recv().unwrap(), &format!("CONNECT {} ", provider.address));
+}
+
+#[test]
+fn the_pause_between_failed_fetches_doubles_up_to_its_limit() {
+    let backoff = |prefix| ["ms=10", "max.ms=40"].map(|end| format!("{prefix}.retry.backoff.{end}"));
+    let [keys, tokens] = [(); 2].map(|()| Http::start("http", "nothing"));
+    let [first, max] = backoff("sasl.oauthbearer.jwks.endpoint");
+    let server = validating(&keys.url, &[&first, &max]);
+    expect_pauses(&keys, || server.prefetch_keys());
+    let [first, max] = backoff("sasl.login");
+    let client = fetching(&tokens.url, &[&first, &max, &module("clientId=a clientSecret=b")]);
+    expect_pauses(&tokens, || assert!(Peer::new(&server).log_in(&client).is_err()));
+}
+
+fn expect_pauses(provider: &Http, begin: impl FnOnce()) {
+    let began = Instant::now();
+    begin();
+    // Without the limit, the last of these waits would time out.
+    (0..7).for_each(|_| provider.await_two_requests());
+    assert!(began.elapsed() >= Duration::from_millis(10 + 20 + 11 * 40));
 }

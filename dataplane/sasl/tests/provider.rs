@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use settings::SecurityProperties;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tls::rustls::{ServerConnection, StreamOwned};
@@ -62,7 +63,7 @@ struct State {
 
 pub struct Http {
     pub url: String,
-    address: SocketAddr,
+    pub address: SocketAddr,
     state: Arc<Mutex<State>>,
 }
 
@@ -126,4 +127,23 @@ fn serve(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
     state.requests.push(request);
     stream.get_mut().write_all(state.response.as_bytes())?;
     stream.get_mut().flush()
+}
+
+/// A proxy that passes one connection on. Returns its port, and a channel for the request that it gets.
+pub fn start_tunnel(to: SocketAddr) -> (u16, Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let (sender, requests) = channel();
+    std::thread::spawn(move || {
+        let (client, _) = listener.accept()?;
+        let head = BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+        sender.send(head.collect()).unwrap();
+        let server = TcpStream::connect(to)?;
+        (&client).write_all(b"HTTP/1.1 200 X\r\n\r\n")?;
+        std::thread::scope(|scope| {
+            scope.spawn(|| io::copy(&mut &client, &mut &server));
+            io::copy(&mut &server, &mut &client)
+        })
+    });
+    (port, requests)
 }

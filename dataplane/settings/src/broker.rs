@@ -8,6 +8,7 @@ use crate::kind::{Mutability, Scope};
 use crate::node::cluster::ClusterSettings;
 use crate::security::authorizer::AuthorizerSettings;
 use crate::security::dynamic::{ensure_permitted, provided_passwords};
+use crate::security::java_options::JavaOptions;
 use crate::security::names::is_secret_setting;
 use crate::security::properties::SecurityProperties;
 use crate::security::protocol::SecurityProtocol;
@@ -17,7 +18,6 @@ use crate::value::{IgnoredSetting, InvalidSetting, SettingTexts, Value};
 use crate::values_by_name::ValuesByName;
 use base::NodeId;
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 /// An immutable snapshot. Clones share it.
@@ -33,7 +33,7 @@ pub struct BrokerSettings {
 struct Static {
     texts: SettingTexts,
     providers: ConfigProviders,
-    jaas_file: Option<PathBuf>,
+    java: JavaOptions,
 }
 
 struct Inner {
@@ -73,8 +73,8 @@ impl BrokerSettings {
     }
 
     /// The same file, with the places from which the node takes secrets.
-    pub(crate) fn with_secrets(&self, providers: ConfigProviders, jaas_file: Option<PathBuf>) -> BrokerSettings {
-        let file = Arc::new(Static { texts: self.file().clone(), providers, jaas_file });
+    pub(crate) fn with_secrets(&self, providers: ConfigProviders, java: JavaOptions) -> BrokerSettings {
+        let file = Arc::new(Static { texts: self.file().clone(), providers, java });
         BrokerSettings::build(file, SettingTexts::new(), SettingTexts::new(), Capped::No).expect("the file was checked")
     }
 
@@ -214,9 +214,9 @@ impl BrokerSettings {
 
     /// The settings for TLS and SASL on a listener, also for this node's connections to that listener of other nodes.
     pub fn security_properties(&self, listener: &str) -> SecurityProperties {
-        let jaas_file = self.inner.file.jaas_file.clone();
+        let java = self.inner.file.java.clone();
         let texts = self.merged().iter().chain(&self.inner.provided);
-        SecurityProperties::of_listener(listener, self.security_protocol(listener), texts, jaas_file)
+        SecurityProperties::of_listener(listener, self.security_protocol(listener), texts, java)
     }
 
     /// None if every client may do everything. Only the file counts.

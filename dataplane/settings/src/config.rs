@@ -3,7 +3,7 @@
 use crate::broker::BrokerSettings;
 use crate::input::command_line::read_override;
 use crate::input::environment::{
-    cluster_id, file_named_by, jaas_file_of_java, listeners_for, read_secret_files, read_variables, warn_of_unused,
+    cluster_id, file_named_by, listeners_for, read_secret_files, read_variables, warn_of_unused,
 };
 use crate::input::file::read_file;
 use crate::input::findings::{ConfigError, Findings, Place};
@@ -20,6 +20,7 @@ use crate::node::moved_listener::keep_secured_listener;
 use crate::node::options::{DataOptions, NetworkOptions, NodeOptions, OwnSettings};
 use crate::node::ports::{PortSettings, read_ports};
 use crate::node::security_rules::{check_authorizer, check_listeners};
+use crate::security::java_options::JavaOptions;
 use crate::security::providers::ConfigProviders;
 use base::{NodeId, Uuid};
 use std::collections::BTreeMap;
@@ -142,8 +143,8 @@ impl NodeConfig {
         let warnings = findings.finish()?;
         let mut config = NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") };
         config.secret_files = secret_files;
-        let jaas_file = config.node.jaas_file.clone().or_else(|| jaas_file_of_java(&sources.variables));
-        config.broker = config.broker.with_secrets(providers, jaas_file);
+        let java = JavaOptions::new(&sources.variables, config.node.jaas_file.clone());
+        config.broker = config.broker.with_secrets(providers, java);
         config.network.caches_grow = !["tail_cache", "read_cache"].iter().any(|key| sources.is_given(&items, key));
         Ok(config)
     }

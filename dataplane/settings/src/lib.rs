@@ -65,6 +65,8 @@ pub use requests::describe::{
 pub use requests::resource::{validate_client_metrics, validate_group_overrides};
 pub use requests::validate::validate_topic_overrides;
 pub use security::authorizer::AuthorizerSettings;
+pub use security::java_options::JavaOptions;
+pub use security::java_pattern::JavaPattern;
 pub use security::names::{is_secret_setting, is_security_setting};
 pub use security::properties::SecurityProperties;
 pub use security::protocol::SecurityProtocol;

@@ -198,9 +198,9 @@ fn the_variables_of_the_image_name_stores_and_the_jaas_file() {
     assert_eq!(key_password(&config.broker), CANARY);
     let properties = config.broker.security_properties("SSL");
     assert_eq!(properties.text("ssl.keystore.location"), Some("/etc/kafka/secrets/node.jks"));
-    assert_eq!(properties.jaas_file(), Some("/a/jaas.conf".as_ref()));
+    assert_eq!(properties.java_options().jaas_file(), Some("/a/jaas.conf".as_ref()));
     let (named, _) = read_with("jaas_file=/b", &variables).unwrap().broker.with_dynamic(&texts(&[]), &texts(&[]));
-    assert_eq!(named.security_properties("SSL").jaas_file(), Some("/b".as_ref()));
+    assert_eq!(named.security_properties("SSL").java_options().jaas_file(), Some("/b".as_ref()));
 }
 
 #[test]
@@ -236,4 +236,34 @@ fn a_file_is_secret_if_it_has_a_literal_password() {
         let jaas = format!("sasl.jaas.config=Module required username=\"a\" password=\"${{env:MY_WORD}}\" {more};");
         assert_eq!(read(&format!("{lines}{jaas}")).unwrap().secret_files.len(), files);
     }
+}
+
+#[test]
+fn the_trust_store_of_the_jvm_counts_where_no_setting_gives_one() {
+    let variables = [("KAFKA_OPTS", "-Djavax.net.ssl.trustStore=/jvm -Djavax.net.ssl.trustStorePassword=p")];
+    let broker = read_with("listener.name.own.ssl.truststore.certificates=PEM", &variables).unwrap().broker;
+    assert_eq!(broker.security_properties("SSL").trust_source(), [Some("/jvm"), None]);
+    assert_eq!(broker.security_properties("SSL").text("ssl.truststore.password"), Some("p"));
+    assert_eq!(broker.security_properties("OWN").trust_source(), [None, Some("PEM")]);
+}
+
+#[test]
+fn a_broken_placeholder_is_reported_without_its_text() {
+    let (_root, lines) = providers();
+    for value in ["${env:canary", "${canary}"] {
+        let warnings = read(&format!("{lines}ssl.key.password={value}")).unwrap().warnings.concat();
+        assert!(warnings.contains("part of the secret") && !warnings.contains(CANARY), "{warnings}");
+    }
+    let error = read(&(lines + r#"sasl.jaas.config=M required a="${env:A" b="canary" c="${env:C}";"#)).unwrap_err();
+    assert!(error.contains("closing brace") && !error.contains(CANARY), "{error}");
+}
+
+#[test]
+fn twenty_thousand_passwords_come_from_one_file() {
+    let (root, lines) = providers();
+    let path = root.path().join("in/many");
+    let all = |text: &dyn Fn(u32) -> String| (0..20_000).map(text).collect::<String>();
+    std::fs::write(&path, all(&|user| format!("u{user}={user}\n"))).unwrap();
+    let placeholders = all(&|user| format!("${{file:{}:u{user}}}", path.display()));
+    assert_eq!(read(&lines).unwrap().broker.providers().resolve(&placeholders), Ok(all(&|user| user.to_string())));
 }

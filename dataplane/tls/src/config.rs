@@ -85,11 +85,7 @@ impl ServerTls {
     pub fn principal(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<Principal, TlsError> {
         let Some(der) = chain.and_then(<[_]>::first) else { return Ok(Principal::anonymous()) };
         let subject = Certificate::parse(der)?.subject();
-        self.rules.name(&subject).map(|name| Principal::user(&name)).ok_or_else(|| {
-            TlsError::new(format!(
-                "no rule applies to {subject:?}; add a rule or DEFAULT to ssl.principal.mapping.rules"
-            ))
-        })
+        Ok(Principal::user(&self.rules.name(&subject)?))
     }
 
     /// Kafka's rule for a key store that an administrator sets while the node runs: it keeps the node's names.

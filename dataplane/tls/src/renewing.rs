@@ -97,7 +97,7 @@ impl<T: FromProperties> Renewing<T> {
 }
 
 fn trust_source(properties: &SecurityProperties) -> [Option<String>; 2] {
-    [TRUST_STORE_LOCATION, "ssl.truststore.certificates"].map(|name| properties.text(name).map(str::to_owned))
+    properties.trust_source().map(|text| text.map(str::to_owned))
 }
 
 fn file_versions(properties: &SecurityProperties) -> [FileVersion; 2] {

@@ -8,6 +8,7 @@ fn certificates_get_the_names_that_kafka_gives_them() {
     assert!(table.lines().count() > 15);
     for line in table.lines() {
         let [file, rules, expected] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
+        let rules = rules.replace('|', "¦");
         let server = format!("key=node-renewed.pem|trust=ca.pem|client.auth=required|principal.mapping.rules={rules}");
         let outcome = outcome(&server, &format!("key={file}|trust=ca.pem"));
         match expected {
@@ -19,8 +20,8 @@ fn certificates_get_the_names_that_kafka_gives_them() {
 }
 
 #[test]
-fn a_pattern_that_would_mean_something_else_is_refused() {
-    for pattern in ["CN=(?!admin).*", "CN=.*+x", r"(.)\1", "[a-z&&[^b]]", "a)(b"] {
-        assert!(pollux_tls::PrincipalRules::parse(&format!("RULE:{pattern}/x/")).is_err(), "{pattern}");
-    }
+fn a_search_that_gives_up_lets_no_later_rule_decide() {
+    let rules = pollux_tls::PrincipalRules::parse(r"RULE:((a|aa)\2?)*b/guest/,DEFAULT").unwrap();
+    assert_eq!(rules.name("aaa").unwrap(), "aaa");
+    assert!(rules.name(&"a".repeat(64)).unwrap_err().to_string().contains("rewrite the pattern"));
 }

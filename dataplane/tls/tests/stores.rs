@@ -16,6 +16,10 @@ fn key_stores_of_each_format_serve_a_client() {
         "key=node-wide.p12|keystore.password=pässwörd-密码",
         "key=node-legacy-wide.p12|keystore.password=pässwörd-密码",
         "key=node-open.p12",
+        "key=node-ber.p12|keystore.password=store-secret",
+        "key=node.jceks|keystore.password=store-secret",
+        "key=node-des.pem|key.password=key-secret",
+        "key=node-rc4.pem|key.password=key-secret",
         "key=chained.pem",
         "key=chained.p12|keystore.password=store-secret",
         "key=chained-keytool.p12|keystore.password=store-secret",
@@ -59,6 +63,8 @@ fn a_bad_store_gets_a_cure_and_shows_no_password() {
         ("key=node.p12", "correct ssl.keystore.password"),
         ("key=node.jks|keystore.password=store-secret|key.password=canary", "correct ssl.key.password"),
         ("key=chained.p12|keystore.password=store-secret|key.password=canary", "correct ssl.key.password"),
+        ("key=node.jceks|keystore.password=store-secret|key.password=canary", "correct ssl.key.password"),
+        ("key=node-rc4.pem|key.password=canary", "correct ssl.key.password"),
         ("key=node-aes-wide.pem", "correct ssl.key.password"),
         ("key=node.pem|enabled.protocols=TLSv1.1", "enable TLSv1.2"),
         ("key=node.pem|cipher.suites=TLS_RSA_WITH_AES_128_CBC_SHA", "TLS_AES_256_GCM_SHA384"),
@@ -75,6 +81,7 @@ fn a_store_that_is_cut_off_is_refused() {
         assert!(read_key_store(&bytes, Passwords::default()).is_ok());
         assert!((0..bytes.len()).all(|len| read_key_store(&bytes[..len], Passwords::default()).is_err()));
     }
+    assert!(read_key_store(&[0x30, 0x80].repeat(1 << 20), Passwords::default()).is_err(), "nesting has a limit");
 }
 
 #[test]

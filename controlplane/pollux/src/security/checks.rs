@@ -4,7 +4,9 @@ use crate::device;
 use crate::directories::{controlplane_path, run_path};
 use crate::security::audit_log::audit_directory;
 use crate::security::initial_users::initial_users;
-use crate::security::listeners::{open_controller, open_listener, public_authorities, unprotected_url};
+use crate::security::listeners::{
+    open_controller, open_listener, public_authorities, unchecked_revocation, unprotected_url,
+};
 use crate::start_error::StartError;
 use base::DeviceName;
 use settings::{Listener, NodeConfig};
@@ -53,10 +55,10 @@ pub fn security_obstacles(config: &NodeConfig) -> Vec<String> {
 
 /// Where strangers can get in, or read.
 pub fn security_warnings(config: &NodeConfig) -> Vec<String> {
-    let mut warnings: Vec<String> = config.listeners.iter().filter_map(|one| open_listener(config, one)).collect();
-    warnings.extend(config.listeners.iter().filter_map(|one| open_controller(config, one)));
-    warnings.extend(config.listeners.iter().filter_map(|one| unprotected_url(config, one)));
-    warnings.extend(config.listeners.iter().filter_map(|one| public_authorities(config, one)));
+    let mut warnings = Vec::new();
+    for warning in [open_listener, open_controller, unprotected_url, public_authorities, unchecked_revocation] {
+        warnings.extend(config.listeners.iter().filter_map(|listener| warning(config, listener)));
+    }
     warnings.extend(readable(private_paths(config)));
     warnings
 }
@@ -91,7 +93,7 @@ fn private_paths(config: &NodeConfig) -> BTreeSet<PathBuf> {
         paths.extend(of_oauth.map(|file| PathBuf::from(file.trim_start_matches("file:"))));
         let protocol = properties.protocol();
         paths.extend(properties.text("ssl.keystore.location").filter(|_| protocol.has_tls()).map(PathBuf::from));
-        paths.extend(properties.jaas_file().filter(|_| protocol.has_sasl()).map(PathBuf::from));
+        paths.extend(properties.java_options().jaas_file().filter(|_| protocol.has_sasl()).map(PathBuf::from));
     }
     paths
 }

@@ -43,10 +43,19 @@ pub(super) fn open_controller(config: &NodeConfig, Listener { name, controller, 
 /// The warning for a listener at which any public authority can name a principal.
 pub(super) fn public_authorities(config: &NodeConfig, Listener { name, .. }: &Listener) -> Option<String> {
     let properties = config.broker.security_properties(name);
-    let is_set = |setting| properties.text(setting).is_some_and(|text| !["", "none"].contains(&text));
-    let has_store = is_set("ssl.truststore.location") || is_set("ssl.truststore.certificates");
-    (properties.protocol().has_tls() && is_set("ssl.client.auth") && !has_store).then(|| {
+    let checks_clients = properties.text("ssl.client.auth").is_some_and(|text| !["", "none"].contains(&text));
+    (properties.protocol().has_tls() && checks_clients && properties.trust_source() == [None; 2]).then(|| {
         format!("the listener {name} accepts client certificates from every authority of this host; set ssl.truststore.location")
+    })
+}
+
+/// The warning for a listener at which Kafka would refuse revoked certificates.
+pub(super) fn unchecked_revocation(config: &NodeConfig, Listener { name, .. }: &Listener) -> Option<String> {
+    const OPTION: &str = "com.sun.net.ssl.checkRevocation";
+    let properties = config.broker.security_properties(name);
+    let is_wanted = properties.java_options().property(OPTION).is_some_and(|text| text.eq_ignore_ascii_case("true"));
+    (is_wanted && properties.protocol().has_tls()).then(|| {
+        format!("the listener {name} ignores -D{OPTION}; deny the principals of revoked certificates with ACLs")
     })
 }
 
@@ -93,6 +102,18 @@ mod tests {
         for (set, warns) in [("none", false), ("required", true), ("required ssl.truststore.location=ca.pem", false)] {
             let config = read(&format!("listeners=SSL://:1 ssl.client.auth={set}"));
             assert_eq!(public_authorities(&config, &config.listeners[0]).is_some(), warns, "{set}");
+        }
+    }
+
+    #[test]
+    fn a_wish_for_revocation_checks_gets_a_warning() {
+        for is_wanted in [true, false] {
+            let variables =
+                [("KAFKA_OPTS".to_owned(), format!("-Dcom.sun.net.ssl.checkRevocation={is_wanted}"))].into();
+            let overrides = &["listeners=SSL://:1".to_owned()];
+            let sources = settings::ConfigSources { variables, overrides, ..Default::default() };
+            let config = NodeConfig::from_sources(&sources).unwrap();
+            assert_eq!(unchecked_revocation(&config, &config.listeners[0]).is_some(), is_wanted);
         }
     }
 

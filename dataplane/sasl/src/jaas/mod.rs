@@ -4,8 +4,9 @@ pub(crate) mod parser;
 
 use crate::classes::PACKAGE;
 use crate::{Mechanism, SaslError};
+use base::Secret;
 use parser::{LoginModule, parse_jaas_config, parse_jaas_file};
-use settings::{SecurityProperties, read_settings_file};
+use settings::{JavaOptions, SecurityProperties, read_settings_file};
 use std::path::Path;
 
 pub(crate) const PLAIN_MODULE: &str = "plain.PlainLoginModule";
@@ -33,9 +34,9 @@ impl Jaas {
     }
 
     fn load(properties: &SecurityProperties, setting: &str, sections: &[&str]) -> Result<Jaas, SaslError> {
-        let modules = match (properties.text("sasl.jaas.config"), properties.jaas_file()) {
+        let modules = match (properties.text("sasl.jaas.config"), properties.java_options().jaas_file()) {
             (Some(text), _) => vec![parse_jaas_config(text).and_then(known).map_err(|error| error.within(setting))?],
-            (None, Some(path)) => read_section(path, sections)
+            (None, Some(path)) => read_section(path, sections, properties.java_options())
                 .map_err(|error| error.within(format_args!("the JAAS file {}", path.display())))?,
             (None, None) => Vec::new(),
         };
@@ -78,19 +79,40 @@ fn known(module: LoginModule) -> Result<LoginModule, SaslError> {
 }
 
 /// The modules of the first of these sections that has any.
-fn read_section(path: &Path, names: &[&str]) -> Result<Vec<LoginModule>, SaslError> {
+fn read_section(path: &Path, names: &[&str], java: &JavaOptions) -> Result<Vec<LoginModule>, SaslError> {
     let text = read_settings_file("reading", path).map_err(|error| SaslError::new(error.to_string()))?;
     let mut sections = parse_jaas_file(&text)?;
+    for name in names.iter().filter(|name| !sections.contains_key(**name)) {
+        if let Some(similar) = sections.keys().find(|other| other.eq_ignore_ascii_case(name)) {
+            tracing::warn!("the section {similar} of the JAAS file is ignored, as in Kafka; name it {name}");
+        }
+    }
     let mut found = names.iter().filter_map(|name| sections.remove(*name));
     let mut modules = found.find(|modules| !modules.is_empty()).unwrap_or_default();
     modules.retain(|module| !module.class.ends_with(KERBEROS_MODULE));
-    // Java replaces these. If they were left as they are, the name of the property would become the password.
-    let names_property = |value: &str| value.split_once("${").is_some_and(|(_, after)| after.contains('}'));
-    if modules.iter().flat_map(|module| module.options.values()).any(|value| names_property(value.expose())) {
-        return Err(SaslError::new(
-            "a value refers to a system property of Java with ${...}; write the value itself, or use sasl.jaas.config \
-             with config.providers",
-        ));
+    for value in modules.iter_mut().flat_map(|module| module.options.values_mut()) {
+        *value = Secret::new(with_properties(value.expose(), java)?);
     }
     modules.into_iter().map(known).collect()
+}
+
+/// Replaces each `${NAME}`, as Java does in a file. The error leaves the name out, because it may be part of a password.
+fn with_properties(value: &str, java: &JavaOptions) -> Result<String, SaslError> {
+    let missing = || {
+        SaslError::new("a value names a system property with ${NAME} that is not set; add -DNAME=VALUE to KAFKA_OPTS")
+    };
+    let mut out = String::new();
+    let mut rest = value;
+    while let Some((before, begun)) = rest.split_once("${")
+        && let Some((name, after)) = begun.split_once(if begun.starts_with('{') { "}}" } else { "}" })
+    {
+        match name {
+            "/" => out.extend([before, "/"]),
+            _ if name.starts_with('{') => out.extend([before, "${", name, "}}"]),
+            _ => out.extend([before, java.property(name).ok_or_else(missing)?]),
+        }
+        rest = after;
+    }
+    out.push_str(rest);
+    if out.is_empty() && !value.is_empty() { Err(missing()) } else { Ok(out) }
 }

@@ -99,7 +99,8 @@ impl Parser<'_> {
     fn word(&mut self, what: &str) -> Result<String, SaslError> {
         self.skip_space_and_comments();
         if let Some(quote) = self.next_if(|c| c == '"' || c == '\'') {
-            return self.quoted(quote).ok_or_else(|| self.expected("a closing quote"));
+            let missing = "a closing quote; a value must have no line break, also if a provider gives it";
+            return self.quoted(quote).ok_or_else(|| self.expected(missing));
         }
         let is_letter = |c: char| c.is_ascii_alphanumeric() || "._-$*".contains(c) || c >= '\u{a0}';
         let word: String = std::iter::from_fn(|| self.next_if(is_letter)).collect();

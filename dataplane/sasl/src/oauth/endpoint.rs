@@ -1,6 +1,7 @@
 //! A file or a server of the identity provider. All calls block. Errors leave out the URL, which may have a password.
 
 use super::https::TlsConnector;
+use super::proxy::proxy_for;
 use super::text;
 use crate::SaslError;
 use crate::durations::millis;
@@ -13,7 +14,7 @@ use std::time::Duration;
 use tls::ClientTls;
 use ureq::http::{Response, Uri};
 use ureq::unversioned::resolver::DefaultResolver;
-use ureq::unversioned::transport::{Connector, TcpConnector};
+use ureq::unversioned::transport::{ConnectProxyConnector, Connector, TcpConnector};
 use ureq::{Agent, Body};
 
 /// The largest file or response with keys or a token.
@@ -32,6 +33,7 @@ pub(super) struct HttpEndpoint {
     uri: Uri,
     /// For https: the `ssl.*` options of the login module, as in Kafka.
     tls: Option<SecurityProperties>,
+    proxy: Option<ureq::Proxy>,
     connect_timeout: Duration,
     read_timeout: Duration,
 }
@@ -53,6 +55,7 @@ impl Endpoint {
         let options = options.chain([("security.protocol", "SSL")]).map(|(name, value)| (name.into(), value.into()));
         let tls = (uri.scheme_str() == Some("https")).then(|| SecurityProperties::of_client(options));
         let endpoint = HttpEndpoint {
+            proxy: proxy_for(uri.scheme_str().unwrap_or_default(), properties.java_options())?,
             uri,
             tls: tls.transpose().map_err(SaslError::new)?,
             connect_timeout: millis(properties, "sasl.login.connect.timeout.ms").unwrap_or(TIMEOUT),
@@ -78,7 +81,7 @@ impl HttpEndpoint {
     /// Reads the trust store each time, so that a renewed one counts.
     fn agent(&self, redirects_max: u32) -> Result<Agent, SaslError> {
         let config = Agent::config_builder()
-            .proxy(None)
+            .proxy(self.proxy.clone())
             .accept("application/json")
             .http_status_as_error(false)
             .https_only(self.tls.is_some())
@@ -87,7 +90,7 @@ impl HttpEndpoint {
             .timeout_recv_response(Some(self.read_timeout))
             .timeout_global(Some(self.connect_timeout + self.read_timeout))
             .build();
-        let tcp = ().chain(TcpConnector::default());
+        let tcp = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default());
         let Some(properties) = &self.tls else { return Ok(Agent::with_parts(config, tcp, DefaultResolver::default())) };
         let tls = ClientTls::new(properties).map_err(|error| SaslError::new(error.to_string()))?;
         Ok(Agent::with_parts(config, tcp.chain(TlsConnector(tls.config())), DefaultResolver::default()))

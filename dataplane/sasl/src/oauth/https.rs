@@ -6,10 +6,10 @@ use tls::rustls::pki_types::ServerName;
 use tls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use ureq::Error;
 use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport, TransportAdapter,
+    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, Transport, TransportAdapter,
 };
 
-/// Puts TLS on every connection.
+/// Puts TLS on every connection but one to a proxy.
 #[derive(Debug)]
 pub(super) struct TlsConnector(pub Arc<ClientConfig>);
 
@@ -19,16 +19,19 @@ pub(super) struct TlsTransport {
 }
 
 impl<Tcp: Transport> Connector<Tcp> for TlsConnector {
-    type Out = TlsTransport;
+    type Out = Either<Tcp, TlsTransport>;
 
-    fn connect(&self, details: &ConnectionDetails, tcp: Option<Tcp>) -> Result<Option<TlsTransport>, Error> {
+    fn connect(&self, details: &ConnectionDetails, tcp: Option<Tcp>) -> Result<Option<Self::Out>, Error> {
         let Some(tcp) = tcp else { return Ok(None) };
+        if !details.needs_tls() {
+            return Ok(Some(Either::A(tcp)));
+        }
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let name = ServerName::try_from(host).map_err(|_| Error::HostNotFound)?;
         let connection = ClientConnection::new(Arc::clone(&self.0), name).map_err(std::io::Error::other)?;
         let socket = TransportAdapter::new(tcp.boxed(), details.current_time.clone());
         let buffers = LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
-        Ok(Some(TlsTransport { stream: StreamOwned::new(connection, socket), buffers }))
+        Ok(Some(Either::B(TlsTransport { stream: StreamOwned::new(connection, socket), buffers })))
     }
 }
 

@@ -62,16 +62,18 @@ impl Key {
             return None;
         }
         let text = |name: &str| key[name].as_str().map(|text| text.trim_end_matches('='));
+        // Kafka also takes the standard alphabet of Base64.
+        let digits = |name| text(name).map(|digits| digits.replace('+', "-").replace('/', "_"));
         // Providers in Java may write a sign byte before the modulus.
         let number =
-            |name| Some(jwt::decode(text(name)?)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>());
-        let point = || DecodingKey::from_ec_components(text("x")?, text("y")?).ok();
+            |name| Some(jwt::decode(&digits(name)?)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>());
+        let point = || DecodingKey::from_ec_components(&digits("x")?, &digits("y")?).ok();
         let (algorithms, public): (&[&str], _) = match (text("kty")?, text("crv")) {
             ("RSA", _) => (RSA_ALGORITHMS, DecodingKey::from_rsa_raw_components(&number("n")?, &number("e")?)),
             ("EC", Some("P-256")) => (&["ES256"], point()?),
             ("EC", Some("P-384")) => (&["ES384"], point()?),
             ("EC", Some("P-521")) => (&["ES512"], point()?),
-            ("OKP", Some("Ed25519")) => (&["EdDSA"], DecodingKey::from_ed_components(text("x")?).ok()?),
+            ("OKP", Some("Ed25519")) => (&["EdDSA"], DecodingKey::from_ed_components(&digits("x")?).ok()?),
             _ => return None,
         };
         let algorithms = algorithms.iter().copied().filter(|name| text("alg").is_none_or(|only| only == *name));

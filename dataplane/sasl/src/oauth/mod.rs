@@ -7,6 +7,7 @@ mod https;
 mod jwt;
 pub(crate) mod key_set;
 pub(crate) mod message;
+mod proxy;
 mod refreshed;
 mod retriever;
 pub(crate) mod validator;

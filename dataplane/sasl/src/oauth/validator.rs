@@ -21,7 +21,7 @@ pub enum TokenError {
     Malformed,
     #[error("the token is not signed; set sasl.login.callback.handler.class and a token endpoint on the client")]
     Unsigned,
-    #[error("the token names a key that {JWKS_URL} does not have")]
+    #[error("the token names a key that {JWKS_URL} does not have, or only in a form that is not for signatures")]
     UnknownKey,
     #[error("{JWKS_URL} has no public key for signatures with RSA, P-256, P-384, P-521 or Ed25519; publish one")]
     NoKeys,
@@ -117,7 +117,7 @@ pub(crate) struct Validator {
 }
 
 impl Validator {
-    /// A file with keys has to be valid now. A server may be down, because other listeners should work without it.
+    /// A file with keys has to be a key set now. It may be empty, and a server may be down: other logins go on then.
     pub fn new(properties: &SecurityProperties, jaas: &Jaas) -> Result<Validator, SaslError> {
         let endpoint = Endpoint::new(properties, JWKS_URL, jaas)?;
         let rules = ClaimRules::new(properties)?;
@@ -128,7 +128,7 @@ impl Validator {
             Ok(Fetched { value: keys, refresh_after: if is_file { FILE_REFRESH } else { refresh } })
         };
         if is_file && fetch()?.value.is_empty() {
-            return Err(SaslError::new(TokenError::NoKeys.to_string()));
+            tracing::warn!("nobody can log in with OAUTHBEARER: {}", TokenError::NoKeys);
         }
         let backoff = Backoff::new(properties, "sasl.oauthbearer.jwks.endpoint");
         Ok(Validator { keys: Refreshed::new("the signing keys", backoff, fetch), rules })

@@ -34,16 +34,6 @@ pub fn process_variables() -> BTreeMap<String, String> {
     std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect()
 }
 
-/// The JAAS file that Kafka's scripts would give their JVM.
-pub(crate) fn jaas_file_of_java(variables: &BTreeMap<String, String>) -> Option<PathBuf> {
-    let mut options = variables.get("KAFKA_OPTS")?.split_whitespace().rev();
-    let quotes = ['"', '\''];
-    let value = options.find_map(|one| one.trim_matches(quotes).strip_prefix("-Djava.security.auth.login.config="))?;
-    // With a second equals sign, Java reads no other file. The value may be a URL.
-    let value = value.trim_start_matches('=').trim_matches(quotes);
-    Some(value.strip_prefix("file:").unwrap_or(value).into())
-}
-
 /// The file that one of the variables in `SECRET_FILES` names.
 pub(crate) fn file_named_by(variable: &str, variables: &BTreeMap<String, String>) -> Option<PathBuf> {
     SECRET_FILES.iter().find(|(known, _)| *known == variable)?;

@@ -5,7 +5,7 @@ use crate::input::item::{Item, written_texts};
 use crate::input::keys::Key;
 use crate::input::written::Written;
 use crate::security::protocol::uses_sasl;
-use crate::security::providers::{ConfigProviders, PROVIDERS};
+use crate::security::providers::{ConfigProviders, PROVIDERS, has_broken_placeholder};
 
 /// Reports the placeholders that have no provider. With SASL, the text of one would be a password that is easy to guess.
 pub(crate) fn check_providers_exist(items: &[Item], providers: &ConfigProviders, findings: &mut Findings) {
@@ -21,6 +21,10 @@ pub(crate) fn check_providers_exist(items: &[Item], providers: &ConfigProviders,
 pub(crate) fn resolved(item: Item, providers: &ConfigProviders, findings: &mut Findings) -> Option<Item> {
     let Key::Kafka(setting, name) = &item.key else { return Some(item) };
     let Some(text) = item.kafka_text().filter(|_| !name.starts_with(PROVIDERS)) else { return Some(item) };
+    if item.key.is_secret() && has_broken_placeholder(&text) {
+        let form = "a placeholder has the form ${PROVIDER:KEY} or ${PROVIDER:PATH:KEY}";
+        findings.warn(item.place.says(format!("{name} has a ${{ that counts as part of the secret; {form}")));
+    }
     if !providers.has_provider_for(&text) {
         return Some(item);
     }

@@ -4,6 +4,8 @@
 pub(crate) mod authorizer;
 pub(crate) mod classes;
 pub(crate) mod dynamic;
+pub(crate) mod java_options;
+pub(crate) mod java_pattern;
 pub(crate) mod names;
 pub(crate) mod properties;
 pub(crate) mod protocol;

@@ -1,17 +1,19 @@
 //! The security settings that hold on one listener, or for one client.
 
 use crate::catalog::{Catalog, Setting};
-use crate::input::environment::{jaas_file_of_java, process_variables};
+use crate::input::environment::process_variables;
 use crate::java;
 use crate::kind::Scope;
 use crate::security::classes::ensure_known_class;
+use crate::security::java_options::JavaOptions;
 use crate::security::names::{SecurityName, concerns_security, needs_mechanism};
 use crate::security::protocol::SecurityProtocol;
 use crate::security::providers::ConfigProviders;
 use crate::value::SettingTexts;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::{Path, PathBuf};
+
+const TRUST_STORE: &str = "ssl.truststore.location";
 
 /// The effective values, under names without a prefix. Defaults are filled in, and placeholders are resolved.
 #[derive(Clone, PartialEq, Eq)]
@@ -21,15 +23,15 @@ pub struct SecurityProperties {
     values: SettingTexts,
     /// The values that have the prefix of a mechanism, by that mechanism in lower case.
     by_mechanism: BTreeMap<String, SettingTexts>,
-    jaas_file: Option<PathBuf>,
+    java: JavaOptions,
 }
 
 impl SecurityProperties {
-    fn with_defaults(listener: &str, protocol: SecurityProtocol, jaas_file: Option<PathBuf>) -> SecurityProperties {
+    fn with_defaults(listener: &str, protocol: SecurityProtocol, java: JavaOptions) -> SecurityProperties {
         let settings = Catalog::get().settings(Scope::Broker).iter().filter(|setting| concerns_security(setting));
         let default = |setting: &Setting| Some((setting.name.to_owned(), setting.default_text?.to_owned()));
         let values = settings.filter_map(default).collect();
-        SecurityProperties { listener: listener.to_owned(), protocol, values, by_mechanism: BTreeMap::new(), jaas_file }
+        SecurityProperties { listener: listener.to_owned(), protocol, values, by_mechanism: BTreeMap::new(), java }
     }
 
     /// Applies Kafka's rules for prefixes to the settings of a broker. Of two with the same name, the later one holds.
@@ -37,9 +39,9 @@ impl SecurityProperties {
         listener: &str,
         protocol: SecurityProtocol,
         texts: impl Iterator<Item = (&'a String, &'a String)>,
-        jaas_file: Option<PathBuf>,
+        java: JavaOptions,
     ) -> SecurityProperties {
-        let mut properties = SecurityProperties::with_defaults(listener, protocol, jaas_file);
+        let mut properties = SecurityProperties::with_defaults(listener, protocol, java);
         let prefix = listener.to_lowercase();
         let mut prefixed = SettingTexts::new();
         for (name, text) in texts {
@@ -57,16 +59,27 @@ impl SecurityProperties {
             layer.insert(setting.name.to_owned(), java::trim(text).to_owned());
         }
         properties.values.extend(prefixed);
-        properties
+        properties.with_default_trust()
     }
 
-    /// Reads the properties of a client, and leaves out those that do not concern security. Providers and the name of
-    /// the JAAS file use the environment of this process.
+    /// Without a trust store in its settings, Kafka has that of its JVM.
+    fn with_default_trust(mut self) -> SecurityProperties {
+        if let Some(path) = self.java.property("javax.net.ssl.trustStore").filter(|_| self.trust_source() == [None; 2])
+        {
+            let password = self.java.property("javax.net.ssl.trustStorePassword").unwrap_or_default();
+            self.values.insert(TRUST_STORE.to_owned(), path.to_owned());
+            self.values.insert("ssl.truststore.password".to_owned(), password.to_owned());
+        }
+        self
+    }
+
+    /// Reads the properties of a client, and leaves out those that do not concern security. Providers and the options
+    /// of Java use the environment of this process.
     pub fn of_client(pairs: impl IntoIterator<Item = (String, String)>) -> Result<SecurityProperties, String> {
         let texts: SettingTexts = pairs.into_iter().collect();
         let variables = process_variables();
         let providers = ConfigProviders::new(&texts, &variables)?;
-        let mut properties = Self::with_defaults("", SecurityProtocol::Plaintext, jaas_file_of_java(&variables));
+        let mut properties = Self::with_defaults("", SecurityProtocol::Plaintext, JavaOptions::new(&variables, None));
         properties.values.insert("sasl.mechanism".to_owned(), "GSSAPI".to_owned());
         for (name, text) in &texts {
             let setting = Catalog::get().find(Scope::Broker, name).filter(|setting| concerns_security(setting));
@@ -83,7 +96,7 @@ impl SecurityProperties {
         if let Some(name) = properties.text("security.protocol") {
             properties.protocol = SecurityProtocol::named(name).map_err(|why| format!("security.protocol: {why}"))?;
         }
-        Ok(properties)
+        Ok(properties.with_default_trust())
     }
 
     /// Whether `of_client` uses a property with this name.
@@ -126,9 +139,13 @@ impl SecurityProperties {
         self.protocol
     }
 
-    /// The file with the login modules that no `sasl.jaas.config` gives.
-    pub fn jaas_file(&self) -> Option<&Path> {
-        self.jaas_file.as_deref()
+    pub fn java_options(&self) -> &JavaOptions {
+        &self.java
+    }
+
+    /// The values of the two settings that can give a trust store. An empty one counts as not set.
+    pub fn trust_source(&self) -> [Option<&str>; 2] {
+        [TRUST_STORE, "ssl.truststore.certificates"].map(|name| self.text(name).filter(|text| !text.is_empty()))
     }
 
     /// Whether a client has to prove who it is.

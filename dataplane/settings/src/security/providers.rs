@@ -5,6 +5,7 @@
 use crate::input::java_properties::java_properties;
 use crate::input::text::read_settings_file;
 use crate::java;
+use crate::security::java_pattern::JavaPattern;
 use crate::value::SettingTexts;
 use base::{FileError, Secret};
 use std::collections::BTreeMap;
@@ -31,10 +32,17 @@ impl ConfigProviders {
     pub fn resolve(&self, text: &str) -> Result<String, String> {
         let mut resolved = String::new();
         let mut copied = 0;
+        let mut files = PropertyFiles::new();
         for placeholder in placeholders(text) {
             let Some(provider) = self.0.get(placeholder.provider) else { continue };
             let written = &text[placeholder.span.clone()];
-            let value = provider.value(&placeholder).map_err(|reason| format!("{written} has no value: {reason}"))?;
+            // It has run on to a later brace, so its text may have passwords.
+            if written.contains('"') || written.matches("${").count() > 1 {
+                return Err(format!("a placeholder of the provider {} lacks its closing brace", placeholder.provider));
+            }
+            let value = provider
+                .value(&placeholder, &mut files)
+                .map_err(|reason| format!("{written} has no value: {reason}"))?;
             resolved.push_str(&text[copied..placeholder.span.start]);
             resolved.push_str(&value);
             copied = placeholder.span.end;
@@ -63,6 +71,14 @@ impl ConfigProviders {
         };
         placeholders(text).filter_map(file).collect()
     }
+}
+
+/// The files that one value has named so far. A login module may have thousands of placeholders.
+type PropertyFiles = BTreeMap<PathBuf, SettingTexts>;
+
+/// Whether a `${` begins no placeholder, because a colon or the closing brace is missing.
+pub(crate) fn has_broken_placeholder(text: &str) -> bool {
+    text.matches("${").count() > placeholders(text).count()
 }
 
 struct Placeholder<'a> {
@@ -107,11 +123,10 @@ impl Provider {
             Some("FileConfigProvider") => allowed_paths().map(Provider::File),
             Some("DirectoryConfigProvider") => allowed_paths().map(Provider::Directory),
             Some("EnvVarConfigProvider") => {
-                let pattern = format!("^(?:{})$", text("param.allowlist.pattern").unwrap_or(".*"));
-                let allowed = regex_lite::Regex::new(&pattern)
+                let allowed = JavaPattern::new(text("param.allowlist.pattern").unwrap_or(".*"))
                     .map_err(|error| format!("{}: {error}", setting("param.allowlist.pattern")))?;
                 let mut variables = variables.clone();
-                variables.retain(|name, _| allowed.is_match(name));
+                variables.retain(|name, _| allowed.matches(name) == Ok(true));
                 Ok(Provider::Variables(Secret::new(variables)))
             }
             _ => Err(format!(
@@ -122,7 +137,11 @@ impl Provider {
         }
     }
 
-    fn value(&self, &Placeholder { path, key, .. }: &Placeholder<'_>) -> Result<String, String> {
+    fn value(
+        &self,
+        &Placeholder { path, key, .. }: &Placeholder<'_>,
+        files: &mut PropertyFiles,
+    ) -> Result<String, String> {
         match self {
             Provider::Variables(_) if !path.is_empty() => Err("write ${PROVIDER:VARIABLE}, without a path".to_owned()),
             Provider::Variables(variables) => {
@@ -131,16 +150,21 @@ impl Provider {
             }
             _ if path.is_empty() => Err("write ${PROVIDER:PATH:KEY}".to_owned()),
             Provider::File(allowed) => {
-                let text = read_secret_file(&allowed.real_path(Path::new(path))?)?;
-                let properties: Result<Vec<_>, _> = java_properties(&text).into_iter().collect();
-                let properties = properties.map_err(|error| format!("{path}:{}: {error}", error.line))?;
-                let last = properties.into_iter().rfind(|property| property.name == key);
-                last.map(|property| property.value).ok_or_else(|| format!("{path} has no line {key}=VALUE"))
+                let real = allowed.real_path(Path::new(path))?;
+                if !files.contains_key(&real) {
+                    files.insert(real.clone(), read_properties(&real)?);
+                }
+                files[&real].get(key).cloned().ok_or_else(|| format!("{path} has no line {key}=VALUE"))
             }
             Provider::Directory(_) if key.contains('/') => Err("the key has to be a file's name alone".to_owned()),
             Provider::Directory(allowed) => read_secret_file(&allowed.real_path(&Path::new(path).join(key))?),
         }
     }
+}
+
+fn read_properties(path: &Path) -> Result<SettingTexts, String> {
+    let pairs = java_properties(&read_secret_file(path)?).into_iter().map(|it| it.map(|it| (it.name, it.value)));
+    pairs.collect::<Result<_, _>>().map_err(|error| format!("{}:{}: {error}", path.display(), error.line))
 }
 
 /// Reads only a regular file. A pipe could block, and would give its value to only one process of the node.

@@ -1,13 +1,14 @@
-//! Encryption by a password, as `keytool` and `openssl` use it: PBES2 (RFC 8018), and the older schemes of RFC 7292.
+//! Encryption by a password, as `keytool` and `openssl` use it: PBES2 (RFC 8018), and older schemes.
 
 use crate::error::TlsError;
 use crate::stores::contents::{utf16, wrong_key_password};
 use aws_lc_rs::cipher::{self, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey};
 use aws_lc_rs::{hmac, pbkdf2};
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit, StreamCipher};
 use der::asn1::{Any, ObjectIdentifier, OctetString};
 use der::{Decode, Sequence};
+use md5::{Digest, Md5};
 use pkcs12::MacData;
 use pkcs12::kdf::{Pkcs12KeyType, derive_key};
 use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
@@ -49,6 +50,10 @@ pub(super) fn decrypt(algorithm: &Algorithm, data: &[u8], password: &str) -> Res
     let parameters = parameters(algorithm)?;
     match algorithm.oid.to_string().as_str() {
         "1.2.840.113549.1.5.13" => decrypt_pbes2(&parameters.decode_as()?, data, password),
+        "1.2.840.113549.1.5.3" => decrypt_pbes1(parameters, data, password),
+        "1.3.6.1.4.1.42.2.19.1" => decrypt_jceks(parameters, data, password),
+        "1.2.840.113549.1.12.1.1" => decrypt_rc4(parameters, 16, data, password),
+        "1.2.840.113549.1.12.1.2" => decrypt_rc4(parameters, 5, data, password),
         "1.2.840.113549.1.12.1.3" => decrypt_older::<des::TdesEde3>(parameters, 24, data, password),
         "1.2.840.113549.1.12.1.5" => decrypt_older::<rc2::Rc2>(parameters, 16, data, password),
         "1.2.840.113549.1.12.1.6" => decrypt_older::<rc2::Rc2>(parameters, 5, data, password),
@@ -88,10 +93,48 @@ fn decrypt_older<C: KeyInit + BlockCipherDecrypt>(
     data: &[u8],
     password: &str,
 ) -> Result<Option<Vec<u8>>, TlsError> {
+    let key = older_key(parameters, password, Pkcs12KeyType::EncryptionKey, key_len)?;
+    Ok(other_cbc::<C>(&key, &older_key(parameters, password, Pkcs12KeyType::Iv, 8)?, data))
+}
+
+fn decrypt_rc4(parameters: &Any, key_len: usize, data: &[u8], password: &str) -> Result<Option<Vec<u8>>, TlsError> {
+    let key = older_key(parameters, password, Pkcs12KeyType::EncryptionKey, key_len)?;
+    let mut plain = data.to_vec();
+    rc4::Rc4::new_from_slice(&key).expect("RC4 takes 1 to 256 bytes").apply_keystream(&mut plain);
+    Ok(Some(plain))
+}
+
+/// RFC 7292, appendix B.2.
+fn older_key(parameters: &Any, password: &str, purpose: Pkcs12KeyType, len: usize) -> Result<Vec<u8>, TlsError> {
     let Pkcs12PbeParams { salt, iterations } = parameters.decode_as()?;
     checked(iterations)?;
-    let derive = |purpose, len| derive_key::<Sha1>(&terminated(password), salt.as_bytes(), purpose, iterations, len);
-    Ok(other_cbc::<C>(&derive(Pkcs12KeyType::EncryptionKey, key_len)?, &derive(Pkcs12KeyType::Iv, 8)?, data))
+    Ok(derive_key::<Sha1>(&terminated(password), salt.as_bytes(), purpose, iterations, len)?)
+}
+
+/// MD5 with DES (RFC 8018, section 6.1), the default of OpenSSL 1.0.
+fn decrypt_pbes1(parameters: &Any, data: &[u8], password: &str) -> Result<Option<Vec<u8>>, TlsError> {
+    let Pkcs12PbeParams { salt, iterations } = parameters.decode_as()?;
+    let derived = repeated_md5(&[password.as_bytes(), salt.as_bytes()].concat(), "", checked(iterations)?);
+    Ok(other_cbc::<des::Des>(&derived[..8], &derived[8..], data))
+}
+
+/// The JDK's PBEWithMD5AndTripleDES. Each half of the salt gives half of the bytes for the key and the IV.
+fn decrypt_jceks(parameters: &Any, data: &[u8], password: &str) -> Result<Option<Vec<u8>>, TlsError> {
+    let Pkcs12PbeParams { salt, iterations } = parameters.decode_as()?;
+    let iterations = checked(iterations)?;
+    let (first, second) = salt.as_bytes().split_at(salt.as_bytes().len() / 2);
+    let mut first = first.to_vec();
+    if first == second {
+        first.reverse();
+    }
+    let derived = [&first, second].map(|half| repeated_md5(half, password, iterations)).concat();
+    Ok(other_cbc::<des::TdesEde3>(&derived[..24], &derived[24..], data))
+}
+
+/// Each round hashes the result of the last one, and then the suffix.
+fn repeated_md5(start: &[u8], suffix: &str, rounds: NonZeroU32) -> [u8; 16] {
+    let hash = |bytes: &[u8]| Md5::new().chain_update(bytes).chain_update(suffix).finalize().into();
+    (1..rounds.get()).fold(hash(start), |last, _| hash(&last))
 }
 
 fn aes_cbc(algorithm: &'static cipher::Algorithm, key: &[u8], iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {

@@ -1,17 +1,23 @@
-//! The JDK's own format, JKS: a count, the entries, and a SHA-1 digest of the password and all bytes before.
+//! The JDK's own formats, JKS and JCEKS: a count, the entries, and a SHA-1 digest of the password and all bytes before.
 
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
+use crate::stores::ciphers::decrypt_key;
 use crate::stores::contents::{
     KeyEntry, KeyStore, Passwords, key_without_certificate, utf16, wrong_key_password, wrong_store_password,
 };
 use der::Decode;
+use der::asn1::ObjectIdentifier;
 use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 use rustls::pki_types::PrivateKeyDer;
 use sha1::{Digest, Sha1};
 
 const KEY_ENTRY: u32 = 1;
 const TRUSTED_ENTRY: u32 = 2;
+/// Only JCEKS has it. It is a serialized object of Java, without a length.
+const SECRET_ENTRY: u32 = 3;
+/// How JKS protects a key. JCEKS uses a cipher.
+const KEY_PROTECTOR: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.4.1.42.2.17.1.1");
 const DIGEST_LEN: usize = 20;
 /// The format hashes these words between the password and the entries.
 const DIGEST_WORDS: &[u8] = b"Mighty Aphrodite";
@@ -35,6 +41,10 @@ pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, T
                 trusted.push(chain.first().ok_or_else(key_without_certificate)?.clone());
                 protected.push((key, chain));
             }
+            SECRET_ENTRY => {
+                let cure = "convert it with `keytool -importkeystore -deststoretype PKCS12`";
+                return Err(TlsError::new(format!("a JCEKS file with a secret key is not supported; {cure}")));
+            }
             _ => return Err(damaged()),
         }
     }
@@ -46,15 +56,19 @@ pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, T
     let mut keys = Vec::new();
     if let Some(password) = passwords.key {
         for (key, chain) in protected {
-            keys.push(KeyEntry { key: recover_key(key, &utf16(password))?, chain });
+            keys.push(KeyEntry { key: recover_key(key, password)?, chain });
         }
     }
     Ok(KeyStore { keys, trusted })
 }
 
-/// A protected key is a salt, the key XOR a chain of digests, and a digest of the key.
-fn recover_key(protected: &[u8], password: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
+/// In JKS, a protected key is a salt, the key XOR a chain of digests, and a digest of the key.
+fn recover_key(protected: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
     let info = EncryptedPrivateKeyInfo::from_der(protected)?;
+    if info.encryption_algorithm.oid != KEY_PROTECTOR {
+        return decrypt_key(protected, password);
+    }
+    let password = &utf16(password);
     let (salt, rest) = info.encrypted_data.as_bytes().split_first_chunk::<DIGEST_LEN>().ok_or_else(damaged)?;
     let (encrypted, check) = rest.split_last_chunk::<DIGEST_LEN>().ok_or_else(damaged)?;
     let masks = std::iter::successors(Some(*salt), |last| Some(sha1(&[password, last]))).skip(1);

@@ -1,5 +1,6 @@
 //! Key stores and trust stores. The content decides the format, because the JDK loads JKS and PKCS12 under either name.
 
+mod ber;
 mod ciphers;
 pub(crate) mod contents;
 mod jks;
@@ -20,10 +21,7 @@ pub(crate) const TRUST_STORE_LOCATION: &str = "ssl.truststore.location";
 
 pub fn read_key_store(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
     match bytes {
-        [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, passwords),
-        [0xce, 0xce, 0xce, 0xce, ..] => Err(TlsError::new(
-            "the format JCEKS is not supported; convert it with `keytool -importkeystore -deststoretype PKCS12`",
-        )),
+        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => jks::read(bytes, passwords),
         [0x30, 0x80..=0x84, ..] => p12::read(bytes, passwords),
         _ => pem::read(&String::from_utf8_lossy(bytes), passwords.key),
     }
@@ -61,13 +59,13 @@ pub(crate) fn own_keys(properties: &SecurityProperties) -> Result<Vec<KeyEntry>,
 /// The certificates of the trust store. `None` if none is set.
 pub(crate) fn trusted(properties: &SecurityProperties) -> Result<Option<Vec<Certificate>>, TlsError> {
     let passwords = Passwords { store: given(properties, "ssl.truststore.password"), key: None };
-    let store = match (given(properties, TRUST_STORE_LOCATION), given(properties, "ssl.truststore.certificates")) {
-        (None, None) => return Ok(None),
-        (Some(path), None) => {
+    let store = match properties.trust_source() {
+        [None, None] => return Ok(None),
+        [Some(path), None] => {
             from_file(path, passwords).map_err(|error| error.within(format_args!("{TRUST_STORE_LOCATION} {path:?}")))
         }
-        (None, Some(text)) => pem::read(text, None).map_err(|error| error.within("ssl.truststore.certificates")),
-        (Some(_), Some(_)) => Err(TlsError::new("set either ssl.truststore.location or ssl.truststore.certificates")),
+        [None, Some(text)] => pem::read(text, None).map_err(|error| error.within("ssl.truststore.certificates")),
+        [Some(_), Some(_)] => Err(TlsError::new("set either ssl.truststore.location or ssl.truststore.certificates")),
     };
     Ok(Some(store?.trusted))
 }

@@ -2,23 +2,37 @@
 
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
-use crate::stores::ciphers;
 use crate::stores::contents::{KeyEntry, KeyStore, Passwords, key_without_certificate, wrong_store_password};
+use crate::stores::{ber, ciphers};
 use cms::content_info::ContentInfo;
-use cms::encrypted_data::EncryptedData;
-use der::Decode;
 use der::asn1::{Any, AnyRef, ObjectIdentifier};
 use der::oid::db::rfc5911::ID_ENCRYPTED_DATA;
+use der::{Decode, DecodeOwned, Sequence, Tagged};
 use pkcs12::CertBag;
 use pkcs12::pfx::Pfx;
 use pkcs12::safe_bag::{SafeBag, SafeContents};
 use pkcs12::{PKCS_12_CERT_BAG_OID, PKCS_12_KEY_BAG_OID, PKCS_12_PKCS8_KEY_BAG_OID};
 use rustls::pki_types::PrivateKeyDer;
+use x509_cert::spki::AlgorithmIdentifierOwned;
 
 /// A key and its certificate have the same value in this attribute.
 const LOCAL_KEY_ID: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.21");
 /// `keytool -importcert` marks a trusted entry with this attribute.
 const TRUSTED_BY_JDK: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113894.746875.1.1");
+
+/// RFC 5652, section 8. The type of the crate `cms` cannot hold a content in parts.
+#[derive(Sequence)]
+struct EncryptedList {
+    version: u8,
+    info: EncryptedInfo,
+}
+
+#[derive(Sequence)]
+struct EncryptedInfo {
+    kind: ObjectIdentifier,
+    algorithm: AlgorithmIdentifierOwned,
+    content: Option<Any>,
+}
 
 pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
     let bags = bags(bytes, passwords.store)?;
@@ -50,11 +64,8 @@ pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, T
 }
 
 fn bags(bytes: &[u8], password: Option<&str>) -> Result<Vec<SafeBag>, TlsError> {
-    let file = Pfx::from_der(bytes).map_err(|error| {
-        TlsError::new(format!(
-            "it is no PKCS12 file in DER ({error}); copy it again, or rewrite it with `keytool -importkeystore`"
-        ))
-    })?;
+    let damaged = || TlsError::new("it is no whole PKCS12 file; copy it again, as a binary file");
+    let file: Pfx = from_ber(bytes).ok_or_else(damaged)?;
     let lists = file.auth_safe.content.value();
     if let (Some(mac), Some(password)) = (&file.mac_data, password)
         && !ciphers::has_mac(lists, mac, password)?
@@ -62,17 +73,25 @@ fn bags(bytes: &[u8], password: Option<&str>) -> Result<Vec<SafeBag>, TlsError> 
         return Err(wrong_store_password());
     }
     let mut bags = Vec::new();
-    for list in Vec::<ContentInfo>::from_der(lists)? {
+    for list in from_ber::<Vec<ContentInfo>>(lists).ok_or_else(damaged)? {
         if list.content_type != ID_ENCRYPTED_DATA {
-            bags.extend(SafeContents::from_der(list.content.value())?);
+            bags.extend(from_ber::<SafeContents>(list.content.value()).ok_or_else(damaged)?);
             continue;
         }
-        let info = list.content.decode_as::<EncryptedData>()?.enc_content_info;
-        let Some(encrypted) = info.encrypted_content else { continue };
-        let plain = ciphers::decrypt(&info.content_enc_alg, encrypted.as_bytes(), password.unwrap_or(""))?;
-        bags.extend(plain.and_then(|plain| SafeContents::from_der(&plain).ok()).ok_or_else(wrong_store_password)?);
+        let info = list.content.decode_as::<EncryptedList>()?.info;
+        let encrypted = match info.content {
+            Some(parts) if parts.tag().is_constructed() => ber::joined(parts.value()).ok_or_else(damaged)?,
+            Some(whole) => whole.value().to_vec(),
+            None => continue,
+        };
+        let plain = ciphers::decrypt(&info.algorithm, &encrypted, password.unwrap_or(""))?;
+        bags.extend(plain.and_then(|plain| from_ber::<SafeContents>(&plain)).ok_or_else(wrong_store_password)?);
     }
     Ok(bags)
+}
+
+fn from_ber<T: DecodeOwned>(bytes: &[u8]) -> Option<T> {
+    T::from_der(&ber::to_der(bytes)?).ok()
 }
 
 /// The value of a bag, without the explicit tag around it.

@@ -8,11 +8,11 @@ pub fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/tls").join(name)
 }
 
-/// `words` are `name=value` without `ssl.`, between bars. `key` and `trust` name files.
+/// `words` are `name=value` without `ssl.`, between bars. `key` and `trust` name files. `¦` is a bar within a value.
 pub fn properties(words: &str) -> SecurityProperties {
     let pairs = words.split('|').map(|word| match word.split_once('=').unwrap() {
         (store @ ("key" | "trust"), file) => (format!("ssl.{store}store.location"), golden(file).display().to_string()),
-        (name, value) => (format!("ssl.{name}"), value.to_owned()),
+        (name, value) => (format!("ssl.{name}"), value.replace('¦', "|")),
     });
     SecurityProperties::of_client(pairs.chain([("security.protocol".into(), "SSL".into())])).unwrap()
 }

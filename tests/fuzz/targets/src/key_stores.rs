@@ -41,7 +41,7 @@ pub fn pkcs12_store(data: &[u8]) {
 
 /// These files take one iteration for a password.
 pub fn pkcs12_store_seeds() -> Vec<Vec<u8>> {
-    files(&["chained.p12", "node-legacy-wide.p12", "node-open.p12"])
+    files(&["chained.p12", "node-legacy-wide.p12", "node-open.p12", "node-ber.p12"])
 }
 
 pub fn pem_store(data: &[u8]) {
@@ -49,7 +49,7 @@ pub fn pem_store(data: &[u8]) {
 }
 
 pub fn pem_store_seeds() -> Vec<Vec<u8>> {
-    files(&["chained.pem", "node-aes-wide.pem", "node-pkcs1.pem"])
+    files(&["chained.pem", "node-aes-wide.pem", "node-pkcs1.pem", "node-des.pem", "node-rc4.pem"])
 }
 
 pub fn certificate(data: &[u8]) {
@@ -67,7 +67,12 @@ pub fn certificate_seeds() -> Vec<Vec<u8>> {
 pub fn principal_rules(data: &[u8]) {
     if let Ok(rules) = PrincipalRules::parse(&format!("{},DEFAULT", String::from_utf8_lossy(data))) {
         depth::reached();
-        assert!(["CN=alice,O=Pollux", "CN=ü密", ""].iter().all(|subject| rules.name(subject).is_some()));
+        for refusal in ["CN=alice,O=Pollux", "CN=ü密", ""].iter().filter_map(|subject| rules.name(subject).err()) {
+            assert!(
+                refusal.to_string().contains("rewrite the pattern"),
+                "only a search that gives up ends before DEFAULT"
+            );
+        }
     }
 }
 
