@@ -1,5 +1,6 @@
 //! Users with a quota produce and fetch as fast as the node lets them, over one connection or over many. Each has to get
-//! its quota. A user without a quota is measured before, beside and after them.
+//! its quota. Meanwhile a user without a quota alternates between their node and an equal one without other users. So
+//! the changing speed of the machine, and the CPU time of their own threads, count on both sides.
 
 use super::{MIB, PATIENCE, held};
 use crate::node::{BrokerOptions, BrokerProcess, free_ports};
@@ -9,6 +10,7 @@ use crate::{Result, topics};
 use base::WallMillis;
 use batch::BatchBuilder;
 use perf::client::{ClientSecurity, Connection, fetch_request, produce_request};
+use perf::compare::spread;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -25,6 +27,10 @@ const FREE_USER: &str = "free";
 /// The first burst, and the pause after it, are over by then.
 const WARM_UP: Duration = Duration::from_secs(24);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+/// The free user changes its node after this time.
+const TURN_TIME: Duration = Duration::from_millis(50);
+/// Its turns of so many seconds give one ratio. That includes a burst of each other user.
+const PAIR_SECONDS: u64 = 12;
 /// Longer than any throttle time.
 const MUTED_PATIENCE: Duration = Duration::from_secs(330);
 
@@ -43,9 +49,12 @@ pub struct QuotasOptions {
     /// Seconds to measure. Kafka's windows give out a quota in bursts, about every 12 s
     #[arg(long, default_value_t = 120)]
     duration: u64,
-    /// By how much a rate may miss its quota, and that of the free user may fall
+    /// By how much a rate may miss its quota
     #[arg(long, default_value_t = 0.1)]
     tolerance: f64,
+    /// By how much the rate of the free user may fall, for noise and for the traffic that the quotas allow
+    #[arg(long, default_value_t = 0.03)]
+    loss_max: f64,
 }
 
 struct User {
@@ -64,28 +73,34 @@ pub fn run(options: &QuotasOptions, own: Vec<String>) -> Result<()> {
         user("consumer", false, 1),
         user("consumers", false, options.connections),
     ];
-    let port = free_ports(1)?[0];
-    let mut node = Pollux::start_new(&node_options(&users, port, own))?;
-    let address = SocketAddr::new(node.address().ip(), port);
-    prepare(&mut RawConnection::new(node.address()), &users, options)?;
+    let (mut node, shared) = start_node(&users, options, &own)?;
+    let (mut control, alone) = start_node(&[], options, &own)?;
     let processes = held(&node)?;
-    let duration = Duration::from_secs(options.duration);
-    let before = free_rounds_per_second(address, duration / 6)?;
-    let (rates, beside) = measure(address, &users, options)?;
-    let after = free_rounds_per_second(address, duration / 6)?;
+    let (rates, ratios) = measure(shared, alone, &users, options)?;
     let at_end = held(&node)?;
     at_end.expect_same_processes(&processes, &node)?;
     node.stop()?;
+    control.stop()?;
     let mut misses = Vec::new();
     for (user, rate) in users.iter().zip(rates) {
         let share = rate / f64::from(options.quota);
         println!("{} on {} connections: {:.1} % of the quota", user.name, user.connections, 100.0 * share);
         misses.extend(((share - 1.0).abs() > options.tolerance).then_some(user.name));
     }
-    println!("{FREE_USER}: {before:.0} rounds a second before, {beside:.0} beside them, {after:.0} after");
+    let kept = spread(&ratios).ok_or("--duration has to be positive")?;
+    println!("{FREE_USER}: {kept:.3} of its rate on a node of its own");
     println!("{} MiB resident", at_end.resident / MIB);
-    misses.extend((beside < (1.0 - options.tolerance) * before.min(after)).then_some(FREE_USER));
+    misses.extend((kept.median < 1.0 - options.loss_max).then_some(FREE_USER));
     if misses.is_empty() { Ok(()) } else { Err(format!("these users miss their rates: {misses:?}").into()) }
+}
+
+/// Also returns the address at which users log in.
+fn start_node(users: &[User], options: &QuotasOptions, own: &[String]) -> Result<(Pollux, SocketAddr)> {
+    let port = free_ports(1)?[0];
+    let node = Pollux::start_new(&node_options(users, port, own.to_vec()))?;
+    prepare(&mut RawConnection::new(node.address()), users, options)?;
+    let address = SocketAddr::new(node.address().ip(), port);
+    Ok((node, address))
 }
 
 /// Users log in on a second listener. The password of each is its name.
@@ -134,17 +149,22 @@ fn log_in(address: SocketAddr, user: &str) -> Result<Connection> {
     Ok(Connection::open_secured(address, MUTED_PATIENCE, &ClientSecurity::from_pairs(properties)?)?)
 }
 
-/// Returns the bytes per second of each user, and the rounds per second of the free one.
-fn measure(address: SocketAddr, users: &[User], options: &QuotasOptions) -> Result<(Vec<f64>, f64)> {
+/// Returns the bytes per second of each user, and the ratios of the free one.
+fn measure(
+    shared: SocketAddr,
+    alone: SocketAddr,
+    users: &[User],
+    options: &QuotasOptions,
+) -> Result<(Vec<f64>, Vec<f64>)> {
     let stop = &AtomicBool::new(false);
     let duration = Duration::from_secs(options.duration);
     std::thread::scope(|scope| {
         let clients =
             users.iter().flat_map(|user| (0..user.connections).map(move |number| (user, number % PARTITIONS)));
-        let start = |(user, partition)| scope.spawn(move || take_all(address, user, partition, options.batch, stop));
+        let start = |(user, partition)| scope.spawn(move || take_all(shared, user, partition, options.batch, stop));
         let threads: Vec<_> = clients.map(start).collect();
         std::thread::sleep(WARM_UP);
-        let free = scope.spawn(move || free_rounds_per_second(address, duration));
+        let free = scope.spawn(move || free_ratios(shared, alone, options.duration.div_ceil(PAIR_SECONDS)));
         let began = Instant::now();
         let mut samples = vec![Vec::new(); users.len()];
         while began.elapsed() < duration {
@@ -171,20 +191,37 @@ fn take_all(address: SocketAddr, user: &User, partition: i32, batch: usize, stop
     Ok(())
 }
 
-/// A round writes a small record and reads a batch.
-fn free_rounds_per_second(address: SocketAddr, duration: Duration) -> Result<f64> {
-    let connection = &mut log_in(address, FREE_USER)?;
+/// The rate of the free user on the shared node, divided by that on the other one.
+fn free_ratios(shared: SocketAddr, alone: SocketAddr, pairs: u64) -> Result<Vec<f64>> {
+    let mut connections = [log_in(shared, FREE_USER)?, log_in(alone, FREE_USER)?];
+    let pair = |_| {
+        let mut rounds = [0.0; 2];
+        let mut seconds = [0.0; 2];
+        while seconds[0] + seconds[1] < PAIR_SECONDS as f64 {
+            for (side, connection) in connections.iter_mut().enumerate() {
+                let began = Instant::now();
+                rounds[side] += free_turn(connection)?;
+                seconds[side] += began.elapsed().as_secs_f64();
+            }
+        }
+        Ok(rounds[0] / seconds[0] / (rounds[1] / seconds[1]))
+    };
+    (0..pairs).map(pair).collect()
+}
+
+/// Returns the number of rounds. A round writes a small record and reads a batch.
+fn free_turn(connection: &mut Connection) -> Result<f64> {
     let write = write_of(WRITTEN_TOPIC, 0, 100);
     let began = Instant::now();
     let mut rounds = 0.0;
-    while began.elapsed() < duration {
+    while began.elapsed() < TURN_TIME {
         produce(connection, &write)?;
         if fetch(connection, 0)? == 0 {
             return Err("the user without a quota was throttled".into());
         }
         rounds += 1.0;
     }
-    Ok(rounds / began.elapsed().as_secs_f64())
+    Ok(rounds)
 }
 
 fn write_of(topic: &str, partition: i32, bytes: usize) -> ProduceRequest {
