@@ -127,9 +127,8 @@ fn the_session_of_a_broker_has_the_length_that_is_set() {
 
 #[test]
 fn snapshots_are_written_and_deleted_by_age() {
-    let hour = Duration::from_secs(3600);
     // Formatting writes the first snapshot.
-    for (interval, retention, most) in [(0, -1, 1..=1), (7_200_000, -1, 10..=13), (7_200_000, 10_000_000, 1..=4)] {
+    for (interval, retention, most) in [(0, -1, 1..=1), (240_000, -1, 10..=13), (240_000, 330_000, 1..=4)] {
         let (interval, retention) = (
             format!("metadata.log.max.snapshot.interval.ms={interval}"),
             format!("metadata.max.retention.ms={retention}"),
@@ -137,7 +136,7 @@ fn snapshots_are_written_and_deleted_by_age() {
         let mut world = served(&[&interval, &retention, "metadata.log.segment.ms=1000"]);
         for number in 0..24 {
             create(&mut world, &format!("t{number}"));
-            world.pass(hour);
+            world.pass(Duration::from_secs(120));
         }
         let found = world.disk.names().filter(|name| name.ends_with(".checkpoint") && name.starts_with("0")).count();
         assert!(most.contains(&found), "{interval} {retention}: {found} snapshots");

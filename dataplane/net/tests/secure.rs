@@ -228,6 +228,25 @@ fn slow_peers_hold_less_and_less_and_others_are_served() {
 }
 
 #[test]
+fn peers_that_stall_within_a_record_end_only_while_memory_is_exhausted() {
+    let mut world = World::new(1, SimFaults::none());
+    let idle = world.connect();
+    let almost_a_record = [&[23, 3, 3, 64, 0][..], &[1; 16_383]].concat();
+    let mut peers = Vec::new();
+    while world.held() <= 66 << 20 {
+        let mut peer = world.connect().peer;
+        peer.write(&almost_a_record);
+        peers.push(peer);
+    }
+    assert!(world.node.closed.is_empty());
+    world.now.monotonic = world.now.monotonic + Duration::from_secs(1);
+    world.turns(100);
+    assert!((48 << 20..=64 << 20).contains(&world.held()), "{} bytes", world.held());
+    assert!(world.node.closed.keys().all(|stream| world.node.tls_failures[stream].contains("stalls within a record")));
+    assert!(!world.node.closed.contains_key(&idle.stream));
+}
+
+#[test]
 fn a_damaged_record_ends_the_stream_after_the_good_ones() {
     let mut world = World::new(1, SimFaults::none());
     let mut client = world.connect();

@@ -40,7 +40,7 @@ mod transactions;
 mod wall_clock;
 
 pub use fault_kinds::{FaultCounts, SimFault};
-pub use multi_node::{ClusterCampaign, ClusterOutcome, run_cluster_seed};
+pub use multi_node::{ClusterCampaign, ClusterOutcome, cluster_parts, run_cluster_seed};
 pub use port_network::PortEvents;
 pub use recorded::{RecordedCheck, RecordedSimulation, record};
 pub use scenario::{COMPACTION_SEEDS, PORT_SEEDS, Scenario};

@@ -1,5 +1,6 @@
 //! The tests of `tests/sim`, in one executable, because linking each takes longer than running it.
 
+mod acknowledgements;
 mod cluster;
 mod recording;
 mod seeds;

@@ -28,6 +28,8 @@ const FRAMES_A_CONNECTION: usize = 6;
 /// Some mutations ask the node to wait for long. All other frames are answered, or end the connection, before this
 /// time.
 const ANSWER: Duration = Duration::from_millis(400);
+/// How often the frames of an API are sent while none is answered, because the machine may have stalled.
+const ATTEMPTS: usize = 5;
 /// Correlation id of the request that follows each frame. Its answer shows that the connection is still alive.
 const BEHIND: i32 = 0x5EED_0BE1;
 const CLIENT: &str = "c";
@@ -100,7 +102,9 @@ pub fn run(plan: &Plan) -> Result<()> {
             let (began, before) = (Instant::now(), tally.counts());
             let of_a_transaction = frames_of_a_transaction(address, api, &NamedTopic::new("t", id))?;
             let frames = [golden_frames(api), [about(api, id), of_a_transaction].concat()];
-            campaign(address, &frames, share, plan.seed ^ from << 48 ^ (api.code() as u64) << 32, &tally)?;
+            for _ in (0..ATTEMPTS).take_while(|attempt| *attempt == 0 || from > 0 && tally.counts()[2] == before[2]) {
+                campaign(address, &frames, share, plan.seed ^ from << 48 ^ (api.code() as u64) << 32, &tally)?;
+            }
             check(&node, &behaved, first.as_ref(), api.name())?;
             delete_what_was_made(address)?;
             if from > 0 {

@@ -33,7 +33,7 @@ pub struct HandshakeFlood {
     #[arg(long, default_value_t = 2000)]
     failed_logins: usize,
     /// MiB by which the memory of the node may grow
-    #[arg(long, default_value_t = 150)]
+    #[arg(long, default_value_t = 80)]
     growth_max: u64,
 }
 

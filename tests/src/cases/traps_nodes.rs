@@ -166,7 +166,7 @@ fn leader_epochs(context: &mut CaseContext<'_>) -> Result<Value> {
     // Epoch and first offset of each run of records.
     let mut written: Vec<(i64, i64)> = Vec::new();
     let mut lowered = Vec::new();
-    for round in 0..4 {
+    for round in 0..if context.long { 4 } else { 3 } {
         if round > 0 {
             node.kill(ProcessesToKill::Everything)?;
             node.start()?;

@@ -52,6 +52,15 @@ fn hold_time(context: &CaseContext<'_>, what: &str, found: f64, most: f64) -> Re
     hold(context, what, found, most).map_err(|fault| wait::TimedOut(fault.to_string()).into())
 }
 
+/// How long latencies are measured. No limit holds for Apache Kafka, so only a long run takes time for it.
+fn window_seconds(context: &CaseContext<'_>) -> u64 {
+    match (context.long, context.broker.name()) {
+        (true, _) => 20,
+        (false, "kafka") => 1,
+        (false, _) => 4,
+    }
+}
+
 fn spent(node: &dyn BrokerProcess) -> Result<Usage> {
     Ok(usage(&node.pids()?)?)
 }
@@ -154,7 +163,7 @@ fn latencies(address: SocketAddr, topic: &str, seconds: u64) -> Result<(f64, f64
 fn idle_consumers(context: &mut CaseContext<'_>) -> Result<Value> {
     const CONSUMERS: usize = 100;
     const AT_THE_TIP: usize = 50;
-    let (partitions, seconds) = if context.long { (1000, 60) } else { (200, 8) };
+    let (partitions, seconds) = if context.long { (1000, 60) } else { (200, 2 * window_seconds(context)) };
     let node = context.own_node(&BrokerOptions::default())?;
     let (address, mut raw) = (node.address(), RawConnection::new(node.address()));
     let empty = context.name("empty");
@@ -180,7 +189,7 @@ fn idle_consumers(context: &mut CaseContext<'_>) -> Result<Value> {
     } else {
         hold(context, "cores that 100 idle consumers cost", idle, IDLE_CORE_SHARE_MAX)?;
     }
-    let (tip, seconds) = (context.name("tip"), if context.long { 20 } else { 4 });
+    let (tip, seconds) = (context.name("tip"), window_seconds(context));
     create(&mut raw, &tip, 4, &[])?;
     let (alone, alone_p99) = latencies(address, &tip, seconds)?;
     let whole = |_: usize| vec![0, 1, 2, 3];
@@ -195,6 +204,7 @@ fn idle_consumers(context: &mut CaseContext<'_>) -> Result<Value> {
 fn large_topics(context: &mut CaseContext<'_>) -> Result<Value> {
     let (rounds, partitions, topics) = match (context.long, context.broker.name()) {
         (true, "pollux") => (50, 5000, 20_000),
+        (false, "kafka") => (3, 50, 100),
         _ => (6, 200, 400),
     };
     let node = context.own_node(&BrokerOptions::default())?;
@@ -231,7 +241,7 @@ fn told_partitions(raw: &mut RawConnection, name: &str) -> Result<i32> {
 fn metadata_under_load(context: &CaseContext<'_>, address: SocketAddr, topics: usize) -> Result<()> {
     let names: Vec<String> = (0..topics).map(|number| context.name(&format!("one-of-many-{number}"))).collect();
     create_many(&mut RawConnection::new(address), &names, 1)?;
-    let (load, seconds) = (context.name("under-load"), if context.long { 20 } else { 4 });
+    let (load, seconds) = (context.name("under-load"), window_seconds(context));
     create(&mut RawConnection::new(address), &load, 4, &[])?;
     let (alone, alone_p99) = latencies(address, &load, seconds)?;
     let stop = AtomicBool::new(false);

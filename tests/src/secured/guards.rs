@@ -32,7 +32,7 @@ pub(super) fn only_rightful_use(node: &SecuredNode, logins: &[Login]) -> Result<
                 return Err(format!("{} gets the codes {codes:?} for {topic}", login.user).into());
             }
         }
-        if login.spoiled().connect(node).is_ok() {
+        if !login.spoiled().is_refused(node)? {
             return Err(format!("the node has accepted {:?}", login.spoiled()).into());
         }
     }

@@ -157,4 +157,13 @@ impl Login {
         connection.call(3, &api_versions_request())?;
         Ok(connection)
     }
+
+    /// Fails if the attempt ends for another reason than the node's verdict.
+    pub(super) fn is_refused(&self, node: &SecuredNode) -> Result<bool> {
+        let verdict = if self.mechanism().is_some() { "SASL_AUTHENTICATION_FAILED" } else { "alert" };
+        match self.connect(node) {
+            Err(error) if error.to_string().contains(verdict) => Ok(true),
+            other => other.map(|_| false),
+        }
+    }
 }

@@ -90,7 +90,7 @@ impl KafkaTools {
         ] {
             login.connect(node)?;
             self.run(node, &Login::admin(), class, line)?;
-            wait::until("the login to fail", NODE_PATIENCE, || Ok(login.connect(node).err()))?;
+            wait::until("the login to fail", NODE_PATIENCE, || Ok(login.is_refused(node)?.then_some(())))?;
         }
         Ok(())
     }

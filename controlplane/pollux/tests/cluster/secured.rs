@@ -32,7 +32,7 @@ fn connect(port: u16, properties: &[String]) -> Result<Connection, CallError> {
     Connection::open_secured(SocketAddr::from(([127, 0, 0, 1], port)), PATIENCE, &security)
 }
 
-/// Formats and starts a node, all of whose listeners have this protocol. Logins last 1.3 s.
+/// Formats and starts a node, all of whose listeners have this protocol.
 fn start(data: &Path, protocol: &str, own: &[&str]) -> Running {
     let shared = [
         &format!("listener.security.protocol.map=PLAINTEXT:{protocol},CONTROLLER:{protocol}"),
@@ -44,7 +44,6 @@ fn start(data: &Path, protocol: &str, own: &[&str]) -> Running {
         "sasl.mechanism.controller.protocol=SCRAM-SHA-256",
         &format!("listener.name.plaintext.scram-sha-256.{}", module("secret")),
         &format!("listener.name.controller.scram-sha-256.{}", module("secret")),
-        "connections.max.reauth.ms=1300",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:node;User:CN=node,O=Pollux",
         "durability=cache",
@@ -76,8 +75,13 @@ fn two_voters_found_a_cluster_with_scram_and_replicate_while_all_logins_are_rene
     let folder = tempfile::tempdir().unwrap();
     let (first, second) = ports();
     let voters = format!("controller.quorum.voters=1@127.0.0.1:{first},2@127.0.0.1:{second}");
-    let nodes =
-        ["id=1", "id=2"].map(|id| start(&folder.path().join(id), "SASL_SSL", &[id, &voters, "min.insync.replicas=2"]));
+    let nodes = ["id=1", "id=2"].map(|id| {
+        start(
+            &folder.path().join(id),
+            "SASL_SSL",
+            &[id, &voters, "min.insync.replicas=2", "connections.max.reauth.ms=1300"],
+        )
+    });
     let nodes = nodes.map(Running::ready);
     let mut at_controller = connect(first, &scram("secret")).unwrap();
     let run = |line| perf(&nodes[0], line, &scram("secret")).unwrap();

@@ -1,8 +1,6 @@
 //! A whole cluster under faults: several machines with both real planes, the network between them, and clients that
 //! find their brokers as Kafka's do. CLUSTER.md lists the faults and the checks.
 
-#[cfg(test)]
-mod acknowledgement_tests;
 mod campaign;
 mod checks;
 mod clients;
@@ -17,3 +15,12 @@ mod world;
 
 pub use campaign::ClusterCampaign;
 pub use simulation::{ClusterOutcome, run_cluster_seed};
+
+/// For tests that script a cluster. As unit tests, they would have the whole node compiled a second time.
+pub mod cluster_parts {
+    pub use super::checks::{Log, Topic};
+    pub use super::clients::{ACKS_ALL, TopicSetup, produce_request};
+    pub use super::fabric::{BROKER_PORT, Cut, Host};
+    pub use super::scenario::ClusterScenario;
+    pub use super::world::World;
+}

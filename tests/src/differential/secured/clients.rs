@@ -85,11 +85,12 @@ impl Clients {
     /// Waits until all earlier changes are in force. Kafka shows a change a moment before it acts on it. It has acted
     /// when it shows the change after that.
     pub fn settle(&mut self) -> Result<()> {
-        for _ in 0..2 {
+        // The first change queues behind the topics that the broker creates on use.
+        for listener in ["broker", "controller"] {
             self.barriers += 1;
             let value = f64::from(self.barriers);
             let change = json!({ "Entries": [[[["client-id", "barrier"]], [["producer_byte_rate", value]]]] });
-            self.ask(ADMIN, "controller", ApiKey::AlterClientQuotas, 1, &change)?;
+            self.ask(ADMIN, listener, ApiKey::AlterClientQuotas, 1, &change)?;
             let question = json!({ "Components": [["client-id", 0, "barrier"]] });
             wait::until("a change to be in force", PATIENCE, || {
                 let told = self.ask(ADMIN, "broker", ApiKey::DescribeClientQuotas, 1, &question)?;

@@ -15,7 +15,6 @@ mod splitting;
 pub use admin::TopicSetup;
 pub use carrier::{Carrier, Surroundings};
 pub use errand::Errand;
-#[cfg(test)]
 pub use producer::{ACKS_ALL, produce_request};
 
 use super::checks::{Log, SharedLedger, Topic};

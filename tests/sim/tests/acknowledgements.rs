@@ -1,13 +1,11 @@
 //! The time and the memory that acks=all takes.
 
-use super::checks::{Log, Topic};
-use super::clients::{ACKS_ALL, TopicSetup, produce_request};
-use super::fabric::{BROKER_PORT, Cut, Host};
-use super::scenario::ClusterScenario;
-use super::world::World;
 use base::{Monotonic, PartitionIndex, Random};
 use batch::BatchBuilder;
 use nvme_device::sim::Latency;
+use pollux_sim::cluster_parts::{
+    ACKS_ALL, BROKER_PORT, ClusterScenario, Cut, Host, Log, Topic, TopicSetup, World, produce_request,
+};
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, error_codes};
