@@ -224,7 +224,8 @@ fn a_client_replaces_its_token_and_reports_a_refused_one_or_a_silent_server() {
 
     // The kernel answers no further client once the queue of a listener is full.
     let address = silent.local_addr().unwrap();
-    while TcpStream::connect_timeout(&address, Duration::from_millis(200)).is_ok() {}
+    let refusal = (0..10_000).find_map(|_| TcpStream::connect_timeout(&address, Duration::from_millis(200)).err());
+    assert_eq!(refusal.unwrap().kind(), std::io::ErrorKind::TimedOut);
     let client = fetching(&format!("http://{address}"), &["sasl.login.connect.timeout.ms=20", set[1]]);
     assert_has(Peer::new(&server).log_in(&client).unwrap_err().told, "timeout: connect");
 }

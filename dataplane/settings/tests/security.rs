@@ -240,7 +240,10 @@ fn a_file_is_secret_if_it_has_a_literal_password() {
 
 #[test]
 fn the_trust_store_of_the_jvm_counts_where_no_setting_gives_one() {
-    let variables = [("KAFKA_OPTS", "-Djavax.net.ssl.trustStore=/jvm -Djavax.net.ssl.trustStorePassword=p")];
+    let variables = [
+        ("JAVA_TOOL_OPTIONS", "-Djavax.net.ssl.trustStore=/jvm"),
+        ("KAFKA_OPTS", "'-Xmx1g -Djavax.net.ssl.trustStorePassword=p'"),
+    ];
     let broker = read_with("listener.name.own.ssl.truststore.certificates=PEM", &variables).unwrap().broker;
     assert_eq!(broker.security_properties("SSL").trust_source(), [Some("/jvm"), None]);
     assert_eq!(broker.security_properties("SSL").text("ssl.truststore.password"), Some("p"));
@@ -254,8 +257,10 @@ fn a_broken_placeholder_is_reported_without_its_text() {
         let warnings = read(&format!("{lines}ssl.key.password={value}")).unwrap().warnings.concat();
         assert!(warnings.contains("part of the secret") && !warnings.contains(CANARY), "{warnings}");
     }
-    let error = read(&(lines + r#"sasl.jaas.config=M required a="${env:A" b="canary" c="${env:C}";"#)).unwrap_err();
-    assert!(error.contains("closing brace") && !error.contains(CANARY), "{error}");
+    for options in [r#"a="${env:A" b="canary" c="${env:C}""#, "a='${env:A' b='canary' c='}'"] {
+        let error = read(&format!("{lines}sasl.jaas.config=M required {options};")).unwrap_err();
+        assert!(error.contains("closing brace") && !error.contains(CANARY), "{error}");
+    }
 }
 
 #[test]

@@ -25,3 +25,13 @@ fn a_search_that_gives_up_lets_no_later_rule_decide() {
     assert_eq!(rules.name("aaa").unwrap(), "aaa");
     assert!(rules.name(&"a".repeat(64)).unwrap_err().to_string().contains("rewrite the pattern"));
 }
+
+#[test]
+fn what_would_mean_something_else_than_in_java_is_refused() {
+    let rules = |pattern| pollux_tls::PrincipalRules::parse(&format!("RULE:{pattern}/kafka/"));
+    for pattern in ["(?iU).*", "[+--a]", "[[:alpha:]]", "(?<=a+)b"] {
+        assert!(rules(pattern).is_err(), "{pattern}");
+    }
+    let rules = rules("(?i)kafka.?").unwrap();
+    assert_eq!(["KAFKA!", "\u{212a}afka", "kafka\r"].map(|name| rules.name(name).is_ok()), [true, false, false]);
+}

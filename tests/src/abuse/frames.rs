@@ -102,14 +102,17 @@ pub fn run(plan: &Plan) -> Result<()> {
             let (began, before) = (Instant::now(), tally.counts());
             let of_a_transaction = frames_of_a_transaction(address, api, &NamedTopic::new("t", id))?;
             let frames = [golden_frames(api), [about(api, id), of_a_transaction].concat()];
-            for _ in (0..ATTEMPTS).take_while(|attempt| *attempt == 0 || from > 0 && tally.counts()[2] == before[2]) {
+            let answers_before = tally.answers.load(Ordering::Relaxed);
+            let is_unanswered = || tally.answers.load(Ordering::Relaxed) == answers_before;
+            let attempts = if from == 0 { 1 } else { ATTEMPTS };
+            for _ in (0..attempts).take_while(|_| is_unanswered()) {
                 campaign(address, &frames, share, plan.seed ^ from << 48 ^ (api.code() as u64) << 32, &tally)?;
             }
             check(&node, &behaved, first.as_ref(), api.name())?;
             delete_what_was_made(address)?;
             if from > 0 {
                 println!("{:28} {} in {:.1?}", api.name(), tally.told(before), began.elapsed());
-                if tally.counts()[2] == before[2] {
+                if is_unanswered() {
                     return Err(format!("not one frame of {} was answered", api.name()).into());
                 }
             }

@@ -99,7 +99,9 @@ fn read_section(path: &Path, names: &[&str], java: &JavaOptions) -> Result<Vec<L
 /// Replaces each `${NAME}`, as Java does in a file. The error leaves the name out, because it may be part of a password.
 fn with_properties(value: &str, java: &JavaOptions) -> Result<String, SaslError> {
     let missing = || {
-        SaslError::new("a value names a system property with ${NAME} that is not set; add -DNAME=VALUE to KAFKA_OPTS")
+        SaslError::new(
+            "a value names a system property with ${NAME} that is missing or empty; add -DNAME=VALUE to KAFKA_OPTS",
+        )
     };
     let mut out = String::new();
     let mut rest = value;

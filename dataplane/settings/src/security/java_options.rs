@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const VARIABLE: &str = "KAFKA_OPTS";
+/// Later ones win.
+const VARIABLES: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS"];
 const JAAS_FILE: &str = "java.security.auth.login.config";
 /// Properties that every JVM has, and the variables that have their values.
 const BUILT_IN: [(&str, &str); 3] = [("user.home", "HOME"), ("user.name", "USER"), ("user.dir", "PWD")];
 
-/// The options `-DNAME=VALUE` in `KAFKA_OPTS`. A clone is cheap.
+/// The options `-DNAME=VALUE` in the `VARIABLES`. A clone is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JavaOptions {
     properties: Arc<Secret<BTreeMap<String, String>>>,
@@ -22,7 +23,8 @@ impl JavaOptions {
     /// `jaas_file` overrides the file that the options name.
     pub(crate) fn new(variables: &BTreeMap<String, String>, jaas_file: Option<PathBuf>) -> JavaOptions {
         let built_in = BUILT_IN.iter().filter_map(|(name, variable)| Some((*name, variables.get(*variable)?.as_str())));
-        let words = variables.get(VARIABLE).into_iter().flat_map(|options| options.split_whitespace());
+        let lists = VARIABLES.iter().filter_map(|name| variables.get(*name));
+        let words = lists.flat_map(|list| unquoted(list.trim()).split_whitespace());
         let options = words.filter_map(|word| unquoted(word).strip_prefix("-D"));
         let given = options.map(|option| option.split_once('=').unwrap_or((option, "")));
         let properties: BTreeMap<String, String> =
@@ -33,6 +35,11 @@ impl JavaOptions {
 
     pub fn property(&self, name: &str) -> Option<&str> {
         self.properties.expose().get(name).map(String::as_str)
+    }
+
+    /// The path of the trust store that counts where no setting gives one.
+    pub fn trust_store(&self) -> Option<&str> {
+        self.property("javax.net.ssl.trustStore")
     }
 
     /// The file with the login modules that no `sasl.jaas.config` gives.
@@ -47,7 +54,8 @@ fn jaas_path(value: &str) -> PathBuf {
     value.strip_prefix("file:").unwrap_or(value).into()
 }
 
-/// Files of variables often keep the quotes around their first option. Other quotes may belong to a password.
-fn unquoted(word: &str) -> &str {
-    word.strip_prefix(['"', '\'']).map_or(word, |rest| rest.trim_end_matches(['"', '\'']))
+/// Removes a pair of quotes around the whole text. Docker keeps them when it reads variables from a file.
+fn unquoted(text: &str) -> &str {
+    let within = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote).filter(|inner| !inner.contains(quote));
+    within('"').or(within('\'')).unwrap_or(text)
 }

@@ -2,7 +2,7 @@
 
 use fancy_regex::{Captures, Regex, RegexBuilder};
 
-/// The steps back that one search may take.
+/// The backtracking steps that one search may take.
 const BACKTRACKS_MAX: usize = 1_000_000;
 /// Java's names for classes of ASCII characters, as in `\p{Alpha}`.
 const POSIX_CLASSES: [&str; 13] = [
@@ -18,6 +18,9 @@ const SHORT_CLASSES: [(char, &str); 5] = [
     ('h', r"\x20\x09\xa0\x{1680}\x{180e}\x{2000}-\x{200a}\x{202f}\x{205f}\x{3000}"),
 ];
 
+/// The library would match these where Java does not: four ends of lines for `.`, and two letters for `(?i)[ks]`.
+const AMBIGUOUS: [char; 6] = ['\r', '\u{85}', '\u{2028}', '\u{2029}', '\u{212a}', '\u{17f}'];
+
 /// Each error is the cause, in words for the operator.
 #[derive(Debug)]
 pub struct JavaPattern {
@@ -29,12 +32,18 @@ pub struct JavaPattern {
 impl JavaPattern {
     pub fn new(pattern: &str) -> Result<JavaPattern, String> {
         let compile = |pattern: &str| RegexBuilder::new(pattern).backtrack_limit(BACKTRACKS_MAX).build().map_err(cause);
-        let pattern = translated(pattern);
+        let pattern = translated(pattern)?;
         Ok(JavaPattern { anywhere: compile(&pattern)?, whole: compile(&format!(r"\A(?:{pattern})\z"))? })
     }
 
     /// Whether the whole text matches.
     pub fn matches(&self, text: &str) -> Result<bool, String> {
+        if let Some(character) = text.chars().find(|character| AMBIGUOUS.contains(character)) {
+            return Err(format!(
+                "no pattern is applied to a name with {}; change the name",
+                character.escape_unicode()
+            ));
+        }
         self.whole.is_match(text).map_err(cause)
     }
 
@@ -61,18 +70,34 @@ fn cause(error: fancy_regex::Error) -> String {
     format!("{error}; rewrite the pattern")
 }
 
-/// Rewrites what has another meaning in the library.
-fn translated(mut pattern: &str) -> String {
+/// Rewrites or refuses what has another meaning in the library.
+fn translated(mut pattern: &str) -> Result<String, String> {
     let mut out = String::new();
+    let mut open_classes = 0_usize;
     while let Some(character) = take_character(&mut pattern) {
         match character {
             '\\' => out.push_str(&take_escape(&mut pattern)),
             // In a class, two of them would be an operator.
             '~' => out.push_str(&literal(character)),
+            '[' if open_classes > 0 && pattern.starts_with(':') => {
+                return Err("Java has no classes such as [:alpha:]; write \\p{Alpha}".to_owned());
+            }
+            '-' if open_classes > 0 && pattern.starts_with('-') => {
+                return Err("two dashes in a class are not supported; write a dash as \\x2d".to_owned());
+            }
+            '(' if open_classes == 0 && flags(pattern).contains('U') => {
+                return Err("the flag U is not supported; name the characters in a class".to_owned());
+            }
             _ => out.push(character),
         }
+        open_classes = (open_classes + usize::from(character == '[')).saturating_sub(usize::from(character == ']'));
     }
-    out
+    Ok(out)
+}
+
+/// `group` begins after a parenthesis.
+fn flags(group: &str) -> &str {
+    group.strip_prefix('?').and_then(|rest| rest.split(|c: char| !c.is_ascii_alphabetic()).next()).unwrap_or_default()
 }
 
 /// `pattern` begins after a backslash. The result also fits into a class, because classes can be nested.

@@ -37,7 +37,7 @@ impl ConfigProviders {
             let Some(provider) = self.0.get(placeholder.provider) else { continue };
             let written = &text[placeholder.span.clone()];
             // It has run on to a later brace, so its text may have passwords.
-            if written.contains('"') || written.matches("${").count() > 1 {
+            if written.contains(['"', '\'']) || written.matches("${").count() > 1 {
                 return Err(format!("a placeholder of the provider {} lacks its closing brace", placeholder.provider));
             }
             let value = provider

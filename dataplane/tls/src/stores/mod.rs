@@ -62,7 +62,9 @@ pub(crate) fn trusted(properties: &SecurityProperties) -> Result<Option<Vec<Cert
     let store = match properties.trust_source() {
         [None, None] => return Ok(None),
         [Some(path), None] => {
-            from_file(path, passwords).map_err(|error| error.within(format_args!("{TRUST_STORE_LOCATION} {path:?}")))
+            let is_of_java = properties.java_options().trust_store() == Some(path);
+            let source = if is_of_java { "-Djavax.net.ssl.trustStore" } else { TRUST_STORE_LOCATION };
+            from_file(path, passwords).map_err(|error| error.within(format_args!("{source} {path:?}")))
         }
         [None, Some(text)] => pem::read(text, None).map_err(|error| error.within("ssl.truststore.certificates")),
         [Some(_), Some(_)] => Err(TlsError::new("set either ssl.truststore.location or ssl.truststore.certificates")),

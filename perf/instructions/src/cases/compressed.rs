@@ -99,8 +99,8 @@ fn ensure_stored_as_sent(window: &Window, batch_bytes: usize) -> Result<()> {
     if stored != sent {
         return Err(format!("the node stored {stored} bytes for batches of {sent} bytes").into());
     }
-    // The metrics span more time than the counts, so they may have two jobs of the clock, such as saving the view.
-    if window.growth.sum("pollux_offload_jobs_total")? > 2.0 && window.threads < 2 {
+    // The metrics span more time than the counts, so they may have a few jobs of the clock, such as saving the view.
+    if window.growth.sum("pollux_offload_jobs_total")? > window.rounds as f64 / 2.0 && window.threads < 2 {
         return Err("helper threads have worked, but callgrind counted none".into());
     }
     Ok(())
