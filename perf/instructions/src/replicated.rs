@@ -6,7 +6,7 @@ use crate::cpus::Cpus;
 use crate::data_core::DataCore;
 use crate::lockstep::{Lockstep, PATIENCE};
 use crate::profile::Profile;
-use crate::security::{Endpoint, create_acls};
+use crate::security::{Endpoint, VOTER_LOGIN, create_acls, has_authorizer};
 use perf::nodes::subject::Pollux;
 use perf::nodes::{BrokerOptions, BrokerProcess, ProcessesToKill, Result, free_ports, scratch_folder, wait};
 use perf::topics::prepare_replicated_topic;
@@ -102,6 +102,9 @@ fn start_cluster(cpus: Cpus, settings: &[String], counts: &Path) -> Result<Vec<P
     for id in NODES {
         let mut own = vec![format!("node.id={id}"), format!("controller.quorum.voters={}", voters.join(","))];
         own.extend(SETTINGS.into_iter().filter(|ours| !is_replaced(ours)).map(str::to_owned));
+        if has_authorizer(settings) {
+            own.extend(VOTER_LOGIN.map(str::to_owned));
+        }
         own.extend_from_slice(settings);
         let valgrind = if nodes.len() < 2 { callgrind::prefix(counts) } else { Vec::new() };
         let prefix = [cpus.prefix(), valgrind].concat();

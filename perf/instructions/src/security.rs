@@ -16,6 +16,15 @@ pub const AUTHORIZER: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found=true",
 ];
+/// With an authorizer, voters must be super users. They log in, so that the ACLs still bind clients and followers.
+pub const VOTER_LOGIN: [&str; 5] = [
+    "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+    "sasl.enabled.mechanisms=PLAIN",
+    "sasl.mechanism.controller.protocol=PLAIN",
+    "listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+     username=voter password=voter user_voter=voter;",
+    "super.users=User:voter",
+];
 /// A case with ACLs may take so many times the instructions of the same case without.
 pub const ACL_RATIO_MAX: f64 = 1.05;
 const ACLS: usize = 10_000;
@@ -60,9 +69,13 @@ impl Endpoint {
     }
 }
 
+pub fn has_authorizer(settings: &[String]) -> bool {
+    settings.iter().any(|setting| setting == AUTHORIZER[0])
+}
+
 /// Creates the ACLs if the node's settings name an authorizer, and waits until they are in force.
 pub fn create_acls(node: SocketAddr, settings: &[String]) -> Result<()> {
-    if !settings.iter().any(|setting| setting == AUTHORIZER[0]) {
+    if !has_authorizer(settings) {
         return Ok(());
     }
     let mut connection = Connection::open(node, NODE_PATIENCE)?;
