@@ -164,7 +164,9 @@ fn idle_consumers(context: &mut CaseContext<'_>) -> Result<Value> {
     const CONSUMERS: usize = 100;
     const AT_THE_TIP: usize = 50;
     let (partitions, seconds) = if context.long { (1000, 60) } else { (200, 2 * window_seconds(context)) };
-    let node = context.own_node(&BrokerOptions::default())?;
+    // A second node on a port would share its CPU with the loop of the first, which polls all the time.
+    let own = (!context.broker.has_port()).then(|| context.own_node(&BrokerOptions::default())).transpose()?;
+    let node: &dyn BrokerProcess = own.as_deref().unwrap_or(&*context.broker);
     let (address, mut raw) = (node.address(), RawConnection::new(node.address()));
     let empty = context.name("empty");
     create(&mut raw, &empty, partitions, &[])?;
@@ -175,11 +177,11 @@ fn idle_consumers(context: &mut CaseContext<'_>) -> Result<Value> {
     let idle = beside_consumers(address, &empty, CONSUMERS, &share, |answers| {
         // By now every consumer has sent a fetch and waits.
         wait::until("the consumers", PATIENCE, || Ok((answers.load(Ordering::Relaxed) > 300).then_some(())))?;
-        let (before, from) = (spent(node.as_ref())?, Instant::now());
+        let (before, from) = (spent(node)?, Instant::now());
         let answered = answers.load(Ordering::Relaxed);
         let until = Duration::from_secs(seconds);
         wait::until("the idle time's end", until + PATIENCE, || Ok((from.elapsed() >= until).then_some(())))?;
-        let cpu = spent(node.as_ref())?.cpu.saturating_sub(before.cpu);
+        let cpu = spent(node)?.cpu.saturating_sub(before.cpu);
         let asked = answers.load(Ordering::Relaxed) - answered;
         println!("     {}: {asked} empty answers in {:?}", node.name(), from.elapsed());
         Ok(cpu.as_secs_f64() / from.elapsed().as_secs_f64())
