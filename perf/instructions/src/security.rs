@@ -16,7 +16,8 @@ pub const AUTHORIZER: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found=true",
 ];
-/// With an authorizer, voters must be super users. They log in, so that the ACLs still bind clients and followers.
+/// Settings with which the KRaft voters log in as a super user, which they must be on a node with an authorizer.
+/// Clients and followers stay anonymous, so the node checks their requests against the ACLs.
 pub const VOTER_LOGIN: [&str; 5] = [
     "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
     "sasl.enabled.mechanisms=PLAIN",

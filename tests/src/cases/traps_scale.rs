@@ -164,10 +164,12 @@ fn idle_consumers(context: &mut CaseContext<'_>) -> Result<Value> {
     const CONSUMERS: usize = 100;
     const AT_THE_TIP: usize = 50;
     let (partitions, seconds) = if context.long { (1000, 60) } else { (200, 2 * window_seconds(context)) };
-    // A second node on a port would share its CPU with the loop of the first, which polls all the time.
+    // A node on a network port polls all the time, and a second node would be pinned to the same CPU.
+    // So with a network port, this case uses the node that is already running.
     let own = (!context.broker.has_port()).then(|| context.own_node(&BrokerOptions::default())).transpose()?;
     let node: &dyn BrokerProcess = own.as_deref().unwrap_or(&*context.broker);
-    let (address, mut raw) = (node.address(), RawConnection::new(node.address()));
+    let address = node.address();
+    let mut raw = RawConnection::new(address);
     let empty = context.name("empty");
     create(&mut raw, &empty, partitions, &[])?;
     let share = move |number: usize| {
@@ -177,7 +179,8 @@ fn idle_consumers(context: &mut CaseContext<'_>) -> Result<Value> {
     let idle = beside_consumers(address, &empty, CONSUMERS, &share, |answers| {
         // By now every consumer has sent a fetch and waits.
         wait::until("the consumers", PATIENCE, || Ok((answers.load(Ordering::Relaxed) > 300).then_some(())))?;
-        let (before, from) = (spent(node)?, Instant::now());
+        let before = spent(node)?;
+        let from = Instant::now();
         let answered = answers.load(Ordering::Relaxed);
         let until = Duration::from_secs(seconds);
         wait::until("the idle time's end", until + PATIENCE, || Ok((from.elapsed() >= until).then_some(())))?;
