@@ -28,6 +28,22 @@ fn the_cache_grows_for_a_consumer_that_is_behind() {
     assert!(node.metric("block_cache_capacity_bytes") > BACKLOG_BYTES / 2);
 }
 
+/// After the restart, the first consumer fills the whole cache before anything is written.
+#[test]
+fn the_cache_grows_after_a_consumer_has_filled_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let settings = ["size=\"1GiB\"", "cores=1"];
+    let mut first = Running::start(&data, &settings).ready();
+    let mut topics = NumberedTopics::create(first.address(), 4).expect("a topic");
+    topics.send_rounds(BATCHES, 100_000).expect("the batches are stored");
+    assert!(first.stop().success());
+    let node = Running::start_on(&data, first.port, first.metrics, &settings).ready();
+    assert_eq!(topics.read(0..usize::MAX).expect("the batches can be read"), BACKLOG_BYTES);
+    let from_device = [1, 2].map(|number| read_backlog(&node, &mut topics, number));
+    assert!(from_device[1] < BACKLOG_BYTES / 5, "{from_device:?}");
+}
+
 #[test]
 fn a_cache_with_a_size_does_not_grow() {
     let folder = tempfile::tempdir().unwrap();

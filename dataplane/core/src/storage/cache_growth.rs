@@ -77,8 +77,16 @@ impl Sizes {
         let for_bursts = if is_burst { self.max / BURST_PART } else { 0 };
         let earned = for_bursts as u64 + (used.missed - self.missed_before);
         used.written > 0
-            && used.written + STEP_BYTES > used.capacity.min(self.for_blocks().max(2 * STEP_BYTES))
+            && used.written + STEP_BYTES > self.room_for_writes(used)
             && (self.growth + STEP_BYTES) as u64 <= earned
+    }
+
+    /// The larger of the usable growth and the space that blocks from the device leave free. That space counts only up
+    /// to two steps, because consumers may fill it at any time.
+    fn room_for_writes(&self, used: &BlockCacheUse) -> usize {
+        let read = used.bytes - used.written;
+        let left_free = used.capacity.saturating_sub(read);
+        self.for_blocks().max(left_free.min(2 * STEP_BYTES))
     }
 
     fn for_blocks(&self) -> usize {
@@ -116,6 +124,8 @@ impl CacheGrowth {
     }
 
     /// Returns a job for a background thread, if one is due. Its result goes to `on_job`.
+    ///
+    /// Call this before `Store::poll_background`, in which a full cache may drop all written blocks.
     #[inline]
     pub(crate) fn poll(&mut self, now: Monotonic, store: &mut Store) -> Option<Box<dyn Work>> {
         let used = store.block_cache_use();
@@ -207,8 +217,21 @@ mod tests {
         ] {
             let sizes = Sizes { growth: growth * MIB, allowed: 0, max: 1000 * MIB, missed_before: 7 };
             let (capacity, missed) = (sizes.for_blocks() + 16 * MIB, 7 + (missed << 20));
-            let used = BlockCacheUse { capacity, written: written * MIB, missed, ..BlockCacheUse::default() };
+            let bytes = written * MIB;
+            let used = BlockCacheUse { capacity, bytes, written: bytes, missed, ..BlockCacheUse::default() };
             assert_eq!([false, true].map(|is_burst| sizes.wants_step(&used, is_burst)), wanted, "{growth}, {written}");
+        }
+    }
+
+    #[test]
+    fn a_cache_that_consumers_have_filled_grows_until_writes_have_a_step_to_spare() {
+        // MiB: the growth, and what is kept of writes. Blocks from the device fill the rest. Is a step wanted?
+        for (growth, written, wanted) in [(0, 0, false), (0, 1, true), (8, 1, true), (16, 1, false), (16, 7, true)] {
+            let sizes = Sizes { growth: growth * MIB, allowed: 0, max: 1000 * MIB, missed_before: 0 };
+            let capacity = sizes.for_blocks() + 16 * MIB;
+            let full = BlockCacheUse { capacity, bytes: capacity, missed: 500 << 20, ..BlockCacheUse::default() };
+            let used = BlockCacheUse { written: written * MIB, ..full };
+            assert_eq!(sizes.wants_step(&used, false), wanted, "{growth}, {written}");
         }
     }
 
