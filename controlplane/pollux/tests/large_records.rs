@@ -7,10 +7,13 @@ use batch::{BatchBuilder, Codec};
 use common::records::{is_final_response, read};
 use common::*;
 use perf::client::{Connection, produce_request};
+use std::time::Duration;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::{CreateTopicsRequest, ListOffsetsRequest};
 
+/// The cleaner's thread has a low priority. On a busy machine, it gets a tenth of the CPU time of other threads.
+const CLEANER_PATIENCE: Duration = Duration::from_secs(600);
 const TOPIC: &str = "large";
 const FIRST_TIME: i64 = 1_700_000_000_000;
 /// Each record is so much later than the one before, so that it begins a segment.
@@ -124,7 +127,8 @@ fn store_compact_and_read_back(bytes: usize) {
     produce(&mut client, 4, Codec::None, &[("last", b"end")]);
     // Each of the two old records may take a pass of its own.
     for removed in 1..=2 {
-        until("the cleaner", || (node.metric("cleaner_removed_records_total") >= removed).then_some(()));
+        let has_removed = || (node.metric("cleaner_removed_records_total") >= removed).then_some(());
+        until_within(CLEANER_PATIENCE, "the cleaner", has_removed);
     }
     assert_eq!(offset_at(&mut client, FIRST_TIME), 2);
     assert_compacted_log(&mut client, &large);

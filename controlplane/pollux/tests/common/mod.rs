@@ -21,13 +21,19 @@ pub const DEFAULT_METRICS_PORT: u16 = 9644;
 
 /// Waits until `look` returns a value. After a timeout, the test fails and names `what`.
 #[track_caller]
-pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub fn until<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
+    until_within(PATIENCE, what, look)
+}
+
+/// Like `until`, with another timeout.
+#[track_caller]
+pub fn until_within<T>(patience: Duration, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(start.elapsed() < PATIENCE, "waited too long for {what}");
+        assert!(start.elapsed() < patience, "waited too long for {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
