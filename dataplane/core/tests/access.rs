@@ -3,7 +3,6 @@
 use crate::common::*;
 use base::Uuid;
 use link::{SecurityChange, ToControlPlane, ToDataplane, ViewAcl, ViewChange, ViewPart};
-use std::time::Instant;
 use tempfile::TempDir;
 use wire::ErrorCode;
 use wire::messages::ApiVersionsRequest;
@@ -26,13 +25,6 @@ fn default_quota(entity_type: &str, name: &str, rate: f64) -> SecurityChange {
     SecurityChange::Quotas { entity: vec![(entity_type.into(), None)], values: vec![(name.into(), rate)] }
 }
 
-fn repeat_until(what: &str, mut is_done: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_done() {
-        assert!(began.elapsed() < DEADLINE, "{what}");
-    }
-}
-
 #[test]
 fn a_right_outlives_the_control_plane_but_not_the_data_plane() {
     let directory = TempDir::new().unwrap();
@@ -52,7 +44,7 @@ fn a_right_outlives_the_control_plane_but_not_the_data_plane() {
     change(&mut plane, 11, SecurityChange::Acl { id: Uuid(1), acl: Some(may_write) });
     drop(plane);
     let mut client = Client::connect(&dataplane);
-    repeat_until("the client may write", || client.produce(0, records(&["a"])).error_code == 0);
+    wait_until("the client may write", || client.produce(0, records(&["a"])).error_code == 0);
     assert_eq!(client.fetch(0, 0, 0).error_code, ErrorCode::TopicAuthorizationFailed.code());
     ControlPlane::connect(directory.path()).stop(dataplane);
 
@@ -78,9 +70,9 @@ fn each_core_learns_what_the_other_has_used_and_turns_take_time() {
     assert!(first.ask(9, &large).throttle_time_ms > 200_000);
     // The topic does not exist, so the connection does not move to the other core.
     let small = produce_request(&["x"], 0, records(&["v"]));
-    repeat_until("the other core throttles", || second.ask(9, &small).throttle_time_ms > 200_000);
+    wait_until("the other core throttles", || second.ask(9, &small).throttle_time_ms > 200_000);
     change(&mut plane, 12, default_quota("user", "request_percentage", 0.001));
-    repeat_until("the time is used up", || third.ask(2, &ApiVersionsRequest::default()).throttle_time_ms > 0);
+    wait_until("the time is used up", || third.ask(2, &ApiVersionsRequest::default()).throttle_time_ms > 0);
     plane.stop(dataplane);
 }
 
@@ -92,6 +84,6 @@ fn an_address_above_its_rate_is_closed() {
     plane.state(10, 0, 1);
     change(&mut plane, 11, default_quota("ip", "connection_creation_rate", 4.0));
     assert!((0..4).all(|_| is_served(&mut Client::connect(&dataplane))));
-    repeat_until("a client is closed", || !is_served(&mut Client::connect(&dataplane)));
+    wait_until("a client is closed", || !is_served(&mut Client::connect(&dataplane)));
     plane.stop(dataplane);
 }

@@ -169,11 +169,8 @@ fn without_a_control_plane_a_restarted_node_knows_its_topics_and_leads_none() {
     }
     let mut plane = ControlPlane::connect(directory.path());
     plane.state(11, 1, 12);
-    // Core 0 reports the view when it has sent it to the other cores. The client's core may not have taken it yet.
-    let began = Instant::now();
-    let mut answers = std::iter::repeat_with(|| clients[0].produce(0, records(&["led"])).error_code);
-    let is_final = |code: &i16| *code != wire::ErrorCode::NotLeaderOrFollower.code() || began.elapsed() > DEADLINE;
-    assert_eq!(answers.find(is_final), Some(0));
+    clients[0].wait_until_served(0);
+    assert_eq!(clients[0].produce(0, records(&["led"])).error_code, 0);
     plane.stop(dataplane);
 }
 

@@ -6,7 +6,6 @@ use bytes::{Bytes, BytesMut};
 use link::*;
 use rustix::process::{Resource, Rlimit};
 use std::io::Write;
-use std::time::Instant;
 use tempfile::TempDir;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use wire::messages::fetch_response::PartitionData;
@@ -142,13 +141,6 @@ fn assert_acknowledged(client: &mut Client, count: usize) {
         let mut decoder = Decoder::shared(&bytes);
         wire::read_response_header(&mut decoder, ApiKey::Produce, 9).unwrap();
         assert_eq!(ProduceResponse::decode(&mut decoder, 9).unwrap().responses[0].partition_responses[0].error_code, 0);
-    }
-}
-
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < DEADLINE, "{what}");
     }
 }
 

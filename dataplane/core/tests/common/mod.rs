@@ -19,6 +19,14 @@ pub const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 pub const TOPIC: TopicId = TopicId(Uuid(4242));
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
+/// Calls `holds` until it returns true. After `DEADLINE`, the test fails and names `what`.
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < DEADLINE, "{what}");
+    }
+}
+
 pub struct Dataplane {
     pub thread: std::thread::JoinHandle<()>,
     pub address: String,
