@@ -16,7 +16,7 @@ pub const AUTHORIZER: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found=true",
 ];
-/// Settings with which the KRaft voters log in as a super user, which they must be on a node with an authorizer.
+/// With an authorizer, the KRaft voters must be super users. These settings make them log in as a super user.
 /// Clients and followers stay anonymous, so the node checks their requests against the ACLs.
 pub const VOTER_LOGIN: [&str; 5] = [
     "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",

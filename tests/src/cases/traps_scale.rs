@@ -164,8 +164,8 @@ fn idle_consumers(context: &mut CaseContext<'_>) -> Result<Value> {
     const CONSUMERS: usize = 100;
     const AT_THE_TIP: usize = 50;
     let (partitions, seconds) = if context.long { (1000, 60) } else { (200, 2 * window_seconds(context)) };
-    // A node on a network port polls all the time, and a second node would be pinned to the same CPU.
-    // So with a network port, this case uses the node that is already running.
+    // A node that drives a network port keeps its CPU busy with polling. A second node would have to share that CPU.
+    // So this case starts a node of its own only if the running node has no network port.
     let own = (!context.broker.has_port()).then(|| context.own_node(&BrokerOptions::default())).transpose()?;
     let node: &dyn BrokerProcess = own.as_deref().unwrap_or(&*context.broker);
     let address = node.address();

@@ -81,8 +81,8 @@ impl Sizes {
             && (self.growth + STEP_BYTES) as u64 <= earned
     }
 
-    /// The larger of the usable growth and the space that blocks from the device leave free. That space counts only up
-    /// to two steps, because consumers may fill it at any time.
+    /// How many bytes of written blocks the cache can keep. Written blocks can always use the added memory.
+    /// While that is less than two steps, they also count on the space that read-ahead blocks leave free.
     fn room_for_writes(&self, used: &BlockCacheUse) -> usize {
         let read = used.bytes - used.written;
         let left_free = used.capacity.saturating_sub(read);
@@ -225,7 +225,8 @@ mod tests {
 
     #[test]
     fn a_cache_that_consumers_have_filled_grows_until_writes_have_a_step_to_spare() {
-        // MiB: the growth, and what is kept of writes. Blocks from the device fill the rest. Is a step wanted?
+        // Each row has the MiB of added memory, the MiB of written blocks, and whether the cache should grow.
+        // Read-ahead blocks fill the rest of the cache.
         for (growth, written, wanted) in [(0, 0, false), (0, 1, true), (8, 1, true), (16, 1, false), (16, 7, true)] {
             let sizes = Sizes { growth: growth * MIB, allowed: 0, max: 1000 * MIB, missed_before: 0 };
             let capacity = sizes.for_blocks() + 16 * MIB;
