@@ -18,10 +18,10 @@ const FORMATTING: Duration = Duration::from_secs(60);
 pub const FEATURES: [&str; 6] = [
     "metadata.version=33",
     "eligible.leader.replicas.version=1",
-    "group.version=0",
+    "group.version=1",
     "transaction.version=2",
     "share.version=0",
-    "streams.version=0",
+    "streams.version=1",
 ];
 
 pub struct Kafka {

@@ -18,7 +18,7 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 /// Features that Pollux does not have yet. It reports 0 as their highest level.
-const LATER_FEATURES: [&str; 3] = ["group.version", "share.version", "streams.version"];
+const LATER_FEATURES: [&str; 1] = ["share.version"];
 
 /// Keeps the APIs that both brokers have. Their versions must be equal.
 pub fn only_served(s: &Script<'_>, value: &mut Value) {
