@@ -11,6 +11,7 @@ use crate::input::item::{Item, kafka_item, overlay, written_texts};
 use crate::input::placeholders::{check_providers_exist, resolved};
 use crate::node::cluster_rules::{Member, ignore_peers, listen_as_voter};
 use crate::node::data_directory::{HostPaths, PathContents, data_directory, report_only};
+use crate::node::group_rules::warn_of_group_settings;
 use crate::node::kafka_settings::{
     add_defaults, add_lone_defaults, broker_settings, item_named_in, kafka_texts, warn_of_missing_nodes,
 };
@@ -175,6 +176,7 @@ impl NodeConfig {
         let broker = broker_settings(items, kafka, findings)?;
         let broker = fitted_to_cluster(items, &broker, lone_directory.as_deref(), findings)?;
         check_authorizer(items, &broker, findings);
+        warn_of_group_settings(items, &broker, findings);
         let cluster = broker.cluster();
         if cluster.is_broker && !cluster.has_peers {
             warn_of_missing_nodes(items, &broker, findings);

@@ -4,6 +4,7 @@ mod cluster;
 mod compare;
 mod data_directory;
 mod golden;
+mod groups;
 mod honoured;
 mod security;
 mod sources;

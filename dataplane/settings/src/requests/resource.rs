@@ -3,6 +3,7 @@
 use crate::broker::BrokerSettings;
 use crate::catalog::Catalog;
 use crate::consistency::ensure_distinct_tags;
+use crate::groups::assignors::STREAMS_ASSIGNORS;
 use crate::java;
 use crate::kind::Scope;
 use crate::requests::describe::group_default;
@@ -120,9 +121,9 @@ impl Group<'_> {
     }
 
     fn ensure_assignor(&self) -> Result<(), ConfigRefusal> {
-        let known = self.broker.list("group.streams.assignors");
+        let known = STREAMS_ASSIGNORS.in_effect(self.broker);
         match self.set("streams.assignor.name").and_then(Value::as_text) {
-            Some(name) if !known.iter().any(|one| one == name) => Err(ConfigRefusal::config(format!(
+            Some(name) if !known.contains(&name) => Err(ConfigRefusal::config(format!(
                 "streams.assignor.name '{name}' is not a registered task assignor. Registered assignors are: [{}].",
                 known.join(", ")
             ))),
