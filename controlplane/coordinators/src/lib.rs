@@ -15,6 +15,7 @@ mod deleted_topics;
 mod group;
 mod marker_writes;
 mod messages;
+mod pattern;
 mod remote_calls;
 mod requests;
 mod response;

@@ -1,10 +1,10 @@
 //! The search of one ListTransactions request through the ids of a shard (KIP-664, KIP-994). It pauses when its budget
 //! is spent. An id that exists during the whole search is visited once.
 
-use super::id_pattern::{IdPattern, InvalidPattern, WorkBudget};
 use super::metadata::TransactionMetadata;
 use super::table::TransactionState;
 use super::transactional_ids::TransactionalIds;
+use crate::pattern::{IdPattern, InvalidPattern, WorkBudget};
 use base::WallMillis;
 use std::collections::BTreeSet;
 use std::task::Poll;

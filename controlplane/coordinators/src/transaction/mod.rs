@@ -6,7 +6,6 @@
 mod call;
 mod describe;
 mod endings;
-mod id_pattern;
 mod id_search;
 mod metadata;
 mod operation;
@@ -15,9 +14,9 @@ mod settings;
 mod table;
 mod transactional_ids;
 
+pub(crate) use crate::pattern::WorkBudget;
 pub(crate) use call::TransactionCall;
 pub(crate) use describe::describe_transactions;
-pub(crate) use id_pattern::WorkBudget;
 pub(crate) use id_search::{IdSearch, unknown_states};
 pub(crate) use operation::{TransactionContext, TransactionOutcome};
 pub(crate) use settings::TransactionSettings;

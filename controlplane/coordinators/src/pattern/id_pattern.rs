@@ -32,16 +32,16 @@ impl WorkBudget {
         self.0 == 0
     }
 
-    pub(super) fn spend(&mut self, steps: usize) {
+    pub fn spend(&mut self, steps: usize) {
         self.0 = self.0.saturating_sub(steps);
     }
 }
 
 /// The text is no regular expression, or it exceeds a limit.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct InvalidPattern;
+pub(crate) struct InvalidPattern;
 
-pub(super) struct IdPattern {
+pub(crate) struct IdPattern {
     automaton: DFA,
     cache: Cache,
     /// The match that has paused.
