@@ -87,7 +87,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The assignments and the view that an image is told as are the link's messages.
     ("image", &["base", "access", "wire", "settings", "link"]),
     ("controller", &["base", "access", "sasl", "batch", "wire", "image", "settings"]),
-    ("coordinators", &["base", "access", "batch", "mistakes", "wire", "image", "settings", "link"]),
+    ("assignors", &["base", "wire"]),
+    ("coordinators", &["base", "access", "assignors", "batch", "mistakes", "wire", "image", "settings", "link"]),
     (
         "node",
         &[

@@ -1,0 +1,21 @@
+//! The calculations of consumer groups (KIP-848) and streams groups (KIP-1071): which member gets which partition or
+//! task, which internal topics a topology needs, and the hash that tells a group that its topics have changed.
+//!
+//! `coordinators` calls it. Every function is pure: the same arguments give the same result.
+//! Invariants: each subscribed partition and each active task has exactly one owner, a process has at most one copy of
+//! a task, and a group that has not changed keeps its assignment.
+//!
+//! Tests: in `tests/`, with seeded random groups and with values that Kafka calculated.
+#![forbid(unsafe_code)]
+
+mod consumer;
+mod java_order;
+mod metadata_hash;
+mod streams;
+
+pub use consumer::{PartitionAssignor, Subscriber};
+pub use metadata_hash::{group_hash, topic_hash};
+pub use streams::{
+    AssignedTasks, ConfiguredSubtopology, ConfiguredTopology, StreamsWorker, SubtopologyTasks, TaskId, TopologyError,
+    assign_tasks, configure_topology, describe_topology, required_topics,
+};
