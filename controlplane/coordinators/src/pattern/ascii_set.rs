@@ -45,15 +45,15 @@ impl AsciiSet {
     /// A class such as `\d`.
     pub fn of_perl_class(letter: char) -> Option<AsciiSet> {
         match letter {
-            'd' => AsciiSet::of_posix_class("digit"),
-            'w' => AsciiSet::of_posix_class("word"),
+            'd' => AsciiSet::of_posix_class("digit", false),
+            'w' => AsciiSet::of_posix_class("word", false),
             's' => Some(AsciiSet::listed("\t\n\x0c\r ")),
             _ => None,
         }
     }
 
     /// A class such as `[:digit:]`.
-    pub fn of_posix_class(name: &str) -> Option<AsciiSet> {
+    pub fn of_posix_class(name: &str, ignores_case: bool) -> Option<AsciiSet> {
         Some(AsciiSet::listed(match name {
             "alnum" => "0-9A-Za-z",
             "alpha" => "A-Za-z",
@@ -62,6 +62,7 @@ impl AsciiSet {
             "cntrl" => "\0-\x1f\x7f",
             "digit" => "0-9",
             "graph" => "!-~",
+            "lower" | "upper" if ignores_case => "A-Za-z",
             "lower" => "a-z",
             "print" => " -~",
             "punct" => "!-/:-@[-`{-~",
@@ -74,13 +75,16 @@ impl AsciiSet {
     }
 
     /// A class such as `\p{Nd}`.
-    pub fn of_unicode_class(name: &str) -> Option<AsciiSet> {
+    pub fn of_unicode_class(name: &str, ignores_case: bool) -> Option<AsciiSet> {
         Some(AsciiSet::listed(match name {
             "Any" => "\0-\x7f",
             "C" | "Cc" => "\0-\x1f\x7f",
             "Common" => "\0-@[-`{-\x7f",
             "L" | "Latin" => "A-Za-z",
+            // RE2/J's table of the other cases has only these two ASCII letters.
+            "Ll" if ignores_case => "a-zKS",
             "Ll" => "a-z",
+            "Lu" if ignores_case => "A-Za-z",
             "Lu" => "A-Z",
             "N" | "Nd" => "0-9",
             "P" => "!-#%-*,-/:;?@[-]_{}",
@@ -99,7 +103,7 @@ impl AsciiSet {
         }))
     }
 
-    pub fn in_both_cases_if(self, ignores_case: bool) -> AsciiSet {
+    fn in_both_cases_if(self, ignores_case: bool) -> AsciiSet {
         let upper = (self.0 | self.0 >> CASE_DISTANCE) & AsciiSet::UPPER.0;
         if ignores_case { AsciiSet(self.0 | upper | upper << CASE_DISTANCE) } else { self }
     }

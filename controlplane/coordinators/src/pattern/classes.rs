@@ -61,8 +61,8 @@ fn character(text: &mut Scanner) -> Parsed<u32> {
     }
 }
 
-fn named_class(name: &str, look_up: fn(&str) -> Option<AsciiSet>, ignores_case: bool) -> Parsed<AsciiSet> {
+fn named_class(name: &str, look_up: fn(&str, bool) -> Option<AsciiSet>, ignores_case: bool) -> Parsed<AsciiSet> {
     let negated = name.strip_prefix('^');
-    let set = look_up(negated.unwrap_or(name)).ok_or(INVALID_CLASS)?;
-    Ok(set.in_both_cases_if(ignores_case).negated_if(negated.is_some()))
+    let set = look_up(negated.unwrap_or(name), ignores_case).ok_or(INVALID_CLASS)?;
+    Ok(set.negated_if(negated.is_some()))
 }

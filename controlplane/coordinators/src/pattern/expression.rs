@@ -7,7 +7,7 @@ use regex_syntax::hir::{Class, Hir, Look, Repetition};
 /// The most characters and operators when all repeat counts are written out. Only such counts can reach it.
 pub(super) const ELEMENTS_MAX: u32 = 100_000;
 /// The most levels of sequences, alternations and repetitions. The compiler needs stack for each.
-pub(super) const DEPTH_MAX: u32 = 250;
+pub(super) const DEPTH_MAX: u32 = 100;
 
 pub(super) struct Expression {
     kind: Kind,

@@ -9,6 +9,8 @@ mod expression;
 mod id_pattern;
 mod parser;
 mod scanner;
+#[cfg(test)]
+mod tests;
 mod topic_pattern;
 
 pub(crate) use id_pattern::{IdPattern, InvalidPattern, WorkBudget};

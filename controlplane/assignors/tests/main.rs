@@ -1,0 +1,6 @@
+//! The tests of the crate, in one executable.
+
+mod hashes;
+mod partitions;
+mod tasks;
+mod topologies;
