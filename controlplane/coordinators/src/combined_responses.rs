@@ -21,8 +21,10 @@ use wire::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
 use wire::messages::{
-    AddPartitionsToTxnResponse, DeleteGroupsResponse, DescribeGroupsResponse, DescribeTransactionsResponse,
-    LeaveGroupResponse, ListGroupsResponse, ListTransactionsResponse, OffsetFetchResponse, WriteTxnMarkersResponse,
+    AddPartitionsToTxnResponse, ConsumerGroupDescribeResponse, DeleteGroupsResponse, DescribeGroupsResponse,
+    DescribeTransactionsResponse, LeaveGroupResponse, ListGroupsResponse, ListTransactionsResponse,
+    OffsetFetchResponse, StreamsGroupDescribeResponse, WriteTxnMarkersResponse, consumer_group_describe_response,
+    streams_group_describe_response,
 };
 use wire::{ErrorCode, ResponseKind};
 
@@ -89,6 +91,8 @@ pub(crate) enum Parts {
         /// Set if the client asks for its authorized operations.
         rights: Option<Rights>,
     },
+    DescribeConsumers(BTreeMap<usize, consumer_group_describe_response::DescribedGroup>),
+    DescribeStreams(BTreeMap<usize, streams_group_describe_response::DescribedGroup>),
     Delete(Vec<Option<DeletableGroupResult>>),
     List(Result<Vec<ListedGroup>, ErrorCode>),
     Add(Vec<Option<AddPartitionsToTxnResult>>),
@@ -153,6 +157,12 @@ impl CombinedResponses {
                 }
                 DescribeGroupsResponse { groups, ..Default::default() }.into()
             }
+            Parts::DescribeConsumers(groups) => {
+                ConsumerGroupDescribeResponse { groups: groups.into_values().collect(), ..Default::default() }.into()
+            }
+            Parts::DescribeStreams(groups) => {
+                StreamsGroupDescribeResponse { groups: groups.into_values().collect(), ..Default::default() }.into()
+            }
             Parts::Delete(results) => {
                 DeleteGroupsResponse { results: results.into_iter().flatten().collect(), ..Default::default() }.into()
             }
@@ -181,6 +191,12 @@ impl Parts {
             }
             (Parts::Describe { groups, .. }, ResponsePart::Described(part)) => {
                 part.into_iter().for_each(|(position, group)| groups[position] = Some(group));
+            }
+            (Parts::DescribeConsumers(groups), ResponsePart::DescribedConsumers(position, group)) => {
+                groups.insert(position, *group);
+            }
+            (Parts::DescribeStreams(groups), ResponsePart::DescribedStreams(position, group)) => {
+                groups.insert(position, *group);
             }
             (Parts::Delete(results), ResponsePart::Deleted(part)) => {
                 part.into_iter().for_each(|(position, result)| results[position] = Some(result));

@@ -2,19 +2,21 @@
 
 use crate::combined_responses::{CombinedResponses, in_version};
 use crate::deleted_topics::DeletedTopics;
-use crate::group::{GroupSettings, Groups, MembersMemory};
+use crate::group::{GroupSettings, Groups, MembersMemory, count_groups, on_job_done};
 use crate::marker_writes::MarkerWrites;
 use crate::messages::{CoordinatorEvent, CoordinatorKind, Output, TopicLookup};
+use crate::modern_requests::{MODERN_APIS, handle_modern_request};
 use crate::requests::{GROUP_APIS, handle_request};
 use crate::response::Reply;
-use crate::runtime::ShardContext;
+use crate::runtime::{AT_ONCE, ShardContext, SharedByShards};
 use crate::shards::Shards;
+use crate::statistics::GroupStatistics;
 use crate::transaction::{TransactionSettings, TransactionalIds};
 use crate::transaction_calls::TransactionCalls;
 use crate::transaction_listings::TransactionListings;
 use crate::transaction_requests::{TRANSACTION_APIS, handle_transaction_request};
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, Now, ProducerIdStock, Random};
+use base::{Monotonic, Now, Random};
 use settings::BrokerSettings;
 use std::mem::take;
 use wire::ApiKey;
@@ -39,17 +41,16 @@ pub struct Coordinators {
     calls: TransactionCalls,
     markers: MarkerWrites,
     listings: TransactionListings,
-    producer_ids: ProducerIdStock,
-    random: Random,
-    /// The last number that named an append, a read, a call or markers.
-    last_id: u64,
+    shared: SharedByShards,
+    members_memory: MembersMemory,
 }
 
 impl Coordinators {
     pub fn new(options: CoordinatorOptions) -> Coordinators {
         let CoordinatorOptions { settings, random, members_bytes_max } = options;
         let batch_bytes_max = usize::try_from(settings.typed().message_max_bytes).unwrap_or(0);
-        let groups = Groups::new(MembersMemory::new(members_bytes_max));
+        let members_memory = MembersMemory::new(members_bytes_max);
+        let groups = Groups::new(members_memory.clone());
         let transaction_settings = TransactionSettings::from_broker(&settings, 0);
         Coordinators {
             groups: Shards::new(groups, GroupSettings::from_broker(&settings), batch_bytes_max),
@@ -59,31 +60,32 @@ impl Coordinators {
             calls: TransactionCalls::new(),
             markers: MarkerWrites::default(),
             listings: TransactionListings::default(),
-            producer_ids: ProducerIdStock::default(),
-            random,
-            last_id: 0,
+            shared: SharedByShards::new(random),
+            members_memory,
         }
     }
 
     /// Whether the coordinators serve this API.
     pub fn serves(api: ApiKey) -> bool {
-        GROUP_APIS.contains(&api) || TRANSACTION_APIS.contains(&api)
+        GROUP_APIS.contains(&api) || MODERN_APIS.contains(&api) || TRANSACTION_APIS.contains(&api)
     }
 
     /// Handles one event. Its records are appended by `end_turn`.
     pub fn handle(&mut self, now: Now, event: CoordinatorEvent, topics: &dyn TopicLookup, outputs: &mut Vec<Output>) {
-        let (random, last_id, producer_ids) = (&mut self.random, &mut self.last_id, &mut self.producer_ids);
         let mut turn = CoordinatorTurn {
             groups: &mut self.groups,
             transactions: &mut self.transactions,
             combined: &mut self.combined,
-            context: ShardContext::new(now, random, last_id, producer_ids, outputs),
+            context: ShardContext::new(now, topics, &mut self.shared, outputs),
             topics,
         };
         let (calls, markers) = (&mut self.calls, &mut self.markers);
         match event {
             CoordinatorEvent::Request(request) if TRANSACTION_APIS.contains(&request.body.api()) => {
                 handle_transaction_request(&mut turn, calls, markers, &mut self.listings, *request);
+            }
+            CoordinatorEvent::Request(request) if MODERN_APIS.contains(&request.body.api()) => {
+                handle_modern_request(&mut turn, &request);
             }
             CoordinatorEvent::Request(request) => handle_request(&mut turn, *request),
             CoordinatorEvent::Verify { token, verification } => calls.verify(&mut turn, token, *verification),
@@ -94,6 +96,13 @@ impl Coordinators {
             CoordinatorEvent::Read { id, result } => {
                 turn.groups.on_read(&mut turn.context, id, &result);
                 turn.transactions.on_read(&mut turn.context, id, &result);
+            }
+            CoordinatorEvent::JobDone(result) => {
+                if let Some(shard) = turn.groups.end_job(result.id()) {
+                    shard.run(&mut turn.context, |groups, context| on_job_done(context, groups, result));
+                    // The records of the members that have waited share the append of the result.
+                    shard.on_time(&mut turn.context, AT_ONCE);
+                }
             }
             CoordinatorEvent::MarkersWritten { id, error_codes } => markers.on_written(&mut turn, id, error_codes),
             CoordinatorEvent::VerifiedByBroker { id, error_codes } => {
@@ -116,7 +125,7 @@ impl Coordinators {
             CoordinatorEvent::TransactionVersion(level) => {
                 turn.transactions.set_settings(TransactionSettings { level, ..*turn.transactions.settings() });
             }
-            CoordinatorEvent::ProducerIds { first, count } => turn.context.producer_ids.add(first, count),
+            CoordinatorEvent::ProducerIds { first, count } => turn.context.shared.producer_ids.add(first, count),
             CoordinatorEvent::Time { until } => {
                 turn.groups.on_time(&mut turn.context, until);
                 turn.transactions.on_time(&mut turn.context, until);
@@ -130,10 +139,18 @@ impl Coordinators {
 
     /// Appends the records of the events since the last call. So the records of many requests share a batch.
     pub fn end_turn(&mut self, now: Now, outputs: &mut Vec<Output>) {
-        let mut context = ShardContext::new(now, &mut self.random, &mut self.last_id, &mut self.producer_ids, outputs);
-        self.groups.flush(&mut context);
-        self.transactions.flush(&mut context);
-        assert!(context.replies.is_empty(), "a reply follows from an event");
+        self.groups.end_turn(now, &mut self.shared, outputs);
+        self.transactions.end_turn(now, &mut self.shared, outputs);
+    }
+
+    /// Visits every group, so call it only for the metrics.
+    pub fn group_statistics(&self) -> GroupStatistics {
+        GroupStatistics {
+            groups: count_groups(self.groups.machines()),
+            rebalances: self.shared.rebalances,
+            loads: self.groups.loads(),
+            members_bytes: self.members_memory.used(),
+        }
     }
 
     /// When the event `Time` is due at the latest.
@@ -148,7 +165,7 @@ impl Coordinators {
 
     /// Whether the caller should have a block of producer ids allocated, and bring it with the event `ProducerIds`.
     pub fn needs_producer_ids(&self) -> bool {
-        !self.transactions.is_empty() && self.producer_ids.count() < PRODUCER_IDS_LOW
+        !self.transactions.is_empty() && self.shared.producer_ids.count() < PRODUCER_IDS_LOW
     }
 }
 
@@ -162,6 +179,9 @@ fn deliver(turn: &mut CoordinatorTurn<'_>, calls: &mut TransactionCalls, markers
                 Reply::Whole(client, response) => {
                     let response = in_version(response, client.version);
                     turn.context.outputs.push(Output::Respond { token: client.token, response });
+                }
+                Reply::MissingTopics(client, response, topics) => {
+                    turn.context.outputs.push(Output::CreateTopicsAndRespond { token: client.token, response, topics });
                 }
                 Reply::Part(id, part) => {
                     turn.combined.add_part(id, part);

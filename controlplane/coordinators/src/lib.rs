@@ -1,7 +1,7 @@
-//! Kafka's group coordinator, with classic groups and committed offsets, and its transaction coordinator.
+//! Kafka's group coordinator, with groups and committed offsets, and its transaction coordinator.
 //!
-//! `node` calls it with client requests, changes of leadership, results of appends and reads, and the time. It returns
-//! responses, appends, reads and transaction markers. The crate knows no sockets or disks.
+//! `node` calls it with client requests, changes of leadership, results of appends, reads and jobs, and the time. It returns
+//! responses, appends, reads, jobs and transaction markers. The crate knows no sockets or disks.
 //! Invariants: a response leaves only when its records are appended, and a refused append leaves no trace
 //! (controlplane/README.md rules 13 to 15). All records are Kafka's own.
 //!
@@ -13,14 +13,17 @@ mod combined_responses;
 mod coordinators;
 mod deleted_topics;
 mod group;
+mod job;
 mod marker_writes;
 mod messages;
+mod modern_requests;
 mod pattern;
 mod remote_calls;
 mod requests;
 mod response;
 mod runtime;
 mod shards;
+mod statistics;
 mod transaction;
 mod transaction_calls;
 mod transaction_listings;
@@ -30,7 +33,9 @@ mod turn;
 
 pub use coordinators::{CoordinatorOptions, Coordinators};
 pub use group::MEMBERS_BYTES_MAX;
+pub use job::{Job, JobResult};
 pub use messages::{
     AppendId, AppendResult, BrokerQuestion, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, LogSlice,
-    Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup,
+    Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup, TopicSnapshot,
 };
+pub use statistics::{GroupCount, GroupStatistics, LoadTimes, RebalanceCounts};

@@ -1,5 +1,6 @@
 //! The events that the coordinators handle, and the work that they ask for.
 
+use crate::job::{Job, JobResult};
 use access::Rights;
 use base::{
     GROUP_TOPIC, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex, TRANSACTION_TOPIC, TopicId,
@@ -7,6 +8,9 @@ use base::{
 use bytes::Bytes;
 use link::{MarkersMessage, VerificationMessage};
 use settings::BrokerSettings;
+use std::sync::Arc;
+use wire::messages::StreamsGroupHeartbeatResponse;
+use wire::messages::create_topics_request::CreatableTopic;
 use wire::{ErrorCode, KafkaString, RequestKind, ResponseKind};
 
 /// Names a client's request until its response. The caller chooses the number.
@@ -46,6 +50,13 @@ pub struct Client {
     pub host: KafkaString,
 }
 
+impl Client {
+    /// The host as the records of members have it.
+    pub(crate) fn stored_host(&self) -> KafkaString {
+        format!("/{}", self.host.trim_start_matches('/')).into()
+    }
+}
+
 /// A request of one of the APIs for which `Coordinators::serves` returns true.
 #[derive(Clone, Debug)]
 pub struct CoordinatorRequest {
@@ -74,6 +85,8 @@ pub enum CoordinatorEvent {
         id: ReadId,
         result: ReadResult,
     },
+    /// The result of a `Job`.
+    JobDone(JobResult),
     /// The answer to `BrokerQuestion::Verification`: the codes of AddPartitionsToTxn.
     VerifiedByBroker {
         id: u64,
@@ -136,6 +149,15 @@ pub enum Output {
         token: RequestToken,
         response: ResponseKind,
     },
+    /// Begin to create the internal topics of a streams group, if the client may. Add to the status of the response what
+    /// hinders their creation, and send it without waiting.
+    CreateTopicsAndRespond {
+        token: RequestToken,
+        response: Box<StreamsGroupHeartbeatResponse>,
+        topics: Vec<CreatableTopic>,
+    },
+    /// Run this beside the event loop, and report its result with `CoordinatorEvent::JobDone`.
+    Job(Job),
     /// One error code for each partition of the question, in their order.
     Verified {
         token: RequestToken,
@@ -195,7 +217,7 @@ pub struct LogSlice {
     pub next: Offset,
 }
 
-/// The topics of the metadata image.
+/// What the coordinators look up in the metadata image.
 pub trait TopicLookup {
     fn id(&self, name: &str) -> Option<TopicId>;
     fn name(&self, id: TopicId) -> Option<KafkaString>;
@@ -203,8 +225,27 @@ pub trait TopicLookup {
     fn partitions(&self, name: &str) -> Option<u32>;
     /// The leader of a partition, if that is another node.
     fn other_leader(&self, partition: PartitionId) -> Option<NodeId>;
+    /// The metadata offset of the last image that has changed a topic's existence or its `hash`. After a start, it is
+    /// the offset of the first image.
+    fn revision(&self) -> i64;
+    /// The result of `assignors::topic_hash`. Each group asks for it after each revision, so it has to be cached.
+    fn hash(&self, name: &str) -> Option<i64>;
+    /// The topics for a job. This must not copy them.
+    fn snapshot(&self) -> Arc<dyn TopicSnapshot>;
+    /// A setting that is stored for this group, such as `consumer.session.timeout.ms`.
+    fn group_setting(&self, group: &str, name: &str) -> Option<String>;
+    /// The finalised level of a feature, such as `group.version`.
+    fn feature_level(&self, feature: &str) -> i16;
 
     fn has_partition(&self, topic: &str, index: i32) -> bool {
         u32::try_from(index).is_ok_and(|index| index < self.partitions(topic).unwrap_or(0))
     }
+}
+
+/// The topics of one metadata image.
+pub trait TopicSnapshot: Send + Sync {
+    /// In any order.
+    fn names(&self) -> Box<dyn Iterator<Item = &KafkaString> + '_>;
+    /// The id of a topic, and its number of partitions.
+    fn topic(&self, name: &str) -> Option<(TopicId, u32)>;
 }

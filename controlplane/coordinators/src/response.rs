@@ -6,12 +6,16 @@ use crate::transaction_terms::{CallAnswer, CallId, MarkerResults, MarkersId};
 use base::PartitionIndex;
 use std::mem::take;
 use wire::messages::add_partitions_to_txn_response::AddPartitionsToTxnResult;
+use wire::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
+use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::delete_groups_response::DeletableGroupResult;
 use wire::messages::describe_groups_response::DescribedGroup;
 use wire::messages::list_groups_response::ListedGroup;
 use wire::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use wire::messages::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
 use wire::messages::{
-    LeaveGroupResponse, OffsetDeleteResponse, describe_transactions_response, list_transactions_response,
+    ConsumerGroupHeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, OffsetDeleteResponse,
+    StreamsGroupHeartbeatResponse, SyncGroupResponse, describe_transactions_response, list_transactions_response,
 };
 use wire::{ErrorCode, KafkaString, ResponseKind};
 
@@ -31,6 +35,8 @@ pub(crate) struct CombinedId(pub u64);
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Reply {
     Whole(WaitingClient, ResponseKind),
+    /// The response to a member of a streams group whose internal topics have to be created.
+    MissingTopics(WaitingClient, Box<StreamsGroupHeartbeatResponse>, Vec<CreatableTopic>),
     Part(CombinedId, ResponsePart),
     /// From the transaction coordinator.
     Call(CallId, CallAnswer),
@@ -46,6 +52,8 @@ pub(crate) enum Reply {
 pub(crate) enum ResponsePart {
     Fetched(usize, OffsetFetchResponseGroup),
     Described(Vec<(usize, DescribedGroup)>),
+    DescribedConsumers(usize, Box<DescribedConsumerGroup>),
+    DescribedStreams(usize, Box<DescribedStreamsGroup>),
     Deleted(Vec<(usize, DeletableGroupResult)>),
     Listed(Result<Vec<ListedGroup>, ErrorCode>),
     Added(usize, AddPartitionsToTxnResult),
@@ -63,66 +71,113 @@ impl Reply {
     /// The same reply after the append of its records, or of records before it, failed. Items that already have an
     /// error keep it.
     pub fn failed(mut self, error: ErrorCode) -> Reply {
-        let code = error.code();
-        let fail = |item: &mut i16| {
-            if *item == ErrorCode::None.code() {
-                *item = code;
-            }
-        };
         match &mut self {
-            Reply::Whole(_, ResponseKind::OffsetCommit(response)) => {
-                let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-                partitions.for_each(|partition| fail(&mut partition.error_code));
+            Reply::Whole(_, response) => fail_response(response, error),
+            Reply::MissingTopics(client, response, _) => {
+                return Reply::whole(*client, take(&mut **response)).failed(error);
             }
-            Reply::Whole(_, ResponseKind::TxnOffsetCommit(response)) => {
-                // The runtime gives UNKNOWN_SERVER_ERROR for records that are too large. That would end the producer.
-                let is_too_large = error == ErrorCode::UnknownServerError;
-                let error = if is_too_large { ErrorCode::InvalidCommitOffsetSize } else { error };
-                let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-                partitions.filter(|one| one.error_code == 0).for_each(|one| one.error_code = error.code());
-            }
-            Reply::Whole(_, ResponseKind::Heartbeat(response)) => response.error_code = code,
-            Reply::Whole(_, ResponseKind::OffsetDelete(response)) => {
-                *response = OffsetDeleteResponse { error_code: code, ..Default::default() };
-            }
-            Reply::Whole(_, ResponseKind::LeaveGroup(response)) => {
-                *response = LeaveGroupResponse { error_code: code, ..Default::default() };
-            }
-            Reply::Whole(_, other) => unreachable!("{other:?} does not wait for records"),
-            Reply::Part(_, ResponsePart::Fetched(_, group)) => {
-                let group_id = take(&mut group.group_id);
-                *group = OffsetFetchResponseGroup { group_id, error_code: code, ..Default::default() };
-            }
-            Reply::Part(_, ResponsePart::Described(groups)) => {
-                for (_, group) in groups {
-                    let group_id = take(&mut group.group_id);
-                    *group = DescribedGroup { group_id, error_code: code, ..Default::default() };
-                }
-            }
-            Reply::Part(_, ResponsePart::Deleted(results)) => {
-                results.iter_mut().for_each(|(_, result)| fail(&mut result.error_code));
-            }
-            Reply::Part(_, ResponsePart::Listed(groups)) => *groups = Err(error),
-            Reply::Part(_, ResponsePart::DescribedTransactions(states)) => {
-                for (_, state) in states {
-                    *state = describe_transactions_response::TransactionState {
-                        transactional_id: take(&mut state.transactional_id),
-                        error_code: CallAnswer::not_stored(error).error().code(),
-                        ..Default::default()
-                    };
-                }
-            }
-            // The client asks every node, so it expects no NOT_COORDINATOR.
-            Reply::Part(_, ResponsePart::ListedTransactions(states)) => {
-                *states = Err(ErrorCode::CoordinatorNotAvailable)
-            }
-            Reply::Part(_, part @ (ResponsePart::Added(..) | ResponsePart::Marked(..))) => {
-                unreachable!("{part:?} does not wait for records")
-            }
+            Reply::Part(_, part) => fail_part(part, error),
             Reply::MarkersWritten(_) => unreachable!("this notice does not wait for records"),
             Reply::Call(_, answer) => *answer = CallAnswer::not_stored(error),
             Reply::Marker(_, _, result) => *result = error,
         }
         self
+    }
+}
+
+fn fail_item(code: &mut i16, error: ErrorCode) {
+    if *code == ErrorCode::None.code() {
+        *code = error.code();
+    }
+}
+
+fn fail_response(response: &mut ResponseKind, error: ErrorCode) {
+    let error_code = error.code();
+    match response {
+        ResponseKind::OffsetCommit(response) => {
+            let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            partitions.for_each(|partition| fail_item(&mut partition.error_code, error));
+        }
+        ResponseKind::TxnOffsetCommit(response) => {
+            // The runtime gives UNKNOWN_SERVER_ERROR for records that are too large. That would end the producer.
+            let is_too_large = error == ErrorCode::UnknownServerError;
+            let error = if is_too_large { ErrorCode::InvalidCommitOffsetSize } else { error };
+            let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            partitions.for_each(|partition| fail_item(&mut partition.error_code, error));
+        }
+        ResponseKind::Heartbeat(response) => response.error_code = error_code,
+        ResponseKind::OffsetDelete(response) => *response = OffsetDeleteResponse { error_code, ..Default::default() },
+        ResponseKind::JoinGroup(response) => *response = JoinGroupResponse { error_code, ..Default::default() },
+        ResponseKind::SyncGroup(response) => *response = SyncGroupResponse { error_code, ..Default::default() },
+        ResponseKind::LeaveGroup(response) => *response = LeaveGroupResponse { error_code, ..Default::default() },
+        ResponseKind::ConsumerGroupHeartbeat(response) => {
+            *response = ConsumerGroupHeartbeatResponse { error_code, ..Default::default() }
+        }
+        ResponseKind::StreamsGroupHeartbeat(response) => {
+            *response = StreamsGroupHeartbeatResponse { error_code, ..Default::default() }
+        }
+        other => unreachable!("{other:?} does not wait for records"),
+    }
+}
+
+fn fail_part(part: &mut ResponsePart, error: ErrorCode) {
+    let error_code = error.code();
+    match part {
+        ResponsePart::Fetched(_, group) => {
+            *group = OffsetFetchResponseGroup { group_id: take(&mut group.group_id), error_code, ..Default::default() };
+        }
+        ResponsePart::Described(groups) => {
+            for (_, group) in groups {
+                *group = DescribedGroup { group_id: take(&mut group.group_id), error_code, ..Default::default() };
+            }
+        }
+        ResponsePart::DescribedConsumers(_, group) => {
+            **group = ModernDescription::refused(take(&mut group.group_id), error, None)
+        }
+        ResponsePart::DescribedStreams(_, group) => {
+            **group = ModernDescription::refused(take(&mut group.group_id), error, None)
+        }
+        ResponsePart::Deleted(results) => {
+            results.iter_mut().for_each(|(_, result)| fail_item(&mut result.error_code, error))
+        }
+        ResponsePart::Listed(groups) => *groups = Err(error),
+        ResponsePart::DescribedTransactions(states) => {
+            for (_, state) in states {
+                *state = describe_transactions_response::TransactionState {
+                    transactional_id: take(&mut state.transactional_id),
+                    error_code: CallAnswer::not_stored(error).error().code(),
+                    ..Default::default()
+                };
+            }
+        }
+        // The client asks every node, so it expects no NOT_COORDINATOR.
+        ResponsePart::ListedTransactions(states) => *states = Err(ErrorCode::CoordinatorNotAvailable),
+        ResponsePart::Added(..) | ResponsePart::Marked(..) => unreachable!("{part:?} does not wait for records"),
+    }
+}
+
+/// A group in the response to ConsumerGroupDescribe or StreamsGroupDescribe.
+pub(crate) trait ModernDescription {
+    fn refused(group_id: KafkaString, error: ErrorCode, error_message: Option<KafkaString>) -> Self;
+    fn into_part(self, position: usize) -> ResponsePart;
+}
+
+impl ModernDescription for DescribedConsumerGroup {
+    fn refused(group_id: KafkaString, error: ErrorCode, error_message: Option<KafkaString>) -> Self {
+        Self { group_id, error_code: error.code(), error_message, ..Default::default() }
+    }
+
+    fn into_part(self, position: usize) -> ResponsePart {
+        ResponsePart::DescribedConsumers(position, Box::new(self))
+    }
+}
+
+impl ModernDescription for DescribedStreamsGroup {
+    fn refused(group_id: KafkaString, error: ErrorCode, error_message: Option<KafkaString>) -> Self {
+        Self { group_id, error_code: error.code(), error_message, ..Default::default() }
+    }
+
+    fn into_part(self, position: usize) -> ResponsePart {
+        ResponsePart::DescribedStreams(position, Box::new(self))
     }
 }

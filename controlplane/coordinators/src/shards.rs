@@ -1,8 +1,10 @@
 //! The shards of one kind of coordinator on this node: one for each partition of its topic that the node leads.
 
-use crate::messages::{AppendId, AppendResult, ReadId, ReadResult, TopicEvent};
-use crate::runtime::{Shard, ShardContext, StateMachine};
-use base::{LeaderEpoch, Monotonic, PartitionId, PartitionIndex, TopicId, coordinator_partition};
+use crate::job::JobId;
+use crate::messages::{AppendId, AppendResult, Output, ReadId, ReadResult, TopicEvent};
+use crate::runtime::{Shard, ShardContext, SharedByShards, StateMachine};
+use crate::statistics::LoadTimes;
+use base::{LeaderEpoch, Monotonic, Now, PartitionId, PartitionIndex, TopicId, coordinator_partition};
 use std::collections::BTreeMap;
 use wire::ErrorCode;
 
@@ -14,11 +16,12 @@ pub(crate) struct Shards<M: StateMachine> {
     /// Id and number of partitions of the topic.
     topic: Option<(TopicId, u32)>,
     shards: BTreeMap<PartitionIndex, Shard<M>>,
+    loads: LoadTimes,
 }
 
 impl<M: StateMachine> Shards<M> {
     pub fn new(empty: M, settings: M::Settings, batch_bytes_max: usize) -> Shards<M> {
-        Shards { empty, settings, batch_bytes_max, topic: None, shards: BTreeMap::new() }
+        Shards { empty, settings, batch_bytes_max, topic: None, shards: BTreeMap::new(), loads: LoadTimes::default() }
     }
 
     pub fn settings(&self) -> &M::Settings {
@@ -26,8 +29,22 @@ impl<M: StateMachine> Shards<M> {
     }
 
     pub fn set_settings(&mut self, settings: M::Settings) {
+        self.shards.values_mut().for_each(|shard| shard.set_settings(settings.clone(), self.batch_bytes_max));
         self.settings = settings;
-        self.shards.values_mut().for_each(|shard| shard.set_settings(settings, self.batch_bytes_max));
+    }
+
+    pub fn loads(&self) -> LoadTimes {
+        self.loads
+    }
+
+    /// The state of the active shards.
+    pub fn machines(&self) -> impl Iterator<Item = &M> {
+        self.shards.values().filter_map(Shard::machine)
+    }
+
+    /// The shard that waits for the result of this job. It is active.
+    pub fn end_job(&mut self, id: JobId) -> Option<&mut Shard<M>> {
+        self.shards.values_mut().find_map(|shard| shard.end_job(id).then_some(shard))
     }
 
     /// The partition of a group or a transactional id. `None` while the topic does not exist.
@@ -90,7 +107,7 @@ impl<M: StateMachine> Shards<M> {
             }
             TopicEvent::BatchBytesMax(bytes) => {
                 self.batch_bytes_max = bytes as usize;
-                self.set_settings(self.settings);
+                self.set_settings(self.settings.clone());
             }
         }
     }
@@ -113,8 +130,10 @@ impl<M: StateMachine> Shards<M> {
             }
         }
         self.drop_shard(context, index);
-        let (partition, settings) = (PartitionId { topic, index }, (self.settings, self.batch_bytes_max));
-        self.shards.insert(index, Shard::load(context, partition, epoch, self.empty.emptied(), settings));
+        let partition = PartitionId { topic, index };
+        let machine = self.empty.emptied();
+        let shard = Shard::load(context, partition, epoch, machine, self.settings.clone(), self.batch_bytes_max);
+        self.shards.insert(index, shard);
     }
 
     fn drop_shard(&mut self, context: &mut ShardContext<'_>, index: PartitionIndex) {
@@ -132,8 +151,14 @@ impl<M: StateMachine> Shards<M> {
         self.shards.values().filter_map(Shard::next_deadline).min()
     }
 
-    /// Appends the collected records, one append for each shard that is not appending already.
-    pub fn flush(&mut self, context: &mut ShardContext<'_>) {
-        self.shards.values_mut().for_each(|shard| shard.flush(context));
+    /// Appends the collected records, one append for each shard that is not appending already. Counts the loads that
+    /// have ended.
+    pub fn end_turn(&mut self, now: Now, shared: &mut SharedByShards, outputs: &mut Vec<Output>) {
+        for shard in self.shards.values_mut() {
+            shard.flush(now, shared, outputs);
+            if let Some(time) = shard.take_load_time(now.monotonic) {
+                self.loads.add(time);
+            }
+        }
     }
 }

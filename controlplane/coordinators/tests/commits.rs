@@ -92,7 +92,7 @@ fn all_topics_of_several_groups_are_fetched() {
         ["bills", "orders"]
     );
     // A response with topic ids leaves out deleted topics.
-    world.topics.0.remove("bills");
+    world.topics.named.remove("bills");
     let response = world.call(10, fetch(&[("a", None)], false));
     assert_eq!(response.groups[0].topics.iter().map(|topic| topic.topic_id).collect::<Vec<_>>(), [ORDERS.0]);
     // Before version 8, null requests all topics.
@@ -315,7 +315,7 @@ fn offsets_of_a_deleted_topic_are_deleted() {
     world.commit_errors(8, commit("g", "bills", &[(0, 2)]));
     // A new topic of the same name keeps its offsets.
     let other = TopicId(base::Uuid(2002));
-    world.topics.0.insert("orders".into(), (other, 3));
+    world.topics.named.insert("orders".into(), (other, 3));
     world.commit_errors(8, commit("g", "orders", &[(1, 5)]));
     world.event(CoordinatorEvent::TopicDeleted { topic: ORDERS, name: "orders".into() });
     assert_eq!((world.committed("g", 0), world.committed("g", 1)), (-1, 5));
@@ -329,7 +329,7 @@ fn a_topic_id_does_not_select_offsets_of_a_deleted_topic_of_the_same_name() {
     let mut world = World::new(&[]);
     world.commit_errors(8, commit("g", "orders", &[(0, 1)]));
     let other = TopicId(base::Uuid(2002));
-    world.topics.0.insert("orders".into(), (other, 3));
+    world.topics.named.insert("orders".into(), (other, 3));
     let mut request = fetch(&[("g", Some(&[("", &[0])]))], false);
     request.groups[0].topics.as_mut().expect("topics")[0].topic_id = other.0;
     assert_eq!(world.call(10, request).groups[0].topics[0].partitions[0].committed_offset, -1);

@@ -11,14 +11,12 @@ use wire::messages::*;
 
 const LOG: &[u8] = include_bytes!("../../../tests/golden/groups/consumer_offsets.log");
 const ANSWERS: &str = include_str!("../../../tests/golden/groups/answers.txt");
-/// Kafka's responses about a group of the new consumer protocol, which Pollux does not support yet.
-const OF_ANOTHER_PROTOCOL: &str = "listed modern ";
 
 pub fn replayed() -> World {
     let mut world = World::unloaded(&[], 1);
     let orders = ANSWERS.lines().next().and_then(|line| line.strip_prefix("topic orders ")).expect("the topic's id");
-    world.topics.0.clear();
-    world.topics.0.insert("orders".into(), (TopicId(orders.parse().expect("an id")), 2));
+    world.topics.named.clear();
+    world.topics.named.insert("orders".into(), (TopicId(orders.parse().expect("an id")), 2));
     // The time of the recording, so that no offset has expired.
     world.now.wall.0 = 1_795_997_281_000;
     let log = world.logs.entry(PartitionIndex(0)).or_default();
@@ -48,7 +46,7 @@ fn tell(world: &mut World) -> Vec<String> {
             "listed {} {} {} [{}]",
             group.group_id, group.group_state, group.group_type, group.protocol_type
         ));
-        groups.push(group.group_id);
+        groups.extend((group.group_type == "classic").then_some(group.group_id));
     }
     let request =
         DescribeGroupsRequest { groups: groups.clone(), include_authorized_operations: true, ..Default::default() };
@@ -102,8 +100,7 @@ fn tell(world: &mut World) -> Vec<String> {
 fn the_log_of_kafka_gives_the_responses_of_kafka() {
     let mut world = replayed();
     let ours: BTreeSet<String> = tell(&mut world).into_iter().collect();
-    let kafkas = ANSWERS.lines().skip(1).filter(|line| !line.starts_with(OF_ANOTHER_PROTOCOL));
-    let kafkas: BTreeSet<String> = kafkas.map(str::to_owned).collect();
+    let kafkas: BTreeSet<String> = ANSWERS.lines().skip(1).map(str::to_owned).collect();
     assert!(kafkas.len() > 60);
     assert_eq!(ours, kafkas);
 }

@@ -16,8 +16,8 @@ const OFFSETS: PartitionId = PartitionId { topic: OFFSETS_TOPIC, index: Partitio
 fn with_remote_coordinator() -> World {
     let mut world = World::with_transactions(&[]);
     world.transaction_topic(TopicEvent::Resigned { partition: PartitionIndex(0), epoch: None });
-    world.topics.0.insert(TRANSACTION_TOPIC.into(), (TRANSACTIONS_TOPIC, 1));
-    world.topics.1.insert(PartitionId { topic: TRANSACTIONS_TOPIC, index: PartitionIndex(0) }, OTHER);
+    world.topics.named.insert(TRANSACTION_TOPIC.into(), (TRANSACTIONS_TOPIC, 1));
+    world.topics.other_leaders.insert(PartitionId { topic: TRANSACTIONS_TOPIC, index: PartitionIndex(0) }, OTHER);
     world
 }
 
@@ -48,11 +48,11 @@ fn markers_follow_the_leaders_of_their_partitions() {
     let mut world = World::with_transactions(&[]);
     let producer = world.begin();
     assert_eq!(errors(world.call(3, add_offsets(producer))), [ErrorCode::None]);
-    world.topics.1.extend([(OFFSETS, OTHER), (orders(1), OTHER)]);
+    world.topics.other_leaders.extend([(OFFSETS, OTHER), (orders(1), OTHER)]);
     world.end(producer, true).unwrap();
     assert!(world.written_markers.iter().map(|(partition, _)| *partition).eq([orders(0)]));
     assert_eq!(answer(&mut world, ErrorCode::NotLeaderOrFollower), (OTHER, vec![OFFSETS, orders(1)]));
-    world.topics.1 = [(OFFSETS, NodeId(3))].into();
+    world.topics.other_leaders = [(OFFSETS, NodeId(3))].into();
     world.pass(MOMENT);
     assert_eq!(world.written_markers.len(), 2, "the other partition has moved here");
     assert_eq!(world.transaction_state(), "PrepareCommit");
@@ -63,7 +63,7 @@ fn markers_follow_the_leaders_of_their_partitions() {
 #[test]
 fn the_marker_of_a_request_is_not_passed_on() {
     let mut world = with_remote_coordinator();
-    world.topics.1.insert(orders(0), OTHER);
+    world.topics.other_leaders.insert(orders(0), OTHER);
     world.holding_markers = true;
     world.ask(1, abort_marker("orders"));
     assert_eq!((world.questions.len(), world.markers.len()), (0, 1));

@@ -354,7 +354,7 @@ fn text(bytes: &[u8]) -> String {
 #[test]
 fn the_script_gives_the_responses_of_kafka() {
     let mut world = World::new(&[("group.initial.rebalance.delay.ms", "500")]);
-    world.topics.0.insert("orders".into(), (common::ORDERS, 2));
+    world.topics.named.insert("orders".into(), (common::ORDERS, 2));
     let mut player = Player { world, ids: BTreeMap::new(), asked: BTreeMap::new() };
     let mut answers = ANSWERS.lines();
     let mut versions: BTreeMap<String, i16> = BTreeMap::new();

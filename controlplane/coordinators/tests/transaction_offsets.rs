@@ -148,10 +148,10 @@ fn no_offset_is_stored_for_a_topic_that_is_deleted_while_the_commit_waits() {
     let mut world = World::with_transactions(&[]);
     let producer = world.init(None).unwrap();
     let token = world.send("client", 5, commit_offset(producer, 9));
-    let orders = world.topics.0.remove("orders").unwrap();
+    let orders = world.topics.named.remove("orders").unwrap();
     world.settle();
     assert_eq!(errors(world.answer(token).unwrap()), [ErrorCode::UnknownTopicOrPartition]);
-    world.topics.0.insert("orders".into(), orders);
+    world.topics.named.insert("orders".into(), orders);
     world.end(producer, true).unwrap();
     assert_eq!(offset(&mut world, true), Ok(-1));
 }

@@ -57,7 +57,7 @@ fn partitions_are_added_together_or_not_at_all() {
 #[test]
 fn a_transaction_takes_no_more_partitions_than_its_last_record_can_hold() {
     let mut world = World::with_transactions(&[]);
-    world.topics.0.get_mut("orders").unwrap().1 = 1_000;
+    world.topics.named.get_mut("orders").unwrap().1 = 1_000;
     world.transaction_topic(TopicEvent::BatchBytesMax(1_000));
     let producer = world.init(None).unwrap();
     let refusal = (0..1_000).map(|index| errors(world.call(3, add(producer, "orders", &[index])))[0]);
@@ -95,12 +95,12 @@ fn markers_on_the_wire_get_the_results_of_their_partitions() {
     assert_eq!(errors(world.answer(token).unwrap()), expected);
     assert_eq!(errors(world.call(1, markers(-1, &[0]))), [ErrorCode::InvalidRequest]);
 
-    world.topics.0.insert("__transaction_state".into(), (crate::common::TRANSACTIONS_TOPIC, 1));
+    world.topics.named.insert("__transaction_state".into(), (crate::common::TRANSACTIONS_TOPIC, 1));
     let mut own_topic = markers(7, &[0]);
     own_topic.markers[0].topics[0].name = "__transaction_state".into();
     assert!(errors(world.call(1, own_topic)) == [ErrorCode::None] && world.markers.is_empty());
 
-    world.topics.0.get_mut("orders").unwrap().1 = 20_000;
+    world.topics.named.get_mut("orders").unwrap().1 = 20_000;
     let token = world.ask(1, markers(7, &(0..20_000).collect::<Vec<_>>()));
     assert_eq!(world.markers.iter().map(|message| message.partitions.len()).sum::<usize>(), 16_384);
     world.event(CoordinatorEvent::LinkLost);

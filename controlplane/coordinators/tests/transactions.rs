@@ -185,7 +185,7 @@ fn a_deleted_topic_and_a_later_epoch_in_a_partition_do_not_keep_a_transaction_op
     world.end_markers(|at| {
         if at == orders(0) { ErrorCode::InvalidProducerEpoch } else { ErrorCode::UnknownTopicOrPartition }
     });
-    world.topics.0.remove("orders");
+    world.topics.named.remove("orders");
     world.pass(SECOND);
     assert!(world.markers.is_empty() && world.transaction_state() == "CompleteCommit");
 }

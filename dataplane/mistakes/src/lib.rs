@@ -40,6 +40,8 @@ pub enum Mistake {
     /// After a restart of the data plane, the broker trusts its own image of the metadata. It serves without waiting
     /// for an image that has its fence and its unfence.
     RestartTrustsLocalImage,
+    /// A member gets a partition or a task that its previous owner has not confirmed to have revoked.
+    HandOverBeforeRevocation,
 }
 
 #[cfg(feature = "possible")]

@@ -1,29 +1,38 @@
 //! Deletes expired offsets, empty groups, and the offsets of deleted topics.
 
-use super::classic_group::ClassicGroup;
-use super::group_state::GroupState;
-use super::groups::Groups;
 use super::operation::{GroupContext, GroupOutcome, GroupTimer};
-use super::records::{Commit, CommitKey, GroupRecord};
+use super::state::any_group::Group;
+use super::state::group_state::GroupState;
+use super::state::groups::Groups;
+use super::state::records::{Commit, CommitKey, GroupRecord};
+use crate::runtime::AT_ONCE;
 use base::{TopicId, WallMillis};
 use std::time::Duration;
 use wire::KafkaString;
 
 pub(super) fn set_cleanup_timer(context: &mut GroupContext<'_>) {
     let deadline = context.now.monotonic + context.settings.offsets_retention_check_interval;
-    context.timers.set(GroupTimer::Cleanup, deadline);
+    context.timers.set(GroupTimer::Cleanup { from: KafkaString::default() }, deadline);
 }
 
-/// Deletes expired offsets, and empty groups that have none left.
-pub(super) fn clean_up(context: &mut GroupContext<'_>, groups: &mut Groups) -> GroupOutcome {
+/// Deletes expired offsets, and empty groups that have none left, from this group id on.
+pub(super) fn clean_up(context: &mut GroupContext<'_>, groups: &mut Groups, from: KafkaString) -> GroupOutcome {
     set_cleanup_timer(context);
     let now = groups.deletion_time(context.now);
     let mut records = Vec::new();
-    for group in groups.iter() {
-        let all_expired = expire_offsets(groups, group, context.settings.offsets_retention, now, &mut records);
-        if all_expired && group.state() == GroupState::Empty && !groups.offsets().has_open_transaction(group.id()) {
-            records.push(GroupRecord::Group(group.id().clone(), None));
+    for (position, group) in groups.iter_from(from).enumerate() {
+        if position > 0 && context.budget.is_spent() {
+            context.timers.set(GroupTimer::Cleanup { from: group.id().clone() }, AT_ONCE);
+            break;
         }
+        let before = records.len();
+        let all_expired = expire_offsets(groups, group, context.settings.offsets_retention, now, &mut records);
+        if all_expired && group.is_empty() && !groups.offsets().has_open_transaction(group.id()) {
+            records.extend(group.tombstones());
+        }
+        let topics = groups.offsets().of_group(group.id()).into_iter().flat_map(|topics| topics.values());
+        context.budget.spend_items(1 + topics.map(|partitions| partitions.len()).sum::<usize>());
+        records[before..].iter().for_each(|_| context.budget.spend_record(group.id().len()));
     }
     GroupOutcome { divisible: true, ..GroupOutcome::records(records) }
 }
@@ -31,7 +40,7 @@ pub(super) fn clean_up(context: &mut GroupContext<'_>, groups: &mut Groups) -> G
 /// Returns true if the group has no offsets left.
 fn expire_offsets(
     groups: &Groups,
-    group: &ClassicGroup,
+    group: &Group,
     retention: Duration,
     now: WallMillis,
     records: &mut Vec<GroupRecord>,
@@ -72,7 +81,8 @@ enum OffsetAge {
 
 impl OffsetAge {
     /// `None` if the group's offsets do not expire: it is active, and its topics may not be known.
-    fn of(group: &ClassicGroup) -> Option<OffsetAge> {
+    fn of(group: &Group) -> Option<OffsetAge> {
+        let Group::Classic(group) = group else { return Some(OffsetAge::SinceCommit) };
         if group.protocol_type().is_none() {
             return Some(OffsetAge::SinceCommit);
         }

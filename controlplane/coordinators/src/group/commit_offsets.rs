@@ -1,13 +1,15 @@
 //! OffsetCommit and OffsetDelete.
 
-use super::classic_group::ClassicGroup;
-use super::group_state::GroupState;
-use super::groups::Groups;
+use super::classic::rebalance::restart_session;
+use super::modern::commits::{Committer, check_committer};
 use super::operation::{GroupContext, GroupOutcome};
-use super::rebalance::restart_session;
-use super::records::{Commit, CommitKey, GroupRecord};
+use super::state::any_group::Group;
+use super::state::classic_group::ClassicGroup;
+use super::state::group_state::GroupState;
+use super::state::groups::Groups;
+use super::state::records::{Commit, CommitKey, GroupRecord};
 use crate::response::{Reply, WaitingClient};
-use base::{LeaderEpoch, Offset, PartitionIndex, TopicId, Uuid, WallMillis};
+use base::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId, Uuid, WallMillis};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use wire::messages::offset_commit_request::OffsetCommitRequestPartition;
@@ -18,6 +20,9 @@ use wire::{ErrorCode, KafkaString};
 
 /// From this version on, a commit of a group that does not exist gets GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 9;
+
+/// From this version on, a commit may have a member epoch in place of a generation.
+const MEMBER_EPOCH_SINCE: i16 = 9;
 
 /// A checked OffsetCommit: its topics exist, and have both their names and their ids.
 #[derive(Clone, Debug)]
@@ -73,7 +78,7 @@ pub(super) fn is_metadata_too_large(context: &GroupContext<'_>, partition: &Offs
     units > context.settings.offset_metadata_units_max
 }
 
-/// Whether this member may commit offsets. If so, its session starts anew.
+/// Whether this member may commit offsets.
 fn check_commit(
     context: &mut GroupContext<'_>,
     groups: &Groups,
@@ -81,9 +86,30 @@ fn check_commit(
     version: i16,
 ) -> Result<(), ErrorCode> {
     let generation = request.generation_id_or_member_epoch;
-    let Some(group) = groups.get(&request.group_id) else {
-        return check_without_group(groups, &request.group_id, generation, version >= GROUP_ID_NOT_FOUND_SINCE);
-    };
+    let is_classic_only = version < MEMBER_EPOCH_SINCE;
+    let committer = Committer { member: &request.member_id, epoch: generation, is_classic_only };
+    let partitions = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|one| (topic.name.as_str(), partition_id(topic.topic_id, one.partition_index)))
+    });
+    match groups.get(&request.group_id) {
+        None => check_without_group(generation, version >= GROUP_ID_NOT_FOUND_SINCE),
+        Some(Group::Classic(group)) => check_classic_commit(context, group, request),
+        Some(Group::Consumer(group)) => check_committer(group, &committer, partitions),
+        Some(Group::Streams(group)) => check_committer(group, &committer, partitions),
+    }
+}
+
+pub(super) fn partition_id(topic: Uuid, index: i32) -> PartitionId {
+    PartitionId { topic: TopicId(topic), index: PartitionIndex(index) }
+}
+
+/// If the member may commit, its session starts anew.
+fn check_classic_commit(
+    context: &mut GroupContext<'_>,
+    group: &ClassicGroup,
+    request: &OffsetCommitRequest,
+) -> Result<(), ErrorCode> {
+    let generation = request.generation_id_or_member_epoch;
     let is_empty = group.state() == GroupState::Empty;
     if generation < 0 && is_empty {
         return Ok(());
@@ -104,17 +130,10 @@ fn check_commit(
     }
 }
 
-/// Checks a commit of offsets for a group id that no classic group has. `knows_not_found` is true if the client's
+/// Checks a commit of offsets for a group id that no group has. `knows_not_found` is true if the client's
 /// version of the request allows the error GROUP_ID_NOT_FOUND.
-pub(super) fn check_without_group(
-    groups: &Groups,
-    id: &str,
-    generation: i32,
-    knows_not_found: bool,
-) -> Result<(), ErrorCode> {
-    if groups.is_of_other_type(id) {
-        Err(ErrorCode::UnknownMemberId)
-    } else if generation < 0 {
+pub(super) fn check_without_group(generation: i32, knows_not_found: bool) -> Result<(), ErrorCode> {
+    if generation < 0 {
         // The commit is from an administrator, or from a consumer that assigns partitions to itself.
         Ok(())
     } else if knows_not_found {
@@ -182,15 +201,12 @@ pub(crate) fn delete_offsets(
 
 /// Offsets can be deleted while a group is empty. In a group of consumers, those of topics without a subscription can
 /// always be deleted.
-fn check_delete<'a>(groups: &'a Groups, id: &str) -> Result<&'a ClassicGroup, ErrorCode> {
-    let Some(group) = groups.get(id) else {
-        let is_other = groups.is_of_other_type(id);
-        return Err(if is_other { ErrorCode::NonEmptyGroup } else { ErrorCode::GroupIdNotFound });
-    };
-    if group.state() != GroupState::Empty && !group.has_consumers() {
-        return Err(ErrorCode::NonEmptyGroup);
+fn check_delete<'a>(groups: &'a Groups, id: &str) -> Result<&'a Group, ErrorCode> {
+    let group = groups.get(id).ok_or(ErrorCode::GroupIdNotFound)?;
+    match group {
+        Group::Classic(classic) if !group.is_empty() && !classic.has_consumers() => Err(ErrorCode::NonEmptyGroup),
+        _ => Ok(group),
     }
-    Ok(group)
 }
 
 /// If the request names a topic more than once, this puts the results of its partitions together. `parts` returns the

@@ -1,9 +1,11 @@
 //! OffsetFetch for one group.
 
-use super::groups::Groups;
-use super::offsets::{CommittedOffsets, TopicOffsets};
+use super::modern::commits::check_fetcher;
 use super::operation::GroupOutcome;
-use super::records::Commit;
+use super::state::any_group::Group;
+use super::state::groups::Groups;
+use super::state::offsets::{CommittedOffsets, TopicOffsets};
+use super::state::records::Commit;
 use crate::response::{CombinedId, Reply, ResponsePart};
 use base::PartitionIndex;
 use wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -25,14 +27,21 @@ pub(crate) fn fetch_offsets(
     metadata_left: &mut usize,
 ) -> GroupOutcome {
     let (offsets, group) = (groups.offsets(), &request.group_id);
+    let allowed = match groups.get(group) {
+        Some(Group::Consumer(group)) => check_fetcher(group, request),
+        Some(Group::Streams(group)) => check_fetcher(group, request),
+        Some(Group::Classic(_)) | None => Ok(()),
+    };
     let topics = match &request.topics {
+        _ if allowed.is_err() => Vec::new(),
         Some(topics) => {
             let topic = |topic| fetch_topic(offsets, group, topic, require_stable, metadata_left);
             topics.iter().map(topic).collect()
         }
         None => fetch_all_topics(offsets, group, require_stable),
     };
-    let response = OffsetFetchResponseGroup { group_id: group.clone(), topics, ..Default::default() };
+    let error_code = allowed.err().unwrap_or(ErrorCode::None).code();
+    let response = OffsetFetchResponseGroup { group_id: group.clone(), topics, error_code, ..Default::default() };
     GroupOutcome::reply(Reply::Part(id, ResponsePart::Fetched(position, response)))
 }
 

@@ -1,17 +1,19 @@
-//! ListGroups, DescribeGroups and DeleteGroups for the groups of one shard.
+//! ListGroups, DescribeGroups and DeleteGroups for the groups of one shard, and the numbers of groups.
 
-use super::group_state::GroupState;
-use super::groups::Groups;
+use super::modern::refusal::message;
 use super::operation::GroupOutcome;
-use super::records::GroupRecord;
+use super::state::any_group::{CLASSIC, Group};
+use super::state::group_state::{GroupState, JoinPhase};
+use super::state::groups::Groups;
+use super::state::modern::{Consumer, GroupKind, ModernState, Streams};
+use super::state::records::GroupRecord;
 use crate::response::{CombinedId, Reply, ResponsePart};
+use crate::statistics::GroupCount;
 use wire::messages::delete_groups_response::DeletableGroupResult;
 use wire::messages::describe_groups_response::DescribedGroup;
 use wire::messages::list_groups_response::ListedGroup;
 use wire::{ErrorCode, KafkaString};
 
-/// The type of all groups that this node serves, as ListGroups shows it.
-const CLASSIC: &str = "classic";
 /// From this version on, DescribeGroups returns an error for a group that does not exist. Before, its state is Dead.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 6;
 
@@ -23,11 +25,11 @@ pub(crate) struct GroupFilter {
 }
 
 impl GroupFilter {
-    fn selects(&self, state: GroupState) -> bool {
+    fn selects(&self, group: &Group) -> bool {
         let contains = |filter: &[KafkaString], name: &str| {
             filter.is_empty() || filter.iter().any(|one| one.trim().eq_ignore_ascii_case(name))
         };
-        contains(&self.states, state.name()) && contains(&self.types, CLASSIC)
+        contains(&self.states, group.state_name()) && contains(&self.types, group.kind_name())
     }
 }
 
@@ -37,12 +39,12 @@ pub(crate) fn list_groups(
     filter: &GroupFilter,
     may_see: impl Fn(&str) -> bool,
 ) -> GroupOutcome {
-    let selected = groups.iter().filter(|group| filter.selects(group.state()) && may_see(group.id()));
+    let selected = groups.iter().filter(|group| filter.selects(group) && may_see(group.id()));
     let listed = selected.map(|group| ListedGroup {
         group_id: group.id().clone(),
-        protocol_type: group.protocol_type().cloned().unwrap_or_default(),
-        group_state: group.state().name().into(),
-        group_type: CLASSIC.into(),
+        protocol_type: group.protocol_type(),
+        group_state: KafkaString::from_static(group.state_name()),
+        group_type: KafkaString::from_static(group.kind_name()),
         ..Default::default()
     });
     GroupOutcome::reply(Reply::Part(id, ResponsePart::Listed(Ok(listed.collect()))))
@@ -60,12 +62,12 @@ pub(crate) fn describe_groups(
 }
 
 fn describe_group(groups: &Groups, id: &KafkaString, version: i16) -> DescribedGroup {
-    let Some(group) = groups.get(id) else {
+    let Some(group) = groups.classic(id) else {
         let mut response = DescribedGroup { group_id: id.clone(), group_state: "Dead".into(), ..Default::default() };
         if version >= GROUP_ID_NOT_FOUND_SINCE {
             response.error_code = ErrorCode::GroupIdNotFound.code();
-            let why = if groups.is_of_other_type(id) { "is not a classic group." } else { "not found." };
-            response.error_message = Some(format!("Group {id} {why}").into());
+            let why = if groups.get(id).is_some() { "is not a classic group." } else { "not found." };
+            response.error_message = Some(message(&format!("Group {id} {why}")));
         }
         return response;
     };
@@ -84,15 +86,14 @@ fn describe_group(groups: &Groups, id: &KafkaString, version: i16) -> DescribedG
 pub(crate) fn delete_groups(groups: &Groups, id: CombinedId, requested: &[(usize, KafkaString)]) -> GroupOutcome {
     let mut records = Vec::new();
     let delete = |(position, group): &(usize, KafkaString)| {
-        let error = match groups.get(group).map(|group| group.state()) {
-            Some(GroupState::Empty) => {
+        let error = match groups.get(group) {
+            Some(found) if found.is_empty() => {
                 let offsets = groups.offsets().keys_of(group).into_iter();
                 records.extend(offsets.map(|key| GroupRecord::Commit(key, None)));
-                records.push(GroupRecord::Group(group.detached(), None));
+                records.extend(found.tombstones());
                 ErrorCode::None
             }
             Some(_) => ErrorCode::NonEmptyGroup,
-            None if groups.is_of_other_type(group) => ErrorCode::NonEmptyGroup,
             None => ErrorCode::GroupIdNotFound,
         };
         let result = DeletableGroupResult { group_id: group.clone(), error_code: error.code(), ..Default::default() };
@@ -100,4 +101,21 @@ pub(crate) fn delete_groups(groups: &Groups, id: CombinedId, requested: &[(usize
     };
     let results = requested.iter().map(delete).collect();
     GroupOutcome::records(records).with_reply(Reply::Part(id, ResponsePart::Deleted(results)))
+}
+
+/// One count for each state of each kind.
+pub(crate) fn count_groups<'a>(shards: impl Iterator<Item = &'a Groups>) -> Vec<GroupCount> {
+    let preparing = GroupState::PreparingRebalance(JoinPhase::Later);
+    let classic = [GroupState::Empty, preparing, GroupState::CompletingRebalance, GroupState::Stable];
+    let modern = [ModernState::Empty, ModernState::Assigning, ModernState::Reconciling, ModernState::Stable];
+    let zero = |kind, state| GroupCount { kind, state, count: 0 };
+    let mut counts = classic.map(|state| zero(CLASSIC, state.name())).to_vec();
+    counts.extend(modern.map(|state| zero(Consumer::NAME, state.name())));
+    counts.extend(modern.map(|state| zero(Streams::NAME, state.name())));
+    counts.push(zero(Streams::NAME, ModernState::NotReady.name()));
+    for group in shards.flat_map(Groups::iter) {
+        let key = (group.kind_name(), group.state_name());
+        counts.iter_mut().find(|it| (it.kind, it.state) == key).expect("all states are listed").count += 1;
+    }
+    counts
 }

@@ -1,11 +1,15 @@
 //! What operations on groups get and return.
 
-use super::member::Protocol;
-use super::members_memory::MemoryReservation;
-use super::records::GroupRecord;
 use super::settings::GroupSettings;
+use super::state::member::Protocol;
+use super::state::members_memory::MemoryReservation;
+use super::state::modern::{NewTarget, Resolution, Task};
+use super::state::records::GroupRecord;
+use crate::messages::Client;
 use crate::response::{Reply, WaitingClient};
 use crate::runtime::{OperationContext, OperationOutcome};
+use access::Rights;
+use base::PartitionId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use wire::messages::{JoinGroupResponse, SyncGroupResponse};
@@ -18,12 +22,37 @@ pub(crate) type GroupOutcome = OperationOutcome<GroupRecord, GroupEffect>;
 pub(crate) enum GroupTimer {
     /// The session of a member ends. Names the group and the member.
     Session(KafkaString, KafkaString),
-    /// The members of this group had enough time to join.
+    /// The members of this classic group had enough time to join.
     Join(KafkaString),
-    /// The members of this group had enough time to send SyncGroup.
+    /// The members of this classic group had enough time to send SyncGroup.
     Sync(KafkaString),
-    /// Expired offsets are deleted.
-    Cleanup,
+    /// A member of a modern group had enough time to revoke its items. A classic member had enough to join or to sync.
+    Rebalance(KafkaString, KafkaString),
+    /// The request of this member stops waiting for the assignor.
+    Resume(KafkaString, KafkaString),
+    /// The next part of this group's target assignment is written.
+    WriteTarget(KafkaString),
+    /// This streams group has waited long enough for its first members.
+    InitialDelay(KafkaString),
+    /// After a load, the members get their sessions, from this group id on.
+    StartSessions { from: KafkaString },
+    /// Expired offsets are deleted, from this group id on.
+    Cleanup { from: KafkaString },
+}
+
+/// Each result names its group.
+#[derive(Clone, Debug)]
+pub(crate) enum GroupJobResult {
+    Partitions(KafkaString, NewTarget<PartitionId>),
+    Tasks(KafkaString, NewTarget<Task>),
+    Pattern { group: KafkaString, pattern: KafkaString, resolution: Resolution },
+}
+
+/// The client that has sent a heartbeat.
+pub(crate) struct Sender<'a> {
+    pub waiting: WaitingClient,
+    pub client: &'a Client,
+    pub rights: &'a Rights,
 }
 
 /// Work that follows when a record is appended or refused.

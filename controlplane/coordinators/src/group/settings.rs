@@ -2,11 +2,11 @@
 
 use crate::runtime::{ShardSettings, millis, read_bytes};
 use batch::{Codec, Compression};
-use settings::BrokerSettings;
+use settings::{BrokerSettings, GroupProtocols};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct GroupSettings {
     pub session_timeout_min: Duration,
     pub session_timeout_max: Duration,
@@ -18,6 +18,8 @@ pub(crate) struct GroupSettings {
     pub commit_timeout: Duration,
     pub compression: Compression,
     pub load_bytes_max: u32,
+    /// For consumer groups and streams groups.
+    pub protocols: GroupProtocols,
 }
 
 impl GroupSettings {
@@ -36,14 +38,19 @@ impl GroupSettings {
             // The settings are validated, so an unknown codec does not occur.
             compression: codec.ok().and_then(Result::ok).unwrap_or(Codec::None).into(),
             load_bytes_max: read_bytes(broker, "offsets.load.buffer.size"),
+            protocols: GroupProtocols::from_broker(broker),
         }
     }
 
     /// The session timeouts that members may request, in milliseconds.
     pub fn session_timeouts_ms(&self) -> RangeInclusive<i32> {
-        let millis = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
-        millis(self.session_timeout_min)..=millis(self.session_timeout_max)
+        wire_millis(self.session_timeout_min)..=wire_millis(self.session_timeout_max)
     }
+}
+
+/// A time as messages have it.
+pub(super) fn wire_millis(time: Duration) -> i32 {
+    i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
 }
 
 impl ShardSettings for GroupSettings {

@@ -1,10 +1,11 @@
 //! TxnOffsetCommit: offsets that count only when the marker of their transaction commits them (KIP-98, KIP-447).
 
-use super::commit_offsets::{check_without_group, is_metadata_too_large, merge_topics, new_commit};
-use super::group_state::GroupState;
-use super::groups::Groups;
+use super::commit_offsets::{check_without_group, is_metadata_too_large, merge_topics, new_commit, partition_id};
+use super::modern::commits::{Committer, check_committer};
 use super::operation::{GroupContext, GroupOutcome};
-use super::records::{CommitKey, GroupRecord};
+use super::state::any_group::Group;
+use super::state::groups::Groups;
+use super::state::records::{CommitKey, GroupRecord};
 use crate::messages::TopicLookup;
 use crate::response::{Reply, WaitingClient};
 use crate::runtime::BatchOwner;
@@ -20,6 +21,8 @@ use wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 /// From this version on, a commit of a group that does not exist gets GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 6;
+/// From this version on, producers know the error STALE_MEMBER_EPOCH.
+const STALE_EPOCH_SINCE: i16 = 6;
 /// From this version on, TxnOffsetCommit names topics by their ids.
 const TOPIC_IDS_SINCE: i16 = 6;
 
@@ -129,13 +132,25 @@ pub(crate) fn commit_transactional_offsets(
 fn check_member(groups: &Groups, request: &TxnOffsetCommitRequest, version: i16) -> Result<(), ErrorCode> {
     let generation = request.generation_id_or_member_epoch;
     let Some(group) = groups.get(&request.group_id) else {
-        return check_without_group(groups, &request.group_id, generation, version >= GROUP_ID_NOT_FOUND_SINCE);
+        return check_without_group(generation, version >= GROUP_ID_NOT_FOUND_SINCE);
     };
     let names_member = !request.member_id.is_empty() || request.group_instance_id.is_some();
-    if generation < 0 && (group.state() == GroupState::Empty || !names_member) {
+    if generation < 0 && (group.is_empty() || !names_member) {
         return Ok(());
     }
-    group.validate(&request.member_id, request.group_instance_id.as_ref(), generation)
+    let committer = Committer { member: &request.member_id, epoch: generation, is_classic_only: false };
+    let partitions = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|one| (topic.name.as_str(), partition_id(topic.topic_id, one.partition_index)))
+    });
+    let result = match group {
+        Group::Classic(group) => group.validate(&request.member_id, request.group_instance_id.as_ref(), generation),
+        Group::Consumer(group) => check_committer(group, &committer, partitions),
+        Group::Streams(group) => check_committer(group, &committer, partitions),
+    };
+    match result {
+        Err(ErrorCode::StaleMemberEpoch) if version < STALE_EPOCH_SINCE => Err(ErrorCode::IllegalGeneration),
+        other => other,
+    }
 }
 
 /// Writes a marker, which commits or drops the offsets of its producer. `has_current_epoch` says that it is the first

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// The largest read while loading. All partitions share the memory for reads. A larger batch is read alone.
 const READ_BYTES_MAX: i64 = 16 << 20;
 
-pub(crate) trait ShardSettings: Copy {
+pub(crate) trait ShardSettings: Clone {
     fn compression(&self) -> Compression;
     /// How long a reply waits for its append.
     fn reply_timeout(&self) -> Duration;

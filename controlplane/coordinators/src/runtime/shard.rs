@@ -1,16 +1,19 @@
 //! A shard: one partition of an internal topic with its state machine, from loading to unloading.
 
-use super::replay::replay_slice;
+use super::budget::AT_ONCE;
+use super::context::{ShardContext, SharedByShards};
+use super::replay::SliceReplay;
 use super::settings::ShardSettings;
-use super::state_machine::{OperationContext, OperationOutcome, StateMachine};
+use super::state_machine::{AppliedRecord, EncodedRecord, OperationContext, OperationOutcome, StateMachine};
 use super::timers::Timers;
 use super::write_queue::{BatchLimits, PendingOperation, Placement, WriteQueue};
+use crate::job::JobId;
 use crate::messages::{AppendId, AppendResult, Output, ReadId, ReadResult};
-use crate::response::Reply;
-use crate::transaction_terms::MarkersOrder;
-use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, ProducerIdStock, Random};
+use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId};
+use std::collections::BTreeSet;
+use std::task::Poll;
 use std::time::Duration;
-use wire::ErrorCode;
+use wire::{EncodeError, ErrorCode};
 
 /// The pause before a shard tries again to load its partition.
 const LOAD_RETRY_TIME: Duration = Duration::from_secs(1);
@@ -23,37 +26,7 @@ const LINGER_TIME: Duration = Duration::from_millis(10);
 /// transactional batch is the first of its append, where a refusal does not make the shard load again.
 const DOUBT_TIME: Duration = Duration::from_secs(60);
 
-/// What a shard gets with every call.
-pub(crate) struct ShardContext<'a> {
-    pub now: Now,
-    pub random: &'a mut Random,
-    /// The last number that named an append, a read, a call or markers.
-    pub last_id: &'a mut u64,
-    pub producer_ids: &'a mut ProducerIdStock,
-    pub outputs: &'a mut Vec<Output>,
-    pub replies: Vec<Reply>,
-    pub markers_orders: Vec<MarkersOrder>,
-}
-
-impl<'a> ShardContext<'a> {
-    pub fn new(
-        now: Now,
-        random: &'a mut Random,
-        last_id: &'a mut u64,
-        producer_ids: &'a mut ProducerIdStock,
-        outputs: &'a mut Vec<Output>,
-    ) -> ShardContext<'a> {
-        ShardContext { now, random, last_id, producer_ids, outputs, replies: Vec::new(), markers_orders: Vec::new() }
-    }
-
-    /// A number that the coordinators of this run have not used before.
-    pub fn next_id(&mut self) -> u64 {
-        *self.last_id += 1;
-        *self.last_id
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 enum ShardState {
     /// The records before `position` are loaded.
     Loading {
@@ -65,6 +38,8 @@ enum ShardState {
         position: Offset,
         retry: Monotonic,
     },
+    /// A slice has been read, and a part of its records is loaded.
+    Replaying(Box<SliceReplay>),
     Active,
     /// The partition could not be read, or it has a leader epoch that this shard does not know.
     Failed {
@@ -83,6 +58,10 @@ pub(crate) struct Shard<M: StateMachine> {
     writes: WriteQueue<M::Undo, M::Effect>,
     /// See `DOUBT_TIME`.
     doubts_until: Monotonic,
+    /// The jobs whose results have not arrived.
+    jobs: BTreeSet<JobId>,
+    /// The start of the load, until `take_load_time` has reported its end.
+    load_began: Option<Monotonic>,
 }
 
 impl<M: StateMachine> Shard<M> {
@@ -92,12 +71,23 @@ impl<M: StateMachine> Shard<M> {
         partition: PartitionId,
         epoch: LeaderEpoch,
         machine: M,
-        (settings, batch_bytes_max): (M::Settings, usize),
+        settings: M::Settings,
+        batch_bytes_max: usize,
     ) -> Shard<M> {
         let limits = BatchLimits { bytes_max: batch_bytes_max, compression: settings.compression() };
-        let (state, writes) = (ShardState::Failed { retry: None }, WriteQueue::new(Offset::ZERO));
-        let (timers, doubts_until) = (Timers::new(), Monotonic::ZERO);
-        let mut shard = Shard { partition, epoch, state, machine, settings, limits, timers, writes, doubts_until };
+        let mut shard = Shard {
+            partition,
+            epoch,
+            state: ShardState::Failed { retry: None },
+            machine,
+            settings,
+            limits,
+            timers: Timers::new(),
+            writes: WriteQueue::new(Offset::ZERO),
+            doubts_until: Monotonic::ZERO,
+            jobs: BTreeSet::new(),
+            load_began: Some(context.now.monotonic),
+        };
         shard.read(context, Offset::ZERO);
         shard
     }
@@ -111,8 +101,23 @@ impl<M: StateMachine> Shard<M> {
     }
 
     pub fn set_settings(&mut self, settings: M::Settings, batch_bytes_max: usize) {
-        self.settings = settings;
         self.limits = BatchLimits { bytes_max: batch_bytes_max, compression: settings.compression() };
+        self.settings = settings;
+    }
+
+    /// `None` unless the shard is active.
+    pub fn machine(&self) -> Option<&M> {
+        self.refusal().is_none().then_some(&self.machine)
+    }
+
+    /// Returns the time of a load once, when it has ended.
+    pub fn take_load_time(&mut self, now: Monotonic) -> Option<Duration> {
+        self.load_began.take_if(|_| matches!(self.state, ShardState::Active)).map(|began| now.since(began))
+    }
+
+    /// Returns true once for each job that this shard has started since its load.
+    pub fn end_job(&mut self, id: JobId) -> bool {
+        self.jobs.remove(&id)
     }
 
     pub fn awaits_append(&self, id: AppendId) -> bool {
@@ -126,7 +131,7 @@ impl<M: StateMachine> Shard<M> {
     /// The error for requests that this shard cannot serve now. `None` if the shard is active.
     pub fn refusal(&self) -> Option<ErrorCode> {
         match self.state {
-            ShardState::Loading { .. } | ShardState::AwaitsFollowers { .. } => {
+            ShardState::Loading { .. } | ShardState::AwaitsFollowers { .. } | ShardState::Replaying(_) => {
                 Some(ErrorCode::CoordinatorLoadInProgress)
             }
             ShardState::Active => None,
@@ -143,46 +148,102 @@ impl<M: StateMachine> Shard<M> {
             &mut OperationContext<'_, M::Timer, M::Settings>,
         ) -> OperationOutcome<M::Record, M::Effect>,
     ) {
-        assert!(self.state == ShardState::Active, "only an active shard runs operations");
-        let outcome = operation(
-            &mut self.machine,
-            &mut operation_context(context, (&self.settings, self.limits), &mut self.timers),
-        );
+        assert!(self.refusal().is_none(), "only an active shard runs operations");
+        let outcome = self.call(context, operation);
+        let applied = self.machine.take_applied();
         let reply_deadline = context.now.monotonic + self.settings.reply_timeout();
         let OperationOutcome { records, divisible, owner, may_linger, effect, reply } = outcome;
-        if records.is_empty() {
+        if applied.is_empty() && records.is_empty() {
             assert!(effect.is_none(), "only records have an effect");
             context.replies.extend(reply.and_then(|reply| self.writes.hold(reply, reply_deadline)));
             return;
         }
         let operation = PendingOperation { reply, reply_deadline, effect };
         let owner = if context.now.monotonic < self.doubts_until { owner.doubted() } else { owner };
-        if let Err(error) = self.write(context.now, records, Placement { divisible, owner, limits: self.limits }) {
+        if let Err(error) = self.write(context, applied, records, Placement { divisible, owner, limits: self.limits }) {
             return self.refuse(context, operation, error);
         }
         self.writes.end(operation, may_linger.then(|| context.now.monotonic + LINGER_TIME));
     }
 
-    fn write(&mut self, now: Now, records: Vec<M::Record>, placement: Placement) -> Result<(), ErrorCode> {
-        let (mut encoded, mut bytes) = (Vec::new(), 0);
-        for record in &records {
-            let record = M::encode(record).map_err(|error| {
+    /// Calls the state machine, and passes on the jobs that it starts.
+    fn call<R>(
+        &mut self,
+        context: &mut ShardContext<'_>,
+        function: impl FnOnce(&mut M, &mut OperationContext<'_, M::Timer, M::Settings>) -> R,
+    ) -> R {
+        let mut lent = OperationContext {
+            now: context.now,
+            settings: &self.settings,
+            batch_bytes_max: self.limits.uncompressed_bytes_max(),
+            topics: context.topics,
+            shared: context.shared,
+            budget: &mut context.budget,
+            timers: &mut self.timers,
+            replies: &mut context.replies,
+            markers_orders: &mut context.markers_orders,
+            jobs: Vec::new(),
+        };
+        let result = function(&mut self.machine, &mut lent);
+        for job in lent.jobs {
+            self.jobs.insert(job.id());
+            context.outputs.push(Output::Job(job));
+        }
+        result
+    }
+
+    /// Queues the records that an operation has applied, and applies and queues its others. After an error, none of
+    /// them is applied.
+    fn write(
+        &mut self,
+        context: &mut ShardContext<'_>,
+        applied: Vec<AppliedRecord<M::Undo>>,
+        records: Vec<M::Record>,
+        placement: Placement,
+    ) -> Result<(), ErrorCode> {
+        let (first, undos): (Vec<_>, Vec<_>) = applied.into_iter().map(|it| (it.encoded, it.undo)).unzip();
+        let encoded = match self.begin_write(first.into_iter().chain(records.iter().map(M::encode)), placement) {
+            Ok(encoded) => encoded,
+            Err(error) => {
+                undos.into_iter().rev().for_each(|undo| self.machine.undo(undo));
+                self.call(context, |machine, context| machine.on_undone(context, error));
+                return Err(error);
+            }
+        };
+        encoded.iter().for_each(|record| context.budget.spend_record(record.bytes()));
+        let (first, rest) = encoded.split_at(undos.len());
+        for (undo, encoded) in undos.into_iter().zip(first) {
+            self.writes.add(context.now.wall, encoded, placement, undo);
+        }
+        for (record, encoded) in records.into_iter().zip(rest) {
+            let undo = self.machine.apply(self.writes.next_offset(), record);
+            self.writes.add(context.now.wall, encoded, placement, undo);
+        }
+        Ok(())
+    }
+
+    /// Collects the records of an operation, and makes room for them in the queue.
+    fn begin_write(
+        &mut self,
+        records: impl Iterator<Item = Result<EncodedRecord, EncodeError>>,
+        placement: Placement,
+    ) -> Result<Vec<EncodedRecord>, ErrorCode> {
+        let mut encoded = Vec::new();
+        let mut bytes = 0;
+        for record in records {
+            let record = record.map_err(|error| {
                 tracing::warn!(partition = %self.partition, %error, "refused a request: its record cannot be encoded");
                 ErrorCode::UnknownServerError
             })?;
             // Each record repeats the name of its group, so a short request could fill the memory with them.
-            bytes += record.key.len() + record.value.as_ref().map_or(0, |value| value.len());
+            bytes += record.bytes();
             if !placement.divisible && bytes > placement.limits.uncompressed_bytes_max() {
                 return Err(ErrorCode::UnknownServerError);
             }
             encoded.push(record);
         }
         self.writes.begin(&encoded, placement)?;
-        for (record, encoded) in records.into_iter().zip(&encoded) {
-            let undo = self.machine.apply(self.writes.next_offset(), record);
-            self.writes.add(now.wall, encoded, placement, undo);
-        }
-        Ok(())
+        Ok(encoded)
     }
 
     fn refuse(&mut self, context: &mut ShardContext<'_>, operation: PendingOperation<M::Effect>, error: ErrorCode) {
@@ -193,10 +254,10 @@ impl<M: StateMachine> Shard<M> {
     }
 
     /// Sends the next append, if no other is under way.
-    pub fn flush(&mut self, context: &mut ShardContext<'_>) {
-        if let Some((id, batches)) = self.writes.next_append(context.now.monotonic, || AppendId(context.next_id())) {
+    pub fn flush(&mut self, now: Now, shared: &mut SharedByShards, outputs: &mut Vec<Output>) {
+        if let Some((id, batches)) = self.writes.next_append(now.monotonic, || AppendId(shared.next_id())) {
             let (partition, expected_epoch) = (self.partition, self.epoch);
-            context.outputs.push(Output::Append { id, partition, expected_epoch, batches });
+            outputs.push(Output::Append { id, partition, expected_epoch, batches });
         }
     }
 
@@ -239,9 +300,10 @@ impl<M: StateMachine> Shard<M> {
         refused.undos.into_iter().for_each(|undo| self.machine.undo(undo));
         // These errors are about the producer of the first batch. The other clients repeat their requests.
         let is_personal = matches!(error, ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced);
+        let error_of_others = if is_personal { ErrorCode::CoordinatorNotAvailable } else { error };
+        self.call(context, |machine, context| machine.on_undone(context, error_of_others));
         for (position, operation) in refused.operations.into_iter().enumerate() {
-            let error = if is_personal && position > 0 { ErrorCode::CoordinatorNotAvailable } else { error };
-            self.refuse(context, operation, error);
+            self.refuse(context, operation, if position == 0 { error } else { error_of_others });
         }
     }
 
@@ -250,14 +312,15 @@ impl<M: StateMachine> Shard<M> {
         let operations = self.writes.take_refused().operations;
         let replies = operations.into_iter().filter_map(|operation| operation.reply);
         context.replies.extend(replies.map(|reply| reply.failed(error)));
-        self.machine
-            .on_unloading(&mut operation_context(context, (&self.settings, self.limits), &mut self.timers), error);
+        self.call(context, |machine, context| machine.on_unloading(context, error));
+        self.jobs.clear();
         self.timers.clear();
     }
 
     fn reload(&mut self, context: &mut ShardContext<'_>) {
         self.machine = self.machine.emptied();
         self.timers.clear();
+        self.load_began = Some(context.now.monotonic);
         self.read(context, Offset::ZERO);
     }
 
@@ -277,20 +340,10 @@ impl<M: StateMachine> Shard<M> {
         let ShardState::Loading { read, position } = self.state else { unreachable!("only a loading shard reads") };
         assert!(read == id, "the caller has checked awaits_read");
         match *result {
-            ReadResult::Slice(ref slice) => match replay_slice(&mut self.machine, position, slice) {
-                Ok(()) if slice.next >= slice.high_watermark => {
-                    self.writes = WriteQueue::new(slice.next);
-                    self.transition_to(ShardState::Active);
-                    self.run(context, |machine, context| machine.on_loaded(context));
-                }
-                Ok(()) if slice.next > position => self.read(context, slice.next),
-                Ok(()) if slice.batches.is_empty() => {
-                    let retry = context.now.monotonic + LAG_PAUSE;
-                    self.transition_to(ShardState::AwaitsFollowers { position, retry });
-                }
-                Ok(()) => self.fail_load(context, "a read returned no new records"),
-                Err(why) => self.fail_load(context, &why),
-            },
+            ReadResult::Slice(ref slice) => {
+                self.transition_to(ShardState::Replaying(Box::new(SliceReplay::new(position, slice.clone()))));
+                self.replay(context);
+            }
             ReadResult::OutOfRange { log_start } if log_start > position => {
                 // Old records were deleted meanwhile. Those that are loaded already may be among them.
                 self.machine = self.machine.emptied();
@@ -299,6 +352,27 @@ impl<M: StateMachine> Shard<M> {
             ReadResult::OutOfRange { .. } => self.fail_load(context, "the log ends before the records already read"),
             ReadResult::OtherEpoch => self.transition_to(ShardState::Failed { retry: None }),
             ReadResult::Failed(ref why) => self.fail_load(context, why),
+        }
+    }
+
+    fn replay(&mut self, context: &mut ShardContext<'_>) {
+        let ShardState::Replaying(replay) = &mut self.state else { unreachable!("the caller has checked the state") };
+        let Poll::Ready(result) = replay.poll(&mut self.machine, &mut context.budget) else { return };
+        let position = replay.position();
+        let slice = replay.slice().clone();
+        match result {
+            Ok(()) if slice.next >= slice.high_watermark => {
+                self.writes = WriteQueue::new(slice.next);
+                self.transition_to(ShardState::Active);
+                self.run(context, |machine, context| machine.on_loaded(context));
+            }
+            Ok(()) if slice.next > position => self.read(context, slice.next),
+            Ok(()) if slice.batches.is_empty() => {
+                let retry = context.now.monotonic + LAG_PAUSE;
+                self.transition_to(ShardState::AwaitsFollowers { position, retry });
+            }
+            Ok(()) => self.fail_load(context, "a read returned no new records"),
+            Err(why) => self.fail_load(context, &why),
         }
     }
 
@@ -322,17 +396,19 @@ impl<M: StateMachine> Shard<M> {
     pub fn next_deadline(&self) -> Option<Monotonic> {
         match self.state {
             ShardState::Loading { .. } => None,
+            ShardState::Replaying(_) => Some(AT_ONCE),
             ShardState::AwaitsFollowers { retry, .. } => Some(retry),
             ShardState::Failed { retry } => retry,
             ShardState::Active => self.writes.next_deadline().into_iter().chain(self.timers.next()).min(),
         }
     }
 
-    /// Runs the timers that are due at `until`.
+    /// Runs the timers that are due at `until`, or goes on with a load, as far as the budget of the event allows.
     pub fn on_time(&mut self, context: &mut ShardContext<'_>, until: Monotonic) {
         match self.state {
             ShardState::AwaitsFollowers { position, retry } if retry <= until => self.read(context, position),
             ShardState::Loading { .. } | ShardState::AwaitsFollowers { .. } => {}
+            ShardState::Replaying(_) => self.replay(context),
             ShardState::Failed { retry } => {
                 if retry.is_some_and(|at| at <= until) {
                     self.reload(context);
@@ -342,29 +418,14 @@ impl<M: StateMachine> Shard<M> {
                 let error = coordinator_error(ErrorCode::RequestTimedOut);
                 let late = self.writes.take_late_replies(until).into_iter();
                 context.replies.extend(late.map(|reply| reply.failed(error)));
-                while let Some(timer) = self.timers.pop_due(until) {
+                while !context.budget.is_spent()
+                    && let Some(timer) = self.timers.pop_due(until)
+                {
+                    context.budget.spend_timer();
                     self.run(context, |machine, context| machine.on_timer(context, timer));
                 }
             }
         }
-    }
-}
-
-fn operation_context<'a, T, S>(
-    context: &'a mut ShardContext<'_>,
-    (settings, limits): (&'a S, BatchLimits),
-    timers: &'a mut Timers<T>,
-) -> OperationContext<'a, T, S> {
-    OperationContext {
-        now: context.now,
-        settings,
-        batch_bytes_max: limits.uncompressed_bytes_max(),
-        random: &mut *context.random,
-        timers,
-        replies: &mut context.replies,
-        markers_orders: &mut context.markers_orders,
-        producer_ids: &mut *context.producer_ids,
-        last_id: &mut *context.last_id,
     }
 }
 

@@ -1,10 +1,14 @@
 //! What the runtime asks of a state machine, such as the group coordinator.
 
+use super::budget::EventBudget;
+use super::context::SharedByShards;
 use super::settings::ShardSettings;
 use super::timers::Timers;
+use crate::job::{Job, JobId};
+use crate::messages::TopicLookup;
 use crate::response::Reply;
 use crate::transaction_terms::{MarkersOrder, ProducerIdentity};
-use base::{Now, Offset, ProducerId, ProducerIdStock, Random};
+use base::{Now, Offset, ProducerId};
 use bytes::Bytes;
 use wire::{DecodeError, EncodeError, ErrorCode};
 
@@ -39,6 +43,13 @@ pub(crate) trait StateMachine: Sized {
     /// Applies a record of an operation. The record will have this offset in the log.
     fn apply(&mut self, offset: Offset, record: Self::Record) -> Self::Undo;
     fn undo(&mut self, undo: Self::Undo);
+    /// An operation of several steps applies its records itself, so that each step sees the earlier ones. This takes
+    /// those of the operation that has just ended. In the log, they precede the records of its outcome.
+    fn take_applied(&mut self) -> Vec<AppliedRecord<Self::Undo>> {
+        Vec::new()
+    }
+    /// Called after records were undone because of this error.
+    fn on_undone(&mut self, _context: &mut Context<'_, Self>, _error: ErrorCode) {}
 
     /// Does the work that follows from an operation whose records are now appended or refused.
     fn settle(
@@ -67,26 +78,45 @@ pub(crate) struct EncodedRecord {
     pub value: Option<Bytes>,
 }
 
+impl EncodedRecord {
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+/// See `StateMachine::take_applied`.
+#[derive(Debug)]
+pub(crate) struct AppliedRecord<U> {
+    pub encoded: Result<EncodedRecord, EncodeError>,
+    pub undo: U,
+}
+
 /// What an operation gets besides the state.
 pub(crate) struct OperationContext<'a, T, S> {
     pub now: Now,
     pub settings: &'a S,
     /// The limit for the records of one operation. More cannot be stored.
     pub batch_bytes_max: usize,
-    pub random: &'a mut Random,
+    pub topics: &'a dyn TopicLookup,
+    pub shared: &'a mut SharedByShards,
+    pub budget: &'a mut EventBudget,
     pub timers: &'a mut Timers<T>,
     /// Replies that can leave at once.
     pub replies: &'a mut Vec<Reply>,
     pub markers_orders: &'a mut Vec<MarkersOrder>,
-    pub producer_ids: &'a mut ProducerIdStock,
-    pub last_id: &'a mut u64,
+    pub jobs: Vec<Job>,
 }
 
 impl<T, S> OperationContext<'_, T, S> {
-    /// A number that the coordinators of this run have not used before.
     pub fn next_id(&mut self) -> u64 {
-        *self.last_id += 1;
-        *self.last_id
+        self.shared.next_id()
+    }
+
+    /// The result is dropped if the shard is unloaded before it arrives.
+    pub fn start_job<R: Send + Sync + 'static>(&mut self, work: impl Fn() -> R + Send + Sync + 'static) -> JobId {
+        let id = JobId(self.next_id());
+        self.jobs.push(Job::new(id, work));
+        id
     }
 }
 

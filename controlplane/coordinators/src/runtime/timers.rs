@@ -20,6 +20,17 @@ impl<K: Clone + Ord> Timers<K> {
         self.deadlines.insert(timer, deadline);
     }
 
+    /// Leaves a timer that is set where it is.
+    pub fn set_if_absent(&mut self, timer: K, deadline: Monotonic) {
+        if !self.is_set(&timer) {
+            self.set(timer, deadline);
+        }
+    }
+
+    pub fn is_set(&self, timer: &K) -> bool {
+        self.deadlines.contains_key(timer)
+    }
+
     pub fn cancel(&mut self, timer: &K) {
         if let Some(deadline) = self.deadlines.remove(timer) {
             self.order.remove(&(deadline, timer.clone()));

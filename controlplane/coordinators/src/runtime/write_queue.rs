@@ -57,8 +57,13 @@ impl BatchLimits {
     }
 }
 
+/// The largest size of an uncompressed batch of these records.
+pub(crate) fn batch_bytes<'a>(records: impl Iterator<Item = &'a EncodedRecord>) -> usize {
+    BATCH_HEADER_SIZE + records.map(record_bytes).sum::<usize>()
+}
+
 fn record_bytes(record: &EncodedRecord) -> usize {
-    record.key.len() + record.value.as_ref().map_or(0, |value| value.len()) + RECORD_OVERHEAD_MAX
+    record.bytes() + RECORD_OVERHEAD_MAX
 }
 
 /// What remains of an operation until its records are appended.

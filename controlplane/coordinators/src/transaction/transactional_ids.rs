@@ -88,7 +88,7 @@ impl TransactionalIds {
     }
 
     fn decide(&mut self, context: &mut TransactionContext<'_>, id: &str, call: &TransactionCall) -> Decision {
-        let (now, ids) = (context.now.wall, &mut *context.producer_ids);
+        let (now, ids) = (context.now.wall, &mut context.shared.producer_ids);
         let event = self.entries.get_mut(id).map(|entry| event_of(entry, call, context.now.monotonic));
         let (after, error) = match (self.get(id).zip(event), call) {
             (None, TransactionCall::Init { timeout_ms, .. }) => {
@@ -173,7 +173,7 @@ impl TransactionalIds {
             return TransactionOutcome::nothing();
         };
         let is_version_2 = context.settings.aborts_as_version_2();
-        match known.fenced(next, (context.now.wall, context.producer_ids), is_version_2) {
+        match known.fenced(next, (context.now.wall, &mut context.shared.producer_ids), is_version_2) {
             Ok(fenced) => self.write(context, id, fenced),
             Err(NoProducerId) => {
                 self.watch_timeout(context, id);

@@ -11,37 +11,20 @@ use bytes::{Bytes, BytesMut};
 use link::{MarkersMessage, TransactionMarker};
 use pollux_coordinators::{
     AppendId, AppendResult, BrokerQuestion, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions,
-    CoordinatorRequest, Coordinators, LogSlice, MEMBERS_BYTES_MAX, Output, ReadId, ReadResult, RequestToken,
-    TopicEvent, TopicLookup,
+    CoordinatorRequest, Coordinators, Job, LogSlice, MEMBERS_BYTES_MAX, Output, ReadId, ReadResult, RequestToken,
+    TopicEvent,
 };
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use wire::{Decoder, ErrorCode, KafkaString, Message, RequestKind, ResponseKind};
+use topics::FakeTopics;
+use wire::messages::create_topics_request::CreatableTopic;
+use wire::{Decoder, ErrorCode, Message, RequestKind, ResponseKind};
 
 pub const OFFSETS_TOPIC: TopicId = TopicId(Uuid(77));
 pub const TRANSACTIONS_TOPIC: TopicId = TopicId(Uuid(79));
 pub const ORDERS: TopicId = TopicId(Uuid(1001));
 pub const EPOCH: LeaderEpoch = LeaderEpoch(3);
-
-/// The topics, and the partitions that other nodes lead.
-#[derive(Clone, Debug, Default)]
-pub struct FakeTopics(pub BTreeMap<KafkaString, (TopicId, u32)>, pub BTreeMap<PartitionId, NodeId>);
-
-impl TopicLookup for FakeTopics {
-    fn id(&self, name: &str) -> Option<TopicId> {
-        self.0.get(name).map(|(id, _)| *id)
-    }
-    fn name(&self, id: TopicId) -> Option<KafkaString> {
-        self.0.iter().find(|(_, (known, _))| *known == id).map(|(name, _)| name.clone())
-    }
-    fn partitions(&self, name: &str) -> Option<u32> {
-        self.0.get(name).map(|(_, count)| *count)
-    }
-    fn other_leader(&self, partition: PartitionId) -> Option<NodeId> {
-        self.1.get(&partition).copied()
-    }
-}
 
 pub fn settings(more: &[(&str, &str)]) -> BrokerSettings {
     let minimal = [("node.id", "1"), ("process.roles", "broker,controller"), ("controller.listener.names", "C")];
@@ -99,6 +82,11 @@ pub struct World {
     pub appends: VecDeque<Waiting>,
     pub reads: VecDeque<(ReadId, PartitionId, Offset)>,
     pub holding: bool,
+    /// Jobs that have not run, oldest first. They run at once unless `holding` or `holding_jobs` is true.
+    pub jobs: VecDeque<Job>,
+    pub holding_jobs: bool,
+    /// The internal topics that the last streams heartbeat has missed.
+    pub topics_to_create: Vec<CreatableTopic>,
     answers: BTreeMap<RequestToken, ResponseKind>,
     asked: BTreeMap<RequestToken, i16>,
     tokens: u64,
@@ -177,12 +165,15 @@ impl World {
             appends: VecDeque::new(),
             reads: VecDeque::new(),
             holding: false,
+            jobs: VecDeque::new(),
+            holding_jobs: false,
+            topics_to_create: Vec::new(),
             answers: BTreeMap::new(),
             asked: BTreeMap::new(),
             tokens: 0,
         };
-        world.topics.0.insert("orders".into(), (ORDERS, 3));
-        world.topics.0.insert("bills".into(), (TopicId(Uuid(1002)), 1));
+        world.topics.named.insert("orders".into(), (ORDERS, 3));
+        world.topics.named.insert("bills".into(), (TopicId(Uuid(1002)), 1));
         world.event(CoordinatorEvent::Topic(
             CoordinatorKind::Group,
             TopicEvent::Exists { topic: OFFSETS_TOPIC, partitions },
@@ -233,6 +224,11 @@ impl World {
                     response.encode(&mut bytes, version).unwrap_or_else(|error| panic!("{response:?}: {error}"));
                     self.answers.insert(token, response);
                 }
+                Output::CreateTopicsAndRespond { token, response, topics } => {
+                    self.topics_to_create = topics;
+                    self.take(vec![Output::Respond { token, response: (*response).into() }]);
+                }
+                Output::Job(job) => self.jobs.push_back(job),
                 Output::Append { id, partition, expected_epoch, batches } => {
                     assert!([OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&partition.topic) && expected_epoch == EPOCH);
                     let same = self.appends.iter().any(|waiting| waiting.partition == partition);
@@ -264,6 +260,10 @@ impl World {
                 self.finish_append();
             } else if !self.markers.is_empty() && !self.holding_markers {
                 self.end_markers(|_| ErrorCode::None);
+            } else if !self.jobs.is_empty() && !self.holding_jobs {
+                self.finish_job();
+            } else if self.coordinators.next_deadline() == Some(Monotonic::ZERO) {
+                self.raw_event(CoordinatorEvent::Time { until: Monotonic::ZERO });
             } else {
                 return;
             }
@@ -301,6 +301,11 @@ impl World {
             None => LogSlice { batches: Bytes::new(), high_watermark: Offset(log.end), next: Offset(log.end) },
         };
         self.raw_event(CoordinatorEvent::Read { id, result: ReadResult::Slice(slice) });
+    }
+
+    pub fn finish_job(&mut self) {
+        let job = self.jobs.pop_front().expect("a job waits");
+        self.raw_event(CoordinatorEvent::JobDone(job.run()));
     }
 
     /// Lets the oldest append succeed.
@@ -419,7 +424,9 @@ taken_from! {
     DeleteGroups DeleteGroupsResponse, InitProducerId InitProducerIdResponse, EndTxn EndTxnResponse,
     AddPartitionsToTxn AddPartitionsToTxnResponse, AddOffsetsToTxn AddOffsetsToTxnResponse,
     TxnOffsetCommit TxnOffsetCommitResponse, WriteTxnMarkers WriteTxnMarkersResponse,
-    DescribeTransactions DescribeTransactionsResponse, ListTransactions ListTransactionsResponse
+    DescribeTransactions DescribeTransactionsResponse, ListTransactions ListTransactionsResponse,
+    ConsumerGroupHeartbeat ConsumerGroupHeartbeatResponse, ConsumerGroupDescribe ConsumerGroupDescribeResponse,
+    StreamsGroupHeartbeat StreamsGroupHeartbeatResponse, StreamsGroupDescribe StreamsGroupDescribeResponse
 }
 
 pub fn error(code: i16) -> ErrorCode {
@@ -427,4 +434,5 @@ pub fn error(code: i16) -> ErrorCode {
 }
 
 pub mod groups;
+pub mod topics;
 pub mod transactions;

@@ -107,7 +107,7 @@ impl World {
     }
 
     fn lead_transactions(&mut self, first_producer_id: i64) {
-        self.topics.0.insert("__consumer_offsets".into(), (OFFSETS_TOPIC, 1));
+        self.topics.named.insert("__consumer_offsets".into(), (OFFSETS_TOPIC, 1));
         self.lead(0);
         self.event(CoordinatorEvent::TransactionVersion(2));
         self.event(CoordinatorEvent::ProducerIds { first: first_producer_id, count: 1_000 });

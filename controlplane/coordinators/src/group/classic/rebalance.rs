@@ -1,11 +1,11 @@
 //! How a group gets from one generation to the next: it waits until its members have joined, tells them the new
 //! generation, and waits until they have asked for their assignments.
 
-use super::classic_group::ClassicGroup;
-use super::group_state::{GroupState, JoinPhase};
-use super::member::{protocols_of, timeout};
-use super::operation::{GroupContext, GroupOutcome, GroupTimer, join_error, respond, sync_error};
-use super::records::GroupRecord;
+use crate::group::operation::{GroupContext, GroupOutcome, GroupTimer, join_error, respond, sync_error};
+use crate::group::state::classic_group::ClassicGroup;
+use crate::group::state::group_state::{GroupState, JoinPhase};
+use crate::group::state::member::{protocols_of, timeout};
+use crate::group::state::records::GroupRecord;
 use crate::response::WaitingClient;
 use bytes::Bytes;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use wire::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroupResponse};
 use wire::{ErrorCode, KafkaString};
 
 /// Starts a rebalance after a change of the members. If one is in progress, it may end now.
-pub(super) fn rebalance(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
+pub(crate) fn rebalance(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
     if group.is_preparing() { complete_if_all_joined(context, group) } else { start_rebalance(context, group) }
 }
 
 /// Starts a rebalance in a group that is not preparing one. The members learn of it from their next heartbeat.
-pub(super) fn start_rebalance(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
+pub(crate) fn start_rebalance(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
     if group.state() == GroupState::CompletingRebalance {
         group.set_assignments(|_| Bytes::new());
         answer_syncs(context, group, Err(ErrorCode::RebalanceInProgress));
@@ -46,14 +46,14 @@ fn set_join_timer(context: &mut GroupContext<'_>, group: &ClassicGroup, delay: D
 }
 
 /// The first rebalance of a group always lasts for its delay. Later ones end once all members have joined.
-pub(super) fn complete_if_all_joined(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
+pub(crate) fn complete_if_all_joined(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
     match group.state() {
         GroupState::PreparingRebalance(JoinPhase::Later) if group.all_have_joined() => complete_join(context, group),
         _ => GroupOutcome::nothing(),
     }
 }
 
-pub(super) fn on_join_timer(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
+pub(crate) fn on_join_timer(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
     match group.state() {
         GroupState::PreparingRebalance(JoinPhase::First { member_joined: true, delay, remaining })
             if !remaining.is_zero() =>
@@ -70,7 +70,7 @@ pub(super) fn on_join_timer(context: &mut GroupContext<'_>, group: &mut ClassicG
 }
 
 /// Begins the next generation with the members that have joined. Dynamic members that have not are removed.
-pub(super) fn complete_join(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
+pub(crate) fn complete_join(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
     context.timers.cancel(&GroupTimer::Join(group.id().clone()));
     let absent = group.members().filter(|member| member.awaiting_join.is_none() && !member.is_static());
     for member in absent.map(|member| member.id.clone()).collect::<Vec<KafkaString>>() {
@@ -84,6 +84,7 @@ pub(super) fn complete_join(context: &mut GroupContext<'_>, group: &mut ClassicG
         return GroupOutcome::nothing();
     }
     group.begin_generation(context.now.wall);
+    context.shared.rebalances.classic += 1;
     if group.state() == GroupState::Empty {
         let record = GroupRecord::Group(group.id().clone(), Some(group.to_record(|_| Bytes::new())));
         return GroupOutcome::records(vec![record]);
@@ -100,7 +101,7 @@ pub(super) fn complete_join(context: &mut GroupContext<'_>, group: &mut ClassicG
 }
 
 /// Removes the members that have joined but not sent SyncGroup in time, even if they send heartbeats.
-pub(super) fn on_sync_timer(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
+pub(crate) fn on_sync_timer(context: &mut GroupContext<'_>, group: &mut ClassicGroup) -> GroupOutcome {
     if !matches!(group.state(), GroupState::CompletingRebalance | GroupState::Stable) {
         return GroupOutcome::nothing();
     }
@@ -116,7 +117,7 @@ pub(super) fn on_sync_timer(context: &mut GroupContext<'_>, group: &mut ClassicG
 }
 
 /// Notes that a member has sent SyncGroup.
-pub(super) fn on_synced(context: &mut GroupContext<'_>, group: &mut ClassicGroup, member: &str) {
+pub(crate) fn on_synced(context: &mut GroupContext<'_>, group: &mut ClassicGroup, member: &str) {
     if group.remove_pending_sync(member) {
         context.timers.cancel(&GroupTimer::Sync(group.id().clone()));
     }
@@ -124,7 +125,7 @@ pub(super) fn on_synced(context: &mut GroupContext<'_>, group: &mut ClassicGroup
 
 /// Answers all members that wait for their assignment. Their sessions did not count while they waited, so they start
 /// anew.
-pub(super) fn answer_syncs(context: &mut GroupContext<'_>, group: &mut ClassicGroup, result: Result<(), ErrorCode>) {
+pub(crate) fn answer_syncs(context: &mut GroupContext<'_>, group: &mut ClassicGroup, result: Result<(), ErrorCode>) {
     for id in group.member_ids() {
         let Some(client) = group.set_awaiting_sync(&id, None) else { continue };
         let response = match result {
@@ -137,7 +138,7 @@ pub(super) fn answer_syncs(context: &mut GroupContext<'_>, group: &mut ClassicGr
 }
 
 /// Stores what a member says in JoinGroup, and lets it wait for the response.
-pub(super) fn update_member(
+pub(crate) fn update_member(
     context: &mut GroupContext<'_>,
     group: &mut ClassicGroup,
     client: WaitingClient,
@@ -153,7 +154,7 @@ pub(super) fn update_member(
 }
 
 /// Answers all members that wait to join or to sync with an error.
-pub(super) fn refuse_waiting_members(context: &mut GroupContext<'_>, group: &ClassicGroup, error: ErrorCode) {
+pub(crate) fn refuse_waiting_members(context: &mut GroupContext<'_>, group: &ClassicGroup, error: ErrorCode) {
     for member in group.members() {
         if let Some(client) = member.awaiting_join {
             respond(context, client, join_error(&member.id, error));
@@ -164,14 +165,41 @@ pub(super) fn refuse_waiting_members(context: &mut GroupContext<'_>, group: &Cla
     }
 }
 
+/// Tells all members that wait for a response to join again. Their sessions start anew.
+pub(crate) fn release_waiting_members(context: &mut GroupContext<'_>, group: &mut ClassicGroup) {
+    refuse_waiting_members(context, group, ErrorCode::RebalanceInProgress);
+    for id in group.member_ids() {
+        group.set_awaiting_join(&id, None);
+        group.set_awaiting_sync(&id, None);
+        restart_session(context, group, &id);
+    }
+}
+
+/// Sets the timers that a group lacks after a load or an undo.
+pub(crate) fn restore_classic_timers(context: &mut GroupContext<'_>, group: &ClassicGroup) {
+    let now = context.now.monotonic;
+    let sessions = group.members().map(|member| (&member.id, timeout(member.session_timeout_ms)));
+    let pending = group.pending_joins().iter().map(|id| (id, context.settings.session_timeout_min));
+    for (member, session) in sessions.chain(pending) {
+        context.budget.spend_timer();
+        context.timers.set_if_absent(GroupTimer::Session(group.id().clone(), member.clone()), now + session);
+    }
+    let timer = match group.state() {
+        GroupState::PreparingRebalance(_) => GroupTimer::Join(group.id().clone()),
+        GroupState::CompletingRebalance => GroupTimer::Sync(group.id().clone()),
+        GroupState::Empty | GroupState::Stable => return,
+    };
+    context.timers.set_if_absent(timer, now + timeout(group.rebalance_timeout_ms()));
+}
+
 /// Restarts the session of a member that has sent a request.
-pub(super) fn restart_session(context: &mut GroupContext<'_>, group: &ClassicGroup, member: &str) {
+pub(crate) fn restart_session(context: &mut GroupContext<'_>, group: &ClassicGroup, member: &str) {
     if let Some(member) = group.member(member) {
         set_session(context, group.id(), &member.id, timeout(member.session_timeout_ms));
     }
 }
 
-pub(super) fn set_session(
+pub(crate) fn set_session(
     context: &mut GroupContext<'_>,
     group: &KafkaString,
     member: &KafkaString,
@@ -181,7 +209,7 @@ pub(super) fn set_session(
 }
 
 /// A member's response with the present generation. The leader gets all members, and makes the assignment from them.
-pub(super) fn join_response(group: &ClassicGroup, member: &KafkaString) -> JoinGroupResponse {
+pub(crate) fn join_response(group: &ClassicGroup, member: &KafkaString) -> JoinGroupResponse {
     JoinGroupResponse {
         generation_id: group.generation(),
         protocol_type: group.protocol_type().cloned(),
@@ -194,7 +222,7 @@ pub(super) fn join_response(group: &ClassicGroup, member: &KafkaString) -> JoinG
 }
 
 /// A member's response with its assignment.
-pub(super) fn sync_response(group: &ClassicGroup, member: &str) -> SyncGroupResponse {
+pub(crate) fn sync_response(group: &ClassicGroup, member: &str) -> SyncGroupResponse {
     SyncGroupResponse {
         protocol_type: group.protocol_type().cloned(),
         protocol_name: group.protocol().cloned(),

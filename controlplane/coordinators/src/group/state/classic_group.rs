@@ -14,7 +14,7 @@ use wire::messages::{ConsumerProtocolSubscription, GroupMetadataValue};
 use wire::{Decoder, ErrorCode, KafkaString, Message};
 
 /// The protocol type of consumers. The coordinator reads the topics in their metadata.
-const CONSUMER: &str = "consumer";
+pub(crate) const CONSUMER: &str = "consumer";
 
 /// The estimated memory of a subscribed topic without its name.
 const TOPIC_BYTES: usize = 128;
@@ -39,6 +39,7 @@ pub(crate) struct ClassicGroup {
     /// The topics of all members. `None` if the group has no consumers, if their metadata cannot be read, or if there
     /// is no memory for the topics.
     subscribed: Option<BTreeSet<KafkaString>>,
+    lacks_rebalance: bool,
 }
 
 impl ClassicGroup {
@@ -57,6 +58,7 @@ impl ClassicGroup {
             pending_syncs: BTreeSet::new(),
             totals: MemberTotals::new(memory),
             subscribed: None,
+            lacks_rebalance: false,
         }
     }
 
@@ -67,6 +69,7 @@ impl ClassicGroup {
         group.protocol_type = Some(value.protocol_type).filter(|name| !name.is_empty());
         group.protocol = value.protocol;
         group.generation = value.generation;
+        group.lacks_rebalance = value.leader.is_none();
         group.leader = value.leader;
         for member in value.members {
             let member = Member::from_record(member, group.protocol.as_ref());
@@ -74,6 +77,22 @@ impl ClassicGroup {
         }
         group.read_subscriptions();
         group
+    }
+
+    /// Makes a new group stable with the members of a consumer group.
+    pub fn take_over(&mut self, members: impl Iterator<Item = Member>, generation: i32) {
+        assert!(self.is_unused());
+        members.for_each(|member| self.insert(member));
+        self.state = GroupState::Stable;
+        self.generation = generation;
+        self.protocol_type = Some(KafkaString::from_static(CONSUMER));
+        self.protocol = self.select_protocol();
+        self.read_subscriptions();
+    }
+
+    /// The group was loaded from a record without a leader. A conversion writes one if a rebalance has to follow.
+    pub fn lacks_rebalance(&self) -> bool {
+        self.lacks_rebalance
     }
 
     /// The group's record, with these assignments.
@@ -131,6 +150,7 @@ impl ClassicGroup {
             "a group changed its state"
         );
         self.state = state;
+        self.lacks_rebalance = false;
         self.state_since = Some(now);
     }
 

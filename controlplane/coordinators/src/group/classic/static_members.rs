@@ -1,13 +1,13 @@
 //! Static members that join again and get a new member id (KIP-345).
 
-use super::classic_group::ClassicGroup;
-use super::group_state::GroupState;
-use super::groups::Groups;
-use super::operation::{
+use super::rebalance::{complete_if_all_joined, join_response, restart_session, start_rebalance, update_member};
+use crate::group::operation::{
     GroupContext, GroupEffect, GroupOutcome, GroupTimer, ReplacedMember, join_error, respond, sync_error,
 };
-use super::rebalance::{complete_if_all_joined, join_response, restart_session, start_rebalance, update_member};
-use super::records::GroupRecord;
+use crate::group::state::classic_group::ClassicGroup;
+use crate::group::state::group_state::GroupState;
+use crate::group::state::groups::Groups;
+use crate::group::state::records::GroupRecord;
 use crate::response::WaitingClient;
 use wire::messages::{JoinGroupRequest, JoinGroupResponse};
 use wire::{ErrorCode, KafkaString};
@@ -16,7 +16,7 @@ use wire::{ErrorCode, KafkaString};
 const SKIPS_ASSIGNMENT_SINCE: i16 = 9;
 
 /// A static member joins without a member id, although its group.instance.id has a member.
-pub(super) fn rejoin(
+pub(crate) fn rejoin(
     context: &mut GroupContext<'_>,
     group: &mut ClassicGroup,
     client: WaitingClient,
@@ -73,13 +73,13 @@ fn replace(
 }
 
 /// The record with the new member id was appended or refused.
-pub(super) fn settle_replacement(
+pub(crate) fn settle_replacement(
     context: &mut GroupContext<'_>,
     groups: &mut Groups,
     replaced: ReplacedMember,
     result: Result<(), ErrorCode>,
 ) {
-    let Some(group) = groups.get_mut(&replaced.group) else { return };
+    let Some(group) = groups.classic_mut(&replaced.group) else { return };
     let waits = group.member(&replaced.new_id).is_some_and(|member| member.awaiting_join == Some(replaced.client));
     match result {
         Ok(()) if waits && group.state() == GroupState::Stable => {

@@ -1,13 +1,13 @@
 //! JoinGroup.
 
-use super::classic_group::ClassicGroup;
-use super::group_state::{GroupState, JoinPhase};
-use super::groups::Groups;
-use super::member::{Member, joining_bytes, protocols_of, timeout};
-use super::operation::{GroupContext, GroupEffect, GroupOutcome, join_error, respond};
 use super::rebalance::{complete_if_all_joined, join_response, rebalance, set_session, start_rebalance, update_member};
-use super::records::GroupRecord;
 use super::static_members::rejoin;
+use crate::group::operation::{GroupContext, GroupEffect, GroupOutcome, join_error, respond};
+use crate::group::state::classic_group::ClassicGroup;
+use crate::group::state::group_state::{GroupState, JoinPhase};
+use crate::group::state::groups::Groups;
+use crate::group::state::member::{Member, joining_bytes, protocols_of, timeout};
+use crate::group::state::records::GroupRecord;
 use crate::messages::Client;
 use crate::response::WaitingClient;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use wire::messages::{JoinGroupRequest, JoinGroupResponse};
 use wire::{ErrorCode, KafkaString};
 
 /// From this version on, a new member first gets a member id, and then joins with it (KIP-394).
-const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
+pub(crate) const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 /// How long a new member may wait for its first response without heartbeats. If its client still waits then, it joins
 /// again.
 const NEW_MEMBER_JOIN_TIME: Duration = Duration::from_secs(5 * 60);
@@ -43,15 +43,20 @@ impl JoinAttempt<'_> {
 
 pub(crate) fn join(context: &mut GroupContext<'_>, groups: &mut Groups, attempt: &JoinAttempt<'_>) -> GroupOutcome {
     let request = attempt.request;
-    if groups.is_of_other_type(&request.group_id) {
+    let is_new_group = groups.classic(&request.group_id).is_none();
+    if is_new_group && groups.get(&request.group_id).is_some_and(|other| !other.is_empty()) {
         return attempt.refuse(context, "", ErrorCode::InconsistentGroupProtocol);
     }
-    let is_new_group = groups.get(&request.group_id).is_none();
     if is_new_group && !request.member_id.is_empty() {
         return attempt.refuse(context, &request.member_id, ErrorCode::UnknownMemberId);
     }
     let id = request.group_id.detached();
-    let group = groups.get_or_create(&id, context.now.wall);
+    if is_new_group {
+        // An empty group of another kind gives up its id. Its offsets stay.
+        groups.write_tombstones(&id);
+        groups.create_classic(&id, context.now.wall);
+    }
+    let group = groups.classic_mut(&id).expect("the group exists now");
     // As in Kafka, the first record of a group has no members.
     let first = is_new_group.then(|| GroupRecord::Group(id.clone(), Some(group.to_record(|_| Bytes::new()))));
     let outcome = if !has_room_for(context, group, &request.member_id) {
@@ -120,8 +125,8 @@ fn check_size(
 
 /// A random UUID in the form of Java's `UUID.randomUUID`.
 fn random_uuid(context: &mut GroupContext<'_>) -> String {
-    let high = (context.random.next_u64() & !0xF000) | 0x4000;
-    let low = (context.random.next_u64() & !(0b11 << 62)) | (0b10 << 62);
+    let high = (context.shared.random.next_u64() & !0xF000) | 0x4000;
+    let low = (context.shared.random.next_u64() & !(0b11 << 62)) | (0b10 << 62);
     format!(
         "{:08x}-{:04x}-{:04x}-{:04x}-{:012x}",
         high >> 32,
@@ -202,12 +207,11 @@ fn add(
     id: KafkaString,
 ) -> GroupOutcome {
     let JoinAttempt { waiting, client, request } = attempt;
-    let host = client.host.as_str();
     let member = Member {
         id: id.clone(),
         instance: request.group_instance_id.as_ref().map(KafkaString::detached),
         client_id: client.client_id.detached(),
-        client_host: if host.starts_with('/') { host.into() } else { format!("/{host}").into() },
+        client_host: client.stored_host(),
         rebalance_timeout_ms: request.rebalance_timeout_ms,
         session_timeout_ms: request.session_timeout_ms,
         protocols: protocols_of(&request.protocols),

@@ -19,8 +19,12 @@ impl MembersMemory {
         MembersMemory { bytes_max, used: Arc::default() }
     }
 
+    pub fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
     pub fn available(&self) -> usize {
-        self.bytes_max.saturating_sub(self.used.load(Ordering::Relaxed))
+        self.bytes_max.saturating_sub(self.used())
     }
 
     /// Always succeeds, because members from the log must be loaded. The caller checks `available` for new ones.

@@ -1,33 +1,22 @@
 //! Heartbeat, LeaveGroup, and members whose session ends.
 
-use super::classic_group::ClassicGroup;
-use super::group_state::GroupState;
-use super::groups::Groups;
-use super::operation::{GroupContext, GroupOutcome, GroupTimer, join_error, respond, sync_error};
 use super::rebalance::{complete_join, rebalance, restart_session};
+use crate::group::operation::{GroupContext, GroupOutcome, GroupTimer, join_error, respond, sync_error};
+use crate::group::state::classic_group::ClassicGroup;
+use crate::group::state::group_state::GroupState;
+use crate::group::state::groups::Groups;
 use crate::response::{Reply, WaitingClient};
 use wire::messages::leave_group_request::MemberIdentity;
 use wire::messages::leave_group_response::MemberResponse;
-use wire::messages::{HeartbeatRequest, HeartbeatResponse, LeaveGroupResponse};
+use wire::messages::{HeartbeatRequest, LeaveGroupResponse};
 use wire::{ErrorCode, KafkaString};
 
 pub(crate) fn heartbeat(
     context: &mut GroupContext<'_>,
     groups: &Groups,
-    client: WaitingClient,
-    request: &HeartbeatRequest,
-) -> GroupOutcome {
-    let error = check_heartbeat(context, groups, request).err().unwrap_or(ErrorCode::None);
-    let response = HeartbeatResponse { error_code: error.code(), ..Default::default() };
-    GroupOutcome::reply(Reply::whole(client, response))
-}
-
-fn check_heartbeat(
-    context: &mut GroupContext<'_>,
-    groups: &Groups,
     request: &HeartbeatRequest,
 ) -> Result<(), ErrorCode> {
-    let group = groups.get(&request.group_id).ok_or(ErrorCode::UnknownMemberId)?;
+    let group = groups.classic(&request.group_id).ok_or(ErrorCode::UnknownMemberId)?;
     group.validate(&request.member_id, request.group_instance_id.as_ref(), request.generation_id)?;
     restart_session(context, group, &request.member_id);
     match group.state() {
@@ -45,27 +34,31 @@ pub(crate) fn leave(
     group: &str,
     members: &[MemberIdentity],
 ) -> GroupOutcome {
-    let mut group = groups.get_mut(group);
-    let mut any_left = false;
-    let response = |member: &MemberIdentity| {
-        let removed = match &mut group {
-            Some(group) => remove_member(context, group, member),
-            None => Err(ErrorCode::UnknownMemberId),
-        };
-        any_left |= removed.is_ok();
-        MemberResponse {
-            member_id: member.member_id.clone(),
-            group_instance_id: member.group_instance_id.clone(),
-            error_code: removed.err().unwrap_or(ErrorCode::None).code(),
-            ..Default::default()
-        }
-    };
-    let response = LeaveGroupResponse { members: members.iter().map(response).collect(), ..Default::default() };
+    let mut group = groups.classic_mut(group);
+    let response = leave_response(members, |member| match &mut group {
+        Some(group) => remove_member(context, group, member),
+        None => Err(ErrorCode::UnknownMemberId),
+    });
+    let any_left = response.members.iter().any(|member| member.error_code == ErrorCode::None.code());
     let outcome = match group {
         Some(group) if any_left && group.state() != GroupState::Empty => rebalance(context, group),
         _ => GroupOutcome::nothing(),
     };
     outcome.with_reply(Reply::whole(client, response))
+}
+
+/// Calls `remove` for each member, and collects the results.
+pub(crate) fn leave_response(
+    members: &[MemberIdentity],
+    mut remove: impl FnMut(&MemberIdentity) -> Result<(), ErrorCode>,
+) -> LeaveGroupResponse {
+    let response = |member: &MemberIdentity| MemberResponse {
+        member_id: member.member_id.clone(),
+        group_instance_id: member.group_instance_id.clone(),
+        error_code: remove(member).err().unwrap_or(ErrorCode::None).code(),
+        ..Default::default()
+    };
+    LeaveGroupResponse { members: members.iter().map(response).collect(), ..Default::default() }
 }
 
 fn remove_member(
@@ -99,13 +92,13 @@ fn answer_join(context: &mut GroupContext<'_>, group: &mut ClassicGroup, member:
 }
 
 /// The session of a member has ended.
-pub(super) fn expire_member(
+pub(crate) fn expire_member(
     context: &mut GroupContext<'_>,
     groups: &mut Groups,
     group: &str,
     member: &str,
 ) -> GroupOutcome {
-    let Some(group) = groups.get_mut(group) else { return GroupOutcome::nothing() };
+    let Some(group) = groups.classic_mut(group) else { return GroupOutcome::nothing() };
     let was_pending = group.pending_joins().contains(member);
     if !was_pending {
         // A member that waits for a response gets a new session with the response.

@@ -1,11 +1,11 @@
 //! SyncGroup: the leader sends the assignment, and each member gets its part.
 
-use super::classic_group::ClassicGroup;
-use super::group_state::GroupState;
-use super::groups::Groups;
-use super::operation::{GroupContext, GroupEffect, GroupOutcome, respond, sync_error};
 use super::rebalance::{answer_syncs, on_synced, rebalance, sync_response};
-use super::records::GroupRecord;
+use crate::group::operation::{GroupContext, GroupEffect, GroupOutcome, respond, sync_error};
+use crate::group::state::classic_group::ClassicGroup;
+use crate::group::state::group_state::GroupState;
+use crate::group::state::groups::Groups;
+use crate::group::state::records::GroupRecord;
 use crate::response::WaitingClient;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub(crate) fn sync(
         respond(context, client, sync_error(error));
         GroupOutcome::nothing()
     };
-    let Some(group) = groups.get_mut(&request.group_id) else {
+    let Some(group) = groups.classic_mut(&request.group_id) else {
         return refuse(context, ErrorCode::UnknownMemberId);
     };
     if let Err(error) = validate(group, request) {
@@ -98,7 +98,7 @@ fn write_assignment(group: &ClassicGroup, request: &SyncGroupRequest, bytes: usi
 
 /// The record with the assignment was appended or refused. If another rebalance has begun meanwhile, the assignment is
 /// void.
-pub(super) fn settle_assignment(
+pub(crate) fn settle_assignment(
     context: &mut GroupContext<'_>,
     groups: &mut Groups,
     group: &KafkaString,
@@ -106,7 +106,7 @@ pub(super) fn settle_assignment(
     assignment: &BTreeMap<KafkaString, Bytes>,
     result: Result<(), ErrorCode>,
 ) -> GroupOutcome {
-    let Some(group) = groups.get_mut(group) else { return GroupOutcome::nothing() };
+    let Some(group) = groups.classic_mut(group) else { return GroupOutcome::nothing() };
     if group.state() != GroupState::CompletingRebalance || group.generation() != generation {
         return GroupOutcome::nothing();
     }

@@ -1,6 +1,6 @@
-//! The records of `__consumer_offsets` that the group coordinator reads and writes: committed offsets and classic
-//! groups.
+//! The records of `__consumer_offsets` that the group coordinator reads and writes: committed offsets and groups.
 
+use super::modern::{Change, Consumer, Streams, decode_consumer, decode_streams, encode_consumer, encode_streams};
 use crate::runtime::EncodedRecord;
 use crate::transaction_terms::ProducerIdentity;
 use base::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, Uuid, WallMillis};
@@ -36,15 +36,20 @@ pub(crate) struct CommitKey {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum GroupRecord {
     Commit(CommitKey, Option<Commit>),
+    /// A classic group.
     Group(KafkaString, Option<GroupMetadataValue>),
+    Consumer(KafkaString, Change<Consumer>),
+    Streams(KafkaString, Change<Streams>),
     /// A commit that counts when this producer's transaction is committed.
     PendingCommit(ProducerIdentity, CommitKey, Commit),
     /// The control record that ends a producer's transaction.
     Marker(ProducerId, EndTransaction),
 }
 
-/// The version in which Kafka 4.4 writes groups.
+/// The version in which Kafka 4.4 writes classic groups.
 const GROUP_VERSION: i16 = 3;
+/// The only version of the records of modern groups.
+const MODERN_VERSION: i16 = 0;
 /// The version of commits, which has the topic id.
 const COMMIT_VERSION: i16 = 4;
 /// The version of commits with their own expiration time.
@@ -52,7 +57,10 @@ const COMMIT_EXPIRING_VERSION: i16 = 1;
 
 impl GroupRecord {
     pub fn encode(&self) -> Result<EncodedRecord, EncodeError> {
+        let modern = |(key, value): (_, Option<GroupRecordValue>)| (key, value.map(|value| (value, MODERN_VERSION)));
         let (key, value) = match self {
+            GroupRecord::Consumer(group, change) => modern(encode_consumer(group.clone(), change)),
+            GroupRecord::Streams(group, change) => modern(encode_streams(group.clone(), change)),
             GroupRecord::Commit(key, commit) => (key.to_key(), commit.as_ref().map(Commit::to_versioned_value)),
             GroupRecord::PendingCommit(_, key, commit) => (key.to_key(), Some(commit.to_versioned_value())),
             GroupRecord::Marker(_, end) => {
@@ -112,20 +120,11 @@ impl Commit {
     }
 }
 
-/// A record from the log.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum DecodedRecord {
-    Known(GroupRecord),
-    /// A group of another protocol exists (true) or was deleted (false).
-    OtherGroup(KafkaString, bool),
-    /// Details of groups of other protocols, and record types of later versions. Kafka skips unknown types, too.
-    Ignored,
-}
-
-pub(crate) fn decode(offset: Offset, key: &[u8], value: Option<&[u8]>) -> Result<DecodedRecord, DecodeError> {
+/// `None` for the records of share groups, and for types of later versions. Kafka skips unknown types, too.
+pub(crate) fn decode(offset: Offset, key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, DecodeError> {
     let key = match GroupRecordKey::decode(&mut Decoder::new(key)) {
         Ok(key) => key,
-        Err(DecodeError::UnknownRecordType(_)) => return Ok(DecodedRecord::Ignored),
+        Err(DecodeError::UnknownRecordType(_)) => return Ok(None),
         Err(error) => return Err(error),
     };
     let id = key.id();
@@ -134,17 +133,17 @@ pub(crate) fn decode(offset: Offset, key: &[u8], value: Option<&[u8]>) -> Result
     Ok(match (key, value) {
         (GroupRecordKey::OffsetCommit(key), value) => commit(offset, key.group, key.topic, key.partition, value),
         (GroupRecordKey::LegacyOffsetCommit(key), value) => commit(offset, key.group, key.topic, key.partition, value),
-        (GroupRecordKey::GroupMetadata(key), value) => DecodedRecord::Known(GroupRecord::Group(
+        (GroupRecordKey::GroupMetadata(key), value) => Some(GroupRecord::Group(
             key.group,
             match value {
                 Some(GroupRecordValue::GroupMetadata(value)) => Some(value),
                 _ => None,
             },
         )),
-        (GroupRecordKey::ConsumerGroupMetadata(key), value) => DecodedRecord::OtherGroup(key.group_id, value.is_some()),
-        (GroupRecordKey::ShareGroupMetadata(key), value) => DecodedRecord::OtherGroup(key.group_id, value.is_some()),
-        (GroupRecordKey::StreamsGroupMetadata(key), value) => DecodedRecord::OtherGroup(key.group_id, value.is_some()),
-        _ => DecodedRecord::Ignored,
+        (key, mut value) => match decode_consumer(&key, &mut value) {
+            Some((group, change)) => Some(GroupRecord::Consumer(group, change)),
+            None => decode_streams(key, value).map(|(group, change)| GroupRecord::Streams(group, change)),
+        },
     })
 }
 
@@ -154,7 +153,7 @@ fn commit(
     topic: KafkaString,
     partition: i32,
     value: Option<GroupRecordValue>,
-) -> DecodedRecord {
+) -> Option<GroupRecord> {
     let key = CommitKey { group, topic, partition: PartitionIndex(partition) };
     let value = match value {
         Some(GroupRecordValue::OffsetCommit(value)) => Some(value),
@@ -166,7 +165,7 @@ fn commit(
         }),
         _ => None,
     };
-    DecodedRecord::Known(GroupRecord::Commit(key, value.map(|value| Commit::from_value(record, value))))
+    Some(GroupRecord::Commit(key, value.map(|value| Commit::from_value(record, value))))
 }
 
 #[cfg(test)]
@@ -175,7 +174,7 @@ mod tests {
     use batch::Batches;
 
     /// A log that Apache Kafka 4.4 wrote.
-    const LOG: &[u8] = include_bytes!("../../../../tests/golden/groups/consumer_offsets.log");
+    const LOG: &[u8] = include_bytes!("../../../../../tests/golden/groups/consumer_offsets.log");
 
     /// Calls `visit` with the key, value and offset of each record, except control records.
     fn for_each_record(mut visit: impl FnMut(&[u8], Option<&[u8]>, Offset)) {
@@ -193,31 +192,30 @@ mod tests {
 
     #[test]
     fn records_of_kafka_are_read_and_written_byte_for_byte() {
-        let mut counts = [0; 4];
+        let mut counts = [0; 5];
         for_each_record(|key, value, offset| {
-            let DecodedRecord::Known(record) = decode(offset, key, value).expect("a valid record") else { return };
+            let record = decode(offset, key, value).expect("a valid record").expect("a known type");
             let kind = match &record {
                 GroupRecord::Commit(_, Some(commit)) if commit.expires_at.is_some() => 0,
                 GroupRecord::Commit(_, value) => 1 + usize::from(value.is_none()),
                 GroupRecord::Group(..) => 3,
+                GroupRecord::Consumer(..) => 4,
                 other => panic!("{other:?} is not decoded from a record"),
             };
             counts[kind] += 1;
             let written = record.encode().expect("the record can be encoded");
             assert_eq!((&written.key[..], written.value.as_deref()), (key, value), "{record:?}");
         });
-        assert!(counts[0] == 1 && counts[1] > 10 && counts[2] > 4 && counts[3] >= 5, "{counts:?}");
+        assert!(counts[0] == 1 && counts[1] > 10 && counts[2] > 4 && counts[3] >= 5 && counts[4] >= 8, "{counts:?}");
     }
 
     #[test]
     fn a_group_writes_the_same_record_as_kafka() {
-        let memory = crate::group::members_memory::MembersMemory::new(1 << 20);
+        let memory = crate::group::state::members_memory::MembersMemory::new(1 << 20);
         let mut groups = 0;
         for_each_record(|key, value, offset| {
-            if let DecodedRecord::Known(GroupRecord::Group(id, Some(value))) =
-                decode(offset, key, value).expect("a valid record")
-            {
-                let group = crate::group::classic_group::ClassicGroup::from_record(id, value.clone(), &memory);
+            if let Some(GroupRecord::Group(id, Some(value))) = decode(offset, key, value).expect("a valid record") {
+                let group = crate::group::state::classic_group::ClassicGroup::from_record(id, value.clone(), &memory);
                 assert_eq!(group.to_record(|member| member.assignment.clone()), value);
                 groups += 1;
             }
@@ -232,23 +230,8 @@ mod tests {
     }
 
     #[test]
-    fn records_of_other_protocols_are_recognized() {
-        let mut others = 0;
-        let mut nothing = 0;
-        for_each_record(|key, value, offset| match decode(offset, key, value).expect("a valid record") {
-            DecodedRecord::OtherGroup(group, _) => {
-                assert_eq!(group, "modern");
-                others += 1;
-            }
-            DecodedRecord::Ignored => nothing += 1,
-            DecodedRecord::Known(_) => {}
-        });
-        assert!(others >= 2 && nothing >= 6, "{others} {nothing}");
-        assert_eq!(
-            decode(Offset(0), &[0, 99, 1], Some(b"x")),
-            Ok(DecodedRecord::Ignored),
-            "a record type of a later version"
-        );
+    fn unknown_types_are_skipped_and_damaged_records_are_refused() {
+        assert_eq!(decode(Offset(0), &[0, 99, 1], Some(b"x")), Ok(None), "a record type of a later version");
         assert!(decode(Offset(0), &[0], None).is_err() && decode(Offset(0), &[0, 2, 0, 9], None).is_err());
         assert!(decode(Offset(0), &[0, 2, 0, 1, b'g'], Some(&[0, 3])).is_err());
     }

@@ -1,0 +1,136 @@
+//! The topics of a consumer group. A new subscription, a new match of a pattern, or a changed topic raises its epoch.
+
+use crate::group::modern::admission::Admitted;
+use crate::group::modern::editor::GroupEditor;
+use crate::group::modern::target::age;
+use crate::group::operation::{GroupContext, GroupJobResult};
+use crate::group::state::modern::{
+    Change, Consumer, ConsumerChange, ConsumerProfile, ModernGroup, Resolution, pattern_of, sorted,
+};
+use crate::pattern::TopicPattern;
+use access::{AclOperation, AclResource, Rights};
+use assignors::PartitionAssignor;
+use base::WallMillis;
+use std::sync::Arc;
+use std::time::Duration;
+use wire::KafkaString;
+use wire::messages::ConsumerGroupMetadataValue;
+
+/// As in Kafka, new topics make a pattern be resolved again at most this often.
+const PATTERN_INTERVAL_MIN: Duration = Duration::from_secs(10);
+
+pub(crate) type ConsumerEditor<'a> = GroupEditor<'a, Consumer>;
+
+pub(super) fn assignor_of(context: &GroupContext<'_>, group: &ModernGroup<Consumer>) -> PartitionAssignor {
+    let first = || PartitionAssignor::from_name(context.settings.protocols.consumer_assignors()[0]);
+    group.kind().preferred_assignor().or_else(first).expect("the settings name only assignors that exist")
+}
+
+/// Writes the new profile of a member, and what follows from it. Returns true if its subscription has changed.
+pub(super) fn update_profile(
+    context: &mut GroupContext<'_>,
+    editor: &mut ConsumerEditor<'_>,
+    admitted: &Admitted<Consumer>,
+    new: ConsumerProfile,
+) -> bool {
+    let old = &admitted.profile;
+    if new == **old {
+        return false;
+    }
+    let new = Arc::new(new);
+    let assignor = assignor_of(context, editor.group());
+    editor.write(Change::Profile(admitted.id.clone(), Some(new.clone())));
+    drop_unused_pattern(editor, old);
+    let has_new_names = new.subscribed_topic_names != old.subscribed_topic_names;
+    let has_new_pattern = pattern_of(&new) != pattern_of(old);
+    let has_new_topics = has_new_names || (has_new_pattern && !awaits_pattern(editor, &new));
+    if has_new_topics || assignor != assignor_of(context, editor.group()) {
+        raise_epoch(context, editor);
+    }
+    has_new_names || has_new_pattern
+}
+
+/// The epoch rises when the pattern is resolved.
+fn awaits_pattern(editor: &ConsumerEditor<'_>, profile: &ConsumerProfile) -> bool {
+    pattern_of(profile).is_some_and(|pattern| editor.group().kind().resolution(pattern).is_none())
+}
+
+pub(super) fn drop_unused_pattern(editor: &mut ConsumerEditor<'_>, old: &ConsumerProfile) {
+    let kind = editor.group().kind();
+    if let Some(pattern) = pattern_of(old).filter(|it| !kind.uses_pattern(it) && kind.resolution(it).is_some()) {
+        editor.write(Change::Own(ConsumerChange::Pattern(pattern.clone(), None)));
+    }
+}
+
+pub(super) fn raise_epoch(context: &mut GroupContext<'_>, editor: &mut ConsumerEditor<'_>) {
+    let metadata_hash = editor.group_mut().kind_mut().topics_hash(context.topics);
+    editor.raise_epoch(|epoch| ConsumerGroupMetadataValue { epoch, metadata_hash, ..Default::default() });
+    context.shared.rebalances.consumer += 1;
+}
+
+/// Raises the epoch if the subscribed topics have changed. Each request of a member calls this, so the coordinator
+/// needs no list of the groups of each topic.
+pub(super) fn follow_topics(context: &mut GroupContext<'_>, editor: &mut ConsumerEditor<'_>, member: &str) {
+    let group = editor.group_mut();
+    let has_changed = group.kind_mut().topics_hash(context.topics) != group.metadata().metadata_hash;
+    if has_changed && !awaits_pattern(editor, &editor.member(member).profile) {
+        raise_epoch(context, editor);
+    }
+}
+
+/// Starts a job for the pattern of this member, if its topics may have changed. The job uses the member's rights. Rights
+/// may change without any event, so the job also runs after each `refresh_interval`.
+pub(super) fn refresh_pattern(
+    context: &mut GroupContext<'_>,
+    editor: &mut ConsumerEditor<'_>,
+    member: &str,
+    rights: &Rights,
+    refresh_interval: Duration,
+) {
+    let Some(pattern) = pattern_of(&editor.member(member).profile).cloned() else { return };
+    let version = context.topics.revision();
+    let now = context.now.wall;
+    let is_due = editor.group().kind().resolution(&pattern).is_none_or(|last| {
+        age(WallMillis(last.timestamp), now)
+            > if last.version < version { PATTERN_INTERVAL_MIN } else { refresh_interval }
+    });
+    let group = editor.id().clone();
+    if !is_due || !editor.groups().waiting().begin_pattern(&group, &pattern) {
+        return;
+    }
+    let snapshot = context.topics.snapshot();
+    let rights = rights.clone();
+    context.start_job(move || {
+        let mut compiled = TopicPattern::compile(&pattern);
+        let matching = snapshot.names().filter(|name| compiled.as_mut().is_some_and(|it| it.matches(name)));
+        let visible = matching.filter(|name| rights.allows_quietly(AclOperation::Describe, AclResource::Topic(name)));
+        let resolution =
+            Resolution { topics: sorted(visible.cloned()), version, timestamp: now.0, ..Default::default() };
+        GroupJobResult::Pattern { group: group.clone(), pattern: pattern.clone(), resolution }
+    });
+}
+
+pub(crate) fn on_pattern_resolved(
+    context: &mut GroupContext<'_>,
+    editor: &mut ConsumerEditor<'_>,
+    pattern: KafkaString,
+    resolution: Resolution,
+) {
+    let group = editor.group();
+    if !group.kind().uses_pattern(&pattern) {
+        return;
+    }
+    let has_changed = match group.kind().resolution(&pattern) {
+        Some(last) => last.topics != resolution.topics,
+        // Even without a match, the partitions of a member's earlier pattern have to go to other members.
+        None => {
+            let mut subscribers = group.members().filter(|member| pattern_of(&member.profile) == Some(&pattern));
+            let may_lose = group.is_assigning() || subscribers.any(|member| !member.target.is_empty());
+            !resolution.topics.is_empty() || (may_lose && group.members().len() > 1)
+        }
+    };
+    editor.write(Change::Own(ConsumerChange::Pattern(pattern, Some(Arc::new(resolution)))));
+    if has_changed {
+        raise_epoch(context, editor);
+    }
+}

@@ -1,0 +1,115 @@
+//! Timers and waiting requests are not in the log. This makes them fit the groups after a load or an undo.
+
+use super::classic::rebalance::{refuse_waiting_members, restore_classic_timers, start_rebalance};
+use super::consumer::assignment::consumer_settings;
+use super::modern::sessions::{end_wait, forget_member, restore_timers};
+use super::operation::{GroupContext, GroupTimer};
+use super::state::any_group::{Group, StoredKind};
+use super::state::classic_group::ClassicGroup;
+use super::state::group_state::GroupState;
+use super::state::groups::Groups;
+use super::state::modern::{Assigning, Consumer, Streams};
+use super::streams::assignment::streams_settings;
+use crate::runtime::AT_ONCE;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use wire::{ErrorCode, KafkaString};
+
+/// Gives each member of the loaded groups a whole session, from this group id on.
+pub(super) fn start_sessions(context: &mut GroupContext<'_>, groups: &mut Groups, from: KafkaString) {
+    let mut unsettled = Vec::new();
+    for (position, group) in groups.iter_from(from).enumerate() {
+        let id = group.id();
+        if position > 0 && context.budget.is_spent() {
+            context.timers.set(GroupTimer::StartSessions { from: id.clone() }, AT_ONCE);
+            break;
+        }
+        context.budget.spend_items(1);
+        match group {
+            Group::Classic(group) => {
+                restore_classic_timers(context, group);
+                // group.max.size may have been lowered. In a rebalance, members can commit before some are refused.
+                let is_too_large = group.members_count() > context.settings.members_max;
+                if group.state() == GroupState::Stable && (is_too_large || group.lacks_rebalance()) {
+                    unsettled.push(id.clone());
+                }
+            }
+            Group::Consumer(group) => {
+                let timeout = consumer_settings(context, id).session_timeout;
+                group.members().for_each(|member| restore_timers(context, id, member, timeout));
+            }
+            Group::Streams(group) => {
+                let timeout = streams_settings(context, id).session_timeout;
+                group.members().for_each(|member| restore_timers(context, id, member, timeout));
+            }
+        }
+    }
+    for id in unsettled {
+        let outcome = start_rebalance(context, groups.classic_mut(&id).expect("the group was just found"));
+        assert!(outcome.records.is_empty(), "a stable group has members");
+    }
+}
+
+/// A member whose removal was refused gets a new session. So the removal is tried again.
+pub(super) fn after_undo(context: &mut GroupContext<'_>, groups: &mut Groups, error: ErrorCode) {
+    let undone = groups.take_undone();
+    for classic in &undone.displaced {
+        forget_classic(context, classic, error);
+    }
+    for (id, members) in &undone.groups {
+        // A waiting request may depend on any undone record. The error may be about another member.
+        for member in groups.waiting().members_of(id) {
+            let error = if members.contains(&member) { error } else { ErrorCode::CoordinatorNotAvailable };
+            end_wait(context, groups, id, &member, error);
+        }
+        match groups.get(id) {
+            Some(Group::Classic(group)) => {
+                for member in members {
+                    context.timers.cancel(&GroupTimer::Rebalance(id.clone(), member.clone()));
+                }
+                restore_classic_timers(context, group);
+            }
+            Some(Group::Consumer(_)) => {
+                restore_members::<Consumer>(
+                    context,
+                    groups,
+                    id,
+                    members,
+                    consumer_settings(context, id).session_timeout,
+                );
+            }
+            Some(Group::Streams(_)) => {
+                restore_members::<Streams>(context, groups, id, members, streams_settings(context, id).session_timeout);
+            }
+            None => members.iter().for_each(|member| forget_member(context, groups, id, member)),
+        }
+    }
+}
+
+/// A running assignor has seen the undone records, so its result is dropped.
+fn restore_members<K: StoredKind>(
+    context: &mut GroupContext<'_>,
+    groups: &mut Groups,
+    id: &KafkaString,
+    members: &BTreeSet<KafkaString>,
+    session_timeout: Duration,
+) {
+    *groups.modern_mut::<K>(id).expect("the caller has found the group").assigning() = Assigning::Idle;
+    for member in members {
+        match groups.modern::<K>(id).and_then(|group| group.member(member)) {
+            Some(member) => restore_timers(context, id, member, session_timeout),
+            None => forget_member(context, groups, id, member),
+        }
+    }
+}
+
+/// Ends the timers of a classic group whose first record was refused. Its members get an error and join again.
+pub(super) fn forget_classic(context: &mut GroupContext<'_>, group: &ClassicGroup, error: ErrorCode) {
+    let id = group.id();
+    context.timers.cancel(&GroupTimer::Join(id.clone()));
+    context.timers.cancel(&GroupTimer::Sync(id.clone()));
+    for member in group.pending_joins().iter().chain(group.members().map(|member| &member.id)) {
+        context.timers.cancel(&GroupTimer::Session(id.clone(), member.clone()));
+    }
+    refuse_waiting_members(context, group, error);
+}

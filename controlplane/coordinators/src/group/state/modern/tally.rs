@@ -1,0 +1,45 @@
+//! Counts of things that several members may have. A count does not depend on the order of the records. That matters
+//! while a compacted log is loaded, because two members may then hold the same partition for a moment.
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Add,
+    Remove,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Tally<T>(BTreeMap<T, u32>);
+
+impl<T> Default for Tally<T> {
+    fn default() -> Self {
+        Tally(BTreeMap::new())
+    }
+}
+
+impl<T: Clone + Ord> Tally<T> {
+    /// Returns true if the key has appeared or disappeared.
+    pub fn count(&mut self, key: &T, direction: Direction) -> bool {
+        match (direction, self.0.get_mut(key)) {
+            (Direction::Add, None) => return self.0.insert(key.clone(), 1).is_none(),
+            (Direction::Add, Some(count)) => *count += 1,
+            (Direction::Remove, Some(1)) => return self.0.remove(key).is_some(),
+            (Direction::Remove, Some(count)) => *count -= 1,
+            (Direction::Remove, None) => unreachable!("a key is removed only as often as it was added"),
+        }
+        false
+    }
+
+    pub fn of<Q: Ord + ?Sized>(&self, key: &Q) -> usize
+    where
+        T: Borrow<Q>,
+    {
+        self.0.get(key).map_or(0, |count| *count as usize)
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &T> {
+        self.0.keys()
+    }
+}
