@@ -45,7 +45,6 @@ fn left_out(api: ApiKey) -> Option<&'static str> {
     Some(match api {
         InitProducerId => "version 6: two-phase commit (KIP-939) is unstable in Kafka 4.4",
         AlterReplicaLogDirs => "a node has one namespace, so a replica has nowhere to move",
-        ConsumerGroupHeartbeat | ConsumerGroupDescribe => "the new consumer protocol (KIP-848) is not there yet",
         GetTelemetrySubscriptions | PushTelemetry => "Kafka advertises client metrics (KIP-714) only with a plugin",
         ShareGroupHeartbeat
         | ShareGroupDescribe
@@ -59,8 +58,8 @@ fn left_out(api: ApiKey) -> Option<&'static str> {
         | DescribeShareGroupOffsets
         | AlterShareGroupOffsets
         | DeleteShareGroupOffsets => "there are no share groups (KIP-932) yet",
-        StreamsGroupHeartbeat | StreamsGroupDescribe | StreamsGroupTopologyDescriptionUpdate => {
-            "there are no streams groups (KIP-1071) yet; Kafka Streams uses classic groups"
+        StreamsGroupTopologyDescriptionUpdate => {
+            "always refused, as by a Kafka without a plugin for topology descriptions"
         }
         AddRaftVoter | RemoveRaftVoter | UnregisterController => "the voters are fixed when a cluster is formatted",
         _ => return None,

@@ -70,7 +70,15 @@ table! {
         Describe TransactionalId "for a transaction",
         ClusterAction Cluster "for a share partition"
     ]
-    JoinGroup | SyncGroup | Heartbeat | LeaveGroup => [Read Group]
+    JoinGroup | SyncGroup | Heartbeat | LeaveGroup | StreamsGroupTopologyDescriptionUpdate => [Read Group]
+    ConsumerGroupHeartbeat => [Read Group, Describe Topic]
+    StreamsGroupHeartbeat => [
+        Read Group,
+        Describe Topic,
+        Create Topic "for a missing internal topic",
+        Create Cluster "instead"
+    ]
+    ConsumerGroupDescribe | StreamsGroupDescribe => [Describe Group, Describe Topic]
     OffsetCommit => [Read Group, Read Topic]
     OffsetFetch => [Describe Group, Describe Topic]
     OffsetDelete => [Delete Group, Read Topic]

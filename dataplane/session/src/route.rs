@@ -67,8 +67,13 @@ const TABLE: &[(ApiKey, Route)] = &[
     (ApiKey::UnregisterBroker, Route::ControlPlane),
     (ApiKey::DescribeTransactions, Route::ControlPlane),
     (ApiKey::ListTransactions, Route::ControlPlane),
+    (ApiKey::ConsumerGroupHeartbeat, Route::ControlPlane),
+    (ApiKey::ConsumerGroupDescribe, Route::ControlPlane),
     (ApiKey::ListConfigResources, Route::ControlPlane),
     (ApiKey::DescribeTopicPartitions, Route::View),
+    (ApiKey::StreamsGroupHeartbeat, Route::ControlPlane),
+    (ApiKey::StreamsGroupDescribe, Route::ControlPlane),
+    (ApiKey::StreamsGroupTopologyDescriptionUpdate, Route::ControlPlane),
 ];
 
 /// The served APIs, in the order of their keys.
@@ -112,6 +117,6 @@ mod tests {
         assert_eq!(ApiKey::Produce.advertised_versions().min, 0);
         assert!(!supports(ApiKey::Produce, 2));
         assert!(supports(ApiKey::Produce, 3));
-        assert!(!supports(ApiKey::ConsumerGroupHeartbeat, 0));
+        assert!(!supports(ApiKey::ShareGroupHeartbeat, 1));
     }
 }

@@ -1,13 +1,16 @@
 //! Kafka's feature levels (KIP-584) that this version supports.
 
-use image::{FEATURE_ELR, FEATURE_KRAFT, FEATURE_TRANSACTION, FeatureRange, MetadataVersion};
+use image::{
+    FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_STREAMS, FEATURE_TRANSACTION, FeatureRange, MetadataVersion,
+};
 use std::collections::BTreeMap;
 
 const KRAFT_MAX: i16 = 1;
 
 /// The highest levels of the features besides `metadata.version` and `kraft.version`. A new cluster starts with them.
 pub(crate) fn highest_levels() -> BTreeMap<String, i16> {
-    BTreeMap::from([(FEATURE_ELR.to_owned(), 1), (FEATURE_TRANSACTION.to_owned(), 2)])
+    let levels = [(FEATURE_ELR, 1), (FEATURE_GROUP, 1), (FEATURE_STREAMS, 1), (FEATURE_TRANSACTION, 2)];
+    levels.into_iter().map(|(name, level)| (name.to_owned(), level)).collect()
 }
 
 /// The features that this version supports. All others are supported at level 0 only.

@@ -8,12 +8,12 @@ use wire::{ApiKey, ErrorCode, KafkaString};
 
 /// Each feature with its lowest and highest supported level. A feature that Pollux does not have yet stays at 0.
 pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
-    ("group.version", 0, 0),
+    ("group.version", 0, 1),
     ("transaction.version", 0, 2),
     ("eligible.leader.replicas.version", 0, 1),
     ("metadata.version", 7, 33),
     ("share.version", 0, 0),
-    ("streams.version", 0, 0),
+    ("streams.version", 0, 1),
     ("kraft.version", 0, 1),
 ];
 

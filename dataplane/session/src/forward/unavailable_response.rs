@@ -20,6 +20,9 @@ pub fn unavailable_response(info: RequestInfo, body: &[u8]) -> Option<Vec<u8>> {
     }
     Some(match api {
         ApiKey::Heartbeat => plain!(HeartbeatResponse),
+        ApiKey::ConsumerGroupHeartbeat => plain!(ConsumerGroupHeartbeatResponse),
+        ApiKey::StreamsGroupHeartbeat => plain!(StreamsGroupHeartbeatResponse),
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => plain!(StreamsGroupTopologyDescriptionUpdateResponse),
         ApiKey::JoinGroup => plain!(JoinGroupResponse),
         ApiKey::SyncGroup => plain!(SyncGroupResponse),
         ApiKey::LeaveGroup => plain!(LeaveGroupResponse),
@@ -32,14 +35,12 @@ pub fn unavailable_response(info: RequestInfo, body: &[u8]) -> Option<Vec<u8>> {
         ApiKey::FindCoordinator => {
             response_bytes(info, &find_coordinator(Message::decode(&mut d, version).ok()?, version, code))
         }
-        ApiKey::DescribeGroups => {
-            let request = DescribeGroupsRequest::decode(&mut d, version).ok()?;
-            let groups = request.groups.into_iter().map(|group_id| describe_groups_response::DescribedGroup {
-                error_code: code,
-                group_id,
-                ..Default::default()
-            });
-            response_bytes(info, &DescribeGroupsResponse { groups: groups.collect(), ..Default::default() })
+        ApiKey::DescribeGroups => response_bytes(info, &describe_groups(Message::decode(&mut d, version).ok()?, code)),
+        ApiKey::ConsumerGroupDescribe => {
+            response_bytes(info, &consumer_group_describe(Message::decode(&mut d, version).ok()?, code))
+        }
+        ApiKey::StreamsGroupDescribe => {
+            response_bytes(info, &streams_group_describe(Message::decode(&mut d, version).ok()?, code))
         }
         ApiKey::DeleteGroups => {
             let request = DeleteGroupsRequest::decode(&mut d, version).ok()?;
@@ -69,6 +70,33 @@ pub fn unavailable_response(info: RequestInfo, body: &[u8]) -> Option<Vec<u8>> {
         }
         _ => return None,
     })
+}
+
+fn describe_groups(request: DescribeGroupsRequest, code: i16) -> DescribeGroupsResponse {
+    let groups = request.groups.into_iter().map(|group_id| describe_groups_response::DescribedGroup {
+        error_code: code,
+        group_id,
+        ..Default::default()
+    });
+    DescribeGroupsResponse { groups: groups.collect(), ..Default::default() }
+}
+
+fn consumer_group_describe(request: ConsumerGroupDescribeRequest, code: i16) -> ConsumerGroupDescribeResponse {
+    let groups = request.group_ids.into_iter().map(|group_id| consumer_group_describe_response::DescribedGroup {
+        error_code: code,
+        group_id,
+        ..Default::default()
+    });
+    ConsumerGroupDescribeResponse { groups: groups.collect(), ..Default::default() }
+}
+
+fn streams_group_describe(request: StreamsGroupDescribeRequest, code: i16) -> StreamsGroupDescribeResponse {
+    let groups = request.group_ids.into_iter().map(|group_id| streams_group_describe_response::DescribedGroup {
+        error_code: code,
+        group_id,
+        ..Default::default()
+    });
+    StreamsGroupDescribeResponse { groups: groups.collect(), ..Default::default() }
 }
 
 /// First version with several transactions in one request, and with one error for all of them.
@@ -185,6 +213,19 @@ mod tests {
     use base::ListenerId;
     use wire::{RequestKind, ResponseKind};
 
+    fn decoded_response(request: &RequestKind, version: i16) -> ResponseKind {
+        let api = request.api();
+        let mut out = bytes::BytesMut::new();
+        request.encode(&mut out, version).unwrap();
+        let info = RequestInfo { listener: ListenerId(0), api, version, correlation_id: 7, throttle_ms: 0 };
+        let bytes = unavailable_response(info, &out).expect("a response");
+        let mut d = Decoder::new(&bytes[4..]);
+        assert_eq!(wire::read_response_header(&mut d, api, version), Ok(7));
+        let response = ResponseKind::decode(api, version, &mut d).unwrap();
+        d.finish().unwrap();
+        response
+    }
+
     #[test]
     fn every_request_to_a_coordinator_gets_a_response_in_every_version() {
         let requests: [RequestKind; 18] = [
@@ -211,14 +252,33 @@ mod tests {
             let api = request.api();
             assert!(route::route(api) == Some(Route::ControlPlane) || api == ApiKey::InitProducerId);
             for version in api.stable_versions().iter() {
-                let mut out = bytes::BytesMut::new();
-                request.encode(&mut out, version).unwrap();
-                let info = RequestInfo { listener: ListenerId(0), api, version, correlation_id: 7, throttle_ms: 0 };
-                let bytes = unavailable_response(info, &out).expect("a response");
-                let mut d = Decoder::new(&bytes[4..]);
-                assert_eq!(wire::read_response_header(&mut d, api, version), Ok(7));
-                ResponseKind::decode(api, version, &mut d).unwrap();
-                d.finish().unwrap();
+                decoded_response(&request, version);
+            }
+        }
+    }
+
+    #[test]
+    fn consumer_groups_and_streams_groups_are_told_to_retry() {
+        let group_ids = vec![KafkaString::from_static("g")];
+        let requests: [RequestKind; 5] = [
+            ConsumerGroupHeartbeatRequest::default().into(),
+            ConsumerGroupDescribeRequest { group_ids: group_ids.clone(), ..Default::default() }.into(),
+            StreamsGroupHeartbeatRequest::default().into(),
+            StreamsGroupDescribeRequest { group_ids, ..Default::default() }.into(),
+            StreamsGroupTopologyDescriptionUpdateRequest::default().into(),
+        ];
+        for request in requests {
+            assert_eq!(route::route(request.api()), Some(Route::ControlPlane));
+            for version in request.api().stable_versions().iter() {
+                let code = match decoded_response(&request, version) {
+                    ResponseKind::ConsumerGroupHeartbeat(response) => response.error_code,
+                    ResponseKind::ConsumerGroupDescribe(response) => response.groups[0].error_code,
+                    ResponseKind::StreamsGroupHeartbeat(response) => response.error_code,
+                    ResponseKind::StreamsGroupDescribe(response) => response.groups[0].error_code,
+                    ResponseKind::StreamsGroupTopologyDescriptionUpdate(response) => response.error_code,
+                    other => panic!("{other:?}"),
+                };
+                assert_eq!(code, ErrorCode::CoordinatorNotAvailable.code(), "{} {version}", request.api());
             }
         }
     }
