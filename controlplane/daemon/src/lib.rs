@@ -1,5 +1,5 @@
-//! The control plane's process around `node`. One thread has the sockets, timers and signals, another the files. The
-//! process also answers HTTP requests for metrics and readiness.
+//! The control plane's process around `node`. One thread has the sockets, timers and signals, another the files.
+//! Further threads run the coordinators' jobs. The process also answers HTTP requests for metrics and readiness.
 //!
 //! `pollux` calls `format_control_plane` and `run_control_plane`. This crate does not know what messages and records
 //! mean, and knows nothing of the data plane but its socket and its counters. Invariants: disk work is done in the
@@ -13,6 +13,7 @@ mod clock;
 mod directory;
 mod disk_thread;
 mod error;
+mod job_threads;
 mod link_client;
 mod metrics;
 mod metrics_server;

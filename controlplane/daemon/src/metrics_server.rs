@@ -6,7 +6,7 @@ use crate::certificates::Certificates;
 use crate::error::DaemonError;
 use crate::metrics::{self, ProcessMetrics};
 use base::FileError;
-use node::ControlPlaneStatus;
+use node::{ControlPlaneStatus, GroupStatistics};
 use settings::{BrokerSettings, NodeConfig};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -22,10 +22,14 @@ const REQUEST_BYTES_MAX: usize = 8 << 10;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks the main loop for the current status.
-pub(crate) type StatusRequest = oneshot::Sender<LoopStatus>;
+pub(crate) enum StatusRequest {
+    Readiness(oneshot::Sender<ControlPlaneStatus>),
+    Metrics(oneshot::Sender<LoopStatus>),
+}
 
 pub(crate) struct LoopStatus {
     pub status: ControlPlaneStatus,
+    pub groups: GroupStatistics,
     pub own: ProcessMetrics,
     pub settings: BrokerSettings,
 }
@@ -101,24 +105,26 @@ async fn handle<S: AsyncRead + AsyncWrite + Unpin>(
         _ => return respond(stream, true, "405 Method Not Allowed", "only GET and HEAD\n").await,
     };
     let (status, body) = match path {
-        "/metrics" | "/ready" => {
-            let (reply, state) = oneshot::channel();
-            if ask.send(reply).await.is_err() {
-                return Ok(());
-            }
-            match state.await {
-                Ok(LoopStatus { status, own, settings }) if path == "/metrics" => {
-                    let certificates = files.certificates.metrics(settings).await;
-                    ("200 OK", metrics::metrics(&status, &own, &files.counters) + &certificates)
-                }
-                Ok(LoopStatus { status, .. }) => ready(&status),
-                Err(_) => return Ok(()),
-            }
+        "/metrics" => {
+            let Some(state) = ask_loop(&ask, StatusRequest::Metrics).await else { return Ok(()) };
+            let certificates = files.certificates.metrics(state.settings).await;
+            ("200 OK", metrics::metrics(&state.status, &state.groups, &state.own, &files.counters) + &certificates)
+        }
+        "/ready" => {
+            let Some(status) = ask_loop(&ask, StatusRequest::Readiness).await else { return Ok(()) };
+            ready(&status)
         }
         "/" => ("200 OK", "/metrics\n/ready\n".to_owned()),
         _ => ("404 Not Found", "not found; see /metrics and /ready\n".to_owned()),
     };
     respond(stream, with_body, status, &body).await
+}
+
+/// `None` if the main loop has ended.
+async fn ask_loop<T>(ask: &Sender<StatusRequest>, request: fn(oneshot::Sender<T>) -> StatusRequest) -> Option<T> {
+    let (reply, answer) = oneshot::channel();
+    ask.send(request(reply)).await.ok()?;
+    answer.await.ok()
 }
 
 fn ready(status: &ControlPlaneStatus) -> (&'static str, String) {

@@ -5,13 +5,15 @@ use crate::clock::{Clock, WAIT_MAX};
 use crate::directory;
 use crate::disk_thread::{self, DiskThread};
 use crate::error::{DaemonError, system};
+use crate::job_threads::{JobThreads, job_runtime};
 use crate::link_client::{self, LinkEvent, Writer};
 use crate::metrics::ProcessMetrics;
-use crate::metrics_server::{self, LoopStatus, MetricsListener};
+use crate::metrics::event_timer::EventTimer;
+use crate::metrics_server::{self, LoopStatus, MetricsListener, StatusRequest};
 use crate::network::Network;
 use base::{NodeId, Now, Random, Uuid};
 use link::ToDataplane;
-use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, InitialUser, InitialVoter};
+use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, InitialUser, InitialVoter, JobResult};
 use quorum::{DirectoryReader, LoadReport, MetadataDirectory};
 use settings::NodeConfig;
 use std::path::{Path, PathBuf};
@@ -117,10 +119,13 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
     clock.note_work();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(system("a runtime"))?;
+    let job_runtime = job_runtime(&options.config.broker)?;
     let process = Process {
         node,
         clock,
         disk,
+        jobs: JobThreads::on(&job_runtime),
+        timer: EventTimer::start(),
         network: Network::new(&options.config.broker),
         writer: None,
         messages: Vec::new(),
@@ -128,8 +133,9 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
         exit: None,
     };
     let result = runtime.block_on(process.serve(options, on_ready));
-    // A name lookup that hangs must not delay the end of the process.
+    // Neither a name lookup that hangs nor a long job may delay the end of the process.
     runtime.shutdown_background();
+    job_runtime.shutdown_background();
     result
 }
 
@@ -160,6 +166,8 @@ struct Process {
     node: ControlPlane,
     clock: Clock,
     disk: DiskThread,
+    jobs: JobThreads<JobResult>,
+    timer: EventTimer,
     network: Network,
     /// The connection to the data plane.
     writer: Option<Writer>,
@@ -191,14 +199,9 @@ impl Process {
                 Some(event) = self.disk.results().recv() => self.handle(event),
                 // The quorum comes before clients, so that their load causes no election.
                 event = self.network.next(&self.node) => self.handle(ControlPlaneEvent::Network(event)),
+                Some(result) = self.jobs.next() => self.handle(ControlPlaneEvent::JobDone(result)),
                 Some(event) = link.recv() => self.on_link(event),
-                Some(request) = status_requests.recv() => {
-                    self.metrics.set_logins(self.network.login_counts());
-                    let status = self.node.status(self.clock.now());
-                    let settings = self.node.settings().clone();
-                    // The client may have disconnected.
-                    let _result = request.send(LoopStatus { status, own: self.metrics.clone(), settings });
-                }
+                Some(request) = status_requests.recv() => self.on_status_request(request),
                 () = tokio::time::sleep_until(deadline.into()) => self.handle(ControlPlaneEvent::Time),
             }
             self.handle_burst(&mut link);
@@ -228,10 +231,29 @@ impl Process {
             }
             if let Ok(event) = self.disk.results().try_recv() {
                 self.handle(event);
+            } else if let Some(result) = self.jobs.try_next() {
+                self.handle(ControlPlaneEvent::JobDone(result));
             } else if let Ok(event) = link.try_recv() {
                 self.on_link(event);
             } else {
                 return;
+            }
+        }
+    }
+
+    /// Nobody takes the reply if the client has disconnected.
+    fn on_status_request(&mut self, request: StatusRequest) {
+        let status = self.node.status(self.clock.now());
+        match request {
+            StatusRequest::Readiness(reply) => drop(reply.send(status)),
+            StatusRequest::Metrics(reply) => {
+                // Counting the groups holds up the loop like an event.
+                let (groups, time) = self.timer.measure(|| self.node.group_statistics());
+                self.metrics.record(time);
+                self.metrics.set_logins(self.network.login_counts());
+                self.metrics.set_pending_jobs(self.jobs.pending());
+                let settings = self.node.settings().clone();
+                drop(reply.send(LoopStatus { status, groups, own: self.metrics.clone(), settings }));
             }
         }
     }
@@ -253,13 +275,12 @@ impl Process {
     }
 
     fn handle(&mut self, event: ControlPlaneEvent) {
-        let began = Instant::now();
         let name = event_name(&event);
         let request = request_id(&event);
-        let outputs = self.node.handle(event, self.clock.now());
-        let took = began.elapsed();
+        let (outputs, time) = self.timer.measure(|| self.node.handle(event, self.clock.now()));
+        let took = time.wall;
         self.clock.note_work();
-        self.metrics.record(took);
+        self.metrics.record(time);
         if took > SLOW_EVENT {
             tracing::warn!(
                 event = name,
@@ -271,6 +292,7 @@ impl Process {
             .extend(request.filter(|_| took >= CHARGED_REQUEST).map(|id| ToDataplane::RequestTime { id, took }));
         self.messages.extend(outputs.messages);
         outputs.network.into_iter().for_each(|work| self.network.carry_out(work, self.node.settings()));
+        outputs.jobs.into_iter().for_each(|job| self.jobs.submit(|| job.run()));
         for work in outputs.disk {
             if !self.disk.submit(work) {
                 self.exit = Some(ExitReason::Fault("the thread for the metadata files has ended".to_owned()));
@@ -315,6 +337,7 @@ fn event_name(event: &ControlPlaneEvent) -> &'static str {
         ControlPlaneEvent::Quorum(_) => "disk",
         ControlPlaneEvent::RunStored(_) => "run stored",
         ControlPlaneEvent::Network(_) => "network",
+        ControlPlaneEvent::JobDone(_) => "job done",
         ControlPlaneEvent::Stop => "stop",
         ControlPlaneEvent::Time => "time",
     }

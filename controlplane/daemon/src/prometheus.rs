@@ -54,6 +54,33 @@ pub(crate) fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
+/// Durations, counted by bucket.
+#[derive(Clone, Debug)]
+pub(crate) struct Durations {
+    /// The last bucket has what exceeds all bounds.
+    buckets: [u64; BOUNDS.len() + 1],
+    sum: Duration,
+    longest: Duration,
+}
+
+impl Default for Durations {
+    fn default() -> Durations {
+        Durations { buckets: [0; _], sum: Duration::ZERO, longest: Duration::ZERO }
+    }
+}
+
+impl Durations {
+    pub fn record(&mut self, duration: Duration) {
+        self.buckets[BOUNDS.partition_point(|bound| *bound < duration)] += 1;
+        self.sum += duration;
+        self.longest = self.longest.max(duration);
+    }
+
+    pub fn longest(&self) -> Duration {
+        self.longest
+    }
+}
+
 /// A text with metrics. Callers pass names without the prefix, and labels as `name="value"`.
 #[derive(Default)]
 pub(crate) struct Page {
@@ -95,15 +122,31 @@ impl Page {
 
     /// Writes buckets, sum and count of a histogram. Call `begin` before the first one.
     pub fn distribution(&mut self, name: &str, labels: &str, snapshot: &HistogramSnapshot) {
+        self.buckets(name, labels, &snapshot.counts_up_to(&BOUNDS), snapshot.count(), snapshot.sum());
+    }
+
+    /// Writes a whole histogram without labels.
+    pub fn histogram(&mut self, name: &str, help: &str, durations: &Durations) {
+        self.begin(name, "histogram", help);
+        let mut total = 0;
+        let up_to = durations.buckets.map(|count| {
+            total += count;
+            total
+        });
+        self.buckets(name, "", &up_to, total, durations.sum);
+    }
+
+    /// `up_to` has, for each bound, the number of durations that do not exceed it.
+    fn buckets(&mut self, name: &str, labels: &str, up_to: &[u64], total: u64, sum: Duration) {
         let separator = if labels.is_empty() { "" } else { "," };
         let bucket = format!("{name}_bucket");
-        for (bound, count) in BOUNDS.iter().zip(snapshot.counts_up_to(&BOUNDS)) {
+        for (bound, count) in BOUNDS.iter().zip(up_to) {
             let le = format!("{labels}{separator}le=\"{}\"", bound.as_secs_f64());
             self.sample(&bucket, &le, count);
         }
-        self.sample(&bucket, &format!("{labels}{separator}le=\"+Inf\""), snapshot.count());
-        self.sample(&format!("{name}_sum"), labels, snapshot.sum().as_secs_f64());
-        self.sample(&format!("{name}_count"), labels, snapshot.count());
+        self.sample(&bucket, &format!("{labels}{separator}le=\"+Inf\""), total);
+        self.sample(&format!("{name}_sum"), labels, sum.as_secs_f64());
+        self.sample(&format!("{name}_count"), labels, total);
     }
 
     /// Writes quantiles, sum and count of a summary. Call `begin` before the first one.
@@ -115,5 +158,26 @@ impl Page {
         }
         self.sample(&format!("{name}_sum"), labels, snapshot.sum().as_secs_f64());
         self.sample(&format!("{name}_count"), labels, snapshot.count());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_includes_its_bound() {
+        let mut durations = Durations::default();
+        for micros in [60_000_000, 9_999, 10_000, 10_001] {
+            durations.record(Duration::from_micros(micros));
+        }
+        assert_eq!(durations.longest(), Duration::from_secs(60));
+        let mut page = Page::default();
+        page.histogram("t", "A time.", &durations);
+        let text = page.into_text();
+        for (bound, count) in [("0.007", 0), ("0.01", 2), ("0.015", 3), ("30", 3), ("+Inf", 4)] {
+            assert!(text.contains(&format!("pollux_t_bucket{{le=\"{bound}\"}} {count}\n")), "{text}");
+        }
+        assert!(text.ends_with("pollux_t_sum 60.03\npollux_t_count 4\n"), "{text}");
     }
 }

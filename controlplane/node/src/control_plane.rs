@@ -23,7 +23,7 @@ use crate::shutdown::{Shutdown, ShutdownProgress, ShutdownStep};
 use crate::status::ControlPlaneStatus;
 use crate::surroundings::SharedParts;
 use base::{Monotonic, NodeId, Now, Random, Uuid};
-use coordinators::Coordinators;
+use coordinators::{Coordinators, GroupStatistics};
 use image::{Credentials, ImageOrigin, Publication};
 use link::{ControlPlaneHello, DataplaneHello, ForwardedRequest, PROTOCOL_VERSION, ToControlPlane, ToDataplane};
 use quorum::{DirectoryReader, LoadReport};
@@ -129,6 +129,7 @@ impl ControlPlane {
             ControlPlaneEvent::RunStored(Err(error)) => {
                 self.fail(format!("the file dataplane-run cannot be written: {error}"));
             }
+            ControlPlaneEvent::JobDone(result) => self.coordination.on_job_done(result),
             ControlPlaneEvent::Stop => self.begin_stop(now),
             ControlPlaneEvent::Time => {}
         }
@@ -138,6 +139,7 @@ impl ControlPlane {
             messages: self.shared.link.take_messages(),
             disk: std::mem::take(&mut self.disk),
             network: self.shared.sockets.take_work(),
+            jobs: self.coordination.take_jobs(),
             disconnect: self.shared.link.take_refusal(),
             exit: self.exit.clone(),
         }
@@ -178,6 +180,11 @@ impl ControlPlane {
             ready: self.is_ready(),
             ..ControlPlaneStatus::read(&self.shared.metadata, &self.shared.link, now)
         }
+    }
+
+    /// Visits every group, so call it only for the metrics.
+    pub fn group_statistics(&self) -> GroupStatistics {
+        self.coordination.group_statistics()
     }
 
     /// Lets the components work until none has anything left to do. Each may make work for the others.
@@ -424,8 +431,7 @@ impl ControlPlane {
         };
         let caller = request.caller;
         if Coordinators::serves(caller.api) {
-            let rights = self.shared.metadata.rules().authorizer().rights(caller.api, request.sender.caller);
-            self.coordination.request(caller, &forwarded, rights, request.body);
+            self.coordination.request(&forwarded, request, self.shared.metadata.rules().authorizer());
         } else if AdminRequests::serves(caller.api) {
             self.admin.request(forwarded, request, &mut self.shared.lend(now));
         } else {

@@ -3,6 +3,7 @@
 use crate::network::events::{NetworkEvent, NetworkWork};
 use base::NodeId;
 use bytes::Bytes;
+use coordinators::{Job, JobResult};
 use link::{ToControlPlane, ToDataplane};
 use settings::BrokerSettings;
 
@@ -28,6 +29,8 @@ pub enum ControlPlaneEvent {
     RunStored(Result<(), String>),
     /// Something has happened on a connection with another node.
     Network(NetworkEvent),
+    /// The result of one of `ControlPlaneOutputs::jobs`.
+    JobDone(JobResult),
     /// Stop cleanly. `ControlPlaneOutputs::exit` is set when this is done.
     Stop,
     /// A deadline has passed.
@@ -59,6 +62,8 @@ pub struct ControlPlaneOutputs {
     pub messages: Vec<ToDataplane>,
     pub disk: Vec<DiskWork>,
     pub network: Vec<NetworkWork>,
+    /// Computations to run beside the event loop. They may end in any order.
+    pub jobs: Vec<Job>,
     /// Send `messages`, and then close the connection to the data plane for this reason.
     pub disconnect: Option<String>,
     /// The control plane has ended and ignores further events.

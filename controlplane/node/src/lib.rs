@@ -1,5 +1,6 @@
-//! The whole control plane without I/O: each event and the time go in, and messages, disk work and the next deadline
-//! come out. `ControlPlane` composes the components of this crate with `quorum`, `controller` and `coordinators`.
+//! The whole control plane without I/O: each event and the time go in, and messages, disk work, jobs and the next
+//! deadline come out. `ControlPlane` composes the components of this crate with `quorum`, `controller` and
+//! `coordinators`.
 //!
 //! `daemon` calls it and connects it to the sockets and the files. This crate knows neither sockets nor files nor
 //! clocks.
@@ -27,6 +28,7 @@ mod surroundings;
 pub use admin::config_changes::StoreCheck;
 pub use broker::life_cycle::BrokerPhase;
 pub use control_plane::ControlPlane;
+pub use coordinators::{GroupStatistics, Job, JobResult};
 pub use dataplane::link_end::LinkOffsets;
 pub use events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason, RUN_FILE};
 pub use image::Credentials;

@@ -124,7 +124,7 @@ fn pollux_starts_with_the_metadata_of_kafka() {
     let properties_path = properties.to_str().unwrap();
     let mut format = vec!["format", "--standalone", "-t", common::CLUSTER, "-c", properties_path];
     // Kafka finalizes only the features that Pollux supports.
-    for feature in ["group.version=0", "transaction.version=0", "share.version=0", "streams.version=0"] {
+    for feature in ["transaction.version=0", "share.version=0"] {
         format.extend(["--feature", feature]);
     }
     java(&libs, "kafka.tools.StorageTool", &format).unwrap();
@@ -181,7 +181,7 @@ fn the_error_names_a_feature_level_that_is_not_supported() {
     let mut used = World::start(options(&[]), MemoryDisk::read_from(&dir.path().join("data")), now()).unwrap();
     used.connect(Plane::new(1));
     used.settle();
-    assert!(matches!(&used.end, Some(ExitReason::Fault(why)) if why.contains("group.version")), "{:?}", used.end);
+    assert!(matches!(&used.end, Some(ExitReason::Fault(why)) if why.contains("share.version")), "{:?}", used.end);
 }
 
 #[test]

@@ -94,6 +94,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "base",
             "access",
+            "assignors",
             "sasl",
             "batch",
             "mistakes",

@@ -11,7 +11,7 @@ mod topic_creation;
 
 use crate::dataplane::link_end::{Caller, LinkOffsets};
 use crate::network::controller_client::{CallFailure, ControllerCall, ControllerClient};
-use crate::network::envelope::{Origin, is_forwarded};
+use crate::network::envelope::{CREATION_ON_USE, Origin, is_forwarded};
 use crate::network::frames::FrameHead;
 use crate::network::sockets::Sockets;
 use crate::security::audit::RefusalAudit;
@@ -31,8 +31,6 @@ use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 /// How long a request waits for an active controller. Kafka's clients give up after 30 s, so they still get the error.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(25);
-/// Every Kafka with KRaft supports this version.
-const CREATION_ON_USE: FrameHead = FrameHead { api: ApiKey::CreateTopics, version: 7, correlation_id: 0 };
 
 struct AdminCall {
     request: RequestKind,

@@ -2,19 +2,26 @@
 //! passes their appends, reads and markers to the data plane or to other brokers, and passes requests and responses.
 
 mod coordinator_topic;
+mod creation_failures;
+mod image_lookup;
 mod other_brokers;
 mod request_barrier;
+mod streams_topics;
+mod topic_hashes;
 
+use crate::admin::client_request::ClientRequest;
 use crate::dataplane::link_end::{Caller, DataplaneLink};
+use crate::security::sender::Sender;
 use crate::surroundings::Surroundings;
-use access::Rights;
-use base::{Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents, TopicId};
+use access::Authorizer;
+use base::{Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents};
 use coordinator_topic::CoordinatorTopic;
 use coordinators::{
-    AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, Coordinators, LogSlice,
-    Output, ReadId, ReadResult, RequestToken,
+    AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, Coordinators,
+    GroupStatistics, Job, JobResult, LogSlice, Output, ReadId, ReadResult, RequestToken,
 };
-use image::{FEATURE_TRANSACTION, MetadataImage, Publication};
+use image::{FEATURE_TRANSACTION, Publication};
+use image_lookup::ImageLookup;
 use link::{
     ForwardedRequest, InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal,
     InternalSliceMessage, PART_BYTES, ToDataplane, VerificationMessage,
@@ -23,33 +30,18 @@ use other_brokers::OtherBrokers;
 use request_barrier::{RequestBarrier, TimerStep};
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, VecDeque};
-use wire::{ErrorCode, KafkaString, RequestKind};
+use streams_topics::StreamsTopics;
+use topic_hashes::TopicHashes;
+use wire::{ApiKey, ErrorCode, RequestKind};
 
 /// Partitions that are read at the same time. Each slice takes memory in both processes.
 const READS_MAX: usize = 4;
 
-/// What the coordinators look up in the metadata.
-struct Topics<'a> {
-    image: &'a MetadataImage,
-    node: NodeId,
-}
-
-impl coordinators::TopicLookup for Topics<'_> {
-    fn id(&self, name: &str) -> Option<TopicId> {
-        self.image.topics.id(name)
-    }
-
-    fn name(&self, id: TopicId) -> Option<KafkaString> {
-        self.image.topics.get(id).map(|topic| topic.name.clone())
-    }
-
-    fn partitions(&self, name: &str) -> Option<u32> {
-        self.image.topics.named(name).map(|topic| topic.partitions.len() as u32)
-    }
-
-    fn other_leader(&self, partition: PartitionId) -> Option<NodeId> {
-        self.image.topics.partition(partition)?.leader.filter(|leader| *leader != self.node)
-    }
+/// A client that waits for a response.
+struct WaitingClient {
+    caller: Caller,
+    /// Only of a heartbeat of a streams group, which may create topics.
+    sender: Option<Box<Sender>>,
 }
 
 /// Work under way for the connected data plane and its clients. It is dropped when the data plane disconnects.
@@ -58,7 +50,7 @@ struct InFlight {
     /// Requests wait here while it is unknown which partitions this node leads. After a restart of the control plane,
     /// clients would otherwise get the error that this node is not their coordinator.
     requests: VecDeque<CoordinatorEvent>,
-    callers: BTreeMap<u64, Caller>,
+    callers: BTreeMap<u64, WaitingClient>,
     /// The data plane's ids of its questions about transactions, by their tokens.
     verifications: BTreeMap<u64, u64>,
     /// Timers that were due by this time fire after the waiting requests.
@@ -74,6 +66,10 @@ pub(crate) struct Coordination {
     node: NodeId,
     coordinators: Coordinators,
     other_brokers: OtherBrokers,
+    streams_topics: StreamsTopics,
+    hashes: TopicHashes,
+    /// For the caller of the control plane to run.
+    jobs: Vec<Job>,
     /// For the coordinators, in order.
     events: VecDeque<CoordinatorEvent>,
     topics: [CoordinatorTopic; 2],
@@ -95,6 +91,9 @@ impl Coordination {
             node,
             coordinators: Coordinators::new(options),
             other_brokers,
+            streams_topics: StreamsTopics::new(node),
+            hashes: TopicHashes::default(),
+            jobs: Vec::new(),
             events: VecDeque::new(),
             topics: [CoordinatorKind::Group, CoordinatorKind::Transaction]
                 .map(|kind| CoordinatorTopic::new(kind, node)),
@@ -107,9 +106,13 @@ impl Coordination {
     }
 
     /// Takes a client's request.
-    pub fn request(&mut self, caller: Caller, forwarded: &ForwardedRequest, rights: Rights, body: RequestKind) {
+    pub fn request(&mut self, forwarded: &ForwardedRequest, request: ClientRequest, authorizer: &Authorizer) {
+        let ClientRequest { caller, sender, body } = request;
+        let may_create = caller.api == ApiKey::StreamsGroupHeartbeat;
+        let waiting = WaitingClient { caller, sender: may_create.then(|| Box::new(sender.clone())) };
+        let rights = authorizer.rights(caller.api, sender.caller);
         self.last_token += 1;
-        self.in_flight.callers.insert(self.last_token, caller);
+        self.in_flight.callers.insert(self.last_token, waiting);
         let client = Client {
             client_id: forwarded.client_id.as_deref().unwrap_or_default().into(),
             // The data plane writes hosts as Kafka does, with a slash.
@@ -130,6 +133,18 @@ impl Coordination {
 
     pub fn on_markers_written(&mut self, id: u64, error_codes: Vec<(PartitionId, i16)>) {
         self.events.push_back(CoordinatorEvent::MarkersWritten { id, error_codes });
+    }
+
+    pub fn take_jobs(&mut self) -> Vec<Job> {
+        std::mem::take(&mut self.jobs)
+    }
+
+    pub fn on_job_done(&mut self, result: JobResult) {
+        self.events.push_back(CoordinatorEvent::JobDone(result));
+    }
+
+    pub fn group_statistics(&self) -> GroupStatistics {
+        self.coordinators.group_statistics()
     }
 
     /// Whether to allocate a block of producer ids now. True once until `on_producer_ids` is called.
@@ -178,19 +193,25 @@ impl Coordination {
         }
         let mut outputs = Vec::new();
         let has_events = !self.events.is_empty();
+        let lookup = ImageLookup::new(image, &self.hashes, self.node);
         while let Some(event) = self.events.pop_front() {
-            self.coordinators.handle(now, event, &Topics { image, node: self.node }, &mut outputs);
+            self.coordinators.handle(now, event, &lookup, &mut outputs);
         }
         self.coordinators.end_turn(now, &mut outputs);
         let has_outputs = !outputs.is_empty();
         for output in outputs {
-            self.on_output(output, link);
+            self.on_output(output, node);
         }
-        has_events || has_outputs
+        let has_created = self.streams_topics.advance(node);
+        has_events || has_outputs || has_created
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        Monotonic::earliest([self.barrier.timeout_at().or(self.next_timer()), self.other_brokers.next_deadline()])
+        Monotonic::earliest([
+            self.barrier.timeout_at().or(self.next_timer()),
+            self.other_brokers.next_deadline(),
+            self.streams_topics.next_deadline(),
+        ])
     }
 
     pub fn on_settings_changed(&mut self, settings: BrokerSettings) {
@@ -199,6 +220,7 @@ impl Coordination {
 
     pub fn on_publication(&mut self, publication: &Publication, settings: &BrokerSettings) {
         self.topics.iter_mut().for_each(|topic| topic.on_publication(publication, settings, &mut self.events));
+        self.hashes.on_publication(publication);
         let level = publication.image.features.level(FEATURE_TRANSACTION);
         self.events.push_back(CoordinatorEvent::TransactionVersion(level));
         for removed in &publication.delta.removed_topics {
@@ -275,19 +297,28 @@ impl Coordination {
     fn release_credit(&self, event: &CoordinatorEvent, link: &mut DataplaneLink) {
         let CoordinatorEvent::Request(request) = event else { return };
         let waits = matches!(request.body, RequestKind::JoinGroup(_) | RequestKind::SyncGroup(_));
-        if let Some(caller) = self.in_flight.callers.get(&request.token.0).filter(|_| waits) {
-            link.send(ToDataplane::ReleaseCredit { id: caller.id });
+        if let Some(client) = self.in_flight.callers.get(&request.token.0).filter(|_| waits) {
+            link.send(ToDataplane::ReleaseCredit { id: client.caller.id });
         }
     }
 
-    fn on_output(&mut self, output: Output, link: &mut DataplaneLink) {
+    fn on_output(&mut self, output: Output, node: &mut Surroundings<'_>) {
+        let link = &mut *node.link;
         match output {
             Output::Respond { token, response } => {
                 // The caller is unknown if its data plane has disconnected.
-                if let Some(caller) = self.in_flight.callers.remove(&token.0) {
-                    link.respond(caller, &response);
+                if let Some(client) = self.in_flight.callers.remove(&token.0) {
+                    link.respond(client.caller, &response);
                 }
             }
+            Output::CreateTopicsAndRespond { token, mut response, topics } => {
+                if let Some(client) = self.in_flight.callers.remove(&token.0) {
+                    let sender = client.sender.expect("only heartbeats of streams groups create topics");
+                    self.streams_topics.create(topics, *sender, &mut response, node);
+                    node.link.respond(client.caller, &(*response).into());
+                }
+            }
+            Output::Job(job) => self.jobs.push(job),
             Output::Verified { token, error_codes } => {
                 if let Some(id) = self.in_flight.verifications.remove(&token.0) {
                     link.send(ToDataplane::TransactionVerified { id, error_codes });

@@ -9,6 +9,9 @@ use std::net::IpAddr;
 use wire::messages::{DefaultPrincipalData, EnvelopeRequest};
 use wire::{ApiKey, Decoder, ErrorCode, Message, RequestKind};
 
+/// The head of a request that a broker makes in the name of a client. Every Kafka with KRaft supports this version.
+pub(crate) const CREATION_ON_USE: FrameHead = FrameHead { api: ApiKey::CreateTopics, version: 7, correlation_id: 0 };
+
 /// The APIs of the controller that clients may use through a broker. Its other APIs are for brokers.
 const FORWARDED_APIS: [ApiKey; 18] = [
     ApiKey::CreateTopics,

@@ -11,7 +11,7 @@ use link::{ForwardedRequest, ToControlPlane, ToDataplane};
 use plane::Plane;
 use pollux_node::{
     ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, ControlPlaneStartError,
-    ControlPlaneStatus, DiskWork, ExitReason, NetworkWork, format_steps,
+    ControlPlaneStatus, DiskWork, ExitReason, Job, NetworkWork, format_steps,
 };
 use settings::NodeConfig;
 use std::collections::{BTreeMap, VecDeque};
@@ -44,12 +44,15 @@ pub struct World {
     pub refused: Option<String>,
     /// While this is set, no disk work is done.
     pub disk_stalls: bool,
+    /// While this is set, no job runs.
+    pub jobs_stall: bool,
     /// What the node wants done on its sockets.
     pub network: VecDeque<NetworkWork>,
     /// Of the client whose requests are forwarded.
     pub principal: Principal,
     pub client_id: String,
     disk_work: VecDeque<DiskWork>,
+    jobs: VecDeque<Job>,
     forwards: u64,
     options: ControlPlaneOptions,
 }
@@ -78,6 +81,8 @@ impl World {
             end: None,
             refused: None,
             disk_stalls: false,
+            jobs_stall: false,
+            jobs: VecDeque::new(),
             network: VecDeque::new(),
             disk_work: VecDeque::new(),
             principal: Principal::anonymous(),
@@ -145,6 +150,7 @@ impl World {
 
     fn take(&mut self, outputs: ControlPlaneOutputs) {
         self.disk_work.extend(outputs.disk);
+        self.jobs.extend(outputs.jobs);
         self.network.extend(outputs.network);
         if let Some(plane) = &mut self.plane {
             outputs.messages.into_iter().for_each(|down| plane.take(down));
@@ -157,12 +163,12 @@ impl World {
         self.end = self.end.take().or(outputs.exit);
     }
 
-    /// Lets disk and data plane do all their work.
+    /// Lets disk, data plane and jobs do all their work.
     pub fn settle(&mut self) {
         while self.step() {}
     }
 
-    /// Does one piece of disk work, or passes one message from the data plane. Returns false if there is neither.
+    /// Does one piece of disk work, passes one message from the data plane, or runs one job. False if there is none.
     pub fn step(&mut self) -> bool {
         let work = if self.disk_stalls { None } else { self.disk_work.pop_front() };
         if let Some(work) = work {
@@ -170,6 +176,8 @@ impl World {
             self.event(event);
         } else if let Some(message) = self.plane.as_mut().and_then(Plane::work) {
             self.event(ControlPlaneEvent::Message(message));
+        } else if let Some(job) = self.jobs.pop_front_if(|_| !self.jobs_stall) {
+            self.event(ControlPlaneEvent::JobDone(job.run()));
         } else {
             return false;
         }
@@ -303,6 +311,8 @@ from_kind! {
     JoinGroup JoinGroupResponse;
     SyncGroup SyncGroupResponse;
     Heartbeat HeartbeatResponse;
+    ConsumerGroupHeartbeat ConsumerGroupHeartbeatResponse;
+    StreamsGroupHeartbeat StreamsGroupHeartbeatResponse;
     ListGroups ListGroupsResponse;
     CreateAcls CreateAclsResponse;
     DeleteAcls DeleteAclsResponse;

@@ -1,12 +1,16 @@
 //! The text of `/metrics`: the data plane's counters, which its file shares with this process, and the control plane's
 //! own.
 
+pub(crate) mod event_timer;
+mod groups;
+
 use crate::network::LoginCounts;
-use crate::prometheus::Page;
+use crate::prometheus::{Durations, Page};
 use arena::SharedPages;
 use base::counters::{self, CoreReadings, Counter, Histogram, HistogramSnapshot, Words};
+use event_timer::EventTime;
 use hdrhistogram::Histogram as HdrHistogram;
-use node::{BrokerPhase, ControlPlaneStatus};
+use node::{BrokerPhase, ControlPlaneStatus, GroupStatistics};
 use quorum::StateName;
 use std::path::Path;
 use std::sync::Arc;
@@ -24,6 +28,8 @@ pub(crate) struct ProcessMetrics {
     logins: LoginCounts,
     events: HdrHistogram<u64>,
     event_time: Duration,
+    event_cpu: Durations,
+    pending_jobs: usize,
 }
 
 impl Default for ProcessMetrics {
@@ -34,6 +40,8 @@ impl Default for ProcessMetrics {
             logins: LoginCounts::default(),
             events: events.expect("the bounds are right"),
             event_time: Duration::ZERO,
+            event_cpu: Durations::default(),
+            pending_jobs: 0,
         }
     }
 }
@@ -47,10 +55,15 @@ impl ProcessMetrics {
         self.logins = logins;
     }
 
+    pub fn set_pending_jobs(&mut self, count: usize) {
+        self.pending_jobs = count;
+    }
+
     /// Counts an event of the control plane with the time that it took.
-    pub fn record(&mut self, took: Duration) {
-        self.events.saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
-        self.event_time += took;
+    pub fn record(&mut self, took: EventTime) {
+        self.events.saturating_record(u64::try_from(took.wall.as_micros()).unwrap_or(u64::MAX));
+        self.event_time += took.wall;
+        self.event_cpu.record(took.cpu);
     }
 }
 
@@ -140,13 +153,19 @@ fn put_requests(page: &mut Page, cores: &[CoreReadings]) {
 }
 
 /// The whole text of `/metrics`.
-pub(crate) fn metrics(status: &ControlPlaneStatus, own: &ProcessMetrics, counters: &Path) -> String {
+pub(crate) fn metrics(
+    status: &ControlPlaneStatus,
+    groups: &GroupStatistics,
+    own: &ProcessMetrics,
+    counters: &Path,
+) -> String {
     let mut page = Page::default();
     put_dataplane(&mut page, counters, true);
     put_quorum(&mut page, status);
     put_cluster(&mut page, status);
     put_link(&mut page, status, own);
     put_events(&mut page, own);
+    groups::put_groups(&mut page, groups);
     page.into_text()
 }
 
@@ -258,6 +277,12 @@ fn put_events(page: &mut Page, own: &ProcessMetrics) {
     }
     page.sample("controlplane_event_seconds_sum", "", own.event_time.as_secs_f64());
     page.sample("controlplane_event_seconds_count", "", own.events.len());
+    let help = "CPU time that the control plane takes for one event. A value may be up to 0.2 ms too high.";
+    page.histogram("controlplane_event_cpu_seconds", help, &own.event_cpu);
+    let help = "The highest value of controlplane_event_cpu_seconds since the control plane started.";
+    page.gauge("controlplane_event_cpu_max_seconds", help, own.event_cpu.longest().as_secs_f64());
+    let help = "Assignments and regular expressions of groups that are being computed, or wait for a thread.";
+    page.gauge("group_jobs_pending", help, own.pending_jobs);
 }
 
 #[cfg(test)]

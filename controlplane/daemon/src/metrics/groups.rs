@@ -1,0 +1,32 @@
+//! The metrics of the groups that this node coordinates.
+
+use crate::prometheus::Page;
+use node::GroupStatistics;
+
+pub(super) fn put_groups(page: &mut Page, statistics: &GroupStatistics) {
+    let GroupStatistics { groups, rebalances, loads, members_bytes } = statistics;
+    page.begin(
+        "groups",
+        "gauge",
+        "Groups that this node coordinates, by kind and state. The names are those of ListGroups.",
+    );
+    for group in groups {
+        page.sample("groups", &format!("kind=\"{}\",state=\"{}\"", group.kind, group.state), group.count);
+    }
+    let help = "New generations of classic groups, and new epochs of consumer groups and streams groups, by kind.";
+    page.begin("group_rebalances_total", "counter", help);
+    page.sample("group_rebalances_total", "kind=\"classic\"", rebalances.classic);
+    page.sample("group_rebalances_total", "kind=\"consumer\"", rebalances.consumer);
+    page.sample("group_rebalances_total", "kind=\"streams\"", rebalances.streams);
+
+    let help = "Time to load one partition of the offsets topic. Quantile 1 is the longest load.";
+    page.begin("group_partition_load_seconds", "summary", help);
+    page.sample("group_partition_load_seconds", "quantile=\"1\"", loads.longest.as_secs_f64());
+    page.sample("group_partition_load_seconds_sum", "", loads.total.as_secs_f64());
+    page.sample("group_partition_load_seconds_count", "", loads.count);
+    page.gauge(
+        "group_members_bytes",
+        "Memory that counts against the limit for the members of all groups.",
+        members_bytes,
+    );
+}
