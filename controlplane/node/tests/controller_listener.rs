@@ -27,7 +27,7 @@ pub fn frame<R: Request>(version: i16, request: &R) -> Bytes {
     out.freeze().slice(4..)
 }
 
-fn ask<R: Request>(world: &mut World, version: i16, request: &R) -> R::Response {
+pub fn ask<R: Request>(world: &mut World, version: i16, request: &R) -> R::Response {
     let response = exchange(world, 0, frame(version, request)).expect("a response");
     let mut decoder = Decoder::shared(&response);
     assert_eq!(wire::read_response_header(&mut decoder, R::API, version), Ok(5));

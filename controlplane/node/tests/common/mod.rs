@@ -163,6 +163,10 @@ impl World {
         self.end = self.end.take().or(outputs.exit);
     }
 
+    pub fn has_jobs(&self) -> bool {
+        !self.jobs.is_empty()
+    }
+
     /// Lets disk, data plane and jobs do all their work.
     pub fn settle(&mut self) {
         while self.step() {}

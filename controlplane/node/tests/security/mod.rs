@@ -11,11 +11,11 @@ use wire::messages::create_acls_request::AclCreation;
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::*;
 
-const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+pub const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const TOOL: SocketId = SocketId::Accepted(1_000_000);
 
 /// Allows a user one operation from the address of the tests' clients, or from all.
-fn allow(user: &str, operation: access::AclOperation, resource: access::AclResource<'_>) -> AclCreation {
+pub fn allow(user: &str, operation: access::AclOperation, resource: access::AclResource<'_>) -> AclCreation {
     AclCreation {
         resource_type: resource.resource_type() as i8,
         resource_name: resource.name().into(),
@@ -27,11 +27,11 @@ fn allow(user: &str, operation: access::AclOperation, resource: access::AclResou
     }
 }
 
-fn acls(creations: impl IntoIterator<Item = AclCreation>) -> CreateAclsRequest {
+pub fn acls(creations: impl IntoIterator<Item = AclCreation>) -> CreateAclsRequest {
     CreateAclsRequest { creations: creations.into_iter().collect(), ..Default::default() }
 }
 
-fn topic(name: &str, num_partitions: i32) -> CreateTopicsRequest {
+pub fn topic(name: &str, num_partitions: i32) -> CreateTopicsRequest {
     let topic = CreatableTopic { name: name.into(), num_partitions, replication_factor: 1, ..Default::default() };
     CreateTopicsRequest { topics: vec![topic], ..Default::default() }
 }

@@ -4,6 +4,7 @@
 mod contents;
 mod filling;
 mod full;
+mod group_features;
 mod newer_format;
 mod paged;
 mod requests;
