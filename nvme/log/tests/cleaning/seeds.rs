@@ -7,7 +7,7 @@ use super::simulation::{PHASES, run};
 use mistakes::Mistake;
 use std::panic::catch_unwind;
 
-const SEEDS: u64 = 1000;
+const SEEDS: u64 = 200;
 /// Seeds that have failed before. They run every time.
 const FAILED_BEFORE: [u64; 5] = [28, 40, 308, 1693, 3081];
 

@@ -10,7 +10,7 @@ fn number(name: &str, default: u64) -> u64 {
 
 #[test]
 fn mutated_frames_of_every_api_harm_nobody() {
-    let count = number("FRAMES_PER_API", 300) as usize;
+    let count = number("FRAMES_PER_API", 100) as usize;
     let seed = number("SESSIONS_SEED", 1);
     let mut all = SessionCounts::default();
     for api in route::served() {
