@@ -23,6 +23,7 @@ pub mod recovery;
 pub mod secured;
 pub mod tools;
 pub mod tools_edges;
+mod tools_groups;
 mod tools_transactions;
 pub mod topics;
 mod transactional;

@@ -390,6 +390,8 @@ fn features(context: &mut CaseContext<'_>) -> Result<Value> {
         "metadata.version": level("metadata.version"),
         "eligible.leader.replicas.version": level("eligible.leader.replicas.version"),
         "transaction.version": level("transaction.version"),
+        "group.version": level("group.version"),
+        "streams.version": level("streams.version"),
         "kraft.version": level("kraft.version"),
     }))
 }

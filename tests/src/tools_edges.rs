@@ -61,7 +61,7 @@ fn seen(context: &CaseContext<'_>, finished: &FinishedProcess) -> Value {
 }
 
 /// The sorted lines of the output, with single spaces, and without addresses, ids and directories.
-fn lines(context: &CaseContext<'_>, text: &str) -> Vec<String> {
+pub(crate) fn lines(context: &CaseContext<'_>, text: &str) -> Vec<String> {
     let plain = text.replace(&context.address().to_string(), "<address>");
     let mut lines: Vec<String> = plain.lines().map(words).filter(|line| !line.is_empty()).collect();
     lines.sort_unstable();

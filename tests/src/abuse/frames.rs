@@ -1,6 +1,7 @@
 //! Sends mutated frames of every API, random bytes, and other protocols to a node, beside a client that behaves well.
 
 use super::behaved::RegularClient;
+use super::groups::frames_of_members;
 use super::transactions::frames_of_a_transaction;
 use super::{Held, MIB, PATIENCE, end_of, held};
 use crate::node::BrokerOptions;
@@ -101,7 +102,8 @@ pub fn run(plan: &Plan) -> Result<()> {
         for api in served.iter().copied().filter(chosen) {
             let (began, before) = (Instant::now(), tally.counts());
             let of_a_transaction = frames_of_a_transaction(address, api, &NamedTopic::new("t", id))?;
-            let frames = [golden_frames(api), [about(api, id), of_a_transaction].concat()];
+            let of_members = frames_of_members(address, api, id)?;
+            let frames = [golden_frames(api), [about(api, id), of_a_transaction, of_members].concat()];
             let answers_before = tally.answers.load(Ordering::Relaxed);
             let is_unanswered = || tally.answers.load(Ordering::Relaxed) == answers_before;
             let attempts = if from == 0 { 1 } else { ATTEMPTS };

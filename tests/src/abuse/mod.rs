@@ -9,6 +9,7 @@ pub mod bombs;
 pub mod connections;
 pub mod frames;
 pub mod full;
+mod groups;
 pub mod handshakes;
 pub mod hosts_disk;
 pub mod idle;

@@ -30,6 +30,7 @@ use wire::{ApiKey, VersionRange};
 pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<Case> {
     // The longest case comes first, so that the others run beside it.
     let mut cases = vec![Case::new("raw/secured", differential::secured::run)];
+    cases.extend(differential::scenarios::cases());
     for name in java {
         let case = name.clone();
         cases.push(Case::new(format!("java/{name}"), move |context| {

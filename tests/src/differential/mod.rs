@@ -5,8 +5,10 @@
 //! A script is a function for one API. It sends its requests through a `Script`, which notes each response under a
 //! label. The first request must succeed, and malformed bodies are made from it.
 
+pub(crate) mod encoder;
 mod malformed;
 pub mod mask;
+pub(crate) mod scenarios;
 mod script;
 pub mod scripts;
 pub(crate) mod secured;

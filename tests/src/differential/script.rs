@@ -46,10 +46,15 @@ impl<'a> Script<'a> {
 
     /// Sends a body that the request types cannot express.
     pub fn send_body(&mut self, label: &str, api: ApiKey, body: &[u8]) -> Result<()> {
-        self.sample.get_or_insert((api, Bytes::copy_from_slice(body)));
+        self.offer_sample(api, body);
         let answer = self.raw.exchange(api, self.version, body)?;
         self.note(label, answer);
         Ok(())
+    }
+
+    /// Makes the malformed bodies from this body, if it is the first.
+    pub(super) fn offer_sample(&mut self, api: ApiKey, body: &[u8]) {
+        self.sample.get_or_insert_with(|| (api, Bytes::copy_from_slice(body)));
     }
 
     /// Makes the malformed bodies from this request instead of the first. It is for APIs whose first request would

@@ -4,6 +4,7 @@
 //!
 //! The processes run without a supervisor, so that the control plane stays down as long as the test needs.
 
+mod groups;
 pub mod requests;
 mod transactions;
 
@@ -87,7 +88,8 @@ fn scenes(pair: &mut NodeProcesses, own: &[String]) -> Result<()> {
     let member = prepare(pair)?;
     let transaction = OpenTransaction::begin(&mut RawConnection::new(pair.address))?;
     let java = JavaProducer::start(pair.address, &pair.scratch.path().join("java"))?;
-    let others: Vec<_> = requests::others(&member).into_iter().chain(transaction.others()).collect();
+    let mut others: Vec<_> = requests::others(&member).into_iter().chain(transaction.others()).collect();
+    others.extend(groups::join(&mut RawConnection::new(pair.address))?);
     pair.controlplane.kill()?;
     answered(pair, &transaction)?;
     every_api_is_asked(&others);
@@ -195,8 +197,9 @@ fn parked_in_time(pair: &mut NodeProcesses, others: &[TestedRequest], own: &[Str
         if error_codes(&told).contains(&wire::ErrorCode::UnknownServerError.code().into()) {
             return Err(format!("{api} is answered with {told}, which is fatal to clients").into());
         }
-        // The member of the group is still known.
-        let heartbeat = asked.request.api() == ApiKey::Heartbeat;
+        // The member of each group is still known.
+        let heartbeat =
+            matches!(api, ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat | ApiKey::StreamsGroupHeartbeat);
         if heartbeat && !error_codes(&told).is_empty() {
             return Err(format!("the member's heartbeat is answered with {told}").into());
         }

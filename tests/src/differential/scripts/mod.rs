@@ -9,6 +9,7 @@ mod transactional_offsets;
 mod transactional_records;
 mod transactions;
 
+use super::scenarios;
 use super::script::Script;
 use super::secured::without_security;
 use crate::Result;
@@ -64,6 +65,15 @@ const SCRIPTS: &[(ApiKey, Run)] = &[
     (ApiKey::ListTransactions, transactions::list),
     (ApiKey::ListConfigResources, cluster::list_config_resources),
     (ApiKey::DescribeTopicPartitions, topics::describe_topic_partitions),
+    (ApiKey::ConsumerGroupHeartbeat, |s| {
+        scenarios::script(s, ApiKey::ConsumerGroupHeartbeat, "consumer/heartbeat.txt")
+    }),
+    (ApiKey::ConsumerGroupDescribe, |s| scenarios::script(s, ApiKey::ConsumerGroupDescribe, "consumer/describe.txt")),
+    (ApiKey::StreamsGroupHeartbeat, |s| scenarios::script(s, ApiKey::StreamsGroupHeartbeat, "streams/heartbeat.txt")),
+    (ApiKey::StreamsGroupDescribe, |s| scenarios::script(s, ApiKey::StreamsGroupDescribe, "streams/describe.txt")),
+    (ApiKey::StreamsGroupTopologyDescriptionUpdate, |s| {
+        scenarios::script(s, ApiKey::StreamsGroupTopologyDescriptionUpdate, "streams/description-update.txt")
+    }),
     (ApiKey::SaslHandshake, |s| without_security(s, ApiKey::SaslHandshake)),
     (ApiKey::SaslAuthenticate, |s| without_security(s, ApiKey::SaslAuthenticate)),
     (ApiKey::DescribeAcls, |s| without_security(s, ApiKey::DescribeAcls)),

@@ -1,7 +1,7 @@
 //! The settings of the secured node, and the connections of its users.
 
-use super::encoder::{Chosen, encode};
 use super::users::{ADMIN, OTHERS, PASSWORD, every_user};
+use crate::differential::encoder::{Chosen, encode};
 use crate::node::BrokerOptions;
 use crate::raw::RawConnection;
 use crate::{Result, wait};
@@ -14,7 +14,7 @@ use std::time::Duration;
 use wire::ApiKey;
 use wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Two listeners need a login with PLAIN. On the third, which prepares the node, everybody is a super user.
 pub(super) fn options(broker_port: u16, controller_port: u16) -> BrokerOptions {
@@ -35,6 +35,14 @@ pub(super) fn options(broker_port: u16, controller_port: u16) -> BrokerOptions {
         ("delegation.token.secret.key", PASSWORD),
         ("controller.quorum.append.linger.ms", "0"),
         ("group.coordinator.append.linger.ms", "0"),
+        // Members get their assignments at once, and stay until the end.
+        ("group.consumer.assignment.interval.ms", "0"),
+        ("group.consumer.max.session.timeout.ms", "1800000"),
+        ("group.consumer.session.timeout.ms", "1800000"),
+        ("group.streams.assignment.interval.ms", "0"),
+        ("group.streams.initial.rebalance.delay.ms", "0"),
+        ("group.streams.max.session.timeout.ms", "1800000"),
+        ("group.streams.session.timeout.ms", "1800000"),
     ];
     BrokerOptions {
         settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),

@@ -2,10 +2,10 @@
 //! The requests are in `tests/conformance/security`.
 
 mod clients;
-mod encoder;
 mod steps;
 mod users;
 
+use super::encoder::{Chosen, encode};
 use super::mask;
 use super::script::Script;
 use crate::cases::case::{CaseContext, Skip};
@@ -13,9 +13,8 @@ use crate::cases::traps_groups::coordinated;
 use crate::node::free_ports;
 use crate::raw::RawConnection;
 use crate::transactional::{LONGEST_TIMEOUT_MS, RawProducer, insist, wait_for_coordinators};
-use crate::{Result, topics};
+use crate::{Result, topics, wait};
 use clients::Clients;
-use encoder::{Chosen, encode};
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
 use std::time::UNIX_EPOCH;
@@ -51,8 +50,8 @@ pub(crate) fn run(context: &mut CaseContext<'_>) -> Result<Value> {
         }
     }
     let mut answers = Map::new();
-    for step in steps::read("setup.txt")?.iter().chain(&rights).chain(&steps::read("changes.txt")?) {
-        play(step, &mut clients, context.long, &mut answers)?;
+    for file in ["setup.txt", "rights.txt", "groups.txt", "changes.txt"] {
+        steps::read(file)?.iter().try_for_each(|step| play(step, &mut clients, context.long, &mut answers))?;
     }
     node.stop()?;
     Ok(Value::Object(answers))
@@ -99,7 +98,10 @@ fn play(step: &Step, clients: &mut Clients, is_long: bool, answers: &mut Map<Str
         for version in stable.iter().filter(|version| users.iter().any(|user| sends(user, *version))) {
             let mut by_user = Map::new();
             for user in users.iter().filter(|user| sends(user, version)) {
-                let mut told = clients.ask(user, listener, *api, version, &step.body)?;
+                let mut told = wait::until(&format!("{api} {label}"), clients::PATIENCE, || {
+                    let told = clients.ask(user, listener, *api, version, &step.body)?;
+                    Ok(told.to_string().contains(&step.until).then_some(told))
+                })?;
                 make_comparable(&mut told, *api, label.ends_with("word for word"));
                 mask::apply(&mut told);
                 by_user.insert(user.clone(), told);

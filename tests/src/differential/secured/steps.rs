@@ -16,6 +16,8 @@ pub(super) struct Step {
     pub versions: Vec<i16>,
     pub label: String,
     pub body: Value,
+    /// The request is repeated until its response contains this text.
+    pub until: String,
 }
 
 pub(super) fn read(file: &str) -> Result<Vec<Step>> {
@@ -26,6 +28,7 @@ pub(super) fn read(file: &str) -> Result<Vec<Step>> {
 }
 
 fn parse(line: &str) -> Result<Step> {
+    let (line, until) = line.split_once(" until ").unwrap_or((line, ""));
     let (head, body) = line.split_at(line.find('{').ok_or("no body")?);
     let words: Vec<&str> = head.split_whitespace().collect();
     let [users, listeners, api, label @ ..] = &words[..] else { return Err("too few words".into()) };
@@ -38,6 +41,7 @@ fn parse(line: &str) -> Result<Step> {
         versions: versions.split_terminator(',').map(str::parse).collect::<std::result::Result<_, _>>()?,
         label: label.join(" "),
         body: expanded(&serde_json::from_str(body)?, "$"),
+        until: until.to_owned(),
     })
 }
 

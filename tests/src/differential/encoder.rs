@@ -15,13 +15,13 @@ const NO_SUCH_ID: Uuid = Uuid(0x1234_5678_9ABC_4DEF_8123_4567_89AB_CDEF);
 
 /// The random values that a broker has chosen.
 #[derive(Default)]
-pub(super) struct Chosen {
+pub(crate) struct Chosen {
     pub topic_ids: BTreeMap<String, Uuid>,
     /// Of the newest delegation token, in hexadecimal digits.
     pub hmac: String,
 }
 
-pub(super) fn encode(api: ApiKey, version: i16, body: &Value, chosen: &Chosen) -> Result<BytesMut> {
+pub(crate) fn encode(api: ApiKey, version: i16, body: &Value, chosen: &Chosen) -> Result<BytesMut> {
     let message = schema().find(&format!("{}Request", api.name())).ok_or("each API has a schema")?;
     let mut out = BytesMut::new();
     let encoded = Encoder { message, version, chosen }.fields(&message.fields, body, &mut out);
@@ -50,8 +50,8 @@ impl Encoder<'_> {
             match (field.tag, given.get(&field.name).or(given.get(at))) {
                 (Some(tag), Some(value)) => self.value(&field.kind, value, tagged.entry(tag).or_default())?,
                 (Some(_), None) => {}
-                (None, Some(value)) => self.value(&field.kind, value, out)?,
-                (None, None) => self.value(&field.kind, &default(field), out)?,
+                (None, Some(value)) => self.field(field, value, out)?,
+                (None, None) => self.field(field, &default(field), out)?,
             }
         }
         if self.is_flexible() {
@@ -63,6 +63,23 @@ impl Encoder<'_> {
             }
         }
         Ok(())
+    }
+
+    fn field(&self, field: &Field, value: &Value, out: &mut BytesMut) -> Result<()> {
+        if matches!(field.kind, FieldType::Struct(_)) && field.nullable.contains(self.version) && !value.is_null() {
+            out.put_i8(1);
+        }
+        self.value(&field.kind, value, out)
+    }
+
+    /// Encodes `[NAME, VERSION, BODY]`, a message that another one carries as bytes.
+    fn embedded(&self, value: &Value) -> Result<BytesMut> {
+        let message = value[0].as_str().and_then(|name| schema().find(name)).ok_or("no such message")?;
+        let version = value[1].as_i64().ok_or("no version")?.try_into()?;
+        let mut out = BytesMut::new();
+        out.put_i16(version);
+        Encoder { message, version, chosen: self.chosen }.fields(&message.fields, &value[2], &mut out)?;
+        Ok(out)
     }
 
     fn value(&self, kind: &FieldType, value: &Value, out: &mut BytesMut) -> Result<()> {
@@ -91,9 +108,12 @@ impl Encoder<'_> {
             Primitive::Int64 => out.put_i64(number()?),
             Primitive::Float64 => out.put_f64(value.as_f64().unwrap_or(f64::NAN)),
             Primitive::Uuid => {
-                out.put_u128(text.map_or(0, |topic| self.chosen.topic_ids.get(topic).unwrap_or(&NO_SUCH_ID).0));
+                let id = |topic: &str| self.chosen.topic_ids.get(topic).copied().or_else(|| topic.parse().ok());
+                out.put_u128(text.map_or(0, |topic| id(topic).unwrap_or(NO_SUCH_ID).0));
             }
             Primitive::String => self.bytes(text.map(str::as_bytes), 2, out),
+            Primitive::Bytes if value.is_null() => self.bytes(None, 4, out),
+            Primitive::Bytes if value.is_array() => self.bytes(Some(&self.embedded(value)?), 4, out),
             Primitive::Bytes => {
                 let digits = text.unwrap_or_default().replace("hmac", &self.chosen.hmac).replace(' ', "");
                 let bytes = (0..digits.len() / 2).map(|at| u8::from_str_radix(&digits[2 * at..][..2], 16));

@@ -1,0 +1,99 @@
+//! Reads the lines of a scenario.
+
+use crate::Result;
+use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+use wire::ApiKey;
+
+pub(super) enum Line {
+    Let(Map<String, Value>),
+    Group { name: String, settings: Map<String, Value> },
+    Topic { name: String, partitions: i32 },
+    Tool { label: String, command: String },
+    Request(Request),
+}
+
+pub(super) struct Request {
+    pub member: String,
+    pub api: ApiKey,
+    /// Empty if the line names none.
+    pub versions: Vec<i16>,
+    pub label: String,
+    pub is_compared: bool,
+    /// The fields of the request, and the variables that only this line sets.
+    pub body: Map<String, Value>,
+    /// The request is repeated until its response contains this text.
+    pub until: String,
+}
+
+pub(super) fn read(file: &str) -> Result<Vec<Line>> {
+    let mut reader = Reader::default();
+    reader.include("requests.txt")?;
+    reader.include(file)?;
+    Ok(reader.lines)
+}
+
+#[derive(Default)]
+struct Reader {
+    /// The requests that `define` has named.
+    defined: BTreeMap<String, (ApiKey, Map<String, Value>)>,
+    lines: Vec<Line>,
+}
+
+impl Reader {
+    fn include(&mut self, file: &str) -> Result<()> {
+        let text = std::fs::read_to_string(crate::jvm::folder().join("conformance/groups").join(file))?;
+        let mut lines = text.lines().zip(1..).peekable();
+        while let Some((first, number)) = lines.next() {
+            let mut line = first.to_owned();
+            while let Some((more, _)) = lines.next_if(|(next, _)| next.starts_with(' ')) {
+                line.push_str(more);
+            }
+            if !line.is_empty() && !line.starts_with('#') {
+                let place = format!("{file}:{number:03}");
+                self.parse(&line, &place).map_err(|fault| format!("{place}: {fault}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn parse(&mut self, line: &str, place: &str) -> Result<()> {
+        let (line, until) = line.split_once(" until ").unwrap_or((line, ""));
+        let (head, body) = line.split_at(line.find('{').unwrap_or(line.len()));
+        let body = if body.is_empty() { Map::new() } else { serde_json::from_str(body)? };
+        let label = format!("{place} {}", head.trim_end());
+        let parsed = match head.split_whitespace().collect::<Vec<_>>()[..] {
+            ["include", file] => return self.include(file),
+            ["define", name, base] => {
+                self.defined.insert(name.to_owned(), self.extended(base, body)?);
+                return Ok(());
+            }
+            ["let"] => Line::Let(body),
+            ["group", name] => Line::Group { name: name.to_owned(), settings: body },
+            ["topic", name, partitions] => Line::Topic { name: name.to_owned(), partitions: partitions.parse()? },
+            [tool, ..] if tool.starts_with("kafka-") => Line::Tool { label, command: line.to_owned() },
+            [member, request, ..] => {
+                let (name, versions) = request.split_once(':').unwrap_or((request, ""));
+                let (api, body) = self.extended(name, body)?;
+                let versions = match versions {
+                    "*" => api.stable_versions().iter().collect(),
+                    _ => versions.split_terminator(',').map(str::parse).collect::<std::result::Result<_, _>>()?,
+                };
+                let is_compared = !label.ends_with("not compared");
+                let until = until.to_owned();
+                Line::Request(Request { member: member.to_owned(), api, versions, label, is_compared, body, until })
+            }
+            _ => return Err("too few words".into()),
+        };
+        self.lines.push(parsed);
+        Ok(())
+    }
+
+    /// A defined request, or the empty request of an API, with these fields.
+    fn extended(&self, name: &str, fields: Map<String, Value>) -> Result<(ApiKey, Map<String, Value>)> {
+        let empty = ApiKey::ALL.iter().find(|api| api.name() == name).map(|api| (*api, Map::new()));
+        let (api, mut body) = self.defined.get(name).cloned().or(empty).ok_or("no such request")?;
+        body.extend(fields);
+        Ok((api, body))
+    }
+}

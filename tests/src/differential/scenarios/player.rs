@@ -1,0 +1,109 @@
+//! Plays the lines of a scenario against one broker, and notes the responses.
+
+use super::comparable::make_comparable;
+use super::lines::{Line, Request};
+use super::metadata::{Metadata, PATIENCE};
+use super::variables::Variables;
+use crate::cases::case::CaseContext;
+use crate::cases::traps_groups::coordinated;
+use crate::differential::script::Script;
+use crate::{Result, tools_groups, wait};
+use serde_json::Value;
+use wire::ApiKey;
+
+/// A coordinator learns the effect of these APIs after their response.
+const CHANGING_METADATA: [ApiKey; 4] =
+    [ApiKey::CreatePartitions, ApiKey::DeleteTopics, ApiKey::IncrementalAlterConfigs, ApiKey::UpdateFeatures];
+
+pub(super) struct Player<'a, 'b> {
+    /// The API that is sent in the version of the script.
+    tested: Option<ApiKey>,
+    /// Tools need it.
+    context: Option<&'a CaseContext<'b>>,
+    metadata: Metadata,
+    variables: Variables,
+}
+
+impl<'a, 'b> Player<'a, 'b> {
+    pub fn new(s: &Script<'_>, tested: Option<ApiKey>, context: Option<&'a CaseContext<'b>>) -> Player<'a, 'b> {
+        Player { tested, context, metadata: Metadata::new(s.name("s") + "-"), variables: Variables::default() }
+    }
+
+    pub fn play(mut self, s: &mut Script<'_>, lines: &[Line]) -> Result<()> {
+        let groups = lines.iter().filter_map(|line| match line {
+            Line::Group { name, settings } => Some((name, settings)),
+            _ => None,
+        });
+        self.metadata.configure(s.raw, groups)?;
+        for line in lines {
+            match line {
+                Line::Let(values) => self.variables.set(values),
+                Line::Group { name, .. } => {
+                    coordinated(s.raw, &self.metadata.with_prefix(name))?;
+                    self.variables.enter_group(name);
+                }
+                Line::Topic { name, partitions } => self.metadata.create_topic(s.raw, name, *partitions)?,
+                Line::Tool { label, command } => self.run_tool(s, label, command)?,
+                Line::Request(request) => {
+                    let sent = self.send(s, request);
+                    sent.map_err(|fault| wait::reworded(&fault, format!("{}: {fault}", request.label)))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn run_tool(&mut self, s: &mut Script<'_>, label: &str, command: &str) -> Result<()> {
+        self.metadata.settle(s.raw)?;
+        let context = self.context.ok_or("the script of an API cannot run tools")?;
+        let printed = tools_groups::run(context, &self.metadata.with_prefix(command))?;
+        s.note(label, self.comparable(&printed)?);
+        if command.contains("--alter") || command.contains("-internal-topic") {
+            self.metadata.note_change();
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, s: &mut Script<'_>, request: &Request) -> Result<()> {
+        self.metadata.settle(s.raw)?;
+        let usual = [if self.tested == Some(request.api) { s.version } else { request.api.stable_versions().max }];
+        for version in if request.versions.is_empty() { &usual[..] } else { &request.versions } {
+            let mut told = Value::Null;
+            let waited = wait::until(&request.until, PATIENCE, || {
+                told = self.exchange(s, request, *version)?;
+                Ok(told.to_string().contains(&request.until).then_some(()))
+            });
+            waited.map_err(|fault| wait::reworded(&fault, format!("{fault}: {told}")))?;
+            if request.is_compared {
+                s.note(&format!("{} v{version}", request.label), told);
+            }
+        }
+        // Metadata shows the topics that a streams group has created.
+        if CHANGING_METADATA.contains(&request.api) || request.api == ApiKey::Metadata {
+            self.metadata.note_change();
+        }
+        Ok(())
+    }
+
+    fn exchange(&mut self, s: &mut Script<'_>, request: &Request, version: i16) -> Result<Value> {
+        let body = self.metadata.encode(request.api, version, &self.variables.fill(&request.member, &request.body)?)?;
+        if self.tested == Some(request.api) && version == s.version {
+            s.offer_sample(request.api, &body);
+        }
+        let mut told = s.raw.exchange(request.api, version, &body)?;
+        self.variables.learn(&request.member, &told["answer"]);
+        if request.api == ApiKey::ListGroups
+            && let Some(groups) = told.pointer_mut("/answer/Groups").and_then(Value::as_array_mut)
+        {
+            groups.retain(|group| group["GroupId"].as_str().is_some_and(|name| s.has_named(name)));
+        }
+        self.comparable(&told)
+    }
+
+    fn comparable(&self, told: &Value) -> Result<Value> {
+        let text = self.metadata.with_plain_names(self.variables.with_member_names(told.to_string()));
+        let mut value = serde_json::from_str(&text)?;
+        make_comparable(&mut value, self.variables.only_counts());
+        Ok(value)
+    }
+}
