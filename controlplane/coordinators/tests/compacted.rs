@@ -174,11 +174,11 @@ fn responses(mut world: World) -> impl PartialEq + std::fmt::Debug + use<> {
     let all: Vec<_> = groups.iter().map(|id| (*id, None)).collect();
     let offsets = [false, true].map(|require_stable| world.call(9, fetch(&all, require_stable)));
     assert_eq!(world.commit_errors(8, commit("afterwards", "orders", &[(0, 1)])), [wire::ErrorCode::None]);
-    (listed, described, offsets, world.logs[&ONLY].end)
+    (listed, described, crate::modern::descriptions(&mut world), offsets, world.logs[&ONLY].end)
 }
 
 /// Compares the whole log with the results of several passes. Returns the number of records that they removed.
-fn compare(original: &World, whole: &Log, seed: u64) -> usize {
+pub fn compare(original: &World, whole: &Log, seed: u64) -> usize {
     let mut random = Random::from_seed(seed);
     let expected = responses(loaded(original, whole.clone(), |_| None));
     let any_end = |random: &mut Random| Offset(random.below(whole.end as u64 + 1) as i64);
@@ -219,7 +219,7 @@ fn every_compaction_of_a_log_of_kafka_loads_the_same_state() {
 }
 
 /// The keys whose last record is no tombstone. Compaction never removes these records.
-fn lasting_keys(world: &World) -> Vec<bytes::Bytes> {
+pub fn lasting_keys(world: &World) -> Vec<bytes::Bytes> {
     let last: BTreeMap<_, _> = world.logs[&ONLY].records().into_iter().collect();
     last.into_iter().filter(|(_, value)| value.is_some()).map(|(key, _)| key).collect()
 }

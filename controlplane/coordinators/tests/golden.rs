@@ -106,13 +106,10 @@ fn the_log_of_kafka_gives_the_responses_of_kafka() {
 }
 
 #[test]
-fn a_group_of_another_protocol_is_not_changed() {
+fn an_empty_consumer_group_of_kafka_becomes_a_classic_group_with_its_offsets() {
     let mut world = replayed();
-    let joined = world.call(9, common::groups::join("modern", ""));
-    assert_eq!(common::error(joined.error_code), wire::ErrorCode::InconsistentGroupProtocol);
-    let refused = world.commit_errors(9, common::groups::commit("modern", "orders", &[(0, 1)]));
-    assert_eq!(refused, [wire::ErrorCode::UnknownMemberId]);
-    let deleted = world.call(2, DeleteGroupsRequest { groups_names: vec!["modern".into()], ..Default::default() });
-    assert_eq!(common::error(deleted.results[0].error_code), wire::ErrorCode::NonEmptyGroup);
-    assert_eq!(world.committed("modern", 0), 10, "its offsets can be read");
+    world.stable("modern", 1);
+    let mut world = world.replayed();
+    assert_eq!(world.state("modern"), "Stable");
+    assert_eq!(world.committed("modern", 0), 10);
 }

@@ -5,6 +5,7 @@ mod common;
 mod compacted;
 mod golden;
 mod limits;
+mod modern;
 mod other_brokers;
 mod rebalance;
 mod replay;

@@ -380,6 +380,10 @@ impl World {
         self.answers.remove(&token)
     }
 
+    pub fn unanswered(&self) -> usize {
+        self.asked.len()
+    }
+
     pub fn is_answered(&self, token: RequestToken) -> bool {
         self.answers.contains_key(&token)
     }

@@ -1,0 +1,90 @@
+//! The limits on memory, on sizes, and on the work of one event.
+
+use super::members::{Consumer, WITHOUT_DELAYS, listed, member_ids};
+use crate::common::{World, error};
+use base::{Monotonic, Offset, PartitionIndex};
+use pollux_coordinators::{CoordinatorEvent, LogSlice, ReadResult};
+use std::time::Duration;
+use wire::ErrorCode;
+
+fn count(world: &World, state: &str) -> usize {
+    let groups = world.coordinators.group_statistics().groups;
+    groups.iter().find(|count| count.kind == "consumer" && count.state == state).unwrap().count
+}
+
+#[test]
+fn full_memory_refuses_new_members_and_serves_the_others() {
+    let mut world = World::limited(WITHOUT_DELAYS, 1, 10_000);
+    world.lead(0);
+    let mut first = Consumer::new("first").joined(&mut world);
+    let errors: Vec<ErrorCode> = (0..10).map(|id| Consumer::new(&id.to_string()).try_beat(&mut world)).collect();
+    assert_eq!([errors[0], errors[9]], [ErrorCode::None, ErrorCode::CoordinatorNotAvailable]);
+    assert!(!member_ids(&mut world).contains(&"9".into()));
+    assert_eq!(first.beat(&mut world), 1);
+    first.leaving(-1).try_beat(&mut world);
+    assert_eq!(Consumer::new("9").try_beat(&mut world), ErrorCode::None);
+}
+
+#[test]
+fn a_full_group_refuses_only_new_members() {
+    let mut world = World::new(&[("group.consumer.max.size", "1")]);
+    let mut first = Consumer::new("a").joined(&mut world);
+    assert_eq!(Consumer::new("b").try_beat(&mut world), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(first.beat(&mut world), 3);
+}
+
+#[test]
+fn a_subscription_that_cannot_be_stored_leaves_no_group() {
+    let mut world = World::new(&[("message.max.bytes", "2000")]);
+    for names in [190, 1000] {
+        let mut member = Consumer::new("a");
+        member.0.subscribed_topic_names = Some((0..names).map(|number| format!("topic-{number:03}").into()).collect());
+        let response = world.call(1, member.0);
+        assert_eq!(error(response.error_code), ErrorCode::UnknownServerError);
+        assert!(response.error_message.unwrap().contains("max.message.bytes"));
+        assert!(listed(&mut world).is_empty());
+    }
+}
+
+#[test]
+fn a_message_about_the_longest_names_fits_into_the_response() {
+    let mut world = World::new(&[]);
+    let mut member = Consumer::new("a").with_pattern(&format!("({}", "é".repeat(16_383)));
+    assert_eq!(member.try_beat(&mut world), ErrorCode::InvalidRegularExpression);
+    member.0.group_id = "g".repeat(32_767).into();
+    assert_eq!(member.leaving(-1).try_beat(&mut world), ErrorCode::GroupIdNotFound);
+}
+
+#[test]
+fn a_load_and_the_end_of_many_sessions_take_several_events() {
+    const GROUPS: usize = 1_500;
+    let mut first = World::new(&[]);
+    for number in 0..GROUPS {
+        let mut member = Consumer::new("a");
+        member.0.group_id = number.to_string().into();
+        member.beat(&mut first);
+    }
+    assert_eq!(first.coordinators.group_statistics().rebalances.consumer, GROUPS as u64);
+    let mut world = World::unloaded(&[], 1);
+    world.logs = first.logs;
+    world.holding = true;
+    world.lead(0);
+    let (id, ..) = world.reads.pop_front().unwrap();
+    let log = &world.logs[&PartitionIndex(0)];
+    let slice = LogSlice { batches: log.bytes.clone().into(), high_watermark: Offset(log.end), next: Offset(log.end) };
+    world.event(CoordinatorEvent::Read { id, result: ReadResult::Slice(slice) });
+    assert_eq!(Consumer::new("a").try_beat(&mut world), ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!(world.coordinators.next_deadline(), Some(Monotonic::ZERO));
+    world.holding = false;
+    world.settle();
+    assert_eq!(count(&world, "Stable"), GROUPS);
+    assert_eq!(world.coordinators.group_statistics().loads.count, 1);
+
+    world.now.monotonic = world.now.monotonic + Duration::from_secs(45);
+    world.event(CoordinatorEvent::Time { until: world.now.monotonic });
+    assert!((1..GROUPS / 4).contains(&count(&world, "Empty")));
+    world.pass(Duration::ZERO);
+    assert_eq!(count(&world, "Empty"), GROUPS);
+    world.pass(Duration::from_secs(600));
+    assert_eq!(world.coordinators.group_statistics().members_bytes, 0);
+}

@@ -1,0 +1,62 @@
+//! Members of the streams protocol.
+
+use super::members::{WITHOUT_DELAYS, Worker, listed};
+use crate::common::World;
+use std::time::Duration;
+
+/// Two processes, each with a copy of all three tasks.
+fn with_standbys() -> (World, [Worker; 2]) {
+    let mut world = World::new(WITHOUT_DELAYS);
+    world.topics.set("counts", 3);
+    world.topics.group_settings.insert(("g", "streams.num.standby.replicas"), "1");
+    let [mut first, mut second] = [Worker::new("a", "p"), Worker::new("b", "q")];
+    assert_eq!(first.beat(&mut world), [3, 0]);
+    assert_eq!(second.beat(&mut world), [0, 2]);
+    assert_eq!(first.beat(&mut world), [2, 1], "the task becomes a standby without a pause");
+    assert_eq!(second.beat(&mut world), [0, 2], "the first member has not confirmed");
+    first.beat(&mut world);
+    assert_eq!(second.beat(&mut world), [1, 2]);
+    (world, [first, second])
+}
+
+#[test]
+fn tasks_wait_for_internal_topics_and_for_the_initial_delay() {
+    let mut world = World::new(&[]);
+    let mut worker = Worker::new("a", "p");
+    worker.beat(&mut world);
+    assert_eq!(listed(&mut world), ["streams NotReady"]);
+    let topic = world.topics_to_create.pop().unwrap();
+    world.topics.set(&topic.name, topic.num_partitions as u32);
+    assert_eq!(worker.beat(&mut world), [0, 0]);
+    world.pass(Duration::from_secs(3));
+    assert_eq!(listed(&mut world), ["streams Reconciling"]);
+    assert_eq!(worker.beat(&mut world), [3, 0]);
+}
+
+#[test]
+fn another_coordinator_goes_on_without_a_rebalance() {
+    let (world, [mut first, _]) = with_standbys();
+    let mut world = world.replayed();
+    assert_eq!(first.beat(&mut world), [2, 1]);
+    assert_eq!(listed(&mut world), ["streams Stable"]);
+}
+
+#[test]
+fn a_member_that_has_missed_a_promotion_gets_its_tasks_again() {
+    let (mut world, [mut first, mut second]) = with_standbys();
+    first.0.member_epoch = -1;
+    world.call(1, first.0);
+    second.clone().beat(&mut world);
+    assert_eq!(second.beat(&mut world), [3, 0]);
+}
+
+#[test]
+fn a_process_runs_a_task_only_once() {
+    let (mut world, [mut first, _]) = with_standbys();
+    let mut thread = Worker::new("c", "p");
+    for _ in 0..3 {
+        let tasks = [thread.beat(&mut world), first.beat(&mut world)];
+        assert!(tasks.as_flattened().iter().sum::<usize>() <= 3, "{tasks:?}");
+    }
+    assert_eq!(thread.beat(&mut world)[0], 1);
+}
