@@ -11,21 +11,34 @@ pub(crate) struct JobId(pub u64);
 /// Each kind of coordinator has its own type of results.
 type AnyValue = Arc<dyn Any + Send + Sync>;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobKind {
+    /// Heartbeats wait for it.
+    Assignor,
+    /// A client decides how long it takes, so no assignor should have to wait behind it.
+    Pattern,
+}
+
 /// A pure computation that owns its input. Jobs may run on any thread, and end in any order.
 #[derive(Clone)]
 pub struct Job {
     id: JobId,
+    kind: JobKind,
     work: Arc<dyn Fn() -> AnyValue + Send + Sync>,
 }
 
 impl Job {
-    pub(crate) fn new<T: Any + Send + Sync>(id: JobId, work: impl Fn() -> T + Send + Sync + 'static) -> Job {
-        Job { id, work: Arc::new(move || Arc::new(work())) }
+    pub(crate) fn new<T: Any + Send + Sync>(id: JobId, kind: JobKind, work: impl Fn() -> T + Send + Sync + 'static) -> Job {
+        Job { id, kind, work: Arc::new(move || Arc::new(work())) }
     }
 
     pub(crate) fn id(&self) -> JobId {
         self.id
     }
+
+    pub fn kind(&self) -> JobKind {
+ self.kind
+}
 
     pub fn run(self) -> JobResult {
         JobResult { id: self.id, value: (self.work)() }

@@ -8,7 +8,6 @@ use super::consumer::classic_members::answer_join;
 use super::consumer::heartbeat::answer_heartbeat;
 use super::consumer::leave::remove_consumers;
 use super::consumer::subscriptions::{ConsumerEditor, on_pattern_resolved};
-use super::modern::editor::all_or_nothing;
 use super::modern::target::{on_target_computed, write_target_part};
 use super::operation::{GroupContext, GroupJobResult, GroupOutcome, GroupTimer};
 use super::restore::start_sessions;
@@ -106,17 +105,7 @@ pub(crate) fn on_job_done(context: &mut GroupContext<'_>, groups: &mut Groups, r
             }
         }
         GroupJobResult::Pattern { group, pattern, resolution } => {
-            groups.waiting().end_pattern(&group, &pattern);
-            let stored = all_or_nothing(context, groups, |context, groups| {
-                if let Some(mut editor) = ConsumerEditor::find(groups, &group) {
-                    on_pattern_resolved(context, &mut editor, pattern, resolution);
-                }
-                Ok(())
-            });
-            if let Err(refusal) = stored {
-                let why = refusal.message.as_deref();
-                tracing::warn!(group = &*group, why, "a group cannot store the topics that match its pattern");
-            }
+            on_pattern_resolved(context, groups, &group, &pattern, resolution);
         }
     }
     GroupOutcome::nothing()

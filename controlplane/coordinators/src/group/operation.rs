@@ -45,7 +45,7 @@ pub(crate) enum GroupTimer {
 pub(crate) enum GroupJobResult {
     Partitions(KafkaString, NewTarget<PartitionId>),
     Tasks(KafkaString, NewTarget<Task>),
-    Pattern { group: KafkaString, pattern: KafkaString, resolution: Resolution },
+    Pattern { group: KafkaString, pattern: KafkaString, resolution: Option<Resolution> },
 }
 
 /// The client that has sent a heartbeat.

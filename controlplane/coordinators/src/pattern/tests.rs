@@ -73,8 +73,8 @@ fn assert_exceeds(text: &str, limit: impl ToString) {
 fn a_pattern_matches_the_names_that_it_matches_in_kafka() {
     for (text, matching, other) in ACCEPTED {
         let mut pattern = compiled(text);
-        assert!(pattern.matches(matching), "{text} {matching}");
-        assert!(!pattern.matches(other), "{text} {other}");
+        assert!(pattern.matches(matching).unwrap(), "{text} {matching}");
+        assert!(!pattern.matches(other).unwrap(), "{text} {other}");
     }
 }
 
@@ -94,14 +94,14 @@ fn a_list_of_topics_may_fill_the_whole_string() {
     text += &"x".repeat(TEXT_BYTES_MAX - text.len());
     let mut pattern = compiled(&text);
     for number in (0..4000).step_by(7) {
-        assert_eq!(pattern.matches(&format!("topic.{number}")), number < 3000);
+        assert_eq!(pattern.matches(&format!("topic.{number}")).unwrap(), number < 3000);
     }
     assert_exceeds(&(text + "x"), TEXT_BYTES_MAX);
 }
 
 #[test]
 fn repeat_counts_multiply_up_to_a_limit() {
-    assert!(!compiled("(a{1000}){100}").matches("a"));
+    assert!(!compiled("(a{1000}){100}").matches("a").unwrap());
     for text in ["(a{1000}){100}a", "(((){1000}){1000}){1000}", &"(a{1000}){100}".repeat(2000)] {
         assert_exceeds(text, ELEMENTS_MAX);
     }
@@ -112,10 +112,10 @@ fn the_deepest_pattern_fits_the_stack_of_a_thread() {
     let nested = |end: &str, times: u32| format!("{}a{}", "(".repeat(times as usize), end.repeat(times as usize));
     for (end, levels) in [(")*", 1), ("){1,}", 1), (")?", 1), ("b?|c)", 2)] {
         let times = DEPTH_MAX / levels;
-        assert!(compiled(&nested(end, times - 1)).matches("a"));
+        assert!(compiled(&nested(end, times - 1)).matches("a").unwrap());
         assert_exceeds(&nested(end, times + 1), DEPTH_MAX);
     }
-    assert!(compiled(&nested(")", 16_000)).matches("a"), "parentheses alone add no level");
+    assert!(compiled(&nested(")", 16_000)).matches("a").unwrap(), "parentheses alone add no level");
 }
 
 #[test]
@@ -127,4 +127,14 @@ fn every_pattern_that_passes_the_check_compiles() {
         let text: String = (0..3).flat_map(|_| pieces[random.below(pieces.len() as u64) as usize]).collect();
         assert_eq!(TopicPattern::check(&text).is_ok(), TopicPattern::compile(&text).is_some(), "{text}");
     }
+}
+
+#[test]
+fn a_pattern_that_keeps_filling_its_cache_gives_up() {
+    let gives_up = |text| {
+        let mut pattern = TopicPattern::with_cache(text, 8 << 10).unwrap();
+        (0..10_000).any(|number| pattern.matches(&format!("{number:020b}")).is_err())
+    };
+    assert!(gives_up(".*1.{16}"));
+    assert!(!gives_up(".*1"));
 }

@@ -8,7 +8,13 @@ use regex_syntax::hir::{Hir, Look};
 
 /// The automaton builds its states while it matches, and starts anew when they take this much memory. A pattern near
 /// the limits of `expression.rs` gets the few megabytes more that it needs.
-const CACHE_BYTES: usize = 2 << 20;
+const CACHE_BYTES: usize = 4 << 20;
+/// The automaton gives up when it has started anew so often. That bounds a job to a few seconds.
+const CACHE_FILLS_MAX: usize = 32;
+
+/// Matching the topics of the cluster would take too long.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct TooCostly;
 
 pub(crate) struct TopicPattern {
     automaton: DFA,
@@ -23,18 +29,22 @@ impl TopicPattern {
 
     /// `None` if `check` refuses the text. Compiling and matching can take long, and belong in a job.
     pub fn compile(text: &str) -> Option<TopicPattern> {
+        TopicPattern::with_cache(text, CACHE_BYTES)
+    }
+
+    pub(super) fn with_cache(text: &str, cache_bytes: usize) -> Option<TopicPattern> {
         let whole = Hir::concat(vec![parse(text).ok()?.into_hir(), Hir::look(Look::End)]);
         let options = thompson::Config::new().utf8(false).nfa_size_limit(None).which_captures(WhichCaptures::None);
         let states = thompson::Compiler::new().configure(options).build_from_hir(&whole).ok()?;
         let options =
-            DFA::config().match_kind(MatchKind::All).cache_capacity(CACHE_BYTES).skip_cache_capacity_check(true);
+            DFA::config().match_kind(MatchKind::All).cache_capacity(cache_bytes).skip_cache_capacity_check(true).minimum_cache_clear_count(Some(CACHE_FILLS_MAX));
         let automaton = DFA::builder().configure(options).build_from_nfa(states).ok()?;
         Some(TopicPattern { cache: automaton.create_cache(), automaton })
     }
 
     /// A name that is not ASCII is no topic name, and never matches.
-    pub fn matches(&mut self, topic: &str) -> bool {
+    pub fn matches(&mut self, topic: &str) -> Result<bool, TooCostly> {
         let found = self.automaton.try_search_fwd(&mut self.cache, &Input::new(topic).anchored(Anchored::Yes));
-        found.expect("the automaton may clear its cache any number of times").is_some()
+        found.map(|found| found.is_some()).or(Err(TooCostly))
     }
 }

@@ -4,7 +4,7 @@ use super::budget::EventBudget;
 use super::context::SharedByShards;
 use super::settings::ShardSettings;
 use super::timers::Timers;
-use crate::job::{Job, JobId};
+use crate::job::{Job, JobId, JobKind};
 use crate::messages::TopicLookup;
 use crate::response::Reply;
 use crate::transaction_terms::{MarkersOrder, ProducerIdentity};
@@ -113,9 +113,9 @@ impl<T, S> OperationContext<'_, T, S> {
     }
 
     /// The result is dropped if the shard is unloaded before it arrives.
-    pub fn start_job<R: Send + Sync + 'static>(&mut self, work: impl Fn() -> R + Send + Sync + 'static) -> JobId {
+    pub fn start_job<R: Send + Sync + 'static>(&mut self, kind: JobKind, work: impl Fn() -> R + Send + Sync + 'static) -> JobId {
         let id = JobId(self.next_id());
-        self.jobs.push(Job::new(id, work));
+        self.jobs.push(Job::new(id, kind, work));
         id
     }
 }

@@ -88,3 +88,13 @@ fn a_load_and_the_end_of_many_sessions_take_several_events() {
     world.pass(Duration::from_secs(600));
     assert_eq!(world.coordinators.group_statistics().members_bytes, 0);
 }
+
+#[test]
+fn a_member_learns_that_the_topics_of_its_pattern_cannot_be_stored() {
+    let mut world = World::new(&[("message.max.bytes", "2000")]);
+    for number in 0..300 {
+        world.topics.set(&format!("topic-{number}"), 1);
+    }
+    let member = Consumer::new("a").with_pattern("topic.*").joined(&mut world);
+    assert!(world.call(1, member.0).error_message.unwrap().contains("max.message.bytes"));
+}

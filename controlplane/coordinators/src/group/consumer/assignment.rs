@@ -9,7 +9,7 @@ use crate::group::state::modern::{
     sorted,
 };
 use crate::group::state::waiting::ConsumerRest;
-use crate::job::JobId;
+use crate::job::{JobId, JobKind};
 use crate::messages::{TopicLookup, TopicSnapshot};
 use assignors::{PartitionAssignor, Subscriber};
 use base::{PartitionId, TopicId};
@@ -46,7 +46,7 @@ fn start_assignor(context: &mut GroupContext<'_>, group: &ModernGroup<Consumer>)
     let assignor = assignor_of(context, group);
     let old = OldTarget::of(context, group);
     let topics = context.topics.snapshot();
-    context.start_job(move || {
+    context.start_job(JobKind::Assignor, move || {
         let lists = assign(assignor, &*topics, &subscriptions, &old);
         GroupJobResult::Partitions(old.group.clone(), old.changes_to(lists))
     })

@@ -3,7 +3,7 @@
 use super::assignment::{consumer_settings, reconcile, request_partitions};
 use super::conversion::upgrade;
 use super::leave::remove_consumers;
-use super::subscriptions::{ConsumerEditor, follow_topics, refresh_pattern, update_profile};
+use super::subscriptions::{ConsumerEditor, check_pattern_job, follow_topics, refresh_pattern, update_profile};
 use crate::group::modern::admission::{
     Admitted, Applicant, SAME_TIMEOUT, admit, check_room, find_member, updated, updated_timeout,
 };
@@ -95,6 +95,7 @@ fn take_part(
         check_room(editor.group(), &applicant, settings.members_max)?;
         let admitted = admit(&mut editor, &applicant)?;
         let has_new_subscription = store_profile(context, &mut editor, &admitted, sender, request)?;
+        check_pattern_job(&mut editor, &id)?;
         check_state(editor.member(&id), &claim)?;
         Ok((admitted, has_new_subscription))
     })?;

@@ -1,11 +1,15 @@
 //! The topics of a consumer group. A new subscription, a new match of a pattern, or a changed topic raises its epoch.
 
 use crate::group::modern::admission::Admitted;
-use crate::group::modern::editor::GroupEditor;
+use crate::group::modern::editor::{GroupEditor, all_or_nothing};
+use crate::group::modern::refusal::Refusal;
+use crate::group::state::groups::Groups;
+use crate::job::JobKind;
+use crate::messages::TopicSnapshot;
 use crate::group::modern::target::age;
 use crate::group::operation::{GroupContext, GroupJobResult};
 use crate::group::state::modern::{
-    Change, Consumer, ConsumerChange, ConsumerProfile, ModernGroup, Resolution, pattern_of, sorted,
+    Change, Consumer, ConsumerChange, ConsumerProfile, ModernGroup, PatternFailure, Resolution, pattern_of, sorted,
 };
 use crate::pattern::TopicPattern;
 use access::{AclOperation, AclResource, Rights};
@@ -13,7 +17,7 @@ use assignors::PartitionAssignor;
 use base::WallMillis;
 use std::sync::Arc;
 use std::time::Duration;
-use wire::KafkaString;
+use wire::{ErrorCode, KafkaString};
 use wire::messages::ConsumerGroupMetadataValue;
 
 /// As in Kafka, new topics make a pattern be resolved again at most this often.
@@ -78,6 +82,13 @@ pub(super) fn follow_topics(context: &mut GroupContext<'_>, editor: &mut Consume
     }
 }
 
+/// Reports once that the last job for this member's pattern has failed.
+pub(super) fn check_pattern_job(editor: &mut ConsumerEditor<'_>, member: &str) -> Result<(), Refusal> {
+    let Some(pattern) = pattern_of(&editor.member(member).profile).cloned() else { return Ok(()) };
+    let failure = editor.group_mut().kind_mut().take_failure(&pattern);
+    failure.map_or(Ok(()), |PatternFailure { error, message, .. }| Err(Refusal { error, message }))
+}
+
 /// Starts a job for the pattern of this member, if its topics may have changed. The job uses the member's rights. Rights
 /// may change without any event, so the job also runs after each `refresh_interval`.
 pub(super) fn refresh_pattern(
@@ -100,17 +111,49 @@ pub(super) fn refresh_pattern(
     }
     let snapshot = context.topics.snapshot();
     let rights = rights.clone();
-    context.start_job(move || {
-        let mut compiled = TopicPattern::compile(&pattern);
-        let matching = snapshot.names().filter(|name| compiled.as_mut().is_some_and(|it| it.matches(name)));
-        let visible = matching.filter(|name| rights.allows_quietly(AclOperation::Describe, AclResource::Topic(name)));
-        let resolution =
-            Resolution { topics: sorted(visible.cloned()), version, timestamp: now.0, ..Default::default() };
+    context.start_job(JobKind::Pattern, move || {
+        let topics = matching_topics(&pattern, &*snapshot, &rights);
+        let resolution = topics.map(|topics| Resolution { topics, version, timestamp: now.0, ..Default::default() });
         GroupJobResult::Pattern { group: group.clone(), pattern: pattern.clone(), resolution }
     });
 }
 
+/// `None` if the pattern exceeds a limit. Kafka may have accepted it.
+fn matching_topics(pattern: &str, topics: &dyn TopicSnapshot, rights: &Rights) -> Option<Vec<KafkaString>> {
+    let mut pattern = TopicPattern::compile(pattern)?;
+    let mut matching = Vec::new();
+    // Neighbours in this order need the same states of the automaton.
+    for name in sorted(topics.names()) {
+        if pattern.matches(name).ok()? && rights.allows_quietly(AclOperation::Describe, AclResource::Topic(name)) {
+            matching.push(name.clone());
+        }
+    }
+    Some(matching)
+}
+
+/// If the result cannot be stored, the next heartbeat with this pattern gets the error.
 pub(crate) fn on_pattern_resolved(
+    context: &mut GroupContext<'_>,
+    groups: &mut Groups,
+    group: &KafkaString,
+    pattern: &KafkaString,
+    resolution: Option<Resolution>,
+) {
+    groups.waiting().end_pattern(group, pattern);
+    let stored = all_or_nothing(context, groups, |context, groups| {
+        let text = "SubscribedTopicRegex takes too long to match the topics of the cluster. Use fewer repetitions.";
+        let resolution = resolution.ok_or_else(|| Refusal::new(ErrorCode::InvalidRegularExpression, text))?;
+        store_resolution(context, &mut ConsumerEditor::open(groups, group)?, pattern.clone(), resolution);
+        Ok(())
+    });
+    if let Err(Refusal { error, message }) = stored
+        && let Some(group) = groups.modern_mut::<Consumer>(group)
+    {
+        group.kind_mut().note_failure(PatternFailure { pattern: pattern.clone(), error, message });
+    }
+}
+
+fn store_resolution(
     context: &mut GroupContext<'_>,
     editor: &mut ConsumerEditor<'_>,
     pattern: KafkaString,

@@ -8,7 +8,7 @@ use crate::group::state::modern::{
     CurrentAssignment, Held, MemberState, ModernGroup, ModernMember, Role, Streams, Task, find,
 };
 use crate::group::state::waiting::Claim;
-use crate::job::JobId;
+use crate::job::{JobId, JobKind};
 use assignors::{AssignedTasks, StreamsWorker, TaskId, assign_tasks};
 use settings::StreamsGroupSettings;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ fn start_assignor(context: &mut GroupContext<'_>, group: &ModernGroup<Streams>, 
     let topology = group.kind().configured().cloned();
     let inputs: Vec<WorkerInput> = group.members().map(WorkerInput::of).collect();
     let old = OldTarget::of(context, group);
-    context.start_job(move || {
+    context.start_job(JobKind::Assignor, move || {
         let counts = topology.as_ref().map(|topology| topology.task_counts()).unwrap_or_default();
         let workers: Vec<StreamsWorker> = inputs.iter().map(WorkerInput::to_worker).collect();
         let with_roles = |AssignedTasks { active, standby }| {

@@ -9,7 +9,7 @@ use assignors::{PartitionAssignor, group_hash};
 use base::{PartitionId, PartitionIndex, TopicId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use wire::KafkaString;
+use wire::{ErrorCode, KafkaString};
 use wire::messages::{
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
 };
@@ -28,6 +28,14 @@ pub(crate) enum ConsumerChange {
     },
 }
 
+/// Why a job has not resolved a pattern.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct PatternFailure {
+    pub pattern: KafkaString,
+    pub error: ErrorCode,
+    pub message: Option<KafkaString>,
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Consumer {
     resolutions: BTreeMap<KafkaString, Arc<Resolution>>,
@@ -41,6 +49,8 @@ pub(crate) struct Consumer {
     held: Tally<PartitionId>,
     /// A revision of the cluster's topics, with the hash that `topics` had then.
     hash: Option<(i64, i64)>,
+    /// The latest one, until a member has got it.
+    failure: Option<PatternFailure>,
 }
 
 impl Consumer {
@@ -54,6 +64,14 @@ impl Consumer {
 
     pub fn uses_pattern(&self, pattern: &str) -> bool {
         self.patterns.of(pattern) > 0
+    }
+
+    pub fn note_failure(&mut self, failure: PatternFailure) {
+        self.failure = Some(failure);
+    }
+
+    pub fn take_failure(&mut self, pattern: &str) -> Option<PatternFailure> {
+        self.failure.take_if(|failure| failure.pattern == *pattern)
     }
 
     pub fn subscribes(&self, profile: &ConsumerProfile, topic: &KafkaString) -> bool {
