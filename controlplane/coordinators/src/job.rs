@@ -28,7 +28,11 @@ pub struct Job {
 }
 
 impl Job {
-    pub(crate) fn new<T: Any + Send + Sync>(id: JobId, kind: JobKind, work: impl Fn() -> T + Send + Sync + 'static) -> Job {
+    pub(crate) fn new<T: Any + Send + Sync>(
+        id: JobId,
+        kind: JobKind,
+        work: impl Fn() -> T + Send + Sync + 'static,
+    ) -> Job {
         Job { id, kind, work: Arc::new(move || Arc::new(work())) }
     }
 
@@ -37,8 +41,8 @@ impl Job {
     }
 
     pub fn kind(&self) -> JobKind {
- self.kind
-}
+        self.kind
+    }
 
     pub fn run(self) -> JobResult {
         JobResult { id: self.id, value: (self.work)() }

@@ -3,30 +3,57 @@
 //! A thread starts when a job finds no idle one, and ends when it stays idle. It inherits the CPUs of the main loop.
 
 use crate::error::{DaemonError, system};
+use node::JobKind;
 use settings::BrokerSettings;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::{JoinError, JoinSet};
 
-/// Only the pool for blocking work is used of this runtime. In the main runtime, name lookups would wait for jobs.
-pub(crate) fn job_runtime(settings: &BrokerSettings) -> Result<Runtime, DaemonError> {
-    let threads = settings.typed().group_coordinator_background_threads as usize;
-    let runtime = Builder::new_current_thread().max_blocking_threads(threads).thread_name("group-jobs").build();
-    runtime.map_err(system("a runtime for jobs"))
+/// One pool of threads for each kind of job. Of each runtime, only the pool for blocking work is used. In the main
+/// runtime, name lookups would wait for jobs.
+pub(crate) struct JobPools {
+    assignors: Runtime,
+    patterns: Runtime,
 }
 
-/// Jobs start in the order of their arrival. The panic of a job goes on in the thread that takes its result.
+impl JobPools {
+    pub fn new(settings: &BrokerSettings) -> Result<JobPools, DaemonError> {
+        let threads = settings.typed().group_coordinator_background_threads as usize;
+        let pool = |name: &str| {
+            let runtime = Builder::new_current_thread().max_blocking_threads(threads).thread_name(name).build();
+            runtime.map_err(system("a runtime for jobs"))
+        };
+        Ok(JobPools { assignors: pool("assignors")?, patterns: pool("patterns")? })
+    }
+
+    /// Does not wait for running jobs.
+    pub fn shut_down(self) {
+        self.assignors.shutdown_background();
+        self.patterns.shutdown_background();
+    }
+}
+
+/// Jobs of one kind start in the order of their arrival. The panic of a job goes on in the thread that takes its result.
 pub(crate) struct JobThreads<T> {
-    runtime: tokio::runtime::Handle,
+    assignors: Handle,
+    patterns: Handle,
     jobs: JoinSet<T>,
 }
 
 impl<T: Send + 'static> JobThreads<T> {
-    pub fn on(runtime: &Runtime) -> JobThreads<T> {
-        JobThreads { runtime: runtime.handle().clone(), jobs: JoinSet::new() }
+    pub fn on(pools: &JobPools) -> JobThreads<T> {
+        JobThreads {
+            assignors: pools.assignors.handle().clone(),
+            patterns: pools.patterns.handle().clone(),
+            jobs: JoinSet::new(),
+        }
     }
 
-    pub fn submit(&mut self, job: impl FnOnce() -> T + Send + 'static) {
-        self.jobs.spawn_blocking_on(job, &self.runtime);
+    pub fn submit(&mut self, kind: JobKind, job: impl FnOnce() -> T + Send + 'static) {
+        let pool = match kind {
+            JobKind::Assignor => &self.assignors,
+            JobKind::Pattern => &self.patterns,
+        };
+        self.jobs.spawn_blocking_on(job, pool);
     }
 
     /// Waits for a result. `None` if there is no job. Dropping the future loses no result.
@@ -56,22 +83,22 @@ mod tests {
     use std::sync::{Arc, RwLock, mpsc};
     use std::time::Duration;
 
-    fn runtime(threads: usize) -> Runtime {
+    fn pools(threads: usize) -> JobPools {
         let config = settings::NodeConfig::laptop(&[format!("group.coordinator.background.threads={threads}")]);
-        job_runtime(&config.unwrap().broker).unwrap()
+        JobPools::new(&config.unwrap().broker).unwrap()
     }
 
     #[test]
     fn as_many_jobs_run_at_once_as_the_setting_says() {
-        let runtime = runtime(3);
-        let mut jobs = JobThreads::on(&runtime);
+        let pools = pools(3);
+        let mut jobs = JobThreads::on(&pools);
         let gate = Arc::new(RwLock::new(()));
         let closed = gate.write().unwrap();
         let (started, starts) = mpsc::channel();
         for _ in 0..10 {
             let gate = gate.clone();
             let started = started.clone();
-            jobs.submit(move || {
+            jobs.submit(JobKind::Pattern, move || {
                 started.send(()).unwrap();
                 drop(gate.read());
                 std::thread::current().id()
@@ -80,8 +107,12 @@ mod tests {
         (0..3).for_each(|_| starts.recv_timeout(Duration::from_secs(60)).unwrap());
         assert_eq!(jobs.try_next(), None);
         assert_eq!(jobs.pending(), 10);
+        let (done, assigned) = mpsc::channel();
+        let mut others = JobThreads::on(&pools);
+        others.submit(JobKind::Assignor, move || done.send(()));
+        assigned.recv_timeout(Duration::from_secs(60)).expect("an assignor does not wait for patterns");
         drop(closed);
-        let threads: Vec<_> = std::iter::from_fn(|| runtime.block_on(jobs.next())).collect();
+        let threads: Vec<_> = std::iter::from_fn(|| pools.assignors.block_on(jobs.next())).collect();
         assert_eq!(threads.len(), 10);
         assert_eq!(threads.iter().collect::<HashSet<_>>().len(), 3);
     }
@@ -89,9 +120,9 @@ mod tests {
     #[test]
     #[should_panic(expected = "a bug in a job")]
     fn the_panic_of_a_job_reaches_the_main_loop() {
-        let runtime = runtime(1);
-        let mut jobs = JobThreads::<()>::on(&runtime);
-        jobs.submit(|| panic!("a bug in a job"));
-        runtime.block_on(jobs.next());
+        let pools = pools(1);
+        let mut jobs = JobThreads::<()>::on(&pools);
+        jobs.submit(JobKind::Assignor, || panic!("a bug in a job"));
+        pools.assignors.block_on(jobs.next());
     }
 }

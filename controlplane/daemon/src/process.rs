@@ -5,13 +5,13 @@ use crate::clock::{Clock, WAIT_MAX};
 use crate::directory;
 use crate::disk_thread::{self, DiskThread};
 use crate::error::{DaemonError, system};
-use crate::job_threads::{JobThreads, job_runtime};
+use crate::job_threads::{JobPools, JobThreads};
 use crate::link_client::{self, LinkEvent, Writer};
 use crate::metrics::ProcessMetrics;
 use crate::metrics::event_timer::EventTimer;
 use crate::metrics_server::{self, LoopStatus, MetricsListener, StatusRequest};
 use crate::network::Network;
-use base::{NodeId, Now, Random, Uuid};
+use base::{Monotonic, NodeId, Now, Random, Uuid};
 use link::ToDataplane;
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, InitialUser, InitialVoter, JobResult};
 use quorum::{DirectoryReader, LoadReport, MetadataDirectory};
@@ -23,6 +23,8 @@ use tokio::sync::mpsc::{self, Receiver};
 
 /// Events that are handled before their messages are sent. Sending several messages at once is cheaper.
 const BURST: usize = 64;
+/// A burst also ends after this time, because each event may take a step of long work.
+const BURST_TIME_MAX: Duration = Duration::from_millis(5);
 /// The log names events that take longer.
 const SLOW_EVENT: Duration = Duration::from_millis(100);
 /// A request that takes this long counts towards its client's quota on time. A shorter one is not worth a message.
@@ -119,12 +121,12 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
     clock.note_work();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(system("a runtime"))?;
-    let job_runtime = job_runtime(&options.config.broker)?;
+    let job_pools = JobPools::new(&options.config.broker)?;
     let process = Process {
         node,
         clock,
         disk,
-        jobs: JobThreads::on(&job_runtime),
+        jobs: JobThreads::on(&job_pools),
         timer: EventTimer::start(),
         network: Network::new(&options.config.broker),
         writer: None,
@@ -135,7 +137,7 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
     let result = runtime.block_on(process.serve(options, on_ready));
     // Neither a name lookup that hangs nor a long job may delay the end of the process.
     runtime.shutdown_background();
-    job_runtime.shutdown_background();
+    job_pools.shut_down();
     result
 }
 
@@ -190,7 +192,12 @@ impl Process {
         self.handle(ControlPlaneEvent::Time);
         while self.exit.is_none() {
             let latest = Instant::now() + WAIT_MAX;
-            let deadline = self.node.next_deadline().map_or(latest, |at| self.clock.instant(at).min(latest));
+            let due = self.node.next_deadline();
+            if due == Some(Monotonic::ZERO) {
+                // Long work goes on in steps without a pause. Between them, the tasks of the sockets get their turn.
+                tokio::task::yield_now().await;
+            }
+            let deadline = due.map_or(latest, |at| self.clock.instant(at).min(latest));
             tokio::select! {
                 biased;
                 // Signals come first: busy clients must not keep the process from stopping.
@@ -225,8 +232,9 @@ impl Process {
 
     /// Handles events that have already arrived.
     fn handle_burst(&mut self, link: &mut Receiver<LinkEvent>) {
+        let began = Instant::now();
         for _ in 0..BURST {
-            if self.exit.is_some() {
+            if self.exit.is_some() || began.elapsed() > BURST_TIME_MAX {
                 return;
             }
             if let Ok(event) = self.disk.results().try_recv() {
@@ -292,7 +300,7 @@ impl Process {
             .extend(request.filter(|_| took >= CHARGED_REQUEST).map(|id| ToDataplane::RequestTime { id, took }));
         self.messages.extend(outputs.messages);
         outputs.network.into_iter().for_each(|work| self.network.carry_out(work, self.node.settings()));
-        outputs.jobs.into_iter().for_each(|job| self.jobs.submit(|| job.run()));
+        outputs.jobs.into_iter().for_each(|job| self.jobs.submit(job.kind(), || job.run()));
         for work in outputs.disk {
             if !self.disk.submit(work) {
                 self.exit = Some(ExitReason::Fault("the thread for the metadata files has ended".to_owned()));

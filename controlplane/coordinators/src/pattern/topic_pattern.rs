@@ -36,8 +36,11 @@ impl TopicPattern {
         let whole = Hir::concat(vec![parse(text).ok()?.into_hir(), Hir::look(Look::End)]);
         let options = thompson::Config::new().utf8(false).nfa_size_limit(None).which_captures(WhichCaptures::None);
         let states = thompson::Compiler::new().configure(options).build_from_hir(&whole).ok()?;
-        let options =
-            DFA::config().match_kind(MatchKind::All).cache_capacity(cache_bytes).skip_cache_capacity_check(true).minimum_cache_clear_count(Some(CACHE_FILLS_MAX));
+        let options = DFA::config()
+            .match_kind(MatchKind::All)
+            .cache_capacity(cache_bytes)
+            .skip_cache_capacity_check(true)
+            .minimum_cache_clear_count(Some(CACHE_FILLS_MAX));
         let automaton = DFA::builder().configure(options).build_from_nfa(states).ok()?;
         Some(TopicPattern { cache: automaton.create_cache(), automaton })
     }

@@ -113,7 +113,11 @@ impl<T, S> OperationContext<'_, T, S> {
     }
 
     /// The result is dropped if the shard is unloaded before it arrives.
-    pub fn start_job<R: Send + Sync + 'static>(&mut self, kind: JobKind, work: impl Fn() -> R + Send + Sync + 'static) -> JobId {
+    pub fn start_job<R: Send + Sync + 'static>(
+        &mut self,
+        kind: JobKind,
+        work: impl Fn() -> R + Send + Sync + 'static,
+    ) -> JobId {
         let id = JobId(self.next_id());
         self.jobs.push(Job::new(id, kind, work));
         id

@@ -96,6 +96,7 @@ fn a_target_of_several_batches_never_names_a_partition_twice() {
     world.topics.set("orders", 48);
     let mut members: Vec<Consumer> = (10..26).map(|number| Consumer::new(&format!("m{number}"))).collect();
     stabilize(&mut world, &mut members);
+    world.topics.set("orders", 85);
     world.holding = true;
     world.ask(1, Consumer::new("first").0);
     world.finish_job();
@@ -115,5 +116,5 @@ fn a_target_of_several_batches_never_names_a_partition_twice() {
     world.holding = false;
     members.push(Consumer::new("first"));
     stabilize(&mut world, &mut members);
-    assert_eq!(members.iter().map(|member| member.partitions().len()).sum::<usize>(), 48);
+    assert_eq!(members.iter().map(|member| member.partitions().len()).sum::<usize>(), 85);
 }

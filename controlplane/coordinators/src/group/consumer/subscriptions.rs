@@ -3,22 +3,22 @@
 use crate::group::modern::admission::Admitted;
 use crate::group::modern::editor::{GroupEditor, all_or_nothing};
 use crate::group::modern::refusal::Refusal;
-use crate::group::state::groups::Groups;
-use crate::job::JobKind;
-use crate::messages::TopicSnapshot;
 use crate::group::modern::target::age;
 use crate::group::operation::{GroupContext, GroupJobResult};
+use crate::group::state::groups::Groups;
 use crate::group::state::modern::{
     Change, Consumer, ConsumerChange, ConsumerProfile, ModernGroup, PatternFailure, Resolution, pattern_of, sorted,
 };
+use crate::job::JobKind;
+use crate::messages::TopicSnapshot;
 use crate::pattern::TopicPattern;
 use access::{AclOperation, AclResource, Rights};
 use assignors::PartitionAssignor;
 use base::WallMillis;
 use std::sync::Arc;
 use std::time::Duration;
-use wire::{ErrorCode, KafkaString};
 use wire::messages::ConsumerGroupMetadataValue;
+use wire::{ErrorCode, KafkaString};
 
 /// As in Kafka, new topics make a pattern be resolved again at most this often.
 const PATTERN_INTERVAL_MIN: Duration = Duration::from_secs(10);

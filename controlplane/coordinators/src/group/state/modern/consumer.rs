@@ -9,10 +9,10 @@ use assignors::{PartitionAssignor, group_hash};
 use base::{PartitionId, PartitionIndex, TopicId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use wire::{ErrorCode, KafkaString};
 use wire::messages::{
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
 };
+use wire::{ErrorCode, KafkaString};
 
 /// Its topic names are sorted.
 pub(crate) type ConsumerProfile = ConsumerGroupMemberMetadataValue;

@@ -17,7 +17,9 @@ mod tally;
 mod task_offsets;
 
 pub(crate) use assignment::{AWAY_EPOCH, CurrentAssignment, Held, JOIN_EPOCH, LEAVE_EPOCH, MemberState, find, sorted};
-pub(crate) use consumer::{Consumer, ConsumerChange, ConsumerProfile, PatternFailure, Resolution, by_topic, partitions_of, pattern_of};
+pub(crate) use consumer::{
+    Consumer, ConsumerChange, ConsumerProfile, PatternFailure, Resolution, by_topic, partitions_of, pattern_of,
+};
 pub(crate) use consumer_records::{decode_consumer, encode_consumer};
 pub(crate) use group::{Assigning, ModernGroup, ModernState, NewTarget, TargetChange};
 pub(crate) use kind::{Change, GroupKind, ModernMember, TargetEpoch};
