@@ -71,7 +71,7 @@ pub enum Command {
     Perf(Box<PerfCommand>),
     /// Print the versions of Pollux, the Kafka protocol and the metadata.
     Version,
-    /// Print a table for the documents: apis, broker-settings, topic-settings or own-settings.
+    /// Print a table for the documents: apis, broker-settings, topic-settings, group-settings or own-settings.
     #[command(hide = true)]
     Table { name: String },
 }

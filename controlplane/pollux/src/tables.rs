@@ -10,6 +10,7 @@ pub fn table(name: &str) -> Option<String> {
         "apis" => Some(apis()),
         "broker-settings" => Some(settings::settings_markdown(settings::Scope::Broker)),
         "topic-settings" => Some(settings::settings_markdown(settings::Scope::Topic)),
+        "group-settings" => Some(settings::settings_markdown(settings::Scope::Group)),
         "own-settings" => Some(settings::pollux_settings_markdown()),
         _ => None,
     }
@@ -71,10 +72,11 @@ mod tests {
     use super::*;
 
     /// The tables and the documents that have them.
-    const DOCUMENTS: [(&str, &str); 4] = [
+    const DOCUMENTS: [(&str, &str); 5] = [
         ("apis", "controlplane/pollux/docs/apis.md"),
         ("own-settings", "controlplane/pollux/docs/settings.md"),
         ("topic-settings", "controlplane/pollux/docs/settings.md"),
+        ("group-settings", "controlplane/pollux/docs/settings.md"),
         ("broker-settings", "controlplane/pollux/docs/settings.md"),
     ];
 
