@@ -29,7 +29,10 @@ impl GroupFilter {
         let contains = |filter: &[KafkaString], name: &str| {
             filter.is_empty() || filter.iter().any(|one| one.trim().eq_ignore_ascii_case(name))
         };
-        contains(&self.states, group.state_name()) && contains(&self.types, group.kind_name())
+        let state = group.state_name();
+        // Kafka's filter spells this one state in another way than its responses.
+        let spelling = if state == ModernState::NotReady.name() { "not_ready" } else { state };
+        (contains(&self.states, state) || contains(&self.states, spelling)) && contains(&self.types, group.kind_name())
     }
 }
 
