@@ -15,6 +15,8 @@ use wire::messages::{
 };
 use wire::{ErrorCode, KafkaString};
 
+/// Kafka refuses to create a topic with 10,000 partitions, so more partitions than this are spread over topics.
+pub(crate) const TOPIC_PARTITIONS_MAX: usize = 1000;
 const CREATE_TOPICS_VERSION: i16 = 7;
 /// The newest version that names topics in a plain list.
 const DELETE_TOPICS_VERSION: i16 = 5;

@@ -10,6 +10,7 @@ fn every_program_says_how_it_is_used() {
         env!("CARGO_BIN_EXE_compaction"),
         env!("CARGO_BIN_EXE_compare"),
         env!("CARGO_BIN_EXE_counting"),
+        env!("CARGO_BIN_EXE_groups"),
         env!("CARGO_BIN_EXE_nvme"),
         env!("CARGO_BIN_EXE_ports"),
         env!("CARGO_BIN_EXE_store"),

@@ -1,6 +1,7 @@
 //! Clients that put a load on a broker, and check what it answers.
 
 pub mod committing_groups;
+pub mod group_members;
 pub mod numbered_topics;
 pub mod paced_producer;
 pub mod produce;

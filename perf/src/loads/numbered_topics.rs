@@ -3,7 +3,7 @@
 use super::produce::{PRODUCE_VERSION, before_now, is_stored};
 use crate::client::Connection;
 use crate::nodes::{NODE_PATIENCE, Result, succeeded};
-use crate::topics::{LIST_OFFSETS_VERSION, end_offsets, prepare_topic};
+use crate::topics::{LIST_OFFSETS_VERSION, TOPIC_PARTITIONS_MAX, end_offsets, prepare_topic};
 use base::{Random, WallMillis};
 use batch::{BatchBuilder, BatchView, Batches};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,8 +15,6 @@ use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{FetchRequest, ProduceRequest};
 
-/// Kafka refuses to create a topic with 10,000 partitions, so more partitions than this are spread over topics.
-const TOPIC_PARTITIONS_MAX: usize = 1000;
 const TOPIC_PREFIX: &str = "numbered-";
 /// The default of `max.request.size` of Kafka's producer.
 const REQUEST_BYTES: usize = 1 << 20;

@@ -123,6 +123,10 @@ pub trait BrokerProcess {
     fn connections_on_ports(&self) -> Result<usize> {
         Ok(0)
     }
+    /// All metrics of Pollux, in the text format of Prometheus.
+    fn metrics_page(&self) -> Result<String> {
+        Err(format!("{} has no metrics", self.name()).into())
+    }
     /// The sum of a metric of Pollux over all its labels.
     fn metric(&self, name: &str) -> Result<f64> {
         Err(format!("{} has no metric {name}", self.name()).into())

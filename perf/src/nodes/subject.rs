@@ -256,7 +256,7 @@ impl BrokerProcess for Pollux {
         if self.has_port() { Ok(self.metric("pollux_connections")? as usize) } else { Ok(0) }
     }
 
-    fn metric(&self, name: &str) -> Result<f64> {
+    fn metrics_page(&self) -> Result<String> {
         let address = (Ipv4Addr::LOCALHOST, self.metrics_port);
         let mut stream = match &self.wiring {
             Some(wiring) => wiring.node().namespace.inside(|| Ok(TcpStream::connect(address)?))?,
@@ -266,6 +266,11 @@ impl BrokerProcess for Pollux {
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
         let mut page = String::new();
         stream.read_to_string(&mut page)?;
+        Ok(page)
+    }
+
+    fn metric(&self, name: &str) -> Result<f64> {
+        let page = self.metrics_page()?;
         let by_labels = page.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
         let values = by_labels.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
         Ok(values.reduce(|sum, value| sum + value).ok_or_else(|| format!("the metrics have no {name}"))?)
