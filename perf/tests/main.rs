@@ -1,4 +1,4 @@
-//! Checks that the programs of this crate start. Without this test, `cargo test` would not compile them.
+//! Runs the programs of this crate. Without these tests, `cargo test` would not compile them.
 
 use std::process::Command;
 
@@ -19,5 +19,24 @@ fn every_program_says_how_it_is_used() {
         let output = Command::new(program).arg("--help").output().expect("the program was built");
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && text.contains("Usage: "), "{program}: {text}");
+    }
+}
+
+/// It needs the executable `pollux`: POLLUX_BIN names it, or `cargo test --workspace` builds it.
+#[test]
+fn all_scenarios_of_groups_pass_their_checks_at_a_small_size() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_groups"));
+    let output = command.args(["--quick", "--pollux-only"]).output().expect("the program was built");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    for expected in [
+        // The eleventh member on 50 partitions takes one from each of four others.
+        "one more: moved partitions: 4.000",
+        " 5 with ConsumerGroupTargetAssignmentMemberKey",
+        "events above 10ms in \"start and load\"",
+        "results of commit, cache",
+        "results of commit, flush",
+    ] {
+        assert!(text.contains(expected), "{expected} is missing:\n{text}");
     }
 }

@@ -38,7 +38,7 @@ impl LargeOptions {
         for side in &mut sides {
             let created = Rc::new(side.turn(|side| SubscribedTopics::create(side.address(), self.partitions))?);
             if side.is_kafka() && !setup.warm_up_of(side).is_zero() {
-                side.turn(|side| self.measure(setup, side, &created, "warm-up".to_owned()))?;
+                side.turn(|side| self.join_all(setup, side, &created, "warm-up".to_owned()))?;
                 side.discard_figures();
                 side.print("has ended its warm-up");
             }
@@ -46,12 +46,21 @@ impl LargeOptions {
         }
         for (number, index) in setup.order(sides.len()).enumerate() {
             let group_id = format!("large-{}", number / sides.len());
-            sides[index].turn(|side| self.measure(setup, side, &topics[index], group_id))?;
+            sides[index].turn(|side| {
+                let mut members = self.join_all(setup, side, &topics[index], group_id)?;
+                join_one_more(side, &mut members)
+            })?;
         }
         Ok(report("large", &mut sides))
     }
 
-    fn measure(&self, setup: &Setup, side: &mut Side, topics: &Rc<SubscribedTopics>, group_id: String) -> Result<()> {
+    fn join_all(
+        &self,
+        setup: &Setup,
+        side: &mut Side,
+        topics: &Rc<SubscribedTopics>,
+        group_id: String,
+    ) -> Result<GroupMembers> {
         let connections = setup.connections_for(self.members.get() + 1);
         let mut members = GroupMembers::connect(side.address(), topics, [group_id], connections)?;
         members.add(self.members.get(), Duration::from_millis(self.spread_ms.into()))?;
@@ -61,17 +70,20 @@ impl LargeOptions {
         let (time, _) = side.phase("ConsumerGroupDescribe", || members.check_descriptions())?;
         side.record_ms("ConsumerGroupDescribe in ms", Required::Nothing, time);
         side.phase("ListGroups", || members.check_list())?;
-
-        let mut log = CommittedReader::new(side.address(), GROUP_LOG, GROUP_LOG_PARTITIONS.into())?;
-        log.read(|_| ())?;
-        let revocations = members.revocations();
-        members.add(1, Duration::ZERO)?;
-        let (time, _) = side.phase("one more joins", || members.stabilize())?;
-        side.phase("ConsumerGroupDescribe", || members.check_descriptions())?;
-        side.record("one more: stable after s", Required::Nothing, time.as_secs_f64());
-        side.record("one more: moved partitions", Required::Nothing, (members.revocations() - revocations) as f64);
-        count_new_records(side, &mut log)
+        Ok(members)
     }
+}
+
+fn join_one_more(side: &mut Side, members: &mut GroupMembers) -> Result<()> {
+    let mut log = CommittedReader::new(side.address(), GROUP_LOG, GROUP_LOG_PARTITIONS.into())?;
+    log.read(|_| ())?;
+    let revocations = members.revocations();
+    members.add(1, Duration::ZERO)?;
+    let (time, _) = side.phase("one more joins", || members.stabilize())?;
+    side.phase("ConsumerGroupDescribe", || members.check_descriptions())?;
+    side.record("one more: stable after s", Required::Nothing, time.as_secs_f64());
+    side.record("one more: moved partitions", Required::Nothing, (members.revocations() - revocations) as f64);
+    count_new_records(side, &mut log)
 }
 
 fn count_new_records(side: &mut Side, log: &mut CommittedReader) -> Result<()> {

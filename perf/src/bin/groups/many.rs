@@ -59,7 +59,8 @@ impl ManyOptions {
         side.phase("all commit", || members.commit(Duration::ZERO, None))?;
         check(side, &members)?;
         side.record("growth of live heap or PSS in MiB", Required::Nothing, used_mib(side)? - used_before);
-        let warm_up = setup.warm_up_of(side);
+        // The joining has done a part of the warm-up.
+        let warm_up = setup.warm_up_of(side) / 2;
         side.phase("heartbeats", || members.keep_alive(warm_up))?;
         Ok(members)
     }

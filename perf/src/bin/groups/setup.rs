@@ -36,7 +36,7 @@ pub struct Setup {
     #[arg(long, default_value_t = 1000, default_value_if("quick", "true", "10"))]
     #[arg(value_parser = value_parser!(u64).range(..=15_000))]
     assignment_ms: u64,
-    /// Seconds of Kafka's warm-up in many and in commit. With 0, large has no warm-up either
+    /// Seconds of Kafka's warm-up in commit. That of many is half as long. With 0, large has no warm-up either
     #[arg(long, default_value_t = 60, default_value_if("quick", "true", "0"))]
     warm_up: u32,
     /// The most connections to a broker. Further members share them

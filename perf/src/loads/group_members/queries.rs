@@ -26,15 +26,30 @@ pub fn wait_for_coordinators(broker: SocketAddr) -> Result<()> {
     let is_found = || Ok((connection.call(FIND_COORDINATOR_VERSION, &request)?.error_code == 0).then_some(()));
     wait::until("a coordinator", NODE_PATIENCE, is_found)?;
     // The hash of an id with one character is its code. So each of these ids belongs to another partition.
-    for code in b'A'..b'A' + GROUP_LOG_PARTITIONS {
-        let request = offset_fetch([char::from(code).to_string().into()]);
-        wait::until("a coordinator to load its groups", NODE_PATIENCE, || {
-            let error = connection.call(OFFSET_FETCH_VERSION, &request)?.groups.first().map(|group| group.error_code);
-            let is_loading = error.and_then(ErrorCode::from_code).is_some_and(ErrorCode::is_retriable);
-            if is_loading { Ok(None) } else { succeeded("OffsetFetch", error).map(Some) }
-        })?;
+    let codes = b'A'..b'A' + GROUP_LOG_PARTITIONS;
+    let mut loading: Vec<KafkaString> = codes.map(|code| char::from(code).to_string().into()).collect();
+    while !loading.is_empty() {
+        // Repeated requests for all partitions would take time from the loading.
+        let has_one = || Ok(still_loading(&mut connection, &loading[..1])?.is_empty().then_some(()));
+        wait::until("a coordinator to load its groups", NODE_PATIENCE, has_one)?;
+        loading = still_loading(&mut connection, &loading)?;
     }
     Ok(())
+}
+
+/// Returns those of the groups whose coordinators do not serve yet.
+fn still_loading(connection: &mut Connection, ids: &[KafkaString]) -> Result<Vec<KafkaString>> {
+    let response = connection.call(OFFSET_FETCH_VERSION, &offset_fetch(ids.iter().cloned()))?;
+    let mut loading = Vec::new();
+    for id in ids {
+        let code = response.groups.iter().find(|group| group.group_id == *id).map(|group| group.error_code);
+        if code.and_then(ErrorCode::from_code).is_some_and(ErrorCode::is_retriable) {
+            loading.push(id.clone());
+        } else {
+            succeeded("OffsetFetch", code)?;
+        }
+    }
+    Ok(loading)
 }
 
 fn offset_fetch(ids: impl IntoIterator<Item = KafkaString>) -> OffsetFetchRequest {
