@@ -33,6 +33,7 @@ fn all_scenarios_of_groups_pass_their_checks_at_a_small_size() {
         // The eleventh member on 50 partitions takes one from each of four others.
         "one more: moved partitions: 4.000",
         " 5 with ConsumerGroupTargetAssignmentMemberKey",
+        "one more: records of only an epoch: 6.000",
         "events above 10ms in \"start and load\"",
         "results of commit, cache",
         "results of commit, flush",

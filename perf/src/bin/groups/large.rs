@@ -6,7 +6,7 @@ use crate::side::{Side, report};
 use perf::committed::CommittedReader;
 use perf::loads::group_members::{GROUP_LOG, GROUP_LOG_PARTITIONS, GroupMembers, SubscribedTopics};
 use perf::nodes::Result;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::rc::Rc;
 use std::time::Duration;
@@ -89,13 +89,27 @@ fn join_one_more(side: &mut Side, members: &mut GroupMembers) -> Result<()> {
 fn count_new_records(side: &mut Side, log: &mut CommittedReader) -> Result<()> {
     let mut by_type = BTreeMap::<&str, u32>::new();
     let mut bytes = 0;
+    let mut with_new_target = BTreeSet::new();
+    let mut updated_members = Vec::new();
     log.read(|record| {
         let key = record.key.unwrap_or_default();
-        let name = GroupRecordKey::decode(&mut Decoder::new(key)).map_or("unknown", |key| key.name());
+        let decoded = GroupRecordKey::decode(&mut Decoder::new(key));
+        let name = decoded.as_ref().map_or("unknown", GroupRecordKey::name);
+        match decoded {
+            Ok(GroupRecordKey::ConsumerGroupTargetAssignmentMember(key)) => {
+                with_new_target.insert(key.member_id);
+            }
+            Ok(GroupRecordKey::ConsumerGroupCurrentMemberAssignment(key)) => updated_members.push(key.member_id),
+            _ => {}
+        }
         *by_type.entry(name).or_default() += 1;
         bytes += key.len() + record.value.unwrap_or_default().len();
     })?;
-    side.record("one more: records", Required::Lower, by_type.values().sum::<u32>().into());
+    let records = f64::from(by_type.values().sum::<u32>());
+    let only_epoch = updated_members.iter().filter(|id| !with_new_target.contains(*id)).count() as f64;
+    side.record("one more: records of changes", Required::Nothing, records - only_epoch);
+    side.record("one more: records of only an epoch", Required::Nothing, only_epoch);
+    side.record("one more: records", Required::Lower, records);
     for (name, count) in by_type {
         side.print(&format!("{count:8} with {name}"));
     }
