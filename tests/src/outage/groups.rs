@@ -6,7 +6,7 @@ use crate::raw::RawConnection;
 use crate::transactional::insist;
 use wire::messages::streams_group_heartbeat_request::{Subtopology, Topology};
 use wire::messages::*;
-use wire::{ErrorCode, RequestKind};
+use wire::{ApiKey, ErrorCode, RequestKind};
 
 const CONSUMERS: &str = "outage-consumers";
 const STREAMS: &str = "outage-streams";
@@ -29,6 +29,15 @@ pub(super) fn join(raw: &mut RawConnection) -> Result<[TestedRequest; 5]> {
     ];
     let error = ErrorCode::CoordinatorNotAvailable.code().into();
     Ok(requests.map(|request| TestedRequest { version: request.api().stable_versions().max, request, error }))
+}
+
+/// Repeats both heartbeats while their coordinators load. They must succeed with their old epochs.
+pub(super) fn expect_members(raw: &mut RawConnection, requests: &[TestedRequest]) -> Result<()> {
+    for api in [ApiKey::ConsumerGroupHeartbeat, ApiKey::StreamsGroupHeartbeat] {
+        let asked = requests.iter().find(|asked| asked.request.api() == api).ok_or("each member has a heartbeat")?;
+        insist(raw, asked.version, asked.request.clone())?;
+    }
+    Ok(())
 }
 
 /// Returns the member's next heartbeat.

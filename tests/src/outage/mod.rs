@@ -98,6 +98,7 @@ fn scenes(pair: &mut NodeProcesses, own: &[String]) -> Result<()> {
     sent_and_unanswered(pair, &others, &transaction.first_batches())?;
     pair.controlplane = launch(&pair.scratch, pair.address, "controlplane", own)?;
     back(pair)?;
+    groups::expect_members(&mut RawConnection::new(pair.address), &others)?;
     transaction.commit(&mut RawConnection::new(pair.address))?;
     java.finish()?;
     pair.controlplane.stop()?;
@@ -197,9 +198,8 @@ fn parked_in_time(pair: &mut NodeProcesses, others: &[TestedRequest], own: &[Str
         if error_codes(&told).contains(&wire::ErrorCode::UnknownServerError.code().into()) {
             return Err(format!("{api} is answered with {told}, which is fatal to clients").into());
         }
-        // The member of each group is still known.
-        let heartbeat =
-            matches!(api, ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat | ApiKey::StreamsGroupHeartbeat);
+        // The member of the group is still known.
+        let heartbeat = asked.request.api() == ApiKey::Heartbeat;
         if heartbeat && !error_codes(&told).is_empty() {
             return Err(format!("the member's heartbeat is answered with {told}").into());
         }
