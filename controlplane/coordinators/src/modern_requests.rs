@@ -77,12 +77,8 @@ impl ModernHandler<'_, '_> {
 
     fn consumer_shard(&self, body: &ConsumerGroupHeartbeatRequest) -> Result<PartitionIndex, Refusal> {
         self.check_access(AclOperation::Read, &body.group_id)?;
-        let mut names = body.subscribed_topic_names.iter().flatten();
-        if !names.all(|name| self.sender.rights.allows(AclOperation::Describe, AclResource::Topic(name))) {
-            return Err(ErrorCode::TopicAuthorizationFailed.into());
-        }
         let assignors = self.turn.groups.settings().protocols.consumer_assignors();
-        check_consumer_heartbeat(body, self.sender.waiting.version, assignors)?;
+        check_consumer_heartbeat(body, self.sender.waiting.version, assignors, self.sender.rights)?;
         Ok(self.turn.groups.of_key(&body.group_id)?)
     }
 

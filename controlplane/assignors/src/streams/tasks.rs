@@ -19,7 +19,7 @@ pub struct SubtopologyTasks {
     pub is_stateful: bool,
 }
 
-/// A member of a streams group with its previous target, which may name tasks that are gone or that another member names.
+/// A member of a streams group with the tasks that it has. They may be gone, or another member may name them too.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StreamsWorker {
     pub id: KafkaString,

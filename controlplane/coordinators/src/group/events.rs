@@ -12,7 +12,7 @@ use super::modern::target::{on_target_computed, write_target_part};
 use super::operation::{GroupContext, GroupJobResult, GroupOutcome, GroupTimer};
 use super::restore::start_sessions;
 use super::state::groups::Groups;
-use super::state::waiting::RequestRest;
+use super::state::waiting::ReplyInput;
 use super::streams::assignment::{StreamsEditor, end_initial_delay, streams_settings};
 use super::streams::heartbeat::remove_streams_member;
 use super::streams::response::answer_streams_heartbeat;
@@ -78,10 +78,10 @@ fn resume(
 ) -> GroupOutcome {
     const EXISTS: &str = "the request of a removed member is answered at once";
     let request = groups.waiting().take(group, member).expect("the timer ends with its request");
-    let answer = match request.rest {
-        RequestRest::Consumer(_) => answer_heartbeat,
-        RequestRest::ClassicJoin(_) => answer_join,
-        RequestRest::Streams(_) => {
+    let answer = match request.input {
+        ReplyInput::Consumer(_) => answer_heartbeat,
+        ReplyInput::ClassicJoin(_) => answer_join,
+        ReplyInput::Streams(_) => {
             let settings = streams_settings(context, group);
             let mut editor = StreamsEditor::find(groups, group).expect(EXISTS);
             return answer_streams_heartbeat(context, &mut editor, request, &settings);

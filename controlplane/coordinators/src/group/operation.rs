@@ -58,8 +58,6 @@ pub(crate) struct Sender<'a> {
 /// Work that follows when a record is appended or refused.
 #[derive(Debug)]
 pub(crate) enum GroupEffect {
-    /// The first record of a group.
-    GroupCreated { group: KafkaString },
     /// The leader's assignment for a generation. The reservation accounts for its memory until then.
     Assigned {
         group: KafkaString,

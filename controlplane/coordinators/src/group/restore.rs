@@ -30,7 +30,7 @@ pub(super) fn start_sessions(context: &mut GroupContext<'_>, groups: &mut Groups
                 restore_classic_timers(context, group);
                 // group.max.size may have been lowered. In a rebalance, members can commit before some are refused.
                 let is_too_large = group.members_count() > context.settings.members_max;
-                if group.state() == GroupState::Stable && (is_too_large || group.lacks_rebalance()) {
+                if group.state() == GroupState::Stable && (is_too_large || group.needs_rebalance()) {
                     unsettled.push(id.clone());
                 }
             }
@@ -103,8 +103,8 @@ fn restore_members<K: StoredKind>(
     }
 }
 
-/// Ends the timers of a classic group whose first record was refused. Its members get an error and join again.
-pub(super) fn forget_classic(context: &mut GroupContext<'_>, group: &ClassicGroup, error: ErrorCode) {
+/// Ends the timers of a classic group that an undo has removed. Its members get an error and join again.
+fn forget_classic(context: &mut GroupContext<'_>, group: &ClassicGroup, error: ErrorCode) {
     let id = group.id();
     context.timers.cancel(&GroupTimer::Join(id.clone()));
     context.timers.cancel(&GroupTimer::Sync(id.clone()));

@@ -11,7 +11,7 @@ use super::clean_up::set_cleanup_timer;
 use super::events::on_timer;
 use super::modern::refusal::Refusal;
 use super::operation::{GroupContext, GroupEffect, GroupOutcome, GroupTimer};
-use super::restore::{after_undo, forget_classic, start_sessions};
+use super::restore::{after_undo, start_sessions};
 use super::settings::GroupSettings;
 use super::state::any_group::Group;
 use super::state::groups::{GroupUndo, Groups};
@@ -94,14 +94,6 @@ impl StateMachine for Groups {
         result: Result<(), ErrorCode>,
     ) -> GroupOutcome {
         match effect {
-            GroupEffect::GroupCreated { group } => {
-                if let Err(error) = result
-                    && let Some(group) = self.remove_classic(&group)
-                {
-                    forget_classic(context, &group, error);
-                }
-                GroupOutcome::nothing()
-            }
             GroupEffect::Assigned { group, generation, assignment, reservation } => {
                 drop(reservation);
                 settle_assignment(context, self, &group, generation, &assignment, result)

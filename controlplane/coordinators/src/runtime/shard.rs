@@ -176,6 +176,7 @@ impl<M: StateMachine> Shard<M> {
             now: context.now,
             settings: &self.settings,
             batch_bytes_max: self.limits.uncompressed_bytes_max(),
+            stored_bytes_max: self.limits.bytes_max,
             topics: context.topics,
             shared: context.shared,
             budget: &mut context.budget,

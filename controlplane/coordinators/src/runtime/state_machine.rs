@@ -97,6 +97,8 @@ pub(crate) struct OperationContext<'a, T, S> {
     pub settings: &'a S,
     /// The limit for the records of one operation. More cannot be stored.
     pub batch_bytes_max: usize,
+    /// The limit for a batch after compression. Records of this size can certainly be stored.
+    pub stored_bytes_max: usize,
     pub topics: &'a dyn TopicLookup,
     pub shared: &'a mut SharedByShards,
     pub budget: &'a mut EventBudget,

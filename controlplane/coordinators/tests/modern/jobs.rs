@@ -94,7 +94,7 @@ fn a_target_of_several_batches_never_names_a_partition_twice() {
     let small = [("message.max.bytes", "900"), ("group.consumer.assignors", "range")];
     let mut world = World::new(&[WITHOUT_DELAYS, &small].concat());
     world.topics.set("orders", 48);
-    let mut members: Vec<Consumer> = (10..26).map(|number| Consumer::new(&format!("m{number}"))).collect();
+    let mut members: Vec<Consumer> = (10..50).map(|number| Consumer::new(&format!("m{number}"))).collect();
     stabilize(&mut world, &mut members);
     world.topics.set("orders", 85);
     world.holding = true;

@@ -1,11 +1,13 @@
 //! The limits on memory, on sizes, and on the work of one event.
 
-use super::members::{Consumer, WITHOUT_DELAYS, listed, member_ids};
+use super::members::{Consumer, WITHOUT_DELAYS, Worker, listed, member_ids};
 use crate::common::{World, error};
 use base::{Monotonic, Offset, PartitionIndex};
 use pollux_coordinators::{CoordinatorEvent, LogSlice, ReadResult};
 use std::time::Duration;
 use wire::ErrorCode;
+use wire::messages::consumer_group_heartbeat_request::TopicPartitions;
+use wire::messages::streams_group_heartbeat_request::TaskIds;
 
 fn count(world: &World, state: &str) -> usize {
     let groups = world.coordinators.group_statistics().groups;
@@ -97,4 +99,40 @@ fn a_member_learns_that_the_topics_of_its_pattern_cannot_be_stored() {
     }
     let member = Consumer::new("a").with_pattern("topic.*").joined(&mut world);
     assert!(world.call(1, member.0).error_message.unwrap().contains("max.message.bytes"));
+}
+
+#[test]
+fn an_assignment_waits_until_there_is_memory_for_it() {
+    let mut world = World::limited(WITHOUT_DELAYS, 1, 100_000);
+    world.lead(0);
+    world.topics.set("orders", 400);
+    let mut other = Consumer::new("a");
+    other.0.group_id = "other".into();
+    assert_eq!(other.beat(&mut world), 400);
+    let mut member = Consumer::new("a");
+    assert_eq!(member.beat(&mut world), 0);
+    other.leaving(-1).try_beat(&mut world);
+    world.pass(Duration::from_secs(10));
+    assert_eq!(member.beat(&mut world), 400);
+}
+
+#[test]
+fn long_lists_and_ids_are_refused_before_the_group_is_looked_up() {
+    let mut world = World::new(&[]);
+    let mut consumer = Consumer::new("a").leaving(5);
+    consumer.0.topic_partitions = Some(vec![TopicPartitions { partitions: vec![0; 250_000], ..Default::default() }]);
+    assert_eq!(consumer.try_beat(&mut world), ErrorCode::InvalidRequest);
+    for (id_bytes, tasks, expected) in [
+        (255, 1, ErrorCode::GroupIdNotFound),
+        (256, 1, ErrorCode::InvalidRequest),
+        (1, 250_001, ErrorCode::InvalidRequest),
+    ] {
+        let mut request = Worker::new("a", "p").0;
+        request.member_epoch = 5;
+        request.topology = None;
+        let ids =
+            TaskIds { subtopology_id: "0".repeat(id_bytes).into(), partitions: vec![0; tasks], ..Default::default() };
+        request.active_tasks = Some(vec![ids]);
+        assert_eq!(error(world.call(1, request).error_code), expected);
+    }
 }

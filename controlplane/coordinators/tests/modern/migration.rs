@@ -2,7 +2,7 @@
 
 use super::members::{Consumer, WITHOUT_DELAYS, listed, member_ids};
 use crate::common::World;
-use crate::common::groups::{join, protocol, sync};
+use crate::common::groups::{commit, join, protocol, sync};
 use pollux_coordinators::AppendResult;
 use std::time::Duration;
 use wire::messages::*;
@@ -116,4 +116,38 @@ fn the_migration_policy_decides_both_directions() {
     world.beat("g", &classic.id, classic.generation);
     assert_eq!(classic.rejoin(&mut world), 3, "the heartbeat of a classic member has started the assignor");
     assert_eq!(listed(&mut world), ["consumer Stable"]);
+}
+
+#[test]
+fn a_refused_member_does_not_disturb_a_classic_rebalance() {
+    let mut world = World::new(WITHOUT_DELAYS);
+    let classic = Classic::alone(&mut world);
+    let (_, waiting) = world.enter("g");
+    assert_eq!(Consumer::new("new").with_pattern("(").try_beat(&mut world), ErrorCode::InvalidRegularExpression);
+    world.call(9, classic.join_request());
+    assert_eq!(world.join_result(waiting).generation_id, classic.generation + 1);
+}
+
+#[test]
+fn the_last_consumer_leaves_a_group_that_is_too_large_to_downgrade() {
+    let small = [("message.max.bytes", "1000"), ("offsets.topic.compression.codec", "1")];
+    let mut world = World::new(&[WITHOUT_DELAYS, &small].concat());
+    let consumer = Consumer::new("new").joined(&mut world);
+    for _ in 0..50 {
+        world.enter("g");
+    }
+    assert_eq!(consumer.leaving(-1).try_beat(&mut world), ErrorCode::None);
+    assert_eq!(member_ids(&mut world).len(), 50);
+}
+
+#[test]
+fn two_refused_conversions_leave_the_first_group() {
+    let mut world = World::new(WITHOUT_DELAYS);
+    world.call(9, commit("g", "orders", &[(0, 1)]));
+    world.holding = true;
+    world.ask(1, Consumer::new("new").0);
+    world.ask(1, Consumer::new("new").leaving(-1).0);
+    world.enter("g");
+    world.end_append(AppendResult::Refused(ErrorCode::NotEnoughReplicas));
+    assert_eq!(listed(&mut world), ["classic Empty"]);
 }

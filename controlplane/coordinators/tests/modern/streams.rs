@@ -2,7 +2,10 @@
 
 use super::members::{WITHOUT_DELAYS, Worker, listed};
 use crate::common::World;
+use crate::compacted::lasting_keys;
 use std::time::Duration;
+use wire::messages::streams_group_heartbeat_request::Endpoint;
+use wire::{Decoder, GroupRecordKey};
 
 /// Two processes, each with a copy of all three tasks.
 fn with_standbys() -> (World, [Worker; 2]) {
@@ -59,4 +62,25 @@ fn a_process_runs_a_task_only_once() {
         assert!(tasks.as_flattened().iter().sum::<usize>() <= 3, "{tasks:?}");
     }
     assert_eq!(thread.beat(&mut world)[0], 1);
+}
+
+#[test]
+fn a_member_that_waits_for_the_assignor_has_the_records_that_kafka_needs() {
+    let mut world = World::new(WITHOUT_DELAYS);
+    world.holding_jobs = true;
+    world.ask(1, Worker::new("a", "p").0);
+    world.pass(Duration::from_secs(1));
+    let mut keys = lasting_keys(&world).into_iter().map(|key| GroupRecordKey::decode(&mut Decoder::new(&key)).unwrap());
+    assert!(keys.any(|key| matches!(key, GroupRecordKey::StreamsGroupCurrentMemberAssignment(_))));
+}
+
+#[test]
+fn a_new_endpoint_reaches_the_others_if_its_heartbeat_is_repeated() {
+    let (mut world, [mut first, second]) = with_standbys();
+    first.0.user_endpoint = Some(Endpoint { host: "new".into(), port: 80, ..Default::default() });
+    world.holding_jobs = true;
+    world.ask(1, first.0.clone());
+    world.holding_jobs = false;
+    first.beat(&mut world);
+    assert_eq!(world.call(1, second.0).partitions_by_user_endpoint.unwrap()[0].user_endpoint.host, "new");
 }

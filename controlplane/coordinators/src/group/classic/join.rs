@@ -2,7 +2,7 @@
 
 use super::rebalance::{complete_if_all_joined, join_response, rebalance, set_session, start_rebalance, update_member};
 use super::static_members::rejoin;
-use crate::group::operation::{GroupContext, GroupEffect, GroupOutcome, join_error, respond};
+use crate::group::operation::{GroupContext, GroupOutcome, join_error, respond};
 use crate::group::state::classic_group::ClassicGroup;
 use crate::group::state::group_state::{GroupState, JoinPhase};
 use crate::group::state::groups::Groups;
@@ -54,24 +54,19 @@ pub(crate) fn join(context: &mut GroupContext<'_>, groups: &mut Groups, attempt:
     if is_new_group {
         // An empty group of another kind gives up its id. Its offsets stay.
         groups.write_tombstones(&id);
-        groups.create_classic(&id, context.now.wall);
+        let group = ClassicGroup::new(id.clone(), context.now.wall, groups.memory());
+        // As in Kafka, the first record of a group has no members.
+        let first = GroupRecord::Group(id.clone(), Some(group.to_record(|_| Bytes::new())));
+        groups.write_classic(group, &first);
     }
     let group = groups.classic_mut(&id).expect("the group exists now");
-    // As in Kafka, the first record of a group has no members.
-    let first = is_new_group.then(|| GroupRecord::Group(id.clone(), Some(group.to_record(|_| Bytes::new()))));
-    let outcome = if !has_room_for(context, group, &request.member_id) {
+    if !has_room_for(context, group, &request.member_id) {
         group.remove(&request.member_id);
         attempt.refuse(context, "", ErrorCode::GroupMaxSizeReached)
     } else if request.member_id.is_empty() {
         join_new(context, group, attempt)
     } else {
         join_existing(context, group, attempt)
-    };
-    match first {
-        Some(record) if outcome.records.is_empty() => {
-            GroupOutcome::records(vec![record]).with_effect(GroupEffect::GroupCreated { group: id })
-        }
-        _ => outcome,
     }
 }
 

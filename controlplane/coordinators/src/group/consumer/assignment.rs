@@ -6,9 +6,9 @@ use crate::group::modern::target::{OldTarget, TargetState, request_target};
 use crate::group::operation::{GroupContext, GroupJobResult};
 use crate::group::state::modern::{
     Consumer, ConsumerProfile, CurrentAssignment, MemberState, ModernGroup, ModernMember, Resolution, pattern_of,
-    sorted,
+    sorted_set,
 };
-use crate::group::state::waiting::ConsumerRest;
+use crate::group::state::waiting::ConsumerInput;
 use crate::job::{JobId, JobKind};
 use crate::messages::{TopicLookup, TopicSnapshot};
 use assignors::{PartitionAssignor, Subscriber};
@@ -84,7 +84,7 @@ pub(super) fn reconcile(
     context: &mut GroupContext<'_>,
     editor: &mut ConsumerEditor<'_>,
     id: &KafkaString,
-    request: &ConsumerRest,
+    request: &ConsumerInput,
 ) -> bool {
     let next = next_assignment(context.topics, editor.group(), editor.member(id), request);
     next.is_some_and(|next| store(context, editor, id, next))
@@ -94,7 +94,7 @@ fn next_assignment(
     topics: &dyn TopicLookup,
     group: &ModernGroup<Consumer>,
     member: &ModernMember<Consumer>,
-    ConsumerRest { claim, has_new_subscription, .. }: &ConsumerRest,
+    ConsumerInput { claim, has_new_subscription, .. }: &ConsumerInput,
 ) -> Option<CurrentAssignment<PartitionId>> {
     let current = &member.current;
     let is_subscribed =
@@ -112,7 +112,7 @@ fn next_assignment(
     // The member gives up the topics that it no longer subscribes to, without waiting for the next target.
     let (assigned, lost): (Vec<_>, Vec<_>) =
         current.assigned.iter().cloned().partition(|it| is_subscribed(it.item.topic));
-    let revoking = sorted(lost.into_iter().chain(current.revoking.iter().cloned()));
+    let revoking = sorted_set(lost.into_iter().chain(current.revoking.iter().cloned()));
     let must_revoke = may_own_any(claim, &revoking);
     Some(CurrentAssignment {
         epoch: current.epoch,

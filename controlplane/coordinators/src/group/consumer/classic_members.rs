@@ -12,7 +12,7 @@ use crate::group::classic::join::{JoinAttempt, MEMBER_ID_REQUIRED_SINCE};
 use crate::group::classic::leave::leave_response;
 use crate::group::classic::rebalance::set_session;
 use crate::group::modern::admission::{Applicant, admit, check_room, find_member, updated, updated_timeout};
-use crate::group::modern::editor::all_or_nothing;
+use crate::group::modern::editor::{all_or_nothing, check_size};
 use crate::group::modern::reconcile::check_state;
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::sessions::{begin_request, set_rebalance_timer};
@@ -21,9 +21,9 @@ use crate::group::operation::{GroupContext, GroupOutcome, GroupTimer, join_error
 use crate::group::state::classic_group::CONSUMER;
 use crate::group::state::member::{protocols_of, timeout};
 use crate::group::state::modern::{
-    Consumer, ConsumerProfile, MemberState, ModernGroup, ModernMember, ModernState, Unset, sorted,
+    Consumer, ConsumerProfile, MemberState, ModernGroup, ModernMember, ModernState, Unset, sorted_set,
 };
-use crate::group::state::waiting::{AdmittedRequest, Claim, ConsumerRest, RequestRest};
+use crate::group::state::waiting::{AdmittedRequest, Claim, ConsumerInput, ReplyInput};
 use crate::response::Reply;
 use settings::ConsumerGroupSettings;
 use wire::messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
@@ -40,6 +40,7 @@ pub(crate) fn join(
     attempt: &JoinAttempt<'_>,
 ) -> Result<GroupOutcome, Refusal> {
     let request = attempt.request;
+    check_size(context, request.protocols.iter().map(|offer| 2 + offer.name.len() + offer.metadata.len()).sum())?;
     let settings = consumer_settings(context, editor.id());
     let id = member_id(context, &request.member_id);
     let instance = request.group_instance_id.as_ref();
@@ -68,8 +69,8 @@ pub(crate) fn join(
     follow_topics(context, &mut editor, &id);
     context.timers.cancel(&GroupTimer::Rebalance(editor.id().clone(), id));
     let replaces_consumer = admitted.replaced.is_some() && admitted.profile.classic_member_metadata.is_none();
-    let rest = RequestRest::ClassicJoin(ConsumerRest { claim, has_new_subscription, wants_assignment: false });
-    let request = begin_request(context, &mut editor, admitted, settings.session_timeout, attempt.waiting, rest);
+    let input = ReplyInput::ClassicJoin(ConsumerInput { claim, has_new_subscription, wants_assignment: false });
+    let request = begin_request(context, &mut editor, admitted, settings.session_timeout, attempt.waiting, input);
     if replaces_consumer && may_downgrade(context, editor.group()) {
         return Ok(join_and_downgrade(context, editor, request, &settings));
     }
@@ -87,7 +88,7 @@ fn profile_of(
         rack_id: updated(&rack_of(&subscription), &old.rack_id),
         client_id: client.client_id.detached(),
         client_host: client.stored_host(),
-        subscribed_topic_names: sorted(subscription.topics),
+        subscribed_topic_names: sorted_set(subscription.topics),
         rebalance_timeout_ms: updated_timeout(request.rebalance_timeout_ms, old.rebalance_timeout_ms),
         server_assignor: old.server_assignor.clone(),
         classic_member_metadata: Some(classic_metadata(request.session_timeout_ms, protocols_of(&request.protocols))),
@@ -102,9 +103,9 @@ fn join_and_downgrade(
     request: AdmittedRequest,
     settings: &ConsumerGroupSettings,
 ) -> GroupOutcome {
-    let RequestRest::ClassicJoin(rest) = &request.rest else { unreachable!("the request is a JoinGroup") };
+    let ReplyInput::ClassicJoin(input) = &request.input else { unreachable!("the request is a JoinGroup") };
     if editor.group().state() != ModernState::Assigning {
-        reconcile(context, &mut editor, &request.member, rest);
+        reconcile(context, &mut editor, &request.member, input);
     }
     let response = join_response(editor.member(&request.member));
     let needs_rebalance = editor.group().state() != ModernState::Stable;
@@ -125,8 +126,8 @@ pub(crate) fn answer_join(
     if request_partitions(context, editor, request.group_epoch, settings) == TargetState::Coming {
         return wait_for_target(context, editor, request);
     }
-    let RequestRest::ClassicJoin(rest) = &request.rest else { unreachable!("the request is a JoinGroup") };
-    reconcile(context, editor, &request.member, rest);
+    let ReplyInput::ClassicJoin(input) = &request.input else { unreachable!("the request is a JoinGroup") };
+    reconcile(context, editor, &request.member, input);
     let member = editor.member(&request.member);
     set_rebalance_timer(context, editor.id(), member);
     GroupOutcome::reply(Reply::whole(request.client, join_response(member)))
@@ -199,7 +200,7 @@ pub(crate) fn heartbeat(
         set_rebalance_timer(context, group.id(), member);
         return Err(ErrorCode::RebalanceInProgress.into());
     }
-    // No heartbeat of the consumer protocol will do this.
+    // With only classic members, this heartbeat has to notice changed topics and start the assignor.
     if group.kind().classic_members() == group.members().len() {
         follow_topics(context, editor, &request.member_id);
         let settings = consumer_settings(context, editor.id());
@@ -235,7 +236,7 @@ pub(crate) fn leave(
         member.map(|member| leaving.push(member.id.clone()))
     });
     if !leaving.is_empty() {
-        remove_consumers(context, editor, &sorted(leaving));
+        remove_consumers(context, editor, &sorted_set(leaving));
     }
     response
 }

@@ -3,21 +3,22 @@
 
 use super::embedded::{assigned_partitions, classic_metadata, decode, encode_assignment, owned_partitions, rack_of};
 use super::subscriptions::ConsumerEditor;
-use crate::group::classic::rebalance::{release_waiting_members, restart_session, start_rebalance};
-use crate::group::modern::editor::all_or_nothing;
+use crate::group::classic::rebalance::{restart_session, start_rebalance};
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::sessions::forget_member;
 use crate::group::operation::GroupContext;
+use crate::group::state::any_group::Group;
 use crate::group::state::classic_group::ClassicGroup;
 use crate::group::state::group_state::GroupState;
 use crate::group::state::groups::Groups;
 use crate::group::state::member::{Member, Protocol};
 use crate::group::state::modern::{
     Change, Consumer, ConsumerProfile, CurrentAssignment, Held, MemberState, ModernGroup, ModernMember, TargetEpoch,
-    Unset, sorted,
+    Unset, sorted_set,
 };
 use crate::group::state::records::GroupRecord;
 use crate::messages::TopicLookup;
+use crate::runtime::batch_bytes;
 use base::PartitionId;
 use settings::ConsumerGroupSettings;
 use std::collections::BTreeSet;
@@ -36,19 +37,18 @@ struct Migrant {
     owned: Vec<PartitionId>,
 }
 
-/// The members keep their sessions. Those that wait for a response join again.
+/// The caller answers the members that wait for a response, when the upgrade can no longer be taken back.
 pub(super) fn upgrade<'a>(
     context: &mut GroupContext<'_>,
     groups: &'a mut Groups,
     id: &KafkaString,
     settings: &ConsumerGroupSettings,
 ) -> Result<ConsumerEditor<'a>, Refusal> {
-    let classic = groups.classic_mut(id).expect("the caller has found a classic group");
+    let classic = groups.classic(id).expect("the caller has found a classic group");
     let migrants = read_members(context, classic, settings).map_err(|why| {
         let text = format!("Cannot upgrade classic group {id} to consumer group because {why}");
         Refusal::new(ErrorCode::GroupIdNotFound, text)
     })?;
-    release_waiting_members(context, classic);
     let generation = classic.generation().max(0);
     let was_stable = classic.state() == GroupState::Stable && migrants.iter().all(|it| it.owned.is_empty());
     let mut editor = ConsumerEditor::create(groups, id);
@@ -58,7 +58,7 @@ pub(super) fn upgrade<'a>(
             epoch: generation,
             previous_epoch: generation,
             state: MemberState::Stable,
-            assigned: sorted(held),
+            assigned: sorted_set(held),
             revoking: Vec::new(),
         };
         editor.write(Change::Profile(id.clone(), Some(Arc::new(profile))));
@@ -75,7 +75,7 @@ pub(super) fn upgrade<'a>(
 }
 
 /// Each partition ends up with one member, whatever the leader has assigned. During a rebalance, a cooperative
-/// consumer owns partitions that are in no assignment. An error is the end of a sentence.
+/// consumer owns partitions that are in no assignment. An error completes "Cannot upgrade ... because".
 fn read_members(
     context: &GroupContext<'_>,
     classic: &ClassicGroup,
@@ -123,7 +123,7 @@ fn read_member(
             rack_id: rack_of(&subscription),
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            subscribed_topic_names: sorted(subscription.topics),
+            subscribed_topic_names: sorted_set(subscription.topics),
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             classic_member_metadata: Some(classic_metadata(member.session_timeout_ms, member.protocols.clone())),
             ..Unset::unset()
@@ -152,12 +152,8 @@ pub(super) fn downgrade(
     let mut record = classic.to_record(|member| member.assignment.clone());
     // The next coordinator learns from this that the assignment is incomplete.
     record.leader.take_if(|_| needs_rebalance);
-    let write = |_: &mut GroupContext<'_>, groups: &mut Groups| {
-        groups.write_tombstones(id);
-        groups.write(GroupRecord::Group(id.clone(), Some(record)));
-        Ok(())
-    };
-    if classic.protocol().is_none() || all_or_nothing(context, groups, write).is_err() {
+    let record = GroupRecord::Group(id.clone(), Some(record));
+    if classic.protocol().is_none() || !fits_into_batch(context, groups, id, &record) {
         return false;
     }
     for member in classic.member_ids() {
@@ -168,8 +164,18 @@ pub(super) fn downgrade(
         let outcome = start_rebalance(context, &mut classic);
         assert!(outcome.records.is_empty(), "the rebalance waits for the members");
     }
-    groups.insert_classic(classic);
+    groups.write_tombstones(id);
+    groups.write_classic(classic, &record);
     true
+}
+
+/// A downgrade must not fail later, because that would also undo the removal of a member. So compression does not count.
+fn fits_into_batch(context: &mut GroupContext<'_>, groups: &Groups, id: &str, record: &GroupRecord) -> bool {
+    let tombstones = groups.get(id).map(Group::tombstones).unwrap_or_default();
+    let encoded: Result<Vec<_>, _> = tombstones.iter().chain([record]).map(GroupRecord::encode).collect();
+    let Ok(encoded) = encoded else { return false };
+    encoded.iter().for_each(|record| context.budget.spend_record(record.bytes()));
+    batch_bytes(groups.written().chain(&encoded)) <= context.stored_bytes_max
 }
 
 /// The assignment is what the member holds, and not its target. So the group can be converted again at any time.
@@ -185,7 +191,7 @@ fn classic_member(topics: &dyn TopicLookup, member: &ModernMember<Consumer>) -> 
         rebalance_timeout_ms: profile.rebalance_timeout_ms,
         session_timeout_ms: classic.session_timeout_ms,
         protocols: protocols.map(|it| Protocol { name: it.name.clone(), metadata: it.metadata.clone() }).collect(),
-        assignment: encode_assignment(topics, classic, sorted(member.current.held_items()).into_iter()),
+        assignment: encode_assignment(topics, classic, sorted_set(member.current.held_items()).into_iter()),
         awaiting_join: None,
         awaiting_sync: None,
         is_new: false,

@@ -5,7 +5,7 @@ use crate::group::modern::editor::find_group;
 use crate::group::modern::refusal::Refusal;
 use crate::group::operation::GroupContext;
 use crate::group::state::groups::Groups;
-use crate::group::state::modern::{Consumer, ModernMember, by_topic, sorted};
+use crate::group::state::modern::{Consumer, ModernMember, by_topic, sorted_set};
 use crate::messages::TopicLookup;
 use access::{AclOperation, AclResource, Rights};
 use base::{PartitionId, TopicId};
@@ -42,7 +42,7 @@ pub(crate) fn describe_consumer_group(
 
 fn may_describe_topics(members: &[Member], rights: &Rights) -> bool {
     let assignments = members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
-    let names = sorted(assignments.flat_map(|it| &it.topic_partitions).map(|topic| &topic.topic_name));
+    let names = sorted_set(assignments.flat_map(|it| &it.topic_partitions).map(|topic| &topic.topic_name));
     names.into_iter().all(|name| rights.allows(AclOperation::Describe, AclResource::Topic(name)))
 }
 
@@ -57,7 +57,7 @@ fn describe_member(topics: &dyn TopicLookup, member: &ModernMember<Consumer>) ->
         client_host: profile.client_host.clone(),
         subscribed_topic_names: profile.subscribed_topic_names.clone(),
         subscribed_topic_regex: profile.subscribed_topic_regex.clone(),
-        assignment: assignment(topics, sorted(member.current.held_items()).into_iter()),
+        assignment: assignment(topics, sorted_set(member.current.held_items()).into_iter()),
         target_assignment: assignment(topics, member.target.iter()),
         member_type: if member.is_classic() { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
         ..Default::default()

@@ -1,7 +1,7 @@
 //! The subscriptions and assignments that classic consumers embed as bytes in JoinGroup and SyncGroup.
 
 use crate::group::state::member::Protocol;
-use crate::group::state::modern::{by_topic, partitions_of, sorted};
+use crate::group::state::modern::{by_topic, partitions_of, sorted_set};
 use crate::messages::TopicLookup;
 use base::PartitionId;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -39,7 +39,7 @@ fn with_ids<'a>(
     topics: &dyn TopicLookup,
     named: impl Iterator<Item = (&'a KafkaString, &'a Vec<i32>)>,
 ) -> Vec<PartitionId> {
-    sorted(named.filter_map(|(name, indexes)| Some(partitions_of(topics.id(name)?.0, indexes))).flatten())
+    sorted_set(named.filter_map(|(name, indexes)| Some(partitions_of(topics.id(name)?.0, indexes))).flatten())
 }
 
 /// Encodes sorted partitions in the version that the member's subscription has.

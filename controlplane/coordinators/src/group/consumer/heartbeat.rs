@@ -4,12 +4,13 @@ use super::assignment::{consumer_settings, reconcile, request_partitions};
 use super::conversion::upgrade;
 use super::leave::remove_consumers;
 use super::subscriptions::{ConsumerEditor, check_pattern_job, follow_topics, refresh_pattern, update_profile};
+use crate::group::classic::rebalance::release_waiting_members;
 use crate::group::modern::admission::{
     Admitted, Applicant, SAME_TIMEOUT, admit, check_room, find_member, updated, updated_timeout,
 };
 use crate::group::modern::editor::{all_or_nothing, check_size};
 use crate::group::modern::reconcile::check_state;
-use crate::group::modern::refusal::{Refusal, require, require_text};
+use crate::group::modern::refusal::{Refusal, check_entries, require, require_text};
 use crate::group::modern::sessions::{begin_request, go_away};
 use crate::group::modern::target::{TargetState, wait_for_target};
 use crate::group::operation::{GroupContext, GroupOutcome, Sender};
@@ -17,11 +18,12 @@ use crate::group::settings::wire_millis;
 use crate::group::state::any_group::Group;
 use crate::group::state::groups::Groups;
 use crate::group::state::modern::{
-    AWAY_EPOCH, Consumer, ConsumerProfile, JOIN_EPOCH, LEAVE_EPOCH, by_topic, partitions_of, pattern_of, sorted,
+    AWAY_EPOCH, Consumer, ConsumerProfile, JOIN_EPOCH, LEAVE_EPOCH, by_topic, partitions_of, pattern_of, sorted_set,
 };
-use crate::group::state::waiting::{AdmittedRequest, Claim, ConsumerRest, RequestRest};
+use crate::group::state::waiting::{AdmittedRequest, Claim, ConsumerInput, ReplyInput};
 use crate::pattern::TopicPattern;
 use crate::response::Reply;
+use access::{AclOperation, AclResource, Rights};
 use base::{TopicId, Uuid};
 use settings::ConsumerGroupSettings;
 use wire::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -36,7 +38,15 @@ pub(crate) fn check_consumer_heartbeat(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,
     assignors: &[&str],
+    rights: &Rights,
 ) -> Result<(), Refusal> {
+    let names = request.subscribed_topic_names.as_deref().unwrap_or_default();
+    check_entries(
+        names.len() + request.topic_partitions.iter().flatten().map(|it| it.partitions.len()).sum::<usize>(),
+    )?;
+    if !names.iter().all(|name| rights.allows(AclOperation::Describe, AclResource::Topic(name))) {
+        return Err(ErrorCode::TopicAuthorizationFailed.into());
+    }
     let epoch = request.member_epoch;
     let needs_id = version >= OWN_MEMBER_ID_SINCE || epoch > JOIN_EPOCH || epoch == LEAVE_EPOCH;
     require_text(&[
@@ -86,7 +96,7 @@ fn take_part(
     let settings = consumer_settings(context, &request.group_id);
     let id = member_id(context, &request.member_id);
     let owned = request.topic_partitions.as_ref();
-    let owned = owned.map(|topics| sorted(topics.iter().flat_map(|it| partitions_of(it.topic_id, &it.partitions))));
+    let owned = owned.map(|topics| sorted_set(topics.iter().flat_map(|it| partitions_of(it.topic_id, &it.partitions))));
     let claim = Claim { epoch: Some(request.member_epoch), owned };
     let is_joining = request.member_epoch == JOIN_EPOCH;
     let applicant = Applicant { id: &id, instance: request.instance_id.as_ref(), is_joining, claim: &claim };
@@ -99,13 +109,16 @@ fn take_part(
         check_state(editor.member(&id), &claim)?;
         Ok((admitted, has_new_subscription))
     })?;
+    if let Some(upgraded) = groups.deleted_classic() {
+        release_waiting_members(context, upgraded);
+    }
     let mut editor = ConsumerEditor::open(groups, &request.group_id)?;
     follow_topics(context, &mut editor, &id);
     refresh_pattern(context, &mut editor, &id, sender.rights, settings.regex_refresh_interval);
     // After an error or a timeout, a client sends all fields. It may have missed an assignment.
     let is_full = request.rebalance_timeout_ms != SAME_TIMEOUT && has_subscription(request) && claim.owned.is_some();
-    let rest = RequestRest::Consumer(ConsumerRest { claim, has_new_subscription, wants_assignment: is_full });
-    let request = begin_request(context, &mut editor, admitted, settings.session_timeout, sender.waiting, rest);
+    let input = ReplyInput::Consumer(ConsumerInput { claim, has_new_subscription, wants_assignment: is_full });
+    let request = begin_request(context, &mut editor, admitted, settings.session_timeout, sender.waiting, input);
     Ok(answer_heartbeat(context, &mut editor, request, &settings))
 }
 
@@ -143,7 +156,8 @@ fn store_profile(
     if says_nothing_new(old, sender, request) {
         return Ok(false);
     }
-    let names = request.subscribed_topic_names.as_ref().map(|names| sorted(names.iter().map(KafkaString::detached)));
+    let names =
+        request.subscribed_topic_names.as_ref().map(|names| sorted_set(names.iter().map(KafkaString::detached)));
     let new = ConsumerProfile {
         instance_id: updated(&request.instance_id, &old.instance_id),
         rack_id: updated(&request.rack_id, &old.rack_id),
@@ -188,8 +202,8 @@ pub(crate) fn answer_heartbeat(
     if request_partitions(context, editor, request.group_epoch, settings) == TargetState::Coming {
         return wait_for_target(context, editor, request);
     }
-    let RequestRest::Consumer(rest) = &request.rest else { unreachable!("the request is a heartbeat") };
-    let has_changed = reconcile(context, editor, &request.member, rest);
+    let ReplyInput::Consumer(input) = &request.input else { unreachable!("the request is a heartbeat") };
+    let has_changed = reconcile(context, editor, &request.member, input);
     let current = &editor.member(&request.member).current;
     let topic = |(TopicId(topic_id), partitions)| TopicPartitions { topic_id, partitions, ..Default::default() };
     let assignment = || Assignment {
@@ -200,7 +214,7 @@ pub(crate) fn answer_heartbeat(
         member_id: Some(request.member),
         member_epoch: current.epoch,
         heartbeat_interval_ms: wire_millis(settings.heartbeat_interval),
-        assignment: (has_changed || rest.wants_assignment).then(assignment),
+        assignment: (has_changed || input.wants_assignment).then(assignment),
         ..Default::default()
     };
     GroupOutcome::reply(Reply::whole(request.client, response))

@@ -7,7 +7,7 @@ use crate::group::modern::target::age;
 use crate::group::operation::{GroupContext, GroupJobResult};
 use crate::group::state::groups::Groups;
 use crate::group::state::modern::{
-    Change, Consumer, ConsumerChange, ConsumerProfile, ModernGroup, PatternFailure, Resolution, pattern_of, sorted,
+    Change, Consumer, ConsumerChange, ConsumerProfile, ModernGroup, PatternFailure, Resolution, pattern_of, sorted_set,
 };
 use crate::job::JobKind;
 use crate::messages::TopicSnapshot;
@@ -123,7 +123,7 @@ fn matching_topics(pattern: &str, topics: &dyn TopicSnapshot, rights: &Rights) -
     let mut pattern = TopicPattern::compile(pattern)?;
     let mut matching = Vec::new();
     // Neighbours in this order need the same states of the automaton.
-    for name in sorted(topics.names()) {
+    for name in sorted_set(topics.names()) {
         if pattern.matches(name).ok()? && rights.allows_quietly(AclOperation::Describe, AclResource::Topic(name)) {
             matching.push(name.clone());
         }

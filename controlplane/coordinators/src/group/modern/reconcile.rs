@@ -7,7 +7,7 @@ use super::sessions::set_rebalance_timer;
 use crate::group::operation::{GroupContext, GroupTimer};
 use crate::group::state::any_group::StoredKind;
 use crate::group::state::modern::{
-    Change, CurrentAssignment, GroupKind, Held, MemberState, ModernMember, find, sorted,
+    Change, CurrentAssignment, GroupKind, Held, MemberState, ModernMember, find, sorted_set,
 };
 use crate::group::state::waiting::Claim;
 use mistakes::Mistake;
@@ -53,7 +53,7 @@ impl<I: Clone + Ord> Step<I> {
                 epoch: revoking_epoch,
                 previous_epoch,
                 state: MemberState::Unrevoked,
-                assigned: sorted(self.kept),
+                assigned: sorted_set(self.kept),
                 revoking: self.lost,
             };
         }
@@ -61,7 +61,7 @@ impl<I: Clone + Ord> Step<I> {
             epoch: self.target_epoch,
             previous_epoch,
             state: if self.waits { MemberState::Unreleased } else { MemberState::Stable },
-            assigned: sorted(self.kept.into_iter().chain(self.gained)),
+            assigned: sorted_set(self.kept.into_iter().chain(self.gained)),
             revoking: Vec::new(),
         }
     }

@@ -1,13 +1,16 @@
 //! The errors of heartbeats. Applications log the messages, so they are Kafka's.
 
 use crate::group::operation::join_error;
-use crate::group::state::waiting::{AdmittedRequest, RequestRest};
+use crate::group::state::waiting::{AdmittedRequest, ReplyInput};
 use crate::response::Reply;
 use wire::messages::{ConsumerGroupHeartbeatResponse, StreamsGroupHeartbeatResponse};
 use wire::{ErrorCode, KafkaString};
 
 /// A message quotes names from the request. It is cut here, so that it fits into a string of the protocol.
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
+/// The entries of all lists in one heartbeat: topics, partitions, tasks and so on. They are counted before they are
+/// sorted or copied.
+const ENTRIES_MAX: usize = 250_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
@@ -35,10 +38,10 @@ impl Refusal {
     }
 
     pub fn reply_to(&self, request: &AdmittedRequest) -> Reply {
-        match request.rest {
-            RequestRest::Consumer(_) => Reply::whole(request.client, self.to_consumer()),
-            RequestRest::ClassicJoin(_) => Reply::whole(request.client, join_error("", self.error)),
-            RequestRest::Streams(_) => Reply::whole(request.client, self.to_streams()),
+        match request.input {
+            ReplyInput::Consumer(_) => Reply::whole(request.client, self.to_consumer()),
+            ReplyInput::ClassicJoin(_) => Reply::whole(request.client, join_error("", self.error)),
+            ReplyInput::Streams(_) => Reply::whole(request.client, self.to_streams()),
         }
     }
 }
@@ -62,4 +65,14 @@ pub(crate) fn require(condition: bool, otherwise: &str) -> Result<(), Refusal> {
 pub(crate) fn require_text(fields: &[(&str, Option<&KafkaString>)]) -> Result<(), Refusal> {
     let blank = fields.iter().find(|(_, text)| text.is_some_and(|text| text.bytes().all(|byte| byte <= b' ')));
     blank.map_or(Ok(()), |(name, _)| Err(Refusal::invalid(format!("{name} can't be empty."))))
+}
+
+pub(crate) fn check_entries(count: usize) -> Result<(), Refusal> {
+    if count <= ENTRIES_MAX {
+        return Ok(());
+    }
+    let text = format!(
+        "The lists of the heartbeat have {count} entries, and the limit is {ENTRIES_MAX}. Use more members or more groups."
+    );
+    Err(Refusal::invalid(text))
 }

@@ -8,7 +8,7 @@ use crate::group::state::any_group::StoredKind;
 use crate::group::state::groups::Groups;
 use crate::group::state::member::timeout;
 use crate::group::state::modern::{AWAY_EPOCH, Change, CurrentAssignment, GroupKind, Held, ModernMember};
-use crate::group::state::waiting::{AdmittedRequest, RequestRest};
+use crate::group::state::waiting::{AdmittedRequest, ReplyInput};
 use crate::response::WaitingClient;
 use base::Monotonic;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(crate) fn begin_request<K: StoredKind>(
     admitted: Admitted<K>,
     session_timeout: Duration,
     client: WaitingClient,
-    rest: RequestRest,
+    input: ReplyInput,
 ) -> AdmittedRequest {
     let group = editor.id().clone();
     if let Some(old) = &admitted.replaced {
@@ -42,7 +42,7 @@ pub(crate) fn begin_request<K: StoredKind>(
     // The member cannot send a heartbeat while it waits.
     let wait = context.settings.commit_timeout.min(end.since(context.now.monotonic) / 2);
     let deadline = context.now.monotonic + wait;
-    AdmittedRequest { client, member: admitted.id, group_epoch: editor.group().epoch(), deadline, rest }
+    AdmittedRequest { client, member: admitted.id, group_epoch: editor.group().epoch(), deadline, input }
 }
 
 /// Leaves a running timer as it is.

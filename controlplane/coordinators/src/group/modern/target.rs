@@ -28,11 +28,13 @@ const RECORD_BYTES: usize = 64;
 const ITEM_BYTES: usize = 8;
 /// Records are up to this many times larger than estimated, if each item has its own topic.
 const ESTIMATE_ERROR_MAX: usize = 4;
+/// The pause after a target for which there was no memory.
+const MEMORY_RETRY_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TargetState {
     Current,
-    /// The target is older, and stays until the assignment interval has passed (KIP-1263).
+    /// The target is older, and stays until the assignment interval has passed (KIP-1263), or there is memory.
     Delayed,
     /// Nobody may be reconciled now, because the target may be half written.
     Coming,
@@ -52,7 +54,8 @@ pub(crate) fn request_target<K: StoredKind>(
         _ if target.epoch >= epoch => TargetState::Current,
         Assigning::Computing(_) => TargetState::Coming,
         Assigning::Idle if age(target.computed_at, context.now.wall) < interval => TargetState::Delayed,
-        Assigning::Idle => {
+        Assigning::Postponed(until) if context.now.monotonic < *until => TargetState::Delayed,
+        Assigning::Idle | Assigning::Postponed(_) => {
             context.budget.spend_items(group.members().len());
             *group.assigning() = Assigning::Computing(start_assignor(context, group));
             TargetState::Coming
@@ -87,11 +90,19 @@ pub(crate) fn on_target_computed<K: StoredKind>(
     job: JobId,
     target: NewTarget<K::Item>,
 ) {
+    let bytes = target.growth * Change::<K>::ITEM_BYTES;
+    let fits = bytes <= editor.groups().memory().available();
     let assigning = editor.group_mut().assigning();
-    if matches!(assigning, Assigning::Computing(running) if *running == job) {
-        *assigning = Assigning::Writing(target);
-        write_target_part(context, editor);
+    if !matches!(assigning, Assigning::Computing(running) if *running == job) {
+        return;
     }
+    if fits {
+        *assigning = Assigning::Writing(target);
+        return write_target_part(context, editor);
+    }
+    *assigning = Assigning::Postponed(context.now.monotonic + MEMORY_RETRY_TIME);
+    tracing::info!(group = &**editor.id(), bytes, "refused an assignment: the memory for members of groups is full");
+    resume_requests(context, editor);
 }
 
 /// After the last part, the waiting requests go on.
@@ -116,6 +127,11 @@ pub(crate) fn write_target_part<K: StoredKind>(context: &mut GroupContext<'_>, e
         editor.write(Change::TargetEpoch(Some(TargetEpoch { epoch, computed_at: context.now.wall })));
     }
     *editor.group_mut().assigning() = Assigning::Idle;
+    resume_requests(context, editor);
+}
+
+fn resume_requests<K: StoredKind>(context: &mut GroupContext<'_>, editor: &mut GroupEditor<'_, K>) {
+    let id = editor.id().clone();
     for member in editor.groups().waiting().members_of(&id) {
         context.timers.set(GroupTimer::Resume(id.clone(), member), AT_ONCE);
     }
@@ -162,7 +178,9 @@ impl<I: Clone + Ord> OldTarget<I> {
             }
             parts = self.split(losses.into_iter().chain(gains));
         }
-        NewTarget { epoch: self.group_epoch, parts }
+        let before: usize = self.members.iter().map(|old| old.items.len()).sum();
+        let growth = lists.iter().map(Vec::len).sum::<usize>().saturating_sub(before);
+        NewTarget { epoch: self.group_epoch, growth, parts }
     }
 
     fn split(&self, changes: impl Iterator<Item = TargetChange<I>>) -> VecDeque<Vec<TargetChange<I>>> {

@@ -39,7 +39,7 @@ pub(crate) struct ClassicGroup {
     /// The topics of all members. `None` if the group has no consumers, if their metadata cannot be read, or if there
     /// is no memory for the topics.
     subscribed: Option<BTreeSet<KafkaString>>,
-    lacks_rebalance: bool,
+    needs_rebalance: bool,
 }
 
 impl ClassicGroup {
@@ -58,7 +58,7 @@ impl ClassicGroup {
             pending_syncs: BTreeSet::new(),
             totals: MemberTotals::new(memory),
             subscribed: None,
-            lacks_rebalance: false,
+            needs_rebalance: false,
         }
     }
 
@@ -69,7 +69,7 @@ impl ClassicGroup {
         group.protocol_type = Some(value.protocol_type).filter(|name| !name.is_empty());
         group.protocol = value.protocol;
         group.generation = value.generation;
-        group.lacks_rebalance = value.leader.is_none();
+        group.needs_rebalance = value.leader.is_none();
         group.leader = value.leader;
         for member in value.members {
             let member = Member::from_record(member, group.protocol.as_ref());
@@ -91,8 +91,8 @@ impl ClassicGroup {
     }
 
     /// The group was loaded from a record without a leader. A conversion writes one if a rebalance has to follow.
-    pub fn lacks_rebalance(&self) -> bool {
-        self.lacks_rebalance
+    pub fn needs_rebalance(&self) -> bool {
+        self.needs_rebalance
     }
 
     /// The group's record, with these assignments.
@@ -150,7 +150,7 @@ impl ClassicGroup {
             "a group changed its state"
         );
         self.state = state;
-        self.lacks_rebalance = false;
+        self.needs_rebalance = false;
         self.state_since = Some(now);
     }
 

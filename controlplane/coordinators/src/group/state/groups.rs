@@ -21,6 +21,7 @@ pub(crate) enum GroupUndo {
     Commit { replaced: ReplacedOffsets, created_group: bool },
     PendingCommit { replaced: ReplacedPending, created_group: bool },
     Marker(EndedTransaction),
+    GroupCreated(KafkaString),
     GroupRemoved(Box<ClassicGroup>),
     Consumer(KafkaString, Change<Consumer>),
     Streams(KafkaString, Change<Streams>),
@@ -31,7 +32,7 @@ pub(crate) enum GroupUndo {
 pub(crate) struct Undone {
     /// Each group with the members whose records were undone.
     pub groups: BTreeMap<KafkaString, BTreeSet<KafkaString>>,
-    /// Classic groups that have lost their ids to restored modern groups.
+    /// Classic groups that an undo has removed.
     pub displaced: Vec<ClassicGroup>,
 }
 
@@ -112,7 +113,7 @@ impl Groups {
     }
 
     /// Creates a classic group without members. False if a group with this id exists.
-    pub fn create_classic(&mut self, id: &KafkaString, now: WallMillis) -> bool {
+    fn create_classic(&mut self, id: &KafkaString, now: WallMillis) -> bool {
         let is_new = !self.groups.contains_key(id);
         if is_new {
             self.insert_classic(ClassicGroup::new(id.clone(), now, &self.memory));
@@ -120,7 +121,7 @@ impl Groups {
         is_new
     }
 
-    pub fn insert_classic(&mut self, group: ClassicGroup) {
+    fn insert_classic(&mut self, group: ClassicGroup) {
         let before = self.groups.insert(group.id().clone(), Group::Classic(Box::new(group)));
         assert!(before.is_none(), "the id is free");
     }
@@ -141,7 +142,7 @@ impl Groups {
         self.insert_classic(ClassicGroup::from_record(id, record, &self.memory));
     }
 
-    pub fn remove_classic(&mut self, id: &str) -> Option<Box<ClassicGroup>> {
+    fn remove_classic(&mut self, id: &str) -> Option<Box<ClassicGroup>> {
         self.classic(id)?;
         if let Group::Classic(group) = self.groups.remove(id)? { Some(group) } else { None }
     }
@@ -213,12 +214,15 @@ impl Groups {
         if let Some((group, member)) = affected {
             self.undone.groups.entry(group.clone()).or_default().extend(member.cloned());
         }
-        if let GroupUndo::Consumer(id, _) | GroupUndo::Streams(id, _) = &undo
-            && let Some(classic) = self.remove_classic(id)
-        {
-            self.undone.displaced.push(*classic);
+        if let GroupUndo::Consumer(id, _) | GroupUndo::Streams(id, _) = &undo {
+            self.displace_classic(id);
         }
         self.undo_record(undo);
+    }
+
+    fn displace_classic(&mut self, id: &str) {
+        let removed = self.remove_classic(id);
+        self.undone.displaced.extend(removed.map(|group| *group));
     }
 
     pub fn take_undone(&mut self) -> Undone {
@@ -240,8 +244,9 @@ impl Groups {
                 }
                 self.offsets.undo_pending(replaced);
             }
+            GroupUndo::GroupCreated(id) => self.displace_classic(&id),
             GroupUndo::Marker(ended) => self.offsets.reopen(ended),
-            // If a new classic group got the id meanwhile, the new one stays: the removed one had no members.
+            // If a commit has created a group with this id, and members have joined it, that group stays.
             GroupUndo::GroupRemoved(group) => {
                 self.groups.entry(group.id().clone()).or_insert(Group::Classic(group));
             }
@@ -262,6 +267,21 @@ impl Groups {
         let encoded = record.encode();
         let undo = self.apply_to_group(record);
         self.written.push(AppliedRecord { encoded, undo });
+    }
+
+    /// Adds a classic group with its first record.
+    pub fn write_classic(&mut self, group: ClassicGroup, record: &GroupRecord) {
+        self.written
+            .push(AppliedRecord { encoded: record.encode(), undo: GroupUndo::GroupCreated(group.id().clone()) });
+        self.insert_classic(group);
+    }
+
+    /// The classic group whose tombstone the running operation has written. An undo would restore it.
+    pub fn deleted_classic(&mut self) -> Option<&mut ClassicGroup> {
+        self.written.iter_mut().find_map(|record| match &mut record.undo {
+            GroupUndo::GroupRemoved(group) => Some(&mut **group),
+            _ => None,
+        })
     }
 
     /// Writes the tombstones of the group with this id, if there is one.

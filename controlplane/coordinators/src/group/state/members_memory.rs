@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The limit for the members of all groups: their ids, metadata, assignments and topics. A quarter of a million
-/// ordinary consumers fit. Beyond that, a joining member gets COORDINATOR_NOT_AVAILABLE and tries again.
+/// The limit for the members of all groups: their ids, metadata, assignments and topics. About 250,000 ordinary members
+/// of classic groups fit, or 150,000 of consumer groups. Beyond that, a joining member gets COORDINATOR_NOT_AVAILABLE
+/// and tries again.
 pub const MEMBERS_BYTES_MAX: usize = 256 << 20;
 
 /// The limit, and how much of it is used. Clones share both.

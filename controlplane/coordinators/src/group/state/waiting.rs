@@ -18,14 +18,14 @@ pub(crate) struct AdmittedRequest {
     pub group_epoch: i32,
     /// It waits no longer than this.
     pub deadline: Monotonic,
-    pub rest: RequestRest,
+    pub input: ReplyInput,
 }
 
 #[derive(Debug)]
-pub(crate) enum RequestRest {
-    Consumer(ConsumerRest),
-    ClassicJoin(ConsumerRest),
-    Streams(StreamsRest),
+pub(crate) enum ReplyInput {
+    Consumer(ConsumerInput),
+    ClassicJoin(ConsumerInput),
+    Streams(StreamsInput),
 }
 
 /// What a member believes to have.
@@ -38,7 +38,7 @@ pub(crate) struct Claim<I> {
 }
 
 #[derive(Debug)]
-pub(crate) struct ConsumerRest {
+pub(crate) struct ConsumerInput {
     pub claim: Claim<PartitionId>,
     pub has_new_subscription: bool,
     /// The response has the assignment even if that has not changed.
@@ -46,10 +46,9 @@ pub(crate) struct ConsumerRest {
 }
 
 #[derive(Debug)]
-pub(crate) struct StreamsRest {
+pub(crate) struct StreamsInput {
     pub claim: Claim<Task>,
     pub endpoints_epoch: i32,
-    pub has_new_endpoint: bool,
     pub has_created_group: bool,
 }
 

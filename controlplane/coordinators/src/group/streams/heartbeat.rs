@@ -11,8 +11,8 @@ use crate::group::modern::sessions::{begin_request, forget_member, go_away};
 use crate::group::operation::{GroupContext, GroupOutcome, GroupTimer, Sender};
 use crate::group::state::any_group::Group;
 use crate::group::state::groups::Groups;
-use crate::group::state::modern::{AWAY_EPOCH, Change, JOIN_EPOCH, Streams, StreamsProfile, Topology};
-use crate::group::state::waiting::{Claim, RequestRest, StreamsRest};
+use crate::group::state::modern::{AWAY_EPOCH, Change, JOIN_EPOCH, Streams, StreamsProfile, Topology, Unset};
+use crate::group::state::waiting::{Claim, ReplyInput, StreamsInput};
 use crate::response::Reply;
 use crate::runtime::batch_bytes;
 use settings::StreamsGroupSettings;
@@ -81,13 +81,15 @@ fn take_part(
         let end = context.now.monotonic + settings.initial_rebalance_delay;
         context.timers.set_if_absent(GroupTimer::InitialDelay(group.id().clone()), end);
     }
-    let rest = RequestRest::Streams(StreamsRest {
+    if editor.member(&admitted.id).profile.user_endpoint != admitted.profile.user_endpoint {
+        editor.group_mut().kind_mut().on_endpoints_changed();
+    }
+    let input = ReplyInput::Streams(StreamsInput {
         claim,
         endpoints_epoch: request.endpoint_information_epoch,
-        has_new_endpoint: editor.member(&admitted.id).profile.user_endpoint != admitted.profile.user_endpoint,
         has_created_group,
     });
-    let request = begin_request(context, &mut editor, admitted, settings.session_timeout, sender.waiting, rest);
+    let request = begin_request(context, &mut editor, admitted, settings.session_timeout, sender.waiting, input);
     Ok(answer_streams_heartbeat(context, &mut editor, request, &settings))
 }
 
@@ -113,6 +115,10 @@ fn store_profile(editor: &mut StreamsEditor<'_>, admitted: &Admitted<Streams>, n
         || new.client_tags != old.client_tags
         || new.process_id != old.process_id;
     editor.write(Change::Profile(admitted.id.clone(), Some(Arc::new(new))));
+    // The heartbeat may have to wait for the assignor. Kafka cannot serve a member that lacks this record.
+    if !editor.member(&admitted.id).current.has_record() {
+        editor.write(Change::Current(admitted.id.clone(), Some(Unset::unset())));
+    }
     needs_rebalance
 }
 

@@ -1,8 +1,8 @@
 //! Checks a StreamsGroupHeartbeat, and brings its parts into the form that a group keeps.
 
 use crate::group::modern::admission::{SAME_TIMEOUT, updated, updated_timeout};
-use crate::group::modern::refusal::{Refusal, require, require_text};
-use crate::group::state::modern::{AWAY_EPOCH, JOIN_EPOCH, Role, StreamsProfile, Task, Topology, sorted, tasks_of};
+use crate::group::modern::refusal::{Refusal, check_entries, require, require_text};
+use crate::group::state::modern::{AWAY_EPOCH, JOIN_EPOCH, Role, StreamsProfile, Task, Topology, sorted_set, tasks_of};
 use crate::messages::Client;
 use access::{AclOperation, AclResource, Rights};
 use assignors::{ConfiguredTopology, TaskId};
@@ -15,9 +15,13 @@ use wire::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
 use wire::messages::streams_group_topology_value::{CopartitionGroup, Subtopology, TopicConfig, TopicInfo};
 use wire::{ErrorCode, KafkaString};
 
+/// Kafka Streams numbers its subtopologies. Each comparison of two tasks reads their ids.
+const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
+
 /// The checks that need no group.
 pub(crate) fn check_streams_heartbeat(request: &StreamsGroupHeartbeatRequest, rights: &Rights) -> Result<(), Refusal> {
     let parts = request.topology.as_ref().map_or(&[][..], |topology| &topology.subtopologies);
+    check_lengths(request, parts)?;
     check_topics(parts, rights)?;
     let has_no_pattern = parts.iter().all(|part| part.source_topic_regex.is_empty());
     require(has_no_pattern, "Regular expressions for source topics are not supported yet.")?;
@@ -38,6 +42,23 @@ pub(crate) fn check_streams_heartbeat(request: &StreamsGroupHeartbeatRequest, ri
     let are_alike = task_lists(request).iter().all(|list| list.is_some() == request.active_tasks.is_some());
     require(are_alike, "If one task-type is non-null, all must be non-null.")?;
     require(request.topology.is_none(), "Topology can only be provided when (re-)joining.")
+}
+
+fn check_lengths(request: &StreamsGroupHeartbeatRequest, parts: &[sent::Subtopology]) -> Result<(), Refusal> {
+    let tasks = || task_lists(request).into_iter().flatten().flatten();
+    let offsets = || request.task_offsets.iter().chain(&request.task_end_offsets).flatten();
+    let of_part = |part: &sent::Subtopology| {
+        let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
+        let named = part.source_topics.len() + part.repartition_sink_topics.len() + part.copartition_groups.len();
+        1 + named + internal.map(|topic| 1 + topic.topic_configs.len()).sum::<usize>()
+    };
+    let counts = parts.iter().map(of_part).chain(tasks().map(|ids| ids.partitions.len()));
+    check_entries(counts.sum::<usize>() + offsets().count() + request.client_tags.as_ref().map_or(0, Vec::len))?;
+    let ids = tasks().map(|ids| &ids.subtopology_id).chain(offsets().map(|offset| &offset.subtopology_id));
+    if ids.chain(parts.iter().map(|part| &part.subtopology_id)).any(|id| id.len() > SUBTOPOLOGY_ID_BYTES_MAX) {
+        return Err(Refusal::invalid(format!("A SubtopologyId may have at most {SUBTOPOLOGY_ID_BYTES_MAX} bytes.")));
+    }
+    Ok(())
 }
 
 fn check_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
@@ -92,7 +113,7 @@ pub(super) fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Vec<
     for (role, list) in Role::ALL.into_iter().zip(task_lists(request)) {
         tasks.extend(list?.iter().flat_map(|ids| tasks_of(role, &ids.subtopology_id, &ids.partitions)));
     }
-    Some(sorted(tasks))
+    Some(sorted_set(tasks))
 }
 
 /// Refuses owned tasks that the topology does not have.

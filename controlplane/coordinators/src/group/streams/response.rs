@@ -7,8 +7,7 @@ use crate::group::modern::target::{TargetState, wait_for_target};
 use crate::group::operation::{GroupContext, GroupOutcome, GroupTimer};
 use crate::group::settings::wire_millis;
 use crate::group::state::modern::{JOIN_EPOCH, ModernGroup, ModernMember, Role, Streams, by_subtopology};
-use crate::group::state::waiting::{AdmittedRequest, RequestRest};
-use crate::messages::TopicLookup;
+use crate::group::state::waiting::{AdmittedRequest, ReplyInput};
 use crate::response::Reply;
 use settings::StreamsGroupSettings;
 use wire::messages::StreamsGroupHeartbeatResponse;
@@ -38,24 +37,23 @@ pub(crate) fn answer_streams_heartbeat(
             TargetState::Current => None,
         }
     };
-    let RequestRest::Streams(rest) = &request.rest else { unreachable!("the request is a heartbeat") };
+    let ReplyInput::Streams(input) = &request.input else { unreachable!("the request is a heartbeat") };
     let id = &request.member;
-    let next = next_assignment(editor.group(), editor.member(id), &rest.claim);
+    let next = next_assignment(editor.group(), editor.member(id), &input.claim);
     let has_changed = next.is_some_and(|next| store(context, editor, id, next));
-    let moves_endpoint = rest.has_new_endpoint || (has_changed && editor.member(id).profile.user_endpoint.is_some());
-    // As in Kafka, the first heartbeat of a group leaves this epoch at 0.
-    if moves_endpoint && !rest.has_created_group {
+    if has_changed && editor.member(id).profile.user_endpoint.is_some() {
         editor.group_mut().kind_mut().on_endpoints_changed();
     }
+    let moves_endpoint = editor.group_mut().kind_mut().publish_endpoints(input.has_created_group);
     let group = editor.group();
     let member = editor.member(id);
     let assigned = member.current.assigned_items();
     // A member that reports other tasks may have missed a response.
-    let differs = rest.claim.owned.as_ref().is_some_and(|owned| !owned.iter().eq(assigned.clone()));
-    let sends_tasks = has_changed || differs || rest.claim.epoch == Some(JOIN_EPOCH);
+    let differs = input.claim.owned.as_ref().is_some_and(|owned| !owned.iter().eq(assigned.clone()));
+    let sends_tasks = has_changed || differs || input.claim.epoch == Some(JOIN_EPOCH);
     let ids = |(subtopology_id, partitions)| TaskIds { subtopology_id, partitions, ..Default::default() };
     let tasks = |role: Role| sends_tasks.then(|| by_subtopology(assigned.clone(), role).map(ids).collect());
-    let sends_endpoints = moves_endpoint || rest.endpoints_epoch != group.kind().endpoints_epoch();
+    let sends_endpoints = moves_endpoint || input.endpoints_epoch != group.kind().endpoints_epoch();
     let mut status = statuses(group, member, delay);
     status.extend(missing_tags(member, settings).filter(|_| request.client.version >= CLIENT_TAGS_SINCE));
     let response = StreamsGroupHeartbeatResponse {
@@ -69,7 +67,7 @@ pub(crate) fn answer_streams_heartbeat(
         standby_tasks: tasks(Role::Standby),
         warmup_tasks: tasks(Role::Warmup),
         endpoint_information_epoch: group.kind().endpoints_epoch(),
-        partitions_by_user_endpoint: sends_endpoints.then(|| endpoints(context.topics, group)),
+        partitions_by_user_endpoint: sends_endpoints.then(|| endpoints(context, group)),
         ..Default::default()
     };
     let missing = group.kind().configured().map(|topology| &topology.topics_to_create);
@@ -123,10 +121,12 @@ fn missing_tags(member: &ModernMember<Streams>, settings: &StreamsGroupSettings)
 }
 
 /// Where interactive queries find the state of each partition.
-fn endpoints(topics: &dyn TopicLookup, group: &ModernGroup<Streams>) -> Vec<EndpointToPartitions> {
+fn endpoints(context: &mut GroupContext<'_>, group: &ModernGroup<Streams>) -> Vec<EndpointToPartitions> {
+    let topics = context.topics;
     let of_member = |member: &ModernMember<Streams>| {
         let endpoint = member.profile.user_endpoint.as_ref()?;
         let topology = group.kind().configured()?;
+        context.budget.spend_record(size_of_val(&*member.current.assigned));
         let partitions = |is_active: bool| {
             let tasks = member.current.assigned_items().filter(|task| (task.role == Role::Active) == is_active);
             topology.partitions_of(tasks.map(|task| &task.id), &|name| topics.partitions(name))

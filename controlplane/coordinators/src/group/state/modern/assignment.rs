@@ -90,7 +90,7 @@ pub(crate) fn find<'a, I: Ord>(list: &'a [Held<I>], item: &I) -> Option<&'a Held
 }
 
 /// Without repetitions.
-pub(crate) fn sorted<T: Ord>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+pub(crate) fn sorted_set<T: Ord>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut items: Vec<T> = items.into_iter().collect();
     items.sort();
     items.dedup();

@@ -1,6 +1,6 @@
 //! What a consumer group has besides its members: resolved patterns, and tallies of subscriptions and partitions.
 
-use super::assignment::{CurrentAssignment, sorted};
+use super::assignment::{CurrentAssignment, sorted_set};
 use super::kind::{FIRST_EPOCH, GroupKind, ModernMember, NAME_BYTES};
 use super::slot::Unset;
 use super::tally::{Direction, Tally};
@@ -169,7 +169,7 @@ impl GroupKind for Consumer {
         }
         if let Some(classic) = &profile.classic_member_metadata {
             self.classic_members.count(&(), direction);
-            for name in sorted(classic.supported_protocols.iter().map(|protocol| &protocol.name)) {
+            for name in sorted_set(classic.supported_protocols.iter().map(|protocol| &protocol.name)) {
                 self.classic_protocols.count(name, direction);
             }
         }

@@ -1,6 +1,6 @@
 //! The records of consumer groups in Kafka's schemas.
 
-use super::assignment::{CurrentAssignment, Held, MemberState, sorted, with_epochs};
+use super::assignment::{CurrentAssignment, Held, MemberState, sorted_set, with_epochs};
 use super::consumer::{Consumer, ConsumerChange, ConsumerProfile, Resolution, by_topic, partitions_of};
 use super::kind::{Change, TargetEpoch};
 use base::{PartitionId, WallMillis};
@@ -106,7 +106,7 @@ fn with_value(tombstone: Change<Consumer>, value: Value) -> Change<Consumer> {
         (_, Value::ConsumerGroupPartitionMetadata(_)) => Change::Own(ConsumerChange::LegacyTopics { exists: true }),
         (Change::Profile(member, _), Value::ConsumerGroupMemberMetadata(value)) => {
             let profile = ConsumerProfile {
-                subscribed_topic_names: sorted(value.subscribed_topic_names),
+                subscribed_topic_names: sorted_set(value.subscribed_topic_names),
                 // A record without this tagged field is decoded with an empty one.
                 classic_member_metadata: value.classic_member_metadata.filter(|it| !it.supported_protocols.is_empty()),
                 ..value
@@ -115,7 +115,7 @@ fn with_value(tombstone: Change<Consumer>, value: Value) -> Change<Consumer> {
         }
         (Change::Target(member, _), Value::ConsumerGroupTargetAssignmentMember(value)) => {
             let partitions = value.topic_partitions.iter().flat_map(|it| partitions_of(it.topic_id, &it.partitions));
-            Change::Target(member, Some(sorted(partitions).into()))
+            Change::Target(member, Some(sorted_set(partitions).into()))
         }
         (Change::Current(member, _), Value::ConsumerGroupCurrentMemberAssignment(value)) => {
             let current = CurrentAssignment {
@@ -128,7 +128,7 @@ fn with_value(tombstone: Change<Consumer>, value: Value) -> Change<Consumer> {
             Change::Current(member, Some(Arc::new(current)))
         }
         (Change::Own(ConsumerChange::Pattern(pattern, _)), Value::ConsumerGroupRegularExpression(value)) => {
-            let resolution = Resolution { topics: sorted(value.topics), ..value };
+            let resolution = Resolution { topics: sorted_set(value.topics), ..value };
             Change::Own(ConsumerChange::Pattern(pattern, Some(Arc::new(resolution))))
         }
         _ => unreachable!("a value is decoded as the type of its key"),
@@ -136,7 +136,7 @@ fn with_value(tombstone: Change<Consumer>, value: Value) -> Change<Consumer> {
 }
 
 fn held_partitions(topics: &[TopicPartitions], member_epoch: i32) -> Vec<Held<PartitionId>> {
-    sorted(topics.iter().flat_map(|topic| {
+    sorted_set(topics.iter().flat_map(|topic| {
         with_epochs(partitions_of(topic.topic_id, &topic.partitions), topic.assignment_epochs.as_deref(), member_epoch)
     }))
 }

@@ -5,6 +5,7 @@ use super::slot::Slot;
 use super::tally::Direction;
 use crate::group::state::members_memory::{MembersMemory, MemoryReservation};
 use crate::job::JobId;
+use base::Monotonic;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use wire::KafkaString;
@@ -41,6 +42,8 @@ impl ModernState {
 #[derive(Debug)]
 pub(crate) enum Assigning<I> {
     Idle,
+    /// There was no memory for the last result. The next job starts after this time.
+    Postponed(Monotonic),
     Computing(JobId),
     /// These parts are still to be written.
     Writing(NewTarget<I>),
@@ -51,6 +54,8 @@ pub(crate) enum Assigning<I> {
 pub(crate) struct NewTarget<I> {
     /// The group epoch at the start of the job.
     pub epoch: i32,
+    /// How many more items the group has than before.
+    pub growth: usize,
     pub parts: VecDeque<Vec<TargetChange<I>>>,
 }
 

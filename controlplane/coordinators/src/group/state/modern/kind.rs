@@ -97,6 +97,8 @@ impl<K: GroupKind> Change<K> {
     const MEMBER_BYTES: usize = 1024;
     /// The estimated memory of a held item, with its tallies.
     const HELD_BYTES: usize = 128;
+    /// The estimated memory of an item that is in a target and held.
+    pub const ITEM_BYTES: usize = size_of::<K::Item>() + Self::HELD_BYTES;
 
     pub fn member(&self) -> Option<&KafkaString> {
         match self {

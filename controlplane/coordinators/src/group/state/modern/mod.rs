@@ -16,7 +16,9 @@ mod streams_records;
 mod tally;
 mod task_offsets;
 
-pub(crate) use assignment::{AWAY_EPOCH, CurrentAssignment, Held, JOIN_EPOCH, LEAVE_EPOCH, MemberState, find, sorted};
+pub(crate) use assignment::{
+    AWAY_EPOCH, CurrentAssignment, Held, JOIN_EPOCH, LEAVE_EPOCH, MemberState, find, sorted_set,
+};
 pub(crate) use consumer::{
     Consumer, ConsumerChange, ConsumerProfile, PatternFailure, Resolution, by_topic, partitions_of, pattern_of,
 };

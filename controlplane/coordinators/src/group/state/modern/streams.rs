@@ -51,7 +51,7 @@ impl Task {
 struct CheckedTopology {
     revision: i64,
     hash: i64,
-    configured: Arc<ConfiguredTopology>,
+    configured: Result<Arc<ConfiguredTopology>, TopologyError>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -63,8 +63,9 @@ pub(crate) struct Streams {
     active: Tally<TaskId>,
     /// Held tasks in any role, with the process of the member.
     copies: Tally<(TaskId, KafkaString)>,
-    /// As in Kafka, no record stores the following two.
+    /// As in Kafka, no record stores the following fields.
     endpoints_epoch: i32,
+    has_new_endpoints: bool,
     shutdown_requester: Option<KafkaString>,
 }
 
@@ -75,7 +76,7 @@ impl Streams {
 
     /// The result of the last `configure`.
     pub fn configured(&self) -> Option<&Arc<ConfiguredTopology>> {
-        self.checked.as_ref().map(|checked| &checked.configured)
+        self.checked.as_ref()?.configured.as_ref().ok()
     }
 
     /// Checks the topology again if its topics have changed. Returns the hash of the topics, and the result.
@@ -88,10 +89,10 @@ impl Streams {
         };
         let configured = match &self.checked {
             Some(checked) if checked.hash == hash => checked.configured.clone(),
-            _ => Arc::new(configure_topology(topology, &|name| topics.partitions(name))?),
+            _ => configure_topology(topology, &|name| topics.partitions(name)).map(Arc::new),
         };
         self.checked = Some(CheckedTopology { revision, hash, configured: configured.clone() });
-        Ok((hash, configured))
+        Ok((hash, configured?))
     }
 
     /// An active task runs once in a group. The threads of a process share the files of a task, so a process runs a
@@ -109,7 +110,15 @@ impl Streams {
     }
 
     pub fn on_endpoints_changed(&mut self) {
-        self.endpoints_epoch = self.endpoints_epoch.wrapping_add(1);
+        self.has_new_endpoints = true;
+    }
+
+    /// Raises the epoch once for all changes since the last response. Returns true if there were any. As in Kafka, the
+    /// first response of a group leaves the epoch at 0.
+    pub fn publish_endpoints(&mut self, is_first_response: bool) -> bool {
+        let has_changed = std::mem::take(&mut self.has_new_endpoints);
+        self.endpoints_epoch = self.endpoints_epoch.wrapping_add(i32::from(has_changed && !is_first_response));
+        has_changed
     }
 
     /// The first member that has asked all members to shut down.

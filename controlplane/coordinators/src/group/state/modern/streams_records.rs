@@ -1,6 +1,6 @@
 //! The records of streams groups in Kafka's schemas.
 
-use super::assignment::{CurrentAssignment, Held, MemberState, sorted, with_epochs};
+use super::assignment::{CurrentAssignment, Held, MemberState, sorted_set, with_epochs};
 use super::kind::{Change, TargetEpoch};
 use super::streams::{Role, Streams, Task, by_subtopology, tasks_of};
 use base::WallMillis;
@@ -116,7 +116,7 @@ fn with_value(tombstone: Change<Streams>, value: Value) -> Change<Streams> {
             let tasks = roles.flat_map(|(role, list)| {
                 list.iter().flat_map(move |ids| tasks_of(role, &ids.subtopology_id, &ids.partitions))
             });
-            Change::Target(member, Some(sorted(tasks).into()))
+            Change::Target(member, Some(sorted_set(tasks).into()))
         }
         (Change::Current(member, _), Value::StreamsGroupCurrentMemberAssignment(value)) => {
             let revoking = [
@@ -142,7 +142,7 @@ fn with_value(tombstone: Change<Streams>, value: Value) -> Change<Streams> {
 
 /// There is one list for each role.
 fn held_tasks(lists: &[Vec<HeldTaskIds>; 3], member_epoch: i32) -> Vec<Held<Task>> {
-    sorted(Role::ALL.into_iter().zip(lists).flat_map(|(role, list)| {
+    sorted_set(Role::ALL.into_iter().zip(lists).flat_map(|(role, list)| {
         list.iter().flat_map(move |ids| {
             with_epochs(
                 tasks_of(role, &ids.subtopology_id, &ids.partitions),
