@@ -24,7 +24,7 @@ import java.util.TreeMap;
 public final class Runner {
     private static final Class<?>[] HOLDERS = {
         ProduceCases.class, ConsumeCases.class, GroupCases.class, AdminCases.class, ScaleCases.class,
-        CrowdCases.class, CompactCases.class, TransactionCases.class};
+        CrowdCases.class, CompactCases.class, TransactionCases.class, ProtocolCases.class};
 
     private static Map<String, Method> cases() {
         Map<String, Method> found = new TreeMap<>();
@@ -75,7 +75,8 @@ public final class Runner {
             JsonNode command = json.readTree(line);
             Map<String, Object> answer = new LinkedHashMap<>();
             if (command.has("list")) {
-                answer.put("cases", cases.keySet());
+                // The applications prepare and run the cases of the consumer protocol.
+                answer.put("cases", cases.keySet().stream().filter(name -> !name.startsWith("protocol/")).toList());
             } else if (command.has("tool")) {
                 String[] words = json.convertValue(command.get("words"), String[].class);
                 answer = ToolRun.of(command.get("tool").asText(), words, command.get("input").asText());

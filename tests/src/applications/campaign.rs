@@ -7,6 +7,7 @@ use crate::node::{NODE_PATIENCE, scratch_folder};
 use crate::{Fault, Result, wait};
 use perf::client::Connection;
 use serde_json::{Value, json};
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -36,12 +37,18 @@ pub(super) trait Application {
     fn feed(&mut self, steps: Range<u64>) -> Result<()>;
     /// What each output must hold after all input so far.
     fn expected(&self) -> Vec<Values>;
+    /// Checks the application's group when the output is complete.
+    fn check_group(&self) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// An application whose brokers fail between these calls. During a call, the first broker leads its input and output.
 pub(crate) trait RunningApplication {
     /// Feeds the application until it has committed more output. Returns while it has input left.
     fn work(&mut self) -> Result<()>;
+    /// Kills an instance inside a transaction, and starts it again. `turn` chooses the instance.
+    fn kill_instance(&mut self, turn: usize) -> Result<()>;
     /// Connects again, and reads the output from its start.
     fn reconnect(&mut self) -> Result<()>;
     /// Waits until the output is complete and right. Returns some counts.
@@ -52,6 +59,7 @@ pub(super) struct Campaign<A> {
     application: A,
     outputs: Vec<Output>,
     instances: Vec<Instance>,
+    broker: SocketAddr,
     connection: Connection,
     logs: tempfile::TempDir,
     starts: usize,
@@ -67,6 +75,7 @@ impl<A: Application> Campaign<A> {
             application,
             outputs,
             instances: Vec::new(),
+            broker: context.address(),
             connection: Connection::open(context.address(), NODE_PATIENCE)?,
             logs: scratch_folder("instances")?,
             starts: 0,
@@ -103,18 +112,22 @@ impl<A: Application> Campaign<A> {
     fn kill_in_turns(&mut self) -> Result<()> {
         for victim in (0..A::INSTANCES).cycle().take(self.kills) {
             let due = self.committed_steps() + STEPS_BETWEEN_KILLS;
-            wait::until("an instance with uncommitted output", STAGE_PATIENCE, || {
-                let Some(id) = self.id_at_work(victim)?.filter(|_| self.committed_steps() >= due) else {
-                    return Ok(None);
-                };
-                Ok(self.instances[victim].kill_in_transaction(&mut self.connection, &id, &self.outputs)?.then_some(()))
-            })?;
-            self.instances[victim] = self.launch(victim)?;
+            wait::until("an instance with uncommitted output", STAGE_PATIENCE, || self.try_kill(victim, due))?;
         }
         let last = (self.kills - 1) % A::INSTANCES;
         wait::until("the last instance to recover", STAGE_PATIENCE, || self.id_at_work(last))?;
         // Input follows the last recovery. So what a recovery repeats comes before the last expected records.
         self.feed(STEPS_BETWEEN_KILLS)
+    }
+
+    /// Kills an instance and starts it again, if it has uncommitted output and `due` steps are committed.
+    fn try_kill(&mut self, victim: usize, due: u64) -> Result<Option<()>> {
+        let Some(id) = self.id_at_work(victim)?.filter(|_| self.committed_steps() >= due) else { return Ok(None) };
+        if !self.instances[victim].kill_in_transaction(&mut self.connection, &id, &self.outputs)? {
+            return Ok(None);
+        }
+        self.instances[victim] = self.launch(victim)?;
+        Ok(Some(()))
     }
 
     fn feed(&mut self, steps: u64) -> Result<()> {
@@ -164,6 +177,7 @@ impl<A: Application> Campaign<A> {
             }
             Ok(is_complete.then_some(()))
         })?;
+        self.application.check_group()?;
         let aborted: u64 = self.outputs.iter().map(Output::aborted_records).sum();
         if aborted == 0 {
             return Err("no kill has left aborted records in the output".into());
@@ -212,7 +226,16 @@ impl<A: Application> RunningApplication for Campaign<A> {
         worked.and_then(|()| self.feed(STEPS_BETWEEN_KILLS)).map_err(|fault| self.explain(&fault))
     }
 
+    fn kill_instance(&mut self, turn: usize) -> Result<()> {
+        let killed = wait::until("an instance with uncommitted output", STAGE_PATIENCE, || {
+            self.replace_ended()?;
+            self.try_kill(turn % A::INSTANCES, 0)
+        });
+        killed.map_err(|fault| self.explain(&fault))
+    }
+
     fn reconnect(&mut self) -> Result<()> {
+        self.connection = Connection::open(self.broker, NODE_PATIENCE)?;
         self.outputs.iter_mut().try_for_each(Output::read_again)
     }
 
@@ -224,6 +247,7 @@ impl<A: Application> RunningApplication for Campaign<A> {
             Ok(self.has_all_output(&expected)?.then_some(()))
         });
         waited.map_err(|fault| self.explain(&fault))?;
+        self.application.check_group()?;
         let records: Vec<usize> = expected.iter().map(count).collect();
         let aborted: u64 = self.outputs.iter().map(Output::aborted_records).sum();
         Ok(json!({ "starts": self.starts, "records": records, "aborted": aborted }))

@@ -3,19 +3,24 @@
 use super::records::{Output, now};
 use crate::Result;
 use crate::jvm;
+use crate::node::NODE_PATIENCE;
 use crate::node::java::{compile, java_with_classes};
 use crate::process::Process;
 use perf::client::Connection;
 use perf::process::PausedProcesses;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use wire::ErrorCode;
 use wire::messages::describe_producers_request::TopicRequest;
 use wire::messages::describe_transactions_response::TransactionState;
-use wire::messages::{DescribeProducersRequest, DescribeTransactionsRequest};
+use wire::messages::{DescribeProducersRequest, DescribeTransactionsRequest, FindCoordinatorRequest};
 
 /// An instance works when it was seen in so many transactions. So it has recovered, and has ended some of them.
 const TRANSACTIONS_AT_WORK: usize = 3;
+/// The key type of a transactional id in FindCoordinator.
+const TRANSACTION_KEY: i8 = 1;
 
 /// The sources of an application.
 pub(super) fn sources(name: &str) -> PathBuf {
@@ -101,6 +106,14 @@ impl Instance {
 fn ongoing(connection: &mut Connection, id: &str) -> Result<Option<TransactionState>> {
     let request = DescribeTransactionsRequest { transactional_ids: vec![id.into()], ..Default::default() };
     let mut states = connection.call(0, &request)?.transaction_states;
+    if states.iter().any(|found| ErrorCode::from_code(found.error_code) == Some(ErrorCode::NotCoordinator)) {
+        let find = FindCoordinatorRequest { key: id.into(), key_type: TRANSACTION_KEY, ..Default::default() };
+        let found = connection.call(3, &find)?;
+        if found.error_code == 0 {
+            let coordinator: SocketAddr = format!("{}:{}", &*found.host, found.port).parse()?;
+            states = Connection::open(coordinator, NODE_PATIENCE)?.call(0, &request)?.transaction_states;
+        }
+    }
     Ok(states.pop().filter(|found| found.error_code == 0 && &*found.transaction_state == "Ongoing"))
 }
 

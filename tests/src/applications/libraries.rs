@@ -31,7 +31,7 @@ pub(super) fn go(context: &mut CaseContext<'_>) -> Result<Value> {
     run(context, installed("franz-go")?, "PRODUCER_FENCED")
 }
 
-fn installed(program: &str) -> Result<Command> {
+pub(super) fn installed(program: &str) -> Result<Command> {
     let path = workspace().join("target/applications").join(program);
     if !path.is_file() {
         return Err(Skip(format!("target/applications/{program} is missing: run .ci/run client-libraries")).into());
@@ -39,16 +39,22 @@ fn installed(program: &str) -> Result<Command> {
     Ok(prefixed(&[], path.as_os_str()))
 }
 
-fn run(context: &CaseContext<'_>, mut command: Command, fenced: &str) -> Result<Value> {
-    create(&mut context.raw(), &context.name("letters"), 2, &[])?;
-    let mut input = Input::create(context, "input", 1)?;
-    input.write((0..INPUT_RECORDS).map(|number| (0, number.to_string())))?;
-    let mut copy = Output::create(context, "copy", 1, Order::Fixed)?;
+/// Runs a program with the address and the prefix as its last arguments. Returns the JSON that it has printed.
+pub(super) fn printed(context: &CaseContext<'_>, mut command: Command) -> Result<Value> {
     command.args([&context.address().to_string(), &context.prefix]);
     let finished = process::run(command, "the program", b"", PROGRAM_PATIENCE)?;
     if !finished.success {
         return Err(format!("the program failed:\n{}", finished.err).into());
     }
+    Ok(serde_json::from_str(&finished.out)?)
+}
+
+fn run(context: &CaseContext<'_>, command: Command, fenced: &str) -> Result<Value> {
+    create(&mut context.raw(), &context.name("letters"), 2, &[])?;
+    let mut input = Input::create(context, "input", 1)?;
+    input.write((0..INPUT_RECORDS).map(|number| (0, number.to_string())))?;
+    let mut copy = Output::create(context, "copy", 1, Order::Fixed)?;
+    let seen = printed(context, command)?;
     let expected = json!({
         "committed while open": ["ac", "ac"],
         "uncommitted while open": ["abcd", "abcd"],
@@ -57,7 +63,6 @@ fn run(context: &CaseContext<'_>, mut command: Command, fenced: &str) -> Result<
         "offset after the abort": -1,
         "offset after the commit": INPUT_RECORDS,
     });
-    let seen: Value = serde_json::from_str(&finished.out)?;
     if seen != expected {
         return Err(format!("the program saw {seen} instead of {expected}").into());
     }

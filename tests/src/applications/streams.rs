@@ -1,6 +1,7 @@
 //! Two instances of a Kafka Streams application count words, and join orders with payments.
 
 use super::campaign::{Application, Campaign};
+use super::groups::ensure_type;
 use super::instance::JavaProgram;
 use super::records::{Input, Order, Output, Values};
 use crate::Result;
@@ -19,6 +20,7 @@ pub(super) struct CountAndJoin {
     program: JavaProgram,
     broker: SocketAddr,
     prefix: String,
+    protocol: &'static str,
     scratch: tempfile::TempDir,
     random: Random,
     lines: Input,
@@ -26,12 +28,14 @@ pub(super) struct CountAndJoin {
     payments: Input,
 }
 
-pub(super) fn start(context: &CaseContext<'_>) -> Result<Campaign<CountAndJoin>> {
+/// `protocol` is the value of `group.protocol`.
+pub(super) fn start(context: &CaseContext<'_>, protocol: &'static str) -> Result<Campaign<CountAndJoin>> {
     let scratch = scratch_folder("streams")?;
     let application = CountAndJoin {
         program: JavaProgram::compile("streams", scratch.path())?,
         broker: context.address(),
         prefix: context.prefix.clone(),
+        protocol,
         scratch,
         random: Random::from_seed(19),
         lines: Input::create(context, "lines", PARTITIONS)?,
@@ -51,6 +55,7 @@ impl Application for CountAndJoin {
     fn command(&self, instance: usize) -> Result<Command> {
         let mut command = self.program.command("CountAndJoin")?;
         command.args([&self.broker.to_string(), &self.prefix]).arg(self.scratch.path().join(instance.to_string()));
+        command.arg(self.protocol);
         Ok(command)
     }
 
@@ -65,6 +70,10 @@ impl Application for CountAndJoin {
         // A key may be as old as the run. So many pairs need state from before a kill.
         self.orders.write(steps.clone().map(|step| (random.below(step + 1), format!("o{step}"))))?;
         self.payments.write(steps.map(|step| (random.below(step + 1), format!("p{step}"))))
+    }
+
+    fn check_group(&self) -> Result<()> {
+        ensure_type(self.broker, &format!("{}streams", self.prefix), self.protocol)
     }
 
     fn expected(&self) -> Vec<Values> {

@@ -2,8 +2,9 @@
 #![forbid(unsafe_code)]
 
 use clap::{Parser, Subcommand};
-use pollux_tests::applications::ExactlyOnce;
+use pollux_tests::applications::{self, ExactlyOnce};
 use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims};
+use pollux_tests::cluster::groups::GroupRounds;
 use pollux_tests::cluster::throughput::Throughput;
 use pollux_tests::cluster::{Cluster, ClusterOptions, Product, SideBySide, admin_tools, failover};
 use pollux_tests::node::secured_run::{Protection, SecuredRun};
@@ -61,6 +62,8 @@ enum Campaign {
         #[arg(long, default_value_t = 20)]
         kills: u32,
     },
+    /// Migrate groups under load, and move or kill their coordinator during rebalances
+    Groups(GroupRounds),
     /// Run Kafka's tools for the quorum, features, reassignments and elections, under load
     Tools,
     /// Measure the time from a failure to the first acknowledged record, with the default timeouts
@@ -83,6 +86,12 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
     match arguments.campaign {
         Campaign::Failover { .. } | Campaign::Throughput(_) => options.jvm_options = jvm::kafka_options(),
         _ => options.settings.extend(SHORT_TIMEOUTS.map(str::to_owned)),
+    }
+    if let Campaign::Groups(_) = arguments.campaign {
+        options.settings.extend(GroupRounds::settings());
+    }
+    if let Campaign::Application { .. } = arguments.campaign {
+        options.settings.extend(applications::broker_settings().iter().map(|(name, value)| format!("{name}={value}")));
     }
     if let Campaign::Failover { .. } = arguments.campaign {
         // Kafka's default. The short interval of the tests would keep a broker with many partitions busy.
@@ -125,6 +134,7 @@ fn run(arguments: &Arguments) -> Result<()> {
         Campaign::Application { which, kills } => {
             with_cluster(arguments, |cluster| faults::application(cluster, which, kills, victims))
         }
+        Campaign::Groups(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::Tools => with_cluster(arguments, |cluster| admin_tools::run(cluster, arguments.rate)),
         Campaign::Failover { partitions, pairs } => failover::measure(&mut both()?, partitions, pairs),
         Campaign::Throughput(throughput) => throughput.measure(&mut both()?),

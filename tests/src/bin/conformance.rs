@@ -42,7 +42,7 @@ struct Arguments {
     /// Leave out cases whose name contains one of these words
     #[arg(long)]
     without: Vec<String>,
-    /// Run the applications that use transactions, instead of the other cases
+    /// Run the applications that use transactions and groups, instead of the other cases
     #[arg(long)]
     applications: bool,
     /// A setting of Pollux as KEY=VALUE, for example cores=[0,1]
@@ -119,12 +119,15 @@ fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &tempfile::Temp
     let java = RefCell::new(Runner::start(classes, &log)?);
     // Cases about compaction wait for the cleaner.
     let settings = [("log.cleaner.backoff.ms".to_owned(), "100".to_owned())].into();
-    let options = BrokerOptions {
+    let mut options = BrokerOptions {
         settings,
         own: arguments.own.clone(),
         nvme_tcp: arguments.nvme_tcp,
         ..BrokerOptions::default()
     };
+    if arguments.applications {
+        options.settings.extend(applications::broker_settings());
+    }
     Ok(ComparedBrokers { brokers: start(arguments, &options)?, java })
 }
 

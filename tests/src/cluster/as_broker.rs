@@ -9,7 +9,7 @@ use crate::{Result, topics};
 
 const INTERNAL_PARTITIONS: i32 = 8;
 /// With Kafka's defaults, the first record of each new topic waits up to 1.5 s for its followers.
-const QUICK_FOLLOWERS: [&str; 2] = ["replica.fetch.backoff.ms=20", "replica.fetch.wait.max.ms=100"];
+pub(super) const QUICK_FOLLOWERS: [&str; 2] = ["replica.fetch.backoff.ms=20", "replica.fetch.wait.max.ms=100"];
 
 pub fn for_conformance(product: Product, broker: &BrokerOptions) -> Result<Cluster> {
     let kafkas = broker.settings.iter().map(|(name, value)| format!("{name}={value}"));

@@ -141,8 +141,11 @@ pub fn application(cluster: &mut Cluster, which: ExactlyOnce, kills: u32, mut vi
     let java = RefCell::new(Runner::start(&Arc::new(Classes::compile()?), &cluster.scratch.path().join("java.log"))?);
     let context = CaseContext { broker: cluster, java: &java, prefix: String::new(), served: &[], long: false };
     let mut running = applications::start(&context, which)?;
-    for _ in 0..kills {
+    for turn in 0..kills as usize {
         running.work()?;
+        if which == ExactlyOnce::StreamsProtocol {
+            running.kill_instance(turn)?;
+        }
         let id = victims.kill_next(cluster)?;
         if victims.stays_down() {
             eventually(|| match cluster.partitions("__transaction_state")?.iter().any(|one| one.leader_id == id) {

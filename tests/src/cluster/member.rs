@@ -1,6 +1,6 @@
 //! One node of a cluster. Pollux and Apache Kafka read the same `server.properties`.
 
-use crate::node::{NODE_PATIENCE, java, wait_until_ready};
+use crate::node::{NODE_PATIENCE, ProcessesToKill, java, wait_until_ready};
 use crate::process::{self, Process, prefixed};
 use crate::reference::FEATURES;
 use crate::tools::need;
@@ -31,6 +31,8 @@ pub(super) struct Member {
     pub prefix: Vec<String>,
     pub jvm_options: Vec<String>,
     pub process: Option<Process>,
+    /// How often the test has killed a single process. The supervisor logs each such end.
+    pub killed_planes: usize,
 }
 
 impl Member {
@@ -93,11 +95,15 @@ impl Member {
     }
 
     pub(super) fn dataplane(&self) -> Result<u32> {
-        let is_dataplane = |pid: &u32| {
+        self.plane("dataplane")
+    }
+
+    fn plane(&self, subcommand: &str) -> Result<u32> {
+        let is_wanted = |pid: &u32| {
             let words = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            words.split('\0').nth(1) == Some("dataplane")
+            words.split('\0').nth(1) == Some(subcommand)
         };
-        Ok(self.pids()?.into_iter().find(is_dataplane).ok_or("the node has no data plane")?)
+        Ok(self.pids()?.into_iter().find(is_wanted).ok_or_else(|| format!("the node has no {subcommand}"))?)
     }
 
     /// Halts all processes, so that none of them reacts to the death of another.
@@ -117,6 +123,19 @@ impl Member {
         wait::until("the end of a killed node", NODE_PATIENCE, || Ok(pids.iter().all(is_gone).then_some(())))
     }
 
+    /// Kills with SIGKILL. The supervisor starts a single process again.
+    pub(super) fn kill_processes(&mut self, which: ProcessesToKill) -> Result<()> {
+        let pid = match which {
+            ProcessesToKill::Everything => return self.kill(),
+            ProcessesToKill::ControlPlane => self.plane("controlplane")?,
+            ProcessesToKill::Dataplane => self.dataplane()?,
+            ProcessesToKill::Target(..) => return Err("a node of a cluster has no NVMe target".into()),
+        };
+        process::signal(pid, Signal::KILL)?;
+        self.killed_planes += 1;
+        wait::until("the end of a killed process", NODE_PATIENCE, || Ok((!process::is_alive(pid)).then_some(())))
+    }
+
     /// Sends SIGTERM, and returns at once.
     pub(super) fn begin_stop(&self) -> Result<()> {
         self.process.iter().try_for_each(|running| process::signal(running.id(), Signal::TERM))
@@ -132,7 +151,9 @@ impl Member {
 
     pub(super) fn ensure_no_crash(&self) -> Result<()> {
         let log = fs::read_to_string(self.folder.join("log"))?;
-        let crash = log.lines().find(|line| CRASH_LINES.iter().any(|words| line.contains(words)));
+        let ends = log.lines().filter(|line| CRASH_LINES.iter().any(|words| line.contains(words)));
+        let (kills, others): (Vec<&str>, Vec<&str>) = ends.partition(|line| line.contains("signal=9"));
+        let crash = others.first().or(kills.get(self.killed_planes));
         crash.map_or(Ok(()), |line| Err(format!("node {} has logged: {line}", self.id).into()))
     }
 

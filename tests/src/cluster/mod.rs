@@ -5,6 +5,7 @@ pub mod admin_tools;
 mod as_broker;
 pub mod failover;
 pub mod faults;
+pub mod groups;
 mod load;
 mod member;
 mod network;

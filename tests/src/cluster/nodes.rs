@@ -87,6 +87,7 @@ impl Cluster {
                 prefix: cluster.network.as_ref().map(|network| network.prefix(id)).unwrap_or_default(),
                 jvm_options: options.jvm_options.clone(),
                 process: None,
+                killed_planes: 0,
             };
             format_member(&member, &controllers, options)?;
             cluster.members.push(member);

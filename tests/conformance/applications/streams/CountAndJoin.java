@@ -1,5 +1,5 @@
 // One instance of a Kafka Streams application with exactly_once_v2. It counts the words of one topic, and joins two others.
-// Arguments: the bootstrap address, the prefix of all names, and a folder for state.
+// Arguments: the bootstrap address, the prefix of all names, a folder for state, and the group protocol.
 
 import java.time.Duration;
 import java.util.List;
@@ -49,7 +49,7 @@ public final class CountAndJoin {
         settings.put("bootstrap.servers", arguments[0]);
         settings.put("application.id", arguments[1] + "streams");
         settings.put("state.dir", arguments[2]);
-        settings.put("group.protocol", "classic");
+        settings.put("group.protocol", arguments[3]);
         settings.put("processing.guarantee", "exactly_once_v2");
         settings.put("default.key.serde", Serdes.StringSerde.class);
         settings.put("default.value.serde", Serdes.StringSerde.class);
@@ -57,11 +57,14 @@ public final class CountAndJoin {
         settings.put("dsl.store.suppliers.class", BuiltInDslStoreSuppliers.InMemoryDslStoreSuppliers.class);
         // Without a cache, every change of a count is in the output.
         settings.put("statestore.cache.max.bytes", 0);
-        // A new instance gets its share of the tasks at once.
-        settings.put("acceptable.recovery.lag", Long.MAX_VALUE);
-        // The broker ends the membership and the transaction of a killed instance after these times.
-        settings.put("session.timeout.ms", 6000);
-        settings.put("heartbeat.interval.ms", 500);
+        // With the streams protocol, the broker has these settings.
+        if (arguments[3].equals("classic")) {
+            // A new instance gets its share of the tasks at once.
+            settings.put("acceptable.recovery.lag", Long.MAX_VALUE);
+            settings.put("session.timeout.ms", 6000);
+            settings.put("heartbeat.interval.ms", 500);
+        }
+        // The broker ends the transaction of a killed instance after this time, like its session.
         settings.put("transaction.timeout.ms", 6000);
         // Streams deletes what it has read from its repartition topic.
         settings.put("repartition.purge.interval.ms", 1000);
