@@ -1,7 +1,7 @@
 //! Runs the whole data plane in one deterministic process. Cores, network, device and time are simulated, and
 //! everything else is production code. Clients behave well and badly, a simulated control plane comes and goes, and a
 //! model checks every response. The seeds of `transactions` run the real control plane, too. Those of
-//! `multi_node` run a cluster of such nodes (CLUSTER.md).
+//! `multi_node` run a cluster of such nodes (CLUSTER.md), and those of `groups` run the members of groups on it.
 //!
 //! The executable `sim` and the tests use this crate. It knows a node only by its listener, its link and its device.
 //! The seed decides everything, so a failure can be repeated. Whatever a client has seen must fit all later responses,
@@ -23,6 +23,7 @@ mod control_plane;
 mod conversation;
 mod fault_kinds;
 mod faults;
+mod groups;
 mod model;
 mod multi_node;
 mod node;
@@ -40,6 +41,7 @@ mod transactions;
 mod wall_clock;
 
 pub use fault_kinds::{FaultCounts, SimFault};
+pub use groups::{group_campaign, run_group_seed};
 pub use multi_node::{ClusterCampaign, ClusterOutcome, cluster_parts, run_cluster_seed};
 pub use port_network::PortEvents;
 pub use recorded::{RecordedCheck, RecordedSimulation, record};

@@ -32,7 +32,10 @@ struct Arguments {
     /// Run a cluster of several nodes. Each seed has 60 simulated seconds of faults
     #[arg(long, conflicts_with_all = ["plain", "steps", "transactions"])]
     cluster: bool,
-    /// With --verbose and --transactions or --cluster: also print every request, response and message on the link
+    /// Run consumer groups and streams groups on one or three nodes. Each seed has 30 simulated seconds of faults
+    #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster"])]
+    groups: bool,
+    /// With --verbose and --transactions, --cluster or --groups: also print every request, response and link message
     #[arg(long)]
     messages: bool,
 }
@@ -52,14 +55,13 @@ fn run(arguments: &Arguments, seed: u64) -> Trace {
     trace
 }
 
-fn run_cluster_campaign(arguments: &Arguments) -> ExitCode {
-    let mut campaign = ClusterCampaign::begin();
+fn run_campaign(arguments: &Arguments, mut campaign: ClusterCampaign) -> ExitCode {
     for seed in arguments.seed..arguments.seed + arguments.count {
         match campaign.run(seed) {
             Ok(outcome) => {
                 println!("seed {seed}: {:.1?} {:?}", outcome.simulated, outcome.trace);
                 if arguments.twice {
-                    assert_eq!(pollux_sim::run_cluster_seed(seed), Ok(outcome), "seed {seed} repeats");
+                    assert_eq!(campaign.repeat(seed), Ok(outcome), "seed {seed} repeats");
                 }
             }
             Err(violation) => println!("seed {seed} failed {violation}"),
@@ -76,7 +78,10 @@ fn main() -> ExitCode {
         tracing_subscriber::fmt().without_time().log_internal_errors(false).with_max_level(level).init();
     }
     if arguments.cluster {
-        return run_cluster_campaign(&arguments);
+        return run_campaign(&arguments, ClusterCampaign::begin());
+    }
+    if arguments.groups {
+        return run_campaign(&arguments, pollux_sim::group_campaign());
     }
     let mut failed = Vec::new();
     for seed in arguments.seed..arguments.seed + arguments.count {

@@ -2,6 +2,7 @@
 
 mod acknowledgements;
 mod cluster;
+mod groups;
 mod recording;
 mod seeds;
 mod transactions;

@@ -38,6 +38,9 @@ const RARER_SITUATIONS: [&str; 11] = [
 ];
 
 pub struct ClusterCampaign {
+    run_seed: fn(u64) -> Checked<ClusterOutcome>,
+    /// Each situation with the number of seeds from which on it must occur.
+    expected: Vec<(&'static str, u64)>,
     began: Instant,
     seeds: u64,
     failed: Vec<u64>,
@@ -46,12 +49,35 @@ pub struct ClusterCampaign {
 
 impl ClusterCampaign {
     pub fn begin() -> ClusterCampaign {
-        ClusterCampaign { began: Instant::now(), seeds: 0, failed: Vec::new(), situations: Situations::default() }
+        ClusterCampaign::of(run_cluster_seed)
+            .expecting(FEW_SEEDS, SITUATIONS)
+            .expecting(MANY_SEEDS, RARER_SITUATIONS.into_iter().chain(fault_names()))
+    }
+
+    pub(crate) fn of(run_seed: fn(u64) -> Checked<ClusterOutcome>) -> ClusterCampaign {
+        ClusterCampaign {
+            run_seed,
+            expected: Vec::new(),
+            began: Instant::now(),
+            seeds: 0,
+            failed: Vec::new(),
+            situations: Situations::default(),
+        }
+    }
+
+    pub(crate) fn expecting(mut self, seeds: u64, names: impl IntoIterator<Item = &'static str>) -> ClusterCampaign {
+        self.expected.extend(names.into_iter().map(|name| (name, seeds)));
+        self
+    }
+
+    /// Runs a seed without counting it.
+    pub fn repeat(&self, seed: u64) -> Checked<ClusterOutcome> {
+        (self.run_seed)(seed)
     }
 
     pub fn run(&mut self, seed: u64) -> Checked<ClusterOutcome> {
         self.seeds += 1;
-        let outcome = run_cluster_seed(seed).inspect_err(|_| self.failed.push(seed))?;
+        let outcome = (self.run_seed)(seed).inspect_err(|_| self.failed.push(seed))?;
         self.situations.add(&outcome.situations);
         Ok(outcome)
     }
@@ -61,9 +87,8 @@ impl ClusterCampaign {
     }
 
     fn missing(&self) -> Vec<&'static str> {
-        let usual = SITUATIONS.into_iter().filter(|_| self.seeds >= FEW_SEEDS);
-        let rarer = RARER_SITUATIONS.into_iter().chain(fault_names()).filter(|_| self.seeds >= MANY_SEEDS);
-        usual.chain(rarer).filter(|name| self.situations.get(name) == 0).collect()
+        let due = self.expected.iter().filter(|(_, seeds)| self.seeds >= *seeds);
+        due.map(|(name, _)| *name).filter(|name| self.situations.get(name) == 0).collect()
     }
 }
 

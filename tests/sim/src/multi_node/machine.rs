@@ -89,6 +89,10 @@ impl Machine {
         self.control.plane().map(|plane| plane.status(self.control_now(time)))
     }
 
+    pub fn has_jobs(&self) -> bool {
+        self.control.has_jobs()
+    }
+
     pub fn skew_ms(&self) -> i64 {
         self.clock.skew_ms()
     }
@@ -228,6 +232,10 @@ impl Machine {
             self.control_paused_until = until;
             self.control_lag += until.since(time).saturating_sub(COUNTED_PAUSE_MAX);
         }
+    }
+
+    pub fn refuse_appends(&mut self, until: Monotonic) {
+        self.control.refuse_appends(self.control_now(until).monotonic);
     }
 
     pub fn break_link(&mut self, until: Monotonic) {

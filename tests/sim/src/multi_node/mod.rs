@@ -14,7 +14,12 @@ mod sockets;
 mod world;
 
 pub use campaign::ClusterCampaign;
-pub use simulation::{ClusterOutcome, run_cluster_seed};
+pub use clients::{Subject, move_and_elect};
+pub use faults::{Faults, fault_names};
+pub use machine::Machine;
+pub use scenario::{COORDINATOR_PARTITIONS, ClusterScenario};
+pub use simulation::{ClusterOutcome, run_cluster_seed, run_world};
+pub use world::World;
 
 /// For tests that script a cluster. As unit tests, they would have the whole node compiled a second time.
 pub mod cluster_parts {

@@ -131,7 +131,7 @@ impl ClusterScenario {
         }
     }
 
-    fn shorten_timeouts(&mut self, random: &mut Random) {
+    pub fn shorten_timeouts(&mut self, random: &mut Random) {
         self.session_timeout = Duration::from_millis(pick(random, &[1500, 3000]));
         self.settings.extend([
             format!("broker.heartbeat.interval.ms={}", self.session_timeout.as_millis() / 4),
@@ -172,6 +172,7 @@ impl ClusterScenario {
             roles.push("controller");
             listeners.push(format!("{CONTROLLER_LISTENER}://{host}:{CONTROLLER_PORT}"));
         }
+        let replicas = REPLICAS.min(self.brokers.len());
         let mut settings = vec![
             format!("node.id={}", node.0),
             format!("process.roles={}", roles.join(",")),
@@ -179,8 +180,8 @@ impl ClusterScenario {
             format!("controller.listener.names={CONTROLLER_LISTENER}"),
             self.quorum_setting(),
             format!("broker.session.timeout.ms={}", self.session_timeout.as_millis()),
-            format!("default.replication.factor={REPLICAS}"),
-            format!("min.insync.replicas={}", REPLICAS - 1),
+            format!("default.replication.factor={replicas}"),
+            format!("min.insync.replicas={}", replicas / 2 + 1),
             format!("offsets.topic.num.partitions={COORDINATOR_PARTITIONS}"),
             format!("transaction.state.log.num.partitions={COORDINATOR_PARTITIONS}"),
         ];

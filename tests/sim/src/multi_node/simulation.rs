@@ -35,8 +35,17 @@ pub fn run_cluster_seed(seed: u64) -> Checked<ClusterOutcome> {
     let mut random = Random::from_seed(seed);
     let scenario = ClusterScenario::of(seed, &mut random);
     tracing::info!(?scenario);
-    let mut world = World::new(&scenario, Random::from_seed(random.next_u64()));
-    let result = catch_unwind(AssertUnwindSafe(|| run_phases(&mut world, &scenario, random))).unwrap_or_else(|panic| {
+    run_world(&scenario, random, |world, random| run_phases(world, &scenario, random))
+}
+
+/// Builds the machines of a scenario, and lets `phases` run them.
+pub fn run_world(
+    scenario: &ClusterScenario,
+    mut random: Random,
+    phases: impl FnOnce(&mut World, Random) -> Checked<()>,
+) -> Checked<ClusterOutcome> {
+    let mut world = World::new(scenario, Random::from_seed(random.next_u64()));
+    let result = catch_unwind(AssertUnwindSafe(|| phases(&mut world, random))).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
         Err(Violation(format!("a panic: {}", text.unwrap_or_default())))
     });

@@ -1,18 +1,20 @@
 //! The real control plane on a simulated link and a simulated directory, like the process `pollux controlplane`.
 
+use super::delayed::Delayed;
 use super::metadata_disk::MetadataDisk;
 use crate::node::LINK;
 use base::{Monotonic, Now, Random};
-use link::{Framer, ToControlPlane, ToDataplane, frame};
+use link::{Framer, InternalAppendRefusal, ToControlPlane, ToDataplane, frame};
 use net::sim::{PeerState, SimNetwork, SimPeer};
-use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, NetworkWork};
+use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, Job, NetworkWork};
 use std::time::Duration;
 use transaction_model::{Checked, Violation};
+use wire::ErrorCode;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
 
 /// Sees the messages that a control plane exchanges with its data plane.
-pub trait LinkWatcher {
+pub trait LinkWatcher: std::fmt::Debug {
     fn on_received(&mut self, message: &ToControlPlane) -> Checked<()>;
 
     fn on_sent(&mut self, message: &ToDataplane) -> Checked<()>;
@@ -23,6 +25,8 @@ pub trait LinkWatcher {
 struct Link {
     peer: SimPeer,
     framer: Framer,
+    /// The ids of appends that the link refuses in place of the data plane.
+    refusals: Delayed<u64>,
 }
 
 pub struct ControlProcess {
@@ -36,6 +40,8 @@ pub struct ControlProcess {
     link: Option<Link>,
     has_used_link: bool,
     network_work: Vec<NetworkWork>,
+    jobs: Delayed<Job>,
+    refuses_appends_until: Monotonic,
     /// The process is dead or stands still until this time.
     runs_from: Monotonic,
     connects_from: Monotonic,
@@ -59,6 +65,8 @@ impl ControlProcess {
             link: None,
             has_used_link: false,
             network_work: Vec::new(),
+            jobs: Delayed::new(),
+            refuses_appends_until: Monotonic::ZERO,
             runs_from: now.monotonic,
             connects_from: now.monotonic,
         }
@@ -74,11 +82,21 @@ impl ControlProcess {
         std::mem::take(&mut self.network_work)
     }
 
+    pub fn has_jobs(&self) -> bool {
+        self.jobs.next_deadline().is_some()
+    }
+
+    /// Until this time, about half of the coordinators' appends fail, as they do while too few replicas are in sync.
+    pub fn refuse_appends(&mut self, until: Monotonic) {
+        self.refuses_appends_until = until;
+    }
+
     /// Kills the process. The next one starts at `until`.
     pub fn kill(&mut self, until: Monotonic) {
         self.plane = None;
         self.deadline = None;
         self.link = None;
+        self.jobs.clear();
         self.has_used_link = true;
         self.runs_from = until;
         self.disk.interrupt(&mut self.random);
@@ -105,7 +123,9 @@ impl ControlProcess {
             return Some(self.runs_from);
         }
         let connects = self.link.is_none().then_some(self.connects_from);
-        Monotonic::earliest([self.deadline, self.disk.next_deadline(), connects]).map(|at| at.max(self.runs_from))
+        let refuses = self.link.as_ref().and_then(|link| link.refusals.next_deadline());
+        let deadlines = [self.deadline, self.disk.next_deadline(), self.jobs.next_deadline(), connects, refuses];
+        Monotonic::earliest(deadlines).map(|at| at.max(self.runs_from))
     }
 
     /// Returns whether the data plane may have got something from this process since the last call.
@@ -125,7 +145,7 @@ impl ControlProcess {
         }
         if self.link.is_none() && now.monotonic >= self.connects_from {
             let peer = self.network.connect_local(std::path::Path::new(LINK));
-            self.link = peer.map(|peer| Link { peer, framer: Framer::default() });
+            self.link = peer.map(|peer| Link { peer, framer: Framer::default(), refusals: Delayed::new() });
             self.has_used_link |= self.link.is_some();
             self.connects_from = now.monotonic + RECONNECT_PAUSE;
         }
@@ -133,6 +153,18 @@ impl ControlProcess {
         while let Some(event) = self.disk.poll(now.monotonic) {
             has_worked = true;
             self.handle(event, now, observer)?;
+        }
+        while let Some(job) = self.jobs.poll(now.monotonic) {
+            has_worked = true;
+            self.handle(ControlPlaneEvent::JobDone(job.run()), now, observer)?;
+        }
+        while let Some(id) = self.link.as_mut().and_then(|link| link.refusals.poll(now.monotonic)) {
+            has_worked = true;
+            let error_code = ErrorCode::NotEnoughReplicas.code();
+            let result = Err(InternalAppendRefusal::Refused { error_code, message: "a simulated fault".to_owned() });
+            let message = ToControlPlane::InternalAppended { id, result };
+            observer.on_received(&message)?;
+            self.handle(ControlPlaneEvent::Message(message), now, observer)?;
         }
         if self.deadline.is_some_and(|at| at <= now.monotonic) {
             has_worked = true;
@@ -175,12 +207,20 @@ impl ControlProcess {
         let outputs = plane.handle(event, now);
         self.deadline = plane.next_deadline();
         outputs.disk.into_iter().for_each(|work| self.disk.submit(work, now.monotonic, &mut self.random));
+        outputs.jobs.into_iter().for_each(|job| self.jobs.push(job, now.monotonic, &mut self.random));
         self.network_work.extend(outputs.network);
         let mut bytes = Vec::new();
         for message in &outputs.messages {
             tracing::trace!(at = now.monotonic.millis(), ?message, "to the data plane");
             observer.on_sent(message)?;
-            frame::encode(message, &mut bytes);
+            match (message, &mut self.link) {
+                (ToDataplane::InternalAppend(append), Some(link))
+                    if now.monotonic < self.refuses_appends_until && self.random.chance(1, 2) =>
+                {
+                    link.refusals.push(append.id, now.monotonic, &mut self.random);
+                }
+                _ => frame::encode(message, &mut bytes),
+            }
         }
         self.link.iter_mut().for_each(|link| link.peer.write(&bytes));
         self.has_used_link |= !bytes.is_empty();

@@ -2,6 +2,7 @@
 
 mod control_process;
 mod data_process;
+mod delayed;
 mod metadata_disk;
 
 pub use control_process::{ControlProcess, LinkWatcher};

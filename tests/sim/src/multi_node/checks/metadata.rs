@@ -148,7 +148,7 @@ impl CommittedMetadata {
 
 /// Returns whether a partition has a leader, all its replicas in sync, and no reassignment.
 pub fn is_fully_replicated(state: &ViewPartition) -> bool {
-    state.leader.is_some() && state.isr.len() == REPLICAS && state.replicas.len() == REPLICAS
+    state.leader.is_some() && state.isr.len() == state.replicas.len() && state.replicas.len() <= REPLICAS
 }
 
 pub fn describe_state(state: &ViewPartition) -> String {

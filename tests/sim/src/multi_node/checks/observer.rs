@@ -61,6 +61,8 @@ pub struct Observer {
     unconfirmed: Vec<IsrProposal>,
     /// By quorum epoch.
     controllers: BTreeMap<i32, NodeId>,
+    /// They see the links of their nodes, too.
+    watchers: BTreeMap<NodeId, Box<dyn LinkWatcher>>,
     has_coordinator_changed: bool,
     wanted: Option<Moment>,
     sighting: Option<NodeId>,
@@ -253,6 +255,10 @@ impl Observer {
 
 /// The links.
 impl Observer {
+    pub fn add_watcher(&mut self, node: NodeId, watcher: Box<dyn LinkWatcher>) {
+        self.watchers.insert(node, watcher);
+    }
+
     pub fn link_of(&mut self, node: NodeId) -> WatchedLink<'_> {
         WatchedLink { observer: self, node }
     }
@@ -332,6 +338,7 @@ impl Observer {
     }
 }
 
+#[derive(Debug)]
 pub struct WatchedLink<'a> {
     observer: &'a mut Observer,
     node: NodeId,
@@ -339,6 +346,7 @@ pub struct WatchedLink<'a> {
 
 impl LinkWatcher for WatchedLink<'_> {
     fn on_received(&mut self, message: &ToControlPlane) -> Checked<()> {
+        self.observer.watchers.get_mut(&self.node).map_or(Ok(()), |watcher| watcher.on_received(message))?;
         match message {
             ToControlPlane::Hello(hello) => {
                 // A control plane that was killed has not reported the end of its link.
@@ -360,6 +368,7 @@ impl LinkWatcher for WatchedLink<'_> {
 
     fn on_sent(&mut self, message: &ToDataplane) -> Checked<()> {
         let WatchedLink { observer, node } = self;
+        observer.watchers.get_mut(node).map_or(Ok(()), |watcher| watcher.on_sent(message))?;
         match message {
             ToDataplane::View(part) => {
                 part.changes.iter().try_for_each(|change| observer.on_view_change(*node, change))
@@ -380,6 +389,9 @@ impl LinkWatcher for WatchedLink<'_> {
     }
 
     fn on_link_ended(&mut self) {
+        if let Some(watcher) = self.observer.watchers.get_mut(&self.node) {
+            watcher.on_link_ended();
+        }
         let watched = self.observer.nodes.entry(self.node).or_default();
         watched.reads.clear();
         self.observer.unconfirmed.extend(std::mem::take(&mut watched.open_proposals).into_values());

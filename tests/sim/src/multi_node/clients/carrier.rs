@@ -184,7 +184,7 @@ impl Carrier {
 }
 
 /// A coordinator that has not learned of its successor can commit nothing. But as in Kafka, it answers from its old
-/// state: with old offsets, or by refusing a producer epoch that it does not know.
+/// state: with old offsets and members, or by refusing a producer epoch that it does not know.
 fn meets_deposed_coordinator(part: &Part, metadata: &CommittedMetadata) -> bool {
     let deposed = |subject: Option<Subject>| {
         let partition = subject.and_then(|subject| subject.coordinator_partition());
@@ -193,10 +193,9 @@ fn meets_deposed_coordinator(part: &Part, metadata: &CommittedMetadata) -> bool 
     };
     let is_asked = |nodes: Vec<NodeId>| part.broker.is_some_and(|broker| nodes.contains(&broker));
     match &part.request.body {
-        body @ RequestKind::OffsetFetch(_) => is_asked(deposed(group_of(body))),
         // The broker verifies these with the coordinator that it knows.
         body @ (RequestKind::Produce(_) | RequestKind::TxnOffsetCommit(_)) => !deposed(transaction_of(body)).is_empty(),
-        body => is_asked(deposed(transaction_of(body))),
+        body => is_asked(deposed(group_of(body).or_else(|| transaction_of(body)))),
     }
 }
 
@@ -213,7 +212,24 @@ fn reports_gap(response: &ResponseKind) -> bool {
     error_codes(response).contains(&ErrorCode::OutOfOrderSequenceNumber.code())
 }
 
-/// Returns whether a response has offsets or a final refusal. An acknowledgement counts, whoever has given it.
+/// Returns whether a response has offsets, a membership or a final refusal. An acknowledged write counts, whoever has
+/// acknowledged it.
 fn shows_state(response: &ResponseKind) -> bool {
-    matches!(response, ResponseKind::OffsetFetch(_)) || all_succeed("", error_codes(response)).is_err()
+    match response {
+        ResponseKind::OffsetCommit(response) => {
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            all_succeed("", partitions.map(|partition| partition.error_code)).is_err()
+        }
+        ResponseKind::OffsetFetch(_)
+        | ResponseKind::JoinGroup(_)
+        | ResponseKind::SyncGroup(_)
+        | ResponseKind::Heartbeat(_)
+        | ResponseKind::LeaveGroup(_)
+        | ResponseKind::ConsumerGroupHeartbeat(_)
+        | ResponseKind::StreamsGroupHeartbeat(_)
+        | ResponseKind::DescribeGroups(_)
+        | ResponseKind::ConsumerGroupDescribe(_)
+        | ResponseKind::StreamsGroupDescribe(_) => true,
+        _ => all_succeed("", error_codes(response)).is_err(),
+    }
 }

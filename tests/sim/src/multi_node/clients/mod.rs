@@ -12,10 +12,11 @@ mod producer;
 mod routes;
 mod splitting;
 
-pub use admin::TopicSetup;
+pub use admin::{TopicSetup, move_and_elect};
 pub use carrier::{Carrier, Surroundings};
 pub use errand::Errand;
 pub use producer::{ACKS_ALL, produce_request};
+pub use routes::Subject;
 
 use super::checks::{Log, SharedLedger, Topic};
 use super::scenario::ClusterScenario;

@@ -85,6 +85,15 @@ pub fn group_of(request: &RequestKind) -> Option<Subject> {
     let group = match request {
         RequestKind::OffsetCommit(request) => &request.group_id,
         RequestKind::TxnOffsetCommit(request) => &request.group_id,
+        RequestKind::JoinGroup(request) => &request.group_id,
+        RequestKind::SyncGroup(request) => &request.group_id,
+        RequestKind::Heartbeat(request) => &request.group_id,
+        RequestKind::LeaveGroup(request) => &request.group_id,
+        RequestKind::ConsumerGroupHeartbeat(request) => &request.group_id,
+        RequestKind::StreamsGroupHeartbeat(request) => &request.group_id,
+        RequestKind::DescribeGroups(request) => request.groups.first()?,
+        RequestKind::ConsumerGroupDescribe(request) => request.group_ids.first()?,
+        RequestKind::StreamsGroupDescribe(request) => request.group_ids.first()?,
         RequestKind::OffsetFetch(request) => &request.groups.first()?.group_id,
         _ => return None,
     };

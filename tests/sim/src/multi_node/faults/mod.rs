@@ -43,6 +43,12 @@ enum Fault {
     ClockSet,
 }
 
+impl Fault {
+    fn is_cut(self) -> bool {
+        matches!(self, Fault::Isolated | Fault::OneWayCut | Fault::ReplicationCut | Fault::ControllersCut)
+    }
+}
+
 /// Each fault with its name and its weight.
 const FAULTS: [(Fault, &str, usize); 19] = [
     (Fault::DataPlaneKilled, "kills of a data plane", 6),
@@ -81,7 +87,10 @@ pub struct Faults<'a> {
 
 impl<'a> Faults<'a> {
     pub fn new(scenario: &'a ClusterScenario, mut random: Random) -> Faults<'a> {
-        let kinds = FAULTS.iter().filter(|(fault, ..)| *fault == Fault::OneWayCut || random.chance(2, 3));
+        let is_alone = scenario.nodes().len() == 1;
+        let certain = if is_alone { Fault::ControlPlaneKilled } else { Fault::OneWayCut };
+        let possible = FAULTS.iter().filter(|(fault, ..)| !(is_alone && fault.is_cut()));
+        let kinds = possible.filter(|(fault, ..)| *fault == certain || random.chance(2, 3));
         let choices = kinds.flat_map(|(fault, name, weight)| std::iter::repeat_n((*fault, *name), *weight)).collect();
         let pause_max = Duration::from_secs(pick(&mut random, &[2, 4, 6]));
         Faults { scenario, random, choices, pause_max, ends_at: Monotonic::ZERO }
@@ -101,13 +110,24 @@ impl<'a> Faults<'a> {
                 self.play(plot, world, ledger)?;
             }
             let node = self.aim(world)?;
-            let (fault, name) = pick(&mut self.random, &self.choices);
-            if self.is_survivable(world, fault, node) {
-                world.observer.situations().count(name);
-                let lasts = self.some_duration();
-                self.cause(world, fault, node, lasts)?;
-            }
+            self.hit(world, node)?;
         }
+        self.wait_for_end(world)
+    }
+
+    /// Causes some fault on this node, unless the cluster could lose data through it.
+    pub fn hit(&mut self, world: &mut World, node: NodeId) -> Checked<()> {
+        let (fault, name) = pick(&mut self.random, &self.choices);
+        if self.is_survivable(world, fault, node) {
+            world.observer.situations().count(name);
+            let lasts = self.some_duration();
+            self.cause(world, fault, node, lasts)?;
+        }
+        Ok(())
+    }
+
+    /// Runs until the last fault has ended.
+    pub fn wait_for_end(self, world: &mut World) -> Checked<()> {
         world.run_for(self.ends_at.since(world.time()))
     }
 

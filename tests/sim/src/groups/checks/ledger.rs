@@ -1,0 +1,52 @@
+//! What the clients and the watchers of one run share.
+
+use super::offsets::Offsets;
+use super::owners::Owners;
+use crate::groups::topics::Catalog;
+use base::{NodeId, PartitionId};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard};
+use transaction_model::Situations;
+
+/// Counts what the coordinators have tried to append.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Writes {
+    pub upgrades: u64,
+    pub downgrades: u64,
+    /// Records with the current assignment of a member.
+    pub assignments: u64,
+    pub last_node: Option<NodeId>,
+}
+
+impl Writes {
+    pub fn conversions(self) -> u64 {
+        self.upgrades + self.downgrades
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Ledger {
+    pub catalog: Catalog,
+    pub owners: Owners,
+    pub offsets: Offsets,
+    pub writes: Writes,
+    /// The node that has last read each partition of `__consumer_offsets`.
+    pub coordinators: BTreeMap<PartitionId, NodeId>,
+    pub situations: Situations,
+}
+
+#[derive(Clone, Default)]
+pub struct SharedLedger(Arc<Mutex<Ledger>>);
+
+impl SharedLedger {
+    pub fn lock(&self) -> MutexGuard<'_, Ledger> {
+        self.0.lock().expect("a panic ends the run")
+    }
+}
+
+impl fmt::Debug for SharedLedger {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the ledger")
+    }
+}
