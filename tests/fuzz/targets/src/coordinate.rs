@@ -1,5 +1,8 @@
 //! The coordinators of groups and of transactions: how they load a partition, and how they handle requests.
 
+mod heartbeats;
+mod topics;
+
 use crate::batches::mended;
 use crate::golden;
 use crate::memory::bounded;
@@ -8,11 +11,13 @@ use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionIndex, Random, TopicId,
 use batch::{BatchBuilder, BatchView, Batches};
 use bytes::{Bytes, BytesMut};
 use coordinators::{
-    AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions, CoordinatorRequest, Coordinators,
-    LogSlice, Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup,
+    AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions, CoordinatorRequest, Coordinators, Job,
+    LogSlice, Output, ReadId, ReadResult, RequestToken, TopicEvent,
 };
+use heartbeats::Members;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
+use topics::SomeTopics;
 use wire::messages::{DescribeGroupsRequest, ListGroupsRequest, ListTransactionsRequest, OffsetFetchRequest};
 use wire::{ApiKey, Decoder, ErrorCode, KafkaString, RequestKind, ResponseKind};
 
@@ -23,34 +28,16 @@ const TOPICS: [(CoordinatorKind, TopicId); 2] =
 /// The first producer id that the coordinators give out.
 const PRODUCER_ID: i64 = 7;
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
-
-struct SomeTopics;
-
-/// Name, id and number of partitions.
-const KNOWN_TOPICS: [(&str, TopicId, u32); 2] =
-    [("orders", TopicId(Uuid(1001)), 3), (base::GROUP_TOPIC, TOPICS[0].1, 1)];
-
-impl TopicLookup for SomeTopics {
-    fn id(&self, name: &str) -> Option<TopicId> {
-        KNOWN_TOPICS.iter().find(|known| known.0 == name).map(|known| known.1)
-    }
-
-    fn name(&self, id: TopicId) -> Option<KafkaString> {
-        KNOWN_TOPICS.iter().find(|known| known.1 == id).map(|known| known.0.into())
-    }
-
-    fn partitions(&self, name: &str) -> Option<u32> {
-        KNOWN_TOPICS.iter().find(|known| known.0 == name).map(|known| known.2)
-    }
-
-    fn other_leader(&self, _: base::PartitionId) -> Option<base::NodeId> {
-        None
-    }
-}
+/// Each conversation with heartbeats is a seed so many times, with other faults and another order of its jobs.
+const CONVERSATION_VARIANTS: usize = 16;
 
 /// Both coordinators with one partition each, and a data plane below them that now and then fails.
 struct CoordinatorFixture {
     coordinators: Coordinators,
+    topics: SomeTopics,
+    /// The jobs that have not run yet.
+    jobs: Vec<Job>,
+    members: Members,
     now: Now,
     random: Random,
     /// The end of the log of each topic.
@@ -63,7 +50,7 @@ struct CoordinatorFixture {
 }
 
 impl CoordinatorFixture {
-    fn new(content: Bytes, end: i64) -> CoordinatorFixture {
+    fn new(content: Bytes, end: i64, seed: usize) -> CoordinatorFixture {
         let options = CoordinatorOptions {
             settings: crate::options::broker().clone(),
             random: Random::from_seed(5),
@@ -71,8 +58,11 @@ impl CoordinatorFixture {
         };
         CoordinatorFixture {
             coordinators: Coordinators::new(options),
+            topics: SomeTopics::new(TOPICS[0].1),
+            jobs: Vec::new(),
+            members: Members::default(),
             now: Now { monotonic: Monotonic(1_000_000_000), wall: WallMillis(1_700_000_000_000) },
-            random: Random::from_seed(content.len() as u64),
+            random: Random::from_seed(seed as u64),
             ends: TOPICS.into_iter().map(|(_, topic)| (topic, end)).collect(),
             asked: BTreeMap::new(),
             answered: 0,
@@ -98,7 +88,7 @@ impl CoordinatorFixture {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             let mut outputs = Vec::new();
-            self.coordinators.handle(self.now, event, &SomeTopics, &mut outputs);
+            self.coordinators.handle(self.now, event, &self.topics, &mut outputs);
             self.coordinators.end_turn(self.now, &mut outputs);
             for output in outputs {
                 self.take(output, &mut events);
@@ -113,10 +103,16 @@ impl CoordinatorFixture {
                 let mut bytes = BytesMut::new();
                 response.encode(&mut bytes, version).unwrap_or_else(|error| panic!("{response:?}: {error}"));
                 self.answered += 1;
+                self.members.on_response(&response);
                 if response_is_good(&response) {
                     crate::depth::reached();
                 }
             }
+            Output::CreateTopicsAndRespond { token, response, topics } => {
+                topics.into_iter().for_each(|topic| self.topics.create(topic));
+                self.take(Output::Respond { token, response: (*response).into() }, events);
+            }
+            Output::Job(job) => self.jobs.push(job),
             Output::Append { id, partition, batches, .. } => {
                 let count = |view: Result<BatchView<'_>, _>| {
                     let view = view.expect("a coordinator appends whole batches");
@@ -154,7 +150,8 @@ impl CoordinatorFixture {
         CoordinatorEvent::Read { id, result: ReadResult::Slice(LogSlice { batches, high_watermark: end, next: end }) }
     }
 
-    fn ask(&mut self, body: RequestKind, version: i16) {
+    fn ask(&mut self, mut body: RequestKind, version: i16) {
+        self.members.fill_in_epoch(&mut body);
         self.tokens += 1;
         let token = RequestToken(self.tokens);
         self.asked.insert(token, version);
@@ -162,12 +159,23 @@ impl CoordinatorFixture {
         let caller = access::Caller { principal: base::Principal::anonymous(), address: [127, 0, 0, 1].into() };
         let rights = access::Authorizer::default().rights(body.api(), caller);
         self.event(CoordinatorEvent::Request(Box::new(CoordinatorRequest { token, version, client, rights, body })));
+        self.run_some_jobs();
+    }
+
+    /// Runs jobs in any order. Now and then some stay behind, so that their results meet a group that has changed.
+    fn run_some_jobs(&mut self) {
+        while !self.jobs.is_empty() && self.random.chance(3, 4) {
+            let job = self.jobs.swap_remove(self.random.below(self.jobs.len() as u64) as usize);
+            self.event(CoordinatorEvent::JobDone(job.run()));
+            self.event(CoordinatorEvent::Time { until: self.now.monotonic });
+        }
     }
 
     fn pass(&mut self, time: Duration) {
         self.now.monotonic = self.now.monotonic + time;
         self.now.wall.0 += time.as_millis() as i64;
         self.event(CoordinatorEvent::Time { until: self.now.monotonic });
+        self.run_some_jobs();
     }
 
     /// Lists and describes the groups, lists the transactions, and lets enough time pass for every timer.
@@ -179,6 +187,9 @@ impl CoordinatorFixture {
         for group in ["g", "group", "console"] {
             let groups = vec![KafkaString::from(group)];
             self.ask(RequestKind::DescribeGroups(DescribeGroupsRequest { groups, ..Default::default() }), 5);
+        }
+        for (request, version) in heartbeats::describes("g") {
+            self.ask(request, version);
         }
         for seconds in [1, 60, 700, 8 * 24 * 3600] {
             self.pass(Duration::from_secs(seconds));
@@ -200,7 +211,7 @@ fn response_is_good(response: &ResponseKind) -> bool {
 pub fn offsets_partition(data: &[u8]) {
     let content = Bytes::from(mended(data));
     bounded(data, FACTOR, BASE, || {
-        let mut fixture = CoordinatorFixture::new(content, 1 << 20);
+        let mut fixture = CoordinatorFixture::new(content, 1 << 20, data.len());
         fixture.lead();
         fixture.look_around();
         let fresh = fixture.tokens;
@@ -210,8 +221,13 @@ pub fn offsets_partition(data: &[u8]) {
 
 /// Sends requests, each with its length in front, to coordinators whose partitions are empty.
 pub fn group_request(data: &[u8]) {
+    assignments(data);
+}
+
+/// Runs `group_request`. Returns the API of each response that has assigned partitions or tasks.
+pub fn assignments(data: &[u8]) -> Vec<ApiKey> {
     bounded(data, FACTOR, BASE, || {
-        let mut fixture = CoordinatorFixture::new(Bytes::new(), 0);
+        let mut fixture = CoordinatorFixture::new(Bytes::new(), 0, data.len());
         fixture.lead();
         let mut rest = data;
         for _ in 0..20 {
@@ -232,7 +248,8 @@ pub fn group_request(data: &[u8]) {
             fixture.pass(Duration::from_secs(3600));
         }
         assert!(fixture.asked.is_empty(), "every request is answered in the end: {:?}", fixture.asked);
-    });
+        fixture.members.into_assignments()
+    })
 }
 
 pub fn offsets_partition_seeds() -> Vec<Vec<u8>> {
@@ -268,6 +285,10 @@ pub fn group_request_seeds() -> Vec<Vec<u8>> {
     let mut seeds: Vec<Vec<u8>> = requests.chunks(4).map(<[Vec<u8>]>::concat).collect();
     seeds.extend(requests);
     seeds.extend([conversation(), transactions()]);
+    // The length of an input decides its faults.
+    for member in (1..=CONVERSATION_VARIANTS).map(|length| "m".repeat(length)) {
+        seeds.extend([heartbeats::consumers(&member), heartbeats::streams(&member)].map(seed_of));
+    }
     seeds
 }
 

@@ -2,9 +2,10 @@
 
 use base::Random;
 use pollux_fuzz_targets::mutate::{mutated, nudged};
-use pollux_fuzz_targets::{TARGETS, Target, depth, stacks};
+use pollux_fuzz_targets::{TARGETS, Target, coordinate, depth, stacks};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use wire::ApiKey;
 
 /// Runs one input. If it fails, names the input.
 fn run(target: &Target, input: &[u8], what: &str) {
@@ -114,4 +115,15 @@ fn every_target_has_its_program() {
 fn the_seeds_of_the_tcp_stack_reach_joined_segments() {
     let joining = stacks::tcp_stack_seeds().iter().filter(|seed| stacks::joined_segments(seed) >= 6).count();
     assert!(joining >= 12, "only {joining} seeds join segments");
+}
+
+/// Only a job computes an assignment, and a streams group needs its internal topics for one.
+#[test]
+fn the_seeds_of_group_requests_reach_assignments_in_both_protocols() {
+    let seeds = coordinate::group_request_seeds();
+    let assignments: Vec<ApiKey> = seeds.iter().flat_map(|seed| coordinate::assignments(seed)).collect();
+    for api in [ApiKey::ConsumerGroupHeartbeat, ApiKey::StreamsGroupHeartbeat] {
+        let count = assignments.iter().filter(|assigning| **assigning == api).count();
+        assert!(count >= 12, "only {count} responses to {api} assign something");
+    }
 }
