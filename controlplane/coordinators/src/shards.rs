@@ -2,10 +2,10 @@
 
 use crate::job::JobId;
 use crate::messages::{AppendId, AppendResult, Output, ReadId, ReadResult, TopicEvent};
-use crate::runtime::{Shard, ShardContext, SharedByShards, StateMachine};
+use crate::runtime::{Shard, ShardContext, SharedByShards, StateMachine, Timers};
 use crate::statistics::LoadTimes;
 use base::{LeaderEpoch, Monotonic, Now, PartitionId, PartitionIndex, TopicId, coordinator_partition};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use wire::ErrorCode;
 
 pub(crate) struct Shards<M: StateMachine> {
@@ -16,12 +16,25 @@ pub(crate) struct Shards<M: StateMachine> {
     /// Id and number of partitions of the topic.
     topic: Option<(TopicId, u32)>,
     shards: BTreeMap<PartitionIndex, Shard<M>>,
+    /// The shards that may have changed since `end_turn`. A request touches one, so a turn need not visit the others.
+    touched: BTreeSet<PartitionIndex>,
+    /// The deadlines that the shards had at `end_turn`.
+    deadlines: Timers<PartitionIndex>,
     loads: LoadTimes,
 }
 
 impl<M: StateMachine> Shards<M> {
     pub fn new(empty: M, settings: M::Settings, batch_bytes_max: usize) -> Shards<M> {
-        Shards { empty, settings, batch_bytes_max, topic: None, shards: BTreeMap::new(), loads: LoadTimes::default() }
+        Shards {
+            empty,
+            settings,
+            batch_bytes_max,
+            topic: None,
+            shards: BTreeMap::new(),
+            touched: BTreeSet::new(),
+            deadlines: Timers::new(),
+            loads: LoadTimes::default(),
+        }
     }
 
     pub fn settings(&self) -> &M::Settings {
@@ -44,7 +57,13 @@ impl<M: StateMachine> Shards<M> {
 
     /// The shard that waits for the result of this job. It is active.
     pub fn end_job(&mut self, id: JobId) -> Option<&mut Shard<M>> {
-        self.shards.values_mut().find_map(|shard| shard.end_job(id).then_some(shard))
+        self.touch_first(|shard| shard.end_job(id))
+    }
+
+    fn touch_first(&mut self, mut is_wanted: impl FnMut(&mut Shard<M>) -> bool) -> Option<&mut Shard<M>> {
+        let (at, shard) = self.shards.iter_mut().find_map(|(at, shard)| is_wanted(shard).then_some((*at, shard)))?;
+        self.touched.insert(at);
+        Some(shard)
     }
 
     /// The partition of a group or a transactional id. `None` while the topic does not exist.
@@ -61,6 +80,7 @@ impl<M: StateMachine> Shards<M> {
 
     /// The shard of a partition, if it is active.
     pub fn active(&mut self, at: PartitionIndex) -> Option<&mut Shard<M>> {
+        self.touched.insert(at);
         self.shards.get_mut(&at).filter(|shard| shard.refusal().is_none())
     }
 
@@ -84,14 +104,14 @@ impl<M: StateMachine> Shards<M> {
 
     /// Does nothing if the append is not one of these shards.
     pub fn on_appended(&mut self, context: &mut ShardContext<'_>, id: AppendId, result: AppendResult) {
-        if let Some(shard) = self.shards.values_mut().find(|shard| shard.awaits_append(id)) {
+        if let Some(shard) = self.touch_first(|shard| shard.awaits_append(id)) {
             shard.on_appended(context, id, result);
         }
     }
 
     /// Does nothing if the read is not one of these shards.
     pub fn on_read(&mut self, context: &mut ShardContext<'_>, id: ReadId, result: &ReadResult) {
-        if let Some(shard) = self.shards.values_mut().find(|shard| shard.awaits_read(id)) {
+        if let Some(shard) = self.touch_first(|shard| shard.awaits_read(id)) {
             shard.on_read(context, id, result);
         }
     }
@@ -117,6 +137,7 @@ impl<M: StateMachine> Shards<M> {
         if self.topic.is_some_and(|(old, _)| old != id) || partitions == 0 {
             self.shards.values_mut().for_each(|shard| shard.unload(context, ErrorCode::NotCoordinator));
             self.shards.clear();
+            self.deadlines.clear();
         }
         self.topic = (partitions > 0).then_some((id, partitions));
     }
@@ -137,6 +158,7 @@ impl<M: StateMachine> Shards<M> {
     }
 
     fn drop_shard(&mut self, context: &mut ShardContext<'_>, index: PartitionIndex) {
+        self.touched.insert(index);
         if let Some(mut shard) = self.shards.remove(&index) {
             shard.unload(context, ErrorCode::NotCoordinator);
         }
@@ -144,18 +166,30 @@ impl<M: StateMachine> Shards<M> {
 
     /// Runs the timers that are due at `until`.
     pub fn on_time(&mut self, context: &mut ShardContext<'_>, until: Monotonic) {
+        self.touched.extend(self.shards.keys());
         self.shards.values_mut().for_each(|shard| shard.on_time(context, until));
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.shards.values().filter_map(Shard::next_deadline).min()
+        if self.touched.is_empty() {
+            self.deadlines.next()
+        } else {
+            self.shards.values().filter_map(Shard::next_deadline).min()
+        }
     }
 
     /// Appends the collected records, one append for each shard that is not appending already. Counts the loads that
     /// have ended.
     pub fn end_turn(&mut self, now: Now, shared: &mut SharedByShards, outputs: &mut Vec<Output>) {
-        for shard in self.shards.values_mut() {
+        // A deadline may be that of records that have waited for others.
+        self.touched.extend(std::iter::from_fn(|| self.deadlines.pop_due(now.monotonic)));
+        while let Some(at) = self.touched.pop_first() {
+            self.deadlines.cancel(&at);
+            let Some(shard) = self.shards.get_mut(&at) else { continue };
             shard.flush(now, shared, outputs);
+            if let Some(deadline) = shard.next_deadline() {
+                self.deadlines.set(at, deadline);
+            }
             if let Some(time) = shard.take_load_time(now.monotonic) {
                 self.loads.add(time);
             }
