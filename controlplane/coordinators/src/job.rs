@@ -21,19 +21,19 @@ pub enum JobKind {
 
 /// A pure computation that owns its input. Jobs may run on any thread, and end in any order.
 #[derive(Clone)]
-pub struct Job {
+pub struct CoordinatorJob {
     id: JobId,
     kind: JobKind,
     work: Arc<dyn Fn() -> AnyValue + Send + Sync>,
 }
 
-impl Job {
+impl CoordinatorJob {
     pub(crate) fn new<T: Any + Send + Sync>(
         id: JobId,
         kind: JobKind,
         work: impl Fn() -> T + Send + Sync + 'static,
-    ) -> Job {
-        Job { id, kind, work: Arc::new(move || Arc::new(work())) }
+    ) -> CoordinatorJob {
+        CoordinatorJob { id, kind, work: Arc::new(move || Arc::new(work())) }
     }
 
     pub(crate) fn id(&self) -> JobId {
@@ -49,14 +49,14 @@ impl Job {
     }
 }
 
-impl fmt::Debug for Job {
+impl fmt::Debug for CoordinatorJob {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.id.fmt(f)
     }
 }
 
-impl PartialEq for Job {
-    fn eq(&self, other: &Job) -> bool {
+impl PartialEq for CoordinatorJob {
+    fn eq(&self, other: &CoordinatorJob) -> bool {
         self.id == other.id
     }
 }

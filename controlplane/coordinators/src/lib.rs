@@ -33,7 +33,7 @@ mod turn;
 
 pub use coordinators::{CoordinatorOptions, Coordinators};
 pub use group::MEMBERS_BYTES_MAX;
-pub use job::{Job, JobKind, JobResult};
+pub use job::{CoordinatorJob, JobKind, JobResult};
 pub use messages::{
     AppendId, AppendResult, BrokerQuestion, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, LogSlice,
     Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup, TopicSnapshot,

@@ -1,6 +1,6 @@
 //! The events that the coordinators handle, and the work that they ask for.
 
-use crate::job::{Job, JobResult};
+use crate::job::{CoordinatorJob, JobResult};
 use access::Rights;
 use base::{
     GROUP_TOPIC, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex, TRANSACTION_TOPIC, TopicId,
@@ -85,7 +85,7 @@ pub enum CoordinatorEvent {
         id: ReadId,
         result: ReadResult,
     },
-    /// The result of a `Job`.
+    /// The result of a `CoordinatorJob`.
     JobDone(JobResult),
     /// The answer to `BrokerQuestion::Verification`: the codes of AddPartitionsToTxn.
     VerifiedByBroker {
@@ -157,7 +157,7 @@ pub enum Output {
         topics: Vec<CreatableTopic>,
     },
     /// Run this beside the event loop, and report its result with `CoordinatorEvent::JobDone`.
-    Job(Job),
+    Job(CoordinatorJob),
     /// One error code for each partition of the question, in their order.
     Verified {
         token: RequestToken,

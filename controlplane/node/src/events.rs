@@ -3,7 +3,7 @@
 use crate::network::events::{NetworkEvent, NetworkWork};
 use base::NodeId;
 use bytes::Bytes;
-use coordinators::{Job, JobResult};
+use coordinators::{CoordinatorJob, JobResult};
 use link::{ToControlPlane, ToDataplane};
 use settings::BrokerSettings;
 
@@ -63,7 +63,7 @@ pub struct ControlPlaneOutputs {
     pub disk: Vec<DiskWork>,
     pub network: Vec<NetworkWork>,
     /// Computations to run beside the event loop. They may end in any order.
-    pub jobs: Vec<Job>,
+    pub jobs: Vec<CoordinatorJob>,
     /// Send `messages`, and then close the connection to the data plane for this reason.
     pub disconnect: Option<String>,
     /// The control plane has ended and ignores further events.

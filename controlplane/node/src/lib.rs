@@ -28,7 +28,7 @@ mod surroundings;
 pub use admin::config_changes::StoreCheck;
 pub use broker::life_cycle::BrokerPhase;
 pub use control_plane::ControlPlane;
-pub use coordinators::{GroupStatistics, Job, JobKind, JobResult};
+pub use coordinators::{CoordinatorJob, GroupStatistics, JobKind, JobResult};
 pub use dataplane::link_end::LinkOffsets;
 pub use events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason, RUN_FILE};
 pub use image::Credentials;

@@ -4,7 +4,7 @@ use super::budget::EventBudget;
 use super::context::SharedByShards;
 use super::settings::ShardSettings;
 use super::timers::Timers;
-use crate::job::{Job, JobId, JobKind};
+use crate::job::{CoordinatorJob, JobId, JobKind};
 use crate::messages::TopicLookup;
 use crate::response::Reply;
 use crate::transaction_terms::{MarkersOrder, ProducerIdentity};
@@ -106,7 +106,7 @@ pub(crate) struct OperationContext<'a, T, S> {
     /// Replies that can leave at once.
     pub replies: &'a mut Vec<Reply>,
     pub markers_orders: &'a mut Vec<MarkersOrder>,
-    pub jobs: Vec<Job>,
+    pub jobs: Vec<CoordinatorJob>,
 }
 
 impl<T, S> OperationContext<'_, T, S> {
@@ -121,7 +121,7 @@ impl<T, S> OperationContext<'_, T, S> {
         work: impl Fn() -> R + Send + Sync + 'static,
     ) -> JobId {
         let id = JobId(self.next_id());
-        self.jobs.push(Job::new(id, kind, work));
+        self.jobs.push(CoordinatorJob::new(id, kind, work));
         id
     }
 }

@@ -10,9 +10,9 @@ use batch::{BatchView, Batches, Records};
 use bytes::{Bytes, BytesMut};
 use link::{MarkersMessage, TransactionMarker};
 use pollux_coordinators::{
-    AppendId, AppendResult, BrokerQuestion, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions,
-    CoordinatorRequest, Coordinators, Job, LogSlice, MEMBERS_BYTES_MAX, Output, ReadId, ReadResult, RequestToken,
-    TopicEvent,
+    AppendId, AppendResult, BrokerQuestion, Client, CoordinatorEvent, CoordinatorJob, CoordinatorKind,
+    CoordinatorOptions, CoordinatorRequest, Coordinators, LogSlice, MEMBERS_BYTES_MAX, Output, ReadId, ReadResult,
+    RequestToken, TopicEvent,
 };
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, VecDeque};
@@ -83,7 +83,7 @@ pub struct World {
     pub reads: VecDeque<(ReadId, PartitionId, Offset)>,
     pub holding: bool,
     /// Jobs that have not run, oldest first. They run at once unless `holding` or `holding_jobs` is true.
-    pub jobs: VecDeque<Job>,
+    pub jobs: VecDeque<CoordinatorJob>,
     pub holding_jobs: bool,
     /// The internal topics that the last streams heartbeat has missed.
     pub topics_to_create: Vec<CreatableTopic>,

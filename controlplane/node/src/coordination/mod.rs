@@ -17,8 +17,8 @@ use access::Authorizer;
 use base::{Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents};
 use coordinator_topic::CoordinatorTopic;
 use coordinators::{
-    AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, Coordinators,
-    GroupStatistics, Job, JobResult, LogSlice, Output, ReadId, ReadResult, RequestToken,
+    AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorJob, CoordinatorKind, CoordinatorRequest,
+    Coordinators, GroupStatistics, JobResult, LogSlice, Output, ReadId, ReadResult, RequestToken,
 };
 use image::{FEATURE_TRANSACTION, Publication};
 use image_lookup::ImageLookup;
@@ -69,7 +69,7 @@ pub(crate) struct Coordination {
     streams_topics: StreamsTopics,
     hashes: TopicHashes,
     /// For the caller of the control plane to run.
-    jobs: Vec<Job>,
+    jobs: Vec<CoordinatorJob>,
     /// For the coordinators, in order.
     events: VecDeque<CoordinatorEvent>,
     topics: [CoordinatorTopic; 2],
@@ -135,7 +135,7 @@ impl Coordination {
         self.events.push_back(CoordinatorEvent::MarkersWritten { id, error_codes });
     }
 
-    pub fn take_jobs(&mut self) -> Vec<Job> {
+    pub fn take_jobs(&mut self) -> Vec<CoordinatorJob> {
         std::mem::take(&mut self.jobs)
     }
 

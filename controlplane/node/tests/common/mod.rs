@@ -11,7 +11,7 @@ use link::{ForwardedRequest, ToControlPlane, ToDataplane};
 use plane::Plane;
 use pollux_node::{
     ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, ControlPlaneStartError,
-    ControlPlaneStatus, DiskWork, ExitReason, Job, NetworkWork, format_steps,
+    ControlPlaneStatus, CoordinatorJob, DiskWork, ExitReason, NetworkWork, format_steps,
 };
 use settings::NodeConfig;
 use std::collections::{BTreeMap, VecDeque};
@@ -52,7 +52,7 @@ pub struct World {
     pub principal: Principal,
     pub client_id: String,
     disk_work: VecDeque<DiskWork>,
-    jobs: VecDeque<Job>,
+    jobs: VecDeque<CoordinatorJob>,
     forwards: u64,
     options: ControlPlaneOptions,
 }

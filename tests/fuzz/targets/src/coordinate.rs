@@ -11,8 +11,8 @@ use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionIndex, Random, TopicId,
 use batch::{BatchBuilder, BatchView, Batches};
 use bytes::{Bytes, BytesMut};
 use coordinators::{
-    AppendResult, Client, CoordinatorEvent, CoordinatorKind, CoordinatorOptions, CoordinatorRequest, Coordinators, Job,
-    LogSlice, Output, ReadId, ReadResult, RequestToken, TopicEvent,
+    AppendResult, Client, CoordinatorEvent, CoordinatorJob, CoordinatorKind, CoordinatorOptions, CoordinatorRequest,
+    Coordinators, LogSlice, Output, ReadId, ReadResult, RequestToken, TopicEvent,
 };
 use heartbeats::Members;
 use std::collections::{BTreeMap, VecDeque};
@@ -36,7 +36,7 @@ struct CoordinatorFixture {
     coordinators: Coordinators,
     topics: SomeTopics,
     /// The jobs that have not run yet.
-    jobs: Vec<Job>,
+    jobs: Vec<CoordinatorJob>,
     members: Members,
     now: Now,
     random: Random,
