@@ -3,7 +3,7 @@
 
 use crate::java_order;
 use base::TopicId;
-use xxhash_rust::xxh3::xxh3_64;
+use twox_hash::XxHash3_64;
 
 const TOPIC_HASH_VERSION: u8 = 0;
 
@@ -27,13 +27,13 @@ pub fn topic_hash<'a>(
             put_text(&mut bytes, rack);
         }
     }
-    xxh3_64(&bytes) as i64
+    XxHash3_64::oneshot(&bytes) as i64
 }
 
 /// The hash of a group, from the hashes of its topics in the order of their names. It is 0 without topics.
 pub fn group_hash(topic_hashes: impl Iterator<Item = i64>) -> i64 {
     let bytes: Vec<u8> = topic_hashes.flat_map(i64::to_le_bytes).collect();
-    if bytes.is_empty() { 0 } else { xxh3_64(&bytes) as i64 }
+    if bytes.is_empty() { 0 } else { XxHash3_64::oneshot(&bytes) as i64 }
 }
 
 fn put_count(bytes: &mut Vec<u8>, count: usize) {
