@@ -91,7 +91,7 @@ fn cursor(name: &KafkaString, partition: usize) -> Cursor {
 
 fn missing(cluster: ClientView<'_>, rights: &Rights, name: &KafkaString) -> DescribeTopicPartitionsResponseTopic {
     let absent = cluster.missing_topic(ErrorCode::UnknownTopicOrPartition);
-    let error = if super::is_valid_topic_name(name) { absent } else { ErrorCode::InvalidTopicException };
+    let error = if base::is_valid_topic_name(name) { absent } else { ErrorCode::InvalidTopicException };
     DescribeTopicPartitionsResponseTopic {
         error_code: error.code(),
         name: Some(name.clone()),

@@ -1,6 +1,6 @@
 //! Metadata: brokers, topics and leaders (KIP-4, KIP-516).
 
-use super::{is_valid_topic_name, operations};
+use super::operations;
 use crate::cluster::client_view::ClientView;
 use access::{AclOperation, AclResource, Rights};
 use view::{Topic, View};
@@ -180,7 +180,7 @@ fn look_up(
         rights.allows_quietly(AclOperation::Create, AclResource::Cluster)
             || rights.allows(AclOperation::Create, AclResource::Topic(name))
     };
-    let (finding, error) = match is_valid_topic_name(name) {
+    let (finding, error) = match base::is_valid_topic_name(name) {
         _ if creates && !may_create() => (Finding::MayNotCreate, ErrorCode::TopicAuthorizationFailed),
         true => (Finding::Missing, cluster.missing_topic(ErrorCode::UnknownTopicOrPartition)),
         false => (Finding::Missing, ErrorCode::InvalidTopicException),

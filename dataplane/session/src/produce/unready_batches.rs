@@ -2,7 +2,6 @@
 //! them before the client gets the response. So no later batch of the producer overtakes them, whichever connection it
 //! takes and whichever core gets the partition (dataplane/FIRST_SEQUENCE.md).
 
-use crate::api::is_valid_topic_name;
 use access::{AclOperation, AclResource, AclResourceType, Rights};
 use base::{CoreId, PartitionIndex, TopicId};
 use batch::BatchView;
@@ -40,7 +39,7 @@ impl UnreadyBatches {
         let stamp = BatchView::parse(records).ok().and_then(|(batch, _)| batch.producer());
         let Some(stamp) = stamp.filter(|_| self.unsent.len() < REFUSED_BATCHES_MAX) else { return };
         let topic = match topic {
-            NamedTopic::ByName(name) if is_valid_topic_name(name) => RefusedTopic::Name(name.into()),
+            NamedTopic::ByName(name) if base::is_valid_topic_name(name) => RefusedTopic::Name(name.into()),
             // No topic will ever have this name.
             NamedTopic::ByName(_) => return,
             NamedTopic::ById(id) => {

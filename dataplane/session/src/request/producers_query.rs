@@ -1,6 +1,5 @@
 //! A DescribeProducers request. The cores describe their producers in slices, so that no turn is long.
 
-use crate::api::is_valid_topic_name;
 use crate::cluster::client_view::ClientView;
 use crate::limits::DESCRIBED_PRODUCERS_MAX;
 use crate::request::errors;
@@ -116,7 +115,7 @@ impl PartitionAnswer {
         let response = PartitionResponse { partition_index, ..Default::default() };
         let mut answer = PartitionAnswer { response, place: None, slices: Vec::new() };
         match cluster.locate_by_name(topic, partition_index) {
-            _ if !is_valid_topic_name(topic) => {
+            _ if !base::is_valid_topic_name(topic) => {
                 let text = KafkaString::from_static("The topic's name is not valid.");
                 answer.fail(ErrorCode::InvalidTopicException, Some(text));
             }

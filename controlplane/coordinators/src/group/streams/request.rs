@@ -6,7 +6,7 @@ use crate::group::state::modern::{AWAY_EPOCH, JOIN_EPOCH, Role, StreamsProfile, 
 use crate::messages::Client;
 use access::{AclOperation, AclResource, Rights};
 use assignors::{ConfiguredTopology, TaskId};
-use base::is_internal_topic;
+use base::{is_internal_topic, is_valid_topic_name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wire::messages::StreamsGroupHeartbeatRequest;
@@ -205,9 +205,4 @@ pub(super) fn topology_of(topology: &sent::Topology) -> Topology {
         subtopologies: topology.subtopologies.iter().map(part).collect(),
         ..Default::default()
     }
-}
-
-fn is_valid_topic_name(name: &str) -> bool {
-    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    !matches!(name, "" | "." | "..") && name.len() <= 249 && name.bytes().all(is_legal)
 }
