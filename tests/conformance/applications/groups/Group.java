@@ -44,7 +44,8 @@ final class Group {
         settings.putAll(Map.of("client.id", name, "auto.offset.reset", "earliest", "fetch.max.wait.ms", 200));
         settings.put("max.poll.records", 100_000);
         if (protocol == Protocol.STREAMS) {
-            settings.putAll(Map.of("application.id", id, "group.protocol", "streams", "commit.interval.ms", 200));
+            // Streams processes few records between two commits if a commit takes longer than this interval.
+            settings.putAll(Map.of("application.id", id, "group.protocol", "streams", "commit.interval.ms", 1000));
             members.add(new StreamsMember(name, settings, ledger, findings));
             return;
         }
