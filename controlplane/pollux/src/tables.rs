@@ -105,7 +105,8 @@ mod tests {
     #[test]
     fn exactly_what_is_left_out_has_a_reason() {
         for api in ApiKey::ALL.iter().copied().filter(|api| api.info().on_broker) {
-            let is_left_out = route::route(api).is_none() || api.info().latest_unstable;
+            let needs_plugin = api == ApiKey::StreamsGroupTopologyDescriptionUpdate;
+            let is_left_out = route::route(api).is_none() || needs_plugin || api.info().latest_unstable;
             assert_eq!(left_out(api).is_some(), is_left_out, "{api}");
         }
     }
