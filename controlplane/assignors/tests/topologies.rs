@@ -140,10 +140,9 @@ fn a_topology_that_contradicts_itself_is_refused() {
         join(|second| second.repartition_source_topics.push(TopicInfo { partitions: -1, ..internal("other") })),
     ];
     for topology in topologies {
-        assert_eq!(
-            configure(&topology, SOURCES),
-            Err(TopologyError { code: ErrorCode::UnknownServerError, message: None })
-        );
+        let error = configure(&topology, SOURCES).unwrap_err();
+        assert_eq!(error.code, ErrorCode::UnknownServerError);
+        assert!(error.message.unwrap().starts_with("The topology contradicts itself."));
     }
     assert_eq!(refusal(&join(|second| *second = reader(1, &[])), SOURCES), "No source topics found for subtopology 1");
     let unwritten = join(|second| second.repartition_source_topics.push(internal("other")));

@@ -35,10 +35,10 @@ fn configure(
     existing: &dyn Fn(&str) -> Option<i32>,
 ) -> Result<ConfiguredTopology, Problem> {
     if topology.epoch < 0 {
-        return Err(Problem::MALFORMED);
+        return Err(Problem::malformed());
     }
     let subtopologies = as_map(&topology.subtopologies, |subtopology| &subtopology.subtopology_id)?;
-    let copartition_groups = copartition_groups(&subtopologies).ok_or(Problem::MALFORMED)?;
+    let copartition_groups = copartition_groups(&subtopologies).ok_or_else(Problem::malformed)?;
     let sources = subtopologies.iter().flat_map(|subtopology| &subtopology.source_topics);
     let missing: BTreeSet<&str> = sources.map(KafkaString::as_str).filter(|topic| existing(topic).is_none()).collect();
     if !missing.is_empty() {
@@ -79,7 +79,7 @@ fn configure(
 /// The entries in the order in which Kafka visits them. Their keys must differ.
 fn as_map<T>(entries: &[T], key: impl Fn(&T) -> &KafkaString) -> Result<Vec<&T>, Problem> {
     if distinct(entries.iter().map(&key)).count() < entries.len() {
-        return Err(Problem::MALFORMED);
+        return Err(Problem::malformed());
     }
     Ok(in_hash_order(entries, |entry| key(entry)))
 }
@@ -133,7 +133,7 @@ fn configure_topics(topics: &[TopicInfo], counts: &PartitionCounts) -> Result<Ve
 }
 
 fn positive(count: i32) -> Result<i32, Problem> {
-    if count > 0 { Ok(count) } else { Err(Problem::MALFORMED) }
+    if count > 0 { Ok(count) } else { Err(Problem::malformed()) }
 }
 
 fn creatable(topic: &TopicInfo) -> CreatableTopic {

@@ -25,9 +25,12 @@ pub(super) enum Problem {
 }
 
 impl Problem {
-    /// The topology contradicts itself, for example with a duplicate id. Kafka has no error of its own for that.
-    pub const MALFORMED: Problem =
-        Problem::Refused(TopologyError { code: ErrorCode::UnknownServerError, message: None });
+    /// Kafka has no error of its own for this, and gives no message.
+    pub fn malformed() -> Problem {
+        let text = "The topology contradicts itself. Check it for a duplicate id or name, an index out of range, and a \
+                    negative number.";
+        Problem::Refused(TopologyError { code: ErrorCode::UnknownServerError, message: Some(text.into()) })
+    }
 
     pub fn invalid(message: &str) -> Problem {
         Problem::Refused(TopologyError { code: ErrorCode::StreamsInvalidTopology, message: Some(cut(message).into()) })
