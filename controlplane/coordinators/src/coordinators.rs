@@ -11,6 +11,7 @@ use crate::response::Reply;
 use crate::runtime::{AT_ONCE, ShardContext, SharedByShards};
 use crate::shards::Shards;
 use crate::statistics::GroupStatistics;
+use crate::stepped_requests::SteppedRequests;
 use crate::transaction::{TransactionSettings, TransactionalIds};
 use crate::transaction_calls::TransactionCalls;
 use crate::transaction_listings::TransactionListings;
@@ -40,6 +41,7 @@ pub struct Coordinators {
     combined: CombinedResponses,
     calls: TransactionCalls,
     markers: MarkerWrites,
+    stepped: SteppedRequests,
     listings: TransactionListings,
     shared: SharedByShards,
     members_memory: MembersMemory,
@@ -59,6 +61,7 @@ impl Coordinators {
             combined: CombinedResponses::default(),
             calls: TransactionCalls::new(),
             markers: MarkerWrites::default(),
+            stepped: SteppedRequests::default(),
             listings: TransactionListings::default(),
             shared: SharedByShards::new(random),
             members_memory,
@@ -85,9 +88,9 @@ impl Coordinators {
                 handle_transaction_request(&mut turn, calls, markers, &mut self.listings, *request);
             }
             CoordinatorEvent::Request(request) if MODERN_APIS.contains(&request.body.api()) => {
-                handle_modern_request(&mut turn, &request);
+                handle_modern_request(&mut turn, &mut self.stepped, *request);
             }
-            CoordinatorEvent::Request(request) => handle_request(&mut turn, *request),
+            CoordinatorEvent::Request(request) => handle_request(&mut turn, &mut self.stepped, *request),
             CoordinatorEvent::Verify { token, verification } => calls.verify(&mut turn, token, *verification),
             CoordinatorEvent::Appended { id, result } => {
                 turn.groups.on_appended(&mut turn.context, id, result);
@@ -130,6 +133,7 @@ impl Coordinators {
                 turn.groups.on_time(&mut turn.context, until);
                 turn.transactions.on_time(&mut turn.context, until);
                 calls.on_time(&mut turn, until);
+                self.stepped.advance(&mut turn);
                 self.listings.on_time(&mut turn, until);
             }
         }
@@ -159,6 +163,7 @@ impl Coordinators {
             self.groups.next_deadline(),
             self.transactions.next_deadline(),
             self.calls.next_deadline(),
+            self.stepped.next_deadline(),
             self.listings.next_deadline(),
         ])
     }

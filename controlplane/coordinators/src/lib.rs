@@ -24,6 +24,7 @@ mod response;
 mod runtime;
 mod shards;
 mod statistics;
+mod stepped_requests;
 mod transaction;
 mod transaction_calls;
 mod transaction_listings;

@@ -8,8 +8,9 @@ use crate::group::{
 };
 use crate::messages::CoordinatorRequest;
 use crate::response::{ModernDescription, Reply, WaitingClient};
+use crate::stepped_requests::SteppedRequests;
 use crate::turn::CoordinatorTurn;
-use access::{AclOperation, AclResource};
+use access::{AclOperation, AclResource, Rights};
 use base::PartitionIndex;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::{
@@ -20,6 +21,8 @@ use wire::{ApiKey, ErrorCode, KafkaString, RequestKind};
 
 /// The status of a topology description that no plugin stores.
 const DESCRIPTION_NOT_STORED: i8 = 1;
+/// The groups in one request for descriptions. Beyond that, the response has only an error for the first one.
+const DESCRIBED_GROUPS_MAX: usize = 100_000;
 
 pub(crate) const MODERN_APIS: [ApiKey; 5] = [
     ApiKey::ConsumerGroupHeartbeat,
@@ -29,7 +32,11 @@ pub(crate) const MODERN_APIS: [ApiKey; 5] = [
     ApiKey::StreamsGroupTopologyDescriptionUpdate,
 ];
 
-pub(crate) fn handle_modern_request(turn: &mut CoordinatorTurn<'_>, request: &CoordinatorRequest) {
+pub(crate) fn handle_modern_request(
+    turn: &mut CoordinatorTurn<'_>,
+    stepped: &mut SteppedRequests,
+    request: CoordinatorRequest,
+) {
     let protocols = &turn.groups.settings().protocols;
     let is_enabled = match request.body.api() {
         ApiKey::ConsumerGroupHeartbeat | ApiKey::ConsumerGroupDescribe => {
@@ -38,15 +45,33 @@ pub(crate) fn handle_modern_request(turn: &mut CoordinatorTurn<'_>, request: &Co
         _ => protocols.serves_streams() && turn.topics.feature_level("streams.version") > 0,
     };
     let waiting = WaitingClient { token: request.token, version: request.version };
-    let sender = Sender { waiting, client: &request.client, rights: &request.rights };
-    let mut handler = ModernHandler { turn, sender, is_enabled };
-    match &request.body {
-        RequestKind::ConsumerGroupHeartbeat(body) => handler.consumer_heartbeat(body),
+    let access = Access { rights: request.rights, is_enabled };
+    let sender = Sender { waiting, client: &request.client, rights: &access.rights };
+    let mut handler = ModernHandler { turn, stepped, sender, access: &access };
+    match request.body {
+        RequestKind::ConsumerGroupHeartbeat(body) => handler.consumer_heartbeat(&body),
         RequestKind::ConsumerGroupDescribe(body) => handler.describe_consumer_groups(body),
-        RequestKind::StreamsGroupHeartbeat(body) => handler.streams_heartbeat(body),
+        RequestKind::StreamsGroupHeartbeat(body) => handler.streams_heartbeat(&body),
         RequestKind::StreamsGroupDescribe(body) => handler.describe_streams_groups(body),
         RequestKind::StreamsGroupTopologyDescriptionUpdate(body) => handler.refuse_description(&body.group_id),
         other => unreachable!("MODERN_APIS does not contain {:?}", other.api()),
+    }
+}
+
+#[derive(Clone)]
+struct Access {
+    rights: Rights,
+    /// The settings and the feature level allow the protocol of the request.
+    is_enabled: bool,
+}
+
+impl Access {
+    fn check(&self, operation: AclOperation, group: &str) -> Result<(), ErrorCode> {
+        if !self.is_enabled {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let is_allowed = self.rights.allows(operation, AclResource::Group(group));
+        if is_allowed { Ok(()) } else { Err(ErrorCode::GroupAuthorizationFailed) }
     }
 }
 
@@ -54,19 +79,11 @@ pub(crate) fn handle_modern_request(turn: &mut CoordinatorTurn<'_>, request: &Co
 struct ModernHandler<'a, 'c> {
     turn: &'a mut CoordinatorTurn<'c>,
     sender: Sender<'a>,
-    /// The settings and the feature level allow the protocol of the request.
-    is_enabled: bool,
+    stepped: &'a mut SteppedRequests,
+    access: &'a Access,
 }
 
 impl ModernHandler<'_, '_> {
-    fn check_access(&self, operation: AclOperation, group: &str) -> Result<(), ErrorCode> {
-        if !self.is_enabled {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
-        let is_allowed = self.sender.rights.allows(operation, AclResource::Group(group));
-        if is_allowed { Ok(()) } else { Err(ErrorCode::GroupAuthorizationFailed) }
-    }
-
     fn consumer_heartbeat(&mut self, body: &ConsumerGroupHeartbeatRequest) {
         let sender = &self.sender;
         match self.consumer_shard(body) {
@@ -76,7 +93,7 @@ impl ModernHandler<'_, '_> {
     }
 
     fn consumer_shard(&self, body: &ConsumerGroupHeartbeatRequest) -> Result<PartitionIndex, Refusal> {
-        self.check_access(AclOperation::Read, &body.group_id)?;
+        self.access.check(AclOperation::Read, &body.group_id)?;
         let assignors = self.turn.groups.settings().protocols.consumer_assignors();
         check_consumer_heartbeat(body, self.sender.waiting.version, assignors, self.sender.rights)?;
         Ok(self.turn.groups.of_key(&body.group_id)?)
@@ -91,7 +108,7 @@ impl ModernHandler<'_, '_> {
     }
 
     fn streams_shard(&self, body: &StreamsGroupHeartbeatRequest) -> Result<PartitionIndex, Refusal> {
-        self.check_access(AclOperation::Read, &body.group_id)?;
+        self.access.check(AclOperation::Read, &body.group_id)?;
         check_streams_heartbeat(body, self.sender.rights)?;
         Ok(self.turn.groups.of_key(&body.group_id)?)
     }
@@ -99,7 +116,7 @@ impl ModernHandler<'_, '_> {
     /// Kafka stores topology descriptions only with a plugin in Java. Without one, no heartbeat asks for them.
     fn refuse_description(&mut self, group: &str) {
         let text = "The broker has no streams group topology description plugin configured.";
-        let access = self.check_access(AclOperation::Read, group);
+        let access = self.access.check(AclOperation::Read, group);
         let refusal = access.map_or_else(Refusal::from, |()| Refusal::new(ErrorCode::UnsupportedVersion, text));
         let response = StreamsGroupTopologyDescriptionUpdateResponse {
             error_code: refusal.error.code(),
@@ -109,11 +126,11 @@ impl ModernHandler<'_, '_> {
         self.turn.respond(self.sender.waiting, response);
     }
 
-    fn describe_consumer_groups(&mut self, body: &ConsumerGroupDescribeRequest) {
-        let rights = self.sender.rights;
+    fn describe_consumer_groups(&mut self, body: ConsumerGroupDescribeRequest) {
         let parts = Parts::DescribeConsumers(BTreeMap::new());
-        self.describe(&body.group_ids, parts, |context, groups, id| {
+        self.describe(body.group_ids, parts, move |context, groups, id, rights| {
             let mut group = describe_consumer_group(context, groups, id, rights)?;
+            group.members.iter().for_each(|_| context.budget.spend_step());
             if body.include_authorized_operations {
                 group.authorized_operations = rights.authorized_operations(AclResource::Group(id));
             }
@@ -121,11 +138,11 @@ impl ModernHandler<'_, '_> {
         });
     }
 
-    fn describe_streams_groups(&mut self, body: &StreamsGroupDescribeRequest) {
-        let rights = self.sender.rights;
+    fn describe_streams_groups(&mut self, body: StreamsGroupDescribeRequest) {
         let parts = Parts::DescribeStreams(BTreeMap::new());
-        self.describe(&body.group_ids, parts, |_, groups, id| {
+        self.describe(body.group_ids, parts, move |context, groups, id, rights| {
             let mut group = describe_streams_group(groups, id, rights)?;
+            group.members.iter().for_each(|_| context.budget.spend_step());
             if body.include_authorized_operations {
                 group.authorized_operations = rights.authorized_operations(AclResource::Group(id));
             }
@@ -136,36 +153,47 @@ impl ModernHandler<'_, '_> {
         });
     }
 
-    /// Each group is a part of the response.
+    /// Each group is a step, and a part of the response.
     fn describe<D: ModernDescription>(
         &mut self,
-        ids: &[KafkaString],
+        ids: Vec<KafkaString>,
         parts: Parts,
-        describe: impl Fn(&GroupContext<'_>, &Groups, &str) -> Result<D, Refusal>,
+        describe: impl Fn(&mut GroupContext<'_>, &Groups, &str, &Rights) -> Result<D, Refusal> + Send + 'static,
     ) {
-        let combined = self.turn.combine(self.sender.waiting, ids.len(), parts);
+        let is_too_long = ids.len() > DESCRIBED_GROUPS_MAX;
+        let combined = self.turn.combine(self.sender.waiting, if is_too_long { 1 } else { ids.len() }, parts);
+        let reply = move |position: usize, id: &KafkaString, result: Result<D, Refusal>| {
+            let group = result.unwrap_or_else(|refusal| D::refused(id.clone(), refusal.error, refusal.message));
+            Reply::Part(combined, group.into_part(position))
+        };
+        if is_too_long {
+            let text = format!("A request may name {DESCRIBED_GROUPS_MAX} groups. Describe them in several requests.");
+            return self.turn.context.replies.push(reply(0, &ids[0], Err(Refusal::invalid(text))));
+        }
+        let access = self.access.clone();
         let mut seen = BTreeSet::new();
-        for (position, id) in ids.iter().enumerate() {
-            let reply = |result: Result<D, Refusal>| {
-                let group = result.unwrap_or_else(|refusal| D::refused(id.clone(), refusal.error, refusal.message));
-                Reply::Part(combined, group.into_part(position))
-            };
-            match self.described_shard(id, seen.insert(id)) {
-                Ok(at) => self
-                    .turn
-                    .run_groups(at, |groups, context| GroupOutcome::reply(reply(describe(context, groups, id)))),
-                Err(error) => self.turn.context.replies.push(reply(Err(error.into()))),
+        self.stepped.begin(self.turn, ids.into_iter().enumerate(), move |turn, (position, id)| {
+            match described_shard(turn, &access, &id, seen.insert(id.clone())) {
+                Ok(at) => turn.run_groups(at, |groups, context| {
+                    GroupOutcome::reply(reply(position, &id, describe(context, groups, &id, &access.rights)))
+                }),
+                Err(error) => turn.context.replies.push(reply(position, &id, Err(error.into()))),
             }
-        }
+        });
     }
+}
 
-    /// A request may name a group only once. Otherwise a short request could ask for a response that fills the memory.
-    fn described_shard(&self, id: &str, is_first: bool) -> Result<PartitionIndex, ErrorCode> {
-        self.check_access(AclOperation::Describe, id)?;
-        if id.is_empty() {
-            return Err(ErrorCode::InvalidGroupId);
-        }
-        let at = self.turn.groups.of_key(id)?;
-        if is_first { Ok(at) } else { Err(ErrorCode::InvalidRequest) }
+/// A request may name a group only once. Otherwise a short request could ask for a response that fills the memory.
+fn described_shard(
+    turn: &CoordinatorTurn<'_>,
+    access: &Access,
+    id: &str,
+    is_first: bool,
+) -> Result<PartitionIndex, ErrorCode> {
+    access.check(AclOperation::Describe, id)?;
+    if id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId);
     }
+    let at = turn.groups.of_key(id)?;
+    if is_first { Ok(at) } else { Err(ErrorCode::InvalidRequest) }
 }

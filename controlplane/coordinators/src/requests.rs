@@ -10,6 +10,7 @@ use crate::group::{
 };
 use crate::messages::{Client, CoordinatorRequest, TopicLookup};
 use crate::response::{Reply, ResponsePart, WaitingClient};
+use crate::stepped_requests::SteppedRequests;
 use crate::turn::CoordinatorTurn;
 use access::{AclOperation, AclResource, Rights};
 use base::{PartitionIndex, TopicId};
@@ -48,7 +49,11 @@ pub(crate) const GROUP_APIS: [ApiKey; 10] = [
     ApiKey::DeleteGroups,
 ];
 
-pub(crate) fn handle_request(turn: &mut CoordinatorTurn<'_>, request: CoordinatorRequest) {
+pub(crate) fn handle_request(
+    turn: &mut CoordinatorTurn<'_>,
+    stepped: &mut SteppedRequests,
+    request: CoordinatorRequest,
+) {
     let client = WaitingClient { token: request.token, version: request.version };
     let mut handler = RequestHandler { turn, client, rights: &request.rights };
     match request.body {
@@ -61,7 +66,7 @@ pub(crate) fn handle_request(turn: &mut CoordinatorTurn<'_>, request: Coordinato
         RequestKind::LeaveGroup(body) => handler.leave(&body),
         RequestKind::DescribeGroups(body) => handler.describe_groups(&body),
         RequestKind::DeleteGroups(body) => handler.delete_groups(body),
-        RequestKind::ListGroups(body) => handler.list_groups(body),
+        RequestKind::ListGroups(body) => handler.list_groups(stepped, body),
         other => unreachable!("Coordinators::serves returns false for {:?}", other.api()),
     }
 }
@@ -283,19 +288,22 @@ impl RequestHandler<'_, '_> {
         }
     }
 
-    fn list_groups(&mut self, body: ListGroupsRequest) {
+    fn list_groups(&mut self, stepped: &mut SteppedRequests, body: ListGroupsRequest) {
         let filter = GroupFilter { states: body.states_filter, types: body.types_filter };
-        let may_describe = |resource: AclResource<'_>| self.rights.allows_quietly(AclOperation::Describe, resource);
-        let sees_all = may_describe(AclResource::Cluster);
-        let may_see = |group: &str| sees_all || may_describe(AclResource::Group(group));
+        let rights = self.rights.clone();
         let shards = self.turn.groups.to_list();
         let id = self.turn.combine(self.client, shards.len(), Parts::List(Ok(Vec::new())));
-        for (at, refusal) in shards {
-            match refusal {
-                None => self.turn.run_groups(at, |groups, _| list_groups(groups, id, &filter, may_see)),
-                Some(error) => self.turn.context.replies.push(Reply::Part(id, ResponsePart::Listed(Err(error)))),
-            }
-        }
+        stepped.begin(self.turn, shards.into_iter(), move |turn, (at, _)| {
+            // The shard is loading, or has moved since the request came. The client repeats its request.
+            let Some(shard) = turn.groups.active(at) else {
+                let part = ResponsePart::Listed(Err(ErrorCode::CoordinatorLoadInProgress));
+                return turn.context.replies.push(Reply::Part(id, part));
+            };
+            let may_describe = |resource: AclResource<'_>| rights.allows_quietly(AclOperation::Describe, resource);
+            let sees_all = may_describe(AclResource::Cluster);
+            let may_see = |group: &str| sees_all || may_describe(AclResource::Group(group));
+            shard.run(&mut turn.context, |groups, context| list_groups(context, groups, id, &filter, may_see));
+        });
     }
 }
 

@@ -85,6 +85,13 @@ impl Reply {
     }
 }
 
+/// The runtime gives UNKNOWN_SERVER_ERROR for records that are too large. Its other errors need no message.
+pub(crate) fn why_not_stored(error: ErrorCode) -> Option<KafkaString> {
+    let text = "The records of the member do not fit into a batch of __consumer_offsets. Raise max.message.bytes of \
+                that topic, or use more members.";
+    (error == ErrorCode::UnknownServerError).then(|| KafkaString::from_static(text))
+}
+
 fn fail_item(code: &mut i16, error: ErrorCode) {
     if *code == ErrorCode::None.code() {
         *code = error.code();
@@ -111,10 +118,15 @@ fn fail_response(response: &mut ResponseKind, error: ErrorCode) {
         ResponseKind::SyncGroup(response) => *response = SyncGroupResponse { error_code, ..Default::default() },
         ResponseKind::LeaveGroup(response) => *response = LeaveGroupResponse { error_code, ..Default::default() },
         ResponseKind::ConsumerGroupHeartbeat(response) => {
-            *response = ConsumerGroupHeartbeatResponse { error_code, ..Default::default() }
+            *response = ConsumerGroupHeartbeatResponse {
+                error_code,
+                error_message: why_not_stored(error),
+                ..Default::default()
+            }
         }
         ResponseKind::StreamsGroupHeartbeat(response) => {
-            *response = StreamsGroupHeartbeatResponse { error_code, ..Default::default() }
+            *response =
+                StreamsGroupHeartbeatResponse { error_code, error_message: why_not_stored(error), ..Default::default() }
         }
         other => unreachable!("{other:?} does not wait for records"),
     }

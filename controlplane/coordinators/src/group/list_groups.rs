@@ -1,7 +1,7 @@
 //! ListGroups, DescribeGroups and DeleteGroups for the groups of one shard, and the numbers of groups.
 
 use super::modern::refusal::message;
-use super::operation::GroupOutcome;
+use super::operation::{GroupContext, GroupOutcome};
 use super::state::any_group::{CLASSIC, Group};
 use super::state::group_state::{GroupState, JoinPhase};
 use super::state::groups::Groups;
@@ -16,6 +16,8 @@ use wire::{ErrorCode, KafkaString};
 
 /// From this version on, DescribeGroups returns an error for a group that does not exist. Before, its state is Dead.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 6;
+/// What listing a group costs of the budget of an event.
+const ITEMS_PER_GROUP: usize = 4;
 
 /// The filters of ListGroups. An empty list selects all groups.
 #[derive(Clone, Debug)]
@@ -37,11 +39,13 @@ impl GroupFilter {
 }
 
 pub(crate) fn list_groups(
+    context: &mut GroupContext<'_>,
     groups: &Groups,
     id: CombinedId,
     filter: &GroupFilter,
     may_see: impl Fn(&str) -> bool,
 ) -> GroupOutcome {
+    context.budget.spend_items(ITEMS_PER_GROUP * groups.iter().len());
     let selected = groups.iter().filter(|group| filter.selects(group) && may_see(group.id()));
     let listed = selected.map(|group| ListedGroup {
         group_id: group.id().clone(),

@@ -9,8 +9,8 @@ use regex_syntax::hir::{Hir, Look};
 /// The automaton builds its states while it matches, and starts anew when they take this much memory. A pattern near
 /// the limits of `expression.rs` gets the few megabytes more that it needs.
 const CACHE_BYTES: usize = 4 << 20;
-/// The automaton gives up when it has started anew so often. That bounds a job to a few seconds.
-const CACHE_FILLS_MAX: usize = 32;
+/// The automaton gives up when it has started anew so often. That bounds a job to about a second.
+const CACHE_FILLS_MAX: usize = 8;
 
 /// Matching the topics of the cluster would take too long.
 #[derive(Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use base::Monotonic;
 pub(crate) const AT_ONCE: Monotonic = Monotonic::ZERO;
 
 /// The records that one event may decode or write. They take about two milliseconds.
-const RECORDS_MAX: usize = 1024;
+const RECORDS_MAX: usize = 512;
 /// A record costs as much as a look at this many items, such as offsets or partitions.
 const ITEMS_PER_RECORD: usize = 16;
 /// A large record also costs one item for each part of this size.
@@ -34,7 +34,8 @@ impl EventBudget {
         self.spend_items(ITEMS_PER_RECORD + bytes / BYTES_PER_ITEM);
     }
 
-    pub fn spend_timer(&mut self) {
+    /// For a timer, or for the description of a group or a member.
+    pub fn spend_step(&mut self) {
         self.spend_items(ITEMS_PER_RECORD);
     }
 }

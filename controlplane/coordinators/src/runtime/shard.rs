@@ -422,7 +422,7 @@ impl<M: StateMachine> Shard<M> {
                 while !context.budget.is_spent()
                     && let Some(timer) = self.timers.pop_due(until)
                 {
-                    context.budget.spend_timer();
+                    context.budget.spend_step();
                     self.run(context, |machine, context| machine.on_timer(context, timer));
                 }
             }

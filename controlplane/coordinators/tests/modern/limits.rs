@@ -1,13 +1,17 @@
 //! The limits on memory, on sizes, and on the work of one event.
 
 use super::members::{Consumer, WITHOUT_DELAYS, Worker, listed, member_ids};
+use crate::common::groups::commit;
 use crate::common::{World, error};
 use base::{Monotonic, Offset, PartitionIndex};
-use pollux_coordinators::{CoordinatorEvent, LogSlice, ReadResult};
+use pollux_coordinators::{CoordinatorEvent, CoordinatorKind, LogSlice, ReadResult, TopicEvent};
 use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 use wire::messages::streams_group_heartbeat_request::TaskIds;
+use wire::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ListGroupsRequest, ListGroupsResponse,
+};
 
 fn count(world: &World, state: &str) -> usize {
     let groups = world.coordinators.group_statistics().groups;
@@ -52,7 +56,7 @@ fn a_subscription_that_cannot_be_stored_leaves_no_group() {
 fn a_message_about_the_longest_names_fits_into_the_response() {
     let mut world = World::new(&[]);
     let mut member = Consumer::new("a").with_pattern(&format!("({}", "é".repeat(16_383)));
-    assert_eq!(member.try_beat(&mut world), ErrorCode::InvalidRegularExpression);
+    assert!(world.call(1, member.0.clone()).error_message.unwrap().ends_with("missing closing )."));
     member.0.group_id = "g".repeat(32_767).into();
     assert_eq!(member.leaving(-1).try_beat(&mut world), ErrorCode::GroupIdNotFound);
 }
@@ -134,5 +138,50 @@ fn long_lists_and_ids_are_refused_before_the_group_is_looked_up() {
             TaskIds { subtopology_id: "0".repeat(id_bytes).into(), partitions: vec![0; tasks], ..Default::default() };
         request.active_tasks = Some(vec![ids]);
         assert_eq!(error(world.call(1, request).error_code), expected);
+    }
+}
+
+#[test]
+fn a_listing_of_many_groups_takes_several_events() {
+    const GROUPS: usize = 4_000;
+    let mut world = World::unloaded(&[], 4);
+    (0..4).for_each(|partition| world.lead(partition));
+    for number in 0..GROUPS {
+        world.send("client", 9, commit(&number.to_string(), "orders", &[(0, 1)]));
+    }
+    world.settle();
+    let token = world.ask(5, ListGroupsRequest::default());
+    assert!(!world.is_answered(token));
+    world.pass_until_answered(token);
+    assert_eq!(world.taken::<ListGroupsResponse>(token).groups.len(), GROUPS);
+    let token = world.send("client", 5, ListGroupsRequest::default());
+    let resigned = TopicEvent::Resigned { partition: PartitionIndex(3), epoch: None };
+    world.event(CoordinatorEvent::Topic(CoordinatorKind::Group, resigned));
+    world.pass_until_answered(token);
+    assert_eq!(error(world.taken::<ListGroupsResponse>(token).error_code), ErrorCode::CoordinatorLoadInProgress);
+}
+
+#[test]
+fn many_descriptions_take_several_events_and_have_a_limit() {
+    let mut world = World::new(&[]);
+    let request = |count: usize| ConsumerGroupDescribeRequest {
+        group_ids: (0..count).map(|id| id.to_string().into()).collect(),
+        ..Default::default()
+    };
+    let token = world.ask(1, request(2_000));
+    assert!(!world.is_answered(token));
+    world.pass_until_answered(token);
+    let groups = world.taken::<ConsumerGroupDescribeResponse>(token).groups;
+    assert!(groups.into_iter().map(|group| group.group_id).eq(request(2_000).group_ids));
+    assert_eq!(error(world.call(1, request(100_001)).groups[0].error_code), ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn a_member_learns_that_its_assignment_cannot_be_stored() {
+    // First only the current assignment is too large, then also the target.
+    for partitions in [300, 600] {
+        let mut world = World::new(&[("message.max.bytes", "2000")]);
+        world.topics.set("orders", partitions);
+        assert!(world.call(1, Consumer::new("a").0).error_message.unwrap().contains("max.message.bytes"));
     }
 }

@@ -181,7 +181,7 @@ pub(crate) fn restore_classic_timers(context: &mut GroupContext<'_>, group: &Cla
     let sessions = group.members().map(|member| (&member.id, timeout(member.session_timeout_ms)));
     let pending = group.pending_joins().iter().map(|id| (id, context.settings.session_timeout_min));
     for (member, session) in sessions.chain(pending) {
-        context.budget.spend_timer();
+        context.budget.spend_step();
         context.timers.set_if_absent(GroupTimer::Session(group.id().clone(), member.clone()), now + session);
     }
     let timer = match group.state() {

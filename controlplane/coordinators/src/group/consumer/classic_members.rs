@@ -58,14 +58,16 @@ pub(crate) fn join(
     if request.member_id.is_empty() && instance.is_none() && attempt.waiting.version >= MEMBER_ID_REQUIRED_SINCE {
         return Ok(GroupOutcome::reply(Reply::whole(attempt.waiting, join_error(&id, ErrorCode::MemberIdRequired))));
     }
-    let (admitted, has_new_subscription) = all_or_nothing(context, editor.groups(), |context, groups| {
-        let mut editor = ConsumerEditor::open(groups, &request.group_id)?;
-        let admitted = admit(&mut editor, &applicant)?;
-        let profile = profile_of(attempt, subscription.ok_or(ErrorCode::InconsistentGroupProtocol)?, &admitted.profile);
-        let has_new_subscription = update_profile(context, &mut editor, &admitted, profile);
-        check_state(editor.member(&id), &claim)?;
-        Ok((admitted, has_new_subscription))
-    })?;
+    let (admitted, has_new_subscription) =
+        all_or_nothing(context, editor.groups(), &request.group_id, |context, groups| {
+            let mut editor = ConsumerEditor::open(groups, &request.group_id)?;
+            let admitted = admit(&mut editor, &applicant)?;
+            let profile =
+                profile_of(attempt, subscription.ok_or(ErrorCode::InconsistentGroupProtocol)?, &admitted.profile);
+            let has_new_subscription = update_profile(context, &mut editor, &admitted, profile);
+            check_state(editor.member(&id), &claim)?;
+            Ok((admitted, has_new_subscription))
+        })?;
     follow_topics(context, &mut editor, &id);
     context.timers.cancel(&GroupTimer::Rebalance(editor.id().clone(), id));
     let replaces_consumer = admitted.replaced.is_some() && admitted.profile.classic_member_metadata.is_none();

@@ -32,6 +32,8 @@ use wire::{ErrorCode, KafkaString};
 
 /// From this version on, a member makes its own id (KIP-1082).
 const OWN_MEMBER_ID_SINCE: i16 = 1;
+/// An error quotes this much of a pattern, so that the reason still fits into the message.
+const QUOTED_BYTES_MAX: usize = 8 << 10;
 
 /// The checks that need no group.
 pub(crate) fn check_consumer_heartbeat(
@@ -100,7 +102,7 @@ fn take_part(
     let claim = Claim { epoch: Some(request.member_epoch), owned };
     let is_joining = request.member_epoch == JOIN_EPOCH;
     let applicant = Applicant { id: &id, instance: request.instance_id.as_ref(), is_joining, claim: &claim };
-    let (admitted, has_new_subscription) = all_or_nothing(context, groups, |context, groups| {
+    let (admitted, has_new_subscription) = all_or_nothing(context, groups, &request.group_id, |context, groups| {
         let mut editor = open_group(context, groups, request, &settings)?;
         check_room(editor.group(), &applicant, settings.members_max)?;
         let admitted = admit(&mut editor, &applicant)?;
@@ -172,7 +174,8 @@ fn store_profile(
     };
     if let Some(pattern) = pattern_of(&new).filter(|pattern| !editor.group().kind().uses_pattern(pattern)) {
         TopicPattern::check(pattern).map_err(|why| {
-            let text = format!("SubscribedTopicRegex `{pattern}` is not a valid regular expression: {why}.");
+            let quoted = &pattern[..pattern.floor_char_boundary(QUOTED_BYTES_MAX)];
+            let text = format!("SubscribedTopicRegex `{quoted}` is not a valid regular expression: {why}.");
             Refusal::new(ErrorCode::InvalidRegularExpression, text)
         })?;
     }

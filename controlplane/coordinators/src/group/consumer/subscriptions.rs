@@ -140,7 +140,7 @@ pub(crate) fn on_pattern_resolved(
     resolution: Option<Resolution>,
 ) {
     groups.waiting().end_pattern(group, pattern);
-    let stored = all_or_nothing(context, groups, |context, groups| {
+    let stored = all_or_nothing(context, groups, group, |context, groups| {
         let text = "SubscribedTopicRegex takes too long to match the topics of the cluster. Use fewer repetitions.";
         let resolution = resolution.ok_or_else(|| Refusal::new(ErrorCode::InvalidRegularExpression, text))?;
         store_resolution(context, &mut ConsumerEditor::open(groups, group)?, pattern.clone(), resolution);

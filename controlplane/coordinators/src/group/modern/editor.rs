@@ -94,12 +94,14 @@ pub(crate) fn find_group<'a, K: StoredKind>(groups: &'a Groups, id: &str) -> Res
 pub(crate) fn all_or_nothing<T>(
     context: &mut GroupContext<'_>,
     groups: &mut Groups,
+    id: &str,
     steps: impl FnOnce(&mut GroupContext<'_>, &mut Groups) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
     let records_before = groups.written_count();
     let memory_before = groups.memory().used();
     let rebalances_before = context.shared.rebalances;
-    let result = steps(context, groups).and_then(|value| check_limits(context, groups, memory_before).map(|()| value));
+    let result =
+        steps(context, groups).and_then(|value| check_limits(context, groups, id, memory_before).map(|()| value));
     if result.is_err() {
         groups.truncate_written(records_before);
         context.shared.rebalances = rebalances_before;
@@ -107,10 +109,10 @@ pub(crate) fn all_or_nothing<T>(
     result
 }
 
-fn check_limits(context: &GroupContext<'_>, groups: &Groups, memory_before: usize) -> Result<(), Refusal> {
+fn check_limits(context: &GroupContext<'_>, groups: &Groups, id: &str, memory_before: usize) -> Result<(), Refusal> {
     check_size(context, batch_bytes(groups.written()))?;
     if groups.memory().available() == 0 && groups.memory().used() > memory_before {
-        tracing::info!("refused a member: the memory for members of groups is full");
+        tracing::info!(group = id, "refused a member: the memory for members of groups is full");
         let text = "The broker's memory for members of groups is full. Delete unused groups, or add brokers.";
         return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text));
     }

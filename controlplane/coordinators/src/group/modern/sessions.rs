@@ -9,7 +9,7 @@ use crate::group::state::groups::Groups;
 use crate::group::state::member::timeout;
 use crate::group::state::modern::{AWAY_EPOCH, Change, CurrentAssignment, GroupKind, Held, ModernMember};
 use crate::group::state::waiting::{AdmittedRequest, ReplyInput};
-use crate::response::WaitingClient;
+use crate::response::{WaitingClient, why_not_stored};
 use base::Monotonic;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,7 @@ pub(crate) fn restore_timers<K: GroupKind>(
     member: &ModernMember<K>,
     session_timeout: Duration,
 ) {
-    context.budget.spend_timer();
+    context.budget.spend_step();
     let end = session_end(context, member, session_timeout);
     context.timers.set_if_absent(GroupTimer::Session(group.clone(), member.id.clone()), end);
     if member.current.revoking.is_empty() {
@@ -94,7 +94,7 @@ pub(crate) fn end_wait(
 ) {
     if let Some(request) = groups.waiting().take(group, member) {
         context.timers.cancel(&GroupTimer::Resume(group.clone(), member.clone()));
-        context.replies.push(Refusal::from(error).reply_to(&request));
+        context.replies.push(Refusal { error, message: why_not_stored(error) }.reply_to(&request));
     }
 }
 

@@ -21,7 +21,7 @@ use std::time::Duration;
 use wire::KafkaString;
 
 /// The estimated size of the records that one event writes.
-const PART_BYTES_MAX: usize = 192 << 10;
+const PART_BYTES_MAX: usize = 96 << 10;
 /// The estimated size of a target record without its ids and items.
 const RECORD_BYTES: usize = 64;
 /// The estimated size of an item in a record.

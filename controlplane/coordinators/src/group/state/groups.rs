@@ -103,7 +103,7 @@ impl Groups {
         K::of_mut(self.groups.get_mut(id)?)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Group> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Group> {
         self.groups.values()
     }
 

@@ -52,7 +52,7 @@ fn take_part(
         Applicant { id: &request.member_id, instance: request.instance_id.as_ref(), is_joining, claim: &claim };
     let has_created_group = groups.get(&request.group_id).is_none();
     let was_empty = groups.get(&request.group_id).is_none_or(Group::is_empty);
-    let admitted = all_or_nothing(context, groups, |context, groups| {
+    let admitted = all_or_nothing(context, groups, &request.group_id, |context, groups| {
         let mut editor = open_group(groups, &request.group_id, is_joining)?;
         if is_joining {
             check_room(editor.group(), &applicant, settings.members_max)?;

@@ -3,7 +3,7 @@
 use super::assignment::{CurrentAssignment, sorted_set};
 use super::kind::{FIRST_EPOCH, GroupKind, ModernMember, NAME_BYTES};
 use super::slot::Unset;
-use super::tally::{Direction, Tally};
+use super::tally::{Direction, PartitionTally, Tally};
 use crate::messages::TopicLookup;
 use assignors::{PartitionAssignor, group_hash};
 use base::{PartitionId, PartitionIndex, TopicId, Uuid};
@@ -46,7 +46,7 @@ pub(crate) struct Consumer {
     assignors: Tally<KafkaString>,
     classic_members: Tally<()>,
     classic_protocols: Tally<KafkaString>,
-    held: Tally<PartitionId>,
+    held: PartitionTally,
     /// A revision of the cluster's topics, with the hash that `topics` had then.
     hash: Option<(i64, i64)>,
     /// The latest one, until a member has got it.
@@ -176,9 +176,7 @@ impl GroupKind for Consumer {
     }
 
     fn count_held(&mut self, member: &ModernMember<Consumer>, direction: Direction) {
-        for partition in member.current.held_items() {
-            self.held.count(partition, direction);
-        }
+        self.held.count(member.current.held_items(), direction);
     }
 
     fn apply_own(&mut self, change: ConsumerChange) -> ConsumerChange {

@@ -1,8 +1,10 @@
 //! Counts of things that several members may have. A count does not depend on the order of the records. That matters
 //! while a compacted log is loaded, because two members may then hold the same partition for a moment.
 
+use base::{IdMap, PartitionId};
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
+use std::collections::hash_map::Entry;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
@@ -41,5 +43,33 @@ impl<T: Clone + Ord> Tally<T> {
 
     pub fn keys(&self) -> impl Iterator<Item = &T> {
         self.0.keys()
+    }
+}
+
+/// As `Tally`, but faster. The first member of a group gets all its partitions in one event.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct PartitionTally(IdMap<PartitionId, u32>);
+
+impl PartitionTally {
+    pub fn count<'a>(&mut self, partitions: impl Iterator<Item = &'a PartitionId>, direction: Direction) {
+        if direction == Direction::Add {
+            self.0.reserve(partitions.size_hint().0);
+        }
+        for partition in partitions {
+            match (direction, self.0.entry(*partition)) {
+                (Direction::Add, entry) => *entry.or_default() += 1,
+                (Direction::Remove, Entry::Occupied(entry)) if *entry.get() == 1 => _ = entry.remove(),
+                (Direction::Remove, Entry::Occupied(entry)) => *entry.into_mut() -= 1,
+                (Direction::Remove, Entry::Vacant(_)) => unreachable!("a partition is removed only after it was added"),
+            }
+        }
+        // A change removes the old partitions and then adds the new ones. The memory limit counts only what remains.
+        if direction == Direction::Add && self.0.capacity() > 4 * self.0.len() {
+            self.0.shrink_to_fit();
+        }
+    }
+
+    pub fn of(&self, partition: &PartitionId) -> usize {
+        self.0.get(partition).map_or(0, |count| *count as usize)
     }
 }
