@@ -123,7 +123,7 @@ impl Member {
         wait::until("the end of a killed node", NODE_PATIENCE, || Ok(pids.iter().all(is_gone).then_some(())))
     }
 
-    /// Kills with SIGKILL. The supervisor starts a single process again.
+    /// Sends SIGKILL. If only the control plane or the data plane dies, the supervisor restarts it.
     pub(super) fn kill_processes(&mut self, which: ProcessesToKill) -> Result<()> {
         let pid = match which {
             ProcessesToKill::Everything => return self.kill(),

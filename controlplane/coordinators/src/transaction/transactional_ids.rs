@@ -88,7 +88,8 @@ impl TransactionalIds {
     }
 
     fn decide(&mut self, context: &mut TransactionContext<'_>, id: &str, call: &TransactionCall) -> Decision {
-        let (now, ids) = (context.now.wall, &mut context.shared.producer_ids);
+        let now = context.now.wall;
+        let ids = &mut context.shared.producer_ids;
         let event = self.entries.get_mut(id).map(|entry| event_of(entry, call, context.now.monotonic));
         let (after, error) = match (self.get(id).zip(event), call) {
             (None, TransactionCall::Init { timeout_ms, .. }) => {

@@ -78,8 +78,8 @@ impl Metadata {
         self.is_settled = false;
     }
 
-    /// Waits until the coordinators know all changes. Kafka shows a change a moment before it acts on it. It has acted
-    /// when it shows the change after that.
+    /// Waits until the coordinators know all changes. Kafka shows a change to clients before its coordinators apply
+    /// it. Once Kafka shows a later change, they have applied the earlier ones.
     pub fn settle(&mut self, raw: &mut RawConnection) -> Result<()> {
         if std::mem::replace(&mut self.is_settled, true) {
             return Ok(());

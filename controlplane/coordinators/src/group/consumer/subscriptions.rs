@@ -165,7 +165,8 @@ fn store_resolution(
     }
     let has_changed = match group.kind().resolution(&pattern) {
         Some(last) => last.topics != resolution.topics,
-        // Even without a match, the partitions of a member's earlier pattern have to go to other members.
+        // A member may still have a target from its earlier pattern. Other members have to take those partitions, so
+        // the group needs a rebalance even if the new pattern matches no topic.
         None => {
             let mut subscribers = group.members().filter(|member| pattern_of(&member.profile) == Some(&pattern));
             let may_lose = group.is_assigning() || subscribers.any(|member| !member.target.is_empty());

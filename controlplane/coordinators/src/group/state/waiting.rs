@@ -16,7 +16,7 @@ pub(crate) struct AdmittedRequest {
     pub member: KafkaString,
     /// The group epoch after the admission. The request waits for the target assignment of this epoch.
     pub group_epoch: i32,
-    /// It waits no longer than this.
+    /// At this time, the request stops waiting and gets an error.
     pub deadline: Monotonic,
     pub input: ReplyInput,
 }

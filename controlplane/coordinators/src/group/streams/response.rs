@@ -120,7 +120,7 @@ fn missing_tags(member: &ModernMember<Streams>, settings: &StreamsGroupSettings)
     Some(status(MISSING_CLIENT_TAGS, &text))
 }
 
-/// Where interactive queries find the state of each partition.
+/// Each member's endpoint with its partitions. Applications use the list to route interactive queries.
 fn endpoints(context: &mut GroupContext<'_>, group: &ModernGroup<Streams>) -> Vec<EndpointToPartitions> {
     let topics = context.topics;
     let of_member = |member: &ModernMember<Streams>| {

@@ -170,7 +170,7 @@ impl GroupKind for Streams {
         strings.map(|text| text.len()).chain(tags).sum()
     }
 
-    /// The profile names the process that runs the member's tasks.
+    /// Tasks are counted by process id, and a new profile may change that id.
     fn count_profile(&mut self, member: &ModernMember<Streams>, direction: Direction) {
         self.count_held(member, direction);
     }
