@@ -54,6 +54,24 @@ fn a_member_that_has_missed_a_promotion_gets_its_tasks_again() {
 }
 
 #[test]
+fn a_member_that_has_missed_a_promotion_keeps_the_task_until_it_revokes_the_standby() {
+    let (mut world, [mut first, mut second]) = with_standbys();
+    second.0.member_epoch = -1;
+    world.call(1, second.0);
+    assert_eq!(first.clone().beat(&mut world), [3, 0]);
+    world.topics.group_settings.clear();
+    let mut thread = Worker::new("c", "p");
+    thread.beat(&mut world);
+    for _ in 0..3 {
+        assert_eq!(first.clone().beat(&mut world), [2, 0]);
+        assert_eq!(thread.beat(&mut world), [0, 0], "the process still runs the task as a standby");
+    }
+    first.beat(&mut world);
+    first.beat(&mut world);
+    assert_eq!(thread.beat(&mut world), [1, 0]);
+}
+
+#[test]
 fn a_process_runs_a_task_only_once() {
     let (mut world, [mut first, _]) = with_standbys();
     let mut thread = Worker::new("c", "p");

@@ -5,7 +5,7 @@ use crate::group::modern::reconcile::{Step, may_own_any};
 use crate::group::modern::target::{OldTarget, TargetState, request_target};
 use crate::group::operation::{GroupContext, GroupJobResult};
 use crate::group::state::modern::{
-    CurrentAssignment, Held, MemberState, ModernGroup, ModernMember, Role, Streams, Task, find,
+    CurrentAssignment, Held, MemberState, ModernGroup, ModernMember, Role, Streams, Task, find, held_as, sorted_set,
 };
 use crate::group::state::waiting::Claim;
 use crate::job::{JobId, JobKind};
@@ -94,7 +94,11 @@ pub(super) fn next_assignment(
     claim: &Claim<Task>,
 ) -> Option<CurrentAssignment<Task>> {
     let current = &member.current;
-    if group.is_reconciled(member) || may_own_any(claim, &current.revoking) {
+    if group.is_reconciled(member) {
+        return None;
+    }
+    let claim = &in_held_roles(claim, current);
+    if may_own_any(claim, &current.revoking) {
         return None;
     }
     let target_epoch = group.target_epoch().epoch;
@@ -103,6 +107,12 @@ pub(super) fn next_assignment(
     // As in Kafka, a confirmed revocation raises the epoch even if another revocation follows.
     let revoking_epoch = current.epoch.saturating_add(i32::from(current.state == MemberState::Unrevoked));
     Some(step.take(current, claim, revoking_epoch))
+}
+
+/// A member that has missed the promotion of a standby task still runs it. So that task counts as its active one.
+fn in_held_roles(claim: &Claim<Task>, current: &CurrentAssignment<Task>) -> Claim<Task> {
+    let as_held = |task: &Task| held_as(current, task).unwrap_or(task).clone();
+    Claim { epoch: claim.epoch, owned: claim.owned.as_ref().map(|owned| sorted_set(owned.iter().map(as_held))) }
 }
 
 /// A task that only changes its role never leaves the member's assignment. So the member keeps its state stores open.

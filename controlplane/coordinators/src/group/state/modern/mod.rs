@@ -26,5 +26,5 @@ pub(crate) use consumer_records::{decode_consumer, encode_consumer};
 pub(crate) use group::{Assigning, ModernGroup, ModernState, NewTarget, TargetChange};
 pub(crate) use kind::{Change, GroupKind, ModernMember, TargetEpoch};
 pub(crate) use slot::Unset;
-pub(crate) use streams::{Role, Streams, StreamsProfile, Task, Topology, by_subtopology, tasks_of};
+pub(crate) use streams::{Role, Streams, StreamsProfile, Task, Topology, by_subtopology, held_as, tasks_of};
 pub(crate) use streams_records::{decode_streams, encode_streams};

@@ -203,9 +203,8 @@ impl GroupKind for Streams {
         self.topology.iter().map(|_| None)
     }
 
-    /// A member that has missed the promotion of a standby task still reports the old role.
     fn covers(current: &CurrentAssignment<Task>, task: &Task) -> bool {
-        current.held(task).is_some() || current.held(&task.in_role(Role::Active)).is_some()
+        held_as(current, task).is_some()
     }
 
     fn is_ready(&self, metadata: &StreamsGroupMetadataValue) -> bool {
@@ -220,6 +219,11 @@ impl GroupKind for Streams {
         let id = TaskId { subtopology: self.sources.get(topic)?.clone(), partition: partition.index.0 };
         Some(Task { role: Role::Active, id })
     }
+}
+
+/// The held task that a reported one stands for. A member that has missed a promotion still reports the old role.
+pub(crate) fn held_as<'a>(current: &'a CurrentAssignment<Task>, reported: &Task) -> Option<&'a Task> {
+    current.held(reported).or_else(|| current.held(&reported.in_role(Role::Active))).map(|held| &held.item)
 }
 
 fn subtopology_bytes(part: &Subtopology) -> usize {
