@@ -53,7 +53,7 @@ pub(super) fn on_timer(context: &mut GroupContext<'_>, groups: &mut Groups, time
                 end_initial_delay(context, &mut editor);
             }
         }
-        GroupTimer::StartSessions { from } => start_sessions(context, groups, from),
+        GroupTimer::StartSessions(group, member) => start_sessions(context, groups, &group, &member),
         GroupTimer::Cleanup { from } => return clean_up(context, groups, from),
     }
     GroupOutcome::nothing()

@@ -34,8 +34,8 @@ pub(crate) enum GroupTimer {
     WriteTarget(KafkaString),
     /// This streams group has waited long enough for its first members.
     InitialDelay(KafkaString),
-    /// After a load, the members get their sessions, from this group id on.
-    StartSessions { from: KafkaString },
+    /// After a load, the members get their sessions, from this member of this group on.
+    StartSessions(KafkaString, KafkaString),
     /// Expired offsets are deleted, from this group id on.
     Cleanup { from: KafkaString },
 }

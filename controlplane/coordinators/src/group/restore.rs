@@ -8,24 +8,27 @@ use super::state::any_group::{Group, StoredKind};
 use super::state::classic_group::ClassicGroup;
 use super::state::group_state::GroupState;
 use super::state::groups::Groups;
-use super::state::modern::{Assigning, Consumer, Streams};
+use super::state::modern::{Assigning, Consumer, ModernGroup, Streams};
 use super::streams::assignment::streams_settings;
 use crate::runtime::AT_ONCE;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::{ErrorCode, KafkaString};
 
-/// Gives each member of the loaded groups a whole session, from this group id on.
-pub(super) fn start_sessions(context: &mut GroupContext<'_>, groups: &mut Groups, from: KafkaString) {
+/// Gives each member of the loaded groups a whole session, from this member of this group on.
+pub(super) fn start_sessions(
+    context: &mut GroupContext<'_>,
+    groups: &mut Groups,
+    first_group: &KafkaString,
+    first_member: &str,
+) {
     let mut unsettled = Vec::new();
-    for (position, group) in groups.iter_from(from).enumerate() {
+    for (position, group) in groups.iter_from(first_group.clone()).enumerate() {
         let id = group.id();
-        if position > 0 && context.budget.is_spent() {
-            context.timers.set(GroupTimer::StartSessions { from: id.clone() }, AT_ONCE);
-            break;
-        }
+        let from = if id == first_group { first_member } else { "" };
         context.budget.spend_items(1);
-        match group {
+        let next_member = match group {
+            _ if position > 0 && context.budget.is_spent() => Some(KafkaString::default()),
             Group::Classic(group) => {
                 restore_classic_timers(context, group);
                 // group.max.size may have been lowered. In a rebalance, members can commit before some are refused.
@@ -33,21 +36,38 @@ pub(super) fn start_sessions(context: &mut GroupContext<'_>, groups: &mut Groups
                 if group.state() == GroupState::Stable && (is_too_large || group.needs_rebalance()) {
                     unsettled.push(id.clone());
                 }
+                None
             }
             Group::Consumer(group) => {
-                let timeout = consumer_settings(context, id).session_timeout;
-                group.members().for_each(|member| restore_timers(context, id, member, timeout));
+                start_members(context, group, from, consumer_settings(context, id).session_timeout)
             }
-            Group::Streams(group) => {
-                let timeout = streams_settings(context, id).session_timeout;
-                group.members().for_each(|member| restore_timers(context, id, member, timeout));
-            }
+            Group::Streams(group) => start_members(context, group, from, streams_settings(context, id).session_timeout),
+        };
+        if let Some(member) = next_member {
+            context.timers.set(GroupTimer::StartSessions(id.clone(), member), AT_ONCE);
+            break;
         }
     }
     for id in unsettled {
         let outcome = start_rebalance(context, groups.classic_mut(&id).expect("the group was just found"));
         assert!(outcome.records.is_empty(), "a stable group has members");
     }
+}
+
+/// Returns the next member if the budget ends before the group does.
+fn start_members<K: StoredKind>(
+    context: &mut GroupContext<'_>,
+    group: &ModernGroup<K>,
+    from: &str,
+    session_timeout: Duration,
+) -> Option<KafkaString> {
+    for (position, member) in group.members_from(from).enumerate() {
+        if position > 0 && context.budget.is_spent() {
+            return Some(member.id.clone());
+        }
+        restore_timers(context, group.id(), member, session_timeout);
+    }
+    None
 }
 
 /// A member whose removal was refused gets a new session. So the removal is tried again.

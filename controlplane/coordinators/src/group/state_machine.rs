@@ -53,7 +53,7 @@ impl StateMachine for Groups {
         // Later steps of the wall clock are measured from here.
         self.deletion_time(context.now);
         set_cleanup_timer(context);
-        start_sessions(context, self, KafkaString::default());
+        start_sessions(context, self, &KafkaString::default(), "");
         GroupOutcome::nothing()
     }
 

@@ -18,6 +18,19 @@ fn count(world: &World, state: &str) -> usize {
     groups.iter().find(|count| count.kind == "consumer" && count.state == state).unwrap().count
 }
 
+/// Another node that has got the whole log in one read. It goes on only with the events that the test sends.
+fn loading(first: World) -> World {
+    let mut world = World::unloaded(&[], 1);
+    world.logs = first.logs;
+    world.holding = true;
+    world.lead(0);
+    let (id, ..) = world.reads.pop_front().unwrap();
+    let log = &world.logs[&PartitionIndex(0)];
+    let slice = LogSlice { batches: log.bytes.clone().into(), high_watermark: Offset(log.end), next: Offset(log.end) };
+    world.event(CoordinatorEvent::Read { id, result: ReadResult::Slice(slice) });
+    world
+}
+
 #[test]
 fn full_memory_refuses_new_members_and_serves_the_others() {
     let mut world = World::limited(WITHOUT_DELAYS, 1, 10_000);
@@ -71,14 +84,7 @@ fn a_load_and_the_end_of_many_sessions_take_several_events() {
         member.beat(&mut first);
     }
     assert_eq!(first.coordinators.group_statistics().rebalances.consumer, GROUPS as u64);
-    let mut world = World::unloaded(&[], 1);
-    world.logs = first.logs;
-    world.holding = true;
-    world.lead(0);
-    let (id, ..) = world.reads.pop_front().unwrap();
-    let log = &world.logs[&PartitionIndex(0)];
-    let slice = LogSlice { batches: log.bytes.clone().into(), high_watermark: Offset(log.end), next: Offset(log.end) };
-    world.event(CoordinatorEvent::Read { id, result: ReadResult::Slice(slice) });
+    let mut world = loading(first);
     assert_eq!(Consumer::new("a").try_beat(&mut world), ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(world.coordinators.next_deadline(), Some(Monotonic::ZERO));
     world.holding = false;
@@ -93,6 +99,24 @@ fn a_load_and_the_end_of_many_sessions_take_several_events() {
     assert_eq!(count(&world, "Empty"), GROUPS);
     world.pass(Duration::from_secs(600));
     assert_eq!(world.coordinators.group_statistics().members_bytes, 0);
+}
+
+#[test]
+fn the_sessions_of_one_large_group_start_in_several_events() {
+    let mut first = World::new(&[]);
+    for number in 0..1_500 {
+        Consumer::new(&number.to_string()).beat(&mut first);
+    }
+    let mut world = loading(first);
+    while count(&world, "Assigning") == 0 {
+        assert_eq!(world.coordinators.next_deadline(), Some(Monotonic::ZERO));
+        world.event(CoordinatorEvent::Time { until: Monotonic::ZERO });
+    }
+    assert_eq!(world.coordinators.next_deadline(), Some(Monotonic::ZERO), "members still wait for their sessions");
+    world.holding = false;
+    world.settle();
+    world.pass(Duration::from_secs(45));
+    assert_eq!(count(&world, "Empty"), 1, "each member has got a session");
 }
 
 #[test]

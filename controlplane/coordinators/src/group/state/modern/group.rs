@@ -7,6 +7,7 @@ use crate::group::state::members_memory::{MembersMemory, MemoryReservation};
 use crate::job::JobId;
 use base::Monotonic;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 use wire::KafkaString;
 
@@ -210,6 +211,11 @@ impl<K: GroupKind> ModernGroup<K> {
 
     pub fn members(&self) -> impl ExactSizeIterator<Item = &ModernMember<K>> {
         self.members.values().map(Box::as_ref)
+    }
+
+    /// In the order of their ids.
+    pub fn members_from(&self, id: &str) -> impl Iterator<Item = &ModernMember<K>> {
+        self.members.range::<str, _>((Bound::Included(id), Bound::Unbounded)).map(|(_, member)| member.as_ref())
     }
 
     pub fn member(&self, id: &str) -> Option<&ModernMember<K>> {
