@@ -90,6 +90,13 @@ pub(crate) fn respond(context: &mut GroupContext<'_>, client: WaitingClient, res
     context.replies.push(Reply::whole(client, response));
 }
 
+/// Refused clients try again many times per second, so only the first refusal of a series is logged.
+pub(crate) fn log_full_memory(context: &mut GroupContext<'_>, refused: &'static str, group: &str, bytes: usize) {
+    if context.shared.memory_refusals.begins(context.now.monotonic, refused) {
+        tracing::info!(group, bytes, "refused {refused}: the memory for members of groups is full");
+    }
+}
+
 pub(crate) fn join_error(member: &str, error: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse { member_id: member.into(), error_code: error.code(), ..Default::default() }
 }

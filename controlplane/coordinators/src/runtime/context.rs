@@ -5,7 +5,7 @@ use crate::messages::{Output, TopicLookup};
 use crate::response::Reply;
 use crate::statistics::RebalanceCounts;
 use crate::transaction_terms::MarkersOrder;
-use base::{Now, ProducerIdStock, Random};
+use base::{Now, ProducerIdStock, Random, RepeatedEvents};
 
 /// The state that outlives the shards.
 pub(crate) struct SharedByShards {
@@ -14,12 +14,20 @@ pub(crate) struct SharedByShards {
     pub last_id: u64,
     pub producer_ids: ProducerIdStock,
     pub rebalances: RebalanceCounts,
+    /// By what was refused because the memory for members is full.
+    pub memory_refusals: RepeatedEvents<&'static str>,
 }
 
 impl SharedByShards {
     pub fn new(random: Random) -> SharedByShards {
         let producer_ids = ProducerIdStock::default();
-        SharedByShards { random, last_id: 0, producer_ids, rebalances: RebalanceCounts::default() }
+        SharedByShards {
+            random,
+            last_id: 0,
+            producer_ids,
+            rebalances: RebalanceCounts::default(),
+            memory_refusals: RepeatedEvents::default(),
+        }
     }
 
     /// A number that the coordinators of this run have not used before.

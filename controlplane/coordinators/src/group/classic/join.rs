@@ -2,7 +2,7 @@
 
 use super::rebalance::{complete_if_all_joined, join_response, rebalance, set_session, start_rebalance, update_member};
 use super::static_members::rejoin;
-use crate::group::operation::{GroupContext, GroupOutcome, join_error, respond};
+use crate::group::operation::{GroupContext, GroupOutcome, join_error, log_full_memory, respond};
 use crate::group::state::classic_group::ClassicGroup;
 use crate::group::state::group_state::{GroupState, JoinPhase};
 use crate::group::state::groups::Groups;
@@ -89,7 +89,7 @@ fn has_room_for(context: &GroupContext<'_>, group: &ClassicGroup, member: &str) 
 /// Refuses a member if the group's record would become too large, or if there is no memory for the member. Kafka
 /// refuses it later, when it writes the record.
 fn check_size(
-    context: &GroupContext<'_>,
+    context: &mut GroupContext<'_>,
     group: &ClassicGroup,
     attempt: &JoinAttempt<'_>,
     id: &str,
@@ -112,7 +112,7 @@ fn check_size(
         id.len() + instance.map_or(0, |name| name.len()) + client.client_id.len() + "/".len() + client.host.len();
     let bytes = joining_bytes(strings, &request.protocols);
     if !group.has_memory_for(id, bytes) {
-        tracing::info!(group = &**group.id(), bytes, "refused a member: the memory for members of groups is full");
+        log_full_memory(context, "a member", group.id(), bytes);
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
     Ok(())

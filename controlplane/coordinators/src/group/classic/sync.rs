@@ -1,7 +1,7 @@
 //! SyncGroup: the leader sends the assignment, and each member gets its part.
 
 use super::rebalance::{answer_syncs, on_synced, rebalance, sync_response};
-use crate::group::operation::{GroupContext, GroupEffect, GroupOutcome, respond, sync_error};
+use crate::group::operation::{GroupContext, GroupEffect, GroupOutcome, log_full_memory, respond, sync_error};
 use crate::group::state::classic_group::ClassicGroup;
 use crate::group::state::group_state::GroupState;
 use crate::group::state::groups::Groups;
@@ -52,11 +52,7 @@ pub(crate) fn sync(
             if bytes <= group.memory().available() {
                 return write_assignment(group, request, bytes);
             }
-            tracing::info!(
-                group = &**group.id(),
-                bytes,
-                "refused an assignment: the memory for members of groups is full"
-            );
+            log_full_memory(context, "an assignment", group.id(), bytes);
             refuse_assignment(context, group, ErrorCode::CoordinatorNotAvailable)
         }
     }

@@ -1,7 +1,7 @@
 //! How an operation changes a modern group: it writes records, and each takes effect at once.
 
 use super::refusal::Refusal;
-use crate::group::operation::GroupContext;
+use crate::group::operation::{GroupContext, log_full_memory};
 use crate::group::state::any_group::StoredKind;
 use crate::group::state::groups::Groups;
 use crate::group::state::modern::{Change, ModernGroup, ModernMember, TargetEpoch, Unset};
@@ -109,10 +109,15 @@ pub(crate) fn all_or_nothing<T>(
     result
 }
 
-fn check_limits(context: &GroupContext<'_>, groups: &Groups, id: &str, memory_before: usize) -> Result<(), Refusal> {
+fn check_limits(
+    context: &mut GroupContext<'_>,
+    groups: &Groups,
+    id: &str,
+    memory_before: usize,
+) -> Result<(), Refusal> {
     check_size(context, batch_bytes(groups.written()))?;
     if groups.memory().available() == 0 && groups.memory().used() > memory_before {
-        tracing::info!(group = id, "refused a member: the memory for members of groups is full");
+        log_full_memory(context, "a member", id, groups.memory().used() - memory_before);
         let text = "The broker's memory for members of groups is full. Delete unused groups, or add brokers.";
         return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, text));
     }

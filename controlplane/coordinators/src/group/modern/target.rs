@@ -6,7 +6,7 @@
 use super::editor::GroupEditor;
 use super::refusal::Refusal;
 use super::sessions::TRY_AGAIN;
-use crate::group::operation::{GroupContext, GroupOutcome, GroupTimer};
+use crate::group::operation::{GroupContext, GroupOutcome, GroupTimer, log_full_memory};
 use crate::group::state::any_group::StoredKind;
 use crate::group::state::modern::{
     Assigning, Change, GroupKind, ModernGroup, ModernMember, NewTarget, TargetChange, TargetEpoch,
@@ -101,7 +101,7 @@ pub(crate) fn on_target_computed<K: StoredKind>(
         return write_target_part(context, editor);
     }
     *assigning = Assigning::Postponed(context.now.monotonic + MEMORY_RETRY_TIME);
-    tracing::info!(group = &**editor.id(), bytes, "refused an assignment: the memory for members of groups is full");
+    log_full_memory(context, "an assignment", editor.id(), bytes);
     resume_requests(context, editor);
 }
 
