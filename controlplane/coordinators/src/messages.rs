@@ -55,6 +55,11 @@ impl Client {
     pub(crate) fn stored_host(&self) -> KafkaString {
         format!("/{}", self.host.trim_start_matches('/')).into()
     }
+
+    /// Whether a record with these fields names this client.
+    pub(crate) fn is_stored_as(&self, client_id: &str, host: &str) -> bool {
+        self.client_id == client_id && host.strip_prefix('/') == Some(self.host.trim_start_matches('/'))
+    }
 }
 
 /// A request of one of the APIs for which `Coordinators::serves` returns true.

@@ -6,7 +6,7 @@ use super::leave::remove_consumers;
 use super::subscriptions::{ConsumerEditor, check_pattern_job, follow_topics, refresh_pattern, update_profile};
 use crate::group::classic::rebalance::release_waiting_members;
 use crate::group::modern::admission::{
-    Admitted, Applicant, SAME_TIMEOUT, admit, check_room, find_member, updated, updated_timeout,
+    Admitted, Applicant, SAME_TIMEOUT, admit, check_room, find_member, keeps, updated, updated_timeout,
 };
 use crate::group::modern::editor::{all_or_nothing, check_size};
 use crate::group::modern::reconcile::check_state;
@@ -184,14 +184,12 @@ fn store_profile(
 
 /// True for most heartbeats. Their cost then does not grow with the number of subscribed topics.
 fn says_nothing_new(old: &ConsumerProfile, sender: &Sender<'_>, request: &ConsumerGroupHeartbeatRequest) -> bool {
-    let keeps = |sent: &Option<KafkaString>, stored: &Option<KafkaString>| sent.is_none() || sent == stored;
     !has_subscription(request)
         && updated_timeout(request.rebalance_timeout_ms, old.rebalance_timeout_ms) == old.rebalance_timeout_ms
         && keeps(&request.instance_id, &old.instance_id)
         && keeps(&request.rack_id, &old.rack_id)
         && keeps(&request.server_assignor, &old.server_assignor)
-        && sender.client.client_id == old.client_id
-        && old.client_host.strip_prefix('/') == Some(&sender.client.host)
+        && sender.client.is_stored_as(&old.client_id, &old.client_host)
         && old.classic_member_metadata.is_none()
 }
 

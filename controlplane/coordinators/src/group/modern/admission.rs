@@ -132,6 +132,11 @@ pub(crate) fn updated(sent: &Option<KafkaString>, stored: &Option<KafkaString>) 
     sent.as_ref().map(KafkaString::detached).or_else(|| stored.clone())
 }
 
+/// Whether such a field stays as it is.
+pub(crate) fn keeps(sent: &Option<KafkaString>, stored: &Option<KafkaString>) -> bool {
+    sent.is_none() || sent == stored
+}
+
 /// The rebalance timeout of a heartbeat that does not change it.
 pub(crate) const SAME_TIMEOUT: i32 = -1;
 

@@ -1,7 +1,7 @@
 //! StreamsGroupHeartbeat, until the member is admitted or has left.
 
 use super::assignment::{StreamsEditor, streams_settings};
-use super::request::{check_tasks, owned_tasks, profile_of, task_offsets, topology_of};
+use super::request::{check_tasks, keeps_profile, owned_tasks, profile_of, task_offsets, topology_of};
 use super::response::answer_streams_heartbeat;
 use crate::group::modern::admission::{Admitted, Applicant, admit, check_room, find_member};
 use crate::group::modern::editor::{all_or_nothing, check_size};
@@ -11,7 +11,7 @@ use crate::group::modern::sessions::{begin_request, forget_member, go_away};
 use crate::group::operation::{GroupContext, GroupOutcome, GroupTimer, Sender};
 use crate::group::state::any_group::Group;
 use crate::group::state::groups::Groups;
-use crate::group::state::modern::{AWAY_EPOCH, Change, JOIN_EPOCH, Streams, StreamsProfile, Topology, Unset};
+use crate::group::state::modern::{AWAY_EPOCH, Change, JOIN_EPOCH, Streams, Topology, Unset};
 use crate::group::state::waiting::{Claim, ReplyInput, StreamsInput};
 use crate::response::Reply;
 use crate::runtime::batch_bytes;
@@ -58,8 +58,7 @@ fn take_part(
             check_room(editor.group(), &applicant, settings.members_max)?;
         }
         let admitted = admit(&mut editor, &applicant)?;
-        let needs_rebalance =
-            store_profile(&mut editor, &admitted, profile_of(request, sender.client, &admitted.profile));
+        let needs_rebalance = store_profile(&mut editor, &admitted, sender, request);
         let metadata = current_metadata(context, &mut editor, request, &settings)?;
         if needs_rebalance || metadata != **editor.group().metadata() {
             raise_epoch(context, &mut editor, metadata);
@@ -104,8 +103,17 @@ fn open_group<'a>(groups: &'a mut Groups, id: &KafkaString, is_joining: bool) ->
 }
 
 /// Returns true if the group needs a rebalance. A static member may come back from another host without one.
-fn store_profile(editor: &mut StreamsEditor<'_>, admitted: &Admitted<Streams>, new: StreamsProfile) -> bool {
+fn store_profile(
+    editor: &mut StreamsEditor<'_>,
+    admitted: &Admitted<Streams>,
+    sender: &Sender<'_>,
+    request: &StreamsGroupHeartbeatRequest,
+) -> bool {
     let old = &admitted.profile;
+    if keeps_profile(request, sender.client, old) {
+        return false;
+    }
+    let new = profile_of(request, sender.client, old);
     if new == **old {
         return false;
     }

@@ -1,6 +1,6 @@
 //! Checks a StreamsGroupHeartbeat, and brings its parts into the form that a group keeps.
 
-use crate::group::modern::admission::{SAME_TIMEOUT, updated, updated_timeout};
+use crate::group::modern::admission::{SAME_TIMEOUT, keeps, updated, updated_timeout};
 use crate::group::modern::refusal::{Refusal, check_entries, require, require_text};
 use crate::group::state::modern::{AWAY_EPOCH, JOIN_EPOCH, Role, StreamsProfile, Task, Topology, sorted_set, tasks_of};
 use crate::messages::Client;
@@ -144,6 +144,18 @@ pub(super) fn task_offsets(list: &[sent::TaskOffset]) -> Result<Arc<[(TaskId, i6
         }
     }
     Ok(offsets.into_iter().collect())
+}
+
+/// True for most heartbeats. They then copy no profile.
+pub(super) fn keeps_profile(request: &StreamsGroupHeartbeatRequest, client: &Client, old: &StreamsProfile) -> bool {
+    request.member_epoch != JOIN_EPOCH
+        && request.process_id.is_none()
+        && request.user_endpoint.is_none()
+        && request.client_tags.is_none()
+        && updated_timeout(request.rebalance_timeout_ms, old.rebalance_timeout_ms) == old.rebalance_timeout_ms
+        && keeps(&request.instance_id, &old.instance_id)
+        && keeps(&request.rack_id, &old.rack_id)
+        && client.is_stored_as(&old.client_id, &old.client_host)
 }
 
 pub(super) fn profile_of(
