@@ -16,6 +16,6 @@ mod streams;
 pub use consumer::{PartitionAssignor, Subscriber};
 pub use metadata_hash::{group_hash, topic_hash};
 pub use streams::{
-    AssignedTasks, ConfiguredSubtopology, ConfiguredTopology, StreamsWorker, SubtopologyTasks, TaskId, TopologyError,
-    assign_tasks, configure_topology, describe_topology, required_topics,
+    AssignedTasks, ConfiguredSubtopology, ConfiguredTopology, MISSING_INTERNAL_TOPICS, StreamsWorker, SubtopologyTasks,
+    TaskId, TopologyError, assign_tasks, configure_topology, describe_topology, required_topics,
 };

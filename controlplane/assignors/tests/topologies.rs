@@ -61,7 +61,7 @@ fn status(topology: &Topology, topics: &[(&str, u32)]) -> String {
 fn refusal(topology: &Topology, topics: &[(&str, u32)]) -> String {
     let error = configure(topology, topics).unwrap_err();
     assert_eq!(error.code, ErrorCode::StreamsInvalidTopology);
-    error.message.unwrap()
+    error.message.unwrap().to_string()
 }
 
 #[test]

@@ -39,7 +39,7 @@ impl ApiError {
 
     /// A message may quote the request, so it is cut to what a response can hold.
     pub fn message(&self) -> Option<KafkaString> {
-        self.message.as_deref().map(|text| text[..text.floor_char_boundary(i16::MAX as usize)].into())
+        self.message.as_deref().map(KafkaString::truncated)
     }
 }
 

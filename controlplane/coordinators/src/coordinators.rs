@@ -80,7 +80,6 @@ impl Coordinators {
             transactions: &mut self.transactions,
             combined: &mut self.combined,
             context: ShardContext::new(now, topics, &mut self.shared, outputs),
-            topics,
         };
         let (calls, markers) = (&mut self.calls, &mut self.markers);
         match event {
@@ -190,7 +189,7 @@ fn deliver(turn: &mut CoordinatorTurn<'_>, calls: &mut TransactionCalls, markers
                 }
                 Reply::Part(id, part) => {
                     turn.combined.add_part(id, part);
-                    turn.context.outputs.extend(turn.combined.finish(id, turn.topics));
+                    turn.context.outputs.extend(turn.combined.finish(id, turn.context.topics));
                 }
                 Reply::Call(id, answer) => calls.on_answer(turn, id, &answer),
                 Reply::MarkersWritten(id) => calls.on_markers_written(turn, &id),

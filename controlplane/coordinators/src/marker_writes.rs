@@ -82,7 +82,7 @@ impl MarkerWrites {
         let may_pass_on = matches!(write.writer, MarkerWriter::Coordinator { .. });
         let mut by_leader: BTreeMap<Option<NodeId>, Vec<PartitionId>> = BTreeMap::new();
         for (partition, name) in &write.waiting {
-            let other_leader = turn.topics.other_leader(*partition).filter(|_| may_pass_on);
+            let other_leader = turn.context.topics.other_leader(*partition).filter(|_| may_pass_on);
             if other_leader.is_some() || name.topic != CoordinatorKind::Group.topic() {
                 by_leader.entry(other_leader).or_default().push(*partition);
             } else if let Some(shard) = turn.groups.active(name.index) {
@@ -156,7 +156,12 @@ impl MarkerWrite {
     fn new(turn: &CoordinatorTurn<'_>, writer: MarkerWriter, names: PartitionNames, if_unknown: ErrorCode) -> Self {
         let mut write = MarkerWrite { writer, waiting: BTreeMap::new(), results: Vec::new() };
         for name in names {
-            match turn.topics.id(&name.topic).filter(|_| turn.topics.has_partition(&name.topic, name.index.0)) {
+            match turn
+                .context
+                .topics
+                .id(&name.topic)
+                .filter(|_| turn.context.topics.has_partition(&name.topic, name.index.0))
+            {
                 // No transaction is ever open there, and a record that its shard has not written would make it load.
                 Some(_) if name.topic == CoordinatorKind::Transaction.topic() => {
                     write.results.push((name, ErrorCode::None))

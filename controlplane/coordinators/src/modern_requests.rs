@@ -40,9 +40,9 @@ pub(crate) fn handle_modern_request(
     let protocols = &turn.groups.settings().protocols;
     let is_enabled = match request.body.api() {
         ApiKey::ConsumerGroupHeartbeat | ApiKey::ConsumerGroupDescribe => {
-            protocols.serves_consumer() && turn.topics.feature_level("group.version") > 0
+            protocols.serves_consumer() && turn.context.topics.feature_level("group.version") > 0
         }
-        _ => protocols.serves_streams() && turn.topics.feature_level("streams.version") > 0,
+        _ => protocols.serves_streams() && turn.context.topics.feature_level("streams.version") > 0,
     };
     let waiting = WaitingClient { token: request.token, version: request.version };
     let access = Access { rights: request.rights, is_enabled };

@@ -41,7 +41,7 @@ impl RemoteCalls {
         else {
             unreachable!("only verifications go to other brokers")
         };
-        let topics = turn.topics;
+        let topics = turn.context.topics;
         let home = topics.id(CoordinatorKind::Transaction.topic()).zip(turn.transactions.partition_of(id));
         let Some(to) = home.and_then(|(topic, index)| topics.other_leader(PartitionId { topic, index })) else {
             return false;

@@ -164,7 +164,13 @@ impl RequestHandler<'_, '_> {
         }
         let mut refused = Vec::new();
         for topic in std::mem::take(&mut body.topics) {
-            body.topics.extend(check_commit(topic, client.version, self.turn.topics, self.rights, &mut refused));
+            body.topics.extend(check_commit(
+                topic,
+                client.version,
+                self.turn.context.topics,
+                self.rights,
+                &mut refused,
+            ));
         }
         if !body.topics.is_empty() {
             match self.turn.groups.of_key(&body.group_id) {
@@ -186,7 +192,7 @@ impl RequestHandler<'_, '_> {
         for topic in &mut body.topics {
             let may_read = self.rights.allows(AclOperation::Read, AclResource::Topic(&topic.name));
             let error = if may_read { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::TopicAuthorizationFailed };
-            let count = self.turn.topics.partitions(&topic.name).filter(|_| may_read).unwrap_or(0);
+            let count = self.turn.context.topics.partitions(&topic.name).filter(|_| may_read).unwrap_or(0);
             let unknown: Vec<_> = topic.partitions.extract_if(.., |one| !exists(one.partition_index, count)).collect();
             if !unknown.is_empty() {
                 let refuse = |partition: OffsetDeleteRequestPartition| OffsetDeleteResponsePartition {
@@ -209,7 +215,7 @@ impl RequestHandler<'_, '_> {
         let mut groups = fetched_groups(body, version);
         let (mut served, mut seen) = (Vec::new(), BTreeSet::new());
         for (position, group) in groups.iter_mut().enumerate() {
-            name_topics(group, version, self.turn.topics);
+            name_topics(group, version, self.turn.context.topics);
             let group_id = &group.request.group_id;
             match self.shard_once(&mut seen, AclOperation::Describe, group_id) {
                 Ok(at) => {

@@ -102,8 +102,9 @@ impl TransactionCalls {
     /// Answers the question of partitions whether they belong to a transaction.
     pub fn verify(&mut self, turn: &mut CoordinatorTurn<'_>, token: RequestToken, verification: VerificationMessage) {
         let name = |partition: &PartitionId| {
-            let topic = turn.topics.name(partition.topic)?;
-            turn.topics
+            let topic = turn.context.topics.name(partition.topic)?;
+            turn.context
+                .topics
                 .has_partition(&topic, partition.index.0)
                 .then_some(PartitionName { topic, index: partition.index })
         };
@@ -142,7 +143,7 @@ impl TransactionCalls {
     pub fn on_remote_answer(&mut self, turn: &mut CoordinatorTurn<'_>, id: u64, error_codes: &[(PartitionId, i16)]) {
         let id = CallId(id);
         let Some(answered) = self.remote.finish(id) else { return };
-        let answer = remote_answer(error_codes, turn.topics);
+        let answer = remote_answer(error_codes, turn.context.topics);
         // A partition of the data plane has a guard of its own against outdated answers.
         if let Some(TransactionCaller::Partitions(question)) = self.callers.get_mut(&id) {
             question.remote_pause = Some(question.remote_pause.map_or(REMOTE_PAUSE_MIN, |last| last.saturating_mul(2)));
@@ -283,7 +284,7 @@ fn commit_offsets(
     answer: &CallAnswer,
     has_current_epoch: bool,
 ) {
-    commit.refuse_deleted(turn.topics);
+    commit.refuse_deleted(turn.context.topics);
     let shard = match answer {
         CallAnswer::Refused(error) => Err(fenced_as(*error, false)),
         CallAnswer::Outside(outside) if !outside.is_empty() => {

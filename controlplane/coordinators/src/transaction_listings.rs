@@ -2,8 +2,9 @@
 //! timer begins each slice, so all other requests that have arrived come first (controlplane/README.md rule 15).
 
 use crate::combined_responses::Parts;
+use crate::pattern::WorkBudget;
 use crate::response::{CombinedId, Reply, ResponsePart, WaitingClient};
-use crate::transaction::{IdSearch, TransactionOutcome, WorkBudget, unknown_states};
+use crate::transaction::{IdSearch, TransactionOutcome, unknown_states};
 use crate::turn::CoordinatorTurn;
 use access::{AclOperation, AclResource, Rights};
 use base::{Monotonic, PartitionIndex};

@@ -190,7 +190,7 @@ impl TransactionHandler<'_, '_> {
             for partition in topic.partitions.iter().map(|index| PartitionName::new(&name, *index)) {
                 if !is_allowed {
                     refused.insert(partition, ErrorCode::TopicAuthorizationFailed);
-                } else if !self.turn.topics.has_partition(&name, partition.index.0) {
+                } else if !self.turn.context.topics.has_partition(&name, partition.index.0) {
                     refused.insert(partition, ErrorCode::UnknownTopicOrPartition);
                 } else {
                     partitions.insert(partition);
@@ -248,7 +248,7 @@ impl TransactionHandler<'_, '_> {
     /// Refuses the partitions that the client may not read or that do not exist. The rest gets both the name and the id
     /// of the topic, and returns to the request.
     fn check_committed_topic(&self, commit: &mut TransactionalCommit, mut topic: TxnOffsetCommitRequestTopic) {
-        let topics = self.turn.topics;
+        let topics = self.turn.context.topics;
         if commit.names_topics_by_id() {
             match topics.name(TopicId(topic.topic_id)).filter(|_| !topic.topic_id.is_zero()) {
                 Some(name) => topic.name = name,

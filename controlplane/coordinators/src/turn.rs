@@ -2,7 +2,6 @@
 
 use crate::combined_responses::{CombinedResponses, Parts};
 use crate::group::{GroupContext, GroupOutcome, Groups};
-use crate::messages::TopicLookup;
 use crate::response::{CombinedId, Reply, WaitingClient};
 use crate::runtime::ShardContext;
 use crate::shards::Shards;
@@ -15,7 +14,6 @@ pub(crate) struct CoordinatorTurn<'a> {
     pub transactions: &'a mut Shards<TransactionalIds>,
     pub combined: &'a mut CombinedResponses,
     pub context: ShardContext<'a>,
-    pub topics: &'a dyn TopicLookup,
 }
 
 impl CoordinatorTurn<'_> {
@@ -26,7 +24,7 @@ impl CoordinatorTurn<'_> {
     /// Starts a response that is combined from parts. One without missing parts is complete at once.
     pub fn combine(&mut self, client: WaitingClient, missing_parts: usize, parts: Parts) -> CombinedId {
         let id = self.combined.begin(client, missing_parts, parts);
-        self.context.outputs.extend(self.combined.finish(id, self.topics));
+        self.context.outputs.extend(self.combined.finish(id, self.context.topics));
         id
     }
 

@@ -2,9 +2,20 @@
 
 use crate::PartitionIndex;
 
+/// The buckets of a new `java.util.HashMap`.
+const BUCKETS_MIN: usize = 16;
+
 /// Java's `String.hashCode`, which works on UTF-16 units.
 pub fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+}
+
+/// The bucket of a key in a `java.util.HashMap` with this many entries. The map lists its entries by bucket.
+pub fn java_hash_bucket(key: &str, entries: usize) -> usize {
+    // A map doubles when it is more than three quarters full.
+    let buckets = (entries * 4).div_ceil(3).next_power_of_two().max(BUCKETS_MIN);
+    let hash = java_hash(key) as u32;
+    (hash ^ (hash >> 16)) as usize % buckets
 }
 
 /// The partition of an internal topic, such as `__consumer_offsets`, whose leader coordinates this key.

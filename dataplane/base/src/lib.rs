@@ -40,7 +40,7 @@ pub use file_error::{FileError, is_full};
 pub use ids::*;
 pub use internal_topics::{GROUP_TOPIC, SHARE_TOPIC, TRANSACTION_TOPIC, is_internal_topic};
 pub use ip_network::IpNetwork;
-pub use java_hash::{coordinator_partition, java_hash};
+pub use java_hash::{coordinator_partition, java_hash, java_hash_bucket};
 pub use maps::{IdHasher, IdMap};
 pub use principal::Principal;
 pub use producer_id_stock::ProducerIdStock;

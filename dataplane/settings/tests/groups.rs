@@ -47,7 +47,7 @@ fn a_consumer_group_has_its_own_values_or_those_of_the_broker() {
 fn a_streams_group_has_its_own_values_or_those_of_the_broker() {
     let own = "streams.session.timeout.ms=50000 streams.heartbeat.interval.ms=6000 streams.assignment.interval.ms=7 \
                streams.initial.rebalance.delay.ms=8 streams.task.offset.interval.ms=20000 \
-               streams.num.standby.replicas=1 streams.num.warmup.replicas=3 streams.acceptable.recovery.lag=5000000000 \
+               streams.num.standby.replicas=1 streams.acceptable.recovery.lag=5000000000 \
                streams.rack.aware.assignment.tags=zone,row";
     let expected = StreamsGroupSettings {
         session_timeout: Duration::from_secs(50),
@@ -57,7 +57,6 @@ fn a_streams_group_has_its_own_values_or_those_of_the_broker() {
         task_offset_interval: Duration::from_secs(20),
         members_max: 9,
         standby_replicas: 1,
-        warmup_replicas: 3,
         acceptable_recovery_lag: 5_000_000_000,
         rack_aware_tags: vec!["zone".to_owned(), "row".to_owned()],
     };
@@ -80,7 +79,6 @@ fn a_value_beyond_a_bound_is_refused_and_a_stored_one_counts_as_the_bound() {
     let of_streams = [
         ("task.offset.interval.ms", "min.task.offset.interval.ms", 20_000, 19_999),
         ("num.standby.replicas", "max.standby.replicas", 1, 2),
-        ("num.warmup.replicas", "max.warmup.replicas", 5, 6),
     ];
     for (protocol, rows) in [("consumer", &of_both[..]), ("streams", &of_both), ("streams", &of_streams)] {
         for (name, bound_name, bound, beyond) in rows {
@@ -95,6 +93,10 @@ fn a_value_beyond_a_bound_is_refused_and_a_stored_one_counts_as_the_bound() {
             assert_ne!(effective(&beyond), effective(""), "{beyond}");
         }
     }
+    // No assignor reads the number of warm-up tasks, so only its refusal shows the bound.
+    let broker = read("group.streams.max.warmup.replicas=5").broker;
+    assert!(validate_group_overrides(&texts("streams.num.warmup.replicas=5"), &broker).is_ok());
+    assert!(validate_group_overrides(&texts("streams.num.warmup.replicas=6"), &broker).is_err());
 }
 
 #[test]

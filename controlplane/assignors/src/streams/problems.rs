@@ -1,21 +1,20 @@
 //! Why a topology cannot run. The codes and the texts are Kafka's.
 
-use wire::ErrorCode;
 use wire::messages::streams_group_heartbeat_response::Status;
+use wire::{ErrorCode, KafkaString};
 
 const MISSING_SOURCE_TOPICS: i8 = 1;
 const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
-const MISSING_INTERNAL_TOPICS: i8 = 3;
+/// The code of the status that names the topics which the broker has to create.
+pub const MISSING_INTERNAL_TOPICS: i8 = 3;
 /// A status names this many missing topics, and counts the others.
 const NAMED_TOPICS_MAX: usize = 3;
-/// The longest string of the protocol. A longer text is cut.
-const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
 /// The error of a heartbeat whose topology is refused.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopologyError {
     pub code: ErrorCode,
-    pub message: Option<String>,
+    pub message: Option<KafkaString>,
 }
 
 pub(super) enum Problem {
@@ -33,7 +32,10 @@ impl Problem {
     }
 
     pub fn invalid(message: &str) -> Problem {
-        Problem::Refused(TopologyError { code: ErrorCode::StreamsInvalidTopology, message: Some(cut(message).into()) })
+        Problem::Refused(TopologyError {
+            code: ErrorCode::StreamsInvalidTopology,
+            message: Some(KafkaString::truncated(message)),
+        })
     }
 
     pub fn missing_sources(topics: &[&str]) -> Problem {
@@ -50,7 +52,7 @@ pub(super) fn missing_internal_topics(topics: &[&str]) -> Status {
 }
 
 fn status(status_code: i8, detail: &str) -> Status {
-    Status { status_code, status_detail: cut(detail).into(), ..Default::default() }
+    Status { status_code, status_detail: KafkaString::truncated(detail), ..Default::default() }
 }
 
 fn summary(topics: &[&str]) -> String {
@@ -58,8 +60,4 @@ fn summary(topics: &[&str]) -> String {
         (named, []) => named.join(", "),
         (named, others) => format!("{} and {} additional topics", named.join(", "), others.len()),
     }
-}
-
-fn cut(text: &str) -> &str {
-    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }

@@ -14,7 +14,6 @@ mod settings;
 mod table;
 mod transactional_ids;
 
-pub(crate) use crate::pattern::WorkBudget;
 pub(crate) use call::TransactionCall;
 pub(crate) use describe::describe_transactions;
 pub(crate) use id_search::{IdSearch, unknown_states};

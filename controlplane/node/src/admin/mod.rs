@@ -10,7 +10,7 @@ mod refusal_log;
 mod topic_creation;
 
 use crate::dataplane::link_end::{Caller, LinkOffsets};
-use crate::network::controller_client::{CallFailure, ControllerCall, ControllerClient};
+use crate::network::controller_client::{CLIENT_CALL_TIMEOUT, CallFailure, ControllerCall, ControllerClient};
 use crate::network::envelope::{CREATION_ON_USE, Origin, is_forwarded};
 use crate::network::frames::FrameHead;
 use crate::network::sockets::Sockets;
@@ -25,12 +25,8 @@ use find_coordinator::{coordinator_kind, find_coordinator, lacks_coordinator};
 use link::ForwardedRequest;
 use refusal_log::RefusalLog;
 use std::collections::VecDeque;
-use std::time::Duration;
 use topic_creation::TopicCreation;
 use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
-
-/// How long a request waits for an active controller. Kafka's clients give up after 30 s, so they still get the error.
-const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(25);
 
 struct AdminCall {
     request: RequestKind,
@@ -83,7 +79,7 @@ impl AdminRequests {
     pub fn new(node: NodeId) -> AdminRequests {
         AdminRequests {
             node,
-            controller: ControllerClient::new(format!("broker-{node}-forwarding"), CONTROLLER_TIMEOUT),
+            controller: ControllerClient::new(format!("broker-{node}-forwarding"), CLIENT_CALL_TIMEOUT),
             unapplied: VecDeque::new(),
             topic_creation: TopicCreation::default(),
             refusals: RefusalLog::default(),

@@ -2,11 +2,12 @@
 //! them missing. No heartbeat waits for the controller. A later one tells why a creation has failed, in Kafka's words.
 
 use super::creation_failures::CreationFailures;
-use crate::network::controller_client::{CallFailure, ControllerCall, ControllerClient};
+use crate::network::controller_client::{CLIENT_CALL_TIMEOUT, CallFailure, ControllerCall, ControllerClient};
 use crate::network::envelope::{CREATION_ON_USE, Origin};
 use crate::security::sender::Sender;
 use crate::surroundings::Surroundings;
 use access::{AclOperation, AclResource, Rights};
+use assignors::MISSING_INTERNAL_TOPICS;
 use base::{Monotonic, NodeId, RepeatedEvents};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,18 +16,12 @@ use wire::messages::streams_group_heartbeat_response::Status;
 use wire::messages::{CreateTopicsRequest, StreamsGroupHeartbeatResponse};
 use wire::{ApiKey, ErrorCode, KafkaString, RequestKind, ResponseKind};
 
-/// The code of this status in a heartbeat's response.
-const MISSING_INTERNAL_TOPICS: i8 = 3;
-/// How long a creation waits for an active controller.
-const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(25);
 /// The most topics that are being created at once. Later heartbeats ask for the others again.
 const PENDING_MAX: usize = 1000;
 /// As in Kafka, a topic is not requested again for this many heartbeat intervals after a failure.
 const PAUSE_INTERVALS: u32 = 2;
 /// As in Kafka, a status names this many failures and counts the others.
 const NAMED_FAILURES_MAX: usize = 3;
-/// The longest string of the protocol. A longer status is cut.
-const DETAIL_BYTES_MAX: usize = i16::MAX as usize;
 
 struct Creation {
     request: RequestKind,
@@ -60,7 +55,7 @@ pub(super) struct StreamsTopics {
 impl StreamsTopics {
     pub fn new(node: NodeId) -> StreamsTopics {
         StreamsTopics {
-            controller: ControllerClient::new(format!("broker-{node}-streams-topics"), CONTROLLER_TIMEOUT),
+            controller: ControllerClient::new(format!("broker-{node}-streams-topics"), CLIENT_CALL_TIMEOUT),
             pending: BTreeSet::new(),
             failures: CreationFailures::default(),
             warnings: RepeatedEvents::default(),
@@ -166,13 +161,12 @@ fn denial(topics: &[CreatableTopic], rights: &Rights) -> Option<String> {
 }
 
 fn add_to_status(response: &mut StreamsGroupHeartbeatResponse, text: &str) {
-    let cut = |detail: &str| KafkaString::from(&detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)]);
     let statuses = response.status.get_or_insert_default();
     match statuses.iter_mut().find(|status| status.status_code == MISSING_INTERNAL_TOPICS) {
-        Some(status) => status.status_detail = cut(&format!("{}; {text}", status.status_detail)),
+        Some(status) => status.status_detail = KafkaString::truncated(&format!("{}; {text}", status.status_detail)),
         None => statuses.push(Status {
             status_code: MISSING_INTERNAL_TOPICS,
-            status_detail: cut(text),
+            status_detail: KafkaString::truncated(text),
             ..Default::default()
         }),
     }

@@ -16,6 +16,9 @@ use wire::messages::DescribeQuorumRequest;
 use wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
+/// How long a client's request waits for an active controller. Kafka's clients give up after 30 s, so they still get
+/// the error.
+pub(crate) const CLIENT_CALL_TIMEOUT: Duration = Duration::from_secs(25);
 /// The pause after a failed attempt. It ends early when the quorum has another leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How often the client looks for requests whose time is up.

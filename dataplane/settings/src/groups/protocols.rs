@@ -31,7 +31,6 @@ pub struct StreamsGroupSettings {
     pub task_offset_interval: Duration,
     pub members_max: usize,
     pub standby_replicas: u32,
-    pub warmup_replicas: u32,
     pub acceptable_recovery_lag: i64,
     pub rack_aware_tags: Vec<String>,
 }
@@ -71,7 +70,6 @@ pub struct GroupProtocols {
     initial_rebalance_delay: GroupNumber,
     task_offset_interval: GroupNumber,
     standby_replicas: GroupNumber,
-    warmup_replicas: GroupNumber,
     acceptable_recovery_lag: GroupNumber,
     rack_aware_tags: Vec<String>,
 }
@@ -90,7 +88,6 @@ impl GroupProtocols {
             initial_rebalance_delay: GroupNumber::of(broker, "streams.initial.rebalance.delay.ms"),
             task_offset_interval: GroupNumber::of(broker, "streams.task.offset.interval.ms"),
             standby_replicas: GroupNumber::of(broker, "streams.num.standby.replicas"),
-            warmup_replicas: GroupNumber::of(broker, "streams.num.warmup.replicas"),
             acceptable_recovery_lag: GroupNumber::of(broker, "streams.acceptable.recovery.lag"),
             rack_aware_tags: broker.list("group.streams.rack.aware.assignment.tags").to_vec(),
         }
@@ -118,7 +115,6 @@ impl GroupProtocols {
             task_offset_interval: self.task_offset_interval.duration(own),
             members_max: self.streams.members_max,
             standby_replicas: self.standby_replicas.count(own),
-            warmup_replicas: self.warmup_replicas.count(own),
             acceptable_recovery_lag: self.acceptable_recovery_lag.integer(own),
             rack_aware_tags: own_tags.map_or_else(|| self.rack_aware_tags.clone(), |text| split_list(&text)),
         }

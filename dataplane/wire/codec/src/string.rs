@@ -16,6 +16,11 @@ impl KafkaString {
         KafkaString(ByteString::from_static(text))
     }
 
+    /// Cuts the text to the longest string that the protocol can carry.
+    pub fn truncated(text: &str) -> KafkaString {
+        KafkaString::from(&text[..text.floor_char_boundary(i16::MAX as usize)])
+    }
+
     pub fn as_str(&self) -> &str {
         &self.0
     }

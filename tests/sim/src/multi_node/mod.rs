@@ -9,6 +9,7 @@ mod fabric;
 mod faults;
 mod machine;
 mod scenario;
+mod shared;
 mod simulation;
 mod sockets;
 mod world;
@@ -18,6 +19,7 @@ pub use clients::{Subject, move_and_elect};
 pub use faults::{Faults, fault_names};
 pub use machine::Machine;
 pub use scenario::{COORDINATOR_PARTITIONS, ClusterScenario};
+pub use shared::Shared;
 pub use simulation::{ClusterOutcome, run_cluster_seed, run_world};
 pub use world::World;
 

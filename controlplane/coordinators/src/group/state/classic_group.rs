@@ -5,7 +5,7 @@ use super::member::{Member, PENDING_BYTES, Protocol};
 use super::member_totals::MemberTotals;
 use super::members_memory::MembersMemory;
 use crate::response::WaitingClient;
-use base::{WallMillis, java_hash};
+use base::{WallMillis, java_hash_bucket};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
@@ -384,7 +384,8 @@ impl ClassicGroup {
                 None => votes.push((vote, 1)),
             }
         }
-        votes.sort_by_key(|(name, _)| bucket(name));
+        let count = votes.len();
+        votes.sort_by_key(|(name, _)| java_hash_bucket(name, count));
         let most = votes.iter().map(|(_, count)| *count).max()?;
         votes.iter().find(|(_, count)| *count == most).map(|(name, _)| (*name).clone())
     }
@@ -470,12 +471,6 @@ impl ClassicGroup {
         }
         if self.members.contains_key(id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
-}
-
-/// The position of a string in a `java.util.HashMap` with 16 buckets.
-fn bucket(name: &str) -> u32 {
-    let hash = java_hash(name) as u32;
-    (hash ^ (hash >> 16)) & 15
 }
 
 #[cfg(test)]

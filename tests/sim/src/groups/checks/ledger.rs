@@ -3,10 +3,9 @@
 use super::offsets::Offsets;
 use super::owners::Owners;
 use crate::groups::topics::Catalog;
+use crate::multi_node::Shared;
 use base::{NodeId, PartitionId};
 use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
 use transaction_model::Situations;
 
 /// Counts what the coordinators have tried to append.
@@ -36,17 +35,4 @@ pub struct Ledger {
     pub situations: Situations,
 }
 
-#[derive(Clone, Default)]
-pub struct SharedLedger(Arc<Mutex<Ledger>>);
-
-impl SharedLedger {
-    pub fn lock(&self) -> MutexGuard<'_, Ledger> {
-        self.0.lock().expect("a panic ends the run")
-    }
-}
-
-impl fmt::Debug for SharedLedger {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the ledger")
-    }
-}
+pub type SharedLedger = Shared<Ledger>;

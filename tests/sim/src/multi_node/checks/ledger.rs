@@ -1,10 +1,10 @@
 //! The records outside transactions. Each has a number. Once acks=all or a consumer has shown a record at an offset,
 //! the record has no other offset, the offset has no other record, and only DeleteRecords or the cleaner removes it.
 
+use crate::multi_node::shared::Shared;
 use batch::{BatchView, Batches};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
 use transaction_model::{Checked, Violation};
 
 /// The key of a record is its number modulo this.
@@ -87,20 +87,7 @@ pub struct Ledger {
 }
 
 /// The ledger that all clients of a run share.
-#[derive(Clone, Default)]
-pub struct SharedLedger(Arc<Mutex<Ledger>>);
-
-impl SharedLedger {
-    pub fn lock(&self) -> MutexGuard<'_, Ledger> {
-        self.0.lock().expect("a panic ends the run")
-    }
-}
-
-impl fmt::Debug for SharedLedger {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the ledger")
-    }
-}
+pub type SharedLedger = Shared<Ledger>;
 
 impl Ledger {
     /// The admin stops, so that no election hides a replica that is stuck.
