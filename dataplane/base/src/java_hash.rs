@@ -6,7 +6,7 @@ use crate::PartitionIndex;
 const BUCKETS_MIN: usize = 16;
 
 /// Java's `String.hashCode`, which works on UTF-16 units.
-pub fn java_hash(text: &str) -> i32 {
+fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
