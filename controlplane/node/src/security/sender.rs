@@ -4,7 +4,6 @@ use access::Caller;
 use base::Principal;
 use link::ForwardedRequest;
 use settings::SecurityProtocol;
-use wire::KafkaString;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Sender {
@@ -18,7 +17,7 @@ impl Sender {
         let principal = Principal::parse(principal).ok_or("the principal has no type")?;
         let address = host.trim_start_matches('/').parse().map_err(|_| "the client's host is no IP address")?;
         // Bytes that are no UTF-8 were replaced by longer ones. The id still has to fit into an envelope.
-        let client_id = client_id.map(|id| KafkaString::truncated(&id).to_string());
+        let client_id = client_id.map(|id| id[..id.floor_char_boundary(i16::MAX as usize)].to_owned());
         Ok(Sender { caller: Caller { principal: principal.with_token_authenticated(has_token), address }, client_id })
     }
 
