@@ -56,7 +56,7 @@ impl Client {
         format!("/{}", self.host.trim_start_matches('/')).into()
     }
 
-    /// Whether a record with these fields names this client.
+    /// Whether this client has the client id and the host that a member's record stores.
     pub(crate) fn is_stored_as(&self, client_id: &str, host: &str) -> bool {
         self.client_id == client_id && host.strip_prefix('/') == Some(self.host.trim_start_matches('/'))
     }

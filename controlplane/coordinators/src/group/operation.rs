@@ -34,7 +34,7 @@ pub(crate) enum GroupTimer {
     WriteTarget(KafkaString),
     /// This streams group has waited long enough for its first members.
     InitialDelay(KafkaString),
-    /// After a load, the members get their sessions, from this member of this group on.
+    /// After a load, the members get their sessions in steps. Names the group and the member that come next.
     StartSessions(KafkaString, KafkaString),
     /// Expired offsets are deleted, from this group id on.
     Cleanup { from: KafkaString },

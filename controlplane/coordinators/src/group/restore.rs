@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::{ErrorCode, KafkaString};
 
-/// Gives each member of the loaded groups a whole session, from this member of this group on.
+/// Gives each member of the loaded groups a whole session. It begins at `first_member` of `first_group`.
 pub(super) fn start_sessions(
     context: &mut GroupContext<'_>,
     groups: &mut Groups,
@@ -54,7 +54,7 @@ pub(super) fn start_sessions(
     }
 }
 
-/// Returns the next member if the budget ends before the group does.
+/// Starts sessions until the event's budget is spent. Returns the id of the first member that is left over.
 fn start_members<K: StoredKind>(
     context: &mut GroupContext<'_>,
     group: &ModernGroup<K>,

@@ -14,7 +14,7 @@ pub(crate) struct SharedByShards {
     pub last_id: u64,
     pub producer_ids: ProducerIdStock,
     pub rebalances: RebalanceCounts,
-    /// By what was refused because the memory for members is full.
+    /// Limits the log lines about full memory. The key says what was refused: a member or an assignment.
     pub memory_refusals: RepeatedEvents<&'static str>,
 }
 

@@ -132,7 +132,7 @@ pub(crate) fn updated(sent: &Option<KafkaString>, stored: &Option<KafkaString>) 
     sent.as_ref().map(KafkaString::detached).or_else(|| stored.clone())
 }
 
-/// Whether such a field stays as it is.
+/// Whether a heartbeat leaves a field unchanged: it omits the field, or sends the stored value.
 pub(crate) fn keeps(sent: &Option<KafkaString>, stored: &Option<KafkaString>) -> bool {
     sent.is_none() || sent == stored
 }

@@ -221,7 +221,8 @@ impl GroupKind for Streams {
     }
 }
 
-/// The held task that a reported one stands for. A member that has missed a promotion still reports the old role.
+/// Finds a reported task in the member's assignment. A member that has missed a response may report an active task as
+/// a standby.
 pub(crate) fn held_as<'a>(current: &'a CurrentAssignment<Task>, reported: &Task) -> Option<&'a Task> {
     current.held(reported).or_else(|| current.held(&reported.in_role(Role::Active))).map(|held| &held.item)
 }
