@@ -10,6 +10,7 @@ mod assignments;
 pub mod frame;
 mod isr;
 mod security;
+mod share;
 mod to_control_plane;
 mod to_dataplane;
 mod transactions;
@@ -19,13 +20,14 @@ pub use assignments::*;
 pub use frame::{Framer, LinkFrameError};
 pub use isr::*;
 pub use security::{ScramCredential, SecurityChange, ViewAcl, ViewToken};
+pub use share::*;
 pub use to_control_plane::*;
 pub use to_dataplane::*;
 pub use transactions::*;
 pub use view::*;
 
 /// Both ends must have the same version. Raise it with every change of a message.
-pub const PROTOCOL_VERSION: u16 = 5;
+pub const PROTOCOL_VERSION: u16 = 6;
 
 /// Largest message in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;

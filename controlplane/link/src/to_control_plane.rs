@@ -1,6 +1,7 @@
 //! Messages from the data plane to the control plane.
 
 use crate::isr::IsrProposal;
+use crate::share::ShareToControlPlane;
 use crate::transactions::VerificationMessage;
 use base::{ConnectionId, LeaderEpoch, ListenerId, NodeId, Offset, PartitionId, Uuid};
 use bytes::Bytes;
@@ -88,6 +89,7 @@ pub enum ToControlPlane {
         id: u64,
         error_codes: Vec<(PartitionId, i16)>,
     },
+    Share(ShareToControlPlane),
 }
 
 /// The data plane's first message on every connection.

@@ -2,6 +2,7 @@
 
 use crate::assignments::AssignmentsPart;
 use crate::isr::IsrAnswer;
+use crate::share::ShareToDataplane;
 use crate::transactions::MarkersMessage;
 use crate::view::ViewPart;
 use base::{LeaderEpoch, NodeId, Offset, PartitionId, Uuid};
@@ -72,6 +73,7 @@ pub enum ToDataplane {
         id: u64,
         took: Duration,
     },
+    Share(ShareToDataplane),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -352,6 +352,7 @@ impl ControlPlane {
                 self.disk.extend(self.broker.life_cycle_mut().record_flush().map(DiskWork::StoreRun));
                 self.shutdown.on_dataplane_stopped();
             }
+            ToControlPlane::Share(_) => {}
             ToControlPlane::SocketsDrained(number) => {
                 self.coordination.on_sockets_drained(number, self.shared.link.large_requests().announced());
             }

@@ -42,6 +42,8 @@ pub enum Mistake {
     RestartTrustsLocalImage,
     /// A member gets a partition or a task that its previous owner has not confirmed to have revoked.
     HandOverBeforeRevocation,
+    /// A share partition confirms an acknowledgement before the share coordinator has stored it.
+    ConfirmBeforeStoring,
 }
 
 #[cfg(feature = "possible")]

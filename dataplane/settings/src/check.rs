@@ -1,5 +1,6 @@
 //! Checks of values beyond their type, in the notation of the files in `table/`.
 
+use crate::offset_reset::ShareOffsetReset;
 use crate::value::{InvalidSetting, Value};
 
 /// A limit as a number, and as Kafka prints it ("0" for an integer, "0.5" for a double).
@@ -226,8 +227,7 @@ fn ensure_address(address: &str, context: &str) -> Result<(), InvalidSetting> {
 
 fn ensure_share_reset(name: &str, value: &Value) -> Result<(), InvalidSetting> {
     let text = value.as_text().unwrap_or_default();
-    let known = text.eq_ignore_ascii_case("earliest") || text.eq_ignore_ascii_case("latest");
-    if known || text.strip_prefix("by_duration:").is_some_and(is_duration) {
+    if ShareOffsetReset::parse(text).is_some() {
         return Ok(());
     }
     let why = format!(
@@ -237,39 +237,6 @@ fn ensure_share_reset(name: &str, value: &Value) -> Result<(), InvalidSetting> {
     Err(InvalidSetting::value(name, text, &why))
 }
 
-/// An ISO 8601 duration that is not negative, as Java's `Duration.parse` reads it: days, hours, minutes, seconds.
-fn is_duration(text: &str) -> bool {
-    let text = text.strip_prefix('+').unwrap_or(text).to_ascii_uppercase();
-    let Some(rest) = text.strip_prefix('P') else {
-        return false;
-    };
-    let (days, time) = rest.split_once('T').map_or((rest, None), |(days, time)| (days, Some(time)));
-    let digits = |text: &str| !text.is_empty() && text.len() <= 18 && text.bytes().all(|byte| byte.is_ascii_digit());
-    if !days.is_empty() && !days.strip_suffix('D').is_some_and(digits) {
-        return false;
-    }
-    let Some(mut time) = time else {
-        return !days.is_empty();
-    };
-    let mut parts = 0;
-    for unit in ['H', 'M', 'S'] {
-        let Some((number, rest)) = time.split_once(unit) else {
-            continue;
-        };
-        let whole = number.split_once('.').filter(|(_, fraction)| unit == 'S' && fraction.len() <= 9);
-        let valid = match whole {
-            Some((whole, fraction)) => digits(whole) && (fraction.is_empty() || digits(fraction)),
-            None => digits(number),
-        };
-        if !valid {
-            return false;
-        }
-        parts += 1;
-        time = rest;
-    }
-    parts > 0 && time.is_empty()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -277,10 +244,10 @@ mod tests {
     #[test]
     fn durations() {
         for good in ["PT1H", "P1D", "P1DT2H3M4.5S", "pt0s", "PT20.S"] {
-            assert!(is_duration(good), "{good}");
+            assert!(ShareOffsetReset::parse(&format!("by_duration:{good}")).is_some(), "{good}");
         }
         for bad in ["", "P", "PT", "1h", "-PT1H", "PT1S1H", "PT1.5H", "P1H", "PT1X"] {
-            assert!(!is_duration(bad), "{bad}");
+            assert!(ShareOffsetReset::parse(&format!("by_duration:{bad}")).is_none(), "{bad}");
         }
     }
 

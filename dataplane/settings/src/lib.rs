@@ -26,6 +26,7 @@ mod java;
 mod kind;
 mod markdown;
 mod node;
+mod offset_reset;
 mod pollux_settings;
 mod requests;
 mod security;
@@ -42,7 +43,8 @@ pub use catalog::{Catalog, DefaultValue, Setting, Synonym};
 pub use check::Check;
 pub use cleaner::CleanerSettings;
 pub use config::{ConfigFile, ConfigSources, NodeConfig};
-pub use groups::protocols::{ConsumerGroupSettings, GroupProtocols, StreamsGroupSettings};
+pub use groups::protocols::{ConsumerGroupSettings, GroupProtocols, ShareGroupSettings, StreamsGroupSettings};
+pub use groups::share::{DeliverySettings, ShareDelivery};
 pub use input::command_line::override_has_secret;
 pub use input::environment::process_variables;
 pub use input::findings::ConfigError;
@@ -56,6 +58,7 @@ pub use node::listener_list::{Listener, ListenerOnPort};
 pub use node::options::{AuditLog, Cores, DataOptions, IoEngine, NetworkOptions, NodeOptions, SyncMethod};
 pub use node::port_device::PortDeviceName;
 pub use node::ports::PortSettings;
+pub use offset_reset::ShareOffsetReset;
 pub use requests::alter::{
     AlterOperation, ConfigChange, apply_changes, check_broker_change, controller_refusal, ensure_well_formed,
     replacement,

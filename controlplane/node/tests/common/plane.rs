@@ -211,6 +211,7 @@ impl Plane {
             ToDataplane::ReleaseCredit { .. }
             | ToDataplane::IsrAnswers(_)
             | ToDataplane::SessionRenewed
+            | ToDataplane::Share(_)
             | ToDataplane::RequestTime { .. } => {}
             ToDataplane::InternalAppendPart { id, bytes } => {
                 self.appends.entry(id).or_default().extend_from_slice(&bytes)

@@ -306,6 +306,7 @@ impl NodeServices {
                 commands.into_iter().for_each(|(to, command)| core.mesh.send(to, CoreMessage::Command(command)));
                 refusal.iter().for_each(|refusal| self.link.stage(refusal));
             }
+            ToDataplane::Share(_) => {}
             ToDataplane::Stop => self.stop(core),
             ToDataplane::Ping(number) => self.link.stage(&ToControlPlane::Pong(number)),
             ToDataplane::DrainSockets(number) => {

@@ -1,4 +1,4 @@
-//! What a broker's settings say about consumer groups and streams groups, and the effective settings of one group.
+//! What a broker's settings say about consumer, streams and share groups, and the effective settings of one group.
 
 use crate::broker::BrokerSettings;
 use crate::groups::assignors::CONSUMER_ASSIGNORS;
@@ -35,7 +35,19 @@ pub struct StreamsGroupSettings {
     pub rack_aware_tags: Vec<String>,
 }
 
-/// The settings that both protocols have.
+/// The effective settings for the members of one share group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShareGroupSettings {
+    pub session_timeout: Duration,
+    pub heartbeat_interval: Duration,
+    /// The shortest time between two target assignments.
+    pub assignment_interval: Duration,
+    /// After this time, the group asks again for the state of share partitions that are still not initialized.
+    pub initialize_retry_interval: Duration,
+    pub members_max: usize,
+}
+
+/// The settings that all protocols have.
 #[derive(Clone, Debug, PartialEq)]
 struct Protocol {
     is_served: bool,
@@ -58,7 +70,7 @@ impl Protocol {
     }
 }
 
-/// A broker's defaults, bounds and policies for consumer groups and streams groups.
+/// A broker's defaults, bounds and policies for consumer, streams and share groups.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupProtocols {
     consumer: Protocol,
@@ -66,6 +78,8 @@ pub struct GroupProtocols {
     regex_refresh_interval: Duration,
     allows_upgrade: bool,
     allows_downgrade: bool,
+    share: Protocol,
+    initialize_retry_interval: Duration,
     streams: Protocol,
     initial_rebalance_delay: GroupNumber,
     task_offset_interval: GroupNumber,
@@ -78,12 +92,15 @@ impl GroupProtocols {
     pub fn from_broker(broker: &BrokerSettings) -> GroupProtocols {
         let policy = broker.text("group.consumer.migration.policy").unwrap_or_default().to_uppercase();
         let regex_refresh_ms = broker_number(broker, "group.consumer.regex.refresh.interval.ms");
+        let initialize_retry_ms = broker_number(broker, "group.share.initialize.retry.interval.ms");
         GroupProtocols {
             consumer: Protocol::of(broker, "consumer"),
             consumer_assignors: CONSUMER_ASSIGNORS.in_effect(broker),
             regex_refresh_interval: Duration::from_millis(regex_refresh_ms.unsigned_abs()),
             allows_upgrade: matches!(policy.as_str(), "BIDIRECTIONAL" | "UPGRADE"),
             allows_downgrade: matches!(policy.as_str(), "BIDIRECTIONAL" | "DOWNGRADE"),
+            share: Protocol::of(broker, "share"),
+            initialize_retry_interval: Duration::from_millis(initialize_retry_ms.unsigned_abs()),
             streams: Protocol::of(broker, "streams"),
             initial_rebalance_delay: GroupNumber::of(broker, "streams.initial.rebalance.delay.ms"),
             task_offset_interval: GroupNumber::of(broker, "streams.task.offset.interval.ms"),
@@ -117,6 +134,17 @@ impl GroupProtocols {
             standby_replicas: self.standby_replicas.count(own),
             acceptable_recovery_lag: self.acceptable_recovery_lag.integer(own),
             rack_aware_tags: own_tags.map_or_else(|| self.rack_aware_tags.clone(), |text| split_list(&text)),
+        }
+    }
+
+    /// `own` looks up a stored setting of the group, such as `share.session.timeout.ms`.
+    pub fn share(&self, own: &dyn Fn(&str) -> Option<String>) -> ShareGroupSettings {
+        ShareGroupSettings {
+            session_timeout: self.share.session_timeout.duration(own),
+            heartbeat_interval: self.share.heartbeat_interval.duration(own),
+            assignment_interval: self.share.assignment_interval.duration(own),
+            initialize_retry_interval: self.initialize_retry_interval,
+            members_max: self.share.members_max,
         }
     }
 

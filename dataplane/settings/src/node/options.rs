@@ -103,6 +103,7 @@ pub struct NetworkOptions {
     /// The user has given neither cache a size, so the caches may grow with the memory of the host.
     pub caches_grow: bool,
     pub index_budget: u64,
+    pub share_budget: u64,
     /// How long a core collects requests before it serves them.
     pub coalesce: std::time::Duration,
 }
@@ -347,6 +348,7 @@ impl OwnSettings {
         let tail_cache = budget("tail_cache");
         let read_cache = budget("read_cache");
         let index_budget = budget("index_budget");
+        let share_budget = budget("share_budget");
         Some(NetworkOptions {
             coalesce: coalesce?,
             receive_budget: receive_budget?,
@@ -356,6 +358,7 @@ impl OwnSettings {
             read_cache: read_cache?,
             caches_grow: false,
             index_budget: index_budget?,
+            share_budget: share_budget?,
         })
     }
 }
