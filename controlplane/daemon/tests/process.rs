@@ -163,6 +163,7 @@ fn create_topic(plane: &mut Plane, name: &str) {
         principal: "User:ANONYMOUS".into(),
         token_authenticated: false,
         client_host: "/127.0.0.1".into(),
+        client_port: None,
         api_key: 19,
         api_version: 7,
         correlation_id: 5,

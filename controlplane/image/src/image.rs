@@ -37,6 +37,7 @@ pub struct Features {
 pub const FEATURE_KRAFT: &str = "kraft.version";
 pub const FEATURE_TRANSACTION: &str = "transaction.version";
 pub const FEATURE_GROUP: &str = "group.version";
+pub const FEATURE_SHARE: &str = "share.version";
 pub const FEATURE_STREAMS: &str = "streams.version";
 pub const FEATURE_ELR: &str = "eligible.leader.replicas.version";
 

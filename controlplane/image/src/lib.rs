@@ -25,8 +25,8 @@ pub use cluster::{BrokerRegistration, ClusterImage, FeatureRange, RegisteredEndp
 pub use cow_map::{CowMap, CowSet};
 pub use delta::{MetadataDelta, RemovedTopic};
 pub use image::{
-    FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_STREAMS, FEATURE_TRANSACTION, Features, MetadataImage,
-    MetadataProvenance, Overrides, QuotaEntity, Resource, ScramUser, resource_type,
+    FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_SHARE, FEATURE_STREAMS, FEATURE_TRANSACTION, Features,
+    MetadataImage, MetadataProvenance, Overrides, QuotaEntity, Resource, ScramUser, resource_type,
 };
 pub use loader::{MetadataLoadError, MetadataLoader, Publication};
 pub use parts::ImageOrigin;

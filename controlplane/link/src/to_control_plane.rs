@@ -152,6 +152,8 @@ pub struct ForwardedRequest {
     /// The client has logged in with a delegation token.
     pub token_authenticated: bool,
     pub client_host: String,
+    /// `None` for a process of this host that connected to a path.
+    pub client_port: Option<u16>,
     pub api_key: i16,
     pub api_version: i16,
     pub correlation_id: i32,

@@ -38,6 +38,7 @@ fn announce(world: &mut World, id: u64, body_bytes: u32) {
         principal: "User:ANONYMOUS".to_owned(),
         token_authenticated: false,
         client_host: "/127.0.0.1".to_owned(),
+        client_port: None,
         api_key: ApiKey::DeleteTopics.code(),
         api_version: 6,
         correlation_id: 1000 + id as i32,

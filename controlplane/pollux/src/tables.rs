@@ -46,19 +46,7 @@ fn left_out(api: ApiKey) -> Option<&'static str> {
     Some(match api {
         InitProducerId => "version 6: two-phase commit (KIP-939) is unstable in Kafka 4.4",
         AlterReplicaLogDirs => "a node has one namespace, so a replica has nowhere to move",
-        GetTelemetrySubscriptions | PushTelemetry => "Kafka advertises client metrics (KIP-714) only with a plugin",
-        ShareGroupHeartbeat
-        | ShareGroupDescribe
-        | ShareFetch
-        | ShareAcknowledge
-        | InitializeShareGroupState
-        | ReadShareGroupState
-        | WriteShareGroupState
-        | DeleteShareGroupState
-        | ReadShareGroupStateSummary
-        | DescribeShareGroupOffsets
-        | AlterShareGroupOffsets
-        | DeleteShareGroupOffsets => "there are no share groups (KIP-932) yet",
+        GetTelemetrySubscriptions | PushTelemetry => "served only with [`client_telemetry`](telemetry.md)",
         StreamsGroupTopologyDescriptionUpdate => {
             "always refused, as by a Kafka without a plugin for topology descriptions"
         }
@@ -105,7 +93,7 @@ mod tests {
     #[test]
     fn exactly_what_is_left_out_has_a_reason() {
         for api in ApiKey::ALL.iter().copied().filter(|api| api.info().on_broker) {
-            let needs_plugin = api == ApiKey::StreamsGroupTopologyDescriptionUpdate;
+            let needs_plugin = api == ApiKey::StreamsGroupTopologyDescriptionUpdate || route::is_telemetry(api);
             let is_left_out = route::route(api).is_none() || needs_plugin || api.info().latest_unstable;
             assert_eq!(left_out(api).is_some(), is_left_out, "{api}");
         }

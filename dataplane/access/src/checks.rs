@@ -29,7 +29,7 @@ macro_rules! table {
 }
 
 table! {
-    ApiVersions | SaslHandshake | SaslAuthenticate => []
+    ApiVersions | SaslHandshake | SaslAuthenticate | GetTelemetrySubscriptions | PushTelemetry => []
 
     // Records
     Produce => [Write Topic, Write TransactionalId "in a transaction"]
@@ -85,6 +85,15 @@ table! {
     DescribeGroups => [Describe Group]
     ListGroups => [Describe Group, Describe Cluster "instead"]
     DeleteGroups => [Delete Group]
+
+    // Share groups
+    ShareGroupHeartbeat => [Read Group, Describe Topic]
+    ShareFetch | ShareAcknowledge | AlterShareGroupOffsets => [Read Group, Read Topic]
+    ShareGroupDescribe | DescribeShareGroupOffsets => [Describe Group, Describe Topic]
+    DeleteShareGroupOffsets => [Delete Group, Read Topic]
+    InitializeShareGroupState | ReadShareGroupState | WriteShareGroupState | DeleteShareGroupState
+        | ReadShareGroupStateSummary
+        => [ClusterAction Cluster]
 
     // Transactions
     InitProducerId => [

@@ -69,16 +69,39 @@ const TABLE: &[(ApiKey, Route)] = &[
     (ApiKey::ListTransactions, Route::ControlPlane),
     (ApiKey::ConsumerGroupHeartbeat, Route::ControlPlane),
     (ApiKey::ConsumerGroupDescribe, Route::ControlPlane),
+    (ApiKey::GetTelemetrySubscriptions, Route::ControlPlane),
+    (ApiKey::PushTelemetry, Route::ControlPlane),
     (ApiKey::ListConfigResources, Route::ControlPlane),
     (ApiKey::DescribeTopicPartitions, Route::View),
+    (ApiKey::ShareGroupHeartbeat, Route::ControlPlane),
+    (ApiKey::ShareGroupDescribe, Route::ControlPlane),
+    (ApiKey::ShareFetch, Route::Partitions),
+    (ApiKey::ShareAcknowledge, Route::Partitions),
+    (ApiKey::InitializeShareGroupState, Route::ControlPlane),
+    (ApiKey::ReadShareGroupState, Route::ControlPlane),
+    (ApiKey::WriteShareGroupState, Route::ControlPlane),
+    (ApiKey::DeleteShareGroupState, Route::ControlPlane),
+    (ApiKey::ReadShareGroupStateSummary, Route::ControlPlane),
     (ApiKey::StreamsGroupHeartbeat, Route::ControlPlane),
     (ApiKey::StreamsGroupDescribe, Route::ControlPlane),
+    (ApiKey::DescribeShareGroupOffsets, Route::ControlPlane),
+    (ApiKey::AlterShareGroupOffsets, Route::ControlPlane),
+    (ApiKey::DeleteShareGroupOffsets, Route::ControlPlane),
     (ApiKey::StreamsGroupTopologyDescriptionUpdate, Route::ControlPlane),
 ];
 
-/// The served APIs, in the order of their keys.
+/// The APIs that every node serves, in the order of their keys.
 pub fn served() -> impl Iterator<Item = ApiKey> {
+    served_with_telemetry().filter(|api| !is_telemetry(*api))
+}
+
+/// The APIs of a node that has `client_telemetry` set, in the order of their keys.
+pub fn served_with_telemetry() -> impl Iterator<Item = ApiKey> {
     TABLE.iter().map(|(api, _)| *api)
+}
+
+pub fn is_telemetry(api: ApiKey) -> bool {
+    matches!(api, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry)
 }
 
 pub fn route(api: ApiKey) -> Option<Route> {
@@ -101,14 +124,14 @@ mod tests {
 
     #[test]
     fn the_table_is_sorted_and_has_only_apis_of_brokers() {
-        let served: Vec<i16> = served().map(ApiKey::code).collect();
+        let served: Vec<i16> = served_with_telemetry().map(ApiKey::code).collect();
         assert!(served.is_sorted());
         assert!(TABLE.iter().all(|(api, _)| api.info().on_broker));
     }
 
     #[test]
     fn every_served_api_names_its_checks() {
-        let without: Vec<ApiKey> = served().filter(|api| access::checks_of(*api).is_none()).collect();
+        let without: Vec<ApiKey> = served_with_telemetry().filter(|api| access::checks_of(*api).is_none()).collect();
         assert_eq!(without, [], "add them to dataplane/access/src/checks.rs");
     }
 
@@ -117,6 +140,6 @@ mod tests {
         assert_eq!(ApiKey::Produce.advertised_versions().min, 0);
         assert!(!supports(ApiKey::Produce, 2));
         assert!(supports(ApiKey::Produce, 3));
-        assert!(!supports(ApiKey::ShareGroupHeartbeat, 1));
+        assert!(!supports(ApiKey::AlterReplicaLogDirs, 1));
     }
 }

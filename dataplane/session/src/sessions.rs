@@ -215,7 +215,7 @@ impl Sessions {
     pub fn start_move(&mut self, stream: StreamId) -> MovingConnection {
         let connection = self.connections.get_mut(stream).expect("the connection may move");
         let moving = connection.start_move();
-        self.on_closed(stream);
+        self.remove(stream, false);
         moving
     }
 
@@ -257,12 +257,16 @@ impl Sessions {
     }
 
     pub fn on_closed(&mut self, stream: StreamId) {
+        self.remove(stream, self.node.settings.receives_telemetry());
+    }
+
+    fn remove(&mut self, stream: StreamId, always_reports: bool) {
         let Some(mut connection) = self.connections.remove(stream) else { return };
         self.logins.on_closed(&self.node, &mut self.effects, stream, &mut connection);
         connection.cancel_timer(&mut self.effects.timers);
         connection.expire_produces(Expiry::ConnectionClosed, &mut self.effects);
         self.pending.on_connection_closed(&mut self.effects, stream);
-        if self.forwarded.on_connection_closed(stream) && self.admission.credit().is_link_up() {
+        if (self.forwarded.on_connection_closed(stream) || always_reports) && self.admission.credit().is_link_up() {
             self.effects.outputs.up.push(ToControlPlane::ConnectionClosed(connection.client().id));
         }
     }

@@ -34,6 +34,7 @@ struct Static {
     texts: SettingTexts,
     providers: ConfigProviders,
     java: JavaOptions,
+    client_telemetry: bool,
 }
 
 struct Inner {
@@ -72,9 +73,14 @@ impl BrokerSettings {
         BrokerSettings::build(file, SettingTexts::new(), SettingTexts::new(), Capped::No)
     }
 
-    /// The same file, with the places from which the node takes secrets.
-    pub(crate) fn with_secrets(&self, providers: ConfigProviders, java: JavaOptions) -> BrokerSettings {
-        let file = Arc::new(Static { texts: self.file().clone(), providers, java });
+    /// The same file, with the places from which the node takes secrets, and with what stands in for Kafka's plugins.
+    pub(crate) fn for_node(
+        &self,
+        providers: ConfigProviders,
+        java: JavaOptions,
+        client_telemetry: bool,
+    ) -> BrokerSettings {
+        let file = Arc::new(Static { texts: self.file().clone(), providers, java, client_telemetry });
         BrokerSettings::build(file, SettingTexts::new(), SettingTexts::new(), Capped::No).expect("the file was checked")
     }
 
@@ -196,6 +202,11 @@ impl BrokerSettings {
     /// The effective value of a broker setting that is a text. None for null and for other types.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.by_name().text(name)
+    }
+
+    /// Pollux's setting `client_telemetry`. It stands in for a receiver plugin in Kafka's `metric.reporters`.
+    pub fn receives_telemetry(&self) -> bool {
+        self.inner.file.client_telemetry
     }
 
     pub(crate) fn by_name(&self) -> ValuesByName<'_> {

@@ -121,6 +121,7 @@ broker_values! {
     socket_receive_buffer_bytes: i32 = "socket.receive.buffer.bytes",
     socket_request_max_bytes: i32 = "socket.request.max.bytes",
     socket_send_buffer_bytes: i32 = "socket.send.buffer.bytes",
+    telemetry_max_bytes: i32 = "telemetry.max.bytes",
     transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms",
     transaction_partition_verification_enable: bool = "transaction.partition.verification.enable",
     transaction_state_log_min_isr: i32 = "transaction.state.log.min.isr",

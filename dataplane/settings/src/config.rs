@@ -145,7 +145,7 @@ impl NodeConfig {
         let mut config = NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") };
         config.secret_files = secret_files;
         let java = JavaOptions::new(&sources.variables, config.node.jaas_file.clone());
-        config.broker = config.broker.with_secrets(providers, java);
+        config.broker = config.broker.for_node(providers, java, config.node.client_telemetry);
         config.network.caches_grow = !["tail_cache", "read_cache"].iter().any(|key| sources.is_given(&items, key));
         Ok(config)
     }

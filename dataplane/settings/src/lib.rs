@@ -63,11 +63,12 @@ pub use requests::alter::{
     AlterOperation, ConfigChange, apply_changes, check_broker_change, controller_refusal, ensure_well_formed,
     replacement,
 };
+pub use requests::client_metrics::{ClientSelector, MetricsSubscription, validate_client_metrics};
 pub use requests::describe::{
     ConfigEntry, ConfigSynonym, describe_broker, describe_client_metrics, describe_cluster_default,
     describe_created_topic, describe_group, describe_topic,
 };
-pub use requests::resource::{validate_client_metrics, validate_group_overrides};
+pub use requests::resource::validate_group_overrides;
 pub use requests::validate::validate_topic_overrides;
 pub use security::authorizer::AuthorizerSettings;
 pub use security::java_options::JavaOptions;

@@ -152,6 +152,19 @@ fn a_node_with_a_topology_plugin_starts_with_a_warning() {
 }
 
 #[test]
+fn a_node_with_foreign_classes_for_share_groups_starts_with_a_warning() {
+    for (name, built_in) in [
+        ("group.share.assignors", "coordinator.group.assignor.SimpleAssignor"),
+        ("group.share.persister.class.name", "server.share.persister.DefaultStatePersister"),
+        ("group.share.dlq.manager.class.name", "server.share.dlq.DefaultShareGroupDLQManager"),
+    ] {
+        let warnings = read(&format!("{name}=com.example.Mine")).warnings;
+        assert!(matches!(&warnings[..], [only] if only.contains(name)), "{warnings:?}");
+        assert_eq!(read(&format!("{name}=org.apache.kafka.{built_in}")).warnings, [""; 0]);
+    }
+}
+
+#[test]
 fn only_the_listed_protocols_are_served() {
     for list in ["classic", "classic,consumer", "classic,streams", "consumer,streams"] {
         let config = read(&format!("group.coordinator.rebalance.protocols={list}"));

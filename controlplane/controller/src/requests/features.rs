@@ -6,8 +6,8 @@ use crate::records::{config, feature_level};
 use crate::request_context::{ActiveController, Decision};
 use base::NodeId;
 use image::{
-    FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_STREAMS, FEATURE_TRANSACTION, FeatureRange, MetadataRecord,
-    MetadataVersion, Resource, resource_type,
+    FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_SHARE, FEATURE_STREAMS, FEATURE_TRANSACTION, FeatureRange,
+    MetadataRecord, MetadataVersion, Resource, resource_type,
 };
 use std::collections::BTreeMap;
 use wire::messages::update_features_request::FeatureUpdateKey;
@@ -21,7 +21,7 @@ const KNOWN: [(&str, &[i16]); 5] = [
     (FEATURE_TRANSACTION, &[0, 0, 0]),
     (FEATURE_GROUP, &[0, 0]),
     (FEATURE_ELR, &[0, 23]),
-    ("share.version", &[0, 0, 0]),
+    (FEATURE_SHARE, &[0, 0, 0]),
     (FEATURE_STREAMS, &[0, 0]),
 ];
 

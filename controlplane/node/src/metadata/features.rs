@@ -1,7 +1,8 @@
 //! Kafka's feature levels (KIP-584) that this version supports.
 
 use image::{
-    FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_STREAMS, FEATURE_TRANSACTION, FeatureRange, MetadataVersion,
+    FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_SHARE, FEATURE_STREAMS, FEATURE_TRANSACTION, FeatureRange,
+    MetadataVersion,
 };
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ const KRAFT_MAX: i16 = 1;
 
 /// The highest levels of the features besides `metadata.version` and `kraft.version`. A new cluster starts with them.
 pub(crate) fn highest_levels() -> BTreeMap<String, i16> {
-    let levels = [(FEATURE_ELR, 1), (FEATURE_GROUP, 1), (FEATURE_STREAMS, 1), (FEATURE_TRANSACTION, 2)];
+    let levels =
+        [(FEATURE_ELR, 1), (FEATURE_GROUP, 1), (FEATURE_SHARE, 2), (FEATURE_STREAMS, 1), (FEATURE_TRANSACTION, 2)];
     levels.into_iter().map(|(name, level)| (name.to_owned(), level)).collect()
 }
 

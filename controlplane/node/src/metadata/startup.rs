@@ -216,8 +216,8 @@ mod tests {
     #[test]
     fn the_error_names_an_unsupported_feature() {
         let record =
-            FeatureLevelRecord { name: "share.version".into(), feature_level: 1, unknown_tags: Default::default() };
+            FeatureLevelRecord { name: "share.version".into(), feature_level: 3, unknown_tags: Default::default() };
         let why = read_bootstrap(&[MetadataRecord::v0(record).encode()]).unwrap_err();
-        assert!(why.contains("share.version at level 1"), "{why}");
+        assert!(why.contains("share.version at level 3"), "{why}");
     }
 }

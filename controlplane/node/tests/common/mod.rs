@@ -237,6 +237,7 @@ impl World {
             principal: self.principal.to_string(),
             token_authenticated: self.principal.is_token_authenticated(),
             client_host: "/127.0.0.1".to_owned(),
+            client_port: None,
             api_key,
             api_version,
             correlation_id: 1000 + id as i32,

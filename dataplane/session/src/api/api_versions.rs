@@ -6,13 +6,13 @@ use wire::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, Sup
 use wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use wire::{ApiKey, ErrorCode, KafkaString};
 
-/// Each feature with its lowest and highest supported level. A feature that Pollux does not have yet stays at 0.
+/// Each feature with its lowest and highest supported level.
 pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
     ("group.version", 0, 1),
     ("transaction.version", 0, 2),
     ("eligible.leader.replicas.version", 0, 1),
     ("metadata.version", 7, 33),
-    ("share.version", 0, 0),
+    ("share.version", 0, 2),
     ("streams.version", 0, 1),
     ("kraft.version", 0, 1),
 ];
@@ -70,6 +70,13 @@ pub fn answer(cluster: ClientView<'_>, request: &ApiVersionsRequest, version: i1
         finalized_features_epoch: epoch,
         finalized_features,
         ..Default::default()
+    }
+}
+
+/// Adds the APIs of client telemetry to a response without an error. Clients push metrics only to a node that has them.
+pub fn advertise_telemetry(response: &mut ApiVersionsResponse) {
+    if response.error_code == ErrorCode::None.code() {
+        response.api_keys = route::served_with_telemetry().map(entry).collect();
     }
 }
 

@@ -72,6 +72,9 @@ pub fn api_versions(
         connection.set_software(body.client_software_name.to_string(), body.client_software_version.to_string());
     }
     let mut response = api_versions::answer(node.client_view(info.listener), &body, info.version);
+    if node.settings.receives_telemetry() {
+        api_versions::advertise_telemetry(&mut response);
+    }
     if info.version >= 1 {
         response.throttle_time_ms = info.throttle_ms as i32;
     }

@@ -12,7 +12,7 @@ use crate::forward::link_credit::LinkCredit;
 use crate::limits::UNFENCED_TIME_MAX;
 use crate::outputs::Timer;
 use crate::request::Request;
-use crate::route::may_go_up;
+use crate::route::{is_telemetry, may_go_up};
 use base::{Monotonic, NodeId, TimerToken, TimerWheel};
 use link::WHOLE_REQUEST_BYTES_MAX;
 use net::StreamId;
@@ -59,7 +59,9 @@ impl Admission {
     /// Whether the request may begin now.
     pub fn admits(&mut self, stream: StreamId, request: &Request) -> bool {
         let api = request.info.api;
-        self.gate.admits(api) && !self.awaits_startup(api) && (!may_go_up(api) || self.has_credit(stream, request))
+        // Without credit, telemetry is refused at once.
+        let needs_credit = may_go_up(api) && !is_telemetry(api);
+        self.gate.admits(api) && !self.awaits_startup(api) && (!needs_credit || self.has_credit(stream, request))
     }
 
     pub fn on_cut_off(&mut self, is_cut_off: bool) {

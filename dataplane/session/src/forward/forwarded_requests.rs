@@ -4,6 +4,8 @@
 //!
 //! A large request is announced first. Its body stays here until the control plane has memory for it, so it cannot have
 //! taken effect before, and is announced again after the link was down.
+//!
+//! Client telemetry never waits for the link, because it shares its connection with records.
 
 use crate::connection::Connection;
 use crate::connection::end_reason::EndReason;
@@ -15,6 +17,7 @@ use crate::limits::{FORWARD_WAIT_BYTES_MAX, FORWARD_WAIT_MAX};
 use crate::outputs::{AnsweredRequest, Effects, Timer};
 use crate::request::response::{Answer, answer_of_control_plane, reply};
 use crate::request::{Request, RequestInfo, open_frame};
+use crate::route::is_telemetry;
 use access::Quota;
 use arena::BufferRef;
 use base::{CoreId, Monotonic, TimerToken};
@@ -91,6 +94,10 @@ impl ForwardedRequests {
         request: Request,
     ) -> Option<Answer> {
         let Request { info, frame, .. } = request;
+        if is_telemetry(info.api) && !context.node.settings.receives_telemetry() {
+            let reason = EndReason::UnsupportedVersion { api: info.api, version: info.version };
+            return Some(Answer::new(slot, Err(reason)));
+        }
         let client = connection.client();
         let time_quota = connection.requester(context.node, info.api).quotas.request;
         let (client_id, decoder) = open_frame(&frame);
@@ -107,6 +114,7 @@ impl ForwardedRequests {
             principal: client.principal.to_string(),
             token_authenticated: client.principal.is_token_authenticated(),
             client_host: format!("/{}", client.host()),
+            client_port: client.address.map(|address| address.port()),
             api_key: info.api.code(),
             api_version: info.version,
             correlation_id: info.correlation_id,
@@ -123,7 +131,7 @@ impl ForwardedRequests {
         self.requests.insert(id, pending);
         if credit.covers(message.body.len()) {
             self.send(context.effects, credit, id, message);
-        } else if self.unsent_bytes + message.body.len() > FORWARD_WAIT_BYTES_MAX {
+        } else if is_telemetry(info.api) || self.unsent_bytes + message.body.len() > FORWARD_WAIT_BYTES_MAX {
             return self.refuse(id);
         } else {
             self.wait(context.now, context.effects, id, message);
@@ -171,7 +179,9 @@ impl ForwardedRequests {
         let mut answers = Vec::new();
         for id in sent {
             match self.requests.get(&id).map(|request| &request.body) {
-                Some(Body::Announced(message, _)) => self.wait(now, effects, id, message.clone()),
+                Some(Body::Announced(message, _)) if !is_telemetry(self.requests[&id].info.api) => {
+                    self.wait(now, effects, id, message.clone())
+                }
                 _ => answers.extend(self.refuse(id)),
             }
         }

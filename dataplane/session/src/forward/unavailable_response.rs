@@ -4,13 +4,14 @@
 use crate::api::init_producer_id;
 use crate::request::RequestInfo;
 use crate::request::response::response_bytes;
+use crate::route::is_telemetry;
 use wire::messages::*;
 use wire::{ApiKey, Decoder, ErrorCode, KafkaString, Message};
 
 /// `None` if the API has no error that makes clients retry, or if the body is needed and cannot be decoded.
 pub fn unavailable_response(info: RequestInfo, body: &[u8]) -> Option<Vec<u8>> {
     let RequestInfo { api, version, .. } = info;
-    let code = ErrorCode::CoordinatorNotAvailable.code();
+    let code = retriable_error(api).code();
     let mut d = Decoder::new(body);
     // A response with one error for the whole request.
     macro_rules! plain {
@@ -68,8 +69,86 @@ pub fn unavailable_response(info: RequestInfo, body: &[u8]) -> Option<Vec<u8>> {
         ApiKey::DescribeTransactions => {
             response_bytes(info, &describe_transactions(Message::decode(&mut d, version).ok()?, code))
         }
+        ApiKey::ShareGroupHeartbeat => plain!(ShareGroupHeartbeatResponse),
+        ApiKey::AlterShareGroupOffsets => plain!(AlterShareGroupOffsetsResponse),
+        ApiKey::DeleteShareGroupOffsets => plain!(DeleteShareGroupOffsetsResponse),
+        ApiKey::GetTelemetrySubscriptions => plain!(GetTelemetrySubscriptionsResponse),
+        ApiKey::PushTelemetry => plain!(PushTelemetryResponse),
+        _ => return share_response(info, &mut d, code),
+    })
+}
+
+fn retriable_error(api: ApiKey) -> ErrorCode {
+    // After an error that KIP-714 does not name, a client sends no metrics any more.
+    if is_telemetry(api) { ErrorCode::ThrottlingQuotaExceeded } else { ErrorCode::CoordinatorNotAvailable }
+}
+
+/// The responses that have an error for each share group or share partition.
+fn share_response(info: RequestInfo, d: &mut Decoder<'_>, code: i16) -> Option<Vec<u8>> {
+    macro_rules! of_partitions {
+        ($request:ident, $response:ident, $module:ident::$topic:ident) => {{
+            let result = |partition| $module::PartitionResult { partition, error_code: code, ..Default::default() };
+            let results = $request::decode(d, info.version).ok()?.topics.into_iter().map(|topic| $module::$topic {
+                topic_id: topic.topic_id,
+                partitions: topic.partitions.iter().map(|asked| result(asked.partition)).collect(),
+                ..Default::default()
+            });
+            response_bytes(info, &$response { results: results.collect(), ..Default::default() })
+        }};
+    }
+    Some(match info.api {
+        ApiKey::ShareGroupDescribe => {
+            response_bytes(info, &share_group_describe(Message::decode(d, info.version).ok()?, code))
+        }
+        ApiKey::DescribeShareGroupOffsets => {
+            response_bytes(info, &describe_share_offsets(Message::decode(d, info.version).ok()?, code))
+        }
+        ApiKey::InitializeShareGroupState => of_partitions!(
+            InitializeShareGroupStateRequest,
+            InitializeShareGroupStateResponse,
+            initialize_share_group_state_response::InitializeStateResult
+        ),
+        ApiKey::ReadShareGroupState => of_partitions!(
+            ReadShareGroupStateRequest,
+            ReadShareGroupStateResponse,
+            read_share_group_state_response::ReadStateResult
+        ),
+        ApiKey::WriteShareGroupState => of_partitions!(
+            WriteShareGroupStateRequest,
+            WriteShareGroupStateResponse,
+            write_share_group_state_response::WriteStateResult
+        ),
+        ApiKey::DeleteShareGroupState => of_partitions!(
+            DeleteShareGroupStateRequest,
+            DeleteShareGroupStateResponse,
+            delete_share_group_state_response::DeleteStateResult
+        ),
+        ApiKey::ReadShareGroupStateSummary => of_partitions!(
+            ReadShareGroupStateSummaryRequest,
+            ReadShareGroupStateSummaryResponse,
+            read_share_group_state_summary_response::ReadStateSummaryResult
+        ),
         _ => return None,
     })
+}
+
+fn share_group_describe(request: ShareGroupDescribeRequest, code: i16) -> ShareGroupDescribeResponse {
+    let groups = request.group_ids.into_iter().map(|group_id| share_group_describe_response::DescribedGroup {
+        error_code: code,
+        group_id,
+        ..Default::default()
+    });
+    ShareGroupDescribeResponse { groups: groups.collect(), ..Default::default() }
+}
+
+fn describe_share_offsets(request: DescribeShareGroupOffsetsRequest, code: i16) -> DescribeShareGroupOffsetsResponse {
+    use describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
+    let groups = request.groups.into_iter().map(|group| DescribeShareGroupOffsetsResponseGroup {
+        group_id: group.group_id,
+        error_code: code,
+        ..Default::default()
+    });
+    DescribeShareGroupOffsetsResponse { groups: groups.collect(), ..Default::default() }
 }
 
 fn describe_groups(request: DescribeGroupsRequest, code: i16) -> DescribeGroupsResponse {
@@ -279,6 +358,38 @@ mod tests {
                     other => panic!("{other:?}"),
                 };
                 assert_eq!(code, ErrorCode::CoordinatorNotAvailable.code(), "{} {version}", request.api());
+            }
+        }
+    }
+
+    #[test]
+    fn share_groups_and_telemetry_are_told_to_retry() {
+        macro_rules! of_one_partition {
+            ($request:ident) => {{
+                let mut request = $request { topics: vec![Default::default()], ..Default::default() };
+                request.topics[0].partitions.push(Default::default());
+                request.into()
+            }};
+        }
+        let requests: [RequestKind; 12] = [
+            ShareGroupHeartbeatRequest::default().into(),
+            ShareGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() }.into(),
+            DescribeShareGroupOffsetsRequest { groups: vec![Default::default()], ..Default::default() }.into(),
+            AlterShareGroupOffsetsRequest::default().into(),
+            DeleteShareGroupOffsetsRequest::default().into(),
+            GetTelemetrySubscriptionsRequest::default().into(),
+            PushTelemetryRequest::default().into(),
+            of_one_partition!(InitializeShareGroupStateRequest),
+            of_one_partition!(ReadShareGroupStateRequest),
+            of_one_partition!(WriteShareGroupStateRequest),
+            of_one_partition!(DeleteShareGroupStateRequest),
+            of_one_partition!(ReadShareGroupStateSummaryRequest),
+        ];
+        for request in requests {
+            let expected = if is_telemetry(request.api()) { "error_code: 89," } else { "error_code: 15," };
+            for version in request.api().stable_versions().iter() {
+                let response = format!("{:?}", decoded_response(&request, version));
+                assert!(response.contains(expected), "{response}");
             }
         }
     }

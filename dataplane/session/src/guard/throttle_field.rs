@@ -30,6 +30,11 @@ fn position(api: ApiKey, version: i16, length: usize) -> Option<usize> {
     let since = match api {
         Produce | ApiVersions => return None,
         WriteTxnMarkers | DescribeQuorum | SaslHandshake | SaslAuthenticate => return None,
+        InitializeShareGroupState
+        | ReadShareGroupState
+        | WriteShareGroupState
+        | DeleteShareGroupState
+        | ReadShareGroupStateSummary => return None,
         CreateDelegationToken | RenewDelegationToken | ExpireDelegationToken | DescribeDelegationToken => {
             return length.checked_sub(FIELD_BYTES + tags).filter(|at| *at >= HEAD_BYTES);
         }
@@ -71,7 +76,9 @@ mod tests {
 
     #[test]
     fn the_field_is_found_in_every_response_that_has_it() {
-        for api in crate::route::served().filter(|api| ![ApiKey::Produce, ApiKey::ApiVersions].contains(api)) {
+        for api in
+            crate::route::served_with_telemetry().filter(|api| ![ApiKey::Produce, ApiKey::ApiVersions].contains(api))
+        {
             for version in api.stable_versions().iter() {
                 let head = vec![0; HEAD_BYTES + api.response_header_version(version) as usize];
                 let frame = [head, empty_body(api, version)].concat();

@@ -22,6 +22,11 @@ pub(crate) const STREAMS_ASSIGNORS: AssignorList = AssignorList {
     built_in: &[("sticky", "org.apache.kafka.coordinator.group.streams.assignor.StickyTaskAssignor")],
 };
 
+pub(crate) const SHARE_ASSIGNORS: AssignorList = AssignorList {
+    setting: "group.share.assignors",
+    built_in: &[("simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor")],
+};
+
 impl AssignorList {
     pub(crate) fn setting(&self) -> &'static str {
         self.setting

@@ -18,7 +18,7 @@ const REPLICAS: [(&str, &str); 7] = [
     ("offsets.topic.replication.factor", "consumer groups cannot work unless their topic exists already"),
     ("transaction.state.log.replication.factor", "transactions cannot work unless their topic exists already"),
     ("transaction.state.log.min.isr", "one replica acknowledges the state of a transaction"),
-    ("share.coordinator.state.topic.replication.factor", "the topic of share groups cannot be created"),
+    ("share.coordinator.state.topic.replication.factor", "share groups cannot work unless their topic exists already"),
     ("share.coordinator.state.topic.min.isr", "one replica acknowledges the state of a share group"),
     ("default.replication.factor", "no topic can be created with the default number of replicas"),
     ("min.insync.replicas", "one replica acknowledges a write with acks=all"),

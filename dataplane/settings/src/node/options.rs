@@ -60,6 +60,7 @@ pub struct NodeOptions {
     /// True if the configuration sets the address. Otherwise the node also starts if another program uses the default
     /// address.
     pub metrics_required: bool,
+    pub(crate) client_telemetry: bool,
     pub dma_addresses: DmaAddresses,
     /// None means `auto`.
     pub(crate) jaas_file: Option<PathBuf>,
@@ -138,6 +139,11 @@ impl OwnSettings {
         }
     }
 
+    fn boolean(&self, key: &str) -> Result<bool, Finding> {
+        let item = self.item(key);
+        item.value.boolean().map_or_else(|| item.refuse(format!("{key} has to be true or false")), Ok)
+    }
+
     fn choice<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Result<T, Finding> {
         let item = self.item(key);
         let found = choices.iter().find(|(name, _)| item.value.is_word(name));
@@ -178,6 +184,11 @@ impl OwnSettings {
         let cores = findings.keep(self.cores());
         let metrics = findings.keep(self.metrics());
         let metrics_required = self.item("metrics").place != Place::Whole;
+        let client_telemetry = findings.keep(self.boolean("client_telemetry"));
+        if client_telemetry == Some(true) && metrics == Some(None) {
+            let text = "client_telemetry is true, but metrics is off, so nobody can read what clients push";
+            findings.warn(self.item("client_telemetry").place.says(text));
+        }
         let jaas_file = self.path_or_auto("jaas_file", host, findings);
         let audit_log = self.audit_log(host, findings);
         let audit_log_size = findings.keep(self.size("audit_log_size", 1 << 20));
@@ -188,6 +199,7 @@ impl OwnSettings {
             cores: cores?,
             metrics: metrics?,
             metrics_required,
+            client_telemetry: client_telemetry?,
             dma_addresses,
             jaas_file: jaas_file?,
             audit_log: audit_log?,
@@ -214,12 +226,7 @@ impl OwnSettings {
     }
 
     fn dma_addresses(&self) -> Result<DmaAddresses, Finding> {
-        let item = self.item("physical_addresses");
-        match item.value.boolean() {
-            Some(true) => Ok(DmaAddresses::Physical),
-            Some(false) => Ok(DmaAddresses::Virtual),
-            None => item.refuse("physical_addresses has to be true or false"),
-        }
+        Ok(if self.boolean("physical_addresses")? { DmaAddresses::Physical } else { DmaAddresses::Virtual })
     }
 
     fn id(&self, kafka: &SettingTexts) -> Result<i32, Finding> {

@@ -1,10 +1,9 @@
-//! The rules for settings of groups, and for subscriptions to client metrics. The error texts are Kafka's.
+//! The rules for settings of groups. The error texts are Kafka's.
 
 use crate::broker::BrokerSettings;
 use crate::catalog::Catalog;
 use crate::consistency::ensure_distinct_tags;
 use crate::groups::assignors::STREAMS_ASSIGNORS;
-use crate::java;
 use crate::kind::Scope;
 use crate::requests::describe::group_default;
 use crate::value::{ConfigRefusal, SettingTexts, Value};
@@ -23,15 +22,6 @@ const RANGES: [&str; 11] = [
     "share.assignment.interval.ms",
     "streams.heartbeat.interval.ms",
     "streams.session.timeout.ms",
-];
-const INTERVAL_MS: std::ops::RangeInclusive<i64> = 100..=3_600_000;
-const MATCH_NAMES: [&str; 6] = [
-    "client_instance_id",
-    "client_id",
-    "client_software_name",
-    "client_software_version",
-    "client_source_address",
-    "client_source_port",
 ];
 
 /// Checks the settings that a group would have after a change.
@@ -145,94 +135,5 @@ impl Group<'_> {
             return Err(ConfigRefusal::config(format!("{session} must be greater than {heartbeat}")));
         }
         Ok(())
-    }
-}
-
-/// Checks the settings that a subscription to client metrics would have after a change.
-pub fn validate_client_metrics(overrides: &SettingTexts) -> Result<(), ConfigRefusal> {
-    let catalog = Catalog::get();
-    if let Some(name) = overrides.keys().find(|name| catalog.find(Scope::ClientMetrics, name).is_none()) {
-        return Err(ConfigRefusal::request(format!("Unknown client metrics configuration: {name}")));
-    }
-    for setting in catalog.settings(Scope::ClientMetrics) {
-        let Some(text) = overrides.get(setting.name) else {
-            continue;
-        };
-        let value = setting.parse(text)?;
-        match (setting.name, &value) {
-            ("interval.ms", Value::Int(interval)) if !INTERVAL_MS.contains(&i64::from(*interval)) => {
-                let why = format!(
-                    "Invalid value {interval} for interval.ms, interval must be between 100 and 3600000 (1 hour)"
-                );
-                return Err(ConfigRefusal::request(why));
-            }
-            ("match", Value::List(patterns)) => {
-                if let Some(bad) = patterns.iter().find(|pattern| !is_match_pattern(pattern)) {
-                    return Err(ConfigRefusal::config(format!("Illegal client matching pattern: {bad}")));
-                }
-            }
-            _ => {}
-        }
-    }
-    Ok(())
-}
-
-fn is_match_pattern(pattern: &str) -> bool {
-    let mut parts: Vec<&str> = pattern.split('=').collect();
-    while parts.last() == Some(&"") {
-        parts.pop();
-    }
-    let &[name, expression] = parts.as_slice() else {
-        return false;
-    };
-    MATCH_NAMES.contains(&java::trim(name)) && is_closed(java::trim(expression))
-}
-
-/// Checks a regular expression for the most frequent mistakes: open groups and classes, an escape at the end, and a
-/// repetition of nothing. The code that collects client metrics will have to compile it.
-fn is_closed(expression: &str) -> bool {
-    let mut groups = 0_usize;
-    let mut class = false;
-    let mut repeatable = false;
-    let mut characters = expression.chars();
-    while let Some(one) = characters.next() {
-        match one {
-            '\\' => {
-                if characters.next().is_none() {
-                    return false;
-                }
-                repeatable = true;
-            }
-            ']' if class => (class, repeatable) = (false, true),
-            _ if class => {}
-            '[' => class = true,
-            '(' => (groups, repeatable) = (groups + 1, false),
-            // A group that begins with a question mark has a name, is atomic, or looks ahead or behind.
-            '?' if !repeatable && groups > 0 => {}
-            ')' if groups == 0 => return false,
-            ')' => (groups, repeatable) = (groups - 1, true),
-            '|' => repeatable = false,
-            '*' | '+' | '?' if !repeatable => return false,
-            _ => repeatable = true,
-        }
-    }
-    groups == 0 && !class
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn expressions() {
-        for good in ["a.*", "", "(a|b)+", "[a-z(]*", "\\(", "(?:a)?", "^a$"] {
-            assert!(is_closed(good), "{good}");
-        }
-        for bad in ["(", ")", "[a", "*a", "a|*", "\\", "(*)"] {
-            assert!(!is_closed(bad), "{bad}");
-        }
-        assert!(is_match_pattern("client_id = a.*"));
-        assert!(!is_match_pattern("client=a"));
-        assert!(!is_match_pattern("client_id"));
     }
 }

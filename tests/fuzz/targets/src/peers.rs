@@ -162,6 +162,7 @@ pub fn link_up_seeds() -> Vec<Vec<u8>> {
         principal: "User:ANONYMOUS".into(),
         token_authenticated: false,
         client_host: "/127.0.0.1".into(),
+        client_port: None,
         api_key: 12,
         api_version: 4,
         correlation_id: 5,
