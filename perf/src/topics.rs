@@ -2,6 +2,7 @@
 
 use crate::client::{CallError, Connection};
 use crate::nodes::{self, succeeded, wait};
+use base::Uuid;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -9,9 +10,10 @@ use wire::messages::create_topics_request::{CreatableReplicaAssignment, Creatabl
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
-    IncrementalAlterConfigsRequest, ListOffsetsRequest,
+    IncrementalAlterConfigsRequest, ListOffsetsRequest, MetadataRequest,
 };
 use wire::{ErrorCode, KafkaString};
 
@@ -21,6 +23,7 @@ const CREATE_TOPICS_VERSION: i16 = 7;
 /// The newest version that names topics in a plain list.
 const DELETE_TOPICS_VERSION: i16 = 5;
 pub(crate) const LIST_OFFSETS_VERSION: i16 = 7;
+const METADATA_VERSION: i16 = 12;
 /// The first version with the usable bytes.
 const DESCRIBE_LOG_DIRS_VERSION: i16 = 4;
 /// The timestamp that asks for the end of a log.
@@ -29,6 +32,7 @@ const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;
 /// Kafka's number for a topic in requests about settings.
 const TOPIC_RESOURCE: i8 = 2;
+const GROUP_RESOURCE: i8 = 32;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A request that creates a topic without replicas. `configs` are its settings.
@@ -86,6 +90,14 @@ fn create_and_wait(bootstrap: SocketAddr, request: &CreateTopicsRequest, partiti
     wait_for_leaders(&mut connection, &request.topics[0].name, partitions)
 }
 
+pub(crate) fn topic_id(broker: SocketAddr, name: &str) -> nodes::Result<Uuid> {
+    let wanted = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+    let request = MetadataRequest { topics: Some(vec![wanted]), ..Default::default() };
+    let found = Connection::open(broker, nodes::NODE_PATIENCE)?.call(METADATA_VERSION, &request)?.topics;
+    succeeded("Metadata", found.first().map(|topic| topic.error_code))?;
+    Ok(found[0].topic_id)
+}
+
 /// A request for the end offsets of a topic. Metadata may name a leader before that leader accepts requests, but this
 /// request fails until it does.
 pub fn end_offsets(name: &str, partitions: i32) -> ListOffsetsRequest {
@@ -128,8 +140,23 @@ fn wait_for_leaders(connection: &mut Connection, topic: &str, partitions: i32) -
 
 /// Changes a setting of a topic, and waits until the broker knows the new value.
 pub fn change_setting(bootstrap: SocketAddr, topic: &str, name: &str, value: &str) -> nodes::Result<()> {
+    change_setting_of(bootstrap, TOPIC_RESOURCE, topic, name, value)
+}
+
+/// The same for a setting of a group.
+pub(crate) fn change_group_setting(bootstrap: SocketAddr, group: &str, name: &str, value: &str) -> nodes::Result<()> {
+    change_setting_of(bootstrap, GROUP_RESOURCE, group, name, value)
+}
+
+fn change_setting_of(
+    bootstrap: SocketAddr,
+    resource_type: i8,
+    resource: &str,
+    name: &str,
+    value: &str,
+) -> nodes::Result<()> {
     let mut connection = Connection::open(bootstrap, PATIENCE)?;
-    let (resource_type, resource_name) = (TOPIC_RESOURCE, KafkaString::from(topic));
+    let resource_name = KafkaString::from(resource);
     let configs = vec![AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() }];
     let changed =
         AlterConfigsResource { resource_type, resource_name: resource_name.clone(), configs, ..Default::default() };

@@ -37,6 +37,9 @@ fn all_scenarios_of_groups_pass_their_checks_at_a_small_size() {
         "events above 10ms in \"start and load\"",
         "results of commit, cache",
         "results of commit, flush",
+        "results of share, group of 1, backlog with 500 records in a fetch",
+        "results of share, group of 5, 1000 records/s",
+        "results of share, group of 5, idle",
     ] {
         assert!(text.contains(expected), "{expected} is missing:\n{text}");
     }

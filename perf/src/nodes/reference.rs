@@ -20,7 +20,7 @@ pub const FEATURES: [&str; 6] = [
     "eligible.leader.replicas.version=1",
     "group.version=1",
     "transaction.version=2",
-    "share.version=0",
+    "share.version=2",
     "streams.version=1",
 ];
 

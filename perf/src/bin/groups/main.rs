@@ -1,4 +1,5 @@
-//! `groups` measures groups of the consumer protocol (KIP-848) against Apache Kafka. `perf/GROUPS.md` has the method.
+//! `groups` measures groups of the consumer protocol (KIP-848) and share groups (KIP-932) against Apache Kafka.
+//! `perf/GROUPS.md` and `perf/SHARE.md` have the methods.
 #![forbid(unsafe_code)]
 
 mod commit;
@@ -6,6 +7,7 @@ mod figures;
 mod large;
 mod many;
 mod setup;
+mod share;
 mod side;
 mod slow_events;
 
@@ -22,9 +24,11 @@ enum Scenario {
     Many,
     /// The rate and the latency of offset commits
     Commit,
+    /// The rate and the latencies of share consumers, and the CPU time of idle ones
+    Share,
 }
 
-/// Measures consumer groups, and says whether each requirement holds.
+/// Measures consumer groups and share groups, and says whether each requirement holds.
 ///
 /// POLLUX_BIN names the executable. The nodes store their data in TMPDIR.
 #[derive(Parser)]
@@ -39,6 +43,8 @@ struct Arguments {
     many: many::ManyOptions,
     #[command(flatten)]
     commit: commit::CommitOptions,
+    #[command(flatten)]
+    share: share::ShareOptions,
 }
 
 fn main() -> ExitCode {
@@ -49,7 +55,7 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: Arguments) -> Result<ExitCode> {
-    let Arguments { scenarios, setup, large, many, commit } = arguments;
+    let Arguments { scenarios, setup, large, many, commit, share } = arguments;
     // The usual limit of 1,024 files is too low for the connections. The brokers inherit the new limit.
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
@@ -63,6 +69,9 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
     }
     if is_chosen(Scenario::Commit) {
         missed.extend(commit.run(&setup)?);
+    }
+    if is_chosen(Scenario::Share) {
+        missed.extend(share.run(&setup)?);
     }
     println!("all checks of members, assignments and offsets have passed");
     if setup.is_quick() {

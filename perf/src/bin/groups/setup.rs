@@ -28,15 +28,15 @@ pub struct Setup {
     /// Leave out Pollux
     #[arg(long, conflicts_with = "pollux_only")]
     kafka_only: bool,
-    /// group.consumer.heartbeat.interval.ms of both brokers
+    /// group.consumer.heartbeat.interval.ms and group.share.heartbeat.interval.ms of both brokers
     #[arg(long, default_value_t = 5000, default_value_if("quick", "true", "50"))]
     #[arg(value_parser = value_parser!(u64).range(1..=15_000))]
     heartbeat_ms: u64,
-    /// group.consumer.assignment.interval.ms of both brokers
+    /// group.consumer.assignment.interval.ms and group.share.assignment.interval.ms of both brokers
     #[arg(long, default_value_t = 1000, default_value_if("quick", "true", "10"))]
     #[arg(value_parser = value_parser!(u64).range(..=15_000))]
     assignment_ms: u64,
-    /// Seconds of Kafka's warm-up in commit. That of many is half as long. With 0, large has no warm-up either
+    /// Seconds of Kafka's warm-up in commit and share. That of many is half as long. With 0, large has no warm-up either
     #[arg(long, default_value_t = 60, default_value_if("quick", "true", "0"))]
     warm_up: u32,
     /// The most connections to a broker. Further members share them
@@ -124,10 +124,16 @@ impl Setup {
             ("group.consumer.assignment.interval.ms", self.assignment_ms),
             ("group.consumer.session.timeout.ms", SESSION_TIMEOUT_MS),
             ("group.consumer.max.session.timeout.ms", SESSION_TIMEOUT_MS),
+            ("group.share.heartbeat.interval.ms", self.heartbeat_ms),
+            ("group.share.min.heartbeat.interval.ms", self.heartbeat_ms),
+            ("group.share.assignment.interval.ms", self.assignment_ms),
+            ("group.share.session.timeout.ms", SESSION_TIMEOUT_MS),
+            ("group.share.max.session.timeout.ms", SESSION_TIMEOUT_MS),
             ("broker.session.timeout.ms", SESSION_TIMEOUT_MS),
             ("connections.max.idle.ms", SESSION_TIMEOUT_MS),
             // Kafka's defaults, in place of the values for tests.
             ("offsets.topic.num.partitions", GROUP_LOG_PARTITIONS.into()),
+            ("share.coordinator.state.topic.num.partitions", 50),
             ("transaction.abort.timed.out.transaction.cleanup.interval.ms", 10_000),
             ("log.retention.check.interval.ms", 300_000),
         ];

@@ -45,11 +45,16 @@ impl Side {
         &self.figures
     }
 
-    /// Lets the broker run during `work`.
-    pub fn turn<T>(&mut self, work: impl FnOnce(&mut Side) -> Result<T>) -> Result<T> {
+    /// Writes the page cache to the devices, so that this does not disturb the next window.
+    pub fn sync(&self) {
         if self.syncs {
             rustix::fs::sync();
         }
+    }
+
+    /// Lets the broker run during `work`.
+    pub fn turn<T>(&mut self, work: impl FnOnce(&mut Side) -> Result<T>) -> Result<T> {
+        self.sync();
         self.paused = None;
         let result = work(self).map_err(|fault| format!("{}: {fault}\n{}", self.node.name(), self.node.log_tail()))?;
         self.paused = Some(PausedProcesses::begin(self.pids()?)?);

@@ -1,9 +1,9 @@
 //! The event loop that runs the members of many groups on one thread.
 
-use super::connections::Connections;
 use super::group::Group;
 use super::queries;
 use super::subscription::SubscribedTopics;
+use crate::loads::connections::Connections;
 use crate::nodes::{Result, succeeded};
 use base::{Random, Uuid};
 use hdrhistogram::Histogram;

@@ -1,6 +1,5 @@
 //! Light members of consumer groups (KIP-848). They send heartbeats and commit offsets, but fetch no records.
 
-mod connections;
 mod group;
 mod members;
 mod queries;

@@ -1,16 +1,11 @@
 //! The topics that all members subscribe to.
 
-use crate::client::Connection;
-use crate::nodes::{NODE_PATIENCE, Result, succeeded};
-use crate::topics::{TOPIC_PARTITIONS_MAX, prepare_topic};
+use crate::nodes::Result;
+use crate::topics::{TOPIC_PARTITIONS_MAX, prepare_topic, topic_id};
 use base::Uuid;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use wire::KafkaString;
-use wire::messages::MetadataRequest;
-use wire::messages::metadata_request::MetadataRequestTopic;
-
-const METADATA_VERSION: i16 = 12;
 
 /// The id of a topic, and the index of one of its partitions.
 pub(super) type Partition = (Uuid, i32);
@@ -25,17 +20,13 @@ pub struct SubscribedTopics {
 impl SubscribedTopics {
     /// Creates topics that have so many partitions together, and waits until all have a leader.
     pub fn create(broker: SocketAddr, partitions: usize) -> Result<SubscribedTopics> {
-        let mut connection = Connection::open(broker, NODE_PATIENCE)?;
         let mut topics = SubscribedTopics::default();
         while topics.partitions < partitions {
             let name = KafkaString::from(format!("subscribed-{}", topics.names.len()));
             let count = TOPIC_PARTITIONS_MAX.min(partitions - topics.partitions) as i32;
             prepare_topic(broker, &name, count, &[])?;
-            let wanted = MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
-            let request = MetadataRequest { topics: Some(vec![wanted]), ..Default::default() };
-            let found = connection.call(METADATA_VERSION, &request)?.topics;
-            succeeded("Metadata", found.first().map(|topic| topic.error_code))?;
-            topics.add(name, found[0].topic_id, count);
+            let id = topic_id(broker, &name)?;
+            topics.add(name, id, count);
         }
         Ok(topics)
     }
