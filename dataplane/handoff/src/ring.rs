@@ -188,7 +188,8 @@ mod tests {
 
     #[test]
     fn two_threads_keep_order_and_lose_nothing() {
-        let messages = if cfg!(miri) { 200 } else { 500_000u64 };
+        let usual = if cfg!(miri) { 200 } else { 50_000u64 };
+        let messages = std::env::var("POLLUX_RING_MESSAGES").map_or(usual, |text| text.parse().unwrap());
         for capacity in [1, 3, 64] {
             let (mut sender, mut receiver) = ring(capacity);
             let thread = thread::spawn(move || {

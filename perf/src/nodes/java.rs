@@ -30,9 +30,18 @@ pub fn jars() -> Result<PathBuf> {
     .into())
 }
 
-/// JVM options for a short start and little memory.
+/// JVM options for a short start and little memory. The JVM does not verify the bytecode of Kafka's jars.
 pub fn quick_options() -> Vec<String> {
-    ["-Xshare:auto", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx768m"].map(str::to_owned).into()
+    [
+        "-Xshare:auto",
+        "-XX:+UseSerialGC",
+        "-XX:TieredStopAtLevel=1",
+        "-Xmx768m",
+        "-XX:+UnlockDiagnosticVMOptions",
+        "-XX:-BytecodeVerificationRemote",
+    ]
+    .map(str::to_owned)
+    .into()
 }
 
 /// The JVM options of Kafka's own start script, for measurements.

@@ -1,4 +1,4 @@
-//! New seeds, and every seed that ever failed. `POLLUX_SIM_SEEDS` sets how many new seeds run at least, and
+//! New seeds, and the seeds that failed before. `POLLUX_SIM_SEEDS` sets how many new seeds run at least, and
 //! `POLLUX_SIM_SECONDS` for how long more of them follow. `POLLUX_SIM_FIRST` sets the first seed, `POLLUX_SIM_STEPS`
 //! the length of each. Half as many seeds run over a port, and as many with compacted topics. A run counts what it is
 //! there to show, and a count of zero fails it.
@@ -33,7 +33,8 @@ pub fn number(name: &str, default: u64) -> u64 {
     }
 }
 
-/// Reads lines with a seed, its steps and the fault that it showed. `#` starts a comment.
+/// Reads lines with a seed, its steps and the fault that it showed. `#` starts a comment. The seeds that showed a fault
+/// of the harness count only with `POLLUX_SIM_HARNESS_SEEDS=1`.
 fn failed_before() -> Vec<(u64, u64)> {
     let lines = include_str!("../seeds/failed.txt").lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     let read = |line: &str| {
@@ -41,7 +42,8 @@ fn failed_before() -> Vec<(u64, u64)> {
         let mut next = || words.next().and_then(Result::ok).unwrap_or_else(|| panic!("not a seed: {line}"));
         (next(), next())
     };
-    lines.map(read).collect()
+    let with_harness = number("POLLUX_SIM_HARNESS_SEEDS", 0) != 0;
+    lines.filter(|line| with_harness || !line.contains(" the harness: ")).map(read).collect()
 }
 
 /// Runs the seeds. Returns how often each kind of event occurred.

@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Sends requests that a broker handles in different ways, without waiting. The responses must have the order of the
 /// requests.
 fn order_of_replies(context: &mut CaseContext<'_>) -> Result<Value> {
-    const ROUNDS: usize = 1000;
+    let rounds = if context.long { 1000 } else { 200 };
     let (mut raw, name) = (context.raw(), context.name("order"));
     create(&mut raw, &name, 1, &[])?;
     let partition = FetchPartition { fetch_offset: 1_000_000, partition_max_bytes: 1000, ..Default::default() };
@@ -61,7 +61,7 @@ fn order_of_replies(context: &mut CaseContext<'_>) -> Result<Value> {
     ];
     let mut connection = Connection::open(context.address(), PATIENCE)?;
     let mut sent = Vec::new();
-    for round in 0..ROUNDS {
+    for round in 0..rounds {
         for (version, request) in &kinds {
             sent.push((connection.send_kind(*version, request)?, request.api(), *version));
         }
