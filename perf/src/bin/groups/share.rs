@@ -21,7 +21,11 @@ const BACKLOG_RECORDS_MAX: i64 = 1_000_000;
 /// Before its window, the fixed rate runs unmeasured for this share of its time. The broker has just been stopped.
 const LEAD_IN_SHARE: f64 = 0.1;
 /// In a round of the warm-up, the fixed rate runs for this share of its window.
-const WARM_UP_SHARE: f64 = 0.5;
+const WARM_UP_WINDOW_SHARE: f64 = 0.5;
+/// The backlogs of the first round are too short to show the rates.
+const WARM_UP_ROUNDS_MIN: u32 = 2;
+/// The idle group gets this share of the warm-up.
+const IDLE_WARM_UP_SHARE: f64 = 0.15;
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "Options of share")]
@@ -102,10 +106,11 @@ impl ShareOptions {
         Ok(groups)
     }
 
-    /// Runs all loads of the busy groups in rounds, at least once.
+    /// Runs all loads of the busy groups in rounds.
     fn warm_up(&self, setup: &Setup, side: &Side, groups: &mut [Group]) -> Result<()> {
-        let end = Instant::now() + setup.warm_up_of(side);
-        loop {
+        let end = Instant::now() + setup.warm_up_of(side).mul_f64(1.0 - IDLE_WARM_UP_SHARE);
+        let mut rounds = 0;
+        while rounds < WARM_UP_ROUNDS_MIN || Instant::now() < end {
             let mut rates = Vec::new();
             for group in &mut *groups {
                 for fetch_records in FETCH_RECORDS {
@@ -113,14 +118,13 @@ impl ShareOptions {
                     group.fill(fetch_records, millis(self.backlog_ms))?;
                     rates.push(group.drain(fetch_records)?.records_per_second());
                 }
-                group.consumers.deliver(self.rate, millis(self.rate_ms).mul_f64(WARM_UP_SHARE))?;
+                group.consumers.deliver(self.rate, millis(self.rate_ms).mul_f64(WARM_UP_WINDOW_SHARE))?;
                 group.consumers.stop()?;
             }
             side.print(&format!("records/s in a round of the warm-up: {rates:.0?}"));
-            if Instant::now() >= end {
-                return Ok(());
-            }
+            rounds += 1;
         }
+        Ok(())
     }
 
     fn measure_backlog(&self, side: &mut Side, group: &mut Group, fetch_records: i32) -> Result<()> {
@@ -172,9 +176,8 @@ fn record_acknowledgements(side: &mut Side, traffic: &ShareTraffic, cpu: Duratio
 
 /// An idle group sends too few requests for the JVM to compile their code, so it runs faster for a while.
 fn warm_up_idle(setup: &Setup, side: &Side, group: &mut Group) -> Result<()> {
-    const SHARE_OF_WARM_UP: f64 = 0.15;
     const SPEED: u32 = 50;
-    group.consumers.idle_faster(SPEED, setup.warm_up_of(side).mul_f64(SHARE_OF_WARM_UP))
+    group.consumers.idle_faster(SPEED, setup.warm_up_of(side).mul_f64(IDLE_WARM_UP_SHARE))
 }
 
 fn measure_idle(side: &mut Side, group: &mut Group, window: Duration) -> Result<()> {
