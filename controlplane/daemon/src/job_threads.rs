@@ -1,9 +1,9 @@
-//! Runs the coordinators' jobs beside the main loop: assignors and regular expressions.
+//! Runs jobs beside the main loop: assignors, regular expressions and batches of dead letters.
 //!
 //! A thread starts when a job finds no idle one, and ends when it stays idle. It inherits the CPUs of the main loop.
 
 use crate::error::{DaemonError, system};
-use node::JobKind;
+use node::JobPool;
 use settings::BrokerSettings;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::{JoinError, JoinSet};
@@ -13,6 +13,7 @@ use tokio::task::{JoinError, JoinSet};
 pub(crate) struct JobPools {
     assignors: Runtime,
     patterns: Runtime,
+    dead_letters: Runtime,
 }
 
 impl JobPools {
@@ -22,13 +23,14 @@ impl JobPools {
             let runtime = Builder::new_current_thread().max_blocking_threads(threads).thread_name(name).build();
             runtime.map_err(system("a runtime for jobs"))
         };
-        Ok(JobPools { assignors: pool("assignors")?, patterns: pool("patterns")? })
+        Ok(JobPools { assignors: pool("assignors")?, patterns: pool("patterns")?, dead_letters: pool("dead-letters")? })
     }
 
     /// Does not wait for running jobs.
     pub fn shut_down(self) {
         self.assignors.shutdown_background();
         self.patterns.shutdown_background();
+        self.dead_letters.shutdown_background();
     }
 }
 
@@ -36,6 +38,7 @@ impl JobPools {
 pub(crate) struct JobThreads<T> {
     assignors: Handle,
     patterns: Handle,
+    dead_letters: Handle,
     jobs: JoinSet<T>,
 }
 
@@ -44,14 +47,16 @@ impl<T: Send + 'static> JobThreads<T> {
         JobThreads {
             assignors: pools.assignors.handle().clone(),
             patterns: pools.patterns.handle().clone(),
+            dead_letters: pools.dead_letters.handle().clone(),
             jobs: JoinSet::new(),
         }
     }
 
-    pub fn submit(&mut self, kind: JobKind, job: impl FnOnce() -> T + Send + 'static) {
-        let pool = match kind {
-            JobKind::Assignor => &self.assignors,
-            JobKind::Pattern => &self.patterns,
+    pub fn submit(&mut self, pool: JobPool, job: impl FnOnce() -> T + Send + 'static) {
+        let pool = match pool {
+            JobPool::Assignors => &self.assignors,
+            JobPool::Patterns => &self.patterns,
+            JobPool::DeadLetters => &self.dead_letters,
         };
         self.jobs.spawn_blocking_on(job, pool);
     }
@@ -98,7 +103,7 @@ mod tests {
         for _ in 0..10 {
             let gate = gate.clone();
             let started = started.clone();
-            jobs.submit(JobKind::Pattern, move || {
+            jobs.submit(JobPool::Patterns, move || {
                 started.send(()).unwrap();
                 drop(gate.read());
                 std::thread::current().id()
@@ -109,7 +114,7 @@ mod tests {
         assert_eq!(jobs.pending(), 10);
         let (done, assigned) = mpsc::channel();
         let mut others = JobThreads::on(&pools);
-        others.submit(JobKind::Assignor, move || done.send(()));
+        others.submit(JobPool::Assignors, move || done.send(()));
         assigned.recv_timeout(Duration::from_secs(60)).expect("an assignor does not wait for patterns");
         drop(closed);
         let threads: Vec<_> = std::iter::from_fn(|| pools.assignors.block_on(jobs.next())).collect();
@@ -122,7 +127,7 @@ mod tests {
     fn the_panic_of_a_job_reaches_the_main_loop() {
         let pools = pools(1);
         let mut jobs = JobThreads::<()>::on(&pools);
-        jobs.submit(JobKind::Assignor, || panic!("a bug in a job"));
+        jobs.submit(JobPool::Assignors, || panic!("a bug in a job"));
         pools.assignors.block_on(jobs.next());
     }
 }

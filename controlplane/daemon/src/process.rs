@@ -13,7 +13,9 @@ use crate::metrics_server::{self, LoopStatus, MetricsListener, StatusRequest};
 use crate::network::Network;
 use base::{Monotonic, NodeId, Now, Random, Uuid};
 use link::ToDataplane;
-use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ExitReason, InitialUser, InitialVoter, JobResult};
+use node::{
+    ControlPlane, ControlPlaneEvent, ControlPlaneJobResult, ControlPlaneOptions, ExitReason, InitialUser, InitialVoter,
+};
 use quorum::{DirectoryReader, LoadReport, MetadataDirectory};
 use settings::NodeConfig;
 use std::path::{Path, PathBuf};
@@ -168,7 +170,7 @@ struct Process {
     node: ControlPlane,
     clock: Clock,
     disk: DiskThread,
-    jobs: JobThreads<JobResult>,
+    jobs: JobThreads<ControlPlaneJobResult>,
     timer: EventTimer,
     network: Network,
     /// The connection to the data plane.
@@ -300,7 +302,7 @@ impl Process {
             .extend(request.filter(|_| took >= CHARGED_REQUEST).map(|id| ToDataplane::RequestTime { id, took }));
         self.messages.extend(outputs.messages);
         outputs.network.into_iter().for_each(|work| self.network.carry_out(work, self.node.settings()));
-        outputs.jobs.into_iter().for_each(|job| self.jobs.submit(job.kind(), || job.run()));
+        outputs.jobs.into_iter().for_each(|job| self.jobs.submit(job.pool(), || job.run()));
         for work in outputs.disk {
             if !self.disk.submit(work) {
                 self.exit = Some(ExitReason::Fault("the thread for the metadata files has ended".to_owned()));

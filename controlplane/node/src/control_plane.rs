@@ -12,7 +12,9 @@ use crate::broker::{Broker, BrokerOutput, ProducerIdUser};
 use crate::coordination::Coordination;
 use crate::dataplane::link_end::DataplaneLink;
 use crate::dataplane::stray_partitions::StrayPartitions;
+use crate::dead_letters::DeadLetters;
 use crate::events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason};
+use crate::jobs::{ControlPlaneJob, ControlPlaneJobResult};
 use crate::metadata::effective_settings::EffectiveSettings;
 use crate::metadata::start_error::ControlPlaneStartError;
 use crate::metadata::startup::load_metadata;
@@ -39,6 +41,7 @@ pub struct ControlPlane {
     admin: AdminRequests,
     coordination: Coordination,
     strays: StrayPartitions,
+    dead_letters: DeadLetters,
     shutdown: Shutdown,
     forwarded_requests: u64,
     malformed_requests: u64,
@@ -80,6 +83,7 @@ impl ControlPlane {
                 settings: EffectiveSettings::new(node, settings.clone()),
             },
             strays: StrayPartitions::default(),
+            dead_letters: DeadLetters::new(node, settings),
             shutdown: Shutdown::default(),
             forwarded_requests: 0,
             malformed_requests: 0,
@@ -129,7 +133,12 @@ impl ControlPlane {
             ControlPlaneEvent::RunStored(Err(error)) => {
                 self.fail(format!("the file dataplane-run cannot be written: {error}"));
             }
-            ControlPlaneEvent::JobDone(result) => self.coordination.on_job_done(result),
+            ControlPlaneEvent::JobDone(ControlPlaneJobResult::Coordinator(result)) => {
+                self.coordination.on_job_done(result)
+            }
+            ControlPlaneEvent::JobDone(ControlPlaneJobResult::DeadLetters(built)) => {
+                self.dead_letters.on_built(built, &mut self.shared.lend(now));
+            }
             ControlPlaneEvent::Stop => self.begin_stop(now),
             ControlPlaneEvent::Time => {}
         }
@@ -139,7 +148,7 @@ impl ControlPlane {
             messages: self.shared.link.take_messages(),
             disk: std::mem::take(&mut self.disk),
             network: self.shared.sockets.take_work(),
-            jobs: self.coordination.take_jobs(),
+            jobs: self.take_jobs(),
             disconnect: self.shared.link.take_refusal(),
             exit: self.exit.clone(),
         }
@@ -153,6 +162,7 @@ impl ControlPlane {
             self.broker.next_deadline(self.shared.link.is_connected()),
             self.admin.next_deadline(),
             self.coordination.next_deadline(),
+            self.dead_letters.next_deadline(),
             self.shutdown.next_deadline(),
         ];
         if self.exit.is_some() { None } else { deadlines.into_iter().flatten().min() }
@@ -174,6 +184,7 @@ impl ControlPlane {
         ControlPlaneStatus {
             broker: self.broker.life_cycle().phase(),
             stray_partitions: self.strays.count(),
+            dead_letters: self.dead_letters.statistics(),
             pending_responses: self.admin.held() + self.broker.held(),
             forwarded_requests: self.forwarded_requests,
             malformed_requests: self.malformed_requests,
@@ -209,6 +220,7 @@ impl ControlPlane {
             has_work |= self.shared.metadata.advance_controller(now);
             has_work |= self.admin.advance(&mut self.shared.lend(now));
             has_work |= self.coordination.advance(&mut self.shared.lend(now));
+            has_work |= self.dead_letters.advance(&mut self.shared.lend(now));
             has_work |= self.network.advance(&mut self.shared.lend(now));
             self.take_metadata_outputs();
             has_work |= self.shared.metadata.write_snapshot_if_due(now);
@@ -242,6 +254,11 @@ impl ControlPlane {
                  the ACLs with kafka-acls"
             ));
         }
+    }
+
+    fn take_jobs(&mut self) -> Vec<ControlPlaneJob> {
+        let letters = self.dead_letters.take_jobs().into_iter().map(Box::new).map(ControlPlaneJob::DeadLetters);
+        self.coordination.take_jobs().into_iter().map(ControlPlaneJob::Coordinator).chain(letters).collect()
     }
 
     fn take_metadata_outputs(&mut self) {
@@ -299,6 +316,7 @@ impl ControlPlane {
         if !self.shared.link.on_heard(now.monotonic) && !matches!(message, ToControlPlane::Hello(_)) {
             return;
         }
+        let Some(message) = self.dead_letters.take_own(message, &self.shared.lend(now)) else { return };
         match message {
             ToControlPlane::Hello(hello) => self.on_hello(*hello, now),
             ToControlPlane::StoredPartitions { partitions, last } => {
@@ -377,6 +395,7 @@ impl ControlPlane {
         self.admin.on_link_lost(&mut self.shared.sockets);
         self.broker.on_link_lost(&mut self.shared.lend(now));
         self.coordination.on_link_lost();
+        self.dead_letters.on_link_lost(&mut self.shared.lend(now));
     }
 
     /// Sends the data plane hello and its images, and handles the requests that have waited for that.

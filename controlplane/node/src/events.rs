@@ -1,9 +1,9 @@
 //! What the control plane is started with, the events that it handles, and what it returns for each.
 
+use crate::jobs::{ControlPlaneJob, ControlPlaneJobResult};
 use crate::network::events::{NetworkEvent, NetworkWork};
 use base::NodeId;
 use bytes::Bytes;
-use coordinators::{CoordinatorJob, JobResult};
 use link::{ToControlPlane, ToDataplane};
 use settings::BrokerSettings;
 
@@ -30,7 +30,7 @@ pub enum ControlPlaneEvent {
     /// Something has happened on a connection with another node.
     Network(NetworkEvent),
     /// The result of one of `ControlPlaneOutputs::jobs`.
-    JobDone(JobResult),
+    JobDone(ControlPlaneJobResult),
     /// Stop cleanly. `ControlPlaneOutputs::exit` is set when this is done.
     Stop,
     /// A deadline has passed.
@@ -63,7 +63,7 @@ pub struct ControlPlaneOutputs {
     pub disk: Vec<DiskWork>,
     pub network: Vec<NetworkWork>,
     /// Computations to run beside the event loop. They may end in any order.
-    pub jobs: Vec<CoordinatorJob>,
+    pub jobs: Vec<ControlPlaneJob>,
     /// Send `messages`, and then close the connection to the data plane for this reason.
     pub disconnect: Option<String>,
     /// The control plane has ended and ignores further events.

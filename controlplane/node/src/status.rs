@@ -2,6 +2,7 @@
 
 use crate::broker::life_cycle::BrokerPhase;
 use crate::dataplane::link_end::{DataplaneLink, LinkOffsets};
+use crate::dead_letters::DeadLetterStatistics;
 use crate::metadata::pipeline::MetadataPipeline;
 use base::Now;
 use quorum::StateName;
@@ -29,6 +30,7 @@ pub struct ControlPlaneStatus {
     pub sent: LinkOffsets,
     pub applied: LinkOffsets,
     pub stray_partitions: usize,
+    pub dead_letters: DeadLetterStatistics,
     pub active_brokers: usize,
     pub fenced_brokers: usize,
     pub topics: usize,
@@ -78,6 +80,7 @@ impl ControlPlaneStatus {
             sent: link.sent(),
             applied: link.applied(),
             stray_partitions: 0,
+            dead_letters: DeadLetterStatistics::default(),
             active_brokers: image.cluster.brokers.len() - fenced_brokers,
             fenced_brokers,
             topics: image.topics.len(),

@@ -350,6 +350,31 @@ fn coordinators_append_and_read_under_the_epoch_at_which_they_loaded() {
     assert_eq!(read(0, 3, 1), Err(InternalReadError::Failed(FetchError::Partition(PartitionError::FencedEpoch))));
 }
 
+#[test]
+fn dead_letters_get_a_clients_checks_and_no_reserved_space() {
+    let mut node = Node::new(32, 1);
+    node.lead(P(1), 0, &[("max.message.bytes", "300000")]);
+    node.apply(ReplicaAssignment { topic_name: GROUP_TOPIC.into(), ..assignment(P(2), 0, &[]) }).expect("it leads");
+    let append = |node: &mut Node, partition, bytes| {
+        let deadline = node.now.monotonic + Duration::from_secs(5);
+        node.send(Command::Internal(Internal::Append(internal(partition, 0, bytes, deadline))));
+        internal_result(node)
+    };
+    assert_eq!(append(&mut node, P(1), batch(1, 10)), Ok(Offset(0)));
+    let control = ::batch::BatchBuilder::new().control(true).append(node.now.wall, Some(&[0; 4]), None, &[]).build();
+    for invalid in [control, producer_batch(1, 9, 0, 0)] {
+        let result = append(&mut node, P(1), invalid);
+        assert!(matches!(result, Err(InternalAppendError::Refused(ProduceError::InvalidRecord { .. }))), "{result:?}");
+    }
+    let large = append(&mut node, P(1), batch(1, 300_000));
+    assert!(matches!(large, Err(InternalAppendError::Refused(ProduceError::TooLarge(_)))), "{large:?}");
+    for size in [200_000, 5000] {
+        while node.produce(Acks::All, P(1), batch(1, size)).is_ok() {}
+    }
+    assert_eq!(append(&mut node, P(1), batch(1, 5000)), Err(InternalAppendError::Refused(ProduceError::Full)));
+    assert_eq!(append(&mut node, P(2), batch(1, 5000)), Ok(Offset(0)), "the reserve is still there");
+}
+
 /// Asks about each partition from a producer id on.
 fn describe_producers(
     node: &mut Node,

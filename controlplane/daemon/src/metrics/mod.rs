@@ -1,6 +1,7 @@
 //! The text of `/metrics`: the data plane's counters, which its file shares with this process, and the control plane's
 //! own.
 
+mod dead_letters;
 pub(crate) mod event_timer;
 mod groups;
 
@@ -164,6 +165,7 @@ pub(crate) fn metrics(
     put_quorum(&mut page, status);
     put_cluster(&mut page, status);
     put_link(&mut page, status, own);
+    dead_letters::put_dead_letters(&mut page, &status.dead_letters);
     put_events(&mut page, own);
     groups::put_groups(&mut page, groups);
     page.into_text()
@@ -281,7 +283,8 @@ fn put_events(page: &mut Page, own: &ProcessMetrics) {
     page.histogram("controlplane_event_cpu_seconds", help, &own.event_cpu);
     let help = "The highest value of controlplane_event_cpu_seconds since the control plane started.";
     page.gauge("controlplane_event_cpu_max_seconds", help, own.event_cpu.longest().as_secs_f64());
-    let help = "Assignments and regular expressions of groups that are being computed, or wait for a thread.";
+    let help =
+        "Assignments, regular expressions and batches of dead letters that are being computed, or wait for a thread.";
     page.gauge("group_jobs_pending", help, own.pending_jobs);
 }
 

@@ -7,8 +7,8 @@ use image::assignments::{all_assignments, changed_assignments, removed_replicas}
 use image::client_view::{changed_view, whole_view};
 use image::{ImageOrigin, MetadataImage, Publication, RemovedTopic};
 use link::{
-    AssignmentsPart, DataplaneHello, ForwardedRequest, IMAGE_ITEMS_MAX, PART_BYTES, PROTOCOL_VERSION, PartitionRemoval,
-    ToDataplane,
+    AssignmentsPart, DataplaneHello, ForwardedRequest, IMAGE_ITEMS_MAX, InternalAppendMessage, PART_BYTES,
+    PROTOCOL_VERSION, PartitionRemoval, ToDataplane,
 };
 use std::time::Duration;
 use wire::{ApiKey, ResponseKind};
@@ -132,6 +132,14 @@ impl DataplaneLink {
         if self.is_connected() {
             self.messages.push(message);
         }
+    }
+
+    /// Sends an append in as many messages as it needs.
+    pub fn append(&mut self, mut append: InternalAppendMessage) {
+        while append.batches.len() > PART_BYTES {
+            self.send(ToDataplane::InternalAppendPart { id: append.id, bytes: append.batches.split_to(PART_BYTES) });
+        }
+        self.send(ToDataplane::InternalAppend(append));
     }
 
     pub fn take_messages(&mut self) -> Vec<ToDataplane> {

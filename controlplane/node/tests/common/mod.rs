@@ -10,8 +10,8 @@ use disk::MemoryDisk;
 use link::{ForwardedRequest, ToControlPlane, ToDataplane};
 use plane::Plane;
 use pollux_node::{
-    ControlPlane, ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, ControlPlaneStartError,
-    ControlPlaneStatus, CoordinatorJob, DiskWork, ExitReason, NetworkWork, format_steps,
+    ControlPlane, ControlPlaneEvent, ControlPlaneJob, ControlPlaneOptions, ControlPlaneOutputs, ControlPlaneStartError,
+    ControlPlaneStatus, DiskWork, ExitReason, NetworkWork, format_steps,
 };
 use settings::NodeConfig;
 use std::collections::{BTreeMap, VecDeque};
@@ -52,7 +52,7 @@ pub struct World {
     pub principal: Principal,
     pub client_id: String,
     disk_work: VecDeque<DiskWork>,
-    jobs: VecDeque<CoordinatorJob>,
+    jobs: VecDeque<ControlPlaneJob>,
     forwards: u64,
     options: ControlPlaneOptions,
 }

@@ -2,7 +2,7 @@
 
 use super::{CLUSTER, LISTENER, NODE};
 use base::{LeaderEpoch, ListenerId, Offset, PartitionId, Uuid};
-use batch::Batches;
+use batch::{BatchView, Batches};
 use bytes::{Bytes, BytesMut};
 use link::{
     BoundListener, DataplaneHello, InternalAppendRefusal, InternalReadRefusal, InternalSliceMessage,
@@ -314,7 +314,8 @@ impl Plane {
         }
         let log = self.logs.entry(partition).or_default();
         let mut batches = BytesMut::new();
-        for (_, bytes) in log.batches.iter().filter(|(base, _)| *base >= offset) {
+        let reaches_offset = |bytes| BatchView::parse(bytes).is_ok_and(|(batch, _)| batch.last_offset() >= offset);
+        for (_, bytes) in log.batches.iter().filter(|(base, bytes)| *base >= offset || reaches_offset(bytes)) {
             batches.extend_from_slice(bytes);
         }
         Ok(InternalSliceMessage {

@@ -1,4 +1,7 @@
-//! Appends by the coordinators of this node's control plane.
+//! Appends by this node's control plane: the coordinators' records, and the dead letters of share groups.
+//!
+//! Dead letters go to a user's topic. They get the checks of a client's batch, and cannot use the space that is
+//! reserved for internal topics.
 
 use crate::effects::Context;
 use crate::partition_table::PartitionTable;
@@ -6,7 +9,7 @@ use crate::produce::append::Appender;
 use crate::produce::append_queue::{AppendOwner, BatchBytes, SharedParcel};
 use crate::refusals::of_validation;
 use crate::tokens::{PartitionToken, QueuedBatchId};
-use base::{LeaderEpoch, PartitionId, WallMillis};
+use base::{LeaderEpoch, PartitionId, WallMillis, is_internal_topic};
 use batch::check::check_inline;
 use batch::{AppendOrigin, AppendRules, Batches, ValidationResult};
 use bytes::Bytes;
@@ -30,7 +33,9 @@ pub(crate) fn on_coordinator_append(
         Err(error) => return context.effects.answer_coordinator(Outcome::InternalAppended { id, result: Err(error) }),
     };
     let partition = table.get_mut(token).expect("it was just checked");
-    context.store.mark_internal(partition.replica.log());
+    if rules.origin == AppendOrigin::Coordinator {
+        context.store.mark_internal(partition.replica.log());
+    }
     let request = appender.requests.begin_coordinator(id, token, checked.len());
     let batches = Bytes::from_owner(SharedParcel(batches));
     for (range, checked) in checked {
@@ -43,7 +48,7 @@ pub(crate) fn on_coordinator_append(
     appender.requests.await_coordinator(context.effects, request, deadline);
 }
 
-/// Checks that this node leads the partition, under the epoch at which the coordinator loaded it.
+/// Checks that this node leads the partition, under the epoch that the control plane expects.
 fn check_partition(
     table: &PartitionTable,
     partition: PartitionId,
@@ -54,7 +59,11 @@ fn check_partition(
             Err(InternalAppendError::Refused(ProduceError::NotEnoughReplicas))
         }
         Ok((token, replica)) if replica.leadership().epoch() == expected_epoch => {
-            Ok((token, AppendRules { origin: AppendOrigin::Coordinator, ..*replica.rules() }))
+            if is_internal_topic(replica.topic_name()) {
+                return Ok((token, AppendRules { origin: AppendOrigin::Coordinator, ..*replica.rules() }));
+            }
+            replica.check_producer().map_err(|error| InternalAppendError::Refused(ProduceError::Partition(error)))?;
+            Ok((token, *replica.rules()))
         }
         Ok((_, replica)) => Err(InternalAppendError::OtherEpoch { current: Some(replica.leadership().epoch()) }),
         Err(PartitionError::NotLeader) => Err(InternalAppendError::OtherEpoch { current: None }),
@@ -72,7 +81,13 @@ fn check_batches(
     let (mut checked, mut at) = (Vec::new(), 0);
     for view in &mut Batches::new(bytes) {
         let corrupt = |error: batch::BatchError| ProduceError::Corrupt(error.to_string());
-        let range = at..at + view.map_err(corrupt)?.size();
+        let view = view.map_err(corrupt)?;
+        // Nothing on this path checks a producer's sequences or verifies its transaction.
+        if rules.origin == AppendOrigin::Client && view.producer().is_some() {
+            let message = "the control plane must not append a producer's batch to a user's topic".to_owned();
+            return Err(ProduceError::InvalidRecord { message, records: Vec::new() });
+        }
+        let range = at..at + view.size();
         at = range.end;
         let result = check_inline(&bytes[range.clone()], rules, now).transpose().map_err(of_validation)?;
         checked.push((range, result));

@@ -77,7 +77,9 @@ fn a_partition_begins_a_transaction_after_any_number_of_aborts() {
 
 #[test]
 fn a_coordinator_appends_transactions_without_verification_and_without_sequences() {
-    let mut node = node();
+    let mut node = Node::new(96, 1);
+    node.apply(ReplicaAssignment { topic_name: base::GROUP_TOPIC.into(), ..assignment(P(1), 0, &[]) })
+        .expect("it leads");
     let marker = |epoch, coordinator_epoch| {
         let marker = EndTransaction { committed: true, coordinator_epoch };
         marker.build(ProducerId(7), ProducerEpoch(epoch), START.wall).build()

@@ -6,7 +6,7 @@ use crate::node::LINK;
 use base::{Monotonic, Now, Random};
 use link::{Framer, InternalAppendRefusal, ToControlPlane, ToDataplane, frame};
 use net::sim::{PeerState, SimNetwork, SimPeer};
-use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, CoordinatorJob, ExitReason, NetworkWork};
+use node::{ControlPlane, ControlPlaneEvent, ControlPlaneJob, ControlPlaneOptions, ExitReason, NetworkWork};
 use std::time::Duration;
 use transaction_model::{Checked, Violation};
 use wire::ErrorCode;
@@ -40,7 +40,7 @@ pub struct ControlProcess {
     link: Option<Link>,
     has_used_link: bool,
     network_work: Vec<NetworkWork>,
-    jobs: Delayed<CoordinatorJob>,
+    jobs: Delayed<ControlPlaneJob>,
     refuses_appends_until: Monotonic,
     /// The process is dead or stands still until this time.
     runs_from: Monotonic,

@@ -1,0 +1,44 @@
+//! Computations that take too long for the control plane's loop. The caller runs them on other threads.
+
+use crate::dead_letters::{BuiltLetters, LetterJob};
+use coordinators::{CoordinatorJob, JobKind, JobResult};
+
+/// The threads that run a job. No job should wait for one of another pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobPool {
+    Assignors,
+    Patterns,
+    DeadLetters,
+}
+
+/// A pure computation that owns its input.
+#[derive(Clone, Debug)]
+pub enum ControlPlaneJob {
+    Coordinator(CoordinatorJob),
+    DeadLetters(Box<LetterJob>),
+}
+
+#[derive(Clone, Debug)]
+pub enum ControlPlaneJobResult {
+    Coordinator(JobResult),
+    DeadLetters(BuiltLetters),
+}
+
+impl ControlPlaneJob {
+    pub fn pool(&self) -> JobPool {
+        match self {
+            ControlPlaneJob::Coordinator(job) => match job.kind() {
+                JobKind::Assignor => JobPool::Assignors,
+                JobKind::Pattern => JobPool::Patterns,
+            },
+            ControlPlaneJob::DeadLetters(_) => JobPool::DeadLetters,
+        }
+    }
+
+    pub fn run(self) -> ControlPlaneJobResult {
+        match self {
+            ControlPlaneJob::Coordinator(job) => ControlPlaneJobResult::Coordinator(job.run()),
+            ControlPlaneJob::DeadLetters(job) => ControlPlaneJobResult::DeadLetters(job.run()),
+        }
+    }
+}
