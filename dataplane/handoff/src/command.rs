@@ -1,21 +1,14 @@
 //! Commands from the core of a connection to the core that owns partitions. A request has one command at a time at each
 //! core, except on the spread path of Produce. Entries keep the order of the request.
 
-use crate::entry::{EntryIndex, Produced};
+use crate::entry::{EntryIndex, PendingRequestId, Produced};
 use crate::leading::FollowerFetch;
 use crate::refused_batch::RefusedBatch;
+use crate::share::{ShareAcquire, ShareCommand};
 use arena::Parcel;
 use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The request that waits for the outcome: its core, and its slot there (a `base::SlotToken`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct PendingRequestId {
-    pub core: CoreId,
-    pub slot: u32,
-    pub generation: u32,
-}
 
 #[derive(Debug)]
 pub enum Command {
@@ -39,7 +32,9 @@ pub enum Command {
     DeleteRecords(DeleteRecords),
     DescribeProducers(DescribeProducers),
     DescribeLogs(DescribeLogs),
-    /// An append, a read or a transaction marker for a coordinator, which runs in the control plane.
+    Share(ShareCommand),
+    ShareAcquire(ShareAcquire),
+    /// A request of a coordinator, which runs in the control plane.
     Internal(Internal),
 }
 
@@ -291,6 +286,17 @@ pub enum Internal {
     Append(InternalAppend),
     Read(InternalRead),
     WriteMarkers(WriteMarkers),
+    /// Asks for high watermarks.
+    ListEnds {
+        id: u64,
+        partitions: Vec<PartitionId>,
+    },
+    /// Deletes the records before an offset. This command has no outcome.
+    Prune {
+        partition: PartitionId,
+        expected_epoch: LeaderEpoch,
+        before: Offset,
+    },
 }
 
 /// Ends a producer's transaction in partitions of one core (KIP-98).

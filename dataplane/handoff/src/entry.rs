@@ -1,7 +1,15 @@
-//! Names an entry of a request, and says what became of a batch. Commands, outcomes and direct appends all carry these.
+//! Names a request and its entries, and says what became of a batch. Commands and outcomes both carry these.
 
 use crate::error::ProduceError;
-use base::Offset;
+use base::{CoreId, Offset};
+
+/// The request that waits for the outcome: its core, and its slot there (a `base::SlotToken`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct PendingRequestId {
+    pub core: CoreId,
+    pub slot: u32,
+    pub generation: u32,
+}
 
 /// The index of an entry in its request. The response has the answers in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

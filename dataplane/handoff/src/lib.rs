@@ -15,6 +15,7 @@ pub mod outcome;
 pub mod partition_notice;
 pub mod refused_batch;
 pub mod ring;
+pub mod share;
 
 pub use command::*;
 pub use direct_append::*;
@@ -24,3 +25,4 @@ pub use leading::*;
 pub use outcome::*;
 pub use partition_notice::*;
 pub use refused_batch::*;
+pub use share::*;

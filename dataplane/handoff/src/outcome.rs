@@ -1,11 +1,13 @@
 //! The answers of the core that owns the partitions. Entries come in any order, with their index in the request.
 
-use crate::command::{PendingRequestId, ProduceEntry, StoredRange};
-use crate::entry::{EntryIndex, Produced};
+use crate::command::{ProduceEntry, StoredRange};
+use crate::entry::{EntryIndex, PendingRequestId, Produced};
 use crate::error::*;
 use crate::leading::{FollowerNews, FollowerSessionId};
+use crate::share::{AcquiredRange, ShareConsumer, ShareError, ShareSupply};
 use arena::Parcel;
 use base::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
+use std::sync::Arc;
 
 #[derive(Debug)]
 pub enum Outcome {
@@ -73,6 +75,43 @@ pub enum Outcome {
         id: u64,
         results: Vec<(PartitionId, Result<(), ProduceError>)>,
     },
+    EndsListed {
+        id: u64,
+        ends: Vec<(PartitionId, Result<Offset, ListOffsetsError>)>,
+    },
+    Share(Arc<ShareConsumer>, ShareOutcome),
+}
+
+impl Outcome {
+    /// The id of the command, if a coordinator has asked for it.
+    pub fn internal_id(&self) -> Option<u64> {
+        match self {
+            Outcome::InternalAppended { id, .. }
+            | Outcome::InternalRead { id, .. }
+            | Outcome::MarkersWritten { id, .. }
+            | Outcome::EndsListed { id, .. } => Some(*id),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub enum ShareOutcome {
+    Acknowledged(PartitionId, Result<(), ShareError>),
+    Watched(Vec<(EntryIndex, ShareSupply)>),
+    /// News about a watched share partition. This answers no command.
+    Supply(EntryIndex, ShareSupply),
+    /// Records and errors end the watch of the share partition. Otherwise its supply counts as 0 bytes.
+    Acquired(EntryIndex, Result<Option<Box<AcquiredRecords>>, ShareError>),
+}
+
+#[derive(Debug)]
+pub struct AcquiredRecords {
+    pub ranges: Vec<AcquiredRange>,
+    /// The batches that have these records.
+    pub stored: StoredRange,
+    /// The first bytes of `stored`.
+    pub ready: Vec<Parcel>,
 }
 
 #[derive(Debug)]

@@ -127,6 +127,7 @@ pub(crate) enum Timer {
     Review,
     /// More followers have to be woken than one turn may.
     Announce,
+    Shares,
 }
 
 pub(crate) struct Effects {

@@ -4,7 +4,7 @@
 //! outcomes for other cores, jobs for helper threads, and messages for core 0. This crate does not know sockets,
 //! correlation ids or extents, and does no I/O: each call gets the store as an argument.
 //!
-//! Invariants: each command but `Cancel` and `FollowerAlive` has exactly one outcome. Nothing is acknowledged, counted
+//! Invariants: a command has exactly one outcome, unless `handoff` says otherwise. Nothing is acknowledged, counted
 //! or shown to a consumer before it is durable on this node. The appends of a partition keep the order of their
 //! commands. A refused append uses no offset and changes nothing.
 //!
@@ -24,6 +24,7 @@ mod producers;
 mod read;
 mod refusals;
 mod replica;
+mod sharing;
 mod tokens;
 mod transactions;
 

@@ -84,8 +84,13 @@ pub(crate) fn build(
     shared.newest_creation.fetch_max(newest_creation.unwrap_or(-1), Ordering::AcqRel);
     let counters = CoreCounters::new(Arc::clone(&shared.words), id);
     let settings = shared.options.config.broker.clone();
-    let partition_options =
-        PartitionOptions { node: shared.facts.node, core: id, link_core: CoreId(0), inflate_max: INFLATE_BYTES_MAX };
+    let partition_options = PartitionOptions {
+        node: shared.facts.node,
+        core: id,
+        link_core: CoreId(0),
+        inflate_max: INFLATE_BYTES_MAX,
+        share_budget: shared.share(shared.options.config.network.share_budget),
+    };
     let monitor = seed.ports.start(shared, id, &mut net, receive)?;
     let services = start_services(&mut net, &mut random, store_arena.clone())?;
     let core = Core::new(CoreParts {

@@ -135,7 +135,7 @@ impl FoundRecords {
     }
 }
 
-fn release(store: &mut Store, parts: Vec<Part>) {
+pub(crate) fn release(store: &mut Store, parts: Vec<Part>) {
     for part in parts {
         if let Part::Device(stretch) = part {
             store.release(stretch);

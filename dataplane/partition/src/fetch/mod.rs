@@ -2,7 +2,7 @@
 
 pub(crate) mod byte_count;
 pub(crate) mod fetch_answer;
-mod found_records;
+pub(crate) mod found_records;
 mod limits;
 pub(crate) mod read_window;
 pub(crate) mod stored_ranges;

@@ -1,21 +1,20 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
+mod assigning;
 mod leading;
+mod sharing;
 
-use crate::changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
 use crate::changes::delete_records::Deletions;
 use crate::changes::retries::Retry;
 use crate::changes::settings_updates::SettingsUpdates;
-use crate::changes::stray_search::StraySearch;
 use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, ReadOwner, Timer};
 use crate::fetch::FetchRequest;
-use crate::fetch::byte_count::ByteCount;
 use crate::fetch::read_window::WindowRequest;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
 use crate::follower::{FollowChange, FollowedLeaders};
 use crate::leader::{Leader, tell_offsets};
-use crate::partition_table::{Partition, PartitionTable};
+use crate::partition_table::PartitionTable;
 use crate::produce::append::Appender;
 use crate::produce::append_queue::ProduceId;
 use crate::produce::coordinator_append::on_coordinator_append;
@@ -24,17 +23,19 @@ use crate::producers::producer_expiry::ProducerExpiry;
 use crate::read::describe::{on_describe_logs, on_describe_producers, on_epoch_ends};
 use crate::read::list_offsets::OffsetLookup;
 use crate::read::read_requests::{ReadRequest, ReadRequests};
-use crate::replica::{Replica, RoleChange};
+use crate::sharing::acquire::AcquireRequest;
+use crate::sharing::coordinator_commands::{on_list_ends, on_prune};
 use crate::tokens::{PartitionToken, RequestToken};
 use crate::transactions::markers::{on_markers_deadline, on_write_markers};
-use base::{CoreId, Monotonic, NodeId, Now, Offset, PartitionId, Work};
+use base::{CoreId, Monotonic, NodeId, Now, Offset, PartitionId, TimerToken, Work};
 use batch::long_check::LongCheck;
 use handoff::{
     Command, DirectAnswer, DirectAppend, DirectRequestId, Fetch, Internal, PartitionError, PartitionNotice, ReaderKind,
     RefusedBatch,
 };
-use nvme_log::{ChangeError, LogEvent, LogSlot, NamespaceSpace, Store};
+use nvme_log::{LogEvent, LogSlot, NamespaceSpace, Store};
 use settings::BrokerSettings;
+use share::SharePartitions;
 use std::any::Any;
 use std::ops::Range;
 
@@ -49,6 +50,8 @@ pub struct PartitionOptions {
     pub link_core: CoreId,
     /// The most bytes that one compressed batch may inflate to.
     pub inflate_max: usize,
+    /// The memory for share partitions.
+    pub share_budget: usize,
 }
 
 pub struct Partitions {
@@ -59,6 +62,9 @@ pub struct Partitions {
     reads: ReadRequests,
     waiting_fetches: WaitingFetches,
     deletions: Deletions,
+    shares: SharePartitions,
+    /// It fires at the next deadline of `shares`, or earlier.
+    share_timer: Option<(Monotonic, TimerToken)>,
     followed: FollowedLeaders,
     leader: Leader,
     settings: SettingsUpdates,
@@ -87,6 +93,8 @@ impl Partitions {
             appender: Appender::new(broker.typed().transaction_partition_verification_enable),
             reads: ReadRequests::default(),
             waiting_fetches: WaitingFetches::default(),
+            shares: SharePartitions::new(options.share_budget),
+            share_timer: None,
             deletions: Deletions::default(),
             followed: FollowedLeaders::default(),
             leader: Leader::new(&broker),
@@ -102,7 +110,7 @@ impl Partitions {
         }
     }
 
-    /// Begins a command. Each command but `Cancel` and `FollowerAlive` gets exactly one outcome, now or later.
+    /// Begins a command. Its outcome comes now or later.
     pub fn on_command(&mut self, now: Now, store: &mut Store, command: Command) {
         let Partitions { table, appender, effects, .. } = self;
         let context = &mut Context { now, store, effects };
@@ -124,6 +132,16 @@ impl Partitions {
             Command::DeleteRecords(delete) => self.deletions.on_delete_records(context, table, delete),
             Command::DescribeProducers(describe) => on_describe_producers(context, table, describe),
             Command::DescribeLogs(describe) => on_describe_logs(context, table, self.space, describe),
+            Command::Share(command) => {
+                self.tell_shares(now, store, |shares, now, logs| shares.on_command(now, logs, command))
+            }
+            Command::ShareAcquire(command) => {
+                self.read(now, store, ReadRequest::ShareAcquire(Box::new(AcquireRequest::new(self.core, command))));
+            }
+            Command::Internal(Internal::ListEnds { id, partitions }) => on_list_ends(effects, table, id, partitions),
+            Command::Internal(Internal::Prune { partition, expected_epoch, before }) => {
+                on_prune(store, table, partition, expected_epoch, before);
+            }
             Command::Internal(Internal::Append(append)) => on_coordinator_append(context, table, appender, append),
             Command::Internal(Internal::Read(read)) => self.read(now, store, ReadRequest::Coordinator(read)),
             Command::Internal(Internal::WriteMarkers(markers)) => on_write_markers(context, table, appender, markers),
@@ -147,8 +165,9 @@ impl Partitions {
         self.appender.refused.forget(batches);
     }
 
-    /// The control plane is gone, and answers no `Verification` that it got.
+    /// The control plane is gone, and answers no `Verification` and no `ShareCall` that it got.
     pub fn on_link_down(&mut self, now: Now, store: &mut Store) {
+        self.tell_shares(now, store, SharePartitions::on_link_down);
         for number in self.appender.parked.open_questions() {
             self.on_verified(now, store, number, &[]);
         }
@@ -265,6 +284,7 @@ impl Partitions {
                     appender.transaction_watch.look_at_some(context, table, timeout_max_ms);
                 }
                 Timer::UpdateSettings => settings.update_some(context, table),
+                Timer::Shares => self.on_share_timer(now, store),
                 Timer::Review => self.review_some(now, store),
                 Timer::Announce => _ = self.wake_followers(now, store),
                 Timer::RetryRefused => self.retry_some(now, store),
@@ -275,7 +295,7 @@ impl Partitions {
 
     /// When `on_time` has to be called next.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let goes_on = self.waiting_fetches.has_work() || self.appender.checks().has_work();
+        let goes_on = self.waiting_fetches.has_work() || self.appender.checks().has_work() || self.shares.has_calls();
         if goes_on { Some(Monotonic::ZERO) } else { self.effects.next_deadline() }
     }
 
@@ -283,141 +303,6 @@ impl Partitions {
     pub fn outputs(&mut self) -> &mut PartitionOutputs {
         self.waiting_fetches.send_news(&mut self.effects);
         self.effects.outputs()
-    }
-
-    /// Begins an image, which is a complete list of assignments. `end_image` finds the partitions that it does not
-    /// name.
-    pub fn begin_image(&mut self) {
-        self.image += 1;
-        // The image names these partitions again, unless they are removed.
-        self.effects.retries.forget_full();
-    }
-
-    /// Continues the search for partitions that the image does not name, and stops serving them. Returns how many
-    /// partitions it looked at.
-    pub fn end_image(&mut self, now: Now, store: &mut Store, search: &mut StraySearch) -> usize {
-        let (searched, unnamed) = search.advance(store, &self.table, self.image);
-        for token in unnamed {
-            self.drop_partition(now, store, token);
-        }
-        searched
-    }
-
-    /// Assignments and removals for which the store has no room yet, and removals that are not durable yet.
-    pub fn waiting_assignments(&self) -> usize {
-        self.effects.retries.waiting_assignments() + self.unrecorded_removals
-    }
-
-    /// Applies an assignment: creates the partition if it is new, and takes its settings and its role.
-    pub fn apply(&mut self, now: Now, store: &mut Store, assignment: ReplicaAssignment) -> Result<(), AssignmentError> {
-        let known = self.table.token(assignment.partition);
-        let partition = known.and_then(|token| self.table.get_mut(token));
-        if partition.as_ref().is_some_and(|known| known.replica.leadership().is_newer_than(&assignment)) {
-            return Err(AssignmentError::Old);
-        }
-        let config = self.settings.topic_config(assignment.config.iter().cloned().collect());
-        let token = match (known, partition) {
-            (Some(token), Some(partition)) => {
-                partition.replica.set_config(config);
-                token
-            }
-            _ => {
-                let id = assignment.partition;
-                let log = match store.find(id) {
-                    Some(log) => Ok(log),
-                    None => store.create(now, id, assignment.created_at, config.log_config()),
-                };
-                match log {
-                    Ok(log) => {
-                        let mut replica = Replica::new(store, log, &assignment, config);
-                        if self.stopped {
-                            replica.fail();
-                        }
-                        self.table.insert(replica)
-                    }
-                    Err(ChangeError::Pressure) => {
-                        self.effects.retries.push(Retry::Assign(Box::new(assignment)));
-                        return Ok(());
-                    }
-                    Err(ChangeError::Full) => {
-                        self.effects.retries.push_until_space_is_free(assignment);
-                        return Err(AssignmentError::Full);
-                    }
-                    Err(_) => return Err(AssignmentError::Stopped),
-                }
-            }
-        };
-        self.take_role(now, store, token, assignment)
-    }
-
-    fn take_role(
-        &mut self,
-        now: Now,
-        store: &mut Store,
-        token: PartitionToken,
-        assignment: ReplicaAssignment,
-    ) -> Result<(), AssignmentError> {
-        let Partition { replica, byte_count, .. } = self.table.get_mut(token).expect("it was just found or created");
-        let led = replica.leadership().is_leader();
-        if !led {
-            *byte_count = ByteCount::default();
-        }
-        self.leader.wake_all(&mut self.effects, replica);
-        self.leader.count_change(replica.assign(store, self.node, self.image, &assignment));
-        let change = replica.take_role(store, self.node, &assignment);
-        self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, token, replica);
-        self.followed.on_assigned(store, self.node, replica, &assignment);
-        self.leaders = self.leaders + usize::from(replica.leadership().is_leader()) - usize::from(led);
-        if store.partition(replica.log()).producers().first_open().is_some() {
-            self.appender.transaction_watch.watch(now.monotonic, &mut self.effects, assignment.partition);
-        }
-        let epoch = assignment.leader_epoch;
-        match change? {
-            RoleChange::None => {}
-            RoleChange::StillLeads => self.advance_watermarks(now, store, token),
-            RoleChange::BeganToLead => {
-                // Waiting fetches learn the new epoch. Batches that are in the log keep waiting for their
-                // acknowledgement.
-                self.notify_fetches(store, token, Change::Role);
-                self.advance(now, store, token);
-            }
-            RoleChange::Resigned => self.refuse_new_requests(now, store, token, PartitionError::NotLeader),
-            RoleChange::Follows => self.refuse_all(now, store, token, PartitionError::NotLeader),
-            RoleChange::Postponed => {
-                self.effects.retries.push(Retry::Assign(Box::new(assignment)));
-                self.refuse_all(now, store, token, PartitionError::NotLeader);
-            }
-            RoleChange::EpochUsed => {
-                self.refuse_all(now, store, token, PartitionError::NotLeader);
-                return Err(AssignmentError::EpochOfEarlierRun { epoch });
-            }
-        }
-        Ok(())
-    }
-
-    /// Deletes a partition. There is no other way to lose one (controlplane/README.md rule 2). Its space becomes free
-    /// in the background.
-    pub fn remove(&mut self, now: Now, store: &mut Store, removal: ReplicaRemoval) -> Result<(), AssignmentError> {
-        let ReplicaRemoval { partition, removed_at } = removal;
-        self.effects.retries.forget_removed(partition, removed_at);
-        let Some(log) = store.find(partition) else { return Ok(()) };
-        if removed_at < store.partition(log).created_at() {
-            return Err(AssignmentError::CreatedLater);
-        }
-        if let Some(replica) = self.table.replica(partition) {
-            self.appender.refused.on_removal(&mut self.effects, replica, store.partition(log).producers());
-        }
-        let deleted = store.delete(log);
-        if deleted == Err(ChangeError::Pressure) {
-            self.effects.retries.push(Retry::Remove(removal));
-            return Ok(());
-        }
-        self.unrecorded_removals += 1;
-        deleted.map_err(|_| AssignmentError::Stopped)?;
-        if let Some(token) = self.table.token(partition) {
-            self.drop_partition(now, store, token);
-        }
-        Ok(())
     }
 
     /// The settings of all topics follow from these, apart from what topics set themselves.
@@ -481,9 +366,10 @@ impl Partitions {
 
     fn continue_read(&mut self, now: Now, store: &mut Store, request: RequestToken, entries: Range<usize>) {
         let context = &mut Context { now, store, effects: &mut self.effects };
-        if let Some(fetch) = self.reads.advance(context, &self.table, request, entries) {
+        if let Some(fetch) = self.reads.advance(context, &self.table, &mut self.shares, request, entries) {
             self.waiting_fetches.add(store, &mut self.table, fetch);
         }
+        self.collect_share_outputs();
     }
 
     /// More of a log may be durable, here or on followers.
@@ -497,6 +383,10 @@ impl Partitions {
             partition.byte_count.forget_below(seen_by_all);
             if partition.replica.leadership().has_followers() {
                 tell_offsets(store, &mut self.effects, &partition.replica);
+            }
+            if !self.shares.is_empty() {
+                let id = partition.replica.id();
+                self.wake_shares(now, store, id);
             }
         }
     }
@@ -580,6 +470,7 @@ impl Partitions {
         self.leader.wake_all(&mut self.effects, &mut partition.replica);
         self.appender.refuse_queue(&mut Context { now, store, effects: &mut self.effects }, partition, error);
         self.notify_fetches(store, token, Change::Role);
+        self.end_shares(token, error);
     }
 
     fn notify_fetches(&mut self, store: &Store, token: PartitionToken, change: Change) {

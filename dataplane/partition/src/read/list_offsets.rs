@@ -106,13 +106,15 @@ impl OffsetLookup {
     }
 
     pub(crate) fn answer(self, effects: &mut Effects) {
-        let OffsetLookup { request_id, entries } = self;
-        let answer = |(index, state)| match state {
+        let request_id = self.request_id;
+        effects.answer(request_id.core, Outcome::OffsetsListed { request_id, entries: self.into_results().collect() });
+    }
+
+    pub(crate) fn into_results(self) -> impl Iterator<Item = (EntryIndex, Result<ListedOffset, ListOffsetsError>)> {
+        self.entries.into_iter().map(|(index, state)| match state {
             State::Done(result) => (index, result),
             State::Searching(_) => unreachable!("all entries are done"),
-        };
-        let entries = entries.into_iter().map(answer).collect();
-        effects.answer(request_id.core, Outcome::OffsetsListed { request_id, entries });
+        })
     }
 }
 

@@ -9,11 +9,14 @@ use crate::partition_table::PartitionTable;
 use crate::read::coordinator_read::advance_coordinator_read;
 use crate::read::list_offsets::OffsetLookup;
 use crate::read::log_read::LogRead;
+use crate::sharing::acquire::AcquireRequest;
+use crate::sharing::start_lookup::StartLookup;
 use crate::tokens::RequestToken;
 use arena::BufferRef;
 use base::{IdMap, Slots, Work};
 use handoff::{InternalRead, PendingRequestId};
 use nvme_log::ReadError;
+use share::SharePartitions;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -23,12 +26,14 @@ pub(crate) enum ReadRequest {
     Window(WindowRequest),
     ListOffsets(OffsetLookup),
     Coordinator(InternalRead),
+    ShareAcquire(Box<AcquireRequest>),
+    ShareStart(StartLookup),
 }
 
 #[derive(Debug)]
 struct Reading {
     request: ReadRequest,
-    /// One for each entry. A window and the read of a coordinator are one entry.
+    /// One for each entry. Only Fetch and ListOffsets have several.
     reads: Vec<LogRead>,
     /// Entries that are not done.
     unfinished: usize,
@@ -53,7 +58,10 @@ impl ReadRequests {
         let (fetch, count) = match &request {
             ReadRequest::Fetch(fetch) => (Some(fetch.request_id()), fetch.entry_count()),
             ReadRequest::ListOffsets(lookup) => (None, lookup.entry_count()),
-            ReadRequest::Window(_) | ReadRequest::Coordinator(_) => (None, 1),
+            ReadRequest::Window(_)
+            | ReadRequest::Coordinator(_)
+            | ReadRequest::ShareAcquire(_)
+            | ReadRequest::ShareStart(_) => (None, 1),
         };
         let token = self.requests.insert(Reading { request, reads: Vec::new(), unfinished: count });
         let reads = (0..count).map(|entry| LogRead::new(ReadOwner { request: token, entry }));
@@ -86,9 +94,10 @@ impl ReadRequests {
 
     /// A helper thread has searched a batch for an entry. The caller has to `advance` the entry.
     pub(crate) fn on_job(&mut self, owner: ReadOwner, job: Box<dyn Work>) {
-        let reading = self.requests.get_mut(owner.request);
-        if let Some(Reading { request: ReadRequest::ListOffsets(lookup), .. }) = reading {
-            lookup.on_job(owner.entry, job);
+        match self.requests.get_mut(owner.request).map(|reading| &mut reading.request) {
+            Some(ReadRequest::ListOffsets(lookup)) => lookup.on_job(owner.entry, job),
+            Some(ReadRequest::ShareStart(start)) => start.lookup().on_job(owner.entry, job),
+            _ => {}
         }
     }
 
@@ -98,10 +107,11 @@ impl ReadRequests {
         &mut self,
         context: &mut Context<'_>,
         table: &PartitionTable,
+        shares: &mut SharePartitions,
         token: RequestToken,
         entries: Range<usize>,
     ) -> Option<FetchToWait> {
-        let to_wait = self.advance_entries(context, table, token, entries);
+        let to_wait = self.advance_entries(context, table, shares, token, entries);
         if let Some(first) = self.in_steps.front() {
             let reading = self.requests.get_mut(first.request).expect("a request stays until its entries are done");
             reading.reads[first.entry].read_next_step(context);
@@ -113,6 +123,7 @@ impl ReadRequests {
         &mut self,
         context: &mut Context<'_>,
         table: &PartitionTable,
+        shares: &mut SharePartitions,
         token: RequestToken,
         entries: Range<usize>,
     ) -> Option<FetchToWait> {
@@ -129,6 +140,8 @@ impl ReadRequests {
                 ReadRequest::Fetch(fetch) => fetch.advance(context, table, read),
                 ReadRequest::Window(window) => window.advance(context, table, read),
                 ReadRequest::ListOffsets(lookup) => lookup.advance(context, table, read),
+                ReadRequest::ShareAcquire(acquire) => acquire.advance(context, table, shares, read),
+                ReadRequest::ShareStart(start) => start.lookup().advance(context, table, read),
                 ReadRequest::Coordinator(command) => advance_coordinator_read(context, table, command, read),
             };
             *unfinished -= usize::from(is_done);
@@ -149,7 +162,11 @@ impl ReadRequests {
                 lookup.answer(context.effects);
                 None
             }
-            ReadRequest::Window(_) | ReadRequest::Coordinator(_) => None,
+            ReadRequest::ShareStart(start) => {
+                start.answer(context, table, shares);
+                None
+            }
+            ReadRequest::Window(_) | ReadRequest::Coordinator(_) | ReadRequest::ShareAcquire(_) => None,
         }
     }
 }

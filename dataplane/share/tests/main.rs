@@ -1,0 +1,1 @@
+//! Share partitions on a model of a log.
