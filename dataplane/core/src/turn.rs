@@ -14,7 +14,7 @@ use crate::storage::device_requests::DeviceRequests;
 use crate::storage::following::FollowStep;
 use base::counters::Counter;
 use base::{Monotonic, Now, Offset, PartitionId, WallMillis};
-use handoff::{Command, Outcome};
+use handoff::Command;
 use net::{StreamEvent, Streams};
 use nvme_log::{LogEvent, PressureLevel, ReadError, StopReason, Store};
 use nvme_plan::Namespace;
@@ -365,12 +365,10 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 }
                 self.storage.on_command(core.now, command);
             }
-            CoreMessage::Outcome(
-                outcome @ (Outcome::InternalAppended { id, .. }
-                | Outcome::InternalRead { id, .. }
-                | Outcome::MarkersWritten { id, .. }),
-            ) => self.services.as_mut().expect(TO_CORE_0).on_outcome(&core.arena, id, outcome),
-            CoreMessage::Outcome(outcome) => self.clients.on_outcome(core, outcome),
+            CoreMessage::Outcome(outcome) => match outcome.internal_id() {
+                Some(id) => self.services.as_mut().expect(TO_CORE_0).on_outcome(&core.arena, id, outcome),
+                None => self.clients.on_outcome(core, outcome),
+            },
             CoreMessage::Client(client) => self.clients.attach(core, client),
             CoreMessage::MovedClient(client) => self.clients.on_moved(core, *client),
             CoreMessage::Settings(settings) => {

@@ -6,7 +6,7 @@ use access::Authorizer;
 use arena::Arena;
 use base::{ListenerId, Monotonic, NodeId, Now, Random};
 use sasl::NodeSasl;
-use settings::BrokerSettings;
+use settings::{BrokerSettings, ShareDelivery};
 use std::sync::Arc;
 use view::View;
 
@@ -55,6 +55,8 @@ pub(crate) struct NodeContext {
     pub cores: u16,
     pub facts: Arc<NodeFacts>,
     pub settings: BrokerSettings,
+    /// None of its settings is dynamic.
+    pub share_delivery: Arc<ShareDelivery>,
     pub view: Arc<View>,
     /// It has the ACLs of the view.
     pub authorizer: Authorizer,
@@ -77,6 +79,7 @@ impl NodeContext {
         NodeContext {
             cores,
             facts,
+            share_delivery: Arc::new(ShareDelivery::from_broker(&settings)),
             settings,
             view: Arc::default(),
             authorizer,

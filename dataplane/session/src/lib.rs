@@ -21,6 +21,7 @@ mod produce;
 mod request;
 pub mod route;
 mod sessions;
+mod share;
 #[cfg(test)]
 mod test_streams;
 
@@ -34,6 +35,8 @@ pub use guard::meters::ThrottleCounts;
 pub use login::LoginCounts;
 pub use outputs::{AnsweredRequest, HelperJob, SessionOutputs};
 pub use produce::arriving_batch::ArrivingBatch;
-pub use request::errors::produce_error_code;
+pub use request::errors::{of_list_offsets as list_offsets_error_code, produce_error_code};
 pub use sessions::Sessions;
+pub use share::ShareSessionCounts;
+pub use share::registry::ShareSessionNote;
 pub use wire::ErrorCode;

@@ -24,6 +24,13 @@ pub(crate) const FOLLOWER_OFFSETS_DELAY: Duration = Duration::from_millis(10);
 /// A session tells all cores at most this often that its follower fetches.
 pub(crate) const FOLLOWER_ALIVE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Partitions in the share sessions of one core, at about 100 bytes each. A session that exceeds this ends.
+pub(crate) const SHARE_SESSION_PARTITIONS_MAX: usize = 1_000_000;
+/// Changes of kind in the acknowledgements of one partition. No share partition has so many records in flight.
+pub(crate) const ACKNOWLEDGED_RANGES_MAX: usize = 50_000;
+/// A helper thread reads a longer ShareFetch or ShareAcknowledge.
+pub(crate) const SHARE_REQUEST_ON_THE_LOOP_BYTES: usize = 4 << 10;
+
 /// Linux joins whole TCP segments into packets of up to 64 KiB (GSO). This many bytes fit into one such packet, on loopback
 /// and at an MTU of 1,500. Windows are multiples of this size, because a few more bytes would cost another packet.
 const PACKET_BYTES: u32 = 62 << 10;

@@ -2,10 +2,11 @@
 
 use crate::connection::end_reason::EndReason;
 use crate::guard::meters::Meters;
-use crate::limits::{BATCHES_AT_ONCE, SPARE_LONG_PRODUCES_MAX, SPARE_PRODUCES_MAX};
+use crate::limits::{BATCHES_AT_ONCE, ITEMS_ON_THE_LOOP_MAX, SPARE_LONG_PRODUCES_MAX, SPARE_PRODUCES_MAX};
 use crate::produce::arriving_batch::ArrivingBatch;
 use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::produce::spread_path::CommandLists;
+use crate::share::registry::ShareSessionNote;
 use access::{Quota, QuotaUse};
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, TimerToken, TimerWheel, Work};
@@ -62,6 +63,13 @@ pub(crate) fn drop_on_helper(outputs: &mut SessionOutputs, value: impl Any + Sen
     outputs.work.push(HelperJob { request: NO_REQUEST, work: Call::boxed(move || drop(value)) });
 }
 
+/// The same, if the value has more items than a loop handles itself.
+pub(crate) fn drop_if_long(effects: &mut Effects, items: usize, value: impl Any + Send) {
+    if items > ITEMS_ON_THE_LOOP_MAX {
+        drop_on_helper(&mut effects.outputs, value);
+    }
+}
+
 /// Messages of one turn. The core takes them out.
 #[derive(Debug, Default)]
 pub struct SessionOutputs {
@@ -75,6 +83,8 @@ pub struct SessionOutputs {
     pub moves: Vec<(CoreId, StreamId)>,
     /// Requests with such batches whose time for replicas is over, each with one of its partitions.
     pub overdue: Vec<(DirectRequestId, PartitionId)>,
+    /// For `Sessions::on_share_note` of these cores.
+    pub share_notes: Vec<(CoreId, ShareSessionNote)>,
     /// Messages to the control plane.
     pub up: Vec<ToControlPlane>,
     /// Bodies of large requests that the control plane has asked for, by the requests' ids. Core 0 sends them in parts.
@@ -98,7 +108,7 @@ impl SessionOutputs {
         let SessionOutputs { commands, moves, up, bodies, work, producer_ids_wanted, fetched, ended, .. } = self;
         let nothing_sent =
             commands.is_empty() && moves.is_empty() && up.is_empty() && bodies.is_empty() && work.is_empty();
-        !nothing_sent || *producer_ids_wanted || *fetched > 0 || !ended.is_empty()
+        !nothing_sent || *producer_ids_wanted || *fetched > 0 || !ended.is_empty() || !self.share_notes.is_empty()
     }
 }
 
@@ -106,6 +116,7 @@ impl SessionOutputs {
 pub(crate) enum Timer {
     /// A fetch has waited as long as its client allows.
     Fetch(PendingRequestId),
+    ShareFetch(PendingRequestId),
     Connection(StreamId),
     /// A login tries again, has taken too long, or may tell its client that it has failed.
     Login(StreamId),

@@ -8,7 +8,10 @@
 //! - `own_answers` answers requests about the cluster at once.
 //! - `direct_path` hands Produce requests to the partitions of this core.
 //! - `PendingRequests` asks the cores of partitions, or helper threads, and collects their answers.
+//! - `ShareConsumers` serves ShareFetch and ShareAcknowledge.
 //! - `ForwardedRequests` sends requests to the control plane.
+
+mod forwarding;
 
 use crate::cluster::own_answers;
 use crate::cluster::recent_topics::RecentTopics;
@@ -22,7 +25,7 @@ use crate::context::{Context, NodeContext, NodeFacts, Turn};
 use crate::fetch::fetch_session_cache::FetchSessionCounts;
 use crate::forward::forwarded_requests::ForwardedRequests;
 use crate::guard;
-use crate::guard::meters::{Meters, ThrottleCounts, percent_seconds};
+use crate::guard::meters::{Meters, ThrottleCounts};
 use crate::limits::{ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
 use crate::login::{LOGIN_JOB, LoginCounts, LoginTurn, Logins};
 use crate::outputs::{Effects, SessionOutputs, Timer, drop_on_helper};
@@ -32,9 +35,11 @@ use crate::request::Request;
 use crate::request::pending_requests::{HelperOutcome, PendingRequests};
 use crate::request::response::{Answer, reply};
 use crate::route::{Route, route};
+use crate::share::exchange::SHARE_JOB;
+use crate::share::registry::ShareSessionNote;
+use crate::share::{ShareConsumers, ShareSessionCounts};
 use access::{QuotaUse, QuotaWindows};
 use base::{CoreId, ListenerId, Monotonic, Now, Principal, ProducerIdStock, Work};
-use bytes::Bytes;
 use handoff::{DirectAnswer, Outcome, PendingRequestId};
 use link::ToControlPlane;
 use net::{StreamEvent, StreamId, Streams};
@@ -54,6 +59,7 @@ pub struct Sessions {
     logins: Logins,
     admission: Admission,
     pending: PendingRequests,
+    shares: ShareConsumers,
     forwarded: ForwardedRequests,
     producer_ids: ProducerIdStock,
     recent_topics: RecentTopics,
@@ -81,6 +87,7 @@ impl Sessions {
             logins: Logins::default(),
             admission: Admission::new(now.monotonic, cores, &mut effects.timers),
             pending: PendingRequests::new(core, (fetch_sessions / usize::from(cores)).max(1)),
+            shares: ShareConsumers::new(core, cores),
             forwarded: ForwardedRequests::new(core),
             producer_ids: ProducerIdStock::default(),
             recent_topics: RecentTopics::default(),
@@ -154,6 +161,10 @@ impl Sessions {
         self.logins.counts()
     }
 
+    pub fn share_session_counts(&self) -> ShareSessionCounts {
+        self.shares.counts()
+    }
+
     pub fn throttle_counts(&self) -> ThrottleCounts {
         self.effects.meters.counts()
     }
@@ -208,7 +219,9 @@ impl Sessions {
 
     /// Whether a connection that `SessionOutputs::moves` has named can move now.
     pub fn may_move(&self, stream: StreamId) -> bool {
-        self.connections.get(stream).is_some_and(Connection::may_move) && !self.logins.is_under_way(stream)
+        self.connections.get(stream).is_some_and(Connection::may_move)
+            && !self.logins.is_under_way(stream)
+            && !self.shares.has(stream)
     }
 
     /// Takes a connection off this core that `may_move`.
@@ -265,6 +278,7 @@ impl Sessions {
         self.logins.on_closed(&self.node, &mut self.effects, stream, &mut connection);
         connection.cancel_timer(&mut self.effects.timers);
         connection.expire_produces(Expiry::ConnectionClosed, &mut self.effects);
+        self.shares.on_connection_closed(&mut self.effects, stream);
         self.pending.on_connection_closed(&mut self.effects, stream);
         if (self.forwarded.on_connection_closed(stream) || always_reports) && self.admission.credit().is_link_up() {
             self.effects.outputs.up.push(ToControlPlane::ConnectionClosed(connection.client().id));
@@ -325,10 +339,23 @@ impl Sessions {
                 let answer = self.pending.on_follower_news(context, session, entries);
                 self.reply_and_advance(turn, answer);
             }
-            Outcome::InternalAppended { .. } | Outcome::InternalRead { .. } | Outcome::MarkersWritten { .. } => {
+            Outcome::Share(consumer, outcome) => {
+                let answer = self.shares.on_outcome(context, &consumer, outcome);
+                self.reply_and_advance(turn, answer);
+            }
+            Outcome::InternalAppended { .. }
+            | Outcome::EndsListed { .. }
+            | Outcome::InternalRead { .. }
+            | Outcome::MarkersWritten { .. } => {
                 unreachable!("the core sends these to the link")
             }
         }
+    }
+
+    /// A note of `SessionOutputs::share_notes`.
+    pub fn on_share_note<S: Streams>(&mut self, turn: &mut Turn<'_, S>, note: ShareSessionNote) {
+        let answer = self.shares.on_note(&mut Context::new(turn, &self.node, &mut self.effects), note);
+        self.reply_and_advance(turn, answer);
     }
 
     /// A partition of this core has answered a batch of `SessionOutputs::appends`.
@@ -343,6 +370,10 @@ impl Sessions {
     pub fn on_work<S: Streams>(&mut self, turn: &mut Turn<'_, S>, id: PendingRequestId, work: Box<dyn Work>) {
         if id == LOGIN_JOB {
             return self.logins(turn).on_job(work);
+        }
+        if id == SHARE_JOB {
+            let answer = self.shares.on_job(&mut Context::new(turn, &self.node, &mut self.effects), work);
+            return self.reply_and_advance(turn, answer);
         }
         let stream = self.pending.connection_of(id);
         match self.pending.on_work(&mut Context::new(turn, &self.node, &mut self.effects), id, work) {
@@ -368,6 +399,10 @@ impl Sessions {
             match timer {
                 Timer::Fetch(id) => {
                     let answer = self.pending.end_wait(&mut Context::new(turn, &self.node, &mut self.effects), id);
+                    self.reply_and_advance(turn, answer);
+                }
+                Timer::ShareFetch(id) => {
+                    let answer = self.shares.on_wait_over(&mut Context::new(turn, &self.node, &mut self.effects), id);
                     self.reply_and_advance(turn, answer);
                 }
                 Timer::Connection(stream) => {
@@ -415,52 +450,6 @@ impl Sessions {
         if goes_on { Some(now.monotonic) } else { retry.into_iter().chain(self.next_timer()).min() }
     }
 
-    pub fn on_link_up<S: Streams>(&mut self, turn: &mut Turn<'_, S>) {
-        self.admission.credit().on_link_up();
-        self.use_credit(turn);
-    }
-
-    pub fn on_link_down<S: Streams>(&mut self, turn: &mut Turn<'_, S>) {
-        self.admission.credit().on_link_down();
-        for answer in self.forwarded.on_link_down(turn.now.monotonic, &mut self.effects) {
-            self.reply_and_advance(turn, Some(answer));
-        }
-        self.use_credit(turn);
-    }
-
-    /// The control plane has memory for the body of a large request.
-    pub fn on_body_wanted<S: Streams>(&mut self, turn: &mut Turn<'_, S>, id: u64) {
-        if !self.forwarded.on_body_wanted(&mut self.effects, id) {
-            self.admission.credit().release(id);
-            self.use_credit(turn);
-        }
-    }
-
-    /// The coordinator has a request that may wait for other members of the group.
-    pub fn on_forward_in_hand<S: Streams>(&mut self, turn: &mut Turn<'_, S>, id: u64) {
-        self.forwarded.on_taken(id);
-        self.admission.credit().release(id);
-        self.use_credit(turn);
-    }
-
-    /// The control plane has worked for so long on a request.
-    pub fn on_forward_time(&mut self, now: Now, id: u64, took: Duration) {
-        self.effects.charge(now.monotonic, self.admission.credit().time_quota(id), percent_seconds(took));
-    }
-
-    /// A part of the control plane's response, but not its last.
-    pub fn on_forward_part(&mut self, id: u64, bytes: Bytes) {
-        self.forwarded.on_response_part(id, bytes);
-    }
-
-    /// The last part of the control plane's response, or `None` if it has no response.
-    pub fn on_forward_answer<S: Streams>(&mut self, turn: &mut Turn<'_, S>, id: u64, response: Option<Bytes>) {
-        self.admission.credit().release(id);
-        self.use_credit(turn);
-        let answer = self.forwarded.on_response(&mut Context::new(turn, &self.node, &mut self.effects), id, response);
-        self.reply_and_advance(turn, answer);
-    }
-
     /// Begins the requests of a connection until one has to wait.
     fn advance<S: Streams>(&mut self, turn: &mut Turn<'_, S>, stream: StreamId) {
         loop {
@@ -505,6 +494,10 @@ impl Sessions {
         }
         let requester = connection.requester(&self.node, api);
         let context = &mut Context::new(turn, &self.node, &mut self.effects);
+        if matches!(api, ApiKey::ShareFetch | ApiKey::ShareAcknowledge) {
+            let answer = self.shares.begin(context, slot, requester, request);
+            return answer.into_iter().for_each(|answer| self.connections.reply(context, answer));
+        }
         let answered = |reply| Begun::Here(Some(Answer::new(slot, reply)));
         let begun = match route(api) {
             Some(Route::Partitions) => self.pending.begin(context, slot, &requester, &mut request).map(Begun::Here),
@@ -537,24 +530,6 @@ impl Sessions {
         self.logins.in_turn(turn, &self.node, &mut self.effects, &mut self.connections)
     }
 
-    fn forward<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, request: Request) -> Option<Answer> {
-        let connection = self.connections.get(slot.stream)?;
-        let context = &mut Context::new(turn, &self.node, &mut self.effects);
-        self.forwarded.forward(context, self.admission.credit(), connection, slot, request)
-    }
-
-    /// Requests that waited for credit go to the control plane: first those that have begun, then those of connections.
-    fn use_credit<S: Streams>(&mut self, turn: &mut Turn<'_, S>) {
-        self.forwarded.send_unsent(&mut self.effects, self.admission.credit());
-        for _ in 0..self.admission.credit().waiting() {
-            let Some(stream) = self.admission.credit().begin_retry() else { return };
-            self.advance(turn, stream);
-            if self.admission.credit().end_retry(stream) {
-                return;
-            }
-        }
-    }
-
     fn reply_and_advance<S: Streams>(&mut self, turn: &mut Turn<'_, S>, answer: Option<Answer>) {
         if let Some(answer) = answer {
             let stream = answer.slot.stream;
@@ -580,6 +555,8 @@ impl Sessions {
         }
         let idle_max_ms = self.node.settings.typed().connections_max_idle_ms;
         connection.watch(idle_max_ms, self.forwarded.waiting_since(stream), &mut self.effects.timers);
+        let answer = self.shares.on_peer_finishing(&mut Context::new(turn, &self.node, &mut self.effects), stream);
+        self.reply_and_advance(turn, answer);
     }
 }
 

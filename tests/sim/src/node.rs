@@ -299,7 +299,7 @@ impl<D: Disk> Node<D> {
                 core: id,
                 link_core: CoreId(0),
                 inflate_max: 64 * MIB,
-share_budget: 64 * MIB,
+                share_budget: 64 * MIB,
             };
             let share = self.options.receive_bytes / 2;
             let sessions = Sessions::new(now, id, count, Arc::clone(&facts), broker.clone(), share);

@@ -43,7 +43,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("handoff", &["base", "arena", "batch", "settings"]),
     ("offload", &["base"]),
     ("view", &["base", "access", "settings", "link"]),
-    ("session", &["base", "access", "sasl", "arena", "batch", "codec", "wire", "net", "handoff", "view", "settings", "link"]),
+    (
+        "session",
+        &["base", "access", "sasl", "arena", "batch", "codec", "wire", "net", "handoff", "view", "settings", "link"],
+    ),
     ("share", &["base", "handoff", "link", "mistakes", "settings", "wire"]),
     ("partition", &["base", "arena", "batch", "handoff", "link", "share", "mistakes", "settings", "nvme-log"]),
     ("replication", &["base", "sasl", "tls", "wire", "net", "view", "settings", "partition", "nvme-log"]),

@@ -206,6 +206,7 @@ impl Clients {
             ClientsMessage::NameRefusedTopic(batch) => return self.spread_refusal(core, *batch),
             ClientsMessage::CutOff(is_cut_off) => return self.sessions.on_cut_off(is_cut_off),
             ClientsMessage::QuotaReport(report) => return self.sessions.on_quota_report(turn.now, &report),
+            ClientsMessage::ShareSession(note) => self.sessions.on_share_note(&mut turn, note),
             ClientsMessage::LinkUp => self.sessions.on_link_up(&mut turn),
             ClientsMessage::LinkDown => self.sessions.on_link_down(&mut turn),
             ClientsMessage::ForwardAnswer { id, response } => self.sessions.on_forward_answer(&mut turn, id, response),
@@ -317,6 +318,9 @@ impl Clients {
         for (to, command) in out.commands.drain(..) {
             core.mesh.send(to, CoreMessage::Command(command));
         }
+        for (to, note) in out.share_notes.drain(..) {
+            core.mesh.send(to, CoreMessage::Clients(ClientsMessage::ShareSession(note)));
+        }
         for up in out.up.drain(..) {
             core.send_to_control_plane(up);
         }
@@ -365,11 +369,14 @@ impl Clients {
         let (forwarded, waited) = self.sessions.forward_counts();
         let logins = self.sessions.login_counts();
         let throttled = self.sessions.throttle_counts();
+        let share_sessions = self.sessions.share_session_counts();
+        counters.set(Counter::ShareSessions, share_sessions.sessions);
         counters.set(Counter::FetchSessions, fetch_sessions.sessions as u64);
         counters.set(Counter::LinkForwarded, forwarded as u64);
         for (total, value) in [
             (Counter::FetchSessionsEvicted, fetch_sessions.evictions),
             (Counter::FetchSessionsRefused, fetch_sessions.refusals),
+            (Counter::ShareSessionsRefused, share_sessions.refusals),
             (Counter::LinkNoCredit, waited),
             (Counter::ThrottledRequests, throttled.requests),
             (Counter::ThrottledMillis, throttled.millis),

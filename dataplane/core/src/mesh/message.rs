@@ -3,11 +3,13 @@
 use access::QuotaUse;
 use arena::Parcel;
 use base::{CoreId, ListenerId, PartitionId};
-use handoff::{ClusterNews, Command, Internal, Outcome, ProposedIsr, RefusedBatch};
-use link::{PartitionAssignment, PartitionRemoval, StoredPartition, ToControlPlane, VerificationMessage};
+use handoff::{ClusterNews, Command, Internal, Outcome, ProposedIsr, RefusedBatch, ShareCommand};
+use link::{
+    PartitionAssignment, PartitionRemoval, ShareAnswer, ShareCall, StoredPartition, ToControlPlane, VerificationMessage,
+};
 use net::StreamId;
 use nvme_log::{PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
-use session::MovingConnection;
+use session::{MovingConnection, ShareSessionNote};
 use settings::BrokerSettings;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -62,7 +64,8 @@ pub struct MovedClient<D> {
     pub connection: MovingConnection,
 }
 
-/// To the sessions of one core. All but `NameRefusedTopic`, `CutOff` and `QuotaReport` come from core 0.
+/// To the sessions of one core. All but `NameRefusedTopic`, `CutOff`, `QuotaReport` and `ShareSession` come
+/// from core 0.
 pub enum ClientsMessage {
     /// The answer to `NodeMessage::ClientArrived`.
     Verdict {
@@ -110,6 +113,7 @@ pub enum ClientsMessage {
     CutOff(bool),
     /// What the sender's clients have used of their quotas.
     QuotaReport(Arc<[QuotaUse]>),
+    ShareSession(ShareSessionNote),
     /// Forward all requests that clients have sent so far. Answered by `NodeMessage::SocketsDrained`.
     DrainSockets {
         drain: u64,
@@ -147,6 +151,7 @@ pub enum StorageMessage {
         id: u64,
         error_codes: Vec<i16>,
     },
+    ShareAnswer(ShareAnswer),
     /// The control plane is gone, and answers no question that it got.
     LinkDown,
     /// The partitions of the sender have refused a batch (dataplane/FIRST_SEQUENCE.md).
@@ -213,6 +218,8 @@ pub enum NodeMessage {
     },
     /// Answered by `StorageMessage::TransactionVerified`.
     VerifyTransaction(Box<VerificationMessage>),
+    /// Each call is answered by `StorageMessage::ShareAnswer`.
+    ShareCalls(Vec<ShareCall>),
     /// The body of a large request, for the control plane.
     Body {
         id: u64,
@@ -244,6 +251,8 @@ const PRODUCERS_WEIGHT: usize = handoff::PRODUCERS_AN_OUTCOME / 64;
 
 /// A core takes so many news for followers, or uses of quotas, in the time that serving one partition takes.
 const NEWS_A_PARTITION: usize = 16;
+/// The same for watches of share partitions, and for acknowledged ranges.
+const WATCHES_A_PARTITION: usize = 4;
 
 impl<D> CoreMessage<D> {
     /// What the message takes of a turn's budget: one for itself, and one for each partition in it.
@@ -273,6 +282,11 @@ fn partitions_asked(command: &Command) -> usize {
         Command::DescribeLogs(command) => command.partitions.len(),
         Command::ReadWindow(command) => command.ranges.len(),
         Command::Internal(Internal::WriteMarkers(command)) => command.partitions.len(),
+        Command::Share(ShareCommand::Watch { entries, .. } | ShareCommand::Unwatch { entries, .. }) => {
+            entries.len() / WATCHES_A_PARTITION
+        }
+        Command::Share(ShareCommand::Acknowledge { ranges, .. }) => ranges.len() / WATCHES_A_PARTITION,
+        Command::Share(_) | Command::ShareAcquire(_) => 1,
         Command::Cancel(_) | Command::FollowerAlive { .. } | Command::Internal(_) => 0,
     }
 }
@@ -289,7 +303,11 @@ fn partitions_answered(outcome: &Outcome) -> usize {
         Outcome::ProducersDescribed { entries, .. } => entries.len(),
         Outcome::LogsDescribed { logs, .. } => logs.len(),
         Outcome::MarkersWritten { results, .. } => results.len(),
-        Outcome::Window { .. } | Outcome::InternalAppended { .. } | Outcome::InternalRead { .. } => 0,
+        Outcome::Window { .. }
+        | Outcome::Share(..)
+        | Outcome::EndsListed { .. }
+        | Outcome::InternalAppended { .. }
+        | Outcome::InternalRead { .. } => 0,
     }
 }
 

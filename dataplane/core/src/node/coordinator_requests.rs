@@ -4,15 +4,17 @@
 //! Every control plane numbers its requests anew. So commands get ids of the data plane, and the outcome of a command
 //! from an earlier connection is dropped.
 
-use arena::BufferRef;
+use crate::node::control_plane_link::ControlPlaneLink;
+use arena::{Arena, BufferRef};
 use base::{CoreId, IdMap, Monotonic, Offset, PartitionId};
+use bytes::Bytes;
 use handoff::{
-    Command, FetchError, Internal, InternalAppend, InternalAppendError, InternalRead, InternalReadError,
-    PartitionError, ProduceError, WriteMarkers,
+    Command, FetchError, Internal, InternalAppend, InternalAppendError, InternalRead, InternalReadError, InternalSlice,
+    Outcome, PartitionError, ProduceError, WriteMarkers,
 };
 use link::{
-    InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal, MarkersMessage,
-    ToControlPlane, TransactionMarker,
+    InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal, InternalSliceMessage,
+    MarkersMessage, ShareToControlPlane, ToControlPlane, TransactionMarker,
 };
 use session::ErrorCode;
 use session::limits::ENTRIES_A_COMMAND;
@@ -88,6 +90,22 @@ impl CoordinatorRequests {
         (commands, has_errors.then_some(ToControlPlane::MarkersWritten { id: message.id, error_codes }))
     }
 
+    /// Core 0 also gets the partitions that no core owns, and answers that it does not lead them.
+    pub(crate) fn list_ends_commands(
+        &mut self,
+        view: &View,
+        id: u64,
+        partitions: Vec<PartitionId>,
+    ) -> Vec<(CoreId, Command)> {
+        let mut by_core = BTreeMap::<CoreId, Vec<PartitionId>>::new();
+        for partition in partitions {
+            by_core.entry(view.core_of(partition).unwrap_or(CoreId(0))).or_default().push(partition);
+        }
+        let command =
+            |(core, partitions)| (core, Command::Internal(Internal::ListEnds { id: self.begin(id), partitions }));
+        by_core.into_iter().map(command).collect()
+    }
+
     /// A command has its outcome. Returns the id for the answer, unless an earlier control plane has asked.
     pub(crate) fn finish(&mut self, id: u64) -> Option<u64> {
         self.link_ids.remove(&id)
@@ -111,14 +129,34 @@ fn error_without_core(view: &View, partition: PartitionId) -> ErrorCode {
     if exists || !view.is_confirmed() { ErrorCode::NotLeaderOrFollower } else { ErrorCode::UnknownTopicOrPartition }
 }
 
-pub(crate) fn markers_answer(id: u64, results: Vec<(PartitionId, Result<(), ProduceError>)>) -> ToControlPlane {
+/// Sends the outcome of a command to the control plane, which knows it by this id.
+pub(crate) fn send_outcome(link: &mut ControlPlaneLink, arena: &Arena, id: u64, outcome: Outcome) {
+    match outcome {
+        Outcome::InternalAppended { result, .. } => link.stage(&append_answer(id, result)),
+        Outcome::MarkersWritten { results, .. } => link.stage(&markers_answer(id, results)),
+        Outcome::InternalRead { result: Err(error), .. } => link.stage(&read_refusal(id, error)),
+        Outcome::InternalRead { result: Ok(InternalSlice { pieces, log_start, high_watermark, next }), .. } => {
+            let pieces = pieces.into_iter().map(|piece| arena.open(piece)).collect();
+            let end = InternalSliceMessage { batches: Bytes::new(), log_start, high_watermark, next };
+            link.send_slice(id, pieces, end);
+        }
+        Outcome::EndsListed { ends, .. } => {
+            let code = |error| session::list_offsets_error_code(error).code();
+            let ends = ends.into_iter().map(|(partition, end)| (partition, end.map_err(code))).collect();
+            link.stage(&ToControlPlane::Share(ShareToControlPlane::EndsListed { id, ends }));
+        }
+        other => unreachable!("{other:?} is for a session"),
+    }
+}
+
+fn markers_answer(id: u64, results: Vec<(PartitionId, Result<(), ProduceError>)>) -> ToControlPlane {
     let code =
         |result: Result<(), _>| result.err().map_or(ErrorCode::None, |error| session::produce_error_code(&error));
     let error_codes = results.into_iter().map(|(partition, result)| (partition, code(result).code())).collect();
     ToControlPlane::MarkersWritten { id, error_codes }
 }
 
-pub(crate) fn append_answer(id: u64, result: Result<Offset, InternalAppendError>) -> ToControlPlane {
+fn append_answer(id: u64, result: Result<Offset, InternalAppendError>) -> ToControlPlane {
     let result = result.map_err(|error| match error {
         InternalAppendError::Refused(error) => InternalAppendRefusal::Refused {
             error_code: session::produce_error_code(&error).code(),
@@ -130,7 +168,7 @@ pub(crate) fn append_answer(id: u64, result: Result<Offset, InternalAppendError>
     ToControlPlane::InternalAppended { id, result }
 }
 
-pub(crate) fn read_refusal(id: u64, error: InternalReadError) -> ToControlPlane {
+fn read_refusal(id: u64, error: InternalReadError) -> ToControlPlane {
     let refusal = match error {
         InternalReadError::OutOfRange { log_start } => InternalReadRefusal::OutOfRange { log_start },
         InternalReadError::Failed(FetchError::Partition(PartitionError::NotLeader | PartitionError::Unknown)) => {

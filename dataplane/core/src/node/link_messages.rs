@@ -2,7 +2,7 @@
 
 use crate::context::CoreContext;
 use crate::mesh::message::{ClientsMessage, CoreMessage, StorageMessage};
-use link::ToDataplane;
+use link::{ShareToDataplane, ToDataplane};
 use net::Streams;
 use offload::Offload;
 use session::core_of_forward;
@@ -27,6 +27,7 @@ pub(crate) fn items(message: &ToDataplane) -> usize {
     match message {
         ToDataplane::Assignments(part) => part.assignments.len() + part.removals.len(),
         ToDataplane::IsrAnswers(answers) => answers.len(),
+        ToDataplane::Share(ShareToDataplane::Answers(answers)) => answers.len(),
         ToDataplane::View(part) => part.changes.len(),
         ToDataplane::WriteMarkers(markers) => markers.partitions.len() / MARKERS_AN_ITEM,
         ToDataplane::AnswerPart { bytes, .. } | ToDataplane::InternalAppendPart { bytes, .. } => {

@@ -13,3 +13,4 @@ mod leader_link;
 mod link_messages;
 pub(crate) mod node_services;
 pub(crate) mod producer_id_supply;
+mod share_link;

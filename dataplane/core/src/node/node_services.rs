@@ -10,22 +10,20 @@ use crate::node::assignment_distributor::AssignmentDistributor;
 use crate::node::cleaner_schedule::CleanerSchedule;
 use crate::node::connection_quotas::ConnectionLimits;
 use crate::node::control_plane_link::ControlPlaneLink;
-use crate::node::coordinator_requests::{CoordinatorRequests, append_answer, markers_answer, read_refusal};
+use crate::node::coordinator_requests::{CoordinatorRequests, send_outcome};
 use crate::node::effective_settings::EffectiveSettings;
 use crate::node::leader_link::{LeaderLink, send_answers, tell_all};
 use crate::node::link_messages::{forward, items, send_verified};
 use crate::node::producer_id_supply::ProducerIdSupply;
+use crate::node::share_link::{on_share_message, send_share_calls};
 use crate::startup::calibration::{FlushCalibration, Measurement};
 use crate::storage::cleaner_report::log_pass;
 use crate::storage::partition_report::PartitionReportCollector;
 use arena::Arena;
 use base::counters::Counter;
 use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, RepeatedEvents, Work};
-use bytes::Bytes;
-use handoff::{ClusterNews, InternalSlice, Outcome};
-use link::{
-    DataplaneHello, InternalAppendRefusal, InternalReadRefusal, InternalSliceMessage, ToControlPlane, ToDataplane,
-};
+use handoff::{ClusterNews, Outcome};
+use link::{DataplaneHello, InternalAppendRefusal, InternalReadRefusal, ToControlPlane, ToDataplane};
 use net::{Close, StreamEvent, StreamId, Streams};
 use nvme_log::{NamespaceSpace, PassError, SlabPool, SpaceLevel, StopReason, SuperblockWriter};
 use nvme_plan::{Completion, Plan, Token};
@@ -306,7 +304,9 @@ impl NodeServices {
                 commands.into_iter().for_each(|(to, command)| core.mesh.send(to, CoreMessage::Command(command)));
                 refusal.iter().for_each(|refusal| self.link.stage(refusal));
             }
-            ToDataplane::Share(_) => {}
+            ToDataplane::Share(message) => {
+                on_share_message(core, self.view.published(), &mut self.coordinator_requests, message)
+            }
             ToDataplane::Stop => self.stop(core),
             ToDataplane::Ping(number) => self.link.stage(&ToControlPlane::Pong(number)),
             ToDataplane::DrainSockets(number) => {
@@ -341,6 +341,7 @@ impl NodeServices {
                 self.link.stage(&ToControlPlane::VerifyTransaction(question));
             }
             NodeMessage::VerifyTransaction(question) => send_verified(core, question.id, Vec::new()),
+            NodeMessage::ShareCalls(calls) => send_share_calls(core, &mut self.link, calls),
             NodeMessage::Body { id, bytes } => self.link.send_body(id, core.arena.open(bytes)),
             NodeMessage::AssignmentsApplied { core: from, number } => {
                 if let Some((set, placements)) = self.assignments.on_applied(from, number) {
@@ -462,17 +463,7 @@ impl NodeServices {
     /// Handles the outcome of a command that a coordinator has asked for.
     pub(crate) fn on_outcome(&mut self, arena: &Arena, id: u64, outcome: Outcome) {
         let Some(id) = self.coordinator_requests.finish(id) else { return };
-        match outcome {
-            Outcome::InternalAppended { result, .. } => self.link.stage(&append_answer(id, result)),
-            Outcome::MarkersWritten { results, .. } => self.link.stage(&markers_answer(id, results)),
-            Outcome::InternalRead { result: Err(error), .. } => self.link.stage(&read_refusal(id, error)),
-            Outcome::InternalRead { result: Ok(InternalSlice { pieces, log_start, high_watermark, next }), .. } => {
-                let pieces = pieces.into_iter().map(|piece| arena.open(piece)).collect();
-                let end = InternalSliceMessage { batches: Bytes::new(), log_start, high_watermark, next };
-                self.link.send_slice(id, pieces, end);
-            }
-            other => unreachable!("{other:?} is for a session"),
-        }
+        send_outcome(&mut self.link, arena, id, outcome);
     }
 
     /// The namespace's space, of which the storage of each core knows only its own part.

@@ -10,6 +10,7 @@ mod leader_report;
 pub(crate) mod log_event_queue;
 pub(crate) mod partition_report;
 pub(crate) mod scrub_report;
+mod share_report;
 
 use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
@@ -21,11 +22,12 @@ use crate::storage::following::{FollowStep, Following};
 use crate::storage::leader_report::{count_leaders, log_cut_off};
 use crate::storage::log_event_queue::LogEventQueue;
 use crate::storage::partition_report::PartitionReport;
+use crate::storage::share_report::count_shares;
 use arena::{Arena, Buffer};
 use base::counters::{CoreCounters, Counter, Histogram};
 use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, Uuid, Work};
 use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice, Verification};
-use link::{ToControlPlane, VerificationMessage};
+use link::{ShareAnswer, ToControlPlane, VerificationMessage};
 use net::Streams;
 use nvme_log::{LogEvent, NamespaceSpace, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
 use nvme_plan::{Completion, DeviceError, Plan};
@@ -177,6 +179,13 @@ impl Storage {
             StorageMessage::TransactionVerified { id, error_codes } => {
                 self.partitions.on_verified(now, &mut self.store, id - first_id_of(core.id), &error_codes);
             }
+            StorageMessage::ShareAnswer(ShareAnswer { id, result }) => {
+                self.partitions.on_share_answer(
+                    now,
+                    &mut self.store,
+                    ShareAnswer { id: id - first_id_of(core.id), result },
+                );
+            }
             StorageMessage::Cluster(news) => self.partitions.on_cluster_news(now, &mut self.store, news),
             StorageMessage::LinkDown => self.partitions.on_link_down(now, &mut self.store),
             StorageMessage::Refused(batch) => self.partitions.on_refused(now, *batch),
@@ -223,12 +232,27 @@ impl Storage {
     }
 
     /// Puts the next journal commit and reads into the plan. Followers may read that commit while it is written.
+    /// Share partitions write the acknowledgements of the turn.
     #[inline]
     pub(crate) fn poll(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, plan: &mut Plan) {
         self.store.poll(core.now, plan, self.events.newest());
         if self.partitions.wake_followers(core.now, &self.store) {
             self.send_outputs(core);
         }
+        if self.partitions.has_share_calls() {
+            self.send_share_calls(core);
+        }
+    }
+
+    /// As with forwarded requests, the id of a call names the core that waits for the answer.
+    #[inline(never)]
+    fn send_share_calls(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        let mut calls = self.partitions.take_share_calls(core.now, &mut self.store);
+        calls.iter_mut().for_each(|call| call.id += first_id_of(core.id));
+        if !calls.is_empty() {
+            core.send_to_node(NodeMessage::ShareCalls(calls));
+        }
+        self.send_outputs(core);
     }
 
     pub(crate) fn poll_background(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, plan: &mut Plan) {
@@ -460,6 +484,7 @@ impl Storage {
 
     pub(crate) fn set_gauges(&self, counters: &CoreCounters) {
         count_leaders(counters, self.partitions.leader_metrics());
+        count_shares(counters, self.partitions.share_counts());
         self.following.set_gauges(counters);
         let block = base::BLOCK_SIZE as u64;
         let (journal_used, journal) = self.store.journal_use();

@@ -60,7 +60,7 @@ pub struct FetchResponse {
 
 /// Records of one partition, not yet opened by the core that sends them.
 #[derive(Debug)]
-enum Records {
+pub enum Records {
     /// The first bytes of the parcel, as many as the range has, and where they are stored.
     Cached(Parcel, StoredRange),
     Stored(StoredRange),
@@ -146,6 +146,25 @@ impl FetchResponse {
         });
         let (bytes, records) = encode(info, 0, session_id, group_by_topic(partitions), &Vec::new());
         let response = FetchResponse { bytes, records, record_bytes, failed, ..FetchResponse::default() };
+        if is_long { response.with_small_records_copied() } else { response }
+    }
+
+    /// A response that another API has encoded.
+    pub fn of_parts(
+        bytes: Vec<u8>,
+        records: Vec<(usize, Vec<Records>)>,
+        record_bytes: u64,
+        failed: bool,
+    ) -> FetchResponse {
+        let is_long = records.len() > ITEMS_ON_THE_LOOP_MAX;
+        let response = FetchResponse {
+            other_bytes: bytes.len(),
+            bytes,
+            records,
+            record_bytes,
+            failed,
+            ..FetchResponse::default()
+        };
         if is_long { response.with_small_records_copied() } else { response }
     }
 

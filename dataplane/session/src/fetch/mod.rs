@@ -9,5 +9,5 @@ mod followed_partitions;
 mod follower_request;
 pub(crate) mod follower_sessions;
 pub(crate) mod pending_fetch;
-mod read_rights;
+pub(crate) mod read_rights;
 pub(crate) mod response_room;

@@ -17,7 +17,7 @@ pub struct ReadableTopics {
     ids: Vec<TopicId>,
 }
 
-pub(super) enum ReadRights<'a> {
+pub(crate) enum ReadRights<'a> {
     /// The same for all topics.
     Fixed(bool),
     /// `last` is the last new decision, since the partitions of a topic mostly follow one another.
@@ -26,7 +26,7 @@ pub(super) enum ReadRights<'a> {
 
 impl ReadRights<'_> {
     /// `remembered` is what `into_remembered` has returned for the last request of the session.
-    pub(super) fn new(
+    pub(crate) fn new(
         requester: &Requester,
         reader: ReaderKind,
         remembered: Option<Box<ReadableTopics>>,
@@ -47,7 +47,7 @@ impl ReadRights<'_> {
     }
 
     /// `id` is that of a topic that exists. An unknown id has no `name` to which a right could apply.
-    pub(super) fn allow(&mut self, name: Option<&str>, id: Option<TopicId>) -> bool {
+    pub(crate) fn allow(&mut self, name: Option<&str>, id: Option<TopicId>) -> bool {
         match (self, name) {
             (ReadRights::Fixed(is_allowed), _) => *is_allowed,
             (ReadRights::ByTopic { .. }, None) => true,
@@ -70,7 +70,7 @@ impl ReadRights<'_> {
         }
     }
 
-    pub(super) fn into_remembered(self) -> Option<Box<ReadableTopics>> {
+    pub(crate) fn into_remembered(self) -> Option<Box<ReadableTopics>> {
         match self {
             ReadRights::Fixed(_) => None,
             ReadRights::ByTopic { readable, .. } => Some(readable),

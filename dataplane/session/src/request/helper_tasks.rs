@@ -36,15 +36,15 @@ pub enum TaskResult {
     Malformed(DecodeError),
 }
 
-pub struct FinishedTask {
-    pub result: TaskResult,
+pub struct FinishedTask<T> {
+    pub result: T,
     /// The quota on request time. It is charged even if the client has left.
     pub quota: Option<Quota>,
     /// Zero without a quota, so that no clock is read.
     pub took: Duration,
 }
 
-pub fn run_task(quota: Option<Quota>, task: impl FnOnce() -> TaskResult) -> FinishedTask {
+pub fn run_task<T>(quota: Option<Quota>, task: impl FnOnce() -> T) -> FinishedTask<T> {
     let began = quota.map(|_| Instant::now());
     FinishedTask { result: task(), quota, took: began.map_or(Duration::ZERO, |began| began.elapsed()) }
 }

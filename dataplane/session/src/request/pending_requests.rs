@@ -248,7 +248,7 @@ impl PendingRequests {
         if id == NO_REQUEST {
             return None;
         }
-        let FinishedTask { mut result, quota, took } = Call::result(work);
+        let FinishedTask { mut result, quota, took }: FinishedTask<TaskResult> = Call::result(work);
         context.effects.charge(context.now, quota, percent_seconds(took));
         // The session comes back even if the connection has ended.
         if let TaskResult::FetchLocated { session, .. } | TaskResult::FetchResponse(FetchResponse { session, .. }) =

@@ -1,0 +1,315 @@
+//! The life of one ShareFetch or ShareAcknowledge: it is read, finds its session, is planned, waits for the share
+//! partitions, and is encoded. A helper thread takes the steps that are too long for the loop.
+
+use crate::connection::end_reason::EndReason;
+use crate::connection::response_queue::ResponseSlot;
+use crate::context::{Context, NodeContext};
+use crate::fetch::fetch_response::FetchResponse;
+use crate::guard::meters::percent_seconds;
+use crate::guard::requester::{ClientQuotas, Requester};
+use crate::limits::{ITEMS_ON_THE_LOOP_MAX, SHARE_REQUEST_ON_THE_LOOP_BYTES};
+use crate::outputs::{AnsweredRequest, Effects, HelperJob, NO_REQUEST, Timer, drop_if_long, drop_on_helper};
+use crate::request::helper_tasks::{FinishedTask, run_task};
+use crate::request::response::Answer;
+use crate::request::{Request, RequestInfo};
+use crate::share::acquiring::Acquiring;
+use crate::share::pending::PendingShare;
+use crate::share::registry::{SessionEvent, SessionKey};
+use crate::share::request::{CLOSING_EPOCH, OPENING_EPOCH, ShareRequest, Unreadable, share_version};
+use crate::share::response::ShareAnswers;
+use crate::share::session_partitions::SessionPartitions;
+use crate::share::session_table::SessionTable;
+use base::{Call, Monotonic, TimerToken, Work};
+use handoff::{PendingRequestId, ShareConsumer, ShareOutcome};
+use link::ConfigResource;
+use settings::DeliverySettings;
+use std::sync::Arc;
+use std::time::Duration;
+use wire::{ApiKey, ErrorCode};
+
+/// The request of a `HelperJob` that takes a step for a share consumer.
+pub(crate) const SHARE_JOB: PendingRequestId = PendingRequestId { slot: 1, ..NO_REQUEST };
+/// From this level of `share.version` on, groups have dead letters.
+const DEAD_LETTERS_SINCE: i16 = 2;
+
+/// The result of a step that a helper thread may take.
+pub(super) enum Step {
+    Read(Result<Box<ShareRequest>, Unreadable>),
+    Planned(Box<PendingShare>),
+    Encoded(Box<FetchResponse>, SessionPartitions),
+}
+
+impl Step {
+    /// Returns the step of a finished job with its connection, and charges the job's time.
+    pub(super) fn of_job<S>(context: &mut Context<'_, S>, work: Box<dyn Work>) -> (PendingRequestId, Step) {
+        let FinishedTask { result, quota, took } = Call::result(work);
+        context.effects.charge(context.now, quota, percent_seconds(took));
+        result
+    }
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// A helper thread takes a step.
+    Stepping,
+    /// The registry has to admit the session.
+    Opening(Box<ShareRequest>),
+    /// As in Kafka, the client learns of the limit on sessions only after its wait, so that it does not spin.
+    AtLimit,
+    Pending(Box<PendingShare>),
+}
+
+/// One request of a share consumer, from its frame to its response.
+#[derive(Debug)]
+pub(super) struct Exchange {
+    connection: PendingRequestId,
+    slot: ResponseSlot,
+    info: RequestInfo,
+    began: Monotonic,
+    quotas: ClientQuotas,
+    /// Set once the request has found its session.
+    session: Option<SessionKey>,
+    closes_session: bool,
+    /// Set while the request may wait.
+    timer: Option<TimerToken>,
+    /// The client has closed its side of the connection.
+    is_abandoned: bool,
+    /// The throttle time for the bytes of the response.
+    mute_ms: u32,
+    stage: Stage,
+}
+
+impl Exchange {
+    pub(super) fn new(now: Monotonic, connection: PendingRequestId, slot: ResponseSlot, info: RequestInfo) -> Exchange {
+        Exchange {
+            connection,
+            slot,
+            info,
+            began: now,
+            quotas: ClientQuotas::default(),
+            session: None,
+            closes_session: false,
+            timer: None,
+            is_abandoned: false,
+            mute_ms: 0,
+            stage: Stage::Stepping,
+        }
+    }
+
+    /// Like all inputs, this returns the answer if the request is done.
+    pub(super) fn begin<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        sessions: &mut SessionTable,
+        requester: Requester,
+        request: Request,
+    ) -> Option<Answer> {
+        self.quotas = requester.quotas;
+        let frame = request.frame.into_parcel();
+        self.take_step(context, sessions, frame.len() > SHARE_REQUEST_ON_THE_LOOP_BYTES, move |node, info| {
+            Step::Read(ShareRequest::read(node, requester, info, &frame).map(Box::new))
+        })
+    }
+
+    fn take_step<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        sessions: &mut SessionTable,
+        is_long: bool,
+        step: impl FnOnce(&NodeContext, RequestInfo) -> Step + Send + 'static,
+    ) -> Option<Answer> {
+        let Exchange { connection, info, quotas, .. } = *self;
+        if !is_long {
+            return self.on_step(context, sessions, step(context.node, info));
+        }
+        let node = context.node.clone();
+        let work = Call::boxed(move || run_task(quotas.request, || (connection, step(&node, info))));
+        context.effects.outputs.work.push(HelperJob { request: SHARE_JOB, work });
+        None
+    }
+
+    pub(super) fn on_step<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        sessions: &mut SessionTable,
+        step: Step,
+    ) -> Option<Answer> {
+        match step {
+            Step::Read(Ok(request)) => self.on_read(context, sessions, request),
+            Step::Read(Err(Unreadable::Refused(error))) => Some(self.refuse(context, error)),
+            Step::Read(Err(Unreadable::Malformed(error))) => {
+                Some(Answer::new(self.slot, Err(EndReason::malformed(self.info.api, error))))
+            }
+            Step::Planned(pending) => {
+                let key = self.session.as_ref().expect("a planned request has a session");
+                if sessions.resize(self.connection, key, pending.session_len()) {
+                    self.stage = Stage::Pending(pending);
+                } else {
+                    sessions.close(context.effects, self.connection, key);
+                    drop_on_helper(&mut context.effects.outputs, pending);
+                    self.stage = Stage::AtLimit;
+                }
+                self.advance(context, sessions)
+            }
+            Step::Encoded(response, partitions) => {
+                let key = self.session.as_ref().expect("a planned request has a session");
+                sessions.give_back(self.connection, key, partitions);
+                if self.closes_session {
+                    sessions.close(context.effects, self.connection, key);
+                }
+                Some(self.answer(context, *response))
+            }
+        }
+    }
+
+    fn on_read<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        sessions: &mut SessionTable,
+        mut request: Box<ShareRequest>,
+    ) -> Option<Answer> {
+        if let Some(fetch) = &mut request.fetch {
+            fetch.limits.bytes_max =
+                fetch.limits.bytes_max.min(context.effects.meters.fetch_bytes_max(self.quotas.fetch).max(1));
+            let timer = Timer::ShareFetch(self.connection);
+            self.timer =
+                (!fetch.max_wait.is_zero()).then(|| context.effects.timers.insert(self.began + fetch.max_wait, timer));
+        }
+        if request.epoch != OPENING_EPOCH {
+            return self.plan(context, sessions, request);
+        }
+        sessions.ask_to_open(context.effects, self.connection, &request.key);
+        self.stage = Stage::Opening(request);
+        None
+    }
+
+    /// The registry has answered.
+    pub(super) fn on_verdict<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        sessions: &mut SessionTable,
+        verdict: SessionEvent,
+    ) -> Option<Answer> {
+        let Stage::Opening(request) = std::mem::replace(&mut self.stage, Stage::Stepping) else {
+            unreachable!("the registry answers only a request that opens a session")
+        };
+        if verdict == SessionEvent::Admitted {
+            sessions.open(self.connection, request.key.clone());
+            return self.plan(context, sessions, request);
+        }
+        drop_if_long(context.effects, request.item_count(), request);
+        self.stage = Stage::AtLimit;
+        self.advance(context, sessions)
+    }
+
+    fn plan<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        sessions: &mut SessionTable,
+        request: Box<ShareRequest>,
+    ) -> Option<Answer> {
+        let partitions = match sessions.lend(self.connection, &request.key, request.epoch) {
+            Ok(partitions) => partitions,
+            Err(error) => {
+                drop_if_long(context.effects, request.item_count(), request);
+                return Some(self.refuse(context, error));
+            }
+        };
+        self.closes_session = request.epoch == CLOSING_EPOCH;
+        let SessionKey { group, member } = self.session.insert(request.key.clone()).clone();
+        let settings = settings_of(context.node, &group);
+        let consumer = Arc::new(ShareConsumer { connection: self.connection, group, member, settings });
+        let items = request.item_count() + if request.fetch.is_some() { partitions.len() } else { 0 };
+        self.take_step(context, sessions, items > ITEMS_ON_THE_LOOP_MAX, move |node, info| {
+            Step::Planned(Box::new(PendingShare::new(node.client_view(info.listener), consumer, *request, partitions)))
+        })
+    }
+
+    /// News for an earlier request of the connection are dropped.
+    pub(super) fn on_outcome(&mut self, consumer: &Arc<ShareConsumer>, outcome: ShareOutcome) {
+        match &mut self.stage {
+            Stage::Pending(pending) if Arc::ptr_eq(pending.consumer(), consumer) => pending.on_outcome(outcome),
+            _ => debug_assert!(matches!(outcome, ShareOutcome::Supply(..)), "a request waits for all its commands"),
+        }
+    }
+
+    pub(super) fn end_wait(&mut self, effects: &mut Effects) {
+        if let Some(timer) = self.timer.take() {
+            effects.timers.cancel(timer);
+        }
+    }
+
+    pub(super) fn abandon(&mut self) {
+        self.is_abandoned = true;
+    }
+
+    pub(super) fn advance<S>(&mut self, context: &mut Context<'_, S>, sessions: &mut SessionTable) -> Option<Answer> {
+        let pending = match &mut self.stage {
+            Stage::Pending(pending) => pending,
+            Stage::AtLimit if self.timer.is_none() || self.is_abandoned => {
+                return Some(self.refuse(context, ErrorCode::ShareSessionLimitReached));
+            }
+            Stage::AtLimit | Stage::Stepping | Stage::Opening(_) => return None,
+        };
+        match pending.acquiring() {
+            Some(acquiring) if self.is_abandoned => acquiring.give_up(),
+            Some(acquiring) if self.timer.is_none() => acquiring.end_wait(),
+            _ => {}
+        }
+        if !pending.advance(context) {
+            return None;
+        }
+        let Stage::Pending(mut pending) = std::mem::replace(&mut self.stage, Stage::Stepping) else {
+            unreachable!("the request was pending")
+        };
+        self.charge_records(context, pending.acquiring().as_deref());
+        self.take_step(context, sessions, pending.item_count() > ITEMS_ON_THE_LOOP_MAX, move |node, info| {
+            let lock_duration = pending.consumer().settings.lock_duration;
+            let (answers, partitions) = pending.finish();
+            Step::Encoded(Box::new(answers.encode(node.client_view(info.listener), info, lock_duration)), partitions)
+        })
+    }
+
+    /// Acquired records are always sent, because each acquisition counts as a delivery. The client pauses afterwards.
+    fn charge_records<S>(&mut self, context: &mut Context<'_, S>, acquiring: Option<&Acquiring>) {
+        let Some(acquiring) = acquiring.filter(|_| self.quotas.fetch.is_some()) else { return };
+        let bytes = acquiring.record_bytes() as f64;
+        self.mute_ms = context.effects.meters.throttle_ms(context.now, self.quotas.fetch, bytes);
+        self.info.throttle_ms = self.info.throttle_ms.max(self.mute_ms);
+        context.effects.charge(context.now, self.quotas.fetch, bytes);
+    }
+
+    fn refuse<S>(&mut self, context: &mut Context<'_, S>, error: ErrorCode) -> Answer {
+        let cluster = context.node.client_view(self.info.listener);
+        self.answer(context, ShareAnswers::refusal(error).encode(cluster, self.info, Duration::ZERO))
+    }
+
+    fn answer<S>(&mut self, context: &mut Context<'_, S>, response: FetchResponse) -> Answer {
+        let api = self.info.api;
+        self.end_wait(context.effects);
+        if api == ApiKey::ShareFetch {
+            context.effects.charge(context.now, self.quotas.fetch, response.other_bytes as f64);
+        }
+        let outputs = &mut context.effects.outputs;
+        outputs.fetched += response.record_bytes;
+        outputs.answered.push(AnsweredRequest { api, took: context.now.since(self.began), failed: response.failed });
+        Answer { slot: self.slot, reply: Ok(response.into_reply(context.arena)), mute_ms: self.mute_ms }
+    }
+
+    /// The connection has ended.
+    pub(super) fn cancel(mut self, effects: &mut Effects) {
+        self.end_wait(effects);
+        if let Stage::Pending(mut pending) = self.stage {
+            pending.acquiring().into_iter().for_each(|acquiring| acquiring.unwatch(effects));
+            drop_if_long(effects, pending.item_count(), pending);
+        }
+    }
+}
+
+fn settings_of(node: &NodeContext, group: &str) -> DeliverySettings {
+    let stored = node.view.overrides(&ConfigResource::Group(group.to_owned()));
+    let own = |wanted: &str| stored.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
+    let mut settings = node.share_delivery.of_group(&own);
+    settings.has_dead_letters &= share_version(&node.view) >= DEAD_LETTERS_SINCE;
+    settings
+}

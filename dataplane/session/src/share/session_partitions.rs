@@ -1,0 +1,56 @@
+//! The partitions of one share session. A request names only those that it adds, forgets or acknowledges.
+
+use crate::fetch::read_rights::ReadableTopics;
+use base::PartitionId;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy, Debug)]
+struct SessionPartition {
+    /// Rises whenever the partition delivers records. The lowest is asked first, so that no partition starves.
+    served: u64,
+    /// The next response names the partition even if it has no records, because it is new or had an error.
+    has_news: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SessionPartitions {
+    partitions: BTreeMap<PartitionId, SessionPartition>,
+    last_served: u64,
+    readable: Option<Box<ReadableTopics>>,
+}
+
+impl SessionPartitions {
+    pub(super) fn len(&self) -> usize {
+        self.partitions.len()
+    }
+
+    pub(super) fn add(&mut self, partition: PartitionId, has_news: bool) {
+        self.partitions.entry(partition).or_insert(SessionPartition { served: 0, has_news });
+    }
+
+    pub(super) fn forget(&mut self, partition: PartitionId) {
+        self.partitions.remove(&partition);
+    }
+
+    /// In the order in which they are asked for records.
+    pub(super) fn in_turn(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        let mut order: Vec<(u64, PartitionId)> = self.partitions.iter().map(|(id, one)| (one.served, *id)).collect();
+        order.sort_unstable();
+        order.into_iter().map(|(_, id)| id)
+    }
+
+    /// Notes what the partition has answered. Returns whether an incremental response names it.
+    pub(super) fn on_answered(&mut self, partition: PartitionId, has_records: bool, has_error: bool) -> bool {
+        let partition = self.partitions.get_mut(&partition).expect("only partitions of the session are fetched");
+        if has_records {
+            self.last_served += 1;
+            partition.served = self.last_served;
+        }
+        std::mem::replace(&mut partition.has_news, has_error) || has_records || has_error
+    }
+
+    /// The topics that the client was found to be allowed to read.
+    pub(super) fn readable(&mut self) -> &mut Option<Box<ReadableTopics>> {
+        &mut self.readable
+    }
+}
