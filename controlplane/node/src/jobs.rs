@@ -1,6 +1,6 @@
 //! Computations that take too long for the control plane's loop. The caller runs them on other threads.
 
-use crate::dead_letters::{BuiltLetters, LetterJob};
+use crate::dead_letters::letter_job::{BuiltLetters, LetterJob};
 use coordinators::{CoordinatorJob, JobKind, JobResult};
 
 /// The threads that run a job. No job should wait for one of another pool.

@@ -9,14 +9,13 @@
 
 mod call;
 mod creation;
-mod letter_job;
+pub(crate) mod letter_job;
 mod problem;
 mod producer;
 mod progress;
 mod report;
 mod route;
 
-pub use letter_job::{BuiltLetters, LetterJob};
 pub use report::DeadLetterStatistics;
 
 use crate::network::controller_client::{CLIENT_CALL_TIMEOUT, ControllerClient};
@@ -24,7 +23,7 @@ use crate::surroundings::Surroundings;
 use base::{Monotonic, NodeId, Now};
 use call::LetterCall;
 use creation::{LetterTopicCreation, creation_result};
-use letter_job::{LetterSummary, SourceRecords};
+use letter_job::{BuiltLetters, LetterJob, LetterSummary, SourceRecords};
 use link::{
     InternalReadRefusal, InternalSliceMessage, SHARE_ITEMS_MAX, ShareAnswer, ShareCall, ShareResult, ShareTask,
     ShareToControlPlane, ShareToDataplane, ToControlPlane, ToDataplane,
