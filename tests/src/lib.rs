@@ -19,6 +19,7 @@ pub mod guest;
 pub mod jvm;
 pub mod outage;
 pub mod raw;
+pub mod raw_share;
 pub mod recovery;
 pub mod secured;
 pub mod tools;

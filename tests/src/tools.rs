@@ -391,6 +391,7 @@ fn features(context: &mut CaseContext<'_>) -> Result<Value> {
         "eligible.leader.replicas.version": level("eligible.leader.replicas.version"),
         "transaction.version": level("transaction.version"),
         "group.version": level("group.version"),
+        "share.version": level("share.version"),
         "streams.version": level("streams.version"),
         "kraft.version": level("kraft.version"),
     }))

@@ -1,4 +1,4 @@
-//! Runs the command lines of the scenarios in `tests/conformance/groups`.
+//! Runs the command lines of the scenarios in `tests/conformance/groups` and `tests/conformance/share`.
 
 use crate::Result;
 use crate::cases::case::CaseContext;
@@ -6,11 +6,12 @@ use crate::tools::{CONFIGS, GROUPS, TOPICS, tool};
 use crate::tools_edges::lines;
 use serde_json::{Value, json};
 
-const CLASSES: [(&str, &str); 6] = [
+const CLASSES: [(&str, &str); 7] = [
     ("kafka-configs", CONFIGS),
     ("kafka-consumer-groups", GROUPS),
     ("kafka-features", "org.apache.kafka.tools.FeatureCommand"),
     ("kafka-groups", "org.apache.kafka.tools.GroupsCommand"),
+    ("kafka-share-groups", "org.apache.kafka.tools.consumer.group.ShareGroupCommand"),
     ("kafka-streams-groups", "org.apache.kafka.tools.streams.StreamsGroupCommand"),
     ("kafka-topics", TOPICS),
 ];

@@ -1,4 +1,4 @@
-//! Valid frames of the members of a consumer group and a streams group. The coordinator refuses a golden frame at once,
+//! Valid frames of the members of consumer, streams and share groups. The coordinator refuses a golden frame at once,
 //! because it knows neither its group nor its member. Mutations of these frames reach the code behind that check.
 
 use crate::Result;
@@ -58,13 +58,38 @@ fn of_streams(group: &str) -> Vec<(ApiKey, Value)> {
     requests
 }
 
+/// The first request joins.
+fn of_share_consumers(group: &str) -> Vec<(ApiKey, Value)> {
+    let batches = json!([[0, 2, [1, 2, 3]], [3, 9, [0]]]);
+    let acknowledged = json!([["t", [[0, 0, batches]]]]);
+    let stored = json!([[1, 4, 2, 1], [3, 9, 0, 2]]);
+    let empty_group = format!("{group}-empty");
+    vec![
+        (ApiKey::ShareGroupHeartbeat, json!([group, "m", 0, "rack", ["t"]])),
+        (ApiKey::ShareGroupHeartbeat, json!([group, "m", EPOCH, null, ["t", "u"]])),
+        (ApiKey::ShareGroupHeartbeat, json!([group, "m", -1])),
+        (ApiKey::ShareGroupDescribe, json!([[group], true])),
+        (ApiKey::ShareFetch, json!([group, "m", 0, 1, 1, 9000, 5, 2, 1, false, [["t", [[0], [1]]]]])),
+        (ApiKey::ShareFetch, json!([group, "m", 1, 1, 1, 9000, 5, 2, 0, false, acknowledged, [["t", [1]]]])),
+        (ApiKey::ShareAcknowledge, json!([group, "m", -1, false, [["t", [[0, batches]]]]])),
+        (ApiKey::DescribeShareGroupOffsets, json!([[[group, [["t", [0, 1]]]], [empty_group, null]]])),
+        (ApiKey::AlterShareGroupOffsets, json!([empty_group, [["t", [[0, 5], [1, 0]]]]])),
+        (ApiKey::DeleteShareGroupOffsets, json!([group, [["t"]]])),
+        (ApiKey::InitializeShareGroupState, json!([group, [["t", [[0, EPOCH, 5]]]]])),
+        (ApiKey::ReadShareGroupState, json!([group, [["t", [[0, 0]]]]])),
+        (ApiKey::WriteShareGroupState, json!([group, [["t", [[0, EPOCH, 0, 1, 4, stored]]]]])),
+        (ApiKey::DeleteShareGroupState, json!([group, [["t", [[0]]]]])),
+        (ApiKey::ReadShareGroupStateSummary, json!([group, [["t", [[0, 0]]]]])),
+    ]
+}
+
 /// Starts new groups that read the topic `t`, and returns the frames of this API about them. Most APIs have none.
 pub(super) fn frames_of_members(address: SocketAddr, api: ApiKey, topic_id: Uuid) -> Result<Vec<Vec<u8>>> {
     static NUMBER: AtomicUsize = AtomicUsize::new(0);
     let chosen = Chosen { topic_ids: [("t".to_owned(), topic_id)].into(), ..Chosen::default() };
     let mut raw = RawConnection::new(address);
     let mut frames = Vec::new();
-    for requests_of in [of_consumers, of_streams] {
+    for requests_of in [of_consumers, of_streams, of_share_consumers] {
         let group = format!("g{}", NUMBER.fetch_add(1, Ordering::Relaxed));
         let requests = requests_of(&group);
         if requests.iter().all(|(of, _)| *of != api) {

@@ -16,6 +16,7 @@ pub mod idle;
 pub mod many;
 pub mod neighbours;
 pub mod quotas;
+pub mod share;
 mod transactions;
 pub mod tricklers;
 

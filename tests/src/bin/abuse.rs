@@ -4,7 +4,7 @@
 use clap::{Parser, Subcommand};
 use pollux_tests::Result;
 use pollux_tests::abuse::{
-    connections, frames, full, handshakes, hosts_disk, idle, many, neighbours, quotas, tricklers,
+    connections, frames, full, handshakes, hosts_disk, idle, many, neighbours, quotas, share, tricklers,
 };
 use pollux_tests::node::wiring::WiringArguments;
 use std::num::NonZeroUsize;
@@ -101,6 +101,7 @@ enum Mode {
         longest: Option<u64>,
     },
     Quotas(quotas::QuotasOptions),
+    Share(share::ShareFlood),
     /// CPU and memory of an idle node
     Idle {
         #[arg(long, default_value_t = 100)]
@@ -162,6 +163,7 @@ fn run(arguments: Arguments) -> Result<()> {
             many::run(&many::Plan { topics, longest: longest.map(Duration::from_micros), own })
         }
         Mode::Quotas(options) => quotas::run(&options, own),
+        Mode::Share(flood) => flood.run(own),
         Mode::Idle { connections, duration, percent_max, resident_max } => {
             idle::run(&idle::Plan { connections, duration: seconds(duration), percent_max, resident_max, own })
         }

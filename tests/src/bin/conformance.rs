@@ -117,10 +117,8 @@ fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &tempfile::Temp
     static NUMBER: AtomicUsize = AtomicUsize::new(0);
     let log = scratch.path().join(format!("log-{}", NUMBER.fetch_add(1, Ordering::Relaxed)));
     let java = RefCell::new(Runner::start(classes, &log)?);
-    // Cases about compaction wait for the cleaner.
-    let settings = [("log.cleaner.backoff.ms".to_owned(), "100".to_owned())].into();
     let mut options = BrokerOptions {
-        settings,
+        settings: differential::broker_settings(),
         own: arguments.own.clone(),
         nvme_tcp: arguments.nvme_tcp,
         ..BrokerOptions::default()

@@ -9,7 +9,7 @@ use crate::jvm::Runner;
 use crate::node::BrokerProcess;
 use crate::raw::RawConnection;
 use crate::transactional::wait_for_coordinators;
-use crate::{Fault, Result};
+use crate::{Fault, Result, raw_share};
 use perf::client::{Connection, api_versions_request};
 use serde_json::Value;
 use std::cell::RefCell;
@@ -78,12 +78,13 @@ pub struct ComparedBrokers {
 }
 
 impl ComparedBrokers {
-    /// Waits until each broker has both internal topics, and has loaded all their partitions. Otherwise a result would
+    /// Waits until each broker has its internal topics, and has loaded all their partitions. Otherwise a result would
     /// depend on the cases before it, and on how fast a broker loads.
     fn wait_for_coordinators(&self) -> Result<()> {
         for broker in &self.brokers {
             let mut raw = RawConnection::new(broker.address());
             wait_for_coordinators(&mut raw)?;
+            raw_share::wait_for_coordinators(&mut raw)?;
             // Consecutive characters have consecutive hashes, so these groups cover every partition.
             ('0'..='z').try_for_each(|group| coordinated(&mut raw, &group.to_string()))?;
         }

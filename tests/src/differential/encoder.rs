@@ -2,8 +2,8 @@
 
 use crate::Result;
 use crate::raw::schema;
-use base::{Uuid, WallMillis};
-use batch::BatchBuilder;
+use base::{ProducerEpoch, ProducerId, Sequence, Uuid, WallMillis};
+use batch::{BatchBuilder, BatchProducer};
 use bytes::{BufMut, BytesMut};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -12,6 +12,7 @@ use wire_codegen::{Field, FieldType, MessageSchema, Primitive};
 
 /// Stands for the id of a topic that does not exist.
 const NO_SUCH_ID: Uuid = Uuid(0x1234_5678_9ABC_4DEF_8123_4567_89AB_CDEF);
+const TIME: WallMillis = WallMillis(1_700_000_000_000);
 
 /// The random values that a broker has chosen.
 #[derive(Default)]
@@ -119,9 +120,10 @@ impl Encoder<'_> {
                 let bytes = (0..digits.len() / 2).map(|at| u8::from_str_radix(&digits[2 * at..][..2], 16));
                 self.bytes(Some(&bytes.collect::<std::result::Result<Vec<u8>, _>>()?), 4, out);
             }
+            Primitive::Records if value.is_object() => self.bytes(Some(&described_batch(value)?.build()), 4, out),
             Primitive::Records => {
                 let mut batch = BatchBuilder::new();
-                batch.append(WallMillis(1_700_000_000_000), None, text.map(str::as_bytes), &[]);
+                batch.append(TIME, None, text.map(str::as_bytes), &[]);
                 if text == Some("transactional") {
                     batch = crate::transactional::RawProducer::claiming("open", 1 << 40, 0).batch(0);
                 }
@@ -143,6 +145,27 @@ impl Encoder<'_> {
             false => out.put_int(length.map_or(-1, |length| length as i64), width),
         }
     }
+}
+
+/// Builds the batch `{"Count": RECORDS, "AgeMs": AGE, "Transaction": [PRODUCER, EPOCH, SEQUENCE]}`. The last two are
+/// optional.
+fn described_batch(description: &Value) -> Result<BatchBuilder> {
+    let mut batch = BatchBuilder::new();
+    if let Some(transaction) = description.get("Transaction") {
+        let (id, epoch, sequence) = serde_json::from_value(transaction.clone())?;
+        let base_sequence = Some(Sequence(sequence));
+        batch.transactional(true).producer(BatchProducer {
+            id: ProducerId(id),
+            epoch: ProducerEpoch(epoch),
+            base_sequence,
+        });
+    }
+    let now = std::time::UNIX_EPOCH.elapsed()?.as_millis() as i64;
+    let time = description["AgeMs"].as_i64().map_or(TIME, |age| WallMillis(now - age));
+    for number in 0..description["Count"].as_u64().ok_or("a batch needs a count")? {
+        batch.append(time, None, Some(number.to_string().as_bytes()), &[]);
+    }
+    Ok(batch)
 }
 
 fn default(field: &Field) -> Value {

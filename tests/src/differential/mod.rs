@@ -27,6 +27,17 @@ use wire::{ApiKey, ErrorCode, VersionRange};
 pub const MAY_CLOSE: &str = "may close";
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// The settings of the nodes that most cases use.
+pub fn broker_settings() -> BTreeMap<String, String> {
+    let settings = [
+        ("share.coordinator.state.topic.num.partitions", "8"),
+        // Cases wait for the cleaner, and for the end of acquisition locks.
+        ("log.cleaner.backoff.ms", "100"),
+        ("group.share.min.record.lock.duration.ms", "1000"),
+    ];
+    settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+}
+
 /// Runs the script of one API in one version, and masks the result.
 pub fn run(api: ApiKey, version: i16, address: SocketAddr, prefix: &str, served: &[ApiKey]) -> Result<Value> {
     let (script, edit) = scripts::find(api).ok_or_else(|| format!("{api} is advertised and has no script"))?;
@@ -101,7 +112,7 @@ mod tests {
     fn an_advertised_api_without_a_script_fails() {
         let address = SocketAddr::from(([127, 0, 0, 1], 1));
         let without: Vec<ApiKey> = ApiKey::ALL.iter().copied().filter(|api| scripts::find(*api).is_none()).collect();
-        assert!(!without.is_empty(), "APIs of later issues have none");
+        assert!(!without.is_empty(), "the APIs of the controller listener have none");
         for api in without {
             let fault = run(api, 0, address, "p-", &[]).expect_err("there is no script");
             assert!(fault.to_string().contains("has no script"), "{fault}");

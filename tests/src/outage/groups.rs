@@ -31,9 +31,9 @@ pub(super) fn join(raw: &mut RawConnection) -> Result<[TestedRequest; 5]> {
     Ok(requests.map(|request| TestedRequest { version: request.api().stable_versions().max, request, error }))
 }
 
-/// Repeats both heartbeats while their coordinators load. They must succeed with their old epochs.
+/// Repeats the heartbeats while their coordinators load. They must succeed with their old epochs.
 pub(super) fn expect_members(raw: &mut RawConnection, requests: &[TestedRequest]) -> Result<()> {
-    for api in [ApiKey::ConsumerGroupHeartbeat, ApiKey::StreamsGroupHeartbeat] {
+    for api in [ApiKey::ConsumerGroupHeartbeat, ApiKey::StreamsGroupHeartbeat, ApiKey::ShareGroupHeartbeat] {
         let asked = requests.iter().find(|asked| asked.request.api() == api).ok_or("each member has a heartbeat")?;
         insist(raw, asked.version, asked.request.clone())?;
     }

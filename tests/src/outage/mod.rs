@@ -6,6 +6,7 @@
 
 mod groups;
 pub mod requests;
+mod share;
 mod transactions;
 
 use crate::node::process::{Process, signal};
@@ -90,8 +91,11 @@ fn scenes(pair: &mut NodeProcesses, own: &[String]) -> Result<()> {
     let java = JavaProducer::start(pair.address, &pair.scratch.path().join("java"))?;
     let mut others: Vec<_> = requests::others(&member).into_iter().chain(transaction.others()).collect();
     others.extend(groups::join(&mut RawConnection::new(pair.address))?);
+    let mut share_group = share::ShareGroup::begin(pair.address)?;
+    others.extend(share_group.others()?);
     pair.controlplane.kill()?;
     answered(pair, &transaction)?;
+    share_group.expect_refusal()?;
     every_api_is_asked(&others);
     parked_too_long(pair, &others, &transaction.first_batches())?;
     parked_in_time(pair, &others, own)?;
@@ -99,6 +103,7 @@ fn scenes(pair: &mut NodeProcesses, own: &[String]) -> Result<()> {
     pair.controlplane = launch(&pair.scratch, pair.address, "controlplane", own)?;
     back(pair)?;
     groups::expect_members(&mut RawConnection::new(pair.address), &others)?;
+    share_group.expect_redelivery()?;
     transaction.commit(&mut RawConnection::new(pair.address))?;
     java.finish()?;
     pair.controlplane.stop()?;
@@ -149,7 +154,7 @@ fn answered(pair: &NodeProcesses, transaction: &OpenTransaction) -> Result<()> {
 /// Checks that the lists contain every API of the node.
 fn every_api_is_asked(others: &[TestedRequest]) {
     let asked: Vec<ApiKey> = requests::answered(0).iter().chain(others).map(|asked| asked.request.api()).collect();
-    for api in session::route::served() {
+    for api in session::route::served().filter(|api| !share::SESSION_APIS.contains(api)) {
         assert!(asked.contains(&api), "no request of {api} is tried while the control plane is down");
     }
 }

@@ -10,6 +10,8 @@ pub(super) enum Line {
     Group { name: String, settings: Map<String, Value> },
     Topic { name: String, partitions: i32 },
     Tool { label: String, command: String },
+    Disconnect { member: String },
+    Await { label: String, member: String },
     Request(Request),
 }
 
@@ -20,6 +22,8 @@ pub(super) struct Request {
     pub versions: Vec<i16>,
     pub label: String,
     pub is_compared: bool,
+    /// A later line awaits the response.
+    pub is_in_background: bool,
     /// The fields of the request, and the variables that only this line sets.
     pub body: Map<String, Value>,
     /// The request is repeated until its response contains this text.
@@ -42,7 +46,8 @@ struct Reader {
 
 impl Reader {
     fn include(&mut self, file: &str) -> Result<()> {
-        let text = std::fs::read_to_string(crate::jvm::folder().join("conformance/groups").join(file))?;
+        let folder = if file.starts_with("share/") { "conformance" } else { "conformance/groups" };
+        let text = std::fs::read_to_string(crate::jvm::folder().join(folder).join(file))?;
         let mut lines = text.lines().zip(1..).peekable();
         while let Some((first, number)) = lines.next() {
             let mut line = first.to_owned();
@@ -71,6 +76,8 @@ impl Reader {
             ["let"] => Line::Let(body),
             ["group", name] => Line::Group { name: name.to_owned(), settings: body },
             ["topic", name, partitions] => Line::Topic { name: name.to_owned(), partitions: partitions.parse()? },
+            ["disconnect", member] => Line::Disconnect { member: member.to_owned() },
+            ["await", member, ..] => Line::Await { label, member: member.to_owned() },
             [tool, ..] if tool.starts_with("kafka-") => Line::Tool { label, command: line.to_owned() },
             [member, request, ..] => {
                 let (name, versions) = request.split_once(':').unwrap_or((request, ""));
@@ -80,8 +87,18 @@ impl Reader {
                     _ => versions.split_terminator(',').map(str::parse).collect::<std::result::Result<_, _>>()?,
                 };
                 let is_compared = !label.ends_with("not compared");
+                let is_in_background = label.ends_with("in the background");
                 let until = until.to_owned();
-                Line::Request(Request { member: member.to_owned(), api, versions, label, is_compared, body, until })
+                Line::Request(Request {
+                    member: member.to_owned(),
+                    api,
+                    versions,
+                    label,
+                    is_compared,
+                    is_in_background,
+                    body,
+                    until,
+                })
             }
             _ => return Err("too few words".into()),
         };

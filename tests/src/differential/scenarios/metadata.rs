@@ -12,10 +12,13 @@ use wire::ApiKey;
 pub(super) const PATIENCE: Duration = Duration::from_secs(40);
 /// The resource type of a group's settings.
 const GROUP: i8 = 32;
-/// Each change gets its assignment at once, and members stay as long as a broker allows.
-const SETTINGS: [(&str, &str); 5] = [
+/// Each change gets its assignment at once, and members and locks stay as long as a broker allows.
+const SETTINGS: [(&str, &str); 8] = [
     ("consumer.assignment.interval.ms", "0"),
     ("consumer.session.timeout.ms", "60000"),
+    ("share.assignment.interval.ms", "0"),
+    ("share.record.lock.duration.ms", "60000"),
+    ("share.session.timeout.ms", "60000"),
     ("streams.assignment.interval.ms", "0"),
     ("streams.initial.rebalance.delay.ms", "0"),
     ("streams.session.timeout.ms", "60000"),

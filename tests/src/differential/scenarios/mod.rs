@@ -1,24 +1,25 @@
-//! Scenarios for consumer groups and streams groups. They are text files in `tests/conformance/groups`, and the README
-//! there explains their lines.
+//! Scenarios for consumer, streams and share groups. They are text files in `tests/conformance/groups` and
+//! `tests/conformance/share`, and the READMEs there explain their lines.
 
 mod comparable;
 mod lines;
 mod metadata;
 mod player;
+mod share_sessions;
 mod variables;
 
 use super::script::Script;
-use crate::Result;
 use crate::cases::case::{Case, CaseContext};
 use crate::node::BrokerOptions;
 use crate::raw::RawConnection;
+use crate::{Result, raw_share};
 use player::Player;
 use serde_json::Value;
 use std::net::SocketAddr;
 use wire::ApiKey;
 
 /// The cases that belong to no single API, with their files.
-const CASES: [(&str, &str); 9] = [
+const CASES: [(&str, &str); 18] = [
     ("raw/groups/patterns", "consumer/patterns.txt"),
     ("raw/groups/migration", "consumer/migration.txt"),
     ("raw/groups/consumer-offsets", "consumer/offsets.txt"),
@@ -28,17 +29,31 @@ const CASES: [(&str, &str); 9] = [
     ("tools/groups/consumer", "consumer/tools.txt"),
     ("tools/groups/streams", "streams/tools.txt"),
     ("tools/groups/kinds", "tools.txt"),
+    ("raw/share/batches", "share/delivery/batches.txt"),
+    ("raw/share/counts", "share/delivery/counts.txt"),
+    ("raw/share/locks", "share/delivery/locks.txt"),
+    ("raw/share/start", "share/delivery/start.txt"),
+    ("raw/share/transactions", "share/delivery/transactions.txt"),
+    ("raw/share/removed", "share/delivery/removed.txt"),
+    ("raw/share/connections", "share/delivery/connections.txt"),
+    ("raw/share/kinds", "share/groups/kinds.txt"),
+    ("tools/share", "share/tools.txt"),
 ];
 
 /// The settings of the node on which `limits.txt` plays.
-const LIMITS: [(&str, &str); 7] = [
+const LIMITS: [(&str, &str); 12] = [
     ("group.consumer.max.size", "2"),
     ("group.consumer.migration.policy", "disabled"),
     ("group.consumer.min.heartbeat.interval.ms", "10"),
     ("group.consumer.min.session.timeout.ms", "100"),
+    ("group.share.max.share.sessions", "2"),
+    ("group.share.max.size", "2"),
+    ("group.share.min.heartbeat.interval.ms", "10"),
+    ("group.share.min.session.timeout.ms", "100"),
     ("group.streams.max.size", "2"),
     ("group.streams.min.heartbeat.interval.ms", "10"),
     ("group.streams.min.session.timeout.ms", "100"),
+    ("share.coordinator.state.topic.num.partitions", "8"),
 ];
 
 pub(crate) fn cases() -> impl Iterator<Item = Case> {
@@ -61,6 +76,7 @@ fn play(context: &CaseContext<'_>, address: SocketAddr, file: &str) -> Result<Va
 fn limits(context: &mut CaseContext<'_>) -> Result<Value> {
     let settings = LIMITS.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let mut node = context.own_node(&BrokerOptions { settings, ..BrokerOptions::default() })?;
+    raw_share::wait_for_coordinators(&mut RawConnection::new(node.address()))?;
     let answers = play(context, node.address(), "limits.txt")?;
     node.stop()?;
     Ok(answers)

@@ -3,6 +3,7 @@
 use super::comparable::make_comparable;
 use super::lines::{Line, Request};
 use super::metadata::{Metadata, PATIENCE};
+use super::share_sessions::{SESSION_APIS, ShareSessions};
 use super::variables::Variables;
 use crate::cases::case::CaseContext;
 use crate::cases::traps_groups::coordinated;
@@ -22,11 +23,18 @@ pub(super) struct Player<'a, 'b> {
     context: Option<&'a CaseContext<'b>>,
     metadata: Metadata,
     variables: Variables,
+    sessions: ShareSessions,
 }
 
 impl<'a, 'b> Player<'a, 'b> {
     pub fn new(s: &Script<'_>, tested: Option<ApiKey>, context: Option<&'a CaseContext<'b>>) -> Player<'a, 'b> {
-        Player { tested, context, metadata: Metadata::new(s.name("s") + "-"), variables: Variables::default() }
+        Player {
+            tested,
+            context,
+            metadata: Metadata::new(s.name("s") + "-"),
+            variables: Variables::default(),
+            sessions: ShareSessions::new(s.raw.address()),
+        }
     }
 
     pub fn play(mut self, s: &mut Script<'_>, lines: &[Line]) -> Result<()> {
@@ -41,9 +49,16 @@ impl<'a, 'b> Player<'a, 'b> {
                 Line::Group { name, .. } => {
                     coordinated(s.raw, &self.metadata.with_prefix(name))?;
                     self.variables.enter_group(name);
+                    self.sessions = ShareSessions::new(s.raw.address());
                 }
                 Line::Topic { name, partitions } => self.metadata.create_topic(s.raw, name, *partitions)?,
                 Line::Tool { label, command } => self.run_tool(s, label, command)?,
+                Line::Disconnect { member } => self.sessions.disconnect(member),
+                Line::Await { label, member } => {
+                    let told = self.sessions.receive(member);
+                    let told = told.map_err(|fault| wait::reworded(&fault, format!("{label}: {fault}")))?;
+                    s.note(label, self.comparable(&told)?);
+                }
                 Line::Request(request) => {
                     let sent = self.send(s, request);
                     sent.map_err(|fault| wait::reworded(&fault, format!("{}: {fault}", request.label)))?;
@@ -74,7 +89,7 @@ impl<'a, 'b> Player<'a, 'b> {
                 Ok(told.to_string().contains(&request.until).then_some(()))
             });
             waited.map_err(|fault| wait::reworded(&fault, format!("{fault}: {told}")))?;
-            if request.is_compared {
+            if request.is_compared && !request.is_in_background {
                 s.note(&format!("{} v{version}", request.label), told);
             }
         }
@@ -86,11 +101,22 @@ impl<'a, 'b> Player<'a, 'b> {
     }
 
     fn exchange(&mut self, s: &mut Script<'_>, request: &Request, version: i16) -> Result<Value> {
-        let body = self.metadata.encode(request.api, version, &self.variables.fill(&request.member, &request.body)?)?;
+        let fields = self.variables.fill(&request.member, &request.body)?;
+        let body = self.metadata.encode(request.api, version, &fields)?;
         if self.tested == Some(request.api) && version == s.version {
             s.offer_sample(request.api, &body);
         }
-        let mut told = s.raw.exchange(request.api, version, &body)?;
+        if request.is_in_background {
+            self.sessions.send(&request.member, request.api, version, &body)?;
+            self.variables.advance_session(&request.member, &fields);
+            return Ok(Value::Null);
+        }
+        let has_session = SESSION_APIS.contains(&request.api);
+        let raw = if has_session { self.sessions.connection_of(&request.member) } else { &mut *s.raw };
+        let mut told = raw.exchange(request.api, version, &body)?;
+        if told["answer"]["ErrorCode"] == 0 {
+            self.variables.advance_session(&request.member, &fields);
+        }
         self.variables.learn(&request.member, &told["answer"]);
         if request.api == ApiKey::ListGroups
             && let Some(groups) = told.pointer_mut("/answer/Groups").and_then(Value::as_array_mut)

@@ -63,6 +63,13 @@ impl Variables {
         }
     }
 
+    /// Advances `$session` after a request that the member's share session has taken.
+    pub fn advance_session(&mut self, member: &str, request: &Value) {
+        if let Some(epoch) = request["ShareSessionEpoch"].as_i64() {
+            self.members.entry(member.to_owned()).or_default().insert("$session".to_owned(), json!(epoch + 1));
+        }
+    }
+
     /// Replaces the member ids that the broker has chosen by the names of their members.
     pub fn with_member_names(&self, mut text: String) -> String {
         for (member, values) in &self.members {

@@ -17,16 +17,10 @@ use wire::messages::{
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// Features that Pollux does not have yet. It reports 0 as their highest level.
-const LATER_FEATURES: [&str; 1] = ["share.version"];
-
 /// Keeps the APIs that both brokers have. Their versions must be equal.
 pub fn only_served(s: &Script<'_>, value: &mut Value) {
     if let Some(keys) = value.pointer_mut("/answer/ApiKeys").and_then(Value::as_array_mut) {
         keys.retain(|entry| s.serves(entry["ApiKey"].as_i64().unwrap_or(-1)));
-    }
-    if let Some(features) = value.pointer_mut("/answer/SupportedFeatures").and_then(Value::as_array_mut) {
-        features.retain(|feature| !LATER_FEATURES.contains(&feature["Name"].as_str().unwrap_or("")));
     }
 }
 

@@ -74,6 +74,28 @@ const SCRIPTS: &[(ApiKey, Run)] = &[
     (ApiKey::StreamsGroupTopologyDescriptionUpdate, |s| {
         scenarios::script(s, ApiKey::StreamsGroupTopologyDescriptionUpdate, "streams/description-update.txt")
     }),
+    (ApiKey::ShareGroupHeartbeat, |s| scenarios::script(s, ApiKey::ShareGroupHeartbeat, "share/groups/heartbeat.txt")),
+    (ApiKey::ShareGroupDescribe, |s| scenarios::script(s, ApiKey::ShareGroupDescribe, "share/groups/describe.txt")),
+    (ApiKey::ShareFetch, |s| scenarios::script(s, ApiKey::ShareFetch, "share/sessions/fetch.txt")),
+    (ApiKey::ShareAcknowledge, |s| scenarios::script(s, ApiKey::ShareAcknowledge, "share/sessions/acknowledge.txt")),
+    (ApiKey::InitializeShareGroupState, |s| {
+        scenarios::script(s, ApiKey::InitializeShareGroupState, "share/state/initialize.txt")
+    }),
+    (ApiKey::ReadShareGroupState, |s| scenarios::script(s, ApiKey::ReadShareGroupState, "share/state/read.txt")),
+    (ApiKey::WriteShareGroupState, |s| scenarios::script(s, ApiKey::WriteShareGroupState, "share/state/write.txt")),
+    (ApiKey::DeleteShareGroupState, |s| scenarios::script(s, ApiKey::DeleteShareGroupState, "share/state/delete.txt")),
+    (ApiKey::ReadShareGroupStateSummary, |s| {
+        scenarios::script(s, ApiKey::ReadShareGroupStateSummary, "share/state/summary.txt")
+    }),
+    (ApiKey::DescribeShareGroupOffsets, |s| {
+        scenarios::script(s, ApiKey::DescribeShareGroupOffsets, "share/offsets/describe.txt")
+    }),
+    (ApiKey::AlterShareGroupOffsets, |s| {
+        scenarios::script(s, ApiKey::AlterShareGroupOffsets, "share/offsets/alter.txt")
+    }),
+    (ApiKey::DeleteShareGroupOffsets, |s| {
+        scenarios::script(s, ApiKey::DeleteShareGroupOffsets, "share/offsets/delete.txt")
+    }),
     (ApiKey::SaslHandshake, |s| without_security(s, ApiKey::SaslHandshake)),
     (ApiKey::SaslAuthenticate, |s| without_security(s, ApiKey::SaslAuthenticate)),
     (ApiKey::DescribeAcls, |s| without_security(s, ApiKey::DescribeAcls)),

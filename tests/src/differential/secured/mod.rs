@@ -13,7 +13,7 @@ use crate::cases::traps_groups::coordinated;
 use crate::node::free_ports;
 use crate::raw::RawConnection;
 use crate::transactional::{LONGEST_TIMEOUT_MS, RawProducer, insist, wait_for_coordinators};
-use crate::{Result, topics, wait};
+use crate::{Result, raw_share, topics, wait};
 use clients::Clients;
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
@@ -50,7 +50,7 @@ pub(crate) fn run(context: &mut CaseContext<'_>) -> Result<Value> {
         }
     }
     let mut answers = Map::new();
-    for file in ["setup.txt", "rights.txt", "groups.txt", "changes.txt"] {
+    for file in ["setup.txt", "rights.txt", "groups.txt", "share.txt", "changes.txt"] {
         steps::read(file)?.iter().try_for_each(|step| play(step, &mut clients, context.long, &mut answers))?;
     }
     node.stop()?;
@@ -72,6 +72,7 @@ fn prepare(address: SocketAddr) -> Result<Chosen> {
         chosen.topic_ids.insert(name.to_owned(), topics::create(raw, name, 2, &[])?);
     }
     wait_for_coordinators(raw)?;
+    raw_share::wait_for_coordinators(raw)?;
     // Consecutive characters have consecutive hashes, so these groups cover every partition.
     ('a'..='h').try_for_each(|group| coordinated(raw, &group.to_string()))?;
     for name in ["open", "hidden"] {
