@@ -2,5 +2,6 @@
 
 mod hashes;
 mod partitions;
+mod shares;
 mod tasks;
 mod topologies;

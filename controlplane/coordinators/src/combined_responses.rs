@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use wire::messages::add_partitions_to_txn_response::AddPartitionsToTxnResult;
 use wire::messages::delete_groups_response::DeletableGroupResult;
 use wire::messages::describe_groups_response::DescribedGroup;
+use wire::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use wire::messages::describe_transactions_response::TransactionState;
 use wire::messages::list_groups_response::ListedGroup;
 use wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -22,8 +23,9 @@ use wire::messages::write_txn_markers_response::{
 };
 use wire::messages::{
     AddPartitionsToTxnResponse, ConsumerGroupDescribeResponse, DeleteGroupsResponse, DescribeGroupsResponse,
-    DescribeTransactionsResponse, LeaveGroupResponse, ListGroupsResponse, ListTransactionsResponse,
-    OffsetFetchResponse, StreamsGroupDescribeResponse, WriteTxnMarkersResponse, consumer_group_describe_response,
+    DescribeShareGroupOffsetsResponse, DescribeTransactionsResponse, LeaveGroupResponse, ListGroupsResponse,
+    ListTransactionsResponse, OffsetFetchResponse, ShareGroupDescribeResponse, StreamsGroupDescribeResponse,
+    WriteTxnMarkersResponse, consumer_group_describe_response, share_group_describe_response,
     streams_group_describe_response,
 };
 use wire::{ErrorCode, ResponseKind};
@@ -93,6 +95,8 @@ pub(crate) enum Parts {
     },
     DescribeConsumers(BTreeMap<usize, consumer_group_describe_response::DescribedGroup>),
     DescribeStreams(BTreeMap<usize, streams_group_describe_response::DescribedGroup>),
+    DescribeShare(BTreeMap<usize, share_group_describe_response::DescribedGroup>),
+    ShareOffsets(BTreeMap<usize, DescribeShareGroupOffsetsResponseGroup>),
     Delete(Vec<Option<DeletableGroupResult>>),
     List(Result<Vec<ListedGroup>, ErrorCode>),
     Add(Vec<Option<AddPartitionsToTxnResult>>),
@@ -163,6 +167,13 @@ impl CombinedResponses {
             Parts::DescribeStreams(groups) => {
                 StreamsGroupDescribeResponse { groups: groups.into_values().collect(), ..Default::default() }.into()
             }
+            Parts::DescribeShare(groups) => {
+                ShareGroupDescribeResponse { groups: groups.into_values().collect(), ..Default::default() }.into()
+            }
+            Parts::ShareOffsets(groups) => {
+                DescribeShareGroupOffsetsResponse { groups: groups.into_values().collect(), ..Default::default() }
+                    .into()
+            }
             Parts::Delete(results) => {
                 DeleteGroupsResponse { results: results.into_iter().flatten().collect(), ..Default::default() }.into()
             }
@@ -197,6 +208,12 @@ impl Parts {
             }
             (Parts::DescribeStreams(groups), ResponsePart::DescribedStreams(position, group)) => {
                 groups.insert(position, *group);
+            }
+            (Parts::DescribeShare(groups), ResponsePart::DescribedShare(position, group)) => {
+                groups.insert(position, *group);
+            }
+            (Parts::ShareOffsets(groups), ResponsePart::ShareOffsets(position, group)) => {
+                groups.insert(position, group);
             }
             (Parts::Delete(results), ResponsePart::Deleted(part)) => {
                 part.into_iter().for_each(|(position, result)| results[position] = Some(result));

@@ -1,12 +1,12 @@
-//! Kafka's group coordinator, with groups and committed offsets, and its transaction coordinator.
+//! Kafka's group coordinator, with groups and committed offsets, and its transaction and share coordinators.
 //!
 //! `node` calls it with client requests, changes of leadership, results of appends, reads and jobs, and the time. It returns
 //! responses, appends, reads, jobs and transaction markers. The crate knows no sockets or disks.
 //! Invariants: a response leaves only when its records are appended, and a refused append leaves no trace
 //! (controlplane/README.md rules 13 to 15). All records are Kafka's own.
 //!
-//! Each partition of `__consumer_offsets` and of `__transaction_state` has a shard (`runtime`) with a state machine
-//! (`group`, `transaction`). Tests: in the modules, and in `tests/`, some of them with records that Kafka wrote.
+//! Each partition of the three internal topics has a shard (`runtime`) with a state machine
+//! (`group`, `transaction`, `share`). Tests: in the modules, and in `tests/`, some with records that Kafka wrote.
 #![forbid(unsafe_code)]
 
 mod combined_responses;
@@ -23,6 +23,7 @@ mod requests;
 mod response;
 mod runtime;
 mod shards;
+mod share;
 mod statistics;
 mod stepped_requests;
 mod transaction;
@@ -39,4 +40,5 @@ pub use messages::{
     AppendId, AppendResult, BrokerQuestion, Client, CoordinatorEvent, CoordinatorKind, CoordinatorRequest, LogSlice,
     Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup, TopicSnapshot,
 };
-pub use statistics::{GroupCount, GroupStatistics, LoadTimes, RebalanceCounts};
+pub use share::terms::{ShareEvent, ShareOutput, share_coordinator_key};
+pub use statistics::{GroupCount, GroupStatistics, LoadTimes, RebalanceCounts, ShareStatistics};

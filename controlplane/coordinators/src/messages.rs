@@ -1,9 +1,11 @@
 //! The events that the coordinators handle, and the work that they ask for.
 
 use crate::job::{CoordinatorJob, JobResult};
+use crate::share::terms::{ShareEvent, ShareOutput};
 use access::Rights;
 use base::{
-    GROUP_TOPIC, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex, TRANSACTION_TOPIC, TopicId,
+    GROUP_TOPIC, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex, SHARE_TOPIC, TRANSACTION_TOPIC,
+    TopicId,
 };
 use bytes::Bytes;
 use link::{MarkersMessage, VerificationMessage};
@@ -29,6 +31,7 @@ pub struct ReadId(pub u64);
 pub enum CoordinatorKind {
     Group,
     Transaction,
+    Share,
 }
 
 impl CoordinatorKind {
@@ -37,6 +40,7 @@ impl CoordinatorKind {
         match self {
             CoordinatorKind::Group => GROUP_TOPIC,
             CoordinatorKind::Transaction => TRANSACTION_TOPIC,
+            CoordinatorKind::Share => SHARE_TOPIC,
         }
     }
 }
@@ -92,6 +96,7 @@ pub enum CoordinatorEvent {
     },
     /// The result of a `CoordinatorJob`.
     JobDone(JobResult),
+    Share(ShareEvent),
     /// The answer to `BrokerQuestion::Verification`: the codes of AddPartitionsToTxn.
     VerifiedByBroker {
         id: u64,
@@ -106,7 +111,7 @@ pub enum CoordinatorEvent {
     LinkLost,
     /// Something has happened to the topic of this kind of coordinator.
     Topic(CoordinatorKind, TopicEvent),
-    /// A topic was deleted, so its committed offsets are deleted, too.
+    /// A topic was deleted, so its committed offsets and its share state are deleted, too.
     TopicDeleted {
         topic: TopicId,
         name: KafkaString,
@@ -163,6 +168,7 @@ pub enum Output {
     },
     /// Run this beside the event loop, and report its result with `CoordinatorEvent::JobDone`.
     Job(CoordinatorJob),
+    Share(ShareOutput),
     /// One error code for each partition of the question, in their order.
     Verified {
         token: RequestToken,
@@ -244,6 +250,10 @@ pub trait TopicLookup {
 
     fn has_partition(&self, topic: &str, index: i32) -> bool {
         u32::try_from(index).is_ok_and(|index| index < self.partitions(topic).unwrap_or(0))
+    }
+
+    fn has_partition_id(&self, partition: PartitionId) -> bool {
+        self.name(partition.topic).is_some_and(|name| self.has_partition(&name, partition.index.0))
     }
 }
 

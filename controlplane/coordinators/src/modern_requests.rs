@@ -1,10 +1,10 @@
-//! Passes the requests of the consumer protocol and the streams protocol to their shards, after the checks that need
-//! no group.
+//! Passes the requests of consumer, streams and share groups to their shards, after the checks that need no group.
 
 use crate::combined_responses::Parts;
 use crate::group::{
-    GroupContext, GroupOutcome, Groups, Refusal, Sender, check_consumer_heartbeat, check_streams_heartbeat,
-    consumer_heartbeat, describe_consumer_group, describe_streams_group, streams_heartbeat,
+    GroupContext, GroupOutcome, Groups, Refusal, Sender, check_consumer_heartbeat, check_share_heartbeat,
+    check_streams_heartbeat, consumer_heartbeat, describe_consumer_group, describe_share_group, describe_streams_group,
+    share_heartbeat, streams_heartbeat,
 };
 use crate::messages::CoordinatorRequest;
 use crate::response::{ModernDescription, Reply, WaitingClient};
@@ -14,8 +14,8 @@ use access::{AclOperation, AclResource, Rights};
 use base::PartitionIndex;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, StreamsGroupDescribeRequest,
-    StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateResponse,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateResponse,
 };
 use wire::{ApiKey, ErrorCode, KafkaString, RequestKind};
 
@@ -24,7 +24,9 @@ const DESCRIPTION_NOT_STORED: i8 = 1;
 /// The groups in one request for descriptions. Beyond that, the response has only an error for the first one.
 const DESCRIBED_GROUPS_MAX: usize = 100_000;
 
-pub(crate) const MODERN_APIS: [ApiKey; 5] = [
+pub(crate) const MODERN_APIS: [ApiKey; 7] = [
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::ShareGroupDescribe,
     ApiKey::ConsumerGroupHeartbeat,
     ApiKey::ConsumerGroupDescribe,
     ApiKey::StreamsGroupHeartbeat,
@@ -37,15 +39,8 @@ pub(crate) fn handle_modern_request(
     stepped: &mut SteppedRequests,
     request: CoordinatorRequest,
 ) {
-    let protocols = &turn.groups.settings().protocols;
-    let is_enabled = match request.body.api() {
-        ApiKey::ConsumerGroupHeartbeat | ApiKey::ConsumerGroupDescribe => {
-            protocols.serves_consumer() && turn.context.topics.feature_level("group.version") > 0
-        }
-        _ => protocols.serves_streams() && turn.context.topics.feature_level("streams.version") > 0,
-    };
     let waiting = WaitingClient { token: request.token, version: request.version };
-    let access = Access { rights: request.rights, is_enabled };
+    let access = Access::new(turn, request.body.api(), request.rights);
     let sender = Sender { waiting, client: &request.client, rights: &access.rights };
     let mut handler = ModernHandler { turn, stepped, sender, access: &access };
     match request.body {
@@ -54,19 +49,42 @@ pub(crate) fn handle_modern_request(
         RequestKind::StreamsGroupHeartbeat(body) => handler.streams_heartbeat(&body),
         RequestKind::StreamsGroupDescribe(body) => handler.describe_streams_groups(body),
         RequestKind::StreamsGroupTopologyDescriptionUpdate(body) => handler.refuse_description(&body.group_id),
+        RequestKind::ShareGroupHeartbeat(body) => handler.share_heartbeat(&body),
+        RequestKind::ShareGroupDescribe(body) => handler.describe_share_groups(body),
         other => unreachable!("MODERN_APIS does not contain {:?}", other.api()),
     }
 }
 
 #[derive(Clone)]
-struct Access {
+pub(crate) struct Access {
     rights: Rights,
     /// The settings and the feature level allow the protocol of the request.
     is_enabled: bool,
 }
 
 impl Access {
-    fn check(&self, operation: AclOperation, group: &str) -> Result<(), ErrorCode> {
+    pub fn new(turn: &CoordinatorTurn<'_>, api: ApiKey, rights: Rights) -> Access {
+        let protocols = &turn.groups.settings().protocols;
+        let has_feature = |name| turn.context.topics.feature_level(name) > 0;
+        let is_enabled = match api {
+            ApiKey::ConsumerGroupHeartbeat | ApiKey::ConsumerGroupDescribe => {
+                protocols.serves_consumer() && has_feature("group.version")
+            }
+            ApiKey::StreamsGroupHeartbeat
+            | ApiKey::StreamsGroupDescribe
+            | ApiKey::StreamsGroupTopologyDescriptionUpdate => {
+                protocols.serves_streams() && has_feature("streams.version")
+            }
+            _ => has_feature("share.version"),
+        };
+        Access { rights, is_enabled }
+    }
+
+    pub fn rights(&self) -> &Rights {
+        &self.rights
+    }
+
+    pub fn check(&self, operation: AclOperation, group: &str) -> Result<(), ErrorCode> {
         if !self.is_enabled {
             return Err(ErrorCode::UnsupportedVersion);
         }
@@ -113,6 +131,20 @@ impl ModernHandler<'_, '_> {
         Ok(self.turn.groups.of_key(&body.group_id)?)
     }
 
+    fn share_heartbeat(&mut self, body: &ShareGroupHeartbeatRequest) {
+        let sender = &self.sender;
+        match self.share_shard(body) {
+            Ok(at) => self.turn.run_groups(at, |groups, context| share_heartbeat(context, groups, sender, body)),
+            Err(refusal) => self.turn.respond(sender.waiting, refusal.to_share()),
+        }
+    }
+
+    fn share_shard(&self, body: &ShareGroupHeartbeatRequest) -> Result<PartitionIndex, Refusal> {
+        self.access.check(AclOperation::Read, &body.group_id)?;
+        check_share_heartbeat(body, self.sender.rights)?;
+        Ok(self.turn.groups.of_key(&body.group_id)?)
+    }
+
     /// Kafka stores topology descriptions only with a plugin in Java. Without one, no heartbeat asks for them.
     fn refuse_description(&mut self, group: &str) {
         let text = "The broker has no streams group topology description plugin configured.";
@@ -148,6 +180,17 @@ impl ModernHandler<'_, '_> {
             }
             if body.include_topology_description {
                 group.topology_description_status = DESCRIPTION_NOT_STORED;
+            }
+            Ok(group)
+        });
+    }
+
+    fn describe_share_groups(&mut self, body: ShareGroupDescribeRequest) {
+        self.describe(body.group_ids, Parts::DescribeShare(BTreeMap::new()), move |context, groups, id, rights| {
+            let mut group = describe_share_group(context, groups, id, rights)?;
+            group.members.iter().for_each(|_| context.budget.spend_step());
+            if body.include_authorized_operations {
+                group.authorized_operations = rights.authorized_operations(AclResource::Group(id));
             }
             Ok(group)
         });

@@ -6,10 +6,12 @@ use crate::combined_responses::{
 };
 use crate::group::{
     CommitRequest, GroupFilter, JoinAttempt, commit_offsets, delete_groups, delete_offsets, describe_groups,
-    fetch_offsets, heartbeat, join, join_error, leave, list_groups, sync, sync_error,
+    fetch_offsets, heartbeat, is_share_group, join, join_error, leave, list_groups, sync, sync_error,
 };
 use crate::messages::{Client, CoordinatorRequest, TopicLookup};
 use crate::response::{Reply, ResponsePart, WaitingClient};
+use crate::share::flows::ShareFlows;
+use crate::share::life_cycle::delete_share_group;
 use crate::stepped_requests::SteppedRequests;
 use crate::turn::CoordinatorTurn;
 use access::{AclOperation, AclResource, Rights};
@@ -52,6 +54,7 @@ pub(crate) const GROUP_APIS: [ApiKey; 10] = [
 pub(crate) fn handle_request(
     turn: &mut CoordinatorTurn<'_>,
     stepped: &mut SteppedRequests,
+    flows: &mut ShareFlows,
     request: CoordinatorRequest,
 ) {
     let client = WaitingClient { token: request.token, version: request.version };
@@ -65,7 +68,7 @@ pub(crate) fn handle_request(
         RequestKind::Heartbeat(body) => handler.heartbeat(&body),
         RequestKind::LeaveGroup(body) => handler.leave(&body),
         RequestKind::DescribeGroups(body) => handler.describe_groups(&body),
-        RequestKind::DeleteGroups(body) => handler.delete_groups(body),
+        RequestKind::DeleteGroups(body) => handler.delete_groups(flows, body),
         RequestKind::ListGroups(body) => handler.list_groups(stepped, body),
         other => unreachable!("Coordinators::serves returns false for {:?}", other.api()),
     }
@@ -282,15 +285,23 @@ impl RequestHandler<'_, '_> {
         }
     }
 
-    fn delete_groups(&mut self, body: DeleteGroupsRequest) {
+    fn delete_groups(&mut self, flows: &mut ShareFlows, body: DeleteGroupsRequest) {
         let mut groups = body.groups_names;
         let mut seen = BTreeSet::new();
         groups.retain(|group| seen.insert(group.clone()));
         let refuse = |group_id, error_code| DeletableGroupResult { group_id, error_code, ..Default::default() };
         let (served, results) = self.by_shard(AclOperation::Delete, &groups, refuse);
         let id = self.turn.combine(self.client, served.len(), Parts::Delete(results));
-        for (at, requested) in served {
-            self.turn.run_groups(at, |groups, _| delete_groups(groups, id, &requested));
+        for (at, mut requested) in served {
+            let mut share_groups = Vec::new();
+            self.turn.run_groups(at, |groups, _| {
+                share_groups.extend(requested.extract_if(.., |(_, group)| is_share_group(groups, group)));
+                delete_groups(groups, id, &requested)
+            });
+            for (position, group) in share_groups {
+                self.turn.combined.expect_part(id);
+                delete_share_group(&mut flows.during(self.turn), id, position, &group);
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 //! response.
 
 use crate::messages::RequestToken;
+use crate::share::terms::{ShareError, ShareReply};
 use crate::transaction_terms::{CallAnswer, CallId, MarkerResults, MarkersId};
 use base::PartitionIndex;
 use std::mem::take;
@@ -10,12 +11,15 @@ use wire::messages::consumer_group_describe_response::DescribedGroup as Describe
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::delete_groups_response::DeletableGroupResult;
 use wire::messages::describe_groups_response::DescribedGroup;
+use wire::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use wire::messages::list_groups_response::ListedGroup;
 use wire::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use wire::messages::share_group_describe_response::DescribedGroup as DescribedShareGroup;
 use wire::messages::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
 use wire::messages::{
     ConsumerGroupHeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, OffsetDeleteResponse,
-    StreamsGroupHeartbeatResponse, SyncGroupResponse, describe_transactions_response, list_transactions_response,
+    ShareGroupHeartbeatResponse, StreamsGroupHeartbeatResponse, SyncGroupResponse, describe_transactions_response,
+    list_transactions_response,
 };
 use wire::{ErrorCode, KafkaString, ResponseKind};
 
@@ -38,6 +42,7 @@ pub(crate) enum Reply {
     /// The response to a member of a streams group whose internal topics have to be created.
     MissingTopics(WaitingClient, Box<StreamsGroupHeartbeatResponse>, Vec<CreatableTopic>),
     Part(CombinedId, ResponsePart),
+    Share(ShareReply),
     /// From the transaction coordinator.
     Call(CallId, CallAnswer),
     /// The transaction of this transactional id has all its markers, so the next one may begin.
@@ -54,6 +59,8 @@ pub(crate) enum ResponsePart {
     Described(Vec<(usize, DescribedGroup)>),
     DescribedConsumers(usize, Box<DescribedConsumerGroup>),
     DescribedStreams(usize, Box<DescribedStreamsGroup>),
+    DescribedShare(usize, Box<DescribedShareGroup>),
+    ShareOffsets(usize, DescribeShareGroupOffsetsResponseGroup),
     Deleted(Vec<(usize, DeletableGroupResult)>),
     Listed(Result<Vec<ListedGroup>, ErrorCode>),
     Added(usize, AddPartitionsToTxnResult),
@@ -77,6 +84,7 @@ impl Reply {
                 return Reply::whole(*client, take(&mut **response)).failed(error);
             }
             Reply::Part(_, part) => fail_part(part, error),
+            Reply::Share(reply) => reply.fail(error),
             Reply::MarkersWritten(_) => unreachable!("this notice does not wait for records"),
             Reply::Call(_, answer) => *answer = CallAnswer::not_stored(error),
             Reply::Marker(_, _, result) => *result = error,
@@ -128,6 +136,10 @@ fn fail_response(response: &mut ResponseKind, error: ErrorCode) {
             *response =
                 StreamsGroupHeartbeatResponse { error_code, error_message: why_not_stored(error), ..Default::default() }
         }
+        ResponseKind::ShareGroupHeartbeat(response) => {
+            *response =
+                ShareGroupHeartbeatResponse { error_code, error_message: why_not_stored(error), ..Default::default() }
+        }
         other => unreachable!("{other:?} does not wait for records"),
     }
 }
@@ -149,6 +161,9 @@ fn fail_part(part: &mut ResponsePart, error: ErrorCode) {
         ResponsePart::DescribedStreams(_, group) => {
             **group = ModernDescription::refused(take(&mut group.group_id), error, None)
         }
+        ResponsePart::DescribedShare(_, group) => {
+            **group = ModernDescription::refused(take(&mut group.group_id), error, None)
+        }
         ResponsePart::Deleted(results) => {
             results.iter_mut().for_each(|(_, result)| fail_item(&mut result.error_code, error))
         }
@@ -164,11 +179,13 @@ fn fail_part(part: &mut ResponsePart, error: ErrorCode) {
         }
         // The client asks every node, so it expects no NOT_COORDINATOR.
         ResponsePart::ListedTransactions(states) => *states = Err(ErrorCode::CoordinatorNotAvailable),
-        ResponsePart::Added(..) | ResponsePart::Marked(..) => unreachable!("{part:?} does not wait for records"),
+        ResponsePart::Added(..) | ResponsePart::Marked(..) | ResponsePart::ShareOffsets(..) => {
+            unreachable!("{part:?} does not wait for records")
+        }
     }
 }
 
-/// A group in the response to ConsumerGroupDescribe or StreamsGroupDescribe.
+/// A group in the response to ConsumerGroupDescribe, StreamsGroupDescribe or ShareGroupDescribe.
 pub(crate) trait ModernDescription {
     fn refused(group_id: KafkaString, error: ErrorCode, error_message: Option<KafkaString>) -> Self;
     fn into_part(self, position: usize) -> ResponsePart;
@@ -191,5 +208,17 @@ impl ModernDescription for DescribedStreamsGroup {
 
     fn into_part(self, position: usize) -> ResponsePart {
         ResponsePart::DescribedStreams(position, Box::new(self))
+    }
+}
+
+impl ModernDescription for DescribedShareGroup {
+    fn refused(group_id: KafkaString, error: ErrorCode, message: Option<KafkaString>) -> Self {
+        let refusal = ShareError { error, message };
+        let error_message = if refusal.is_temporary() { refusal.text() } else { refusal.message };
+        Self { group_id, error_code: error.code(), error_message, ..Default::default() }
+    }
+
+    fn into_part(self, position: usize) -> ResponsePart {
+        ResponsePart::DescribedShare(position, Box::new(self))
     }
 }

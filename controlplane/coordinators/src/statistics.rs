@@ -11,6 +11,19 @@ pub struct GroupStatistics {
     pub loads: LoadTimes,
     /// The memory that counts against `MEMBERS_BYTES_MAX`.
     pub members_bytes: usize,
+    pub share: ShareStatistics,
+}
+
+/// Of the share coordinator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShareStatistics {
+    /// The share partitions in the loaded partitions of `__share_group_state`.
+    pub partitions: usize,
+    /// Their estimated memory.
+    pub bytes: usize,
+    /// The calls since the start that have made a record.
+    pub writes: u64,
+    pub loads: LoadTimes,
 }
 
 /// The groups of one kind and state in the loaded partitions. The names are those of ListGroups.
@@ -27,6 +40,7 @@ pub struct RebalanceCounts {
     pub classic: u64,
     pub consumer: u64,
     pub streams: u64,
+    pub share: u64,
 }
 
 /// The loads that have ended since the start. Each lasts from its first read until the partition serves requests.

@@ -11,6 +11,7 @@ mod rebalance;
 mod replay;
 mod runtime;
 mod script;
+mod share;
 mod statics;
 mod transaction_clocks;
 mod transaction_listings;

@@ -24,7 +24,7 @@ use crate::security::sender::Sender;
 use crate::shutdown::{Shutdown, ShutdownProgress, ShutdownStep};
 use crate::status::ControlPlaneStatus;
 use crate::surroundings::SharedParts;
-use base::{Monotonic, NodeId, Now, Random, Uuid};
+use base::{Monotonic, NodeId, Now, Random, SHARE_TOPIC, Uuid};
 use coordinators::{Coordinators, GroupStatistics};
 use image::{Credentials, ImageOrigin, Publication};
 use link::{ControlPlaneHello, DataplaneHello, ForwardedRequest, PROTOCOL_VERSION, ToControlPlane, ToDataplane};
@@ -221,6 +221,9 @@ impl ControlPlane {
             has_work |= self.admin.advance(&mut self.shared.lend(now));
             has_work |= self.coordination.advance(&mut self.shared.lend(now));
             has_work |= self.dead_letters.advance(&mut self.shared.lend(now));
+            if self.coordination.asks_for_share_topic() {
+                self.admin.create_topics(&[SHARE_TOPIC.to_owned()], None, &self.shared.lend(now));
+            }
             has_work |= self.network.advance(&mut self.shared.lend(now));
             self.take_metadata_outputs();
             has_work |= self.shared.metadata.write_snapshot_if_due(now);
@@ -370,7 +373,7 @@ impl ControlPlane {
                 self.disk.extend(self.broker.life_cycle_mut().record_flush().map(DiskWork::StoreRun));
                 self.shutdown.on_dataplane_stopped();
             }
-            ToControlPlane::Share(_) => {}
+            ToControlPlane::Share(message) => self.coordination.on_share_message(message),
             ToControlPlane::SocketsDrained(number) => {
                 self.coordination.on_sockets_drained(number, self.shared.link.large_requests().announced());
             }

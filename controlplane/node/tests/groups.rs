@@ -83,7 +83,7 @@ fn committed(world: &mut World, offset: i64) -> i16 {
 fn transactional_ids_have_coordinators_and_share_groups_do_not() {
     let mut world = ready();
     assert_eq!(find(&mut world, 1).error_code, ErrorCode::CoordinatorNotAvailable.code(), "the topic is being created");
-    assert_eq!(find(&mut world, 2).error_code, ErrorCode::UnsupportedVersion.code());
+    assert_eq!(find(&mut world, 2).error_code, ErrorCode::InvalidRequest.code());
     assert_eq!(find(&mut world, 9).error_code, ErrorCode::InvalidRequest.code());
     let old = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
     assert_eq!((world.ask(0, &old).node_id, world.ask(3, &old).port), (1, 9092));

@@ -1,6 +1,7 @@
 //! Deletes expired offsets, empty groups, and the offsets of deleted topics.
 
 use super::operation::{GroupContext, GroupOutcome, GroupTimer};
+use super::share::partitions::lists_without;
 use super::state::any_group::Group;
 use super::state::group_state::GroupState;
 use super::state::groups::Groups;
@@ -27,7 +28,9 @@ pub(super) fn clean_up(context: &mut GroupContext<'_>, groups: &mut Groups, from
         }
         let before = records.len();
         let all_expired = expire_offsets(groups, group, context.settings.offsets_retention, now, &mut records);
-        if all_expired && group.is_empty() && !groups.offsets().has_open_transaction(group.id()) {
+        // The offsets of a share group are with the share coordinator, and never expire.
+        let may_expire = all_expired && !matches!(group, Group::Share(_));
+        if may_expire && group.is_empty() && !groups.offsets().has_open_transaction(group.id()) {
             records.extend(group.tombstones());
         }
         let topics = groups.offsets().of_group(group.id()).into_iter().flat_map(|topics| topics.values());
@@ -67,7 +70,8 @@ fn expire_offsets(
 /// Deletes the offsets of a deleted topic. Offsets of a new topic with the same name stay.
 pub(crate) fn delete_topic(groups: &Groups, topic: TopicId, name: &KafkaString) -> GroupOutcome {
     let keys = groups.offsets().keys_of_topic(name, |commit| commit.topic.is_none_or(|known| known == topic));
-    let records = keys.into_iter().map(|key| GroupRecord::Commit(key, None)).collect();
+    let records =
+        keys.into_iter().map(|key| GroupRecord::Commit(key, None)).chain(lists_without(groups, topic)).collect();
     GroupOutcome { divisible: true, ..GroupOutcome::records(records) }
 }
 

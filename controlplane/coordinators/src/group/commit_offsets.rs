@@ -93,6 +93,7 @@ fn check_commit(
     });
     match groups.get(&request.group_id) {
         None => check_without_group(generation, version >= GROUP_ID_NOT_FOUND_SINCE),
+        Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
         Some(Group::Classic(group)) => check_classic_commit(context, group, request),
         Some(Group::Consumer(group)) => check_committer(group, &committer, partitions),
         Some(Group::Streams(group)) => check_committer(group, &committer, partitions),
@@ -205,6 +206,7 @@ fn check_delete<'a>(groups: &'a Groups, id: &str) -> Result<&'a Group, ErrorCode
     let group = groups.get(id).ok_or(ErrorCode::GroupIdNotFound)?;
     match group {
         Group::Classic(classic) if !group.is_empty() && !classic.has_consumers() => Err(ErrorCode::NonEmptyGroup),
+        Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
         _ => Ok(group),
     }
 }

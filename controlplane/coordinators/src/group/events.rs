@@ -11,6 +11,8 @@ use super::consumer::subscriptions::{ConsumerEditor, on_pattern_resolved};
 use super::modern::target::{on_target_computed, write_target_part};
 use super::operation::{GroupContext, GroupJobResult, GroupOutcome, GroupTimer};
 use super::restore::start_sessions;
+use super::share::assignment::{ShareEditor, share_settings};
+use super::share::heartbeat::{answer_share_heartbeat, remove_share_member};
 use super::state::groups::Groups;
 use super::state::waiting::ReplyInput;
 use super::streams::assignment::{StreamsEditor, end_initial_delay, streams_settings};
@@ -44,6 +46,8 @@ pub(super) fn on_timer(context: &mut GroupContext<'_>, groups: &mut Groups, time
         GroupTimer::WriteTarget(group) => {
             if let Some(mut editor) = ConsumerEditor::find(groups, &group) {
                 write_target_part(context, &mut editor);
+            } else if let Some(mut editor) = ShareEditor::find(groups, &group) {
+                write_target_part(context, &mut editor);
             } else if let Some(mut editor) = StreamsEditor::find(groups, &group) {
                 write_target_part(context, &mut editor);
             }
@@ -64,6 +68,8 @@ fn remove_late_member(context: &mut GroupContext<'_>, groups: &mut Groups, group
         remove_consumers(context, editor, std::slice::from_ref(&id));
     } else if let Some(mut editor) = StreamsEditor::find(groups, group).filter(|it| it.group().member(&id).is_some()) {
         remove_streams_member(context, &mut editor, &id);
+    } else if let Some(mut editor) = ShareEditor::find(groups, group).filter(|it| it.group().member(&id).is_some()) {
+        remove_share_member(context, &mut editor, &id);
     } else {
         return;
     }
@@ -81,6 +87,11 @@ fn resume(
     let answer = match request.input {
         ReplyInput::Consumer(_) => answer_heartbeat,
         ReplyInput::ClassicJoin(_) => answer_join,
+        ReplyInput::Share { .. } => {
+            let settings = share_settings(context, group);
+            let mut editor = ShareEditor::find(groups, group).expect(EXISTS);
+            return answer_share_heartbeat(context, &mut editor, request, &settings);
+        }
         ReplyInput::Streams(_) => {
             let settings = streams_settings(context, group);
             let mut editor = StreamsEditor::find(groups, group).expect(EXISTS);
@@ -96,6 +107,8 @@ pub(crate) fn on_job_done(context: &mut GroupContext<'_>, groups: &mut Groups, r
     match result.into_value() {
         GroupJobResult::Partitions(group, target) => {
             if let Some(mut editor) = ConsumerEditor::find(groups, &group) {
+                on_target_computed(context, &mut editor, job, target);
+            } else if let Some(mut editor) = ShareEditor::find(groups, &group) {
                 on_target_computed(context, &mut editor, job, target);
             }
         }

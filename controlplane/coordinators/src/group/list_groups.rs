@@ -5,7 +5,7 @@ use super::operation::{GroupContext, GroupOutcome};
 use super::state::any_group::{CLASSIC, Group};
 use super::state::group_state::{GroupState, JoinPhase};
 use super::state::groups::Groups;
-use super::state::modern::{Consumer, GroupKind, ModernState, Streams};
+use super::state::modern::{Consumer, GroupKind, ModernState, Share, Streams};
 use super::state::records::GroupRecord;
 use crate::response::{CombinedId, Reply, ResponsePart};
 use crate::statistics::GroupCount;
@@ -120,6 +120,7 @@ pub(crate) fn count_groups<'a>(shards: impl Iterator<Item = &'a Groups>) -> Vec<
     counts.extend(modern.map(|state| zero(Consumer::NAME, state.name())));
     counts.extend(modern.map(|state| zero(Streams::NAME, state.name())));
     counts.push(zero(Streams::NAME, ModernState::NotReady.name()));
+    counts.extend([ModernState::Empty, ModernState::Stable].map(|state| zero(Share::NAME, state.name())));
     for group in shards.flat_map(Groups::iter) {
         let key = (group.kind_name(), group.state_name());
         counts.iter_mut().find(|it| (it.kind, it.state) == key).expect("all states are listed").count += 1;

@@ -8,6 +8,7 @@ use super::state::records::GroupRecord;
 use crate::messages::Client;
 use crate::response::{Reply, WaitingClient};
 use crate::runtime::{OperationContext, OperationOutcome};
+use crate::share::terms::Initialization;
 use access::Rights;
 use base::PartitionId;
 use bytes::Bytes;
@@ -67,6 +68,8 @@ pub(crate) enum GroupEffect {
     },
     /// A static member of a stable group joined again and got a new member id.
     StaticMemberReplaced(Box<ReplacedMember>),
+    /// A share group has listed partitions that need state.
+    Initializing(Initialization),
 }
 
 /// A static member before it got a new member id (KIP-345). If the record is refused, the old state comes back.

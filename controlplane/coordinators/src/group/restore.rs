@@ -4,11 +4,12 @@ use super::classic::rebalance::{refuse_waiting_members, restore_classic_timers, 
 use super::consumer::assignment::consumer_settings;
 use super::modern::sessions::{end_wait, forget_member, restore_timers};
 use super::operation::{GroupContext, GroupTimer};
+use super::share::assignment::share_settings;
 use super::state::any_group::{Group, StoredKind};
 use super::state::classic_group::ClassicGroup;
 use super::state::group_state::GroupState;
 use super::state::groups::Groups;
-use super::state::modern::{Assigning, Consumer, ModernGroup, Streams};
+use super::state::modern::{Assigning, Consumer, ModernGroup, Share, Streams};
 use super::streams::assignment::streams_settings;
 use crate::runtime::AT_ONCE;
 use std::collections::BTreeSet;
@@ -41,6 +42,7 @@ pub(super) fn start_sessions(
             Group::Consumer(group) => {
                 start_members(context, group, from, consumer_settings(context, id).session_timeout)
             }
+            Group::Share(group) => start_members(context, group, from, share_settings(context, id).session_timeout),
             Group::Streams(group) => start_members(context, group, from, streams_settings(context, id).session_timeout),
         };
         if let Some(member) = next_member {
@@ -100,6 +102,9 @@ pub(super) fn after_undo(context: &mut GroupContext<'_>, groups: &mut Groups, er
             }
             Some(Group::Streams(_)) => {
                 restore_members::<Streams>(context, groups, id, members, streams_settings(context, id).session_timeout);
+            }
+            Some(Group::Share(_)) => {
+                restore_members::<Share>(context, groups, id, members, share_settings(context, id).session_timeout);
             }
             None => members.iter().for_each(|member| forget_member(context, groups, id, member)),
         }

@@ -18,7 +18,7 @@ pub(crate) struct GroupSettings {
     pub commit_timeout: Duration,
     pub compression: Compression,
     pub load_bytes_max: u32,
-    /// For consumer groups and streams groups.
+    /// For consumer, streams and share groups.
     pub protocols: GroupProtocols,
 }
 

@@ -16,7 +16,9 @@ use super::settings::GroupSettings;
 use super::state::any_group::Group;
 use super::state::groups::{GroupUndo, Groups};
 use super::state::records::{GroupRecord, decode};
+use crate::response::Reply;
 use crate::runtime::{AppliedRecord, EncodedRecord, RecordPosition, StateMachine};
+use crate::share::terms::ShareReply;
 use base::{Offset, ProducerId};
 use wire::{DecodeError, EncodeError, ErrorCode, KafkaString};
 
@@ -94,6 +96,10 @@ impl StateMachine for Groups {
         result: Result<(), ErrorCode>,
     ) -> GroupOutcome {
         match effect {
+            GroupEffect::Initializing(initialization) => {
+                context.replies.extend(result.map(|()| Reply::Share(ShareReply::Initialize(initialization))));
+                GroupOutcome::nothing()
+            }
             GroupEffect::Assigned { group, generation, assignment, reservation } => {
                 drop(reservation);
                 settle_assignment(context, self, &group, generation, &assignment, result)

@@ -135,14 +135,13 @@ fn check_member(groups: &Groups, request: &TxnOffsetCommitRequest, version: i16)
         return check_without_group(generation, version >= GROUP_ID_NOT_FOUND_SINCE);
     };
     let names_member = !request.member_id.is_empty() || request.group_instance_id.is_some();
-    if generation < 0 && (group.is_empty() || !names_member) {
-        return Ok(());
-    }
     let committer = Committer { member: &request.member_id, epoch: generation, is_classic_only: false };
     let partitions = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|one| (topic.name.as_str(), partition_id(topic.topic_id, one.partition_index)))
     });
     let result = match group {
+        Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
+        _ if generation < 0 && (group.is_empty() || !names_member) => Ok(()),
         Group::Classic(group) => group.validate(&request.member_id, request.group_instance_id.as_ref(), generation),
         Group::Consumer(group) => check_committer(group, &committer, partitions),
         Group::Streams(group) => check_committer(group, &committer, partitions),

@@ -14,7 +14,8 @@ pub(crate) struct SharedByShards {
     pub last_id: u64,
     pub producer_ids: ProducerIdStock,
     pub rebalances: RebalanceCounts,
-    /// Limits the log lines about full memory. The key says what was refused: a member or an assignment.
+    pub share_writes: u64,
+    /// Limits the log lines about full memory. The key says what was refused, such as a member.
     pub memory_refusals: RepeatedEvents<&'static str>,
 }
 
@@ -26,6 +27,7 @@ impl SharedByShards {
             last_id: 0,
             producer_ids,
             rebalances: RebalanceCounts::default(),
+            share_writes: 0,
             memory_refusals: RepeatedEvents::default(),
         }
     }

@@ -1,5 +1,5 @@
 //! The runtime of coordinators: loads the records of one partition into a state machine, appends its new records, and
-//! undoes refused ones. It is like Kafka's CoordinatorRuntime, and serves the group and the transaction coordinator.
+//! undoes refused ones. It is like Kafka's CoordinatorRuntime, and serves all three coordinators.
 
 mod budget;
 mod context;

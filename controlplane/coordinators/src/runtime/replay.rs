@@ -55,7 +55,7 @@ impl SliceReplay {
             let next = Batches::new(&self.slice.batches[self.scanned..]).next();
             let next = next.transpose().map_err(|error| error.to_string())?;
             let plain = next.as_ref().filter(|view| !view.is_control() && !view.is_transactional());
-            let records = plain.and_then(BatchView::records);
+            let records = plain.filter(|_| !M::NEEDS_EVERY_RECORD).and_then(BatchView::records);
             if self.plain.len() >= PLAIN_RECORDS_MAX || (records.is_none() && self.plain.len() > 0) {
                 budget.spend_items(self.plain.len());
                 self.sorted = self.plain.take_sorted();

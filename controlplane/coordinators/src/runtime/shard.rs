@@ -174,6 +174,8 @@ impl<M: StateMachine> Shard<M> {
     ) -> R {
         let mut lent = OperationContext {
             now: context.now,
+            partition: self.partition,
+            epoch: self.epoch,
             settings: &self.settings,
             batch_bytes_max: self.limits.uncompressed_bytes_max(),
             stored_bytes_max: self.limits.bytes_max,

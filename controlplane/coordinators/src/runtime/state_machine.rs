@@ -8,7 +8,7 @@ use crate::job::{CoordinatorJob, JobId, JobKind};
 use crate::messages::TopicLookup;
 use crate::response::Reply;
 use crate::transaction_terms::{MarkersOrder, ProducerIdentity};
-use base::{Now, Offset, ProducerId};
+use base::{LeaderEpoch, Now, Offset, PartitionId, ProducerId};
 use bytes::Bytes;
 use wire::{DecodeError, EncodeError, ErrorCode};
 
@@ -24,6 +24,9 @@ pub(crate) trait StateMachine: Sized {
     type Effect;
     type Timer: Clone + Ord;
     type Settings: ShardSettings;
+
+    /// A record adds to the earlier ones with its key, and does not replace them. The topic must not be compacted.
+    const NEEDS_EVERY_RECORD: bool = false;
 
     /// Returns an empty state machine with the same limits, to load the records from the log again.
     fn emptied(&self) -> Self;
@@ -94,6 +97,9 @@ pub(crate) struct AppliedRecord<U> {
 /// What an operation gets besides the state.
 pub(crate) struct OperationContext<'a, T, S> {
     pub now: Now,
+    /// The partition of the shard, and its leader epoch.
+    pub partition: PartitionId,
+    pub epoch: LeaderEpoch,
     pub settings: &'a S,
     /// The limit for the records of one operation. More cannot be stored.
     pub batch_bytes_max: usize,

@@ -9,6 +9,12 @@ pub(crate) struct Timers<K> {
     order: BTreeSet<(Monotonic, K)>,
 }
 
+impl<K: Clone + Ord> Default for Timers<K> {
+    fn default() -> Self {
+        Timers::new()
+    }
+}
+
 impl<K: Clone + Ord> Timers<K> {
     pub fn new() -> Timers<K> {
         Timers { deadlines: BTreeMap::new(), order: BTreeSet::new() }

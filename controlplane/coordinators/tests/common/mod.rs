@@ -12,7 +12,7 @@ use link::{MarkersMessage, TransactionMarker};
 use pollux_coordinators::{
     AppendId, AppendResult, BrokerQuestion, Client, CoordinatorEvent, CoordinatorJob, CoordinatorKind,
     CoordinatorOptions, CoordinatorRequest, Coordinators, LogSlice, MEMBERS_BYTES_MAX, Output, ReadId, ReadResult,
-    RequestToken, TopicEvent,
+    RequestToken, ShareOutput, TopicEvent,
 };
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,6 +23,7 @@ use wire::{Decoder, ErrorCode, Message, RequestKind, ResponseKind};
 
 pub const OFFSETS_TOPIC: TopicId = TopicId(Uuid(77));
 pub const TRANSACTIONS_TOPIC: TopicId = TopicId(Uuid(79));
+pub const STATE_TOPIC: TopicId = TopicId(Uuid(80));
 pub const ORDERS: TopicId = TopicId(Uuid(1001));
 pub const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
@@ -70,6 +71,9 @@ pub struct World {
     pub logs: BTreeMap<PartitionIndex, Log>,
     /// The only partition of `__transaction_state`.
     pub transaction_log: Log,
+    /// The only partition of `__share_group_state`.
+    pub share_log: Log,
+    pub share_outputs: Vec<ShareOutput>,
     /// Markers without a result. They succeed at once unless `holding` or `holding_markers` is true.
     pub markers: VecDeque<MarkersMessage>,
     pub holding_markers: bool,
@@ -156,6 +160,8 @@ impl World {
             topics: FakeTopics::default(),
             logs: BTreeMap::new(),
             transaction_log: Log::default(),
+            share_log: Log::default(),
+            share_outputs: Vec::new(),
             markers: VecDeque::new(),
             holding_markers: false,
             written_markers: Vec::new(),
@@ -228,9 +234,13 @@ impl World {
                     self.topics_to_create = topics;
                     self.take(vec![Output::Respond { token, response: (*response).into() }]);
                 }
+                Output::Share(output) => self.share_outputs.push(output),
                 Output::Job(job) => self.jobs.push_back(job),
                 Output::Append { id, partition, expected_epoch, batches } => {
-                    assert!([OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&partition.topic) && expected_epoch == EPOCH);
+                    assert!(
+                        [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, STATE_TOPIC].contains(&partition.topic)
+                            && expected_epoch == EPOCH
+                    );
                     let same = self.appends.iter().any(|waiting| waiting.partition == partition);
                     assert!(!same, "one append a partition at a time");
                     self.appends.push_back(Waiting { id, partition, batches });
@@ -241,7 +251,10 @@ impl World {
                 Output::AskBroker { to, question } => self.questions.push_back((to, question)),
                 Output::WriteMarkers(markers) => self.markers.push_back(*markers),
                 Output::Read { id, partition, expected_epoch, offset, .. } => {
-                    assert!([OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&partition.topic) && expected_epoch == EPOCH);
+                    assert!(
+                        [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, STATE_TOPIC].contains(&partition.topic)
+                            && expected_epoch == EPOCH
+                    );
                     self.reads.push_back((id, partition, offset));
                 }
             }
@@ -273,6 +286,8 @@ impl World {
     fn log(&mut self, partition: PartitionId) -> &mut Log {
         if partition.topic == OFFSETS_TOPIC {
             self.logs.entry(partition.index).or_default()
+        } else if partition.topic == STATE_TOPIC {
+            &mut self.share_log
         } else {
             &mut self.transaction_log
         }
@@ -430,7 +445,13 @@ taken_from! {
     TxnOffsetCommit TxnOffsetCommitResponse, WriteTxnMarkers WriteTxnMarkersResponse,
     DescribeTransactions DescribeTransactionsResponse, ListTransactions ListTransactionsResponse,
     ConsumerGroupHeartbeat ConsumerGroupHeartbeatResponse, ConsumerGroupDescribe ConsumerGroupDescribeResponse,
-    StreamsGroupHeartbeat StreamsGroupHeartbeatResponse, StreamsGroupDescribe StreamsGroupDescribeResponse
+    StreamsGroupHeartbeat StreamsGroupHeartbeatResponse, StreamsGroupDescribe StreamsGroupDescribeResponse,
+    ShareGroupHeartbeat ShareGroupHeartbeatResponse,
+    ShareGroupDescribe ShareGroupDescribeResponse,
+    DescribeShareGroupOffsets DescribeShareGroupOffsetsResponse,
+    AlterShareGroupOffsets AlterShareGroupOffsetsResponse,
+    DeleteShareGroupOffsets DeleteShareGroupOffsetsResponse,
+    WriteShareGroupState WriteShareGroupStateResponse
 }
 
 pub fn error(code: i16) -> ErrorCode {

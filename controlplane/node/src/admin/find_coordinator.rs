@@ -1,10 +1,10 @@
 //! FindCoordinator (KIP-699). The data plane answers most of these requests itself. It forwards a request when the
-//! coordinator's topic does not exist yet, or when the client asks for a kind of coordinator that Pollux does not have.
+//! coordinator's topic does not exist yet, or when the client asks for a share coordinator or an unknown kind.
 
 use access::{AclOperation, AclResource, Rights};
 use base::coordinator_partition;
 use controller::ReadContext;
-use coordinators::CoordinatorKind;
+use coordinators::{CoordinatorKind, share_coordinator_key};
 use image::MetadataImage;
 use wire::messages::find_coordinator_response::Coordinator;
 use wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -14,6 +14,8 @@ use wire::{ErrorCode, KafkaString};
 const LISTS_SINCE: i16 = 4;
 /// Before this version, every key is a group.
 const KINDS_SINCE: i16 = 1;
+/// From this version on, a key may name a share partition.
+const SHARE_SINCE: i16 = 6;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
@@ -23,6 +25,7 @@ pub(crate) fn coordinator_kind(request: &FindCoordinatorRequest, version: i16) -
     match if version < KINDS_SINCE { GROUP } else { request.key_type } {
         GROUP => Some(CoordinatorKind::Group),
         TRANSACTION => Some(CoordinatorKind::Transaction),
+        SHARE if version >= SHARE_SINCE => Some(CoordinatorKind::Share),
         _ => None,
     }
 }
@@ -41,15 +44,12 @@ pub(crate) fn find_coordinator(
         Some(CoordinatorKind::Transaction) if !may_describe(AclResource::TransactionalId(key)) => {
             refused(key, ErrorCode::TransactionalIdAuthorizationFailed, "Transactional Id authorization failed.")
         }
-        Some(kind) => find_leader(kind, key, reading.image, reading.listener)
-            .unwrap_or_else(|| refused(key, ErrorCode::CoordinatorNotAvailable, "The coordinator is not available.")),
-        None if request.key_type == SHARE && !rights.allows(AclOperation::ClusterAction, AclResource::Cluster) => {
+        Some(CoordinatorKind::Share) if !rights.allows(AclOperation::ClusterAction, AclResource::Cluster) => {
             refused(key, ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed.")
         }
-        None if request.key_type == SHARE => {
-            refused(key, ErrorCode::UnsupportedVersion, "The version of API is not supported.")
-        }
-        None => refused(
+        Some(kind) if hashed_key(kind, key).is_some() => find_leader(kind, key, reading.image, reading.listener)
+            .unwrap_or_else(|| refused(key, ErrorCode::CoordinatorNotAvailable, "The coordinator is not available.")),
+        _ => refused(
             key,
             ErrorCode::InvalidRequest,
             "This most likely occurs because of a request being malformed by the client library or the message was \
@@ -77,9 +77,17 @@ pub(crate) fn lacks_coordinator(response: &FindCoordinatorResponse) -> bool {
     codes.any(|code| code == ErrorCode::CoordinatorNotAvailable.code())
 }
 
+/// `None` if the key is malformed.
+fn hashed_key(kind: CoordinatorKind, key: &str) -> Option<String> {
+    if kind == CoordinatorKind::Share { share_coordinator_key(key) } else { Some(key.to_owned()) }
+}
+
 fn find_leader(kind: CoordinatorKind, key: &KafkaString, image: &MetadataImage, listener: &str) -> Option<Coordinator> {
     let topic = image.topics.named(kind.topic())?;
-    let at = coordinator_partition(key, u32::try_from(topic.partitions.len()).ok().filter(|count| *count > 0)?);
+    let at = coordinator_partition(
+        &hashed_key(kind, key)?,
+        u32::try_from(topic.partitions.len()).ok().filter(|count| *count > 0)?,
+    );
     let leader = image.cluster.broker(topic.partition(at)?.leader?)?;
     let endpoint = leader.endpoints.iter().find(|endpoint| endpoint.name == listener)?;
     Some(Coordinator {

@@ -6,6 +6,7 @@ mod creation_failures;
 mod image_lookup;
 mod other_brokers;
 mod request_barrier;
+mod share_traffic;
 mod streams_topics;
 mod topic_hashes;
 
@@ -18,17 +19,18 @@ use base::{Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents};
 use coordinator_topic::CoordinatorTopic;
 use coordinators::{
     AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorJob, CoordinatorKind, CoordinatorRequest,
-    Coordinators, GroupStatistics, JobResult, LogSlice, Output, ReadId, ReadResult, RequestToken,
+    Coordinators, GroupStatistics, JobResult, LogSlice, Output, ReadId, ReadResult, RequestToken, ShareEvent,
 };
 use image::{FEATURE_TRANSACTION, Publication};
 use image_lookup::ImageLookup;
 use link::{
     ForwardedRequest, InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal,
-    InternalSliceMessage, PART_BYTES, ToDataplane, VerificationMessage,
+    InternalSliceMessage, PART_BYTES, ShareToControlPlane, ToDataplane, VerificationMessage,
 };
 use other_brokers::OtherBrokers;
 use request_barrier::{RequestBarrier, TimerStep};
 use settings::BrokerSettings;
+use share_traffic::ShareTraffic;
 use std::collections::{BTreeMap, VecDeque};
 use streams_topics::StreamsTopics;
 use topic_hashes::TopicHashes;
@@ -66,13 +68,14 @@ pub(crate) struct Coordination {
     node: NodeId,
     coordinators: Coordinators,
     other_brokers: OtherBrokers,
+    share_traffic: ShareTraffic,
     streams_topics: StreamsTopics,
     hashes: TopicHashes,
     /// For the caller of the control plane to run.
     jobs: Vec<CoordinatorJob>,
     /// For the coordinators, in order.
     events: VecDeque<CoordinatorEvent>,
-    topics: [CoordinatorTopic; 2],
+    topics: [CoordinatorTopic; 3],
     /// A block of producer ids is being allocated for the coordinators.
     awaits_producer_ids: bool,
     barrier: RequestBarrier,
@@ -86,16 +89,18 @@ impl Coordination {
     pub fn new(node: NodeId, settings: BrokerSettings, random: Random) -> Coordination {
         let members_bytes_max = coordinators::MEMBERS_BYTES_MAX;
         let other_brokers = OtherBrokers::new(node, &settings);
+        let share_traffic = ShareTraffic::new(node, &settings);
         let options = coordinators::CoordinatorOptions { settings, random, members_bytes_max };
         Coordination {
             node,
             coordinators: Coordinators::new(options),
             other_brokers,
+            share_traffic,
             streams_topics: StreamsTopics::new(node),
             hashes: TopicHashes::default(),
             jobs: Vec::new(),
             events: VecDeque::new(),
-            topics: [CoordinatorKind::Group, CoordinatorKind::Transaction]
+            topics: [CoordinatorKind::Group, CoordinatorKind::Transaction, CoordinatorKind::Share]
                 .map(|kind| CoordinatorTopic::new(kind, node)),
             awaits_producer_ids: false,
             barrier: RequestBarrier::default(),
@@ -129,6 +134,22 @@ impl Coordination {
         self.in_flight.verifications.insert(self.last_token, verification.id);
         let token = RequestToken(self.last_token);
         self.in_flight.requests.push_back(CoordinatorEvent::Verify { token, verification });
+    }
+
+    /// The caller has taken out the calls for dead letters.
+    pub fn on_share_message(&mut self, message: ShareToControlPlane) {
+        let mut push = |event| self.events.push_back(CoordinatorEvent::Share(event));
+        match message {
+            ShareToControlPlane::Calls(calls) => calls.into_iter().map(ShareEvent::Call).for_each(push),
+            ShareToControlPlane::EndsListed { id, ends } => {
+                ends.into_iter().for_each(|(_, end)| push(ShareEvent::EndListed { id, end }));
+            }
+        }
+    }
+
+    /// Whether to create `__share_group_state` now.
+    pub fn asks_for_share_topic(&mut self) -> bool {
+        self.share_traffic.asks_for_topic()
     }
 
     pub fn on_markers_written(&mut self, id: u64, error_codes: Vec<(PartitionId, i16)>) {
@@ -185,6 +206,8 @@ impl Coordination {
             is_up_to_date &= topic.follow_leadership(image, link.assignments_in_force(), &mut self.events);
         }
         self.events.extend(self.other_brokers.advance(image, node.sockets, now.monotonic));
+        let answered = self.share_traffic.advance(image, node.sockets, now.monotonic);
+        self.events.extend(answered.into_iter().map(CoordinatorEvent::Share));
         if is_up_to_date {
             let requests = std::mem::take(&mut self.in_flight.requests);
             requests.iter().for_each(|request| self.release_credit(request, link));
@@ -202,6 +225,7 @@ impl Coordination {
         for output in outputs {
             self.on_output(output, node);
         }
+        self.share_traffic.send_answers(node.link);
         let has_created = self.streams_topics.advance(node);
         has_events || has_outputs || has_created
     }
@@ -210,6 +234,7 @@ impl Coordination {
         Monotonic::earliest([
             self.barrier.timeout_at().or(self.next_timer()),
             self.other_brokers.next_deadline(),
+            self.share_traffic.next_deadline(),
             self.streams_topics.next_deadline(),
         ])
     }
@@ -318,6 +343,7 @@ impl Coordination {
                     node.link.respond(client.caller, &(*response).into());
                 }
             }
+            Output::Share(output) => self.share_traffic.on_output(output, node),
             Output::Job(job) => self.jobs.push(job),
             Output::Verified { token, error_codes } => {
                 if let Some(id) = self.in_flight.verifications.remove(&token.0) {

@@ -59,6 +59,11 @@ pub(super) fn missing_right(response: &ResponseKind) -> Option<&'static str> {
         Kind::ControllerRegistration(r) => r.error_code,
         Kind::AddPartitionsToTxn(r) => r.error_code,
         Kind::WriteTxnMarkers(r) => r.markers.first()?.topics.first()?.partitions.first()?.error_code,
+        Kind::InitializeShareGroupState(r) => r.results.first()?.partitions.first()?.error_code,
+        Kind::ReadShareGroupState(r) => r.results.first()?.partitions.first()?.error_code,
+        Kind::WriteShareGroupState(r) => r.results.first()?.partitions.first()?.error_code,
+        Kind::DeleteShareGroupState(r) => r.results.first()?.partitions.first()?.error_code,
+        Kind::ReadShareGroupStateSummary(r) => r.results.first()?.partitions.first()?.error_code,
         _ => return None,
     };
     (code == denial).then_some("ClusterAction")

@@ -1,8 +1,9 @@
-//! What consumer groups and streams groups need of the whole node: jobs, metadata, settings, features and new topics.
+//! What modern groups need of the whole node: jobs, metadata, settings, features and new topics.
 
 mod consumers;
 mod features;
 mod internal_topics;
+mod shares;
 
 use crate::common::plane::Plane;
 use crate::common::{World, formatted, options};

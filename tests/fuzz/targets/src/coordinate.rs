@@ -138,6 +138,7 @@ impl CoordinatorFixture {
                 let error_codes = markers.partitions.into_iter().map(result).collect();
                 events.push_back(CoordinatorEvent::MarkersWritten { id: markers.id, error_codes });
             }
+            Output::Share(_) => {}
             Output::AskBroker { .. } => unreachable!("this node leads all partitions"),
             Output::Verified { .. } => unreachable!("no partition has asked"),
         }

@@ -3,6 +3,7 @@
 use super::rebalance::{complete_if_all_joined, join_response, rebalance, set_session, start_rebalance, update_member};
 use super::static_members::rejoin;
 use crate::group::operation::{GroupContext, GroupOutcome, join_error, log_full_memory, respond};
+use crate::group::state::any_group::Group;
 use crate::group::state::classic_group::ClassicGroup;
 use crate::group::state::group_state::{GroupState, JoinPhase};
 use crate::group::state::groups::Groups;
@@ -44,7 +45,8 @@ impl JoinAttempt<'_> {
 pub(crate) fn join(context: &mut GroupContext<'_>, groups: &mut Groups, attempt: &JoinAttempt<'_>) -> GroupOutcome {
     let request = attempt.request;
     let is_new_group = groups.classic(&request.group_id).is_none();
-    if is_new_group && groups.get(&request.group_id).is_some_and(|other| !other.is_empty()) {
+    let keeps_id = |other: &Group| !other.is_empty() || matches!(other, Group::Share(_));
+    if is_new_group && groups.get(&request.group_id).is_some_and(keeps_id) {
         return attempt.refuse(context, "", ErrorCode::InconsistentGroupProtocol);
     }
     if is_new_group && !request.member_id.is_empty() {

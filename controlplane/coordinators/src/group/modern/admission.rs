@@ -103,12 +103,15 @@ fn check_epoch<K: GroupKind>(member: &ModernMember<K>, claim: &Claim<K::Item>) -
     if epoch < current.epoch && epoch == current.previous_epoch && owns_only_held {
         return Ok(());
     }
+    let previous = (!K::REVOKES && epoch < current.epoch)
+        .then(|| format!(", and it does not match the previous member epoch ({})", current.previous_epoch));
     let text = format!(
-        "The {} group member has a {} member epoch ({epoch}) than the one known by the group coordinator ({}). The \
+        "The {} group member has a {} member epoch ({epoch}) than the one known by the group coordinator ({}){}. The \
          member must abandon all its partitions and rejoin.",
         K::NAME,
         if epoch > current.epoch { "greater" } else { "smaller" },
-        current.epoch
+        current.epoch,
+        previous.unwrap_or_default()
     );
     Err(Refusal::new(ErrorCode::FencedMemberEpoch, text))
 }

@@ -1,4 +1,4 @@
-//! The steps that consumer groups and streams groups share. A heartbeat takes them in this order:
+//! The steps that all modern groups have in common. A heartbeat takes them in this order:
 //!
 //! 1. `admission` checks the member, and stores what it says about itself. That may raise the group epoch.
 //! 2. `target` has a job compute the assignment for that epoch. The heartbeat waits for it.

@@ -3,7 +3,7 @@
 use crate::group::operation::join_error;
 use crate::group::state::waiting::{AdmittedRequest, ReplyInput};
 use crate::response::Reply;
-use wire::messages::{ConsumerGroupHeartbeatResponse, StreamsGroupHeartbeatResponse};
+use wire::messages::{ConsumerGroupHeartbeatResponse, ShareGroupHeartbeatResponse, StreamsGroupHeartbeatResponse};
 use wire::{ErrorCode, KafkaString};
 
 /// A message quotes names from the request. It is cut here, so that it fits into a string of the protocol.
@@ -37,11 +37,17 @@ impl Refusal {
         StreamsGroupHeartbeatResponse { error_code: self.error.code(), error_message, ..Default::default() }
     }
 
+    pub fn to_share(&self) -> ShareGroupHeartbeatResponse {
+        let error_message = self.message.clone();
+        ShareGroupHeartbeatResponse { error_code: self.error.code(), error_message, ..Default::default() }
+    }
+
     pub fn reply_to(&self, request: &AdmittedRequest) -> Reply {
         match request.input {
             ReplyInput::Consumer(_) => Reply::whole(request.client, self.to_consumer()),
             ReplyInput::ClassicJoin(_) => Reply::whole(request.client, join_error("", self.error)),
             ReplyInput::Streams(_) => Reply::whole(request.client, self.to_streams()),
+            ReplyInput::Share { .. } => Reply::whole(request.client, self.to_share()),
         }
     }
 }

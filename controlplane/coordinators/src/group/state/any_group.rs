@@ -2,7 +2,7 @@
 
 use super::classic_group::ClassicGroup;
 use super::group_state::GroupState;
-use super::modern::{Change, Consumer, GroupKind, ModernGroup, Streams};
+use super::modern::{Change, Consumer, GroupKind, ModernGroup, Share, Streams};
 use super::records::GroupRecord;
 use wire::KafkaString;
 
@@ -14,6 +14,7 @@ pub(crate) enum Group {
     Classic(Box<ClassicGroup>),
     Consumer(Box<ModernGroup<Consumer>>),
     Streams(Box<ModernGroup<Streams>>),
+    Share(Box<ModernGroup<Share>>),
 }
 
 impl Group {
@@ -22,6 +23,7 @@ impl Group {
             Group::Classic(group) => group.id(),
             Group::Consumer(group) => group.id(),
             Group::Streams(group) => group.id(),
+            Group::Share(group) => group.id(),
         }
     }
 
@@ -30,6 +32,7 @@ impl Group {
             Group::Classic(_) => CLASSIC,
             Group::Consumer(_) => Consumer::NAME,
             Group::Streams(_) => Streams::NAME,
+            Group::Share(_) => Share::NAME,
         }
     }
 
@@ -38,13 +41,14 @@ impl Group {
             Group::Classic(group) => group.state().name(),
             Group::Consumer(group) => group.state().name(),
             Group::Streams(group) => group.state().name(),
+            Group::Share(group) => group.state().name(),
         }
     }
 
     pub fn protocol_type(&self) -> KafkaString {
         match self {
             Group::Classic(group) => group.protocol_type().cloned().unwrap_or_default(),
-            Group::Consumer(_) | Group::Streams(_) => KafkaString::from_static(self.kind_name()),
+            Group::Consumer(_) | Group::Streams(_) | Group::Share(_) => KafkaString::from_static(self.kind_name()),
         }
     }
 
@@ -53,6 +57,7 @@ impl Group {
             Group::Classic(group) => group.state() == GroupState::Empty,
             Group::Consumer(group) => group.is_empty(),
             Group::Streams(group) => group.is_empty(),
+            Group::Share(group) => group.is_empty(),
         }
     }
 
@@ -61,6 +66,7 @@ impl Group {
             Group::Classic(group) => group.is_subscribed_to(topic),
             Group::Consumer(group) => group.kind().reads(topic),
             Group::Streams(group) => !group.is_empty() && group.kind().reads(topic),
+            Group::Share(group) => group.kind().reads(topic),
         }
     }
 
@@ -73,6 +79,7 @@ impl Group {
             Group::Classic(group) => vec![GroupRecord::Group(group.id().clone(), None)],
             Group::Consumer(group) => of_modern(group),
             Group::Streams(group) => of_modern(group),
+            Group::Share(group) => of_modern(group),
         }
     }
 }
@@ -109,3 +116,4 @@ macro_rules! stored_kind {
 
 stored_kind!(Consumer);
 stored_kind!(Streams);
+stored_kind!(Share);

@@ -3,7 +3,7 @@
 use super::any_group::{Group, StoredKind};
 use super::classic_group::ClassicGroup;
 use super::members_memory::MembersMemory;
-use super::modern::{Change, Consumer, ModernGroup, Streams};
+use super::modern::{Change, Consumer, ModernGroup, Share, Streams};
 use super::offsets::{CommittedOffsets, EndedTransaction, ReplacedOffsets, ReplacedPending};
 use super::records::{Commit, GroupRecord};
 use super::waiting::Waiting;
@@ -25,6 +25,7 @@ pub(crate) enum GroupUndo {
     GroupRemoved(Box<ClassicGroup>),
     Consumer(KafkaString, Change<Consumer>),
     Streams(KafkaString, Change<Streams>),
+    Share(KafkaString, Change<Share>),
 }
 
 /// What has changed back after a refused append. Timers and waiting requests have to follow.
@@ -178,6 +179,7 @@ impl Groups {
             GroupRecord::Group(id, None) => self.remove_classic(&id).map(GroupUndo::GroupRemoved),
             GroupRecord::Consumer(id, change) => self.apply_change(&id, change).map(|it| GroupUndo::Consumer(id, it)),
             GroupRecord::Streams(id, change) => self.apply_change(&id, change).map(|it| GroupUndo::Streams(id, it)),
+            GroupRecord::Share(id, change) => self.apply_change(&id, change).map(|it| GroupUndo::Share(id, it)),
             GroupRecord::Commit(..) | GroupRecord::PendingCommit(..) | GroupRecord::Marker(..) => {
                 unreachable!("a record about offsets needs its position in the log")
             }
@@ -209,12 +211,13 @@ impl Groups {
             GroupUndo::GroupRemoved(group) => Some((group.id(), None)),
             GroupUndo::Consumer(group, change) => Some((group, change.member())),
             GroupUndo::Streams(group, change) => Some((group, change.member())),
+            GroupUndo::Share(group, change) => Some((group, change.member())),
             _ => None,
         };
         if let Some((group, member)) = affected {
             self.undone.groups.entry(group.clone()).or_default().extend(member.cloned());
         }
-        if let GroupUndo::Consumer(id, _) | GroupUndo::Streams(id, _) = &undo {
+        if let GroupUndo::Consumer(id, _) | GroupUndo::Streams(id, _) | GroupUndo::Share(id, _) = &undo {
             self.displace_classic(id);
         }
         self.undo_record(undo);
@@ -252,6 +255,7 @@ impl Groups {
             }
             GroupUndo::Consumer(id, change) => drop(self.apply_change(&id, change)),
             GroupUndo::Streams(id, change) => drop(self.apply_change(&id, change)),
+            GroupUndo::Share(id, change) => drop(self.apply_change(&id, change)),
         }
     }
 

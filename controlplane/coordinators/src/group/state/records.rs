@@ -1,6 +1,9 @@
 //! The records of `__consumer_offsets` that the group coordinator reads and writes: committed offsets and groups.
 
-use super::modern::{Change, Consumer, Streams, decode_consumer, decode_streams, encode_consumer, encode_streams};
+use super::modern::{
+    Change, Consumer, Share, Streams, decode_consumer, decode_share, decode_streams, encode_consumer, encode_share,
+    encode_streams,
+};
 use crate::runtime::EncodedRecord;
 use crate::transaction_terms::ProducerIdentity;
 use base::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, Uuid, WallMillis};
@@ -40,6 +43,7 @@ pub(crate) enum GroupRecord {
     Group(KafkaString, Option<GroupMetadataValue>),
     Consumer(KafkaString, Change<Consumer>),
     Streams(KafkaString, Change<Streams>),
+    Share(KafkaString, Change<Share>),
     /// A commit that counts when this producer's transaction is committed.
     PendingCommit(ProducerIdentity, CommitKey, Commit),
     /// The control record that ends a producer's transaction.
@@ -61,6 +65,7 @@ impl GroupRecord {
         let (key, value) = match self {
             GroupRecord::Consumer(group, change) => modern(encode_consumer(group.clone(), change)),
             GroupRecord::Streams(group, change) => modern(encode_streams(group.clone(), change)),
+            GroupRecord::Share(group, change) => modern(encode_share(group.clone(), change)),
             GroupRecord::Commit(key, commit) => (key.to_key(), commit.as_ref().map(Commit::to_versioned_value)),
             GroupRecord::PendingCommit(_, key, commit) => (key.to_key(), Some(commit.to_versioned_value())),
             GroupRecord::Marker(_, end) => {
@@ -120,7 +125,7 @@ impl Commit {
     }
 }
 
-/// `None` for the records of share groups, and for types of later versions. Kafka skips unknown types, too.
+/// `None` for types of later versions. Kafka skips unknown types, too.
 pub(crate) fn decode(offset: Offset, key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, DecodeError> {
     let key = match GroupRecordKey::decode(&mut Decoder::new(key)) {
         Ok(key) => key,
@@ -140,10 +145,10 @@ pub(crate) fn decode(offset: Offset, key: &[u8], value: Option<&[u8]>) -> Result
                 _ => None,
             },
         )),
-        (key, mut value) => match decode_consumer(&key, &mut value) {
-            Some((group, change)) => Some(GroupRecord::Consumer(group, change)),
-            None => decode_streams(key, value).map(|(group, change)| GroupRecord::Streams(group, change)),
-        },
+        (key, mut value) => decode_consumer(&key, &mut value)
+            .map(|(group, change)| GroupRecord::Consumer(group, change))
+            .or_else(|| decode_share(&key, &mut value).map(|(group, change)| GroupRecord::Share(group, change)))
+            .or_else(|| decode_streams(key, value).map(|(group, change)| GroupRecord::Streams(group, change))),
     })
 }
 

@@ -26,6 +26,7 @@ pub(crate) enum ReplyInput {
     Consumer(ConsumerInput),
     ClassicJoin(ConsumerInput),
     Streams(StreamsInput),
+    Share { has_raised_epoch: bool, wants_assignment: bool },
 }
 
 /// What a member believes to have.

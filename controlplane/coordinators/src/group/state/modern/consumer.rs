@@ -1,11 +1,11 @@
 //! What a consumer group has besides its members: resolved patterns, and tallies of subscriptions and partitions.
 
 use super::assignment::{CurrentAssignment, sorted_set};
-use super::kind::{FIRST_EPOCH, GroupKind, ModernMember, NAME_BYTES};
+use super::kind::{FIRST_EPOCH, GroupKind, ModernMember, NAME_BYTES, names_bytes};
 use super::slot::Unset;
-use super::tally::{Direction, PartitionTally, Tally};
+use super::tally::{Direction, PartitionTally, Tally, TopicTally};
 use crate::messages::TopicLookup;
-use assignors::{PartitionAssignor, group_hash};
+use assignors::PartitionAssignor;
 use base::{PartitionId, PartitionIndex, TopicId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,14 +41,12 @@ pub(crate) struct Consumer {
     resolutions: BTreeMap<KafkaString, Arc<Resolution>>,
     has_legacy_topics: bool,
     /// The topics that members name, and those that patterns have matched.
-    topics: Tally<KafkaString>,
+    topics: TopicTally,
     patterns: Tally<KafkaString>,
     assignors: Tally<KafkaString>,
     classic_members: Tally<()>,
     classic_protocols: Tally<KafkaString>,
     held: PartitionTally,
-    /// A revision of the cluster's topics, with the hash that `topics` had then.
-    hash: Option<(i64, i64)>,
     /// The latest one, until a member has got it.
     failure: Option<PatternFailure>,
 }
@@ -97,26 +95,15 @@ impl Consumer {
         [PartitionAssignor::Range, PartitionAssignor::Uniform].into_iter().filter(|it| votes(it) > 0).max_by_key(votes)
     }
 
-    /// Changes when a subscribed topic appears, disappears or gets more partitions (KIP-1101).
     pub fn topics_hash(&mut self, topics: &dyn TopicLookup) -> i64 {
-        self.hash.take_if(|(revision, _)| *revision != topics.revision());
-        let hashes = self.topics.keys().filter_map(|name| topics.hash(name));
-        self.hash.get_or_insert_with(|| (topics.revision(), group_hash(hashes))).1
-    }
-
-    fn count_topics(&mut self, names: &[KafkaString], direction: Direction) {
-        for name in names {
-            if self.topics.count(name, direction) {
-                self.hash = None;
-            }
-        }
+        self.topics.hash(topics)
     }
 
     fn swap_resolution(&mut self, pattern: &KafkaString, new: Option<Arc<Resolution>>) -> Option<Arc<Resolution>> {
         let old = self.resolutions.remove(pattern);
         if old.as_ref().map(|old| &old.topics) != new.as_ref().map(|new| &new.topics) {
-            new.iter().for_each(|new| self.count_topics(&new.topics, Direction::Add));
-            old.iter().for_each(|old| self.count_topics(&old.topics, Direction::Remove));
+            new.iter().for_each(|new| self.topics.count(&new.topics, Direction::Add));
+            old.iter().for_each(|old| self.topics.count(&old.topics, Direction::Remove));
         }
         self.resolutions.extend(new.map(|new| (pattern.clone(), new)));
         old
@@ -160,7 +147,7 @@ impl GroupKind for Consumer {
 
     fn count_profile(&mut self, member: &ModernMember<Consumer>, direction: Direction) {
         let profile = &member.profile;
-        self.count_topics(&profile.subscribed_topic_names, direction);
+        self.topics.count(&profile.subscribed_topic_names, direction);
         if let Some(pattern) = pattern_of(profile) {
             self.patterns.count(pattern, direction);
         }
@@ -212,7 +199,7 @@ impl GroupKind for Consumer {
     }
 
     fn reads(&self, topic: &str) -> bool {
-        self.topics.of(topic) > 0
+        self.topics.contains(topic)
     }
 
     fn item_of(&self, _: &str, partition: PartitionId) -> Option<PartitionId> {
@@ -236,10 +223,6 @@ impl Unset for ConsumerProfile {
             ..Default::default()
         }
     }
-}
-
-fn names_bytes(names: &[KafkaString]) -> usize {
-    names.iter().map(|name| NAME_BYTES + name.len()).sum()
 }
 
 /// The empty pattern means that the member has none.

@@ -242,6 +242,8 @@ impl<K: GroupKind> ModernGroup<K> {
     pub fn state(&self) -> ModernState {
         if self.is_empty() {
             ModernState::Empty
+        } else if !K::REVOKES {
+            ModernState::Stable
         } else if !self.kind.is_ready(&self.metadata) {
             ModernState::NotReady
         } else if self.epoch() > self.target_epoch.epoch {

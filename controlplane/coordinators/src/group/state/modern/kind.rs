@@ -13,12 +13,18 @@ pub(super) const FIRST_EPOCH: i32 = 1;
 /// The estimated memory of a string in a list and in a tally, without its text.
 pub(super) const NAME_BYTES: usize = 96;
 
+pub(super) fn names_bytes(names: &[KafkaString]) -> usize {
+    names.iter().map(|name| NAME_BYTES + name.len()).sum()
+}
+
 /// A value of this type has the records that only this kind has, and tallies over the members.
 pub(crate) trait GroupKind: Clone + Debug + Default + PartialEq + 'static {
     /// The type and the protocol type in ListGroups.
     const NAME: &'static str;
     /// What messages call the items.
     const ITEMS: &'static str;
+    /// A member has to give up an item before another one gets it. Otherwise a group with members is always stable.
+    const REVOKES: bool = true;
 
     /// What members are assigned.
     type Item: Clone + Debug + Ord + Send + Sync;

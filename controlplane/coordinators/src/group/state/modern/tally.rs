@@ -1,10 +1,13 @@
 //! Counts of things that several members may have. A count does not depend on the order of the records. That matters
 //! while a compacted log is loaded, because two members may then hold the same partition for a moment.
 
+use crate::messages::TopicLookup;
+use assignors::group_hash;
 use base::{IdMap, PartitionId};
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::collections::hash_map::Entry;
+use wire::KafkaString;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
@@ -71,5 +74,38 @@ impl PartitionTally {
 
     pub fn of(&self, partition: &PartitionId) -> usize {
         self.0.get(partition).map_or(0, |count| *count as usize)
+    }
+}
+
+/// The topics that a group subscribes to.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct TopicTally {
+    names: Tally<KafkaString>,
+    /// A revision of the cluster's topics, with the hash that `names` had then.
+    hash: Option<(i64, i64)>,
+}
+
+impl TopicTally {
+    pub fn count(&mut self, names: &[KafkaString], direction: Direction) {
+        for name in names {
+            if self.names.count(name, direction) {
+                self.hash = None;
+            }
+        }
+    }
+
+    pub fn contains(&self, name: &str) -> bool {
+        self.names.of(name) > 0
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &KafkaString> {
+        self.names.keys()
+    }
+
+    /// Changes when a subscribed topic appears, disappears or gets more partitions (KIP-1101).
+    pub fn hash(&mut self, topics: &dyn TopicLookup) -> i64 {
+        self.hash.take_if(|(revision, _)| *revision != topics.revision());
+        let hashes = self.names.keys().filter_map(|name| topics.hash(name));
+        self.hash.get_or_insert_with(|| (topics.revision(), group_hash(hashes))).1
     }
 }

@@ -1,0 +1,8 @@
+//! Share groups, the share coordinator, and the calls between them.
+
+mod calls;
+mod log;
+mod members;
+mod offsets;
+mod state;
+mod support;
