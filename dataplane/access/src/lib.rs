@@ -15,7 +15,7 @@ mod quota;
 mod shared_map;
 
 pub use acl::acls::Acls;
-pub use acl::host::check_acl_host;
+pub use acl::host::{check_acl_host, java_host_address};
 pub use acl::terms::{AclOperation, AclResource, AclResourceType};
 pub use authorizer::{Authorizer, Rights};
 pub use caller::Caller;

@@ -92,6 +92,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The assignments and the view that an image is told as are the link's messages.
     ("image", &["base", "access", "wire", "settings", "link"]),
     ("controller", &["base", "access", "sasl", "batch", "wire", "image", "settings"]),
+    ("telemetry", &["base", "batch", "checksum", "settings", "wire"]),
     ("assignors", &["base", "wire"]),
     ("coordinators", &["base", "access", "assignors", "batch", "mistakes", "wire", "image", "settings", "link"]),
     (
@@ -110,6 +111,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorum",
             "controller",
             "coordinators",
+            "telemetry",
             "view",
         ],
     ),

@@ -35,7 +35,7 @@ impl Host {
 }
 
 /// An address as Java's `InetAddress.getHostAddress` spells it. IPv6 has all eight groups: `0:0:0:0:0:0:0:1`.
-fn java_host_address(address: IpAddr) -> String {
+pub fn java_host_address(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
