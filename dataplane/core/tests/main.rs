@@ -18,6 +18,7 @@ mod link;
 mod partitions;
 mod random_ids;
 mod saved_view;
+mod share;
 mod socket_drain;
 mod spdk;
 mod superblock;

@@ -1,1 +1,7 @@
-//! Share partitions on a model of a log.
+//! Share partitions on a model of a log and of the share coordinator.
+
+mod acknowledging;
+mod acquiring;
+mod queue;
+mod random;
+mod waiting;

@@ -1,0 +1,64 @@
+//! Requests that watch a share partition, and how long it stays in memory.
+
+use crate::queue::*;
+use handoff::ShareSupply::*;
+use handoff::{ShareCommand, ShareError};
+use std::time::Duration;
+use wire::ErrorCode;
+
+#[test]
+fn records_wake_one_watcher_after_the_other() {
+    let mut queue = Queue::of(&[]);
+    let [first, second, third, _] = [1, 2, 3, 4].map(|member| queue.watch(member, 1));
+    queue.answer_all();
+    queue.supplies();
+    queue.append(1, true);
+    queue.append(1, true);
+    assert_eq!(queue.supplies(), [(1, Bytes(1))]);
+    assert_eq!(queue.acquire(first, 1), [(0, 0, 1)]);
+    assert_eq!(queue.supplies(), [(2, Bytes(1))]);
+    queue.unwatch(second.clone());
+    assert_eq!(queue.supplies(), [(3, Bytes(1))]);
+    assert_eq!(queue.acquire(second, 1), [], "a request that has ended gets nothing");
+    assert_eq!(queue.acquire(third, 1), [(1, 1, 1)]);
+    assert_eq!(queue.supplies(), []);
+}
+
+#[test]
+fn bytes_are_counted_without_an_acquisition() {
+    let mut queue = Queue::of(&[1]);
+    queue.watch(1, 250);
+    queue.answer_all();
+    queue.append(1, true);
+    queue.append(1, true);
+    assert_eq!(queue.supplies(), [Blocked, Bytes(BATCH_BYTES), Bytes(2 * BATCH_BYTES), Bytes(250)].map(|one| (1, one)));
+    assert_eq!(queue.fetch(2, 9), [(0, 2, 1)]);
+}
+
+#[test]
+fn a_load_is_repeated_only_while_the_coordinator_is_away() {
+    let mut queue = Queue::of(&[1]);
+    queue.watch(1, 1);
+    queue.fail_next(ErrorCode::CoordinatorLoadInProgress);
+    assert!(!queue.answer_next(), "it pauses");
+    queue.pass(Duration::from_secs(1));
+    queue.fail_next(ErrorCode::InvalidRequest);
+    assert_eq!(queue.supplies(), [(1, Blocked), (1, Failed(ShareError::Refused(42)))]);
+    assert!(queue.shares.is_empty());
+}
+
+#[test]
+fn a_retired_or_idle_share_partition_leaves_when_all_is_stored() {
+    let mut queue = Queue::of(&[1]);
+    queue.fetch(1, 9);
+    queue.command(ShareCommand::Retire { group: queue.group.into() });
+    queue.disconnect(1);
+    assert!(!queue.shares.is_empty());
+    queue.answer_all();
+    assert!(queue.shares.is_empty());
+    assert_eq!(queue.fetch(1, 9), [(0, 0, 2)]);
+    queue.pass(Duration::from_secs(300));
+    queue.answer_all();
+    assert_eq!(queue.shares.counts().used_bytes, 0);
+    assert_eq!(queue.shares.next_deadline(), None);
+}
