@@ -46,7 +46,9 @@ impl PendingShare {
         let is_full = epoch == OPENING_EPOCH;
         let fetch = fetch.filter(|_| epoch != CLOSING_EPOCH);
         if let Some(fetch) = &fetch {
-            named.keys().for_each(|partition| partitions.add(*partition, !is_full));
+            for partition in named.keys() {
+                partitions.add(*partition, !is_full, cluster.view.topic_by_id(partition.topic).is_some());
+            }
             fetch.forgotten.iter().filter(|_| !is_full).for_each(|partition| partitions.forget(*partition));
         }
         let mut pending = PendingShare {
@@ -69,7 +71,7 @@ impl PendingShare {
                     Ok(core) => {
                         entries.push(FetchedShare { partition, core, supply: ShareSupply::Blocked, records: None })
                     }
-                    Err(error) => pending.refused.push((partition, error)),
+                    Err(error) => pending.refused.push((partition, pending.partitions.error_of(partition, error))),
                 }
             }
             pending.acquiring =

@@ -3,6 +3,7 @@
 use crate::fetch::read_rights::ReadableTopics;
 use base::PartitionId;
 use std::collections::BTreeMap;
+use wire::ErrorCode;
 
 #[derive(Clone, Copy, Debug)]
 struct SessionPartition {
@@ -10,6 +11,8 @@ struct SessionPartition {
     served: u64,
     /// The next response names the partition even if it has no records, because it is new or had an error.
     has_news: bool,
+    /// Its topic existed when the client added it.
+    was_known: bool,
 }
 
 #[derive(Debug, Default)]
@@ -24,8 +27,14 @@ impl SessionPartitions {
         self.partitions.len()
     }
 
-    pub(super) fn add(&mut self, partition: PartitionId, has_news: bool) {
-        self.partitions.entry(partition).or_insert(SessionPartition { served: 0, has_news });
+    pub(super) fn add(&mut self, partition: PartitionId, has_news: bool, was_known: bool) {
+        self.partitions.entry(partition).or_insert(SessionPartition { served: 0, has_news, was_known });
+    }
+
+    /// As in Kafka, the id of a topic that was deleted during the session does not count as unknown.
+    pub(super) fn error_of(&self, partition: PartitionId, error: ErrorCode) -> ErrorCode {
+        let is_deleted = error == ErrorCode::UnknownTopicId && self.partitions[&partition].was_known;
+        if is_deleted { ErrorCode::UnknownTopicOrPartition } else { error }
     }
 
     pub(super) fn forget(&mut self, partition: PartitionId) {
