@@ -4,9 +4,10 @@
 use crate::acceptor::{CONNECTIONS_MAX, serve_connections};
 use crate::certificates::Certificates;
 use crate::error::DaemonError;
+use crate::metrics::telemetry::telemetry_metrics;
 use crate::metrics::{self, ProcessMetrics};
 use base::FileError;
-use node::{ControlPlaneStatus, GroupStatistics};
+use node::{ControlPlaneStatus, GroupStatistics, TelemetrySnapshot};
 use settings::{BrokerSettings, NodeConfig};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -32,6 +33,7 @@ pub(crate) struct LoopStatus {
     pub groups: GroupStatistics,
     pub own: ProcessMetrics,
     pub settings: BrokerSettings,
+    pub clients: TelemetrySnapshot,
 }
 
 /// The metrics that come from files.
@@ -108,7 +110,8 @@ async fn handle<S: AsyncRead + AsyncWrite + Unpin>(
         "/metrics" => {
             let Some(state) = ask_loop(&ask, StatusRequest::Metrics).await else { return Ok(()) };
             let certificates = files.certificates.metrics(state.settings).await;
-            ("200 OK", metrics::metrics(&state.status, &state.groups, &state.own, &files.counters) + &certificates)
+            let own = metrics::metrics(&state.status, &state.groups, &state.own, &files.counters);
+            ("200 OK", own + &certificates + &telemetry_metrics(state.clients).await?)
         }
         "/ready" => {
             let Some(status) = ask_loop(&ask, StatusRequest::Readiness).await else { return Ok(()) };

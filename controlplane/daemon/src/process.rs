@@ -263,7 +263,8 @@ impl Process {
                 self.metrics.set_logins(self.network.login_counts());
                 self.metrics.set_pending_jobs(self.jobs.pending());
                 let settings = self.node.settings().clone();
-                drop(reply.send(LoopStatus { status, groups, own: self.metrics.clone(), settings }));
+                let clients = self.node.client_metrics();
+                drop(reply.send(LoopStatus { status, groups, own: self.metrics.clone(), settings, clients }));
             }
         }
     }

@@ -9,6 +9,7 @@ use crate::broker::requests::{BrokerIdentity, is_of_other_node, missing_producer
 use crate::broker::run_record::RunRecord;
 use crate::broker::unserved_tail::UnservedTail;
 use crate::broker::{Broker, BrokerOutput, ProducerIdUser};
+use crate::client_telemetry;
 use crate::coordination::Coordination;
 use crate::dataplane::link_end::DataplaneLink;
 use crate::dataplane::stray_partitions::StrayPartitions;
@@ -30,6 +31,7 @@ use image::{Credentials, ImageOrigin, Publication};
 use link::{ControlPlaneHello, DataplaneHello, ForwardedRequest, PROTOCOL_VERSION, ToControlPlane, ToDataplane};
 use quorum::{DirectoryReader, LoadReport};
 use settings::BrokerSettings;
+use telemetry::{TelemetryReceiver, TelemetrySnapshot};
 
 pub struct ControlPlane {
     node: NodeId,
@@ -43,6 +45,8 @@ pub struct ControlPlane {
     strays: StrayPartitions,
     dead_letters: DeadLetters,
     shutdown: Shutdown,
+    /// `None` unless `client_telemetry` is set.
+    telemetry: Option<TelemetryReceiver>,
     forwarded_requests: u64,
     malformed_requests: u64,
     disk: Vec<DiskWork>,
@@ -85,6 +89,9 @@ impl ControlPlane {
             strays: StrayPartitions::default(),
             dead_letters: DeadLetters::new(node, settings),
             shutdown: Shutdown::default(),
+            telemetry: settings
+                .receives_telemetry()
+                .then(|| TelemetryReceiver::new(settings.typed().telemetry_max_bytes, seed())),
             forwarded_requests: 0,
             malformed_requests: 0,
             disk,
@@ -160,6 +167,7 @@ impl ControlPlane {
             self.shared.metadata.next_deadline(),
             self.network.next_deadline(),
             self.broker.next_deadline(self.shared.link.is_connected()),
+            self.telemetry.as_ref().and_then(TelemetryReceiver::next_deadline),
             self.admin.next_deadline(),
             self.coordination.next_deadline(),
             self.dead_letters.next_deadline(),
@@ -191,6 +199,10 @@ impl ControlPlane {
             ready: self.is_ready(),
             ..ControlPlaneStatus::read(&self.shared.metadata, &self.shared.link, now)
         }
+    }
+
+    pub fn client_metrics(&self) -> TelemetrySnapshot {
+        self.telemetry.as_ref().map(TelemetryReceiver::snapshot).unwrap_or_default()
     }
 
     /// Visits every group, so call it only for the metrics.
@@ -231,6 +243,9 @@ impl ControlPlane {
             if !has_work {
                 break;
             }
+        }
+        if let Some(receiver) = &mut self.telemetry {
+            receiver.advance(now.monotonic);
         }
         // While requests wait in memory, further large ones stay with the data plane.
         if self.exit.is_none() && !self.coordination.has_waiting_requests() {
@@ -277,6 +292,9 @@ impl ControlPlane {
 
     /// Gives a new image to everyone who needs it.
     fn publish(&mut self, publication: &Publication) {
+        if let Some(receiver) = &mut self.telemetry {
+            client_telemetry::update_subscriptions(receiver, publication);
+        }
         if self.shared.settings.on_publication(publication) {
             self.coordination.on_settings_changed(self.shared.settings.current().clone());
         }
@@ -340,7 +358,12 @@ impl ControlPlane {
                 Err(error) => self.shared.link.refuse(error),
             },
             ToControlPlane::BodyCancelled { id } => self.shared.link.large_requests().cancel(id),
-            ToControlPlane::ConnectionClosed(_) | ToControlPlane::Pong(_) => {}
+            ToControlPlane::ConnectionClosed(id) => {
+                if let Some(receiver) = &mut self.telemetry {
+                    receiver.on_connection_closed(id);
+                }
+            }
+            ToControlPlane::Pong(_) => {}
             ToControlPlane::AutoCreateTopics { topics, principal, token_authenticated, client_host, client_id } => {
                 match Sender::parse(&principal, token_authenticated, &client_host, client_id) {
                     Ok(sender) => self.admin.create_topics(&topics, Some(sender), &self.shared.lend(now)),
@@ -395,6 +418,9 @@ impl ControlPlane {
             tracing::warn!("lost the connection to the data plane");
         }
         self.strays = StrayPartitions::default();
+        if let Some(receiver) = &mut self.telemetry {
+            receiver.on_link_lost();
+        }
         self.admin.on_link_lost(&mut self.shared.sockets);
         self.broker.on_link_lost(&mut self.shared.lend(now));
         self.coordination.on_link_lost();
@@ -457,6 +483,9 @@ impl ControlPlane {
             self.coordination.request(&forwarded, request, self.shared.metadata.rules().authorizer());
         } else if AdminRequests::serves(caller.api) {
             self.admin.request(forwarded, request, &mut self.shared.lend(now));
+        } else if let Some(receiver) = self.telemetry.as_mut().filter(|_| client_telemetry::APIS.contains(&caller.api))
+        {
+            client_telemetry::respond(receiver, &forwarded, &request, &mut self.shared.lend(now));
         } else {
             tracing::error!(api = %caller.api, "the data plane forwarded a request that the control plane does not serve; this is a bug in Pollux; closing the client's connection");
             self.reject(caller.id);

@@ -14,6 +14,7 @@
 
 mod admin;
 mod broker;
+mod client_telemetry;
 mod control_plane;
 mod coordination;
 mod dataplane;
@@ -41,3 +42,4 @@ pub use metadata::startup::{InitialUser, InitialVoter, format_member_steps, form
 pub use metadata::stored_image::stored_image;
 pub use network::events::{NetworkEvent, NetworkWork, PeerKind, SocketId};
 pub use status::ControlPlaneStatus;
+pub use telemetry::TelemetrySnapshot;

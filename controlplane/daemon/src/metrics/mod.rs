@@ -4,6 +4,7 @@
 mod dead_letters;
 pub(crate) mod event_timer;
 mod groups;
+pub(crate) mod telemetry;
 
 use crate::network::LoginCounts;
 use crate::prometheus::{Durations, Page};
