@@ -122,11 +122,7 @@ fn pollux_starts_with_the_metadata_of_kafka() {
     let dir = tempfile::tempdir().unwrap();
     let (properties, bootstrap) = Apache::properties(dir.path());
     let properties_path = properties.to_str().unwrap();
-    let mut format = vec!["format", "--standalone", "-t", common::CLUSTER, "-c", properties_path];
-    // Kafka finalizes only the features that Pollux supports.
-    for feature in ["transaction.version=0", "share.version=0"] {
-        format.extend(["--feature", feature]);
-    }
+    let format = ["format", "--standalone", "-t", common::CLUSTER, "-c", properties_path];
     java(&libs, "kafka.tools.StorageTool", &format).unwrap();
     let mut apache = Apache::start_with(&libs, dir.path(), &properties, bootstrap);
     for number in 0..TOPICS {
@@ -172,6 +168,9 @@ fn the_error_names_a_feature_level_that_is_not_supported() {
     let (properties, bootstrap) = Apache::properties(dir.path());
     let properties_path = properties.to_str().unwrap();
     let format = ["format", "--standalone", "-t", common::CLUSTER, "-c", properties_path];
+    // Kafka then takes a metadata.version that is not released yet.
+    let unstable = std::fs::read_to_string(&properties).unwrap() + "\nunstable.feature.versions.enable=true\n";
+    std::fs::write(&properties, unstable).unwrap();
     java(&libs, "kafka.tools.StorageTool", &format).unwrap();
     let new = World::start(options(&[]), MemoryDisk::read_from(&dir.path().join("data")), now()).unwrap();
     assert!(matches!(&new.end, Some(ExitReason::Fault(why)) if why.contains("was formatted with")), "{:?}", new.end);
@@ -181,7 +180,7 @@ fn the_error_names_a_feature_level_that_is_not_supported() {
     let mut used = World::start(options(&[]), MemoryDisk::read_from(&dir.path().join("data")), now()).unwrap();
     used.connect(Plane::new(1));
     used.settle();
-    assert!(matches!(&used.end, Some(ExitReason::Fault(why)) if why.contains("share.version")), "{:?}", used.end);
+    assert!(matches!(&used.end, Some(ExitReason::Fault(why)) if why.contains("metadata.version")), "{:?}", used.end);
 }
 
 #[test]

@@ -27,7 +27,7 @@ struct World {
 
 impl World {
     fn new() -> World {
-        let bench = Bench::new(SimFaults::none(), 8 << 20, 8 << 20, &[]);
+        let bench = Bench::new(SimFaults::none(), 8 << 20, 8 << 20, &["client_telemetry=true"]);
         let mut world = World { bench, random: Random::from_seed(1), commands: Vec::new(), forwarded: Vec::new() };
         world.with(|sessions, turn| sessions.on_link_up(turn));
         world
@@ -144,4 +144,25 @@ fn all_credit_is_released_when_the_link_goes_down() {
     world.with(|sessions, turn| sessions.on_link_up(turn));
     world.settle();
     assert_eq!(world.forwarded.len(), before + CLIENTS - FORWARD_CREDIT_BYTES / LARGE);
+}
+
+#[test]
+fn telemetry_waits_neither_for_credit_nor_for_the_link() {
+    let mut world = World::new();
+    let mut peers: Vec<SimPeer> = (0..CLIENTS).map(|_| common::connect(&world.bench.network)).collect();
+    let push = frame(0, &PushTelemetryRequest { metrics: vec![1; LARGE].into(), ..Default::default() });
+    let is_throttled = |peer: &mut SimPeer| peer.read().ends_with(&[0, 89, 0]);
+    for peer in &mut peers {
+        peer.write(&push);
+        world.settle();
+    }
+    let (sent, refused) = peers.split_at_mut(FORWARD_CREDIT_BYTES / LARGE);
+    assert_eq!(world.forwarded.len(), sent.len());
+    assert!(refused.iter_mut().all(is_throttled));
+
+    world.with(|sessions, turn| sessions.on_link_down(turn));
+    refused[0].write(&[push, frame(9, &produce())].concat());
+    world.settle();
+    assert!(sent.iter_mut().chain(&mut refused[..1]).all(is_throttled));
+    assert!(matches!(world.commands.as_slice(), [Command::Produce(_)]));
 }

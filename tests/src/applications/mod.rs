@@ -12,6 +12,7 @@ mod instance;
 mod libraries;
 mod records;
 mod streams;
+mod telemetry;
 
 use crate::Result;
 use crate::cases::{Case, CaseContext};
@@ -51,6 +52,7 @@ pub fn cases() -> Vec<Case> {
         Case::new("app/consumers/java", |context| Library::Java.consume(context)),
         Case::new("app/consumers/python", |context| Library::Python.consume(context)),
         Case::new("app/consumers/go", |context| Library::Go.consume(context)),
+        Case::new("app/telemetry", telemetry::producers),
         Case::new("app/python", libraries::python),
         Case::new("app/go", libraries::go),
     ]

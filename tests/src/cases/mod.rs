@@ -6,6 +6,7 @@ mod coordinator_logs;
 mod isolation;
 pub mod known;
 pub mod run;
+mod telemetry;
 pub(crate) mod traps;
 mod traps_compaction;
 mod traps_connections;
@@ -31,6 +32,7 @@ pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<
     // The longest case comes first, so that the others run beside it.
     let mut cases = vec![Case::new("raw/secured", differential::secured::run)];
     cases.extend(differential::scenarios::cases());
+    cases.push(Case::new("raw/telemetry", telemetry::requests));
     for name in java {
         let case = name.clone();
         cases.push(Case::new(format!("java/{name}"), move |context| {

@@ -25,6 +25,7 @@ pub mod metadata;
 pub mod mutate;
 pub mod options;
 pub mod peers;
+pub mod pushes;
 pub mod replicas;
 pub mod sessions;
 pub mod socket;
@@ -85,6 +86,7 @@ targets! {
     options::setting_value, setting_value_seeds, 30000;
     options::setting_changes, setting_changes_seeds, 2000;
     options::config_file, config_file_seeds, 1500;
+    pushes::client_metrics, client_metrics_seeds, 2000;
     key_stores::jks_store, jks_store_seeds, 600;
     key_stores::pkcs12_store, pkcs12_store_seeds, 200;
     key_stores::pem_store, pem_store_seeds, 500;
