@@ -1,8 +1,8 @@
-//! The effective settings of consumer groups and streams groups.
+//! The effective settings of consumer, streams and share groups.
 
 use settings::{
-    ConfigSources, ConsumerGroupSettings, GroupProtocols, NodeConfig, SettingTexts, StreamsGroupSettings,
-    validate_group_overrides,
+    ConfigSources, ConsumerGroupSettings, DeliverySettings, GroupProtocols, NodeConfig, SettingTexts, ShareDelivery,
+    ShareOffsetReset, StreamsGroupSettings, validate_group_overrides,
 };
 use std::time::Duration;
 
@@ -67,8 +67,27 @@ fn a_streams_group_has_its_own_values_or_those_of_the_broker() {
 }
 
 #[test]
+fn a_share_group_has_its_own_values_or_those_of_the_broker() {
+    let own = "share.record.lock.duration.ms=20000 share.delivery.count.limit=7 share.partition.max.record.locks=300";
+    let group_only = "share.isolation.level=read_committed share.renew.acknowledge.enable=false \
+                      share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.a";
+    let expected = DeliverySettings {
+        lock_duration: Duration::from_secs(20),
+        delivery_limit: 7,
+        record_locks_max: 300,
+        reads_committed: true,
+        allows_renew: false,
+        offset_reset: ShareOffsetReset::Earliest,
+        has_dead_letters: true,
+    };
+    let delivery = |set: &str| ShareDelivery::from_broker(&read(set).broker);
+    assert_eq!(delivery("").of_group(&stored(&format!("{own} {group_only}"))), expected);
+    assert_eq!(delivery(&own.replace("share.", "group.share.")).of_group(&stored(group_only)), expected);
+}
+
+#[test]
 fn a_value_beyond_a_bound_is_refused_and_a_stored_one_counts_as_the_bound() {
-    let of_both = [
+    let of_all = [
         ("session.timeout.ms", "min.session.timeout.ms", 40_000, 39_999),
         ("session.timeout.ms", "max.session.timeout.ms", 50_000, 50_001),
         ("heartbeat.interval.ms", "min.heartbeat.interval.ms", 100, 99),
@@ -80,11 +99,23 @@ fn a_value_beyond_a_bound_is_refused_and_a_stored_one_counts_as_the_bound() {
         ("task.offset.interval.ms", "min.task.offset.interval.ms", 20_000, 19_999),
         ("num.standby.replicas", "max.standby.replicas", 1, 2),
     ];
-    for (protocol, rows) in [("consumer", &of_both[..]), ("streams", &of_both), ("streams", &of_streams)] {
-        for (name, bound_name, bound, beyond) in rows {
+    let of_share = [
+        ("record.lock.duration.ms", "min.record.lock.duration.ms", 2_000, 1_999),
+        ("record.lock.duration.ms", "max.record.lock.duration.ms", 40_000, 40_001),
+        ("delivery.count.limit", "min.delivery.count.limit", 3, 2),
+        ("delivery.count.limit", "max.delivery.count.limit", 20, 21),
+        ("partition.max.record.locks", "min.partition.max.record.locks", 200, 199),
+        ("partition.max.record.locks", "max.partition.max.record.locks", 3_000, 3_001),
+    ];
+    for (protocol, rows) in [("consumer", &[][..]), ("streams", &of_streams), ("share", &of_share)] {
+        for (name, bound_name, bound, beyond) in of_all.iter().chain(rows) {
             let broker = read(&format!("group.{protocol}.{bound_name}={bound}")).broker;
             let protocols = GroupProtocols::from_broker(&broker);
-            let effective = |own: &str| (protocols.consumer(&stored(own)), protocols.streams(&stored(own)));
+            let effective = |own: &str| {
+                let own = &stored(own);
+                let delivery = ShareDelivery::from_broker(&broker).of_group(own);
+                (protocols.consumer(own), protocols.streams(own), protocols.share(own), delivery)
+            };
             let at_bound = format!("{protocol}.{name}={bound}");
             let beyond = format!("{protocol}.{name}={beyond}");
             assert!(validate_group_overrides(&texts(&at_bound), &broker).is_ok(), "{at_bound}");

@@ -4,7 +4,9 @@ use super::{consumer_join, coordinator, streams_join};
 use crate::common::{CLUSTER, World};
 use crate::controller_listener;
 use base::Uuid;
-use image::{FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_STREAMS, FEATURE_TRANSACTION, MetadataVersion};
+use image::{
+    FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_SHARE, FEATURE_STREAMS, FEATURE_TRANSACTION, MetadataVersion,
+};
 use wire::ErrorCode;
 use wire::messages::broker_registration_request::Feature;
 use wire::messages::update_features_request::FeatureUpdateKey;
@@ -71,7 +73,7 @@ fn a_broker_serves_only_the_protocols_that_its_setting_lists() {
 #[test]
 fn a_broker_of_an_older_release_and_the_features_exclude_each_other() {
     let world = &mut coordinator(&[]);
-    let features = [FEATURE_GROUP, FEATURE_STREAMS];
+    let features = [FEATURE_GROUP, FEATURE_SHARE, FEATURE_STREAMS];
     for feature in features {
         assert_eq!(register(world, &[]), UNSUPPORTED);
         set_level(world, feature, 0).unwrap();

@@ -1,4 +1,4 @@
-//! A directory from before consumer groups and streams groups keeps both features at level 0 until they are raised.
+//! A directory from before consumer, streams and share groups keeps their features at level 0 until they are raised.
 
 use super::requests::{GROUP_KEY, find_coordinator, insist};
 use super::workload::IDEMPOTENT;
@@ -8,12 +8,12 @@ use crate::promises::stored::{Ending, StoredDirectory};
 use perf::client::{Connection, api_versions_request};
 use wire::ErrorCode;
 use wire::messages::update_features_request::FeatureUpdateKey;
-use wire::messages::{ConsumerGroupHeartbeatRequest, UpdateFeaturesRequest};
+use wire::messages::{ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest, UpdateFeaturesRequest};
 
-const FEATURES: [&str; 2] = ["group.version", "streams.version"];
+const FEATURES: [&str; 3] = ["group.version", "share.version", "streams.version"];
 const GROUP: &str = "after-the-upgrade";
 
-fn levels(client: &mut Connection) -> [i16; 2] {
+fn levels(client: &mut Connection) -> [i16; 3] {
     let finalized = client.call(4, &api_versions_request()).expect("a response").finalized_features;
     FEATURES.map(|name| finalized.iter().find(|it| it.name == name).map_or(0, |it| it.max_version_level))
 }
@@ -40,7 +40,7 @@ fn assert_metrics_count_the_group(node: &Node) {
 
 /// After a kill, the broker keeps its incarnation. It still has to register the features of its new release.
 #[test]
-fn an_older_directory_serves_consumer_groups_once_its_features_are_raised() {
+fn an_older_directory_serves_modern_groups_once_its_features_are_raised() {
     for ending in [Ending::Stopped, Ending::Killed] {
         let data = StoredDirectory { format: 3, ending }.unpack();
         let mut node = Executable::current().start(data.path(), 1);
@@ -53,18 +53,30 @@ fn an_older_directory_serves_consumer_groups_once_its_features_are_raised() {
             topic_partitions: Some(Vec::new()),
             ..Default::default()
         };
+        let mut share = ShareGroupHeartbeatRequest {
+            group_id: "queue".into(),
+            member_id: "member".into(),
+            subscribed_topic_names: Some(vec![IDEMPOTENT.into()]),
+            ..Default::default()
+        };
         find_coordinator(&mut client, GROUP, GROUP_KEY);
-        assert_eq!(levels(&mut client), [0, 0]);
+        assert_eq!(levels(&mut client), [0, 0, 0]);
         assert_eq!(client.call(1, &heartbeat).expect("a response").error_code, ErrorCode::UnsupportedVersion.code());
+        assert_eq!(client.call(1, &share).expect("a response").error_code, ErrorCode::UnsupportedVersion.code());
 
         raise_features(&mut client);
-        assert_eq!(levels(&mut client), [1, 1]);
+        assert_eq!(levels(&mut client), [1, 1, 1]);
         until("an assignment", || {
             let response = insist(&mut client, 1, &heartbeat, |response| response.error_code);
             heartbeat.member_epoch = response.member_epoch;
             response.assignment.filter(|assignment| !assignment.topic_partitions.is_empty())
         });
         assert_metrics_count_the_group(&node);
+        until("an assignment of the share group", || {
+            let response = insist(&mut client, 1, &share, |response| response.error_code);
+            share.member_epoch = response.member_epoch;
+            response.assignment.filter(|assignment| !assignment.topic_partitions.is_empty())
+        });
         assert_eq!(node.stop(), Some(0));
     }
 }
