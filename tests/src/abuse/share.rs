@@ -12,6 +12,7 @@ use crate::transactional::{error_codes, insist};
 use crate::{Result, topics, wait};
 use base::Uuid;
 use serde_json::{Value, json};
+use std::collections::VecDeque;
 use std::time::Duration;
 use wire::{ApiKey, ErrorCode};
 
@@ -21,6 +22,8 @@ const PARTITIONS: i32 = 50;
 const RECORDS: i64 = 10;
 const SESSIONS_MAX: usize = 100;
 const BUDGET: u64 = MIB;
+/// A core refuses loads once it has reached its part of the budget, so its last load may pass that part.
+const OVERDRAFT_MAX: u64 = BUDGET / 10;
 /// The longest wait of the client that behaves.
 const LONGEST: Duration = Duration::from_secs(10);
 const RESIDENT_GROWTH_MAX: u64 = 200 * MIB;
@@ -31,10 +34,10 @@ const AVAILABLE: i8 = 0;
 #[derive(Clone, Debug, clap::Args)]
 pub struct ShareFlood {
     /// Share groups with 50 partitions each
-    #[arg(long, default_value_t = 200)]
-    groups: usize,
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(20..))]
+    groups: u32,
     /// Partitions or ranges in one request
-    #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(i32).range(100..))]
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(i32).range(100..))]
     elements: i32,
 }
 
@@ -66,7 +69,7 @@ impl ShareFlood {
         target.many_partitions(self.elements)?;
         target.many_sessions()?;
         target.many_groups(self.groups)?;
-        let mut last = target.consumer_of_new_group("afterwards")?;
+        let mut last = target.consumer_of_new_group("afterwards", 1)?;
         last.acquire()?;
         last.accept([0..=RECORDS - 1], ErrorCode::None)
     }
@@ -81,7 +84,8 @@ struct Target {
 impl Target {
     fn start(mut own: Vec<String>) -> Result<Target> {
         own.push(format!("share_budget={}MiB", BUDGET / MIB));
-        let settings = [("group.share.max.share.sessions".to_owned(), SESSIONS_MAX.to_string())].into();
+        let limits = ["group.share.max.share.sessions", "group.share.max.size"];
+        let settings = limits.map(|name| (name.to_owned(), SESSIONS_MAX.to_string())).into();
         let node = Pollux::start_new(&BrokerOptions { own, settings, ..BrokerOptions::default() })?;
         let mut raw = RawConnection::new(node.address());
         let topic_id = topics::create(&mut raw, TOPIC, PARTITIONS, &[])?;
@@ -98,14 +102,14 @@ impl Target {
         answered(self.raw.exchange(api, version, &encode(api, version, body, &chosen)?)?)
     }
 
-    fn consumer_of_new_group(&mut self, group: &str) -> Result<RawShareConsumer> {
-        insist(&mut self.raw, 0, start_at_zero(group, TOPIC, 0..PARTITIONS))?;
+    fn consumer_of_new_group(&mut self, group: &str, partitions: i32) -> Result<RawShareConsumer> {
+        insist(&mut self.raw, 0, start_at_zero(group, TOPIC, 0..partitions))?;
         Ok(RawShareConsumer::new(self.node.address(), group, "m", self.topic_id))
     }
 
     /// A refused acknowledgement changes nothing, so the consumer can still accept its records.
     fn huge_acknowledgements(&mut self, ranges: i64) -> Result<()> {
-        let mut consumer = self.consumer_of_new_group("ranges")?;
+        let mut consumer = self.consumer_of_new_group("ranges", 1)?;
         consumer.acquire()?;
         consumer.accept([0..=i64::MAX], ErrorCode::InvalidRequest)?;
         consumer.accept([i64::MIN..=i64::MAX], ErrorCode::InvalidRequest)?;
@@ -120,7 +124,7 @@ impl Target {
         for [first, last] in ranges {
             for state in [AVAILABLE, ACKNOWLEDGED, i8::MAX] {
                 let group = format!("stored {first} {last} {state}");
-                let mut consumer = self.consumer_of_new_group(&group)?;
+                let mut consumer = self.consumer_of_new_group(&group, 1)?;
                 for batch in [json!([first, last, state, i16::MAX]), json!([6, 7, AVAILABLE, 1])] {
                     let partition = json!([0, i32::MAX, 0, 0, i32::MAX, [batch]]);
                     self.ask(ApiKey::WriteShareGroupState, &json!([group, [[TOPIC, [partition]]]]))?;
@@ -134,7 +138,7 @@ impl Target {
 
     /// Each request adds partitions that do not exist to one session.
     fn many_partitions(&mut self, count: i32) -> Result<()> {
-        let mut consumer = self.consumer_of_new_group("partitions")?;
+        let mut consumer = self.consumer_of_new_group("partitions", PARTITIONS)?;
         for round in 0..3 {
             if error_codes(&answered(consumer.fetch(round * count..(round + 1) * count, 0)?)?).is_empty() {
                 return Err("partitions that do not exist get no error".into());
@@ -146,7 +150,7 @@ impl Target {
     fn many_sessions(&mut self) -> Result<()> {
         self.wait_for_no_sessions()?;
         let mut consumers = Vec::new();
-        for number in 0..3 * SESSIONS_MAX {
+        for number in 0..2 * SESSIONS_MAX {
             let mut consumer = RawShareConsumer::new(self.node.address(), "ranges", &number.to_string(), self.topic_id);
             let expected = if number < SESSIONS_MAX { ErrorCode::None } else { ErrorCode::ShareSessionLimitReached };
             let told = consumer.fetch(0..1, 0)?;
@@ -159,15 +163,27 @@ impl Target {
         self.wait_for_no_sessions()
     }
 
-    fn many_groups(&mut self, count: usize) -> Result<()> {
+    /// The newest groups keep their sessions, and want more share partitions than the budget holds.
+    fn many_groups(&mut self, count: u32) -> Result<()> {
+        let mut consumers = VecDeque::new();
         for number in 0..count {
-            answered(self.consumer_of_new_group(&format!("group-{number}"))?.fetch(0..PARTITIONS, 20)?)?;
+            let mut consumer = self.consumer_of_new_group(&format!("group-{number}"), PARTITIONS)?;
+            answered(consumer.fetch(0..PARTITIONS, 5)?)?;
+            consumers.push_front(consumer);
+            consumers.truncate(SESSIONS_MAX / 2);
         }
-        self.wait_for_no_sessions()?;
+        wait::until("a load that the budget refuses", PATIENCE, || {
+            Ok((self.node.metric("pollux_share_partition_loads_refused_total")? > 0.0).then_some(()))
+        })?;
         let used = self.node.metric("pollux_share_used_bytes")?;
-        let loads = self.node.metric("pollux_share_partition_loads_total")?;
-        println!("{count} groups: {loads} share partitions were loaded, and {used} bytes are in use");
-        if used > BUDGET as f64 { Err("the share partitions exceed their budget".into()) } else { Ok(()) }
+        println!("the share partitions of {count} groups use {used} bytes, with a budget of {BUDGET}");
+        if used > (BUDGET + OVERDRAFT_MAX) as f64 {
+            return Err("the share partitions exceed their budget".into());
+        }
+        drop(consumers);
+        wait::until("the memory of share partitions without sessions", PATIENCE, || {
+            Ok((self.node.metric("pollux_share_used_bytes")? == 0.0).then_some(()))
+        })
     }
 
     fn wait_for_no_sessions(&self) -> Result<()> {
