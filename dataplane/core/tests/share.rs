@@ -70,6 +70,7 @@ impl Node {
     }
 }
 
+/// Each read finds no state.
 fn coordinate(mut plane: ControlPlane) {
     plane.socket.set_read_timeout(None).unwrap();
     let answer = |call: ShareCall| match call.task {
@@ -180,6 +181,7 @@ fn sessions_are_counted_and_replaced_across_cores_and_a_closed_connection_releas
         assert_eq!(consumer.take(1), [value]);
     }
     third.request.max_wait_ms = 1;
+    third.request.topics.clear();
     assert_eq!(third.poll(), Err(ErrorCode::ShareSessionLimitReached));
     older.request.share_session_epoch = 9;
     wait_until("the older session ends", || older.poll() == Err(ErrorCode::ShareSessionNotFound));
@@ -218,5 +220,21 @@ fn the_state_topic_is_pruned_only_under_the_epoch_of_its_coordinator() {
         node.plane.say(ToDataplane::Share(prune));
     }
     wait_until("the log start moves", || client.fetch(0, 4, 0).log_start_offset == 2);
+    node.stop();
+}
+
+#[test]
+fn the_state_is_read_again_after_the_last_session_even_if_its_connection_stays() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start(directory.path(), 1, 1, &[EARLIEST]);
+    let mut consumer = node.consumer("a", 1);
+    let opening = consumer.request.clone();
+    consumer.client.produce(0, records(&["0"]));
+    assert_eq!(consumer.take(1), ["0"]);
+    consumer.request.share_session_epoch = -1;
+    consumer.poll().unwrap();
+    // This coordinator stores nothing, which looks like a reset of the offsets.
+    consumer.request = opening;
+    assert_eq!(consumer.take(1), ["0"]);
     node.stop();
 }

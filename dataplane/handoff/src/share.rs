@@ -16,6 +16,8 @@ pub struct ShareConsumer {
     pub group: Arc<str>,
     pub member: Arc<str>,
     pub settings: DeliverySettings,
+    /// The request adds partitions to its session. The group may have been empty before, and may have new offsets.
+    pub adds_partitions: bool,
 }
 
 #[derive(Debug)]

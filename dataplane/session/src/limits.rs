@@ -26,8 +26,10 @@ pub(crate) const FOLLOWER_ALIVE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Partitions in the share sessions of one core, at about 100 bytes each. A session that exceeds this ends.
 pub(crate) const SHARE_SESSION_PARTITIONS_MAX: usize = 1_000_000;
-/// Changes of kind in the acknowledgements of one partition. No share partition has so many records in flight.
+/// Ranges of offsets with one kind of acknowledgement, for one partition. None has so many records in flight.
 pub(crate) const ACKNOWLEDGED_RANGES_MAX: usize = 50_000;
+/// The same for all partitions of a request, at 24 bytes each.
+pub(crate) const ACKNOWLEDGED_RANGES_A_REQUEST: usize = 1_000_000;
 /// A helper thread reads a longer ShareFetch or ShareAcknowledge.
 pub(crate) const SHARE_REQUEST_ON_THE_LOOP_BYTES: usize = 4 << 10;
 

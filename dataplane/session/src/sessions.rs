@@ -118,6 +118,7 @@ impl Sessions {
     pub fn on_view(&mut self, view: Arc<View>) {
         let before = self.node.replace_view(view);
         self.recent_topics.forget();
+        self.shares.on_view(&mut self.effects, &self.node.view);
         if !before.quotas().is_same(self.node.view.quotas()) {
             self.connections.end_mutes(&mut self.effects.timers);
         }

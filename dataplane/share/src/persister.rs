@@ -11,6 +11,7 @@ use wire::ErrorCode;
 #[derive(Debug)]
 struct OpenCall {
     id: u64,
+    is_write: bool,
     deadline: Monotonic,
     acknowledgers: Vec<Arc<ShareConsumer>>,
 }
@@ -37,14 +38,18 @@ impl Persister {
         self.open.as_ref().map(|call| call.id)
     }
 
+    pub(crate) fn is_writing(&self) -> bool {
+        self.open.as_ref().is_some_and(|call| call.is_write)
+    }
+
     pub(crate) fn deadline(&self) -> Option<Monotonic> {
         self.open.as_ref().map(|call| call.deadline)
     }
 
-    pub(crate) fn begin(&mut self, now: Monotonic, id: u64) {
+    pub(crate) fn begin(&mut self, now: Monotonic, id: u64, is_write: bool) {
         assert!(self.open.is_none(), "one read or write is under way at most");
-        let acknowledgers = std::mem::take(&mut self.acknowledgers);
-        self.open = Some(OpenCall { id, deadline: now + CALL_TIME_MAX, acknowledgers });
+        let acknowledgers = if is_write { std::mem::take(&mut self.acknowledgers) } else { Vec::new() };
+        self.open = Some(OpenCall { id, is_write, deadline: now + CALL_TIME_MAX, acknowledgers });
     }
 
     /// Returns who has waited for the call.

@@ -57,12 +57,15 @@ pub(crate) struct SharePartition {
     settings: DeliverySettings,
     phase: Phase,
     persister: Persister,
+    /// The next call reads the stored state, and compares it with the window.
+    wants_check: bool,
     letters: Letters,
     watchers: Watchers,
     /// Offsets from the next delivery on, and their exact bytes. Only newer batches have to be counted.
-    counted: (Range<i64>, u32),
+    counted_offsets: Range<i64>,
+    counted_bytes: u32,
     /// The last read has found no batch. Nothing is offered until this time, so that requests do not spin.
-    barren_until: Option<Monotonic>,
+    offers_paused_until: Option<Monotonic>,
     /// When the share partition may leave the memory. `None` if it may do so now.
     kept_until: Option<Monotonic>,
 }
@@ -76,10 +79,12 @@ impl SharePartition {
             settings: consumer.settings,
             phase: Phase::Loading,
             persister: Persister::default(),
+            wants_check: false,
             letters: Letters::FreeAt(Monotonic::ZERO),
             watchers: Watchers::default(),
-            counted: (0..0, 0),
-            barren_until: None,
+            counted_offsets: 0..0,
+            counted_bytes: 0,
+            offers_paused_until: None,
             kept_until: None,
         }
     }
@@ -107,6 +112,7 @@ impl SharePartition {
         index: EntryIndex,
         bytes_min: u32,
     ) -> ShareSupply {
+        self.wants_check |= consumer.adds_partitions && self.window().is_some();
         let bytes = self.supply(context, bytes_min);
         self.watchers.add(Arc::clone(consumer), index, bytes_min, bytes);
         bytes.map_or(ShareSupply::Blocked, ShareSupply::Bytes)
@@ -128,7 +134,7 @@ impl SharePartition {
         let Phase::Active(window) = &mut self.phase else { return None };
         window.follow_log_start(context.bounds.start);
         let offsets = window.next_offset(Room::new(&self.settings, context.has_memory))?..context.bounds.end;
-        let is_open = self.barren_until.is_none() && (offsets.is_empty() || window.secure_start());
+        let is_open = self.offers_paused_until.is_none() && (offsets.is_empty() || window.secure_start());
         is_open.then_some(offsets)
     }
 
@@ -138,13 +144,15 @@ impl SharePartition {
         if offsets.is_empty() || enough == 1 {
             return Some(u32::from(!offsets.is_empty()));
         }
-        if self.counted.0.start != offsets.start || self.counted.0.end > offsets.end {
-            self.counted = (offsets.start..offsets.start, 0);
+        if self.counted_offsets.start != offsets.start || self.counted_offsets.end > offsets.end {
+            self.counted_offsets = offsets.start..offsets.start;
+            self.counted_bytes = 0;
         }
-        let newer = context.logs.count_bytes(self.partition, self.counted.0.end..offsets.end, enough);
-        let bytes = self.counted.1.saturating_add(newer);
+        let newer = context.logs.count_bytes(self.partition, self.counted_offsets.end..offsets.end, enough);
+        let bytes = self.counted_bytes.saturating_add(newer);
         if bytes < enough {
-            self.counted = (offsets, bytes);
+            self.counted_offsets = offsets;
+            self.counted_bytes = bytes;
         }
         Some(bytes.min(enough))
     }
@@ -166,7 +174,7 @@ impl SharePartition {
     ) -> Vec<AcquiredRange> {
         let Phase::Active(window) = &mut self.phase else { unreachable!("only an active one makes an offer") };
         if batches.is_empty() {
-            self.barren_until = Some(context.now + RETRY_PAUSE);
+            self.offers_paused_until = Some(context.now + RETRY_PAUSE);
         }
         if !self.watchers.has(&command.consumer) {
             return Vec::new();
@@ -214,7 +222,7 @@ impl SharePartition {
         self.persister.free_at().filter(|_| match &self.phase {
             Phase::Loading => true,
             Phase::Searching(_) => false,
-            Phase::Active(window) => window.has_changes(),
+            Phase::Active(window) => self.wants_check || window.has_changes(),
         })
     }
 
@@ -226,13 +234,14 @@ impl SharePartition {
     pub(crate) fn next_call(&mut self, context: &mut Context<'_>, id: u64) -> Option<ShareCall> {
         let is_due = |at: Option<Monotonic>| at.is_some_and(|at| at <= context.now);
         let task = if is_due(self.state_call_at()) {
-            self.persister.begin(context.now, id);
+            let is_write = !std::mem::take(&mut self.wants_check) && self.window().is_some();
+            self.persister.begin(context.now, id, is_write);
             match &mut self.phase {
-                Phase::Active(window) => {
+                Phase::Active(window) if is_write => {
                     context.outputs.counts.writes += 1;
                     window.begin_write()
                 }
-                Phase::Loading | Phase::Searching(_) => ShareTask::Read,
+                _ => ShareTask::Read,
             }
         } else if is_due(self.letters_call_at()) {
             let ranges: Vec<DeadLetterRange> = self.window()?.dead_letters().take(DEAD_LETTER_RANGES_MAX).collect();
@@ -269,7 +278,12 @@ impl SharePartition {
     fn on_state_answer(&mut self, context: &mut Context<'_>, result: ShareResult) -> Result<(), ShareError> {
         match (result, &mut self.phase) {
             (ShareResult::State(state), Phase::Loading) => self.on_loaded(context, state),
-            (ShareResult::Done, Phase::Active(window)) => window.on_written(),
+            (ShareResult::State(state), Phase::Active(window)) if !self.persister.is_writing() => {
+                if !window.agrees_with(state, &self.settings) {
+                    return Err(ShareError::Fenced);
+                }
+            }
+            (ShareResult::Done, Phase::Active(window)) if self.persister.is_writing() => window.on_written(),
             (ShareResult::Failed { error_code, .. }, _) => return self.on_failure(context, error_of_call(error_code)),
             (_, _) => return Err(ShareError::CoordinatorAway),
         }
@@ -278,7 +292,9 @@ impl SharePartition {
     }
 
     fn on_failure(&mut self, context: &mut Context<'_>, error: ShareError) -> Result<(), ShareError> {
-        if let Phase::Active(window) = &mut self.phase {
+        if let Phase::Active(window) = &mut self.phase
+            && self.persister.is_writing()
+        {
             context.outputs.counts.failed_writes += 1;
             window.on_write_failed();
         }
@@ -322,7 +338,7 @@ impl SharePartition {
         if self.persister.deadline().is_some_and(|at| at <= now) {
             self.on_failure(context, ShareError::CoordinatorAway)?;
         }
-        self.barren_until.take_if(|until| *until <= now);
+        self.offers_paused_until.take_if(|until| *until <= now);
         let is_idle = self.kept_until.take_if(|until| *until <= now).is_some();
         if let Phase::Active(window) = &mut self.phase {
             window.expire(now, &self.settings, &mut context.outputs.counts);
@@ -337,11 +353,16 @@ impl SharePartition {
     /// When `on_time` has something to do.
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         let expiry = self.window().and_then(Window::next_expiry);
-        Monotonic::earliest([self.persister.deadline(), self.barren_until, self.kept_until, expiry])
+        Monotonic::earliest([self.persister.deadline(), self.offers_paused_until, self.kept_until, expiry])
     }
 
     pub(crate) fn may_leave(&self) -> bool {
-        self.kept_until.is_none() && self.watchers.is_empty() && self.window().is_none_or(Window::is_at_rest)
+        self.is_retired() && self.window().is_none_or(|window| window.dead_letters().next().is_none())
+    }
+
+    /// Only dead letters keep it in memory. An operator may have changed the stored state since its last request.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.kept_until.is_none() && self.watchers.is_empty() && self.window().is_none_or(Window::is_restorable)
     }
 
     /// What the share partition counts towards the budget.

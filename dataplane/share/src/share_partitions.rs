@@ -279,7 +279,12 @@ impl SharePartitions {
         consumer: &ShareConsumer,
         partition: PartitionId,
     ) -> Result<ShareToken, ShareError> {
-        let Some(token) = self.find(&consumer.group, partition) else {
+        let mut found = self.find(&consumer.group, partition);
+        let is_retired = |token: &mut ShareToken| self.entries.get(token.0).is_some_and(|it| it.share.is_retired());
+        if let Some(retired) = found.take_if(is_retired) {
+            self.remove(retired, &ShareError::NotLoaded);
+        }
+        let Some(token) = found else {
             return Err(logs.bounds(partition, false).map_or_else(error_of_log, |_| ShareError::NotLoaded));
         };
         self.entries.get_mut(token.0).expect("the index has no other tokens").share.on_request(now, consumer.settings);

@@ -72,7 +72,7 @@ fn after_a_failed_or_unanswered_write_the_holder_may_acknowledge_again() {
 }
 
 #[test]
-fn an_outage_of_the_coordinator_uses_up_no_deliveries() {
+fn an_outage_of_the_coordinator_uses_up_one_delivery() {
     let mut queue = Queue::of(&[1]);
     queue.fetch(1, 9);
     for _ in 0..10 {

@@ -113,3 +113,14 @@ fn without_memory_no_partition_is_loaded_and_the_others_go_on_record_by_record()
     queue.watch(3, 1);
     assert_eq!(queue.supplies().pop(), Some((3, ShareSupply::Failed(ShareError::NoMemory))));
 }
+
+#[test]
+fn a_gap_takes_no_record_locks_after_a_load() {
+    let mut queue = Queue::of(&[1]);
+    queue.log.end = 1_000_000;
+    queue.append(1, true);
+    let first = queue.fetch(1, 500);
+    queue.answer_all();
+    queue.elect();
+    assert_eq!(queue.fetch(1, 500), first);
+}

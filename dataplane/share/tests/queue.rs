@@ -13,6 +13,8 @@ use wire::ErrorCode;
 
 pub const PARTITION: PartitionId = PartitionId { topic: TopicId(Uuid(7)), index: PartitionIndex(0) };
 pub const LOCK: Duration = Duration::from_secs(30);
+/// Each request of this member adds the partition to its session.
+pub const NEWCOMER: u32 = 8;
 pub const BATCH_BYTES: u32 = 100;
 
 /// The first offset, the last one, and the delivery count.
@@ -102,6 +104,7 @@ impl Queue {
             group: self.group.into(),
             member: member.to_string().into(),
             settings: self.settings,
+            adds_partitions: member == NEWCOMER,
         })
     }
 

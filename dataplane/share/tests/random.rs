@@ -24,7 +24,7 @@ impl Run {
     }
 
     fn step(&mut self) {
-        let member = self.below(4) as u32;
+        let member = NEWCOMER - self.below(4) as u32;
         let number = 1 + self.below(9);
         match self.below(40) {
             0..4 => self.queue.append(number, true),
@@ -48,6 +48,7 @@ impl Run {
             _ => _ = self.queue.answer_next(),
         }
         for (member, result) in self.queue.confirmations() {
+            assert_ne!(result, Err(handoff::ShareError::Fenced), "nobody else changes the stored state");
             let offsets = self.unconfirmed.remove(&member).expect("one outcome for each command");
             self.confirmed.extend(offsets.filter(|_| result.is_ok()));
         }

@@ -62,3 +62,31 @@ fn a_retired_or_idle_share_partition_leaves_when_all_is_stored() {
     assert_eq!(queue.shares.counts().used_bytes, 0);
     assert_eq!(queue.shares.next_deadline(), None);
 }
+
+#[test]
+fn unwritten_dead_letters_do_not_keep_a_group_from_its_new_offsets() {
+    let mut queue = Queue::of(&[2]);
+    queue.settings.has_dead_letters = true;
+    queue.fetch(1, 9);
+    queue.send(1, &[(0..2, handoff::AcknowledgeKind::Reject)]);
+    queue.answer_next();
+    queue.fail_next(ErrorCode::LeaderNotAvailable);
+    queue.command(ShareCommand::Retire { group: queue.group.into() });
+    assert!(!queue.shares.is_empty());
+    queue.stored = link::ShareState::default();
+    assert_eq!(queue.fetch(1, 9), [(0, 1, 1)]);
+}
+
+#[test]
+fn a_new_member_finds_changed_offsets_though_an_old_session_is_still_open() {
+    for start in [None, Some(0), Some(3), Some(7)] {
+        let mut queue = Queue::of(&[5, 5]);
+        queue.fetch(1, 5);
+        queue.acknowledge(1, 0..5, handoff::AcknowledgeKind::Accept).unwrap();
+        assert_eq!(queue.fetch(NEWCOMER, 5), [(5, 9, 1)]);
+        queue.stored = link::ShareState { start: start.map(base::Offset), ..Default::default() };
+        queue.fetch(NEWCOMER, 99);
+        assert_eq!(queue.supplies().pop(), Some((NEWCOMER, Failed(ShareError::Fenced))));
+        assert_eq!(queue.fetch(NEWCOMER, 99), [(start.unwrap_or(0), 9, 1)]);
+    }
+}

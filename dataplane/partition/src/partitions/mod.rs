@@ -1,9 +1,7 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
-mod assigning;
-mod leading;
-mod sharing;
+mod roles;
 
 use crate::changes::delete_records::Deletions;
 use crate::changes::retries::Retry;
@@ -25,17 +23,20 @@ use crate::read::list_offsets::OffsetLookup;
 use crate::read::read_requests::{ReadRequest, ReadRequests};
 use crate::sharing::acquire::AcquireRequest;
 use crate::sharing::coordinator_commands::{on_list_ends, on_prune};
+use crate::sharing::shares::Shares;
+use crate::sharing::start_lookup::StartLookup;
 use crate::tokens::{PartitionToken, RequestToken};
 use crate::transactions::markers::{on_markers_deadline, on_write_markers};
-use base::{CoreId, Monotonic, NodeId, Now, Offset, PartitionId, TimerToken, Work};
+use base::{CoreId, Monotonic, NodeId, Now, Offset, PartitionId, Work};
 use batch::long_check::LongCheck;
 use handoff::{
     Command, DirectAnswer, DirectAppend, DirectRequestId, Fetch, Internal, PartitionError, PartitionNotice, ReaderKind,
     RefusedBatch,
 };
+use link::{ShareAnswer, ShareCall};
 use nvme_log::{LogEvent, LogSlot, NamespaceSpace, Store};
 use settings::BrokerSettings;
-use share::SharePartitions;
+use share::{ShareCounts, SharePartitions};
 use std::any::Any;
 use std::ops::Range;
 
@@ -62,9 +63,7 @@ pub struct Partitions {
     reads: ReadRequests,
     waiting_fetches: WaitingFetches,
     deletions: Deletions,
-    shares: SharePartitions,
-    /// It fires at the next deadline of `shares`, or earlier.
-    share_timer: Option<(Monotonic, TimerToken)>,
+    shares: Shares,
     followed: FollowedLeaders,
     leader: Leader,
     settings: SettingsUpdates,
@@ -93,8 +92,7 @@ impl Partitions {
             appender: Appender::new(broker.typed().transaction_partition_verification_enable),
             reads: ReadRequests::default(),
             waiting_fetches: WaitingFetches::default(),
-            shares: SharePartitions::new(options.share_budget),
-            share_timer: None,
+            shares: Shares::new(options.share_budget),
             deletions: Deletions::default(),
             followed: FollowedLeaders::default(),
             leader: Leader::new(&broker),
@@ -133,7 +131,7 @@ impl Partitions {
             Command::DescribeProducers(describe) => on_describe_producers(context, table, describe),
             Command::DescribeLogs(describe) => on_describe_logs(context, table, self.space, describe),
             Command::Share(command) => {
-                self.tell_shares(now, store, |shares, now, logs| shares.on_command(now, logs, command))
+                self.shares.tell(context, table, |shares, now, logs| shares.on_command(now, logs, command))
             }
             Command::ShareAcquire(command) => {
                 self.read(now, store, ReadRequest::ShareAcquire(Box::new(AcquireRequest::new(self.core, command))));
@@ -167,10 +165,41 @@ impl Partitions {
 
     /// The control plane is gone, and answers no `Verification` and no `ShareCall` that it got.
     pub fn on_link_down(&mut self, now: Now, store: &mut Store) {
-        self.tell_shares(now, store, SharePartitions::on_link_down);
+        let context = &mut Context { now, store, effects: &mut self.effects };
+        self.shares.tell(context, &self.table, SharePartitions::on_link_down);
         for number in self.appender.parked.open_questions() {
             self.on_verified(now, store, number, &[]);
         }
+    }
+
+    #[inline]
+    pub fn has_share_calls(&self) -> bool {
+        self.shares.partitions().has_calls()
+    }
+
+    /// Calls for one message to the control plane. The caller takes them once in a turn, after its commands.
+    pub fn take_share_calls(&mut self, now: Now, store: &mut Store) -> Vec<ShareCall> {
+        let context = &mut Context { now, store, effects: &mut self.effects };
+        self.shares.tell(context, &self.table, |shares, now, logs| {
+            shares.begin_calls(now, logs);
+            std::mem::take(&mut shares.outputs().calls)
+        })
+    }
+
+    pub fn on_share_answer(&mut self, now: Now, store: &mut Store, answer: ShareAnswer) {
+        let context = &mut Context { now, store, effects: &mut self.effects };
+        let searches = self.shares.tell(context, &self.table, |shares, now, logs| {
+            shares.on_answer(now, logs, answer);
+            std::mem::take(&mut shares.outputs().searches)
+        });
+        for search in searches {
+            let lookup = StartLookup::new(now, store, &self.table, search);
+            self.read(now, store, ReadRequest::ShareStart(lookup));
+        }
+    }
+
+    pub fn share_counts(&self) -> ShareCounts {
+        self.shares.partitions().counts()
     }
 
     /// Appends a batch for a session of this core. The answer comes through `direct_answers`.
@@ -284,7 +313,7 @@ impl Partitions {
                     appender.transaction_watch.look_at_some(context, table, timeout_max_ms);
                 }
                 Timer::UpdateSettings => settings.update_some(context, table),
-                Timer::Shares => self.on_share_timer(now, store),
+                Timer::Shares => self.shares.on_timer(context, table),
                 Timer::Review => self.review_some(now, store),
                 Timer::Announce => _ = self.wake_followers(now, store),
                 Timer::RetryRefused => self.retry_some(now, store),
@@ -295,7 +324,7 @@ impl Partitions {
 
     /// When `on_time` has to be called next.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let goes_on = self.waiting_fetches.has_work() || self.appender.checks().has_work() || self.shares.has_calls();
+        let goes_on = self.waiting_fetches.has_work() || self.appender.checks().has_work() || self.has_share_calls();
         if goes_on { Some(Monotonic::ZERO) } else { self.effects.next_deadline() }
     }
 
@@ -369,7 +398,6 @@ impl Partitions {
         if let Some(fetch) = self.reads.advance(context, &self.table, &mut self.shares, request, entries) {
             self.waiting_fetches.add(store, &mut self.table, fetch);
         }
-        self.collect_share_outputs();
     }
 
     /// More of a log may be durable, here or on followers.
@@ -384,9 +412,10 @@ impl Partitions {
             if partition.replica.leadership().has_followers() {
                 tell_offsets(store, &mut self.effects, &partition.replica);
             }
-            if !self.shares.is_empty() {
+            if !self.shares.partitions().is_empty() {
                 let id = partition.replica.id();
-                self.wake_shares(now, store, id);
+                let context = &mut Context { now, store, effects: &mut self.effects };
+                self.shares.tell(context, &self.table, |shares, now, logs| shares.on_more_records(now, logs, id));
             }
         }
     }
@@ -469,8 +498,8 @@ impl Partitions {
         let Some(partition) = self.table.get_mut(token) else { return };
         self.leader.wake_all(&mut self.effects, &mut partition.replica);
         self.appender.refuse_queue(&mut Context { now, store, effects: &mut self.effects }, partition, error);
+        self.shares.on_epoch_ended(&mut self.effects, partition.replica.id(), error);
         self.notify_fetches(store, token, Change::Role);
-        self.end_shares(token, error);
     }
 
     fn notify_fetches(&mut self, store: &Store, token: PartitionToken, change: Change) {

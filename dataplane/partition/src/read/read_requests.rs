@@ -10,13 +10,13 @@ use crate::read::coordinator_read::advance_coordinator_read;
 use crate::read::list_offsets::OffsetLookup;
 use crate::read::log_read::LogRead;
 use crate::sharing::acquire::AcquireRequest;
+use crate::sharing::shares::Shares;
 use crate::sharing::start_lookup::StartLookup;
 use crate::tokens::RequestToken;
 use arena::BufferRef;
 use base::{IdMap, Slots, Work};
 use handoff::{InternalRead, PendingRequestId};
 use nvme_log::ReadError;
-use share::SharePartitions;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -107,7 +107,7 @@ impl ReadRequests {
         &mut self,
         context: &mut Context<'_>,
         table: &PartitionTable,
-        shares: &mut SharePartitions,
+        shares: &mut Shares,
         token: RequestToken,
         entries: Range<usize>,
     ) -> Option<FetchToWait> {
@@ -123,7 +123,7 @@ impl ReadRequests {
         &mut self,
         context: &mut Context<'_>,
         table: &PartitionTable,
-        shares: &mut SharePartitions,
+        shares: &mut Shares,
         token: RequestToken,
         entries: Range<usize>,
     ) -> Option<FetchToWait> {

@@ -3,16 +3,24 @@
 use crate::effects::Context;
 use crate::fetch::found_records::Wanted;
 use crate::partition_table::PartitionTable;
-use crate::read::log_read::{LogRead, Progress};
+use crate::read::log_read::LogRead;
 use crate::sharing::batch_scan::{BatchScan, Scanned};
 use crate::sharing::led_logs::LedLogs;
+use crate::sharing::shares::Shares;
 use base::{CoreId, Offset};
 use handoff::{AcquiredRecords, FetchError, PartitionError, ShareAcquire, ShareError};
-use share::{ShareOffer, SharePartitions, SharedLogs};
+use share::{ShareOffer, SharedLogs};
 
 /// Scans for one command. A scan acquires nothing if it finds only batches that are not delivered, or if another
 /// consumer was faster. A request that waits then sends another command.
 const SCANS_MAX: u32 = 4;
+
+enum Acquired {
+    /// The device reads.
+    NotYet,
+    Nothing,
+    Records(Box<AcquiredRecords>),
+}
 
 #[derive(Debug)]
 pub(crate) struct AcquireRequest {
@@ -33,12 +41,16 @@ impl AcquireRequest {
         &mut self,
         context: &mut Context<'_>,
         table: &PartitionTable,
-        shares: &mut SharePartitions,
+        shares: &mut Shares,
         read: &mut LogRead,
     ) -> bool {
-        let Some(result) = self.acquire(context, table, shares, read).transpose() else { return false };
-        let logs = &mut LedLogs::new(context.now, context.store, table);
-        shares.end_acquisition(context.now.monotonic, logs, &self.command, result.map_err(ShareError::Log));
+        let result = match self.acquire(context, table, shares, read) {
+            Ok(Acquired::NotYet) => return false,
+            Ok(Acquired::Nothing) => Ok(None),
+            Ok(Acquired::Records(records)) => Ok(Some(records)),
+            Err(error) => Err(ShareError::Log(error)),
+        };
+        shares.tell(context, table, |shares, now, logs| shares.end_acquisition(now, logs, &self.command, result));
         true
     }
 
@@ -46,37 +58,37 @@ impl AcquireRequest {
         &mut self,
         context: &mut Context<'_>,
         table: &PartitionTable,
-        shares: &mut SharePartitions,
+        shares: &mut Shares,
         read: &mut LogRead,
-    ) -> Progress<Option<Box<AcquiredRecords>>> {
-        let now = context.now;
+    ) -> Result<Acquired, FetchError> {
         let limits = self.command.limits;
         while self.ended_scans < SCANS_MAX {
-            let logs = &mut LedLogs::new(now, context.store, table);
             let begin = || {
-                let offer = shares.offer(now.monotonic, logs, &self.command)?;
+                let offer = shares.tell(context, table, |shares, now, logs| shares.offer(now, logs, &self.command))?;
                 Some((offer.clone(), BatchScan::new(offer.offsets, limits.bytes_max)))
             };
             let Some((offer, mut scan)) = self.scan.take().or_else(begin) else { break };
-            let wanted = self.wanted(logs, table, &offer).map_err(FetchError::Partition)?;
+            let logs = LedLogs::new(context.now, context.store, table);
+            let wanted = self.wanted(&logs, table, &offer).map_err(FetchError::Partition)?;
             match scan.advance(context, wanted, read)? {
                 Scanned::NotYet => {
                     self.scan = Some((offer, scan));
-                    return Ok(None);
+                    return Ok(Acquired::NotYet);
                 }
                 Scanned::Outdated => {}
                 Scanned::Done if scan.bytes() > limits.bytes_max as usize && !limits.is_first => break,
                 Scanned::Done => {
-                    let logs = &mut LedLogs::new(now, context.store, table);
-                    let ranges = shares.acquire(now.monotonic, logs, &self.command, &offer, scan.batches());
+                    let ranges = shares.tell(context, table, |shares, now, logs| {
+                        shares.acquire(now, logs, &self.command, &offer, scan.batches())
+                    });
                     if let Some(records) = scan.into_records(self.core, &self.command, ranges) {
-                        return Ok(Some(Some(records)));
+                        return Ok(Acquired::Records(records));
                     }
                 }
             }
             self.ended_scans += 1;
         }
-        Ok(Some(None))
+        Ok(Acquired::Nothing)
     }
 
     fn wanted(&self, logs: &LedLogs<'_>, table: &PartitionTable, offer: &ShareOffer) -> Result<Wanted, PartitionError> {

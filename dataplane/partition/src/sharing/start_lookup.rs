@@ -4,12 +4,12 @@ use crate::effects::Context;
 use crate::partition_table::PartitionTable;
 use crate::read::list_offsets::OffsetLookup;
 use crate::replica::Replica;
-use crate::sharing::led_logs::LedLogs;
+use crate::sharing::shares::Shares;
 use base::{CoreId, Now, Offset};
 use handoff::{EntryIndex, Isolation, ListOffsets, ListOffsetsEntry, OffsetQuery, PendingRequestId, ReaderKind};
 use nvme_log::Store;
 use settings::ShareOffsetReset;
-use share::{SharePartitions, ShareToken, StartSearch};
+use share::{ShareToken, StartSearch};
 
 /// No core gets an outcome of the lookup.
 const NO_REQUEST: PendingRequestId = PendingRequestId { core: CoreId(0), slot: u32::MAX, generation: u32::MAX };
@@ -47,10 +47,9 @@ impl StartLookup {
     }
 
     /// The lookup is done.
-    pub(crate) fn answer(self, context: &mut Context<'_>, table: &PartitionTable, shares: &mut SharePartitions) {
+    pub(crate) fn answer(self, context: &mut Context<'_>, table: &PartitionTable, shares: &mut Shares) {
         let (_, result) = self.lookup.into_results().next().expect("the lookup has one entry");
         let start = result.ok().and_then(|listed| listed.offset.or(self.high_watermark));
-        let logs = &mut LedLogs::new(context.now, context.store, table);
-        shares.on_start_found(context.now.monotonic, logs, self.token, start);
+        shares.tell(context, table, |shares, now, logs| shares.on_start_found(now, logs, self.token, start));
     }
 }

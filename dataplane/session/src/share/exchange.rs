@@ -217,10 +217,12 @@ impl Exchange {
         };
         self.closes_session = request.epoch == CLOSING_EPOCH;
         let SessionKey { group, member } = self.session.insert(request.key.clone()).clone();
-        let settings = settings_of(context.node, &group);
-        let consumer = Arc::new(ShareConsumer { connection: self.connection, group, member, settings });
+        let connection = self.connection;
         let items = request.item_count() + if request.fetch.is_some() { partitions.len() } else { 0 };
         self.take_step(context, sessions, items > ITEMS_ON_THE_LOOP_MAX, move |node, info| {
+            let settings = settings_of(node, &group);
+            let adds_partitions = request.named.keys().any(|partition| !partitions.has(*partition));
+            let consumer = Arc::new(ShareConsumer { connection, group, member, settings, adds_partitions });
             Step::Planned(Box::new(PendingShare::new(node.client_view(info.listener), consumer, *request, partitions)))
         })
     }

@@ -23,6 +23,7 @@ use net::StreamId;
 use registry::{SessionEvent, SessionRegistry, ShareSessionNote};
 use session_table::SessionTable;
 use std::sync::Arc;
+use view::View;
 
 /// Numbers for the metrics. Core 0 has those of the whole node.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +59,13 @@ impl ShareConsumers {
 
     pub(crate) fn has(&self, stream: StreamId) -> bool {
         self.ids.contains_key(&stream)
+    }
+
+    /// As in Kafka, all sessions end when `share.version` becomes 0.
+    pub(crate) fn on_view(&mut self, effects: &mut Effects, view: &View) {
+        if request::is_switched_off(view) {
+            self.sessions.close_all(effects);
+        }
     }
 
     pub(crate) fn begin<S>(
@@ -115,10 +123,9 @@ impl ShareConsumers {
             SessionEvent::Open => {
                 self.registry.open(note, context.node.share_delivery.sessions_max(), &mut effects.outputs.share_notes);
             }
-            SessionEvent::Closed => self.registry.close(&note),
-            SessionEvent::Disconnected => {
+            SessionEvent::Closed => {
                 self.registry.close(&note);
-                // As in Kafka, this is how the offsets that an operator sets for an empty group take effect.
+                // This is how the offsets that an operator sets for an empty group take effect.
                 if !self.registry.has_group(&note.key.group) {
                     self.sessions
                         .tell_all_cores(effects, || ShareCommand::Retire { group: Arc::clone(&note.key.group) });

@@ -27,10 +27,8 @@ pub struct ShareSessionNote {
 pub(super) enum SessionEvent {
     /// To the registry, which answers with `Admitted` or `Refused`.
     Open,
-    /// To the registry: the client has ended the session.
+    /// To the registry: the client has ended the session or its connection.
     Closed,
-    /// To the registry: the connection has ended.
-    Disconnected,
     Admitted,
     Refused,
     /// The member has opened a session on another connection.

@@ -2,7 +2,7 @@
 
 use crate::context::NodeContext;
 use crate::guard::requester::Requester;
-use crate::limits::{ACKNOWLEDGED_RANGES_MAX, WINDOW_BYTES};
+use crate::limits::{ACKNOWLEDGED_RANGES_A_REQUEST, ACKNOWLEDGED_RANGES_MAX, WINDOW_BYTES};
 use crate::request::{RequestInfo, open_frame};
 use crate::share::registry::SessionKey;
 use access::{AclOperation, AclResource};
@@ -75,10 +75,16 @@ pub(super) fn share_version(view: &View) -> i16 {
     view.features().1.iter().find(|(name, _)| name == "share.version").map_or(0, |(_, level)| *level)
 }
 
+/// Clients give up when they learn this, so a view that may be out of date does not count.
+pub(super) fn is_switched_off(view: &View) -> bool {
+    view.knows_security() && share_version(view) == 0
+}
+
 /// The two requests have the same fields for their partitions, in structs of different types.
 macro_rules! named_partitions {
     ($body:expr) => {{
         let mut named = BTreeMap::new();
+        let mut room = ACKNOWLEDGED_RANGES_A_REQUEST;
         for topic in &$body.topics {
             for partition in &topic.partitions {
                 let batches = partition.acknowledgement_batches.iter().map(|batch| AcknowledgementBatch {
@@ -86,7 +92,8 @@ macro_rules! named_partitions {
                     last: batch.last_offset,
                     types: &batch.acknowledge_types,
                 });
-                named.insert(id_of(topic.topic_id, partition.partition_index), ranges_of(batches, $body.is_renew_ack));
+                let ranges = named.entry(id_of(topic.topic_id, partition.partition_index)).or_insert(Some(Vec::new()));
+                *ranges = ranges.take().and_then(|earlier| add_ranges(earlier, batches, $body.is_renew_ack, &mut room));
             }
         }
         named
@@ -153,8 +160,7 @@ fn check_sender(
     group: Option<KafkaString>,
     member: Option<KafkaString>,
 ) -> Result<SessionKey, ErrorCode> {
-    // Clients give up after this error, so a view that may be out of date must not cause it.
-    if node.view.knows_security() && share_version(&node.view) == 0 {
+    if is_switched_off(&node.view) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     let group = group.as_deref().ok_or(ErrorCode::InvalidRequest)?;
@@ -177,11 +183,13 @@ struct AcknowledgementBatch<'a> {
 }
 
 /// Joins consecutive offsets of the same kind. `None` if a batch is invalid, or if the batches do not ascend.
-fn ranges_of<'a>(
+/// `ranges` are those of an earlier entry for the partition. `room` counts the ranges that the request may still have.
+fn add_ranges<'a>(
+    mut ranges: Vec<AcknowledgedRange>,
     batches: impl Iterator<Item = AcknowledgementBatch<'a>>,
     may_renew: bool,
+    room: &mut usize,
 ) -> Option<Vec<AcknowledgedRange>> {
-    let mut ranges: Vec<AcknowledgedRange> = Vec::new();
     let mut last_before = -1;
     for AcknowledgementBatch { first, last, types } in batches {
         let has_types = types.len() == 1 || !types.is_empty() && last.abs_diff(first) == types.len() as u64 - 1;
@@ -194,7 +202,10 @@ fn ranges_of<'a>(
             let end = if types.len() == 1 { last } else { start }.saturating_add(1);
             match ranges.last_mut().filter(|before| before.kind == kind && before.offsets.end == start) {
                 Some(before) => before.offsets.end = end,
-                None => ranges.push(AcknowledgedRange { offsets: start..end, kind }),
+                None => {
+                    *room = room.checked_sub(1)?;
+                    ranges.push(AcknowledgedRange { offsets: start..end, kind });
+                }
             }
             if ranges.len() > ACKNOWLEDGED_RANGES_MAX {
                 return None;
@@ -212,5 +223,39 @@ fn kind_of(number: i8) -> Option<AcknowledgeKind> {
         3 => Some(AcknowledgeKind::Reject),
         4 => Some(AcknowledgeKind::Renew),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use wire::messages::share_acknowledge_request::{self as schema, AcknowledgePartition, AcknowledgeTopic};
+
+    /// Each entry has a partition, its first offset, and a number of records that are accepted and rejected in turn.
+    fn ranges_per_partition(entries: impl IntoIterator<Item = (i32, i64, i64)>) -> Vec<Option<usize>> {
+        let partitions = entries.into_iter().map(|(partition_index, first_offset, count)| {
+            let acknowledge_types = [1, 3].into_iter().cycle().take(count as usize).collect();
+            let batch = schema::AcknowledgementBatch {
+                first_offset,
+                last_offset: first_offset + count - 1,
+                acknowledge_types,
+                ..Default::default()
+            };
+            AcknowledgePartition { partition_index, acknowledgement_batches: vec![batch], ..Default::default() }
+        });
+        let topics = vec![AcknowledgeTopic { partitions: partitions.collect(), ..Default::default() }];
+        let body = ShareAcknowledgeRequest { topics, ..Default::default() };
+        named_partitions!(body).into_values().map(|ranges| Some(ranges?.len())).collect()
+    }
+
+    #[test]
+    fn a_partition_that_is_named_twice_keeps_all_its_acknowledgements() {
+        assert_eq!(ranges_per_partition([(0, 0, 2), (1, 0, 1), (0, 5, 3)]), [Some(5), Some(1)]);
+    }
+
+    #[test]
+    fn the_ranges_of_a_partition_and_of_a_request_are_limited() {
+        assert_eq!(ranges_per_partition([(0, 0, 50_001)]), [None]);
+        assert_eq!(ranges_per_partition((0..21).map(|index| (index, 0, 50_000)))[19..], [Some(50_000), None]);
     }
 }

@@ -27,6 +27,10 @@ impl SessionPartitions {
         self.partitions.len()
     }
 
+    pub(super) fn has(&self, partition: PartitionId) -> bool {
+        self.partitions.contains_key(&partition)
+    }
+
     pub(super) fn add(&mut self, partition: PartitionId, has_news: bool, was_known: bool) {
         self.partitions.entry(partition).or_insert(SessionPartition { served: 0, has_news, was_known });
     }

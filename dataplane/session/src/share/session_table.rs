@@ -90,6 +90,14 @@ impl SessionTable {
         }
     }
 
+    pub(super) fn close_all(&mut self, effects: &mut Effects) {
+        let open =
+            self.connections.iter().flat_map(|(id, sessions)| sessions.open.keys().map(|key| (*id, key.clone())));
+        for (connection, key) in open.collect::<Vec<_>>() {
+            self.close(effects, connection, &key);
+        }
+    }
+
     /// Forgets a session, but leaves its records with its member. Returns whether the session existed.
     pub(super) fn remove(&mut self, effects: &mut Effects, connection: PendingRequestId, key: &SessionKey) -> bool {
         let session = self.connections.get_mut(&connection).and_then(|sessions| sessions.open.remove(key));
@@ -100,7 +108,7 @@ impl SessionTable {
         let Some(ConnectionSessions { open, newest }) = self.connections.remove(&connection) else { return };
         for key in open.keys().filter(|key| **key != newest).chain([&newest]) {
             self.release(effects, &key.group, &LockHolder::Connection(connection));
-            tell_registry(effects, connection, key.clone(), SessionEvent::Disconnected);
+            tell_registry(effects, connection, key.clone(), SessionEvent::Closed);
         }
         open.into_values().for_each(|session| self.discard(effects, session));
     }

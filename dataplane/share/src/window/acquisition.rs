@@ -1,7 +1,6 @@
 //! Which records a consumer gets: those that wait for another delivery first, then new ones. The rules are Kafka's.
 
-use super::runs::{Index, Lock, RecordState, Run};
-use super::{Window, common};
+use super::runs::{Index, Lock, RecordState, Run, Runs, common};
 use crate::limits::OVERSHOOT_RECORDS_MAX;
 use crate::logs::ReadBatch;
 use base::Monotonic;
@@ -28,68 +27,64 @@ impl Room {
     }
 }
 
-impl Window {
-    /// The offset of the next delivery. `None` if the window is full, and none of its records waits for a delivery.
-    pub(crate) fn next_offset(&self, room: Room) -> Option<i64> {
-        let again = self.runs.indexed(Index::Deliverable).next().map(|run| run.offsets.start);
-        again.or((self.free(room) > 0).then_some(self.runs.end()))
-    }
+/// The offset of the next delivery. `None` if the window is full, and none of its records waits for a delivery.
+pub(super) fn next_offset(runs: &Runs, room: Room) -> Option<i64> {
+    let again = runs.indexed(Index::Deliverable).next().map(|run| run.offsets.start);
+    again.or((free(runs, room) > 0).then_some(runs.end()))
+}
 
-    /// An acquisition of so many records needs the batches before this offset.
-    pub(crate) fn wanted_end(&self, room: Room, records_max: u32) -> i64 {
-        let mut left = self.records_allowed(room, records_max);
-        let mut end = self.runs.start();
-        for run in self.runs.indexed(Index::Deliverable) {
-            end = run.offsets.start + left.min(run.len());
-            left -= run.len();
-            if left <= 0 {
-                let overshoot = if run.state == RecordState::Unread { 0 } else { room.overshoot };
-                return run.batch.end.min(end.saturating_add(overshoot));
-            }
+/// An acquisition of so many records needs the batches before this offset.
+pub(super) fn wanted_end(runs: &Runs, room: Room, records_max: u32) -> i64 {
+    let mut left = records_allowed(runs, room, records_max);
+    let mut end = runs.start();
+    for run in runs.indexed(Index::Deliverable) {
+        end = run.offsets.start + left.min(run.len());
+        left -= run.len();
+        if left <= 0 {
+            let overshoot = if run.state == RecordState::Unread { 0 } else { room.overshoot };
+            return run.batch.end.min(end.saturating_add(overshoot));
         }
-        if self.free(room) > 0 { self.runs.end().saturating_add(left) } else { end }
     }
+    if free(runs, room) > 0 { runs.end().saturating_add(left) } else { end }
+}
 
-    /// `batches` are all that the log has from the offset `from` up to the last of them. That offset was once the
-    /// result of `next_offset`. Other consumers may have acquired records since.
-    pub(crate) fn acquire(
-        &mut self,
-        now: Monotonic,
-        room: Room,
-        command: &ShareAcquire,
-        from: i64,
-        batches: &[ReadBatch],
-    ) -> Vec<AcquiredRange> {
-        assert!(from <= self.runs.end(), "the end of a window never falls");
-        let consumer = &command.consumer;
-        let mut acquisition = Acquisition {
-            left: self.records_allowed(room, command.limits.records_max),
-            may_grow: self.free(room) > 0,
-            window: self,
-            lock: Lock { holder: Arc::clone(consumer), until: now + consumer.settings.lock_duration },
-            limits: command.limits,
-            overshoot: room.overshoot,
-            batches,
-            acquired: Vec::new(),
-        };
-        acquisition.run(from);
-        let acquired = acquisition.acquired;
-        self.advance_start();
-        acquired
-    }
+/// `batches` are all that the log has from the offset `from` up to the last of them. That offset was once the
+/// result of `next_offset`. Other consumers may have acquired records since.
+pub(super) fn acquire(
+    runs: &mut Runs,
+    now: Monotonic,
+    room: Room,
+    command: &ShareAcquire,
+    from: i64,
+    batches: &[ReadBatch],
+) -> Vec<AcquiredRange> {
+    assert!(from <= runs.end(), "the end of a window never falls");
+    let consumer = &command.consumer;
+    let mut acquisition = Acquisition {
+        left: records_allowed(runs, room, command.limits.records_max),
+        may_grow: free(runs, room) > 0,
+        runs,
+        lock: Lock { holder: Arc::clone(consumer), until: now + consumer.settings.lock_duration },
+        limits: command.limits,
+        overshoot: room.overshoot,
+        batches,
+        acquired: Vec::new(),
+    };
+    acquisition.run(from);
+    acquisition.acquired
+}
 
-    fn free(&self, room: Room) -> i64 {
-        room.records - self.runs.in_flight()
-    }
+fn free(runs: &Runs, room: Room) -> i64 {
+    room.records - runs.in_flight()
+}
 
-    fn records_allowed(&self, room: Room, records_max: u32) -> i64 {
-        let free = self.free(room);
-        i64::from(records_max).min(if free > 0 { free } else { room.records })
-    }
+fn records_allowed(runs: &Runs, room: Room, records_max: u32) -> i64 {
+    let free = free(runs, room);
+    i64::from(records_max).min(if free > 0 { free } else { room.records })
 }
 
 struct Acquisition<'a> {
-    window: &'a mut Window,
+    runs: &'a mut Runs,
     lock: Lock,
     limits: AcquireLimits,
     /// Records that the consumer still wants. It is negative after a batch that was acquired whole.
@@ -106,7 +101,7 @@ impl Acquisition<'_> {
         let read = from..last.offsets.end;
         self.skip_within_window(from);
         while self.left > 0
-            && let Some(run) = self.window.first_deliverable(&read)
+            && let Some(run) = self.runs.first_deliverable(&read)
         {
             match run.state {
                 RecordState::Unread => self.take_new(run.offsets),
@@ -114,17 +109,17 @@ impl Acquisition<'_> {
             }
         }
         if self.left > 0 && self.may_grow {
-            self.take_new(self.window.runs.end()..read.end);
+            self.take_new(self.runs.end()..read.end);
         }
     }
 
     /// Finishes the offsets of the window at which the log has nothing to deliver, for example after compaction.
     fn skip_within_window(&mut self, mut at: i64) {
-        let end = self.window.runs.end();
+        let end = self.runs.end();
         for batch in self.batches {
             let until = next_deliverable(batch).min(end);
             if at < until {
-                self.window.skip(at..until);
+                self.runs.skip(at..until);
             }
             at = batch.offsets.end;
         }
@@ -139,7 +134,7 @@ impl Acquisition<'_> {
             let is_full = !self.limits.is_exact && open.end - open.start >= self.limits.batch_size.into();
             if open.end < next || is_full {
                 self.take_batch(open.clone());
-                self.window.skip(open.end..next);
+                self.runs.skip(open.end..next);
                 open = next..next;
             }
             if open.end - open.start >= self.left {
@@ -155,7 +150,7 @@ impl Acquisition<'_> {
 
     fn take_batch(&mut self, batch: Range<i64>) {
         if !batch.is_empty() {
-            self.window.runs.put(Run::new(batch.clone(), RecordState::Available));
+            self.runs.put(Run::new(batch.clone(), RecordState::Available));
             self.take(batch.start..batch.end.min(batch.start + self.most()));
         }
     }
@@ -168,14 +163,13 @@ impl Acquisition<'_> {
         let limit = self.lock.holder.settings.delivery_limit;
         let throttled_from = ((limit + 1) / 2).max(2);
         let is_throttled = self
-            .window
             .runs
             .indexed_from(Index::Deliverable, offsets.start)
             .take_while(|run| run.offsets.start < offsets.end)
             .any(|run| run.delivery_count >= throttled_from);
         let mut allowed = if is_throttled && !self.acquired.is_empty() { 0 } else { self.most() };
         let mut taken = 0;
-        while let Some(run) = self.window.first_deliverable(&offsets) {
+        while let Some(run) = self.runs.first_deliverable(&offsets) {
             if run.delivery_count >= throttled_from {
                 let halvings = (run.delivery_count - throttled_from + 1).min(62);
                 let is_last = run.delivery_count == limit - 1;
@@ -199,7 +193,7 @@ impl Acquisition<'_> {
     }
 
     fn take(&mut self, offsets: Range<i64>) {
-        self.window.runs.update(offsets, |run| {
+        self.runs.update(offsets, |run| {
             debug_assert!(run.state == RecordState::Available && run.lock.is_none(), "a record has one holder");
             run.state = RecordState::Acquired;
             run.delivery_count = run.delivery_count.saturating_add(1);

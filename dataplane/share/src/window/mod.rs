@@ -1,17 +1,19 @@
-//! The *window* of a share partition: the records from its start offset up to the last one that was delivered. This
-//! file has the ways in which an acquired record ends. `acquisition.rs` acquires records, and `stored.rs` has what the
-//! share coordinator gets.
+//! The *window* of a share partition: the records from its start offset up to the last one that was delivered.
+//! `runs.rs` keeps their states, `acquisition.rs` chooses the records of a delivery, and `stored.rs` has the form in
+//! which the share coordinator stores them.
 
 pub(crate) mod acquisition;
 mod runs;
 mod stored;
 
+use crate::logs::ReadBatch;
 use crate::outputs::ShareCounts;
+use acquisition::Room;
 use base::{Monotonic, Offset};
-use handoff::{AcknowledgeKind, AcknowledgedRange, LockHolder, ShareConsumer, ShareError};
-use link::{DeadLetterCause, DeadLetterRange};
-use runs::{Index, Lock, RecordState, Run, Runs, Saving};
-use settings::DeliverySettings;
+use handoff::{AcknowledgeKind, AcknowledgedRange, AcquiredRange, LockHolder, ShareAcquire, ShareConsumer, ShareError};
+use link::{DeadLetterCause, DeadLetterRange, ShareState, ShareTask};
+use runs::{Index, Lock, RecordState, Run, Runs, Saving, common};
+use settings::{DeliverySettings, ShareOffsetReset};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -19,13 +21,118 @@ use std::sync::Arc;
 pub(crate) struct Window {
     runs: Runs,
     state_epoch: i32,
-    /// Whether the start offset needs a write of its own. It needs none after it has passed stored records.
+    /// Whether the start offset needs a write of its own. Moving past records that are stored as finished needs none,
+    /// because a load moves past them too.
     start_saving: Saving,
     /// `share.auto.offset.reset` has chosen the start offset, and would choose a later one after a crash.
     is_start_tentative: bool,
+    /// A load would begin at this offset or a later one.
+    stored_start: Option<i64>,
 }
 
+/// Loading and writing.
 impl Window {
+    /// `start` is the stored start offset, or the one that `share.auto.offset.reset` has chosen.
+    pub(crate) fn load(start: Offset, stored: ShareState, settings: &DeliverySettings) -> Window {
+        let mut window = Window {
+            runs: stored::runs_of(start, stored.batches, settings),
+            stored_start: None,
+            state_epoch: stored.state_epoch,
+            start_saving: Saving::Stored,
+            is_start_tentative: stored.start.is_none() && settings.offset_reset != ShareOffsetReset::Earliest,
+        };
+        window.advance_start();
+        window.stored_start = stored.start.map(|_| window.runs.start());
+        window
+    }
+
+    /// Schedules a write if the start offset is tentative. Returns true if it is not tentative.
+    pub(crate) fn secure_start(&mut self) -> bool {
+        if self.is_start_tentative && self.start_saving == Saving::Stored {
+            self.start_saving = Saving::Changed;
+        }
+        !self.is_start_tentative
+    }
+
+    pub(crate) fn has_changes(&self) -> bool {
+        self.start_saving == Saving::Changed || self.runs.has(Index::Changed)
+    }
+
+    fn is_saved(&self) -> bool {
+        self.start_saving == Saving::Stored && !self.runs.has(Index::Changed) && !self.runs.has(Index::Writing)
+    }
+
+    /// Takes all changes. As in Kafka, the write has the start offset from before them.
+    pub(crate) fn begin_write(&mut self) -> ShareTask {
+        debug_assert!(!self.runs.has(Index::Writing), "one write is under way at most");
+        let batches = stored::take_changes(&mut self.runs);
+        self.start_saving = Saving::Writing;
+        ShareTask::Write {
+            state: ShareState { state_epoch: self.state_epoch, start: Some(Offset(self.runs.start())), batches },
+            delivery_complete_count: i32::try_from(self.runs.finished()).unwrap_or(i32::MAX),
+        }
+    }
+
+    pub(crate) fn on_written(&mut self) {
+        self.is_start_tentative = false;
+        if self.start_saving == Saving::Writing {
+            self.start_saving = Saving::Stored;
+        }
+        self.runs.drain(Index::Writing, |run| {
+            run.saving = Saving::Stored;
+            run.lock = None;
+        });
+        self.advance_start();
+        if self.start_saving == Saving::Stored {
+            self.stored_start = Some(self.runs.start());
+        }
+    }
+
+    /// Acknowledged records go back to their holder, who may acknowledge them again. Other changes are written again.
+    pub(crate) fn on_write_failed(&mut self) {
+        self.start_saving = Saving::Changed;
+        self.runs.drain(Index::Writing, |run| {
+            if run.lock.is_some() {
+                run.state = RecordState::Acquired;
+                run.saving = Saving::Stored;
+            } else {
+                run.saving = Saving::Changed;
+            }
+        });
+    }
+
+    /// Whether the stored state can be the result of this window's writes. Otherwise an operator has changed it.
+    pub(crate) fn agrees_with(&self, stored: ShareState, settings: &DeliverySettings) -> bool {
+        let is_ahead = stored.start.is_some_and(|start| start.0 > self.runs.start());
+        let has_same_epoch = stored.state_epoch == self.state_epoch;
+        let loaded_start = stored.start.and_then(|start| Window::load(start, stored, settings).stored_start);
+        has_same_epoch && !is_ahead && loaded_start >= self.stored_start
+    }
+}
+
+/// Delivering and finishing records.
+impl Window {
+    pub(crate) fn next_offset(&self, room: Room) -> Option<i64> {
+        acquisition::next_offset(&self.runs, room)
+    }
+
+    pub(crate) fn wanted_end(&self, room: Room, records_max: u32) -> i64 {
+        acquisition::wanted_end(&self.runs, room, records_max)
+    }
+
+    pub(crate) fn acquire(
+        &mut self,
+        now: Monotonic,
+        room: Room,
+        command: &ShareAcquire,
+        from: i64,
+        batches: &[ReadBatch],
+    ) -> Vec<AcquiredRange> {
+        let acquired = acquisition::acquire(&mut self.runs, now, room, command, from, batches);
+        self.advance_start();
+        acquired
+    }
+
     pub(crate) fn bytes_max(&self) -> usize {
         self.runs.bytes_max()
     }
@@ -46,7 +153,8 @@ impl Window {
                 self.runs.update(part, |run| acknowledge_run(now, consumer, *kind, run, counts));
             }
         }
-        // A range may have changed nothing because its offsets were skipped. That has to be stored as well.
+        // The offsets may have been skipped, and that may not be stored yet. So this forces a write even if no run has
+        // changed.
         let waits = !self.is_saved() && ranges.iter().any(|range| range.kind != AcknowledgeKind::Renew);
         if waits {
             self.start_saving = Saving::Changed;
@@ -121,26 +229,9 @@ impl Window {
     /// Finishes the offsets before the log start. Acquired ones stay with their holder, who may still acknowledge them.
     pub(crate) fn follow_log_start(&mut self, log_start: i64) {
         if self.runs.start() < log_start {
-            self.skip(self.runs.start()..log_start);
+            self.runs.skip(self.runs.start()..log_start);
             self.advance_start();
         }
-    }
-
-    /// Finishes those of the offsets that wait for a delivery.
-    fn skip(&mut self, offsets: Range<i64>) {
-        while let Some(part) = self.first_deliverable(&offsets).map(|run| run.offsets) {
-            self.runs.update(part, |run| run.change(RecordState::Skipped));
-        }
-        if offsets.contains(&self.runs.end()) {
-            let run = Run::new(self.runs.end()..offsets.end, RecordState::Skipped);
-            self.runs.put(Run { saving: Saving::Changed, ..run });
-        }
-    }
-
-    /// The first run that waits for a delivery, cut to these offsets.
-    fn first_deliverable(&self, within: &Range<i64>) -> Option<Run> {
-        let run = self.runs.indexed_from(Index::Deliverable, within.start).next()?;
-        Some(Run { offsets: common(&run.offsets, within), ..run.clone() }).filter(|run| !run.offsets.is_empty())
     }
 
     /// Skipped offsets need not be stored first, because no failed write takes their state back.
@@ -174,9 +265,9 @@ impl Window {
         }
     }
 
-    /// Whether a load would give the same window, and nothing remains to be done.
-    pub(crate) fn is_at_rest(&self) -> bool {
-        self.is_saved() && self.next_expiry().is_none() && !self.runs.has(Index::Archiving)
+    /// Whether a load would give the same window.
+    pub(crate) fn is_restorable(&self) -> bool {
+        self.is_saved() && self.next_expiry().is_none()
     }
 }
 
@@ -221,9 +312,4 @@ fn give_back(run: &mut Run, settings: &DeliverySettings, counts: &mut ShareCount
 
 fn give_up(run: &mut Run, settings: &DeliverySettings, cause: DeadLetterCause) {
     run.change(if settings.has_dead_letters { RecordState::Archiving(cause) } else { RecordState::Archived });
-}
-
-/// The offsets that both ranges have.
-fn common(one: &Range<i64>, other: &Range<i64>) -> Range<i64> {
-    one.start.max(other.start)..one.end.min(other.end)
 }

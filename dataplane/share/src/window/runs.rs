@@ -215,6 +215,23 @@ impl Runs {
         }
     }
 
+    /// Finishes those of the offsets that wait for a delivery.
+    pub(super) fn skip(&mut self, offsets: Range<i64>) {
+        while let Some(part) = self.first_deliverable(&offsets).map(|run| run.offsets) {
+            self.update(part, |run| run.change(RecordState::Skipped));
+        }
+        if offsets.contains(&self.end()) {
+            let run = Run::new(self.end()..offsets.end, RecordState::Skipped);
+            self.put(Run { saving: Saving::Changed, ..run });
+        }
+    }
+
+    /// The first run that waits for a delivery, cut to these offsets.
+    pub(super) fn first_deliverable(&self, within: &Range<i64>) -> Option<Run> {
+        let run = self.indexed_from(Index::Deliverable, within.start).next()?;
+        Some(Run { offsets: common(&run.offsets, within), ..run.clone() }).filter(|run| !run.offsets.is_empty())
+    }
+
     pub(super) fn pop_first_if(&mut self, is_done: impl Fn(&Run) -> bool) -> Option<Run> {
         self.by_start.first_key_value().filter(|(_, run)| is_done(run))?;
         let run = self.remove(self.start());
@@ -258,4 +275,9 @@ impl Runs {
         self.finished += sign * run.len() * i64::from(run.state.is_finished());
         self.skipped += sign * run.len() * i64::from(run.state == RecordState::Skipped);
     }
+}
+
+/// The offsets that both ranges have.
+pub(super) fn common(one: &Range<i64>, other: &Range<i64>) -> Range<i64> {
+    one.start.max(other.start)..one.end.min(other.end)
 }

@@ -1,10 +1,9 @@
-//! A window as the share coordinator stores it: loading it, and writing its changes.
+//! Turns runs into the state batches of the share coordinator, and back.
 
-use super::Window;
 use super::runs::{Index, RecordState, Run, Runs, Saving};
 use base::Offset;
-use link::{DeadLetterCause, ShareState, ShareStateBatch, ShareTask};
-use settings::{DeliverySettings, ShareOffsetReset};
+use link::{DeadLetterCause, ShareStateBatch};
+use settings::DeliverySettings;
 
 /// Kafka's numbers of the delivery states.
 const AVAILABLE: i8 = 0;
@@ -12,91 +11,36 @@ const ACKNOWLEDGED: i8 = 2;
 const ARCHIVING: i8 = 3;
 const ARCHIVED: i8 = 4;
 
-impl Window {
-    /// `start` is the stored start offset, or the one that `share.auto.offset.reset` has chosen.
-    pub(crate) fn load(start: Offset, mut stored: ShareState, settings: &DeliverySettings) -> Window {
-        let mut runs = Runs::new(start.0.max(0));
-        stored.batches.sort_by_key(|batch| batch.first);
-        for batch in stored.batches {
-            let offsets = batch.first.0.max(runs.end())..batch.last.0.saturating_add(1);
-            if offsets.is_empty() {
-                continue;
-            }
-            if runs.end() < offsets.start {
-                runs.put(Run::new(runs.end()..offsets.start, RecordState::Unread));
-            }
-            let run = Run::new(offsets, state_of(batch, settings));
-            runs.put(Run { delivery_count: batch.delivery_count.max(0), ..run });
+/// Offsets between the batches have never been written.
+pub(super) fn runs_of(start: Offset, mut batches: Vec<ShareStateBatch>, settings: &DeliverySettings) -> Runs {
+    let mut runs = Runs::new(start.0.max(0));
+    batches.sort_by_key(|batch| batch.first);
+    for batch in batches {
+        let offsets = batch.first.0.max(runs.end())..batch.last.0.saturating_add(1);
+        if offsets.is_empty() {
+            continue;
         }
-        let mut window = Window {
-            runs,
-            state_epoch: stored.state_epoch,
-            start_saving: Saving::Stored,
-            is_start_tentative: stored.start.is_none() && settings.offset_reset != ShareOffsetReset::Earliest,
-        };
-        window.advance_start();
-        window
-    }
-
-    /// Has a tentative start offset written. Returns whether the start offset survives a crash already.
-    pub(crate) fn secure_start(&mut self) -> bool {
-        if self.is_start_tentative && self.start_saving == Saving::Stored {
-            self.start_saving = Saving::Changed;
+        if runs.end() < offsets.start {
+            runs.put(Run::new(runs.end()..offsets.start, RecordState::Unread));
         }
-        !self.is_start_tentative
+        let run = Run::new(offsets, state_of(batch, settings));
+        runs.put(Run { delivery_count: batch.delivery_count.max(0), ..run });
     }
+    runs
+}
 
-    pub(crate) fn has_changes(&self) -> bool {
-        self.start_saving == Saving::Changed || self.runs.has(Index::Changed)
-    }
-
-    pub(super) fn is_saved(&self) -> bool {
-        self.start_saving == Saving::Stored && !self.runs.has(Index::Changed) && !self.runs.has(Index::Writing)
-    }
-
-    /// Takes all changes. As in Kafka, the write has the start offset from before them.
-    pub(crate) fn begin_write(&mut self) -> ShareTask {
-        debug_assert!(!self.runs.has(Index::Writing), "one write is under way at most");
-        let mut batches: Vec<ShareStateBatch> = Vec::new();
-        self.runs.drain(Index::Changed, |run| {
-            run.saving = Saving::Writing;
-            let batch = batch_of(run);
-            match batches.last_mut().filter(|last| continues(last, &batch)) {
-                Some(last) => last.last = batch.last,
-                None => batches.push(batch),
-            }
-        });
-        self.start_saving = Saving::Writing;
-        ShareTask::Write {
-            state: ShareState { state_epoch: self.state_epoch, start: Some(Offset(self.runs.start())), batches },
-            delivery_complete_count: i32::try_from(self.runs.finished()).unwrap_or(i32::MAX),
+/// Marks the changed runs as being written, and returns their batches.
+pub(super) fn take_changes(runs: &mut Runs) -> Vec<ShareStateBatch> {
+    let mut batches: Vec<ShareStateBatch> = Vec::new();
+    runs.drain(Index::Changed, |run| {
+        run.saving = Saving::Writing;
+        let batch = batch_of(run);
+        match batches.last_mut().filter(|last| continues(last, &batch)) {
+            Some(last) => last.last = batch.last,
+            None => batches.push(batch),
         }
-    }
-
-    pub(crate) fn on_written(&mut self) {
-        self.is_start_tentative = false;
-        if self.start_saving == Saving::Writing {
-            self.start_saving = Saving::Stored;
-        }
-        self.runs.drain(Index::Writing, |run| {
-            run.saving = Saving::Stored;
-            run.lock = None;
-        });
-        self.advance_start();
-    }
-
-    /// Acknowledged records go back to their holder, who may acknowledge them again. Other changes are written again.
-    pub(crate) fn on_write_failed(&mut self) {
-        self.start_saving = Saving::Changed;
-        self.runs.drain(Index::Writing, |run| {
-            if run.lock.is_some() {
-                run.state = RecordState::Acquired;
-                run.saving = Saving::Stored;
-            } else {
-                run.saving = Saving::Changed;
-            }
-        });
-    }
+    });
+    batches
 }
 
 /// The cause of a dead letter is not stored, so the delivery count tells it, as in Kafka. An unknown state counts as
@@ -107,6 +51,7 @@ fn state_of(batch: ShareStateBatch, settings: &DeliverySettings) -> RecordState 
         ACKNOWLEDGED => RecordState::Accepted,
         ARCHIVING if is_exhausted => RecordState::Archiving(DeadLetterCause::DeliveryLimit),
         ARCHIVING => RecordState::Archiving(DeadLetterCause::Rejected),
+        ARCHIVED if batch.delivery_count == 0 => RecordState::Skipped,
         ARCHIVED => RecordState::Archived,
         _ => RecordState::Available,
     }
