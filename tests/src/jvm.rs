@@ -121,7 +121,7 @@ impl Runner {
     }
 }
 
-fn lines(out: ChildStdout) -> Receiver<String> {
+pub(crate) fn lines(out: ChildStdout) -> Receiver<String> {
     let (sender, receiver) = channel();
     // The thread ends when the process closes the pipe.
     std::thread::spawn(move || {

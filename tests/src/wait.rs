@@ -5,6 +5,8 @@ use perf::client::CallError;
 use std::io::ErrorKind;
 use std::time::Duration;
 
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
 /// A deadline has passed. That says nothing about the broker's answers, because a machine may stall.
 #[derive(Debug)]
 pub struct TimedOut(pub String);
@@ -22,6 +24,16 @@ pub fn until<T>(what: &str, patience: Duration, mut condition: impl FnMut() -> R
     let mut has_failed = false;
     let found = perf::nodes::wait::until(what, patience, || condition().inspect_err(|_| has_failed = true));
     found.map_err(|fault| if has_failed { fault } else { TimedOut(fault.to_string()).into() })
+}
+
+/// Repeats an attempt until it succeeds. After `patience`, the error is `TimedOut`, with the text of the last attempt.
+pub(crate) fn until_success<T>(what: &str, patience: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut last = String::new();
+    let found = until(what, patience, || {
+        let outcome = attempt().inspect_err(|_| std::thread::sleep(LOOK_INTERVAL));
+        Ok(outcome.map_err(|fault| last = fault.to_string()).ok())
+    });
+    found.map_err(|fault| reworded(&fault, format!("{fault}: {last}")))
 }
 
 /// The type of the fault decides, and never its text.

@@ -1,5 +1,6 @@
-//! The settings of brokers for applications with the consumer and streams protocols, and the check of a group's type.
+//! The settings of brokers for applications with consumer, streams and share groups, and the check of a group's type.
 
+use super::share;
 use crate::Result;
 use crate::raw::RawConnection;
 use crate::topics::brokers;
@@ -33,7 +34,8 @@ pub fn broker_settings() -> BTreeMap<String, String> {
         ("group.consumer.heartbeat.interval.ms", "500"),
     ];
     let mut settings = quick_rebalances();
-    settings.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    settings
+        .extend(own.into_iter().chain(share::BROKER_SETTINGS).map(|(name, value)| (name.to_owned(), value.to_owned())));
     settings
 }
 

@@ -11,6 +11,7 @@ mod groups;
 mod instance;
 mod libraries;
 mod records;
+pub(crate) mod share;
 mod streams;
 mod telemetry;
 
@@ -47,6 +48,8 @@ pub fn cases() -> Vec<Case> {
         Case::new("app/streams", |context| streams::start(context, "classic")?.run()),
         Case::new("app/streams-protocol", |context| streams::start(context, "streams")?.run()),
         Case::new("app/copier/group", |context| copier::start(context, copier::Assignment::ByGroup)?.run()),
+        Case::new("app/share/java", share::java),
+        Case::new("app/share/python", share::python),
         Case::new("app/connect", connect::file_to_file),
         Case::new("app/copier/assigned", |context| copier::start(context, copier::Assignment::Fixed)?.run()),
         Case::new("app/consumers/java", |context| Library::Java.consume(context)),

@@ -5,6 +5,7 @@ use clap::{Parser, Subcommand};
 use pollux_tests::applications::{self, ExactlyOnce};
 use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims};
 use pollux_tests::cluster::groups::GroupRounds;
+use pollux_tests::cluster::share::ShareRounds;
 use pollux_tests::cluster::throughput::Throughput;
 use pollux_tests::cluster::{Cluster, ClusterOptions, Product, SideBySide, admin_tools, failover};
 use pollux_tests::node::secured_run::{Protection, SecuredRun};
@@ -64,6 +65,8 @@ enum Campaign {
     },
     /// Migrate groups under load, and move or kill their coordinator during rebalances
     Groups(GroupRounds),
+    /// Move, pause or kill the leaders and coordinators of share groups
+    Share(ShareRounds),
     /// Run Kafka's tools for the quorum, features, reassignments and elections, under load
     Tools,
     /// Measure the time from a failure to the first acknowledged record, with the default timeouts
@@ -89,6 +92,9 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
     }
     if let Campaign::Groups(_) = arguments.campaign {
         options.settings.extend(GroupRounds::settings());
+    }
+    if let Campaign::Share(_) = arguments.campaign {
+        options.settings.extend(ShareRounds::settings());
     }
     if let Campaign::Application { .. } = arguments.campaign {
         options.settings.extend(applications::broker_settings().iter().map(|(name, value)| format!("{name}={value}")));
@@ -135,6 +141,7 @@ fn run(arguments: &Arguments) -> Result<()> {
             with_cluster(arguments, |cluster| faults::application(cluster, which, kills, victims))
         }
         Campaign::Groups(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
+        Campaign::Share(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::Tools => with_cluster(arguments, |cluster| admin_tools::run(cluster, arguments.rate)),
         Campaign::Failover { partitions, pairs } => failover::measure(&mut both()?, partitions, pairs),
         Campaign::Throughput(throughput) => throughput.measure(&mut both()?),

@@ -5,6 +5,7 @@ use crate::process::{self, Process, prefixed};
 use crate::reference::FEATURES;
 use crate::tools::need;
 use crate::{Result, subject, wait};
+use perf::process::PausedProcesses;
 use rustix::process::Signal;
 use std::fs;
 use std::net::SocketAddr;
@@ -14,6 +15,9 @@ use std::process::Command;
 const CLUSTER_ID: &str = "cG9sbHV4LXRlc3QtMDAwMA";
 /// Lines in the log of Pollux that show a process which has ended or hung by itself.
 const CRASH_LINES: [&str; 3] = ["panicked", "a process of the node has", "did not stop in time"];
+/// What a kill can hit in a node of Pollux.
+pub(super) const KILLED: [ProcessesToKill; 3] =
+    [ProcessesToKill::Everything, ProcessesToKill::ControlPlane, ProcessesToKill::Dataplane];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Product {
@@ -109,6 +113,18 @@ impl Member {
     /// Halts all processes, so that none of them reacts to the death of another.
     pub(super) fn freeze(&self) -> Result<()> {
         self.pids()?.into_iter().try_for_each(|pid| process::signal(pid, Signal::STOP))
+    }
+
+    /// Halts all processes until the result is dropped. Waits until each of their threads stands still.
+    pub(super) fn pause(&self) -> Result<PausedProcesses> {
+        let pids = self.pids()?;
+        let paused = PausedProcesses::begin(pids.clone())?;
+        wait::until("the pause of a node", NODE_PATIENCE, || {
+            let threads = pids.iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task"))).flatten().flatten();
+            let mut states = threads.flat_map(|thread| fs::read_to_string(thread.path().join("status")));
+            Ok(states.all(|state| state.contains("(stopped)")).then_some(()))
+        })?;
+        Ok(paused)
     }
 
     /// Kills all processes with SIGKILL.

@@ -6,10 +6,12 @@ mod as_broker;
 pub mod failover;
 pub mod faults;
 pub mod groups;
+mod leaders;
 mod load;
 mod member;
 mod network;
 mod nodes;
+pub mod share;
 mod side_by_side;
 pub mod throughput;
 

@@ -20,7 +20,6 @@ pub(super) const VOTERS: i32 = 3;
 /// The time in which a cluster has to recover from a fault.
 pub(super) const RECOVERY: Duration = Duration::from_secs(90);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 const REPLICATED: [&str; 6] = [
     "controller.listener.names=CONTROLLER",
@@ -103,6 +102,10 @@ impl Cluster {
 
     pub(super) fn member(&mut self, id: i32) -> &mut Member {
         &mut self.members[id as usize - 1]
+    }
+
+    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+        self.members.iter().map(|member| member.address).collect()
     }
 
     pub(super) fn bootstrap(&self) -> String {
@@ -285,11 +288,6 @@ fn metadata(connection: &mut Connection) -> Result<MetadataResponse> {
 }
 
 /// Repeats an attempt until it succeeds. After `RECOVERY`, the error is that of the last attempt.
-pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let mut last = String::new();
-    let found = wait::until("the cluster", RECOVERY, || {
-        let outcome = attempt().inspect_err(|_| std::thread::sleep(LOOK_INTERVAL));
-        Ok(outcome.map_err(|fault| last = fault.to_string()).ok())
-    });
-    found.map_err(|fault| wait::reworded(&fault, format!("{fault}: {last}")))
+pub(super) fn eventually<T>(attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    wait::until_success("the cluster", RECOVERY, attempt)
 }

@@ -1,10 +1,10 @@
 //! Groups change their protocol, and their coordinator moves or dies during rebalances. tests/GROUPS.md has the checks.
 
-mod coordinator;
 mod members;
 
 use super::as_broker::QUICK_FOLLOWERS;
-use super::member::{Member, Product};
+use super::leaders::{self, OFFSETS_TOPIC};
+use super::member::{KILLED, Member, Product};
 use super::nodes::{Cluster, VOTERS, eventually};
 use crate::node::ProcessesToKill;
 use crate::raw::RawConnection;
@@ -24,8 +24,6 @@ const MIGRATING: [Group; 2] =
     [Group { id: "eager", protocol: "eager" }, Group { id: "cooperative", protocol: "cooperative" }];
 /// The members of a group between two rounds. Each round has one more.
 const MEMBERS: usize = 2;
-const KILLED: [ProcessesToKill; 3] =
-    [ProcessesToKill::Everything, ProcessesToKill::ControlPlane, ProcessesToKill::Dataplane];
 /// A kill follows the release of a member by up to 2^17 µs. So it hits the member's commit, its confirmation, or the
 /// heartbeat of the next owner.
 const KILL_DELAY_BITS: u64 = 17;
@@ -53,7 +51,7 @@ impl GroupRounds {
     }
 
     pub fn run(self, cluster: &mut Cluster, seed: u64) -> Result<()> {
-        coordinator::create(cluster)?;
+        leaders::create(cluster, OFFSETS_TOPIC, "compact")?;
         let members = Members::start(cluster)?;
         let mut run = Run { cluster, members, random: Random::from_seed(seed), counts: BTreeMap::new() };
         let mut groups = REBALANCING.to_vec();
@@ -92,7 +90,7 @@ impl Run<'_> {
 
     /// Plays rounds, beginning with `first` as the coordinator. A round returns its kind.
     fn rounds(&mut self, count: usize, first: i32, round: fn(&mut Self, usize) -> Result<String>) -> Result<()> {
-        coordinator::move_to(self.cluster, first)?;
+        leaders::move_to(self.cluster, OFFSETS_TOPIC, first)?;
         for number in 0..count {
             let began = Instant::now();
             let kind = round(self, number)?;
@@ -120,9 +118,9 @@ impl Run<'_> {
 
     /// Moves the coordinator to the next node, where the groups must have this state.
     fn move_on(&mut self, groups: &[Group], state: &str) -> Result<String> {
-        let from = coordinator::current(self.cluster)?;
-        let to = coordinator::successor(self.cluster, from);
-        coordinator::move_to(self.cluster, to)?;
+        let from = leaders::current(self.cluster, OFFSETS_TOPIC)?;
+        let to = leaders::successor(self.cluster, from);
+        leaders::move_to(self.cluster, OFFSETS_TOPIC, to)?;
         self.members.step_to("heartbeats", groups, &json!({ "state": state, "coordinator": to }))?;
         let [from, to] = [from, to].map(|id| self.cluster.member(id).product);
         Ok(format!("move from {from:?} to {to:?}"))
@@ -138,7 +136,7 @@ impl Run<'_> {
 
     fn kill_during_rebalance(&mut self, number: usize) -> Result<String> {
         self.members.step("open", &REBALANCING)?;
-        let id = coordinator::current(self.cluster)?;
+        let id = leaders::current(self.cluster, OFFSETS_TOPIC)?;
         let role = if id == self.cluster.active_controller()? { ", the active controller" } else { "" };
         let victim = self.cluster.member(id);
         let processes = match victim.product {
@@ -157,7 +155,7 @@ impl Run<'_> {
         }
         self.members.step_to("heartbeats", &REBALANCING, &json!({ "state": "RECONCILING" }))?;
         self.close_rebalance()?;
-        coordinator::move_to(self.cluster, coordinator::successor(self.cluster, id))?;
+        leaders::move_to(self.cluster, OFFSETS_TOPIC, leaders::successor(self.cluster, id))?;
         Ok(kind)
     }
 
@@ -182,7 +180,7 @@ impl Run<'_> {
             member_epoch: LEAVE_EPOCH,
             ..Default::default()
         };
-        let id = coordinator::current(self.cluster)?;
+        let id = leaders::current(self.cluster, OFFSETS_TOPIC)?;
         let mut raw = RawConnection::new(self.cluster.member(id).address);
         insist(&mut raw, 1, consumer)?;
         insist(&mut raw, 0, instance)?;

@@ -1,4 +1,4 @@
-//! Moves the coordinator from node to node. `__consumer_offsets` has one partition, with a replica on each node.
+//! Moves the leader of a topic from node to node. The topic has one partition, with a replica on each node.
 
 use crate::cluster::nodes::{Cluster, eventually};
 use crate::node::{BrokerProcess, succeeded};
@@ -7,14 +7,15 @@ use crate::{Result, topics};
 use wire::messages::AlterPartitionReassignmentsRequest;
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 
-const TOPIC: &str = "__consumer_offsets";
+/// Its leader is the group coordinator.
+pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-pub(super) fn create(cluster: &Cluster) -> Result<()> {
-    topics::create(&mut RawConnection::new(cluster.address()), TOPIC, 1, &[("cleanup.policy", "compact")]).map(drop)
+pub(super) fn create(cluster: &Cluster, topic: &str, policy: &str) -> Result<()> {
+    topics::create(&mut RawConnection::new(cluster.address()), topic, 1, &[("cleanup.policy", policy)]).map(drop)
 }
 
-pub(super) fn current(cluster: &Cluster) -> Result<i32> {
-    eventually(|| Ok(cluster.partitions(TOPIC)?[0].leader_id))
+pub(super) fn current(cluster: &Cluster, topic: &str) -> Result<i32> {
+    eventually(|| Ok(cluster.partitions(topic)?[0].leader_id))
 }
 
 /// The node after this one, in a ring.
@@ -22,11 +23,15 @@ pub(super) fn successor(cluster: &Cluster, id: i32) -> i32 {
     id % cluster.members.len() as i32 + 1
 }
 
+pub(super) fn move_on(cluster: &mut Cluster, topic: &str) -> Result<()> {
+    move_to(cluster, topic, successor(cluster, current(cluster, topic)?))
+}
+
 /// Starts the nodes that are down, and elects one. If that node fails, its successor takes over.
-pub(super) fn move_to(cluster: &mut Cluster, id: i32) -> Result<()> {
+pub(super) fn move_to(cluster: &mut Cluster, topic: &str, id: i32) -> Result<()> {
     let replicas: Vec<i32> = (id..=cluster.members.len() as i32).chain(1..id).collect();
     let partitions = vec![ReassignablePartition { replicas: Some(replicas), ..Default::default() }];
-    let topics = vec![ReassignableTopic { name: TOPIC.into(), partitions, ..Default::default() }];
+    let topics = vec![ReassignableTopic { name: topic.into(), partitions, ..Default::default() }];
     let request = AlterPartitionReassignmentsRequest { topics, timeout_ms: 5000, ..Default::default() };
     eventually(|| {
         let response = cluster.connect()?.call(0, &request)?;
@@ -35,9 +40,9 @@ pub(super) fn move_to(cluster: &mut Cluster, id: i32) -> Result<()> {
     })?;
     eventually(|| {
         cluster.recover()?;
-        match current(cluster)? {
+        match current(cluster, topic)? {
             leader if leader == id => Ok(()),
-            leader => Err(format!("node {leader} leads {TOPIC} instead of node {id}").into()),
+            leader => Err(format!("node {leader} leads {topic} instead of node {id}").into()),
         }
     })
 }
