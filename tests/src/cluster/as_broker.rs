@@ -20,5 +20,6 @@ pub fn for_conformance(product: Product, broker: &BrokerOptions) -> Result<Clust
     for topic in ["__consumer_offsets", "__transaction_state"] {
         topics::create(&mut raw, topic, INTERNAL_PARTITIONS, &[("cleanup.policy", "compact")])?;
     }
+    topics::create(&mut raw, "__share_group_state", INTERNAL_PARTITIONS, &[("cleanup.policy", "delete")])?;
     Ok(cluster)
 }

@@ -30,14 +30,13 @@ const COMMON_SCENES: [(&str, Scene); 6] = [
 ];
 
 /// The settings of brokers for all runs with share groups.
-pub(crate) const BROKER_SETTINGS: [(&str, &str); 7] = [
+pub(crate) const BROKER_SETTINGS: [(&str, &str); 6] = [
     ("group.share.heartbeat.interval.ms", "100"),
     ("group.share.min.heartbeat.interval.ms", "100"),
     ("group.share.assignment.interval.ms", "0"),
     ("group.share.min.record.lock.duration.ms", "1000"),
     ("group.share.record.lock.duration.ms", scenes::LONG_LOCK_MS),
     ("group.share.max.record.lock.duration.ms", scenes::LONG_LOCK_MS),
-    ("share.coordinator.state.topic.num.partitions", "1"),
 ];
 
 pub(super) fn java(context: &mut CaseContext<'_>) -> Result<Value> {

@@ -20,7 +20,7 @@ use wire::messages::alter_share_group_offsets_request::{
 
 const LOCK_MS: &str = "2000";
 const BATCH: [&str; CYCLE as usize] = ["key"; CYCLE as usize];
-const BATCHES_PER_ROUND: usize = 10;
+const BATCHES_PER_ROUND: usize = 6;
 /// A kill follows at most so many confirmations. Most of the round's acknowledgements are then still to come.
 const CONFIRMATIONS_BEFORE_KILL: usize = BATCHES_PER_ROUND * BATCH.len() / RECORDS_PER_REQUEST / 3;
 

@@ -19,8 +19,9 @@ use moves::Moves;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-const SETTINGS: [&str; 7] = [
+const SETTINGS: [&str; 8] = [
     "offsets.topic.num.partitions=1",
+    "share.coordinator.state.topic.num.partitions=1",
     "auto.leader.rebalance.enable=false",
     // No fault outlasts the session of a member.
     "group.share.session.timeout.ms=600000",
