@@ -30,8 +30,7 @@ pub(crate) fn fetch_offsets(
     let allowed = match groups.get(group) {
         Some(Group::Consumer(group)) => check_fetcher(group, request),
         Some(Group::Streams(group)) => check_fetcher(group, request),
-        Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
-        Some(Group::Classic(_)) | None => Ok(()),
+        Some(Group::Classic(_) | Group::Share(_)) | None => Ok(()),
     };
     let topics = match &request.topics {
         _ if allowed.is_err() => Vec::new(),

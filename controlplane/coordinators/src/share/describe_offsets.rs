@@ -148,7 +148,6 @@ fn without_offsets(topic: WantedTopic, error: ErrorCode) -> TopicOffsets {
     let partitions = topic.partitions.into_iter().map(|partition_index| PartitionOffset {
         partition_index,
         start_offset: NO_START,
-        leader_epoch: if error.is_error() { -1 } else { 0 },
         error_code: error.code(),
         error_message: ShareError::from(error).text(),
         ..Default::default()

@@ -1,6 +1,6 @@
 //! A flow is work of several steps. Each step changes a group or calls share coordinators, and names the next step.
 
-use super::calls::router::{CallRouter, ShareCaller};
+use super::calls::router::{Attempts, CallRouter, ShareCaller};
 use super::terms::{GROUP_CALL_TIMEOUT, ShareError, ShareKey, ShareReply, StateTasks, TaskResult, TaskResults};
 use crate::group::{GroupContext, GroupOutcome, Groups, Refusal, all_or_nothing};
 use crate::response::Reply;
@@ -61,8 +61,7 @@ impl<'c> Flow<'_, 'c> {
             Err(error) => return next(self, Err(error.into())),
         };
         self.turn.run_groups(at, |groups, context| {
-            let value = all_or_nothing(context, groups, group, operation);
-            let value = value.map_err(|Refusal { error, message }| ShareError { error, message });
+            let value = all_or_nothing(context, groups, group, operation).map_err(ShareError::from);
             let flow = context.next_id();
             self.flows.storing.insert(flow, Box::new(|flow, stored| next(flow, stored.map_err(Into::into).and(value))));
             GroupOutcome::reply(Reply::Share(ShareReply::Stored { flow, result: Ok(()) }))
@@ -76,13 +75,12 @@ impl<'c> Flow<'_, 'c> {
         tasks: StateTasks,
         next: impl FnOnce(&mut Flow<'_, '_>, TaskResults) + Send + 'static,
     ) {
-        self.call_until(Some(self.turn.context.now.monotonic + GROUP_CALL_TIMEOUT), group, tasks, next);
+        self.call_with(Attempts::Until(self.turn.context.now.monotonic + GROUP_CALL_TIMEOUT), group, tasks, next);
     }
 
-    /// Without a deadline, only this node's coordinator is asked, and only once.
-    pub fn call_until(
+    pub fn call_with(
         &mut self,
-        deadline: Option<Monotonic>,
+        attempts: Attempts,
         group: &KafkaString,
         tasks: StateTasks,
         next: impl FnOnce(&mut Flow<'_, '_>, TaskResults) + Send + 'static,
@@ -96,7 +94,7 @@ impl<'c> Flow<'_, 'c> {
         self.flows.calling.insert(flow, OpenCalls { missing: tasks.len(), results, next: Box::new(next) });
         for (partition, task) in tasks {
             let key = ShareKey { partition, group: group.clone() };
-            self.flows.router.call(self.turn, ShareCaller::Flow(flow), key, task, deadline);
+            self.flows.router.call(self.turn, ShareCaller::Flow(flow), key, task, attempts);
         }
     }
 
@@ -115,5 +113,11 @@ impl<'c> Flow<'_, 'c> {
 
     pub fn on_stored(&mut self, flow: u64, result: Result<(), ErrorCode>) {
         self.flows.storing.remove(&flow).expect("an operation has one reply")(self, result);
+    }
+}
+
+impl From<Refusal> for ShareError {
+    fn from(Refusal { error, message }: Refusal) -> ShareError {
+        ShareError { error, message }
     }
 }

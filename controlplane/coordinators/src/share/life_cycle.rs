@@ -1,5 +1,6 @@
 //! Creates the state of a group's share partitions, and deletes it with the group.
 
+use super::calls::router::Attempts;
 use super::flows::Flow;
 use super::terms::{GROUP_CALL_TIMEOUT, Initialization, ShareError, TaskResults};
 use crate::group::{begin_group_deletion, end_group_deletion, end_initialization};
@@ -16,7 +17,7 @@ pub(super) fn initialize(
     next: impl FnOnce(&mut Flow<'_, '_>, Result<TaskResults, ShareError>) + Send + 'static,
 ) {
     let deadline = expires.min(flow.turn().context.now.monotonic + GROUP_CALL_TIMEOUT);
-    flow.call_until(Some(deadline), &group.clone(), tasks, move |flow, results| {
+    flow.call_with(Attempts::Until(deadline), &group.clone(), tasks, move |flow, results| {
         if flow.turn().context.now.monotonic >= expires {
             return next(flow, Err(ErrorCode::CoordinatorNotAvailable.into()));
         }

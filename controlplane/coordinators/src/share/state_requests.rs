@@ -1,6 +1,7 @@
 //! Serves the five APIs of the share coordinator to other brokers.
 
 use super::batches::WireBatch;
+use super::calls::router::Attempts;
 use super::flows::Flow;
 use super::terms::{
     Progress, REQUEST_ENTRIES_MAX, ShareError, StateTask, StateTasks, TaskResults, partition_id, per_topic,
@@ -28,7 +29,7 @@ pub(super) fn serve_state_request(flow: &mut Flow<'_, '_>, client: WaitingClient
     if group.is_empty() || (has_empty_topic && api != ApiKey::InitializeShareGroupState) {
         return respond(flow, TaskResults::new());
     }
-    flow.call_until(None, &group, tasks, respond);
+    flow.call_with(Attempts::OnceHere, &group, tasks, respond);
 }
 
 /// A request with too many partitions has no tasks.

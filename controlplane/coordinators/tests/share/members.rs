@@ -1,7 +1,7 @@
 //! The members of a share group, and the initialization of its partitions.
 
 use super::support::*;
-use crate::common::groups::{commit, fetch, join};
+use crate::common::groups::{commit, join};
 use crate::common::{World, denying, error};
 use access::{AclOperation, AclResource};
 use base::Offset;
@@ -108,7 +108,7 @@ fn an_empty_share_group_keeps_its_id_and_does_not_expire() {
     world.pass(3_600 * SECOND);
     assert_eq!(error(world.call(9, join("g", "")).error_code), ErrorCode::InconsistentGroupProtocol);
     assert_eq!(world.commit_errors(9, commit("g", "orders", &[(0, 1)])), [ErrorCode::GroupIdNotFound]);
-    assert_eq!(error(world.call(9, fetch(&[("g", None)], false)).groups[0].error_code), ErrorCode::GroupIdNotFound);
+    assert_eq!(world.committed("g", 0), -1);
     let listed = world.call(5, ListGroupsRequest::default()).groups.remove(0);
     assert_eq!([listed.group_type, listed.protocol_type, listed.group_state], ["share", "share", "Empty"]);
 }

@@ -68,6 +68,8 @@ fn only_an_empty_group_is_changed() {
     assert_eq!(error(world.call(2, delete_group()).results[0].error_code), ErrorCode::NonEmptyGroup);
     world.call(1, beat("a", -1));
     assert_eq!(world.alter(&[(0, 9), (3, 9)]), Ok(vec![ErrorCode::None, ErrorCode::UnknownTopicOrPartition]));
+    assert_eq!(world.alter(&[(-1, 2)]), Ok(vec![ErrorCode::UnknownTopicOrPartition]));
+    assert_eq!(world.stored(0).start, Some(Offset(9)));
     for expected in [ErrorCode::None, ErrorCode::UnknownTopicOrPartition] {
         assert_eq!(error(world.call(0, delete_orders()).responses[0].error_code), expected);
     }
@@ -121,4 +123,15 @@ fn a_member_that_joins_during_a_deletion_gets_new_state_after_it() {
     world.share("a");
     world.exchange(&mut coordinator);
     assert_eq!(coordinator.share_partitions(), 3);
+}
+
+#[test]
+fn an_offset_that_a_former_group_coordinator_has_sent_is_fenced() {
+    let mut former = without_coordinator(&[]);
+    former.ask(0, alter_orders(&[(0, 3)]));
+    let (_, late) = former.sent();
+    let mut world = former.successor();
+    world.alter(&[(0, 9)]).unwrap();
+    world.serve(late);
+    assert_eq!(world.stored(0).start, Some(Offset(9)));
 }

@@ -62,6 +62,21 @@ pub fn beat(member: &str, member_epoch: i32) -> ShareGroupHeartbeatRequest {
     }
 }
 
+/// Each partition comes with its start offset.
+pub fn alter_orders(starts: &[(i32, i64)]) -> AlterShareGroupOffsetsRequest {
+    let partitions = starts.iter().map(|&(partition_index, start_offset)| AlterShareGroupOffsetsRequestPartition {
+        partition_index,
+        start_offset,
+        ..Default::default()
+    });
+    let topic = AlterShareGroupOffsetsRequestTopic {
+        topic_name: "orders".into(),
+        partitions: partitions.collect(),
+        ..Default::default()
+    };
+    AlterShareGroupOffsetsRequest { group_id: "g".into(), topics: vec![topic], ..Default::default() }
+}
+
 impl World {
     pub fn state_event(&mut self, event: TopicEvent) {
         self.event(CoordinatorEvent::Topic(CoordinatorKind::Share, event));
@@ -123,18 +138,7 @@ impl World {
 
     /// Returns the error of the request, or those of its partitions.
     pub fn alter(&mut self, starts: &[(i32, i64)]) -> Result<Vec<ErrorCode>, ErrorCode> {
-        let partitions = starts.iter().map(|&(partition_index, start_offset)| AlterShareGroupOffsetsRequestPartition {
-            partition_index,
-            start_offset,
-            ..Default::default()
-        });
-        let topic = AlterShareGroupOffsetsRequestTopic {
-            topic_name: "orders".into(),
-            partitions: partitions.collect(),
-            ..Default::default()
-        };
-        let response = self
-            .call(0, AlterShareGroupOffsetsRequest { group_id: "g".into(), topics: vec![topic], ..Default::default() });
+        let response = self.call(0, alter_orders(starts));
         let topic = response.responses.first().ok_or(error(response.error_code))?;
         Ok(topic.partitions.iter().map(|it| error(it.error_code)).collect())
     }

@@ -57,7 +57,13 @@ pub(crate) fn find_coordinator(
         ),
     };
     if version >= LISTS_SINCE {
-        let coordinators = request.coordinator_keys.iter().map(find).collect();
+        let mut coordinators: Vec<Coordinator> = request.coordinator_keys.iter().map(find).collect();
+        // In a list of share coordinators, Kafka has a message only for a denial.
+        for one in coordinators.iter_mut().filter(|_| request.key_type == SHARE) {
+            if one.error_code != ErrorCode::ClusterAuthorizationFailed.code() {
+                one.error_message = Some(KafkaString::default());
+            }
+        }
         return FindCoordinatorResponse { coordinators, ..Default::default() };
     }
     let result = find(&request.key);

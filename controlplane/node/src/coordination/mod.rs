@@ -25,7 +25,7 @@ use image::{FEATURE_TRANSACTION, Publication};
 use image_lookup::ImageLookup;
 use link::{
     ForwardedRequest, InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal,
-    InternalSliceMessage, PART_BYTES, ShareToControlPlane, ToDataplane, VerificationMessage,
+    InternalSliceMessage, ShareToControlPlane, ToDataplane, VerificationMessage,
 };
 use other_brokers::OtherBrokers;
 use request_barrier::{RequestBarrier, TimerStep};
@@ -354,13 +354,8 @@ impl Coordination {
             // After `on_link_lost` the coordinators expect no results.
             Output::Append { .. } | Output::Read { .. } | Output::WriteMarkers(_) if !link.is_connected() => {}
             Output::WriteMarkers(markers) => link.send(ToDataplane::WriteMarkers(markers)),
-            Output::Append { id, partition, expected_epoch, mut batches } => {
-                while batches.len() > PART_BYTES {
-                    let bytes = batches.split_to(PART_BYTES);
-                    link.send(ToDataplane::InternalAppendPart { id: id.0, bytes });
-                }
-                let append = InternalAppendMessage { id: id.0, partition, expected_epoch, batches };
-                link.send(ToDataplane::InternalAppend(append));
+            Output::Append { id, partition, expected_epoch, batches } => {
+                link.append(InternalAppendMessage { id: id.0, partition, expected_epoch, batches });
             }
             Output::Read { id, partition, expected_epoch, offset, bytes_max } => {
                 let read = InternalReadMessage { id: id.0, partition, expected_epoch, offset, bytes_max };

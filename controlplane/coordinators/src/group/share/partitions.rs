@@ -138,7 +138,7 @@ pub(crate) fn end_initialization(
 
 /// Creates the group if it does not exist. `None` if there is nothing to change.
 pub(crate) fn begin_offsets_change(
-    context: &GroupContext<'_>,
+    context: &mut GroupContext<'_>,
     groups: &mut Groups,
     id: &KafkaString,
     starts: StartOffsets,
@@ -151,6 +151,10 @@ pub(crate) fn begin_offsets_change(
     if starts.keys().any(|at| editor.group().kind().is_deleting(at.topic, context.now.monotonic)) {
         let text = "The offsets of the topic are being deleted.";
         return Err(Refusal::new(ErrorCode::CoordinatorLoadInProgress, text));
+    }
+    if editor.group().kind().shared().into_iter().flatten().any(|(_, topic)| !topic.initializing.is_empty()) {
+        // A higher state epoch fences the unfinished attempt, which may still arrive.
+        raise_epoch(context, &mut editor);
     }
     Ok(begin_initialization(context, &mut editor, starts))
 }

@@ -35,12 +35,19 @@ pub(crate) enum ShareCaller {
     Flow(u64),
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Attempts {
+    /// Another broker has asked this node's coordinator, and repeats the call by itself.
+    OnceHere,
+    /// The call follows its coordinator to any broker, until this deadline.
+    Until(Monotonic),
+}
+
 struct OpenCall {
     caller: ShareCaller,
     key: ShareKey,
     task: StateTask,
-    /// `None` for a call of another broker. It gets one attempt, on this node.
-    deadline: Option<Monotonic>,
+    attempts: Attempts,
     pause: Duration,
     was_remote: bool,
 }
@@ -56,17 +63,16 @@ pub(crate) struct CallRouter {
 }
 
 impl CallRouter {
-    /// Without a deadline, only this node's coordinator is asked, and only once.
     pub fn call(
         &mut self,
         turn: &mut CoordinatorTurn<'_>,
         caller: ShareCaller,
         key: ShareKey,
         task: StateTask,
-        deadline: Option<Monotonic>,
+        attempts: Attempts,
     ) {
         let id = turn.context.next_id();
-        self.open.insert(id, OpenCall { caller, key, task, deadline, pause: PAUSE_MIN, was_remote: false });
+        self.open.insert(id, OpenCall { caller, key, task, attempts, pause: PAUSE_MIN, was_remote: false });
         if turn.context.budget.is_spent() { self.timers.set(id, AT_ONCE) } else { self.attempt(turn, id) }
     }
 
@@ -86,14 +92,14 @@ impl CallRouter {
 
     fn call_for_partition(&mut self, turn: &mut CoordinatorTurn<'_>, call: ShareCall) {
         let now = turn.context.now.monotonic;
-        let deadline = Some(now + PARTITION_CALL_TIMEOUT);
+        let attempts = Attempts::Until(now + PARTITION_CALL_TIMEOUT);
         let key = ShareKey { partition: call.partition, group: call.group.into() };
         let leader_epoch = call.leader_epoch.0;
         match call.task {
             ShareTask::Read => {
                 let late = self.late_writes.take(now, &key, leader_epoch);
                 let task = late.map_or(StateTask::Read { leader_epoch }, StateTask::Write);
-                self.call(turn, ShareCaller::Reader(call.id), key, task, deadline);
+                self.call(turn, ShareCaller::Reader(call.id), key, task, attempts);
             }
             ShareTask::Write { state, delivery_complete_count } => {
                 let write = Progress {
@@ -103,7 +109,7 @@ impl CallRouter {
                     complete_count: delivery_complete_count,
                     batches: state.batches.into(),
                 };
-                self.call(turn, ShareCaller::Writer(call.id), key, StateTask::Write(write), deadline);
+                self.call(turn, ShareCaller::Writer(call.id), key, StateTask::Write(write), attempts);
             }
             ShareTask::DeadLetters(_) => unreachable!("dead letters do not go to the coordinators"),
         }
@@ -115,7 +121,7 @@ impl CallRouter {
         let topics = turn.context.topics;
         let key = call.key.coordinator_key();
         let lists_end = matches!(call.task, StateTask::ListEnd { .. });
-        if let Some(deadline) = call.deadline {
+        if let Attempts::Until(deadline) = call.attempts {
             if !topics.has_partition_id(call.key.partition) {
                 return self.finish(turn, id, Err(ErrorCode::UnknownTopicOrPartition.into()));
             }
@@ -164,10 +170,13 @@ impl CallRouter {
         let Some(call) = self.open.get_mut(&id) else { return };
         // Another broker may not know a new topic yet.
         let may_pass = |it: &ShareError| it.is_temporary() || it.error == ErrorCode::UnknownTopicOrPartition;
-        if let Some(deadline) = call.deadline.filter(|_| result.as_ref().is_err_and(may_pass)) {
+        if let Attempts::Until(deadline) = call.attempts
+            && result.as_ref().is_err_and(may_pass)
+        {
             self.timers.set(id, deadline.min(turn.context.now.monotonic + call.pause));
             call.pause = PAUSE_MAX.min(2 * call.pause);
         } else if let (ShareCaller::Reader(_), StateTask::Write(late)) = (call.caller, &call.task) {
+            // The counts of a late write are now stored or fenced, so the read itself follows. See `LateWrites`.
             call.task = StateTask::Read { leader_epoch: late.leader_epoch };
             self.attempt(turn, id);
         } else {
@@ -218,7 +227,7 @@ impl CallRouter {
         while !turn.context.budget.is_spent()
             && let Some(id) = self.timers.pop_due(until)
         {
-            if self.open[&id].deadline.is_some_and(|deadline| deadline <= now.max(until)) {
+            if matches!(self.open[&id].attempts, Attempts::Until(deadline) if deadline <= now.max(until)) {
                 turn.context.budget.spend_step();
                 self.note_late_write(now, id);
                 self.finish(turn, id, Err(ErrorCode::CoordinatorNotAvailable.into()));
