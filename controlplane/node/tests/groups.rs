@@ -80,7 +80,7 @@ fn committed(world: &mut World, offset: i64) -> i16 {
 }
 
 #[test]
-fn transactional_ids_have_coordinators_and_share_groups_do_not() {
+fn a_coordinator_is_found_only_for_a_valid_key_of_a_known_type() {
     let mut world = ready();
     assert_eq!(find(&mut world, 1).error_code, ErrorCode::CoordinatorNotAvailable.code(), "the topic is being created");
     assert_eq!(find(&mut world, 2).error_code, ErrorCode::InvalidRequest.code());

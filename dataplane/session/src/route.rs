@@ -96,7 +96,7 @@ pub fn served() -> impl Iterator<Item = ApiKey> {
 }
 
 /// The APIs of a node that has `client_telemetry` set, in the order of their keys.
-pub fn served_with_telemetry() -> impl Iterator<Item = ApiKey> {
+pub(crate) fn served_with_telemetry() -> impl Iterator<Item = ApiKey> {
     TABLE.iter().map(|(api, _)| *api)
 }
 
