@@ -375,6 +375,27 @@ fn dead_letters_get_a_clients_checks_and_no_reserved_space() {
     assert_eq!(append(&mut node, P(2), batch(1, 5000)), Ok(Offset(0)), "the reserve is still there");
 }
 
+#[test]
+fn the_state_of_share_groups_leaves_most_of_the_reserve_to_offset_commits() {
+    let mut node = Node::new(64, 1);
+    node.lead(P(1), 0, &[]);
+    for (partition, name) in [(P(2), base::SHARE_TOPIC), (P(3), GROUP_TOPIC)] {
+        node.apply(ReplicaAssignment { topic_name: name.into(), ..assignment(partition, 0, &[]) }).expect("it leads");
+    }
+    for size in [200_000, 5000] {
+        while node.produce(Acks::All, P(1), batch(1, size)).is_ok() {}
+    }
+    let [states, commits] = [P(2), P(3)].map(|partition| {
+        let appended = std::iter::from_fn(|| {
+            let deadline = node.now.monotonic + Duration::from_secs(5);
+            node.send(Command::Internal(Internal::Append(internal(partition, 0, batch(1, 5000), deadline))));
+            internal_result(&mut node).ok()
+        });
+        appended.count()
+    });
+    assert!(0 < states && 2 * states < commits, "{states} and {commits} batches");
+}
+
 /// Asks about each partition from a producer id on.
 fn describe_producers(
     node: &mut Node,

@@ -58,9 +58,7 @@ impl FollowedLeaders {
         }
         self.stop(replica.id());
         let Some(leader) = leader else { return };
-        if base::is_internal_topic(replica.topic_name()) {
-            store.mark_internal(replica.log());
-        }
+        replica.allow_reserve(store);
         self.leaders.insert(replica.id(), leader);
         self.changes.push(FollowChange::Start { leader: leader.node, log: FollowedLog::new(replica) });
     }

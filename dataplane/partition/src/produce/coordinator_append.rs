@@ -33,9 +33,7 @@ pub(crate) fn on_coordinator_append(
         Err(error) => return context.effects.answer_coordinator(Outcome::InternalAppended { id, result: Err(error) }),
     };
     let partition = table.get_mut(token).expect("it was just checked");
-    if rules.origin == AppendOrigin::Coordinator {
-        context.store.mark_internal(partition.replica.log());
-    }
+    partition.replica.allow_reserve(context.store);
     let request = appender.requests.begin_coordinator(id, token, checked.len());
     let batches = Bytes::from_owner(SharedParcel(batches));
     for (range, checked) in checked {

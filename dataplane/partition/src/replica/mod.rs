@@ -10,7 +10,7 @@ pub(crate) mod topic_config;
 use crate::changes::assignments::{AssignmentError, ReplicaAssignment};
 use crate::replica::leadership::{Leadership, Role};
 use crate::replica::topic_config::TopicConfig;
-use base::{LeaderEpoch, NodeId, Now, Offset, PartitionId};
+use base::{LeaderEpoch, NodeId, Now, Offset, PartitionId, SHARE_TOPIC, is_internal_topic};
 use batch::AppendRules;
 use handoff::{Isolation, LeaderOffsets, PartitionError, ReaderKind};
 use nvme_log::{ChangeError, LogSlot, Store};
@@ -135,6 +135,15 @@ impl Replica {
             high_watermark: self.high_watermark(),
             last_stable_offset: self.last_stable_offset(store),
             log_start: store.partition(self.log).log_start(),
+        }
+    }
+
+    /// Lets the log of an internal topic use reserved space when the namespace is full.
+    pub(crate) fn allow_reserve(&self, store: &mut Store) {
+        if *self.topic_name == *SHARE_TOPIC {
+            store.mark_share_state(self.log);
+        } else if is_internal_topic(&self.topic_name) {
+            store.mark_internal(self.log);
         }
     }
 

@@ -40,7 +40,7 @@ pub(super) fn error_of_share(error: &ShareError) -> (ErrorCode, Option<&'static 
         ),
         ShareError::CoordinatorAway => (
             ErrorCode::CoordinatorNotAvailable,
-            "The share coordinator has not confirmed the acknowledgements. Send them again.",
+            "The share coordinator is away or has no space. Send the acknowledgements again.",
         ),
         ShareError::Fenced => {
             (ErrorCode::NotLeaderOrFollower, "The partition has a newer leader, or the group's offsets were altered.")

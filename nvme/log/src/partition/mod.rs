@@ -83,6 +83,8 @@ pub struct Partition {
     staged_log_starts: u32,
     /// A coordinator writes the log.
     is_internal: bool,
+    /// The share coordinator writes the log.
+    has_share_state: bool,
     growth: ExtentGrowth,
     /// No extent has more bytes of blocks.
     largest_extent: u64,
@@ -263,6 +265,14 @@ impl Partition {
 
     pub(crate) fn mark_internal(&mut self) {
         self.is_internal = true;
+    }
+
+    pub(crate) fn has_share_state(&self) -> bool {
+        self.has_share_state
+    }
+
+    pub(crate) fn mark_share_state(&mut self) {
+        self.has_share_state = true;
     }
 
     pub(crate) fn mark_replicated(&mut self) {

@@ -22,9 +22,11 @@ const STEP_OVERHEAD: u64 = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Claimant {
     Data,
+    /// `__share_group_state` may use a quarter of the internal reserve.
+    ShareState,
     /// What may use half of the internal reserve: tombstones, the saved view, and new indexes of the scrub.
     Upkeep,
-    /// Internal topics, transaction markers, and the expiry of producers.
+    /// The other internal topics, transaction markers, and the expiry of producers.
     Internal,
     Cleaner,
     /// The changed pages of producers. They leave room for the blobs of the same checkpoint.
@@ -132,6 +134,7 @@ impl Reserves {
             Claimant::Cleaner => self.for_checkpoints() + returning.min(self.limits.internal_blocks()),
             Claimant::Internal => self.for_checkpoints() + cleaner(),
             Claimant::Upkeep => self.for_checkpoints() + cleaner() + self.limits.internal_blocks() / 2,
+            Claimant::ShareState => self.for_checkpoints() + cleaner() + self.limits.internal_blocks() * 3 / 4,
             Claimant::Data => self.for_checkpoints() + cleaner() + self.limits.internal_blocks(),
         }
     }

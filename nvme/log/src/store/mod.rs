@@ -416,6 +416,11 @@ impl Store {
         self.resources.partitions.get_mut(slot).into_iter().for_each(Partition::mark_internal);
     }
 
+    /// The same for the state of share groups. It grows with each acknowledgement, so it gets only a part of the reserve.
+    pub fn mark_share_state(&mut self, slot: LogSlot) {
+        self.resources.partitions.get_mut(slot).into_iter().for_each(Partition::mark_share_state);
+    }
+
     /// Makes a change, unless the partition is being truncated.
     fn change(&mut self, slot: LogSlot, change: JournalChange<'_>) -> Result<(), ChangeError> {
         if self.truncations.is_running(slot) {

@@ -101,6 +101,8 @@ pub fn admit_truncation(now: Now, growth: StateSize, space: &mut CoreSpace) -> R
 fn claimant_when_full(partition: &Partition, header: &BatchHeader, bytes: &[u8]) -> Claimant {
     if partition.is_internal() || header.attributes.is_control() {
         Claimant::Internal
+    } else if partition.has_share_state() {
+        Claimant::ShareState
     } else if partition.config().compaction.is_some() && has_only_tombstones(bytes) {
         Claimant::Upkeep
     } else {
