@@ -28,7 +28,7 @@ pub(super) const LETTERS_COPY: &str = "errors.deadletterqueue.copy.record.enable
 
 const GROUP_RESOURCE: i8 = 32;
 const PRODUCER: ProducerId = ProducerId(7001);
-const FETCH_BYTES: i32 = 1 << 20;
+const FETCH_BYTES: i32 = 1 << 14;
 const SEGMENT_MS: i64 = 60_000;
 /// The records are old, so that their time can move on by some segments and still lie in the past.
 const AGE_MS: i64 = 10 * SEGMENT_MS;
