@@ -1,7 +1,7 @@
 //! Runs the whole data plane in one deterministic process. Cores, network, device and time are simulated, and
 //! everything else is production code. Clients behave well and badly, a simulated control plane comes and goes, and a
 //! model checks every response. The seeds of `transactions` run the real control plane, too. Those of
-//! `multi_node` run a cluster of such nodes (CLUSTER.md), and those of `groups` run the members of groups on it.
+//! `multi_node` run a cluster of such nodes (CLUSTER.md). Those of `groups` and `share` run groups on it.
 //!
 //! The executable `sim` and the tests use this crate. It knows a node only by its listener, its link and its device.
 //! The seed decides everything, so a failure can be repeated. Whatever a client has seen must fit all later responses,
@@ -33,6 +33,7 @@ mod processes;
 mod producer;
 mod recorded;
 mod scenario;
+mod share;
 mod simulator;
 mod stats;
 mod times;
@@ -46,6 +47,7 @@ pub use multi_node::{ClusterCampaign, ClusterOutcome, cluster_parts, run_cluster
 pub use port_network::PortEvents;
 pub use recorded::{RecordedCheck, RecordedSimulation, record};
 pub use scenario::{COMPACTION_SEEDS, PORT_SEEDS, Scenario};
+pub use share::{run_share_seed, share_campaign};
 pub use simulator::SimOutcome;
 pub use stats::Stats;
 pub use trace::Trace;

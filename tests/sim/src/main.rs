@@ -35,7 +35,11 @@ struct Arguments {
     /// Run consumer groups and streams groups on one or three nodes. Each seed has 30 simulated seconds of faults
     #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster"])]
     groups: bool,
-    /// With --verbose and --transactions, --cluster or --groups: also print every request, response and link message
+    /// Run share groups on one or three nodes. Each seed has 15 simulated seconds of faults
+    #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster", "groups"])]
+    share: bool,
+    /// With --verbose and --transactions, --cluster, --groups or --share: also print every request, response and link
+    /// message
     #[arg(long)]
     messages: bool,
 }
@@ -82,6 +86,9 @@ fn main() -> ExitCode {
     }
     if arguments.groups {
         return run_campaign(&arguments, pollux_sim::group_campaign());
+    }
+    if arguments.share {
+        return run_campaign(&arguments, pollux_sim::share_campaign());
     }
     let mut failed = Vec::new();
     for seed in arguments.seed..arguments.seed + arguments.count {

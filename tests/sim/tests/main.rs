@@ -5,4 +5,5 @@ mod cluster;
 mod groups;
 mod recording;
 mod seeds;
+mod share;
 mod transactions;

@@ -18,8 +18,8 @@ use wire::{ErrorCode, ResponseKind};
 
 const TIMEOUT_MS: i32 = 1000;
 const DEFAULT_REPLICATION: i16 = -1;
-const TOPIC_RESOURCE: i8 = 2;
-const GROUP_RESOURCE: i8 = 32;
+pub const TOPIC_RESOURCE: i8 = 2;
+pub const GROUP_RESOURCE: i8 = 32;
 const FIRST_PARTITIONS: i32 = 3;
 const COORDINATOR_MOVES: usize = 4;
 /// A repeated request gets these if its first attempt has succeeded.
@@ -43,26 +43,36 @@ impl Operator {
         requests.push(Subject::Group(Group::Consumers.id().to_owned()).lookup());
         requests.push(set_standby_replicas(1));
         if random.chance(3, 4) {
-            requests.push(configure(TOPIC_RESOURCE, GROUP_TOPIC, "segment.ms", pick(random, &["1000", "4000"])));
-            requests.push(configure(TOPIC_RESOURCE, GROUP_TOPIC, "min.cleanable.dirty.ratio", "0.2"));
+            requests.push(configure(TOPIC_RESOURCE, GROUP_TOPIC, &[("segment.ms", pick(random, &["1000", "4000"]))]));
+            requests.push(configure(TOPIC_RESOURCE, GROUP_TOPIC, &[("min.cleanable.dirty.ratio", "0.2")]));
         }
         // A follower that is away for longer than this time would miss tombstones, as in Kafka.
         if brokers.len() == 1 {
-            requests.push(configure(TOPIC_RESOURCE, GROUP_TOPIC, "delete.retention.ms", "8000"));
+            requests.push(configure(TOPIC_RESOURCE, GROUP_TOPIC, &[("delete.retention.ms", "8000")]));
         }
+        Operator::without_pauses(requests)
+    }
+
+    pub fn without_pauses(requests: Vec<VersionedRequest>) -> Operator {
         let task = |request| Task { pause: Duration::ZERO, requests: vec![request] };
         Operator { tasks: requests.into_iter().map(task).collect() }
     }
 
-    /// Spreads changes over about this time.
     pub fn changes(brokers: &[NodeId], standby_replicas: usize, time: Duration, random: &mut Random) -> Operator {
         let singles = LATE_TOPICS.map(create).into_iter().chain(FIRST_TOPICS.map(grow));
         let mut changes: Vec<_> =
             singles.chain([set_standby_replicas(standby_replicas)]).map(|one| vec![one]).collect();
         if brokers.len() > 1 {
-            changes.extend((0..COORDINATOR_MOVES).map(|_| move_coordinators(brokers, random)));
+            changes.extend(
+                (0..COORDINATOR_MOVES).map(|_| move_leaders(GROUP_TOPIC, COORDINATOR_PARTITIONS, brokers, random)),
+            );
         }
-        let pause_max = time * 3 / 2 / changes.len() as u32;
+        Operator::spreading(changes, time, random)
+    }
+
+    /// Spreads changes over about this time, in any order.
+    pub fn spreading(mut changes: Vec<Vec<VersionedRequest>>, time: Duration, random: &mut Random) -> Operator {
+        let pause_max = time * 3 / 2 / changes.len().max(1) as u32;
         let mut tasks = VecDeque::new();
         while !changes.is_empty() {
             let requests = changes.swap_remove(random.below(changes.len() as u64) as usize);
@@ -73,9 +83,13 @@ impl Operator {
 }
 
 fn create(topic: &str) -> VersionedRequest {
+    create_topic(topic, FIRST_PARTITIONS)
+}
+
+pub fn create_topic(topic: &str, num_partitions: i32) -> VersionedRequest {
     let topics = vec![CreatableTopic {
         name: topic.into(),
-        num_partitions: FIRST_PARTITIONS,
+        num_partitions,
         replication_factor: DEFAULT_REPLICATION,
         ..Default::default()
     }];
@@ -89,20 +103,25 @@ fn grow(topic: &str) -> VersionedRequest {
 }
 
 fn set_standby_replicas(count: usize) -> VersionedRequest {
-    configure(GROUP_RESOURCE, Group::Streams.id(), "streams.num.standby.replicas", &count.to_string())
+    configure(GROUP_RESOURCE, Group::Streams.id(), &[("streams.num.standby.replicas", &count.to_string())])
 }
 
-fn configure(resource_type: i8, resource: &str, name: &str, value: &str) -> VersionedRequest {
-    let configs = vec![AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() }];
+pub fn configure(resource_type: i8, resource: &str, settings: &[(&str, &str)]) -> VersionedRequest {
+    let config = |&(name, value): &(&str, &str)| AlterableConfig {
+        name: name.into(),
+        value: Some(value.into()),
+        ..Default::default()
+    };
+    let configs = settings.iter().map(config).collect();
     let resource =
         AlterConfigsResource { resource_type, resource_name: resource.into(), configs, ..Default::default() };
     VersionedRequest::new(1, IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() })
 }
 
-fn move_coordinators(brokers: &[NodeId], random: &mut Random) -> Vec<VersionedRequest> {
-    let mut replicas = vec![brokers.to_vec(); COORDINATOR_PARTITIONS as usize];
+pub fn move_leaders(topic: &str, partitions: u32, brokers: &[NodeId], random: &mut Random) -> Vec<VersionedRequest> {
+    let mut replicas = vec![brokers.to_vec(); partitions as usize];
     replicas.iter_mut().for_each(|nodes| nodes.rotate_left(random.below(brokers.len() as u64) as usize));
-    move_and_elect(GROUP_TOPIC, &replicas)
+    move_and_elect(topic, &replicas)
 }
 
 impl ModelClient for Operator {

@@ -41,7 +41,8 @@ impl Habits {
     }
 }
 
-pub fn some_cluster(seed: u64, habits: &Habits, random: &mut Random) -> ClusterScenario {
+/// One node or three, with their devices and their network.
+pub fn some_nodes(seed: u64, random: &mut Random) -> ClusterScenario {
     let mut cluster = ClusterScenario::plain();
     if seed.is_multiple_of(CLUSTER_INTERVAL) {
         cluster.store.durability = pick(random, &[Durability::Flush, Durability::Cache]);
@@ -56,6 +57,11 @@ pub fn some_cluster(seed: u64, habits: &Habits, random: &mut Random) -> ClusterS
     cluster.disk.latency.flush = Duration::from_micros(pick(random, &[400, 8000, 30_000]));
     cluster.weather.jitter = Duration::from_micros(pick(random, &[50, 10_000]));
     cluster.shorten_timeouts(random);
+    cluster
+}
+
+pub fn some_cluster(seed: u64, habits: &Habits, random: &mut Random) -> ClusterScenario {
+    let mut cluster = some_nodes(seed, random);
     cluster.settings.extend([
         format!("offsets.topic.replication.factor={}", cluster.brokers.len()),
         format!("offsets.load.buffer.size={}", pick(random, &[2000, 1 << 20])),

@@ -56,7 +56,7 @@ impl Simulation<'_> {
         self.world.history.end_workload();
         self.world.run_until("the operator's last change", World::is_last_client_done)?;
         self.audit()?;
-        self.kill_all_nodes();
+        self.world.kill_all_nodes();
         self.audit()?;
         self.world.observer.situations().add(&self.ledger.lock().situations);
         Ok(())
@@ -108,15 +108,6 @@ impl Simulation<'_> {
             self.world.run_for(some_time(&mut self.random, 3 * self.cluster.disk.latency.flush))?;
         }
         Ok(node.unwrap_or(self.cluster.brokers[0]))
-    }
-
-    fn kill_all_nodes(&mut self) {
-        let time = self.world.time();
-        for machine in &mut self.world.machines {
-            machine.kill_data_plane(time, &mut self.world.fabric);
-            machine.kill_control_plane(time, &mut self.world.fabric);
-            machine.wake();
-        }
     }
 
     fn audit(&mut self) -> Checked<()> {

@@ -15,7 +15,8 @@ mod sockets;
 mod world;
 
 pub use campaign::ClusterCampaign;
-pub use clients::{Subject, move_and_elect};
+pub use clients::{ACKS_ALL, Pace, Subject, move_and_elect};
+pub use fabric::Host;
 pub use faults::{Faults, fault_names};
 pub use machine::Machine;
 pub use scenario::{COORDINATOR_PARTITIONS, ClusterScenario};

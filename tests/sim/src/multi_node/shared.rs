@@ -7,6 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 pub struct Shared<T>(Arc<Mutex<T>>);
 
 impl<T> Shared<T> {
+    pub fn new(state: T) -> Shared<T> {
+        Shared(Arc::new(Mutex::new(state)))
+    }
+
     pub fn lock(&self) -> MutexGuard<'_, T> {
         self.0.lock().expect("a panic ends the run")
     }

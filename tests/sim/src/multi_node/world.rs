@@ -74,9 +74,16 @@ impl World {
     }
 
     pub fn add_client(&mut self, client: Box<dyn ModelClient>) {
+        self.add_client_of(self.brokers.clone(), client);
+    }
+
+    /// One of `brokers` gets each request that the carrier does not route to a leader or a coordinator.
+    pub fn add_client_of(&mut self, brokers: Vec<NodeId>, client: Box<dyn ModelClient>) -> Host {
+        let host = Host::Client(self.clients.len());
         let random = Random::from_seed(self.random.next_u64());
-        self.clients.push(Carrier::new(Host::Client(self.clients.len()), client, self.brokers.clone(), random));
+        self.clients.push(Carrier::new(host, client, brokers, random));
         self.clients_wake_at = self.time;
+        host
     }
 
     /// From now on, a request that times out is a violation.
@@ -100,6 +107,15 @@ impl World {
         if self.uses_page_cache(node) {
             self.lossy = Some(node);
             self.observer.on_data_lost(node);
+        }
+    }
+
+    /// The nodes start again at once.
+    pub fn kill_all_nodes(&mut self) {
+        for machine in &mut self.machines {
+            machine.kill_data_plane(self.time, &mut self.fabric);
+            machine.kill_control_plane(self.time, &mut self.fabric);
+            machine.wake();
         }
     }
 

@@ -6,7 +6,10 @@ use super::replicas::{LogMarks, Replicas};
 use crate::node::Node;
 use crate::processes::LinkWatcher;
 use base::counters::Counter;
-use base::{GROUP_TOPIC, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId, TRANSACTION_TOPIC, TopicId, Uuid};
+use base::{
+    GROUP_TOPIC, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId, SHARE_TOPIC, TRANSACTION_TOPIC, TopicId,
+    Uuid,
+};
 use link::{
     InternalSliceMessage, IsrAnswer, IsrOutcome, IsrProposal, PartitionAssignment, ToControlPlane, ToDataplane,
     ViewChange, ViewPartition,
@@ -301,7 +304,7 @@ impl Observer {
         if !replicas.is_complete(node) {
             return Err(self.violation(id, "the new leader lacks committed records"));
         }
-        if [GROUP_TOPIC, TRANSACTION_TOPIC].contains(&assignment.topic_name.as_str()) {
+        if [GROUP_TOPIC, TRANSACTION_TOPIC, SHARE_TOPIC].contains(&assignment.topic_name.as_str()) {
             self.inherited.insert((id, assignment.leader_epoch), replicas.committed_end());
             let lags = replicas.marks_of(node).is_some_and(|marks| marks.high_watermark < replicas.committed_end());
             self.situations.count_if(lags, "coordinators that moved while the high watermark lagged");

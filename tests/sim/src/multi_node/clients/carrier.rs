@@ -227,6 +227,8 @@ fn shows_state(response: &ResponseKind) -> bool {
         | ResponseKind::LeaveGroup(_)
         | ResponseKind::ConsumerGroupHeartbeat(_)
         | ResponseKind::StreamsGroupHeartbeat(_)
+        | ResponseKind::ShareGroupHeartbeat(_)
+        | ResponseKind::DescribeShareGroupOffsets(_)
         | ResponseKind::DescribeGroups(_)
         | ResponseKind::ConsumerGroupDescribe(_)
         | ResponseKind::StreamsGroupDescribe(_) => true,

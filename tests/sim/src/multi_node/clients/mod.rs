@@ -15,13 +15,13 @@ mod splitting;
 pub use admin::{TopicSetup, move_and_elect};
 pub use carrier::{Carrier, Surroundings};
 pub use errand::Errand;
+pub use pace::Pace;
 pub use producer::{ACKS_ALL, produce_request};
 pub use routes::Subject;
 
 use super::checks::{Log, SharedLedger, Topic};
 use super::scenario::ClusterScenario;
 use base::Random;
-use pace::Pace;
 use producer::{Guarantee, Producer};
 use transaction_model::ModelClient;
 

@@ -91,6 +91,8 @@ pub fn group_of(request: &RequestKind) -> Option<Subject> {
         RequestKind::LeaveGroup(request) => &request.group_id,
         RequestKind::ConsumerGroupHeartbeat(request) => &request.group_id,
         RequestKind::StreamsGroupHeartbeat(request) => &request.group_id,
+        RequestKind::ShareGroupHeartbeat(request) => &request.group_id,
+        RequestKind::DescribeShareGroupOffsets(request) => &request.groups.first()?.group_id,
         RequestKind::DescribeGroups(request) => request.groups.first()?,
         RequestKind::ConsumerGroupDescribe(request) => request.group_ids.first()?,
         RequestKind::StreamsGroupDescribe(request) => request.group_ids.first()?,

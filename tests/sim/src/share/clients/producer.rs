@@ -1,0 +1,96 @@
+//! A producer without transactions. It sends each batch once. In some seeds, it also deletes records.
+
+use crate::multi_node::{ACKS_ALL, Pace};
+use crate::scenario::pick;
+use crate::share::checks::SharedLedger;
+use crate::share::scenario::Removal;
+use crate::share::terms::TOPIC;
+use base::Random;
+use batch::BatchBuilder;
+use std::time::Duration;
+use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
+use wire::ResponseKind;
+use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use wire::messages::{DeleteRecordsRequest, ProduceRequest};
+
+const TIMEOUT_MS: i32 = 1000;
+const PAUSE_MAX: Duration = Duration::from_millis(700);
+/// DeleteRecords keeps fewer records than this, so it often meets acquired ones.
+const KEPT_RECORDS_MAX: u64 = 12;
+
+/// The last partition is mostly idle.
+pub fn some_partition(random: &mut Random) -> i32 {
+    pick(random, &[0, 0, 0, 0, 0, 1, 1, 1, 2])
+}
+
+/// In this version, Produce adds its partition to the transaction.
+pub fn produce(transactional_id: Option<&str>, index: i32, batch: &BatchBuilder) -> VersionedRequest {
+    let partition_data =
+        vec![PartitionProduceData { index, records: Some(batch.build().into()), ..Default::default() }];
+    let request = ProduceRequest {
+        transactional_id: transactional_id.map(Into::into),
+        acks: ACKS_ALL,
+        timeout_ms: TIMEOUT_MS,
+        topic_data: vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }],
+        ..Default::default()
+    };
+    VersionedRequest::new(12, request)
+}
+
+#[derive(Debug)]
+pub struct Producer {
+    removal: Removal,
+    ledger: SharedLedger,
+    pace: Pace,
+    last_batch: u64,
+}
+
+impl Producer {
+    pub fn new(removal: Removal, ledger: SharedLedger, random: Random) -> Producer {
+        ledger.lock().producers += 1;
+        Producer { removal, ledger, pace: Pace::new(PAUSE_MAX, random), last_batch: 0 }
+    }
+}
+
+impl ModelClient for Producer {
+    fn next_action(&mut self, history: &mut History) -> ClientAction {
+        let ledger = &mut *self.ledger.lock();
+        if history.is_ending() {
+            ledger.producers -= 1;
+            return ClientAction::Done;
+        }
+        if let Some(pause) = self.pace.pause() {
+            return pause;
+        }
+        let random = &mut self.pace.random;
+        let partition = some_partition(random);
+        if self.removal == Removal::DeleteRecords && random.chance(1, 8) {
+            let end = ledger.records.known_offsets(partition).next_back().map_or(0, |last| last + 1);
+            let offset = (end - random.below(KEPT_RECORDS_MAX) as i64).max(0);
+            ledger.records.allow_deletion(partition, offset);
+            return ClientAction::Send(vec![delete_records(partition, offset)]);
+        }
+        let sent = ledger.tick();
+        let (number, batch) = ledger.records.new_batch(partition, sent, history.now().wall, random);
+        ledger.records.commit(number);
+        self.last_batch = number;
+        ClientAction::Send(vec![produce(None, partition, &batch)])
+    }
+
+    fn on_responses(&mut self, responses: &[ResponseKind], _: &mut History) -> Checked<ClientProgress> {
+        let [ResponseKind::Produce(response)] = responses else { return Ok(ClientProgress::Made) };
+        let result = &response.responses[0].partition_responses[0];
+        if !all_succeed("Produce", [result.error_code])? {
+            return Ok(ClientProgress::Retry);
+        }
+        self.ledger.lock().records.on_stored(self.last_batch, result.base_offset)?;
+        Ok(ClientProgress::Made)
+    }
+}
+
+fn delete_records(partition_index: i32, offset: i64) -> VersionedRequest {
+    let partitions = vec![DeleteRecordsPartition { partition_index, offset, ..Default::default() }];
+    let topics = vec![DeleteRecordsTopic { name: TOPIC.into(), partitions, ..Default::default() }];
+    VersionedRequest::new(2, DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() })
+}

@@ -1,0 +1,36 @@
+//! Runs a few seeds with share groups, and proves that they find a deliberate mistake (tests/sim/SHARE.md).
+//!
+//! `POLLUX_SHARE_SEEDS` sets the number of seeds, and `POLLUX_SHARE_FIRST_SEED` the first of them.
+
+use crate::seeds::number;
+use mistakes::Mistake;
+use pollux_sim::{run_share_seed, share_campaign};
+
+const SEEDS: u64 = 8;
+
+#[test]
+fn share_groups_survive_faults() {
+    let first = number("POLLUX_SHARE_FIRST_SEED", 1);
+    let mut campaign = share_campaign();
+    for seed in first..first + number("POLLUX_SHARE_SEEDS", SEEDS) {
+        match campaign.run(seed) {
+            Ok(outcome) if seed == first => assert_eq!(run_share_seed(seed), Ok(outcome), "a seed repeats exactly"),
+            Ok(_) => {}
+            Err(violation) => println!("seed {seed} failed {violation}"),
+        }
+    }
+    println!("{campaign}");
+    assert!(campaign.has_passed(), "`sim --share --verbose --seed N` repeats a seed");
+}
+
+/// `share_groups_survive_faults` shows that the same seeds pass without the mistake.
+#[test]
+fn the_simulation_finds_an_acknowledgement_that_is_confirmed_before_it_is_stored() {
+    Mistake::ConfirmBeforeStoring.make_on_this_thread();
+    let finds_it = |seed| {
+        let Err(violation) = run_share_seed(seed) else { return false };
+        println!("with the mistake, seed {seed} fails {violation}");
+        violation.0.contains("is delivered again after its confirmation")
+    };
+    assert!((1..=SEEDS).any(finds_it), "{SEEDS} seeds do not find the mistake");
+}
