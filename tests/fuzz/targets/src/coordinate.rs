@@ -1,6 +1,7 @@
-//! The coordinators of groups and of transactions: how they load a partition, and how they handle requests.
+//! The coordinators of groups, transactions and share state: how they load a partition, and how they handle requests.
 
 mod heartbeats;
+mod share;
 mod topics;
 
 use crate::batches::mended;
@@ -12,7 +13,7 @@ use batch::{BatchBuilder, BatchView, Batches};
 use bytes::{Bytes, BytesMut};
 use coordinators::{
     AppendResult, Client, CoordinatorEvent, CoordinatorJob, CoordinatorKind, CoordinatorOptions, CoordinatorRequest,
-    Coordinators, LogSlice, Output, ReadId, ReadResult, RequestToken, TopicEvent,
+    Coordinators, LogSlice, Output, ReadId, ReadResult, RequestToken, ShareEvent, ShareOutput, TopicEvent,
 };
 use heartbeats::Members;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,15 +24,18 @@ use wire::{ApiKey, Decoder, ErrorCode, KafkaString, RequestKind, ResponseKind};
 
 const FACTOR: u64 = 1024;
 const BASE: u64 = 16 << 20;
-const TOPICS: [(CoordinatorKind, TopicId); 2] =
-    [(CoordinatorKind::Group, TopicId(Uuid(77))), (CoordinatorKind::Transaction, TopicId(Uuid(78)))];
+const TOPICS: [(CoordinatorKind, TopicId); 3] = [
+    (CoordinatorKind::Group, TopicId(Uuid(77))),
+    (CoordinatorKind::Transaction, TopicId(Uuid(78))),
+    (CoordinatorKind::Share, TopicId(Uuid(79))),
+];
 /// The first producer id that the coordinators give out.
 const PRODUCER_ID: i64 = 7;
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 /// Each conversation with heartbeats is a seed so many times, with other faults and another order of its jobs.
 const CONVERSATION_VARIANTS: usize = 16;
 
-/// Both coordinators with one partition each, and a data plane below them that now and then fails.
+/// The coordinators with one partition each, and a data plane below them that now and then fails.
 struct CoordinatorFixture {
     coordinators: Coordinators,
     topics: SomeTopics,
@@ -40,6 +44,8 @@ struct CoordinatorFixture {
     members: Members,
     now: Now,
     random: Random,
+    /// A share group needs several appends before its first assignment, so some inputs run without failures.
+    fails_appends: bool,
     /// The end of the log of each topic.
     ends: BTreeMap<TopicId, i64>,
     asked: BTreeMap<RequestToken, i16>,
@@ -63,6 +69,7 @@ impl CoordinatorFixture {
             members: Members::default(),
             now: Now { monotonic: Monotonic(1_000_000_000), wall: WallMillis(1_700_000_000_000) },
             random: Random::from_seed(seed as u64),
+            fails_appends: !seed.is_multiple_of(3),
             ends: TOPICS.into_iter().map(|(_, topic)| (topic, end)).collect(),
             asked: BTreeMap::new(),
             answered: 0,
@@ -121,8 +128,8 @@ impl CoordinatorFixture {
                 };
                 let records: i64 = Batches::new(&batches).map(count).sum();
                 let result = match self.random.below(8) {
-                    0 => AppendResult::Refused(ErrorCode::NotEnoughReplicas),
-                    1 => AppendResult::Unknown,
+                    0 if self.fails_appends => AppendResult::Refused(ErrorCode::NotEnoughReplicas),
+                    1 if self.fails_appends => AppendResult::Unknown,
                     _ => {
                         let end = self.ends.get_mut(&partition.topic).expect("a topic of the coordinators");
                         AppendResult::Done { base: Offset(std::mem::replace(end, *end + records)) }
@@ -138,13 +145,20 @@ impl CoordinatorFixture {
                 let error_codes = markers.partitions.into_iter().map(result).collect();
                 events.push_back(CoordinatorEvent::MarkersWritten { id: markers.id, error_codes });
             }
-            Output::Share(_) => {}
-            Output::AskBroker { .. } => unreachable!("this node leads all partitions"),
-            Output::Verified { .. } => unreachable!("no partition has asked"),
+            Output::Share(ShareOutput::ListEnd { id, .. }) => {
+                let end =
+                    if self.random.chance(1, 4) { Err(ErrorCode::NotLeaderOrFollower.code()) } else { Ok(Offset(40)) };
+                events.push_back(CoordinatorEvent::Share(ShareEvent::EndListed { id, end }));
+            }
+            Output::Share(ShareOutput::Prune { .. } | ShareOutput::CreateTopic) => {}
+            Output::AskBroker { .. } | Output::Share(ShareOutput::Ask { .. }) => {
+                unreachable!("this node leads all partitions")
+            }
+            Output::Verified { .. } | Output::Share(ShareOutput::Answer(_)) => unreachable!("no partition has asked"),
         }
     }
 
-    /// Both topics have the same content. Each coordinator skips or refuses the records of the other.
+    /// All topics have the same content. Each coordinator skips or refuses the records of the others.
     fn read(&mut self, id: ReadId, topic: TopicId, offset: Offset) -> CoordinatorEvent {
         let batches = if offset <= Offset(0) { self.content.clone() } else { Bytes::new() };
         let end = Offset(self.ends[&topic]);
@@ -189,7 +203,7 @@ impl CoordinatorFixture {
             let groups = vec![KafkaString::from(group)];
             self.ask(RequestKind::DescribeGroups(DescribeGroupsRequest { groups, ..Default::default() }), 5);
         }
-        for (request, version) in heartbeats::describes("g") {
+        for (request, version) in heartbeats::describes("g").into_iter().chain(share::describes()) {
             self.ask(request, version);
         }
         for seconds in [1, 60, 700, 8 * 24 * 3600] {
@@ -207,8 +221,8 @@ fn response_is_good(response: &ResponseKind) -> bool {
     }
 }
 
-/// Loads the input as a partition of `__consumer_offsets` and of `__transaction_state`, with correct CRCs. Then asks
-/// the coordinators about their content and lets time pass.
+/// Loads the input as a partition of each internal topic, with correct CRCs. Then asks the coordinators about their
+/// content and lets time pass.
 pub fn offsets_partition(data: &[u8]) {
     let content = Bytes::from(mended(data));
     bounded(data, FACTOR, BASE, || {
@@ -273,6 +287,7 @@ pub fn offsets_partition_seeds() -> Vec<Vec<u8>> {
         }
         seeds.push(builder.build());
     }
+    seeds.extend((0..8).map(share::state_log));
     seeds
 }
 
@@ -289,6 +304,7 @@ pub fn group_request_seeds() -> Vec<Vec<u8>> {
     // The length of an input decides its faults.
     for member in (1..=CONVERSATION_VARIANTS).map(|length| "m".repeat(length)) {
         seeds.extend([heartbeats::consumers(&member), heartbeats::streams(&member)].map(seed_of));
+        seeds.extend([share::members(&member), share::state(member.len() as i64)].map(seed_of));
     }
     seeds
 }

@@ -217,9 +217,44 @@ pub fn link_up_seeds() -> Vec<Vec<u8>> {
         ToControlPlane::Pong(9),
         ToControlPlane::SocketsDrained(10),
     ];
-    let mut seeds: Vec<Vec<u8>> = messages.iter().map(|message| stream(20, std::slice::from_ref(message))).collect();
-    seeds.push(stream(3, &messages));
-    seeds
+    streams(3, &[messages, share_messages_up()].concat())
+}
+
+/// A stream for each message, and one with all of them in pieces of this size.
+fn streams(piece: u8, messages: &[impl serde::Serialize]) -> Vec<Vec<u8>> {
+    messages.chunks(1).map(|message| stream(20, message)).chain([stream(piece, messages)]).collect()
+}
+
+fn share_state() -> ShareState {
+    let batch = ShareStateBatch { first: Offset(5), last: Offset(8), delivery_state: 2, delivery_count: 1 };
+    ShareState { state_epoch: 1, start: Some(Offset(4)), batches: vec![batch] }
+}
+
+fn share_messages_up() -> Vec<ToControlPlane> {
+    let range = |cause| DeadLetterRange { first: Offset(5), last: Offset(8), delivery_count: 2, cause };
+    let tasks = [
+        ShareTask::Read,
+        ShareTask::Write { state: share_state(), delivery_complete_count: 4 },
+        ShareTask::DeadLetters(vec![range(DeadLetterCause::Rejected), range(DeadLetterCause::DeliveryLimit)]),
+    ];
+    let call =
+        |task| ShareCall { id: 8, group: "g".into(), partition: partition_id(), leader_epoch: LeaderEpoch(3), task };
+    let ends = vec![(partition_id(), Ok(Offset(9))), (partition_id(), Err(6))];
+    let messages =
+        [ShareToControlPlane::Calls(tasks.map(call).into()), ShareToControlPlane::EndsListed { id: 9, ends }];
+    messages.map(ToControlPlane::Share).into()
+}
+
+fn share_messages_down() -> Vec<ToDataplane> {
+    let failed = ShareResult::Failed { error_code: 15, message: Some("m".into()) };
+    let answers =
+        [ShareResult::State(share_state()), ShareResult::Done, failed].map(|result| ShareAnswer { id: 8, result });
+    let messages = [
+        ShareToDataplane::Answers(answers.into()),
+        ShareToDataplane::ListEnds { id: 9, partitions: vec![partition_id()] },
+        ShareToDataplane::Prune { partition: partition_id(), expected_epoch: LeaderEpoch(3), before: Offset(7) },
+    ];
+    messages.map(ToDataplane::Share).into()
 }
 
 fn changes() -> Vec<ViewChange> {
@@ -327,9 +362,7 @@ pub fn link_down_seeds() -> Vec<Vec<u8>> {
         ToDataplane::Ping(9),
         ToDataplane::DrainSockets(10),
     ];
-    let mut seeds: Vec<Vec<u8>> = messages.iter().map(|message| stream(20, std::slice::from_ref(message))).collect();
-    seeds.push(stream(7, &messages));
-    seeds
+    streams(7, &[messages, share_messages_down()].concat())
 }
 
 fn verification() -> VerificationMessage {

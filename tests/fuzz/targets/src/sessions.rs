@@ -1,23 +1,26 @@
 //! The sessions of one core over the simulated network. Hostile clients send anything. A client on the same core
 //! behaves well and must always get correct answers.
 
+mod metadata;
 mod owner;
+mod share_owner;
 
 use crate::messages::api_messages;
 use crate::mutate::{mutated, nudged};
-use crate::topic_requests::{FUZZED_TOPIC, requests_about_the_topic};
+use crate::topic_requests::{FUZZED_TOPIC, opening_share_fetch, requests_about_the_topic};
 use ::session::route;
 use ::session::{Gate, HelperJob, NodeFacts, Sessions, Turn};
 use arena::Arena;
 use base::limits::RECEIVE_CHUNK;
 use base::*;
 use bytes::BytesMut;
-use handoff::{Command, PendingRequestId};
+use handoff::{Command, Outcome, PendingRequestId, ShareOutcome};
 use link::*;
 use net::sim::{PeerState, SimFaults, SimNetwork, SimPeer, SimStreams};
 use net::{StreamEvent, Streams};
-use owner::{Owner, good_outcome, is_good};
+use owner::{GOOD_FETCH_BYTES, Owner, good_outcome, is_good};
 use settings::{BrokerSettings, NodeConfig};
+use share_owner::ShareOwner;
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -41,6 +44,8 @@ pub struct SessionCounts {
     pub ended: usize,
     pub commands: usize,
     pub forwards: usize,
+    /// Acknowledgements that have reached a share partition.
+    pub acknowledgements: usize,
 }
 
 /// A core with its clients.
@@ -54,6 +59,7 @@ pub struct SessionFixture {
     commands: Vec<Command>,
     up: Vec<ToControlPlane>,
     owner: Owner,
+    share_owner: ShareOwner,
     good: SimPeer,
     correlation: i32,
     tally: SessionCounts,
@@ -83,7 +89,7 @@ impl SessionFixture {
         let sasl = sasl::NodeSasl::new(&settings, &listeners).expect("valid settings");
         let facts = NodeFacts { node: NodeId(1), cluster_id: "c".into(), listeners, log_dir: "/data".into(), sasl };
         let mut sessions = Sessions::new(now, CoreId(0), 1, Arc::new(facts), settings, RECEIVE_SHARE);
-        sessions.on_view(view());
+        sessions.on_view(metadata::view());
         sessions.on_producer_ids(1000, 100_000_000);
         let good = network.connect(other, SocketAddr::from(([10, 0, 0, 1], 1))).expect("the core listens");
         let mut fixture = SessionFixture {
@@ -96,6 +102,7 @@ impl SessionFixture {
             commands: Vec::new(),
             up: Vec::new(),
             owner: Owner::default(),
+            share_owner: ShareOwner::default(),
             good,
             correlation: 0,
             tally: SessionCounts::default(),
@@ -117,6 +124,7 @@ impl SessionFixture {
         let mut turn = Turn { now: self.now, random: &mut self.random, net: &mut self.net, arena: &self.arena };
         act(&mut self.sessions, &mut turn);
         self.commands.extend(self.sessions.outputs().commands.drain(..).map(|(_, command)| command));
+        self.tally.commands += self.share_owner.take_commands(&mut self.commands);
         self.up.append(&mut self.sessions.outputs().up);
         self.owner.take_appends(self.sessions.outputs());
         self.tally.ended += self.sessions.outputs().ended.drain(..).count();
@@ -142,6 +150,9 @@ impl SessionFixture {
             sessions.on_events_taken(turn);
         });
         self.help();
+        for (_, note) in std::mem::take(&mut self.sessions.outputs().share_notes) {
+            self.with(|sessions, turn| sessions.on_share_note(turn, note));
+        }
         self.with(|sessions, turn| sessions.on_time(turn));
         self.net.flush(self.now);
         self.with(|sessions, turn| {
@@ -171,6 +182,11 @@ impl SessionFixture {
     /// Answers some of the waiting commands, in any order.
     fn answer_some(&mut self) {
         self.answer_appends();
+        while let Some(outcome) = self.share_owner.next_outcome(&self.arena, &mut self.random) {
+            self.tally.acknowledgements +=
+                usize::from(matches!(outcome, Outcome::Share(_, ShareOutcome::Acknowledged(..))));
+            self.with(|sessions, turn| sessions.on_outcome(turn, outcome));
+        }
         for _ in 0..self.commands.len() {
             if self.random.chance(1, 5) {
                 continue;
@@ -418,7 +434,7 @@ impl SessionFixture {
         }
         assert_eq!(self.sessions.connections(), 0, "every connection is gone: {:?}", self.sessions);
         assert_eq!(self.net.stream_count(), 0, "every stream is gone");
-        assert_eq!(self.owner.waiters(), 0, "no waiter stays with the owner");
+        assert_eq!(self.owner.waiters() + self.share_owner.waiters(), 0, "no waiter stays with the owner");
         self.arena.poll_returns(usize::MAX);
         // The network keeps one buffer for received bytes.
         assert!(self.arena.used_bytes() <= RECEIVE_CHUNK, "memory comes back: {:?}", self.arena);
@@ -440,12 +456,10 @@ fn request_id_of(command: &Command) -> Option<PendingRequestId> {
         Command::DescribeProducers(command) => Some(command.request_id),
         Command::NoteRefusals(command) => Some(command.request_id),
         Command::DescribeLogs(command) => Some(command.request_id),
+        Command::Share(_) | Command::ShareAcquire(_) => unreachable!("`ShareOwner` takes these"),
         Command::Cancel(_) | Command::Internal(_) | Command::FollowerAlive { .. } => None,
     }
 }
-
-/// An unusual size, by which the commands of the client that behaves well are recognised.
-const GOOD_FETCH_BYTES: i32 = (1 << 20) + 7;
 
 /// Returns the response when it has arrived completely. It must be the only one.
 fn whole_answer(received: &[u8], api: ApiKey, version: i16, id: i32) -> Option<ResponseKind> {
@@ -457,43 +471,6 @@ fn whole_answer(received: &[u8], api: ApiKey, version: i16, id: i32) -> Option<R
     let response = ResponseKind::decode(api, version, &mut d).expect("a good answer");
     d.finish().expect("nothing follows");
     Some(response)
-}
-
-fn view() -> Arc<::view::View> {
-    let partition = |index, leader| ViewPartition {
-        index: PartitionIndex(index),
-        leader: Some(NodeId(leader)),
-        leader_epoch: LeaderEpoch(0),
-        partition_epoch: PartitionEpoch(0),
-        replicas: vec![NodeId(1), NodeId(2)],
-        isr: vec![NodeId(1)],
-        eligible_leader_replicas: vec![],
-        last_known_elr: vec![],
-        offline: vec![],
-    };
-    let broker = |id| {
-        ViewChange::Broker(ViewBroker {
-            id: NodeId(id),
-            epoch: BrokerEpoch(1),
-            incarnation: Uuid(1),
-            rack: None,
-            fenced: false,
-            in_controlled_shutdown: false,
-            listeners: vec![("PLAINTEXT".into(), "localhost".into(), 9092, 0)],
-        })
-    };
-    let topic = |id, name: &str, partitions| ViewChange::Topic(ViewTopic { id, name: name.into(), partitions });
-    let changes = vec![
-        broker(1),
-        broker(2),
-        topic(FUZZED_TOPIC, "t", vec![partition(0, 1), partition(1, 1), partition(2, 2)]),
-        topic(TopicId(Uuid(78)), "__consumer_offsets", vec![partition(0, 1)]),
-    ];
-    let provenance = Provenance { cluster_id: "c".into(), quorum_epoch: 1, metadata_offset: 9, caught_up: true };
-    let mut builder = ::view::ViewBuilder::new("c".into(), ::view::View::default());
-    builder.apply(ViewPart { provenance, is_whole: true, last: true, changes }).expect("a good image");
-    let place = |index| (PartitionId { topic: FUZZED_TOPIC, index: PartitionIndex(index) }, Some(CoreId(0)));
-    builder.place([place(0), place(1)])
 }
 
 /// Valid frames of an API from Kafka's classes, in every supported version.
@@ -528,6 +505,15 @@ pub fn frames_about_the_topic(api: ApiKey) -> Vec<Vec<u8>> {
     frames
 }
 
+/// Puts a request that opens a share session before a frame that needs one.
+pub fn with_session(api: ApiKey, frame: &[u8]) -> Vec<u8> {
+    let mut opening = BytesMut::new();
+    if matches!(api, ApiKey::ShareFetch | ApiKey::ShareAcknowledge) {
+        wire::encode_request(&mut opening, 2, 3, Some("c"), &opening_share_fetch()).expect("a good request");
+    }
+    [&opening, frame].concat()
+}
+
 fn sized(content: &[u8]) -> Vec<u8> {
     [&(content.len() as i32).to_be_bytes(), content].concat()
 }
@@ -540,7 +526,7 @@ pub fn campaign(api: ApiKey, count: usize, seed: u64) -> SessionCounts {
     let seeds = [golden_frames(api), frames_about_the_topic(api)];
     while fixture.tally.frames < count {
         let here = 1 + dice.below(6) as usize;
-        let frames: Vec<Vec<u8>> = (0..here).map(|_| one_frame(&seeds, &mut dice)).collect();
+        let frames: Vec<Vec<u8>> = (0..here).map(|_| with_session(api, &one_frame(&seeds, &mut dice))).collect();
         fixture.hostile(&frames);
         match dice.below(40) {
             0 => fixture.toggle_link(),

@@ -1,6 +1,6 @@
 //! Any bytes that a client may send on a connection.
 
-use crate::sessions::{SessionFixture, frames_about_the_topic, golden_frames};
+use crate::sessions::{SessionFixture, frames_about_the_topic, golden_frames, with_session};
 use ::session::route;
 use net::sim::SimFaults;
 use wire::ApiKey;
@@ -23,7 +23,7 @@ pub fn connection_seeds() -> Vec<Vec<u8>> {
     let one = |api: ApiKey| {
         let golden = golden_frames(api);
         let step = golden.len().div_ceil(8);
-        let ours = frames_about_the_topic(api).into_iter().rev().take(6);
+        let ours = frames_about_the_topic(api).into_iter().rev().take(6).map(|frame| with_session(api, &frame));
         let some: Vec<Vec<u8>> = golden.into_iter().step_by(step).chain(ours).collect();
         [&[60], &some.concat()[..]].concat()
     };

@@ -22,8 +22,10 @@ fn mutated_frames_of_every_api_harm_nobody() {
         all.ended += tally.ended;
         all.commands += tally.commands;
         all.forwards += tally.forwards;
+        all.acknowledgements += tally.acknowledgements;
     }
     println!("{:28} {all:?}", "all");
     // A run in which the first checks refused every frame, or none, tests nothing.
     assert!(all.answers * 20 > all.frames && all.ended * 50 > all.frames && all.commands * 50 > all.frames, "{all:?}");
+    assert!(all.acknowledgements * 20 > count, "few requests continue a share session: {all:?}");
 }

@@ -117,12 +117,13 @@ fn the_seeds_of_the_tcp_stack_reach_joined_segments() {
     assert!(joining >= 12, "only {joining} seeds join segments");
 }
 
-/// Only a job computes an assignment, and a streams group needs its internal topics for one.
+/// Only a job computes an assignment, and a streams group needs its internal topics for one. A share group needs
+/// the share coordinator.
 #[test]
-fn the_seeds_of_group_requests_reach_assignments_in_both_protocols() {
+fn the_seeds_of_group_requests_reach_assignments_in_each_protocol() {
     let seeds = coordinate::group_request_seeds();
     let assignments: Vec<ApiKey> = seeds.iter().flat_map(|seed| coordinate::assignments(seed)).collect();
-    for api in [ApiKey::ConsumerGroupHeartbeat, ApiKey::StreamsGroupHeartbeat] {
+    for api in [ApiKey::ConsumerGroupHeartbeat, ApiKey::StreamsGroupHeartbeat, ApiKey::ShareGroupHeartbeat] {
         let count = assignments.iter().filter(|assigning| **assigning == api).count();
         assert!(count >= 12, "only {count} responses to {api} assign something");
     }

@@ -15,8 +15,8 @@ use wire::messages::{
 use wire::{ApiKey, KafkaString, Message, RequestKind, ResponseKind};
 
 /// In an input, this stands for the last epoch that the member has got. A mutation could hardly guess that.
-const LAST_EPOCH: i32 = 1 << 20;
-const GROUP: &str = "g";
+pub const LAST_EPOCH: i32 = 1 << 20;
+pub const GROUP: &str = "g";
 
 /// What the members have been told.
 #[derive(Default)]
@@ -31,6 +31,7 @@ impl Members {
         let (member, epoch) = match request {
             RequestKind::ConsumerGroupHeartbeat(request) => (&request.member_id, &mut request.member_epoch),
             RequestKind::StreamsGroupHeartbeat(request) => (&request.member_id, &mut request.member_epoch),
+            RequestKind::ShareGroupHeartbeat(request) => (&request.member_id, &mut request.member_epoch),
             _ => return,
         };
         if let Some(last) = self.epochs.get(member).filter(|_| *epoch == LAST_EPOCH) {
@@ -47,6 +48,10 @@ impl Members {
             ResponseKind::StreamsGroupHeartbeat(response) if response.error_code == 0 => {
                 self.epochs.insert(response.member_id.clone(), response.member_epoch);
                 response.active_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty())
+            }
+            ResponseKind::ShareGroupHeartbeat(response) if response.error_code == 0 => {
+                self.epochs.insert(response.member_id.clone().unwrap_or_default(), response.member_epoch);
+                response.assignment.as_ref().is_some_and(|assignment| !assignment.topic_partitions.is_empty())
             }
             _ => false,
         };

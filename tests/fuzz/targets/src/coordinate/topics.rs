@@ -72,6 +72,7 @@ impl TopicLookup for SomeTopics {
     fn group_setting(&self, _: &str, name: &str) -> Option<String> {
         match name {
             "consumer.assignment.interval.ms"
+            | "share.assignment.interval.ms"
             | "streams.assignment.interval.ms"
             | "streams.initial.rebalance.delay.ms" => Some("0".to_owned()),
             "streams.num.standby.replicas" => Some("1".to_owned()),

@@ -12,6 +12,8 @@ use wire::{ApiKey, ResponseKind};
 
 /// Of all clients, only the well-behaved one sends a single batch in this version of Produce.
 const GOOD_PRODUCE_VERSION: i16 = 9;
+/// An unusual size, by which the commands of the client that behaves well are recognised.
+pub const GOOD_FETCH_BYTES: i32 = (1 << 20) + 7;
 
 /// Remembers which fetches wait for records.
 #[derive(Default)]
@@ -80,6 +82,7 @@ impl Owner {
                 vec![Outcome::ProducersDescribed { request_id: describe.request_id, entries }]
             }
             Command::DescribeLogs(describe) => vec![logs(describe, random)],
+            Command::Share(_) | Command::ShareAcquire(_) => unreachable!("`ShareOwner` takes these"),
             Command::Internal(_) => panic!("nobody asked for an internal append or read"),
         }
     }
@@ -137,7 +140,7 @@ fn partition_error(random: &mut Random) -> PartitionError {
     [Unknown, NotLeader, FencedEpoch, UnknownEpoch, Storage, Busy][random.below(6) as usize]
 }
 
-fn fetch_error(random: &mut Random) -> FetchError {
+pub fn fetch_error(random: &mut Random) -> FetchError {
     match random.below(4) {
         0 => FetchError::OutOfRange,
         1 => FetchError::NegativeSize,
@@ -248,7 +251,7 @@ pub fn stretch(partition: PartitionId, length: u32) -> StoredRange {
     StoredRange { owner: base::CoreId(0), partition, length, location: [7; 6] }
 }
 
-fn piece(arena: &Arena, size: usize) -> Option<Parcel> {
+pub fn piece(arena: &Arena, size: usize) -> Option<Parcel> {
     let mut buffer = arena.try_allocate(size)?;
     buffer.truncate(size);
     buffer.fill(0x77);
@@ -358,7 +361,7 @@ fn empty_response(api: ApiKey, version: i16) -> Option<ResponseKind> {
 pub fn is_good(command: &Command) -> bool {
     match command {
         Command::Produce(produce) => produce.version == GOOD_PRODUCE_VERSION && produce.entries.len() == 1,
-        Command::Fetch(fetch) => fetch.bytes_max == super::GOOD_FETCH_BYTES as u32 && fetch.entries.len() == 1,
+        Command::Fetch(fetch) => fetch.bytes_max == GOOD_FETCH_BYTES as u32 && fetch.entries.len() == 1,
         _ => false,
     }
 }
