@@ -405,7 +405,9 @@ impl LifeCycle {
         context: &BrokerContext<'_>,
     ) -> Vec<BrokerAction> {
         if response.error_code == ErrorCode::UnsupportedVersion.code() {
-            let levels = &context.image.features.levels;
+            let features = &context.image.features;
+            let mut levels = features.levels.clone();
+            levels.extend(features.metadata_version.map(|level| (image::MetadataVersion::FEATURE.into(), level.0)));
             let error = format!("this version does not support the cluster's feature levels: {levels:?}");
             return vec![BrokerAction::Fail(error)];
         }
