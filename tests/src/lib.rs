@@ -22,7 +22,6 @@ pub mod raw;
 pub mod raw_share;
 pub mod recovery;
 pub mod secured;
-mod telemetry_node;
 pub mod tools;
 pub mod tools_edges;
 mod tools_groups;

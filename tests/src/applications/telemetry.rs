@@ -3,10 +3,10 @@
 use super::instance::sources;
 use super::libraries::installed;
 use crate::cases::CaseContext;
+use crate::cases::telemetry_node::TelemetryNode;
 use crate::node::{NODE_PATIENCE, scratch_folder};
 use crate::process::Process;
 use crate::raw::RawConnection;
-use crate::telemetry_node::TelemetryNode;
 use crate::{Result, jvm, tools, topics, wait};
 use serde_json::{Value, json};
 use std::io::Write;

@@ -7,6 +7,7 @@ mod isolation;
 pub mod known;
 pub mod run;
 mod telemetry;
+pub(crate) mod telemetry_node;
 pub(crate) mod traps;
 mod traps_compaction;
 mod traps_connections;

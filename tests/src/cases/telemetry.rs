@@ -2,9 +2,9 @@
 //! All intervals are minutes, so no result depends on the speed of the machine.
 
 use super::case::CaseContext;
+use crate::cases::telemetry_node::{PUSH_BYTES_MAX, TelemetryNode};
 use crate::differential::advertised_apis;
 use crate::node::NODE_PATIENCE;
-use crate::telemetry_node::{PUSH_BYTES_MAX, TelemetryNode};
 use crate::{Result, jvm, wait};
 use base::Uuid;
 use batch::{Codec, Compression};

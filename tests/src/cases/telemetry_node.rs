@@ -1,7 +1,7 @@
 //! A node that receives client telemetry: Pollux with its setting, or Apache Kafka with a plugin.
 
+use super::case::CaseContext;
 use crate::Result;
-use crate::cases::CaseContext;
 use crate::node::{BrokerOptions, BrokerProcess, java, scratch_folder};
 use crate::tools::need;
 use std::collections::BTreeMap;
