@@ -31,8 +31,12 @@ pub enum DeviceOpenError {
     UringRefused { reason: String },
     #[error("NVMe namespace \"{name}\": {error}")]
     Nvme { name: String, error: NvmeOpenError },
-    #[error("cannot {step} {path}: {error}")]
+    #[error("cannot {step} {path}: {error}{}", advice(error))]
     System { path: PathBuf, step: &'static str, error: io::Error },
+}
+
+fn advice(error: &io::Error) -> &'static str {
+    if base::is_full(error.kind()) { "; make room on its file system" } else { "" }
 }
 
 fn describe_holder(holder: Option<u32>) -> String {
@@ -50,5 +54,16 @@ pub(crate) fn open_error(path: &Path, step: &'static str, error: io::Error) -> D
         io::ErrorKind::PermissionDenied => DeviceOpenError::Denied { path: path.to_owned(), step },
         io::ErrorKind::ResourceBusy => DeviceOpenError::InUse { path: path.to_owned() },
         _ => DeviceOpenError::System { path: path.to_owned(), step, error },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_cannot_be_created_for_lack_of_room_says_what_to_do() {
+        let message = open_error(Path::new("namespace"), "open", io::ErrorKind::StorageFull.into()).to_string();
+        assert!(message.ends_with("; make room on its file system"), "{message}");
     }
 }
