@@ -23,6 +23,12 @@ fn share_groups_survive_faults() {
     assert!(campaign.has_passed(), "`sim --share --verbose --seed N` repeats a seed");
 }
 
+/// A reject is stored, but its leader misses the answer. The record is accepted later, and needs no dead letter.
+#[test]
+fn an_unconfirmed_reject_may_be_taken_back() {
+    assert_eq!(run_share_seed(98).err(), None);
+}
+
 /// `share_groups_survive_faults` shows that the same seeds pass without the mistake.
 #[test]
 fn the_simulation_finds_an_acknowledgement_that_is_confirmed_before_it_is_stored() {

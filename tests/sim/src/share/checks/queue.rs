@@ -9,8 +9,9 @@ use transaction_model::{Checked, Violation};
 
 /// The stored state of a record that waits for its dead letter.
 pub const ARCHIVING: i8 = 3;
+const ARCHIVED: i8 = 4;
 /// The stored states "acknowledged" and "archived".
-const FINISHED: [i8; 2] = [2, 4];
+const FINISHED: [i8; 2] = [2, ARCHIVED];
 
 /// A request of a consumer, from the time when it was sent until its response arrived or was given up.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +45,7 @@ struct Fate {
     verdicts: Vec<Verdict>,
     /// The first confirmed accept or reject.
     confirmation: Option<Exchange>,
-    /// The coordinator has stored the state `ARCHIVING`.
+    /// The coordinator has stored the state `ARCHIVING`, and after it no state but `ARCHIVED`.
     was_archiving: bool,
 }
 
@@ -102,9 +103,11 @@ impl Queue {
         if let Some(start) = state.start {
             self.starts.entry(start.0).or_insert(at);
         }
-        for batch in state.batches.iter().filter(|batch| batch.delivery_state == ARCHIVING) {
-            (batch.first.0..=batch.last.0)
-                .for_each(|offset| self.fates.entry(offset).or_default().was_archiving = true);
+        // A leader that misses the answer to its write takes a reject back. Its next write has another state.
+        for batch in state.batches.iter().filter(|batch| batch.delivery_state != ARCHIVED) {
+            for offset in batch.first.0..=batch.last.0 {
+                self.fates.entry(offset).or_default().was_archiving = batch.delivery_state == ARCHIVING;
+            }
         }
     }
 
