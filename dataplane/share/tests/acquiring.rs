@@ -124,3 +124,15 @@ fn a_gap_takes_no_record_locks_after_a_load() {
     queue.elect();
     assert_eq!(queue.fetch(1, 500), first);
 }
+
+/// The share coordinator ignores a state with a lower delivery count than the stored one.
+#[test]
+fn a_deleted_record_is_archived_with_its_delivery_count() {
+    let mut queue = Queue::of(&[2, 2]);
+    queue.fetch(1, 2);
+    queue.acknowledge(1, 1..2, Release).unwrap();
+    queue.log.start = 4;
+    assert_eq!(queue.fetch(1, 9), []);
+    let stored: Vec<_> = queue.stored.batches.iter().map(|it| (it.first.0, it.delivery_count)).collect();
+    assert_eq!(stored, [(1, 1), (2, 0)]);
+}

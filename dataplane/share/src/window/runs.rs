@@ -182,6 +182,7 @@ impl Runs {
         if let Some((&start, last)) = self.by_start.last_key_value()
             && last.state == RecordState::Skipped
             && run.state == RecordState::Skipped
+            && run.delivery_count == last.delivery_count
         {
             run.offsets.start = self.remove(start).offsets.start;
         }
