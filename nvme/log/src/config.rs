@@ -58,6 +58,18 @@ impl Default for LogConfig {
     }
 }
 
+/// How much of the internal reserve the records of a log may use when the namespace is full.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReserveUse {
+    /// Transaction markers and tombstones may still use the reserve.
+    #[default]
+    None,
+    /// For the state of share groups, which grows with each acknowledgement.
+    Quarter,
+    /// For the other internal topics.
+    Whole,
+}
+
 /// Settings of one core's store. All sizes are in bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreOptions {

@@ -41,7 +41,7 @@ pub use base::Durability;
 pub use checkpoint::phase::CheckpointPhase;
 pub use checkpoint::saved_view::SavedView;
 pub use cleaning::{LogSurvey, PassError, PassOptions, PassPhase, PassReport, PassStep};
-pub use config::{CompactionConfig, LogConfig, StoreOptions};
+pub use config::{CompactionConfig, LogConfig, ReserveUse, StoreOptions};
 pub use device::superblocks::{SuperblockProbe, SuperblockWriter};
 pub use formatting::{FormatError, FormatOptions, Formatting};
 pub use memory::OVERSIZED_MAX;

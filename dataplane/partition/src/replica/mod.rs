@@ -13,7 +13,7 @@ use crate::replica::topic_config::TopicConfig;
 use base::{LeaderEpoch, NodeId, Now, Offset, PartitionId, SHARE_TOPIC, is_internal_topic};
 use batch::AppendRules;
 use handoff::{Isolation, LeaderOffsets, PartitionError, ReaderKind};
-use nvme_log::{ChangeError, LogSlot, Store};
+use nvme_log::{ChangeError, LogSlot, ReserveUse, Store};
 use settings::TopicSettings;
 use std::sync::Arc;
 
@@ -141,9 +141,9 @@ impl Replica {
     /// Lets the log of an internal topic use reserved space when the namespace is full.
     pub(crate) fn allow_reserve(&self, store: &mut Store) {
         if *self.topic_name == *SHARE_TOPIC {
-            store.mark_share_state(self.log);
+            store.allow_reserve(self.log, ReserveUse::Quarter);
         } else if is_internal_topic(&self.topic_name) {
-            store.mark_internal(self.log);
+            store.allow_reserve(self.log, ReserveUse::Whole);
         }
     }
 

@@ -25,7 +25,7 @@ pub mod transactions;
 
 mod durable_end;
 
-use crate::config::LogConfig;
+use crate::config::{LogConfig, ReserveUse};
 use crate::journal::commit_effects::FreedExtent;
 use crate::space::growth::ExtentGrowth;
 use crate::write::sum::Sum;
@@ -81,10 +81,7 @@ pub struct Partition {
     blob_size: BlobSize,
     /// Changes of the log start whose records are not durable yet.
     staged_log_starts: u32,
-    /// A coordinator writes the log.
-    is_internal: bool,
-    /// The share coordinator writes the log.
-    has_share_state: bool,
+    reserve_use: ReserveUse,
     growth: ExtentGrowth,
     /// No extent has more bytes of blocks.
     largest_extent: u64,
@@ -259,20 +256,12 @@ impl Partition {
         link
     }
 
-    pub(crate) fn is_internal(&self) -> bool {
-        self.is_internal
+    pub(crate) fn reserve_use(&self) -> ReserveUse {
+        self.reserve_use
     }
 
-    pub(crate) fn mark_internal(&mut self) {
-        self.is_internal = true;
-    }
-
-    pub(crate) fn has_share_state(&self) -> bool {
-        self.has_share_state
-    }
-
-    pub(crate) fn mark_share_state(&mut self) {
-        self.has_share_state = true;
+    pub(crate) fn allow_reserve(&mut self, reserve_use: ReserveUse) {
+        self.reserve_use = reserve_use;
     }
 
     pub(crate) fn mark_replicated(&mut self) {

@@ -9,7 +9,7 @@ use crate::checkpoint::checkpointer::Checkpointer;
 use crate::checkpoint::saved_view::SavedView;
 use crate::cleaner::Cleaner;
 use crate::cleaning::{PassOptions, PassPhase, PassStep};
-use crate::config::{LogConfig, StoreOptions};
+use crate::config::{LogConfig, ReserveUse, StoreOptions};
 use crate::deletion::producer_expiry::ProducerExpiry;
 use crate::deletion::retention::Retention;
 use crate::deletion::truncation::TruncationTurn;
@@ -411,14 +411,11 @@ impl Store {
         Ok(())
     }
 
-    /// A coordinator writes the log. So its appends may use a reserve when those of other logs are refused.
-    pub fn mark_internal(&mut self, slot: LogSlot) {
-        self.resources.partitions.get_mut(slot).into_iter().for_each(Partition::mark_internal);
-    }
-
-    /// The same for the state of share groups. It grows with each acknowledgement, so it gets only a part of the reserve.
-    pub fn mark_share_state(&mut self, slot: LogSlot) {
-        self.resources.partitions.get_mut(slot).into_iter().for_each(Partition::mark_share_state);
+    /// Lets the appends of a log use the internal reserve when those of other logs are refused.
+    pub fn allow_reserve(&mut self, slot: LogSlot, reserve_use: ReserveUse) {
+        if let Some(partition) = self.resources.partitions.get_mut(slot) {
+            partition.allow_reserve(reserve_use);
+        }
     }
 
     /// Makes a change, unless the partition is being truncated.

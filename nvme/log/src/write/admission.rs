@@ -2,6 +2,7 @@
 //! (nvme/SPACE.md#reserves). A truncation needs such room too.
 
 use crate::api::LogSlot;
+use crate::config::ReserveUse;
 use crate::partition::Partition;
 use crate::partition::extent::{STRETCH_MAX, blocks_for, entries_for};
 use crate::partition::producer_pages::CHANGE_BYTES_MAX;
@@ -99,14 +100,14 @@ pub fn admit_truncation(now: Now, growth: StateSize, space: &mut CoreSpace) -> R
 /// Consumers have to commit offsets, transactions have to end, and keys have to be deleted, also in a full namespace.
 #[cold]
 fn claimant_when_full(partition: &Partition, header: &BatchHeader, bytes: &[u8]) -> Claimant {
-    if partition.is_internal() || header.attributes.is_control() {
-        Claimant::Internal
-    } else if partition.has_share_state() {
-        Claimant::ShareState
-    } else if partition.config().compaction.is_some() && has_only_tombstones(bytes) {
-        Claimant::Upkeep
-    } else {
-        Claimant::Data
+    if header.attributes.is_control() {
+        return Claimant::Internal;
+    }
+    match partition.reserve_use() {
+        ReserveUse::Whole => Claimant::Internal,
+        ReserveUse::Quarter => Claimant::ShareState,
+        ReserveUse::None if partition.config().compaction.is_some() && has_only_tombstones(bytes) => Claimant::Upkeep,
+        ReserveUse::None => Claimant::Data,
     }
 }
 

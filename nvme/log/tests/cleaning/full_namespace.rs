@@ -31,7 +31,7 @@ impl Bench {
 
     fn create_internal(&mut self, number: u128) -> LogSlot {
         let slot = self.create(number, Some(COMPACTION));
-        self.node.store().mark_internal(slot);
+        self.node.store().allow_reserve(slot, ReserveUse::Whole);
         slot
     }
 

@@ -200,7 +200,7 @@ fn a_pass_that_found_no_space_is_tried_again_soon_after_space_is_free() {
     bench.node.store().configure(slot, LogConfig::default()).expect("it exists");
     bench.survey();
     // A small step would fit into the reserve of the internal topics.
-    bench.node.store().mark_internal(ballast);
+    bench.node.store().allow_reserve(ballast, ReserveUse::Whole);
     for len in [500_000, 10_000] {
         let batch = BatchBuilder::new().append(bench.node.now.wall, None, Some(&vec![7; len]), &[]).build();
         while bench.node.append(ballast, &batch, 0) != Err(AppendError::Full) {}
