@@ -46,6 +46,12 @@ impl Features {
         self.levels.get(name).copied().unwrap_or(0)
     }
 
+    /// Returns the level of metadata.version, and then those of the other features in the order of their names.
+    pub fn all_levels(&self) -> impl Iterator<Item = (KafkaString, i16)> {
+        let version = self.metadata_version.map(|level| (MetadataVersion::FEATURE.into(), level.0));
+        version.into_iter().chain(self.levels.iter().map(|(name, level)| (name.clone(), *level)))
+    }
+
     pub fn has_eligible_leader_replicas(&self) -> bool {
         self.level(FEATURE_ELR) >= 1
     }

@@ -30,11 +30,8 @@ pub fn snapshot_records(image: &MetadataImage) -> impl Iterator<Item = MetadataR
 }
 
 fn feature_records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> + '_ {
-    let record = |name: &str, feature_level| {
-        MetadataRecord::v0(FeatureLevelRecord { name: name.into(), feature_level, ..Default::default() })
-    };
-    let version = image.features.metadata_version.map(|level| record(MetadataVersion::FEATURE, level.0));
-    version.into_iter().chain(image.features.levels.iter().map(move |(name, level)| record(name, *level)))
+    let record = |(name, feature_level)| FeatureLevelRecord { name, feature_level, ..Default::default() };
+    image.features.all_levels().map(record).map(MetadataRecord::v0)
 }
 
 fn config_records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> + '_ {

@@ -4,7 +4,7 @@ use crate::metadata::features::supported_features;
 use crate::metadata::pipeline::MetadataPipeline;
 use access::{AclOperation, AclResource, Rights};
 use controller::CONTROLLER_APIS;
-use image::{FEATURE_KRAFT, MetadataVersion};
+use image::FEATURE_KRAFT;
 use wire::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::{ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse};
@@ -54,8 +54,7 @@ pub(crate) fn api_versions(metadata: &MetadataPipeline, version: i16) -> ApiVers
     });
     let image = metadata.image();
     let mut levels: Vec<(KafkaString, i16)> = vec![(FEATURE_KRAFT.into(), metadata.quorum().kraft_version())];
-    levels.extend(image.features.metadata_version.map(|level| (MetadataVersion::FEATURE.into(), level.0)));
-    levels.extend(image.features.levels.iter().map(|(name, level)| (name.clone(), *level)));
+    levels.extend(image.features.all_levels());
     let finalized = levels.into_iter().filter(|(_, level)| *level > 0).map(|(name, level)| FinalizedFeatureKey {
         name,
         max_version_level: level,

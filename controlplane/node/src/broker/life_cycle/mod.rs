@@ -13,6 +13,7 @@ use image::{BrokerRegistration, MetadataImage};
 use link::DataplaneHello;
 use mistakes::Mistake;
 use settings::BrokerSettings;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse, DescribeQuorumResponse,
@@ -405,9 +406,7 @@ impl LifeCycle {
         context: &BrokerContext<'_>,
     ) -> Vec<BrokerAction> {
         if response.error_code == ErrorCode::UnsupportedVersion.code() {
-            let features = &context.image.features;
-            let mut levels = features.levels.clone();
-            levels.extend(features.metadata_version.map(|level| (image::MetadataVersion::FEATURE.into(), level.0)));
+            let levels: BTreeMap<_, _> = context.image.features.all_levels().collect();
             let error = format!("this version does not support the cluster's feature levels: {levels:?}");
             return vec![BrokerAction::Fail(error)];
         }
