@@ -1,7 +1,8 @@
 //! Runs a few seeds of a whole cluster, and proves that seeds find deliberate mistakes (CLUSTER.md).
 //!
-//! `POLLUX_CLUSTER_SEEDS` sets the number of seeds, and `POLLUX_CLUSTER_FIRST_SEED` the first of them.
+//! `POLLUX_CLUSTER_SEEDS` sets the number of seeds. `POLLUX_CLUSTER_FIRST_SEED` sets the first seed.
 
+use crate::campaigns::expect_passed;
 use crate::seeds::number;
 use mistakes::Mistake;
 use pollux_sim::{ClusterCampaign, run_cluster_seed};
@@ -15,16 +16,7 @@ const SEARCH_SEEDS: usize = 40;
 #[test]
 fn a_cluster_survives_faults() {
     let first = number("POLLUX_CLUSTER_FIRST_SEED", 1);
-    let mut campaign = ClusterCampaign::begin();
-    for seed in first..first + number("POLLUX_CLUSTER_SEEDS", SEEDS) {
-        match campaign.run(seed) {
-            Ok(outcome) if seed == first => assert_eq!(run_cluster_seed(seed), Ok(outcome), "a seed repeats exactly"),
-            Ok(_) => {}
-            Err(violation) => println!("seed {seed} failed {violation}"),
-        }
-    }
-    println!("{campaign}");
-    assert!(campaign.has_passed(), "`sim --cluster --verbose --seed N` repeats a seed");
+    expect_passed(ClusterCampaign::begin(), "--cluster", first, number("POLLUX_CLUSTER_SEEDS", SEEDS));
 }
 
 /// A seed must fail with one of the `symptoms` in its message. `first_seed` saves time: it is likely to

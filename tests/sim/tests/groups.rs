@@ -1,7 +1,8 @@
 //! Runs a few seeds with groups, and proves that they find a deliberate mistake (tests/sim/GROUPS.md).
 //!
-//! `POLLUX_GROUP_SEEDS` sets the number of seeds, and `POLLUX_GROUP_FIRST_SEED` the first of them.
+//! `POLLUX_GROUP_SEEDS` sets the number of seeds. `POLLUX_GROUP_FIRST_SEED` sets the first seed.
 
+use crate::campaigns::expect_passed;
 use crate::seeds::number;
 use mistakes::Mistake;
 use pollux_sim::{group_campaign, run_group_seed};
@@ -11,16 +12,7 @@ const SEEDS: u64 = 8;
 #[test]
 fn groups_survive_faults() {
     let first = number("POLLUX_GROUP_FIRST_SEED", 1);
-    let mut campaign = group_campaign();
-    for seed in first..first + number("POLLUX_GROUP_SEEDS", SEEDS) {
-        match campaign.run(seed) {
-            Ok(outcome) if seed == first => assert_eq!(run_group_seed(seed), Ok(outcome), "a seed repeats exactly"),
-            Ok(_) => {}
-            Err(violation) => println!("seed {seed} failed {violation}"),
-        }
-    }
-    println!("{campaign}");
-    assert!(campaign.has_passed(), "`sim --groups --verbose --seed N` repeats a seed");
+    expect_passed(group_campaign(), "--groups", first, number("POLLUX_GROUP_SEEDS", SEEDS));
 }
 
 /// `groups_survive_faults` shows that the same seeds pass without the mistake.

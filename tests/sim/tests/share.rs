@@ -1,7 +1,8 @@
 //! Runs a few seeds with share groups, and proves that they find a deliberate mistake (tests/sim/SHARE.md).
 //!
-//! `POLLUX_SHARE_SEEDS` sets the number of seeds, and `POLLUX_SHARE_FIRST_SEED` the first of them.
+//! `POLLUX_SHARE_SEEDS` sets the number of seeds. `POLLUX_SHARE_FIRST_SEED` sets the first seed.
 
+use crate::campaigns::expect_passed;
 use crate::seeds::number;
 use mistakes::Mistake;
 use pollux_sim::{run_share_seed, share_campaign};
@@ -11,16 +12,7 @@ const SEEDS: u64 = 8;
 #[test]
 fn share_groups_survive_faults() {
     let first = number("POLLUX_SHARE_FIRST_SEED", 1);
-    let mut campaign = share_campaign();
-    for seed in first..first + number("POLLUX_SHARE_SEEDS", SEEDS) {
-        match campaign.run(seed) {
-            Ok(outcome) if seed == first => assert_eq!(run_share_seed(seed), Ok(outcome), "a seed repeats exactly"),
-            Ok(_) => {}
-            Err(violation) => println!("seed {seed} failed {violation}"),
-        }
-    }
-    println!("{campaign}");
-    assert!(campaign.has_passed(), "`sim --share --verbose --seed N` repeats a seed");
+    expect_passed(share_campaign(), "--share", first, number("POLLUX_SHARE_SEEDS", SEEDS));
 }
 
 /// A reject is stored, but its leader misses the answer. The record is accepted later, and needs no dead letter.

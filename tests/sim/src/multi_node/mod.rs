@@ -15,7 +15,7 @@ mod sockets;
 mod world;
 
 pub use campaign::ClusterCampaign;
-pub use clients::{ACKS_ALL, Pace, Subject, move_and_elect};
+pub use clients::{ACKS_ALL, Pace, Subject, delete_records_request, move_and_elect};
 pub use fabric::Host;
 pub use faults::{Faults, fault_names};
 pub use machine::Machine;

@@ -95,10 +95,14 @@ impl Admin {
         let mut ledger = self.ledger.lock();
         let offset = (ledger.known_end(log) - self.pace.random.below(6) as i64).max(0);
         ledger.allow_deletion(log, offset);
-        let partitions = vec![DeleteRecordsPartition { partition_index: log.index, offset, ..Default::default() }];
-        let topics = vec![DeleteRecordsTopic { name: log.topic.name().into(), partitions, ..Default::default() }];
-        VersionedRequest::new(2, DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() })
+        delete_records_request(log.topic.name(), log.index, offset)
     }
+}
+
+pub fn delete_records_request(topic: &str, partition_index: i32, offset: i64) -> VersionedRequest {
+    let partitions = vec![DeleteRecordsPartition { partition_index, offset, ..Default::default() }];
+    let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions, ..Default::default() }];
+    VersionedRequest::new(2, DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() })
 }
 
 /// Gives the partitions of a topic these replicas, and elects their preferred leaders.

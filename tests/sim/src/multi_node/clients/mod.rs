@@ -12,7 +12,7 @@ mod producer;
 mod routes;
 mod splitting;
 
-pub use admin::{TopicSetup, move_and_elect};
+pub use admin::{TopicSetup, delete_records_request, move_and_elect};
 pub use carrier::{Carrier, Surroundings};
 pub use errand::Errand;
 pub use pace::Pace;

@@ -131,8 +131,5 @@ pub fn for_each_record(batches: &[u8], mut visit: impl FnMut(i64, &RecordView<'_
 
 fn checked_body(batch: &BatchView<'_>) -> Option<Vec<u8>> {
     batch.check_crc().ok()?;
-    match batch.codec().ok()? {
-        Codec::None => Some(batch.body().to_vec()),
-        codec => batch::inflate(codec, batch.body(), INFLATED_BYTES_MAX).ok(),
-    }
+    batch::inflate(batch.codec().ok()?, batch.body(), INFLATED_BYTES_MAX).ok()
 }

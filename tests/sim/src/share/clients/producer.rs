@@ -1,6 +1,6 @@
 //! A producer without transactions. It sends each batch once. In some seeds, it also deletes records.
 
-use crate::multi_node::{ACKS_ALL, Pace};
+use crate::multi_node::{ACKS_ALL, Pace, delete_records_request};
 use crate::scenario::pick;
 use crate::share::checks::SharedLedger;
 use crate::share::scenario::Removal;
@@ -10,9 +10,8 @@ use batch::BatchBuilder;
 use std::time::Duration;
 use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
 use wire::ResponseKind;
-use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use wire::messages::ProduceRequest;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use wire::messages::{DeleteRecordsRequest, ProduceRequest};
 
 const TIMEOUT_MS: i32 = 1000;
 const PAUSE_MAX: Duration = Duration::from_millis(700);
@@ -24,7 +23,7 @@ pub fn some_partition(random: &mut Random) -> i32 {
     pick(random, &[0, 0, 0, 0, 0, 1, 1, 1, 2])
 }
 
-/// In this version, Produce adds its partition to the transaction.
+/// Builds a request of version 12, with which the broker adds the partition to the transaction.
 pub fn produce(transactional_id: Option<&str>, index: i32, batch: &BatchBuilder) -> VersionedRequest {
     let partition_data =
         vec![PartitionProduceData { index, records: Some(batch.build().into()), ..Default::default() }];
@@ -69,7 +68,7 @@ impl ModelClient for Producer {
             let end = ledger.records.known_offsets(partition).next_back().map_or(0, |last| last + 1);
             let offset = (end - random.below(KEPT_RECORDS_MAX) as i64).max(0);
             ledger.records.allow_deletion(partition, offset);
-            return ClientAction::Send(vec![delete_records(partition, offset)]);
+            return ClientAction::Send(vec![delete_records_request(TOPIC, partition, offset)]);
         }
         let sent = ledger.tick();
         let (number, batch) = ledger.records.new_batch(partition, sent, history.now().wall, random);
@@ -87,10 +86,4 @@ impl ModelClient for Producer {
         self.ledger.lock().records.on_stored(self.last_batch, result.base_offset)?;
         Ok(ClientProgress::Made)
     }
-}
-
-fn delete_records(partition_index: i32, offset: i64) -> VersionedRequest {
-    let partitions = vec![DeleteRecordsPartition { partition_index, offset, ..Default::default() }];
-    let topics = vec![DeleteRecordsTopic { name: TOPIC.into(), partitions, ..Default::default() }];
-    VersionedRequest::new(2, DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() })
 }
