@@ -158,7 +158,8 @@ impl CoordinatorFixture {
         }
     }
 
-    /// All topics have the same content. Each coordinator skips or refuses the records of the others.
+    /// Answers a read of any internal topic with the same batches. So each coordinator also gets records that are meant
+    /// for another coordinator, and must skip or refuse them.
     fn read(&mut self, id: ReadId, topic: TopicId, offset: Offset) -> CoordinatorEvent {
         let batches = if offset <= Offset(0) { self.content.clone() } else { Bytes::new() };
         let end = Offset(self.ends[&topic]);

@@ -60,7 +60,7 @@ pub struct ShareScenario {
     pub groups: [GroupRules; 2],
     pub removal: Removal,
     pub has_transactions: bool,
-    /// Otherwise the first dead letter creates its topic.
+    /// The setup creates the dead-letter topic. Otherwise the first dead letter creates it.
     prepares_dead_letters: bool,
 }
 

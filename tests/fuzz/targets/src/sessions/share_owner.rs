@@ -85,7 +85,7 @@ impl ShareOwner {
     }
 }
 
-/// Returns some records in memory, and perhaps some that must be read later.
+/// Makes up the result of an acquisition. Sometimes the session must still read some of the records from the device.
 fn acquired(acquire: &ShareAcquire, arena: &Arena, random: &mut Random) -> Result<Box<AcquiredRecords>, ShareError> {
     assert!(acquire.limits.records_max > 0 && acquire.limits.bytes_max > 0, "a full response acquires nothing more");
     if random.chance(1, 6) {

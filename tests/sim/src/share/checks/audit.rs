@@ -1,5 +1,6 @@
-//! The end of a run: the start offsets have passed all records. Each record was finished for a cause, and has a dead
-//! letter if and only if that cause asks for one.
+//! Audits the logs at the end of a run. Each group must have finished each record, for example by an accept.
+//! If a group has dead letters, a record that was rejected or reached its delivery limit must have one.
+//! No other record may have one.
 
 use super::ledger::Ledger;
 use super::records::for_each_record;

@@ -41,7 +41,7 @@ struct Delivery {
 #[derive(Debug, Default)]
 struct Fate {
     deliveries: Vec<Delivery>,
-    /// They count whether or not they were confirmed.
+    /// All verdicts that consumers have sent, also those that no broker has confirmed.
     verdicts: Vec<Verdict>,
     /// The first confirmed accept or reject.
     confirmation: Option<Exchange>,
@@ -170,7 +170,8 @@ impl Queue {
         self.deliveries(offset).any(|delivery| delivery.count == self.rules.delivery_limit)
     }
 
-    /// As `has_reached_limit`, if each lost fetch has acquired the record until the start offset passed it.
+    /// Returns whether the record may have reached its delivery limit. Each lost fetch counts as a delivery, unless it
+    /// was sent after the start offset had passed the record.
     pub fn may_have_reached_limit(&self, offset: i64, produced: Tick) -> bool {
         let passed = self.starts.range(offset + 1..).map(|(_, at)| *at).min().unwrap_or(Tick(u64::MAX));
         let lost_since = |tick| self.lost_fetches.iter().filter(|lost| lost.ended > tick && lost.sent < passed).count();

@@ -29,7 +29,7 @@ const NOT_ACQUIRED: [ErrorCode; 2] = [ErrorCode::InvalidRecordState, ErrorCode::
 struct OpenRequest {
     api: ApiKey,
     sent: Tick,
-    /// Those that have no answer yet.
+    /// The verdicts of the request that the broker has not answered yet.
     verdicts: Verdicts,
 }
 

@@ -13,9 +13,9 @@ pub type Verdicts = BTreeMap<i32, Vec<(i64, Verdict)>>;
 #[derive(Clone, Copy)]
 enum Decision {
     Say(Verdict),
-    /// The record stays in the hand until the next request.
+    /// The consumer keeps the record, and decides again for its next request.
     Postpone,
-    /// The lock will expire.
+    /// The consumer never acknowledges the record, so its lock expires.
     Forget,
 }
 
@@ -40,7 +40,7 @@ impl Hand {
         self.decide(|_| Decision::Say(Verdict::Accept))
     }
 
-    /// Decides alike for all records, or for runs of them.
+    /// Picks a random decision for each record. Neighbouring records often get the same one.
     pub fn judge(&mut self, can_renew: bool, random: &mut Random) -> Verdicts {
         let varies = random.chance(2, 3);
         let mut decision = some_decision(can_renew, random);

@@ -79,7 +79,7 @@ impl Session {
         self.partitions.clear();
     }
 
-    /// The opening epoch follows the closing one.
+    /// Returns the epoch for this request. After a request that closes the session, the next one opens a new session.
     fn take_epoch(&mut self) -> i32 {
         self.epoch += 1;
         self.epoch - 1
@@ -148,7 +148,8 @@ fn renews(verdicts: &Verdicts) -> bool {
     verdicts.values().flatten().any(|(_, verdict)| *verdict == Verdict::Renew)
 }
 
-/// A batch has adjacent offsets, with one type for all or one for each.
+/// Makes one acknowledgement batch of each range of consecutive offsets.
+/// A batch lists a verdict for each offset, or a single verdict if they are all equal.
 fn batches_of(verdicts: &[(i64, Verdict)]) -> impl Iterator<Item = AcknowledgementBatch> {
     verdicts.chunk_by(|(offset, _), (next, _)| offset + 1 == *next).map(|run| {
         let (first_offset, first) = run[0];

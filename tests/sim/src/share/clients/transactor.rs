@@ -31,7 +31,7 @@ pub struct Transactor {
     ledger: SharedLedger,
     pace: Pace,
     transaction: Transaction,
-    /// The request that has not succeeded yet.
+    /// The producer repeats this request until it succeeds.
     request: Option<VersionedRequest>,
 }
 
