@@ -50,6 +50,8 @@ def test_records_outlive_an_upgrade_a_removal_and_a_purge(root: Path) -> None:
     assert not (root / "usr/bin/pollux").exists()
     run(*dpkg, "--purge", "pollux")
     assert not config.parent.exists()
+    # An earlier installation by hand may have left a user without a group of that name.
+    run("chroot", root, "groupmod", "--new-name", "brokers", "pollux")
     run(*dpkg, "--install", "/pollux.deb")
     with running(*start):
         wait_for_node()
