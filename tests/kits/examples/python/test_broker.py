@@ -74,6 +74,7 @@ def test_a_broker_ends_with_a_killed_suite(tmp_path):
         ({"settings": {"durabilty": "cache"}}, "did you mean durability"),
         ({"executable": "/no/such/pollux"}, "set POLLUX_BIN"),
         ({"executable": "echo"}, "instead of its address"),
+        ({"executable": "false"}, "log is empty; check that TMPDIR has free space"),
         # This node waits for ever to read its configuration from its own output.
         ({"arguments": ["--config=/dev/stdout"], "timeout": 0.05}, "not ready after 0.05 s"),
     ],
@@ -83,9 +84,22 @@ def test_a_failed_start_says_why(options, reason):
         Pollux(**options)
 
 
-def test_a_failed_test_shows_the_log(pytester):
-    pytester.makepyfile("def test_fails(pollux_shared): assert False")
-    pytester.runpytest_subprocess().stdout.fnmatch_lines(["*log of pollux_shared*", "*starting pollux*"])
+@pytest.mark.parametrize("options", [{"settings": "num.partitions=3"}, {"arguments": "--console"}])
+def test_an_option_of_the_wrong_type_gets_an_example(options):
+    with pytest.raises(TypeError, match="such as"):
+        Pollux(**options)
+
+
+def test_a_failed_test_or_fixture_shows_the_log(pytester):
+    pytester.makepyfile("""
+        import pytest
+        @pytest.fixture
+        def topic(pollux): assert False
+        def test_fails(pollux_shared): assert False
+        def test_has_no_topic(topic): pass
+    """)
+    lines = ["*log of pollux setup*", "*starting pollux*", "*log of pollux_shared call*", "*starting pollux*"]
+    pytester.runpytest_subprocess().stdout.fnmatch_lines(lines)
 
 
 def test_the_environment_has_the_command():

@@ -56,6 +56,13 @@ impl Pollux {
         self.read_log().unwrap_or_else(|error| format!("cannot read the log: {error}"))
     }
 
+    fn describe_log(&self) -> String {
+        match self.log().as_str() {
+            "" => "Its log is empty; check that TMPDIR has free space".to_owned(),
+            log => format!("Its log:\n{log}"),
+        }
+    }
+
     fn read_log(&self) -> io::Result<String> {
         let mut bytes = vec![0; self.log.metadata()?.len() as usize];
         // The broker shares the position of this file, so a read must not move it.
@@ -140,7 +147,7 @@ impl Builder {
         let mut pollux = Pollux { process, log, bootstrap_servers: String::new() };
         match pollux.read_address(self.timeout) {
             Ok(address) => pollux.bootstrap_servers = address,
-            Err(fault) => return Err(Error(format!("{name} {fault}. Its log:\n{}", pollux.log()))),
+            Err(fault) => return Err(Error(format!("{name} {fault}. {}", pollux.describe_log()))),
         }
         Ok(pollux)
     }

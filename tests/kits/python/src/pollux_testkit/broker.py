@@ -38,6 +38,10 @@ class Pollux(AbstractContextManager["Pollux"]):
 
         `settings` are those of Kafka or Pollux, and `arguments` are those of `pollux start`. `timeout` is in seconds.
         """
+        if not isinstance(settings or {}, Mapping):
+            raise TypeError(f"settings must be a mapping such as {{'num.partitions': 3}}, not {settings!r}")
+        if isinstance(arguments, str):
+            raise TypeError(f"arguments must be a list such as {arguments.split()!r}, not a string")
         program = os.fspath(executable or os.environ.get("POLLUX_BIN") or BUNDLED_EXECUTABLE)
         options = [_option(name, value) for name, value in {**_TEST_SETTINGS, **(settings or {})}.items()]
         command = [program, "start", "--ephemeral", f"--nodes={nodes}", *options, *arguments]
@@ -77,7 +81,9 @@ class Pollux(AbstractContextManager["Pollux"]):
 
     def _read_address(self, program: str, timeout: float) -> str:
         def failure(fault: str) -> StartError:
-            return StartError(f"{program} {fault}. Its log:\n{self.log()}")
+            if log := self.log():
+                return StartError(f"{program} {fault}. Its log:\n{log}")
+            return StartError(f"{program} {fault}. Its log is empty; check that TMPDIR has free space")
 
         output = self._process.stdout
         assert output is not None

@@ -8,20 +8,28 @@ import pytest
 
 from pollux_testkit.broker import Pollux
 
+# By the name of the fixture. The arguments of a test lack them if another fixture has failed.
+_running: dict[str | None, Pollux] = {}
+
 
 @pytest.fixture
 def pollux(request: pytest.FixtureRequest) -> Iterator[Pollux]:
     """A new, empty broker for this test. `@pytest.mark.pollux(...)` takes the arguments of `Pollux`."""
     marker = request.node.get_closest_marker("pollux")
-    with Pollux(*marker.args, **marker.kwargs) if marker else Pollux() as broker:
-        yield broker
+    yield from _provide(request, Pollux(*marker.args, **marker.kwargs) if marker else Pollux())
 
 
 @pytest.fixture(scope="session")
-def pollux_shared() -> Iterator[Pollux]:
+def pollux_shared(request: pytest.FixtureRequest) -> Iterator[Pollux]:
     """One broker for all tests that ask for it."""
-    with Pollux() as broker:
+    yield from _provide(request, Pollux())
+
+
+def _provide(request: pytest.FixtureRequest, broker: Pollux) -> Iterator[Pollux]:
+    with broker:
+        _running[request.fixturename] = broker
         yield broker
+        _running.pop(request.fixturename, None)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -31,8 +39,10 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
     """Adds the logs of a test's brokers to the output that pytest shows after a failure."""
-    if call.when != "call" or call.excinfo is None:
+    if call.when == "teardown" or call.excinfo is None:
         return
-    for name, value in getattr(item, "funcargs", {}).items():
+    values = {**_running, **getattr(item, "funcargs", {})}
+    for name in getattr(item, "fixturenames", ()):
+        value = values.get(name)
         if isinstance(value, Pollux):
-            item.add_report_section("call", f"log of {name}", value.log())
+            item.add_report_section(call.when, f"log of {name}", value.log())

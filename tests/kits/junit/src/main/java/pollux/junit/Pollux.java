@@ -88,7 +88,7 @@ public final class Pollux implements AutoCloseable {
         } catch (IOException fault) {
             pollux.process.destroyForcibly();
             pollux.close();
-            String message = command.get(0) + " " + fault.getMessage() + ". Its log:\n" + pollux.log();
+            String message = command.get(0) + " " + fault.getMessage() + ". " + pollux.describeLog();
             throw new IllegalStateException(message, fault.getCause());
         }
     }
@@ -106,6 +106,11 @@ public final class Pollux implements AutoCloseable {
             // Both processes have opened the file. Without a name, it leaves nothing behind if they are killed.
             Files.delete(path);
         }
+    }
+
+    private String describeLog() {
+        String text = log();
+        return text.isEmpty() ? "Its log is empty; check that java.io.tmpdir has free space" : "Its log:\n" + text;
     }
 
     private String readAddress(Duration timeout) throws IOException {
@@ -127,7 +132,8 @@ public final class Pollux implements AutoCloseable {
         reader.setDaemon(true);
         reader.start();
         try {
-            return line.get(timeout.toMillis(), TimeUnit.MILLISECONDS);
+            // Unlike Duration.toMillis, this conversion cannot overflow.
+            return line.get(TimeUnit.MILLISECONDS.convert(timeout), TimeUnit.MILLISECONDS);
         } catch (TimeoutException error) {
             throw new IOException("was not ready after " + timeout.toMillis() + " ms", error);
         } catch (ExecutionException error) {

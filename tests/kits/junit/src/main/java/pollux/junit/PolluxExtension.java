@@ -27,17 +27,13 @@ final class PolluxExtension implements ParameterResolver, AfterEachCallback, Aft
 
     @Override
     public void afterEach(ExtensionContext context) {
-        if (context.getExecutionException().isPresent()) {
-            Pollux pollux = context.getStore(BROKERS).get(owner(context).getUniqueId(), Pollux.class);
-            if (pollux != null) {
-                System.err.println("The log of Pollux:\n" + pollux.log());
-            }
-        }
+        showLogAfterFailure(context);
         stop(context);
     }
 
     @Override
     public void afterAll(ExtensionContext context) {
+        showLogAfterFailure(context);
         stop(context);
     }
 
@@ -63,6 +59,15 @@ final class PolluxExtension implements ParameterResolver, AfterEachCallback, Aft
             builder.argument(argument);
         }
         return builder.start();
+    }
+
+    private static void showLogAfterFailure(ExtensionContext context) {
+        if (context.getExecutionException().isPresent()) {
+            Pollux pollux = context.getStore(BROKERS).get(owner(context).getUniqueId(), Pollux.class);
+            if (pollux != null) {
+                System.err.println("The log of Pollux:\n" + pollux.log());
+            }
+        }
     }
 
     private static void stop(ExtensionContext context) {
