@@ -2,6 +2,7 @@
 //! begin with the text before its star. The longest matching line counts.
 
 use crate::kind::Scope;
+use std::cmp::Reverse;
 use std::sync::LazyLock;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,10 +37,28 @@ struct Line {
     status: SettingStatus,
 }
 
-static LINES: LazyLock<Vec<Line>> = LazyLock::new(|| {
+impl Line {
+    fn key(&self) -> (&'static str, &'static str) {
+        (self.pattern, self.scope)
+    }
+}
+
+/// Every process looks up all settings when it starts, so the table is arranged for searching.
+struct Table {
+    /// The lines for one name, sorted by their keys.
+    names: Vec<Line>,
+    /// The lines with a star, the longest first.
+    prefixes: Vec<Line>,
+}
+
+static TABLE: LazyLock<Table> = LazyLock::new(|| {
     let table = include_str!("../table/status.txt");
     let speaking = table.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    speaking.map(|line| decode(line).unwrap_or_else(|| panic!("bad line in the status table: {line}"))).collect()
+    let lines = speaking.map(|line| decode(line).unwrap_or_else(|| panic!("bad line in the status table: {line}")));
+    let (mut prefixes, mut names): (Vec<Line>, Vec<Line>) = lines.partition(|line| line.pattern.ends_with('*'));
+    names.sort_unstable_by_key(Line::key);
+    prefixes.sort_unstable_by_key(|line| Reverse(line.pattern.len()));
+    Table { names, prefixes }
 });
 
 fn decode(line: &'static str) -> Option<Line> {
@@ -60,8 +79,12 @@ fn fits(pattern: &str, name: &str) -> bool {
 }
 
 pub(crate) fn of(scope: Scope, name: &str) -> Option<SettingStatus> {
-    let fitting = LINES.iter().filter(|line| line.scope == scope.name() && fits(line.pattern, name));
-    fitting.max_by_key(|line| (!line.pattern.ends_with('*'), line.pattern.len())).map(|line| line.status)
+    let Table { names, prefixes } = &*TABLE;
+    let line = match names.binary_search_by(|line| line.key().cmp(&(name, scope.name()))) {
+        Ok(at) => &names[at],
+        Err(_) => prefixes.iter().find(|line| fits(line.pattern, name) && line.scope == scope.name())?,
+    };
+    Some(line.status)
 }
 
 #[cfg(test)]
@@ -72,7 +95,7 @@ mod tests {
     #[test]
     fn every_line_speaks_for_some_setting() {
         let catalog = Catalog::get();
-        for line in LINES.iter() {
+        for line in TABLE.names.iter().chain(&TABLE.prefixes) {
             let scope = Scope::ALL.into_iter().find(|scope| scope.name() == line.scope).unwrap();
             let quotas = if scope == Scope::Broker { catalog.broker_quotas() } else { &[] };
             let mut names = catalog

@@ -1,6 +1,7 @@
 //! Tells from the two ends of a device what is stored on it, before a format and for `pollux doctor`.
 
 use crate::superblock::{NewerFormat, Superblock, newer_format};
+use crate::zeroes::is_zeroes;
 use base::BLOCK_SIZE;
 use std::fmt;
 
@@ -51,10 +52,10 @@ impl DeviceContents {
             DeviceContents::Namespace(Box::new(superblock))
         } else if let Some((.., name)) = SIGNATURES.iter().find(|(at, bytes, _)| has(*at, bytes)) {
             DeviceContents::Foreign(name)
-        } else if start.iter().chain(end).any(|byte| *byte != 0) {
-            DeviceContents::Unknown
-        } else {
+        } else if is_zeroes(start) && is_zeroes(end) {
             DeviceContents::Zeroes
+        } else {
+            DeviceContents::Unknown
         }
     }
 }

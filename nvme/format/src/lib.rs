@@ -23,6 +23,7 @@ pub mod record;
 pub mod region;
 pub mod root;
 pub mod superblock;
+pub mod zeroes;
 
 mod older;
 

@@ -5,6 +5,7 @@ use crate::codec::{FieldReader, Malformed, Sink, Stored, stored};
 use crate::crc;
 use crate::decisions::{SuperblockCopies, SuperblockDecision, ValidCopies, judge_superblock};
 use crate::region::{RegionMap, SUPERBLOCK_COPIES};
+use crate::zeroes::is_zeroes;
 use base::{BLOCK_SIZE, Block, NodeId, Uuid};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXSB");
@@ -176,8 +177,7 @@ pub fn read(blocks: [&[u8]; SUPERBLOCK_COPIES]) -> SuperblockReading {
         [one] if one.generation == Generation::default() => ValidCopies::OneOfFormat,
         _ => ValidCopies::Others,
     };
-    let is_damaged =
-        |(copy, block): (&Option<Superblock>, &[u8])| copy.is_none() && block.iter().any(|byte| *byte != 0);
+    let is_damaged = |(copy, block): (&Option<Superblock>, &[u8])| copy.is_none() && !is_zeroes(block);
     let damaged = copies.iter().zip(blocks).any(is_damaged);
     match judge_superblock(SuperblockCopies::Different { valid, damaged }) {
         SuperblockDecision::Unformatted => SuperblockReading::Empty,

@@ -8,6 +8,7 @@ use base::{Block, BlockRange, NodeId, Random, Uuid};
 use nvme_format::contents::END_BLOCKS;
 use nvme_format::region::{FormatPlan, RING_DEFAULT, RegionError, RegionMap, superblock_candidates};
 use nvme_format::superblock::{CLUSTER_ID_MAX, FlushMethod, Generation, NewerFormat, Superblock, SuperblockReading};
+use nvme_format::zeroes::is_zeroes;
 use nvme_plan::{Completion, DeviceError, Geometry, Plan};
 use std::collections::BTreeSet;
 
@@ -139,7 +140,7 @@ impl Formatting {
                 return Some(Err(error));
             }
             // Some file systems leave the places of the superblock empty.
-            if self.ends.iter().any(|end| self.io.result(*end).iter().any(|byte| *byte != 0)) {
+            if self.ends.iter().any(|end| !is_zeroes(self.io.result(*end))) {
                 return Some(Err(FormatError::NotEmpty));
             }
             self.search = None;
