@@ -1,7 +1,6 @@
 //! Lets a broker create a missing topic, as Kafka's producer does.
 
-use super::settings::SettingsOwner;
-use crate::admin::settings::describe_settings;
+use super::settings::node_setting;
 use crate::admin::spreading::await_spreading;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
@@ -39,7 +38,5 @@ pub fn auto_create_topic(cluster: &mut Cluster, name: &str) -> Result<bool> {
 /// `None` if the user may not read the settings of a broker.
 fn creates_topics(cluster: &mut Cluster) -> Option<bool> {
     let node = cluster.metadata(Some(&[])).ok()?.brokers.first()?.id;
-    let settings =
-        cluster.within(cluster.detail_time(), |cluster| describe_settings(cluster, SettingsOwner::Node(node))).ok()?;
-    settings.into_iter().find(|setting| setting.name == "auto.create.topics.enable")?.value?.parse().ok()
+    node_setting(cluster, node, "auto.create.topics.enable")?.parse().ok()
 }

@@ -47,6 +47,7 @@ impl Health {
             ..Health::default()
         };
         health.check_nodes(survey);
+        health.check_broker_count(survey);
         health.check_storage(survey);
         health.check_quorum(survey);
         health.offline_partitions = health.check_partitions(survey, "without a leader", |found| found.leader.is_none());
@@ -67,6 +68,16 @@ impl Health {
                 _ => self.problems.push(format!("node {id} is down; start it, or look at its log")),
             }
         }
+    }
+
+    fn check_broker_count(&mut self, survey: &Survey) {
+        let brokers = self.nodes.iter().filter(|node| node.broker).count();
+        let Some(needed) = survey.default_replication_factor.filter(|needed| brokers < *needed) else { return };
+        // A new voter that has not registered its broker yet looks like one that is only a controller.
+        let may_be_starting = self.nodes.len() >= needed;
+        let findings = if may_be_starting { &mut self.problems } else { &mut self.warnings };
+        let cure = "start the others, or lower default.replication.factor";
+        findings.push(format!("a new topic needs {needed} brokers, but the cluster has {brokers}; {cure}"));
     }
 
     fn check_storage(&mut self, survey: &Survey) {
@@ -156,6 +167,7 @@ mod tests {
             fenced: Vec::new(),
             storage: [1, 2].map(|id| (id, Ok(vec![directory.clone()]))).into(),
             quorum: Ok(ControllerQuorum { leader: 1, epoch: 1, voters }),
+            default_replication_factor: Some(2),
         }
     }
 
@@ -186,6 +198,7 @@ mod tests {
             survey.quorum.as_mut().expect("a quorum").voters[index].in_contact = false;
         }
         expect_finding(false, "node 4 is down", |survey| survey.fenced.push(broker(4)));
+        expect_finding(false, "needs 3 brokers", |survey| survey.default_replication_factor = Some(3));
         expect_finding(false, "node 3 is down", |survey| silence(survey, 2));
         expect_finding(false, "controller 2 does not follow", |survey| silence(survey, 1));
         expect_finding(false, "2 is unreachable", |survey| survey.storage.extend([(2, failure(ErrorKind::Tls))]));
@@ -194,6 +207,7 @@ mod tests {
         expect_finding(false, "out of sync: t/0", |survey| partition(survey).in_sync_replicas.truncate(1));
         expect_finding(false, "is offline", |survey| directory(survey).error_code = 56);
         expect_finding(false, "is full", |survey| directory(survey).usable_bytes = 9);
+        expect_finding(true, "needs 4 brokers", |survey| survey.default_replication_factor = Some(4));
         expect_finding(true, "less than 10% free", |survey| directory(survey).usable_bytes = 99);
         expect_finding(true, "not checked", |survey| survey.quorum = failure(ErrorKind::Denied));
     }

@@ -1,10 +1,9 @@
 //! The brokers and controllers of a cluster, also those that are down.
 
 use super::acls::AclAction;
-use super::quorum::ControllerQuorum;
-use super::storage::Storage;
-use crate::admin::quorum::describe_quorum;
-use crate::admin::storage::describe_storage;
+use super::quorum::{ControllerQuorum, describe_quorum};
+use super::settings::node_setting;
+use super::storage::{Storage, describe_storage};
 use crate::cluster::metadata::{Broker, Metadata};
 use crate::cluster::{Cluster, Target};
 use crate::config::address::Address;
@@ -55,6 +54,8 @@ pub(super) struct Survey {
     pub fenced: Vec<Broker>,
     pub storage: Storage,
     pub quorum: Result<ControllerQuorum>,
+    /// `None` without the right to read settings.
+    pub default_replication_factor: Option<usize>,
 }
 
 impl Node {
@@ -122,17 +123,25 @@ impl Survey {
 
 /// Whether the user has this right on the cluster itself.
 pub fn is_allowed_on_cluster(cluster: &mut Cluster, operation: AclAction) -> Result<bool> {
-    Ok(describe_cluster(cluster)?.cluster_authorized_operations & (1 << operation as i32) != 0)
+    Ok(allows(&describe_cluster(cluster)?, operation))
+}
+
+fn allows(described: &DescribeClusterResponse, operation: AclAction) -> bool {
+    described.cluster_authorized_operations & (1 << operation as i32) != 0
 }
 
 pub(super) fn survey(cluster: &mut Cluster) -> Result<Survey> {
     let metadata = cluster.metadata(None)?;
     let storage = describe_storage(cluster, &metadata.brokers, None);
-    let registered = match describe_cluster(cluster) {
-        Err(error) if error.kind() == ErrorKind::Unsupported => Vec::new(),
-        response => response?.brokers,
+    let described = match describe_cluster(cluster) {
+        Err(error) if error.kind() == ErrorKind::Unsupported => DescribeClusterResponse::default(),
+        response => response?,
     };
-    let fenced = registered.iter().filter(|broker| broker.is_fenced).map(|broker| Broker {
+    // A request without the right would leave a denial in the audit log at each check.
+    let answering = storage.iter().find(|(_, answer)| answer.is_ok() && allows(&described, AclAction::DescribeConfigs));
+    let default_replication_factor =
+        answering.and_then(|(node, _)| node_setting(cluster, *node, "default.replication.factor")?.parse().ok());
+    let fenced = described.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| Broker {
         id: broker.broker_id,
         rack: broker.rack.as_deref().map(str::to_owned),
         address: Address::advertised(&broker.host, broker.port),
@@ -142,6 +151,7 @@ pub(super) fn survey(cluster: &mut Cluster) -> Result<Survey> {
         fenced: fenced.collect(),
         storage,
         quorum: cluster.within(cluster.detail_time(), describe_quorum),
+        default_replication_factor,
     })
 }
 

@@ -129,6 +129,12 @@ pub fn describe_settings(cluster: &mut Cluster, owner: SettingsOwner<'_>) -> Res
     cluster.retry(|cluster| settings_from(cluster, Target::Any, owner))
 }
 
+/// For a caller that can do without the value. `None` if the node does not tell it soon.
+pub(super) fn node_setting(cluster: &mut Cluster, node: i32, name: &str) -> Option<String> {
+    let read = |cluster: &mut Cluster| describe_settings(cluster, SettingsOwner::Node(node));
+    cluster.within(cluster.detail_time(), read).ok()?.into_iter().find(|setting| setting.name == name)?.value
+}
+
 /// Makes all changes or none. Other settings keep their values.
 pub fn change_settings(cluster: &mut Cluster, owner: SettingsOwner<'_>, changes: &[SettingChange]) -> Result<()> {
     let (resource_type, resource_name) = owner.resource();

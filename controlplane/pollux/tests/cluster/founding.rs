@@ -2,6 +2,7 @@
 
 use super::{CLUSTER_ID, assert_refused, assert_succeeds, create_topic, flags, metadata, pollux, values, write};
 use crate::common::{Running, ports, signal, until};
+use crate::promises::executable::Executable;
 use rustix::process::Signal;
 
 /// The settings of node 1 of two controllers, as static voters and as bootstrap servers.
@@ -139,4 +140,12 @@ fn a_broker_says_that_its_voters_name_a_port_for_clients() {
     let set = [&format!("controller.quorum.voters=1@127.0.0.1:{}", other.port), "process.roles=broker", "id=2"];
     let broker = Running::start_with_flags(&folder.path().join("broker"), &["--cluster-id", CLUSTER_ID], &set);
     until("the warning", || broker.log().contains("may be mixed up").then_some(()));
+}
+
+#[test]
+fn the_health_check_warns_of_too_few_brokers_for_a_new_topic() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Running::start(&folder.path().join("data"), &["default.replication.factor=3"]).ready();
+    let health = Executable::current().run(&["cluster", "health", "-b", &node.address().to_string()]);
+    assert!(health.code == 0 && health.out.contains("needs 3 brokers, but the cluster has 1"), "{}", health.out);
 }
