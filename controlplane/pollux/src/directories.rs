@@ -94,17 +94,22 @@ pub enum RunDirectory {
 impl RunDirectory {
     /// Creates an empty temporary directory.
     pub fn temporary() -> Result<RunDirectory, StartError> {
-        let parent = std::env::temp_dir();
-        create(&parent)?;
-        let made = TempDir::with_prefix_in(format!("pollux-{}-", std::process::id()), &parent);
-        Ok(RunDirectory::Temporary(made.map_err(FileError::on("making a directory in", &parent))?))
+        RunDirectory::temporary_in(&std::env::temp_dir())
+    }
+
+    fn temporary_in(parent: &Path) -> Result<RunDirectory, StartError> {
+        create(parent)?;
+        let made = TempDir::with_prefix_in(format!("pollux-{}-", std::process::id()), parent);
+        Ok(RunDirectory::Temporary(made.map_err(FileError::on("making a directory in", parent))?))
     }
 
     /// Uses `run` in the data directory, or a temporary directory if that path is too long for a socket.
     pub fn of(data: &Path) -> Result<RunDirectory, StartError> {
         let path = run_path(data);
-        if metrics_path(&path).as_os_str().len() > SOCKET_PATH_MAX {
-            return RunDirectory::temporary();
+        if !fits_sockets(&path) {
+            let usual = RunDirectory::temporary()?;
+            // Build systems give their tests a long TMPDIR.
+            return if fits_sockets(usual.path()) { Ok(usual) } else { RunDirectory::temporary_in(Path::new("/tmp")) };
         }
         create(&path)?;
         Ok(RunDirectory::existing(path))
@@ -121,6 +126,10 @@ impl RunDirectory {
             RunDirectory::Temporary(directory) => directory.path(),
         }
     }
+}
+
+fn fits_sockets(run_dir: &Path) -> bool {
+    metrics_path(run_dir).as_os_str().len() <= SOCKET_PATH_MAX
 }
 
 /// Creates the data directory if necessary, and locks it against another `start`. Returns `None` if the file system is

@@ -357,3 +357,13 @@ fn a_process_whose_supervisor_has_ended_does_not_start() {
         assert!(!folder.path().join("data").exists(), "the process created no directory");
     }
 }
+
+#[test]
+fn an_ephemeral_node_starts_with_a_temporary_folder_that_is_too_long_for_a_socket() {
+    let folder = tempfile::Builder::new().prefix(&"long".repeat(30)).tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    command.args(["start", "--ephemeral"]).env("TMPDIR", folder.path());
+    let mut node = Running::spawn(command, &folder.path().join("unused"), 0, 0);
+    until("the address", || node.log().find("{\"bootstrap\""));
+    assert!(node.stop().success());
+}
