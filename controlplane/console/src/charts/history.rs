@@ -73,6 +73,8 @@ impl History {
             None if covered < brokers => ADDRESS_ADVICE.to_owned(),
             None => return None,
         };
+        // The cluster does not list a broker that is down.
+        let brokers = brokers.max(self.latest.len());
         Some(format!("The charts cover {covered} of {brokers} brokers. {advice}"))
     }
 }
@@ -99,6 +101,7 @@ mod tests {
         history.update(&[frozen.local_addr().unwrap().to_string()]);
         let note = history.note(1).unwrap();
         assert!(note.contains("does not answer within 5 s") && !note.contains("--metrics"), "{note}");
+        assert!(history.note(0).unwrap().contains("0 of 1 brokers"), "a fenced broker still counts");
         let request = io::read_to_string(frozen.accept().unwrap().0).unwrap();
         assert!(request.starts_with("GET /metrics?series=node "), "{request}");
     }

@@ -88,8 +88,8 @@ pub enum DataplaneError {
     #[error("cannot {what}: {error}")]
     System { what: &'static str, error: std::io::Error },
     #[error(
-        "the namespace belongs to {namespace}, but meta.properties belongs to {expected}; give each node its own data \
-         directory, and check data.device with `pollux doctor`"
+        "the namespace belongs to {namespace}, but node.id and meta.properties name {expected}; correct node.id, or \
+         give each node its own data directory and check data.device with `pollux doctor`"
     )]
     Identity { namespace: String, expected: String },
     #[error(
