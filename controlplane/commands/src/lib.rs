@@ -15,7 +15,7 @@ mod values;
 pub use deferred::Deferred;
 pub use error::{CommandError, CommandResult};
 pub use exit::exit_code;
-pub use terminal::{Progress, escape_json};
+pub use terminal::{Progress, escape_json, note};
 
 // `pollux --help` lists the commands in this order.
 #[derive(clap::Subcommand, Debug)]

@@ -2,6 +2,7 @@
 
 use crate::cli::NodeArgs;
 use crate::console::beside_node::NodeConsole;
+use crate::standard_output::print_event;
 use serde_json::json;
 use std::net::SocketAddr;
 
@@ -39,6 +40,6 @@ impl Announcement {
             Audience::Program => {}
             Audience::Launcher => line["metrics"] = json!(self.metrics.first()),
         }
-        println!("{line}");
+        print_event(line);
     }
 }

@@ -4,6 +4,7 @@
 //! crate knows how to start them, and not how they work. Invariant: the two processes never outlive their supervisor.
 //! Tests: next to the code, and `tests/`, which runs the executable.
 #![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 mod announcement;
 mod cli;
@@ -22,6 +23,7 @@ mod own_executable;
 mod port_tools;
 mod processes;
 mod security;
+mod standard_output;
 mod start_checks;
 mod start_error;
 mod starter;
@@ -40,6 +42,7 @@ use processes::join_if_new;
 use rustix::fs::Mode;
 use security::hidden_arguments::{hide_own_secrets, parse_command_line};
 use settings::NodeConfig;
+use standard_output::print_result;
 use start_error::{StartError, system};
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -61,7 +64,10 @@ fn main() -> ExitCode {
 }
 
 fn run(command: Command) -> Result<ExitCode, StartError> {
-    host::container::raise_file_limit();
+    // A pod of Kubernetes has no setting for this limit. Each session of the console has connections to each broker.
+    if host::container::is_container() || matches!(command, Command::Console(_)) {
+        host::open_files::raise_file_limit();
+    }
     match command {
         Command::Start(args) if cluster::unformatted::must_wait(&args)? => cluster::unformatted::wait_and_start(&args),
         Command::Start(mut args) => {
@@ -92,21 +98,12 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
             true => ExitCode::SUCCESS,
             false => ExitCode::from(start_error::EXIT_FAILURE),
         }),
-        Command::RandomUuid => {
-            println!("{}", base::Uuid::random(&mut directories::random()?));
-            Ok(ExitCode::SUCCESS)
-        }
+        Command::RandomUuid => print_result(base::Uuid::random(&mut directories::random()?)),
         Command::Completions { shell } => Ok(commands::exit_code(manuals::print_completions(Cli::command(), shell))),
         Command::Man { directory } => Ok(commands::exit_code(manuals::write_man_pages(Cli::command(), &directory))),
-        Command::Version => {
-            println!("{}", version::line());
-            Ok(ExitCode::SUCCESS)
-        }
+        Command::Version => print_result(version::line()),
         Command::Table { name } => match tables::table(&name) {
-            Some(table) => {
-                print!("{table}");
-                Ok(ExitCode::SUCCESS)
-            }
+            Some(table) => print_result(table.trim_end()),
             None => Err(StartError::Invalid(format!("there is no table {name}"))),
         },
     }

@@ -1,7 +1,8 @@
 //! The tools for a stopped node: `check`, `repair`, `dump`, `export` and `import`. `nvme_tools` does the work.
 
 use crate::device::named;
-use crate::start_error::{StartError, system};
+use crate::standard_output::{ignore_closed_output, print_result};
+use crate::start_error::StartError;
 use crate::topic_names::{PartitionName, TopicNames};
 use base::{DeviceName, FileError, Offset, PartitionId};
 use clap::Args;
@@ -131,14 +132,6 @@ fn print(report: &(impl Display + Serialize), json: bool) -> Result<(), StartErr
         write!(out, "{report}")
     };
     printed.or_else(ignore_closed_output)
-}
-
-/// The reader of the output may end first, as in `pollux dump ... | head`.
-fn ignore_closed_output(error: io::Error) -> Result<(), StartError> {
-    match error.kind() {
-        io::ErrorKind::BrokenPipe => Ok(()),
-        _ => Err(system("writing to the standard output")(error)),
-    }
 }
 
 /// Appends what a repair has deleted to the repair log.
@@ -271,8 +264,7 @@ fn print_transfer(summary: TransferSummary, id: PartitionId, names: &TopicNames)
     let mut line = serde_json::json!(summary);
     line["partition"] = id.to_string().into();
     line["topic"] = names.topic_of(id).into();
-    writeln!(io::stdout(), "{line}").or_else(ignore_closed_output)?;
-    Ok(ExitCode::SUCCESS)
+    print_result(line)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use crate::directories::{inspection_path, run_path};
 use crate::start_error::{StartError, system};
 use base::{FileError, IpNetwork};
 use clap::Args;
+use commands::note;
 use inspect::{CaptureOptions, CaptureTotals, ConnectionFilter, ConnectionRow, InspectionClient, SNAP_LENGTH_MAX};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::fs::File;
@@ -141,15 +142,15 @@ pub fn capture(args: &CaptureArgs) -> Result<ExitCode, StartError> {
     let mut began = None;
     let CaptureTotals { captured, dropped } = client.capture(options, &mut out, || {
         let began = began.get_or_insert_with(|| {
-            eprintln!("capturing; Ctrl-C ends it");
+            note("capturing; Ctrl-C ends it");
             Instant::now()
         });
         let is_late = args.duration.is_some_and(|seconds| began.elapsed() >= Duration::from_secs(seconds));
         is_late || is_interrupted.load(Ordering::Relaxed)
     })?;
-    eprintln!("{captured} frames captured, {dropped} dropped");
+    note(&format!("{captured} frames captured, {dropped} dropped"));
     if dropped > 0 {
-        eprintln!("the output was too slow; choose fewer connections, or keep less of each frame (--snap-length 128)");
+        note("the output was too slow; choose fewer connections, or keep less of each frame (--snap-length 128)");
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -11,6 +11,7 @@ use crate::host::{HostFiles, device_obstacles, start_refusal};
 use crate::node_ids::NodeIds;
 use crate::security::audit_log;
 use crate::security::initial_users::initial_users;
+use crate::standard_output::{print_event, print_result};
 use crate::start_error::{StartError, system};
 use crate::starter::end_with_parent_thread;
 use base::Uuid;
@@ -43,7 +44,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         if let Some(Err(error)) = used.map(|used| device::remember(&environment.data, &used)) {
             tracing::warn!(%error, "cannot note the device in the data directory; give tools the device itself");
         }
-        println!("{}", serde_json::json!({ "event": "listening", "bootstrap": bootstrap }));
+        print_event(serde_json::json!({ "event": "listening", "bootstrap": bootstrap }));
     });
     // DPDK says only that it has found no device.
     if let Err(data_core::DataplaneError::Port(_)) = result {
@@ -67,7 +68,7 @@ pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         if let Err(error) = leave_data_cores() {
             tracing::warn!(%error, "cannot keep the control plane off the CPUs of the data cores, so it can slow them down");
         }
-        println!("{}", serde_json::json!({ "event": "ready" }));
+        print_event(serde_json::json!({ "event": "ready" }));
     })?;
     Ok(ExitCode::SUCCESS)
 }
@@ -94,8 +95,7 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
         Some(member) => format_member_metadata(&config, member, &args.node.add_scram)?,
         None => daemon::format_control_plane(&environment.controlplane_options(&process)?)?,
     }
-    println!("formatted {} for cluster {}", environment.data.display(), environment.ids.cluster_id);
-    Ok(ExitCode::SUCCESS)
+    print_result(format!("formatted {} for cluster {}", environment.data.display(), environment.ids.cluster_id))
 }
 
 /// Formats the metadata of a member. Its first start creates a namespace that is missing.

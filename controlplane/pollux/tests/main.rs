@@ -12,6 +12,7 @@ mod devices;
 mod doctor;
 mod file_size_limit;
 mod first_start;
+mod full_output;
 mod json_log;
 mod large_records;
 mod life;

@@ -2,10 +2,9 @@
 
 use super::args::ConsoleArgs;
 use crate::processes::end_with;
+use crate::standard_output::print_event;
 use crate::start_error::{StartError, system};
 use crate::supervisor::StopSignals;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::io::Write;
 use std::net::TcpListener;
 use std::os::fd::AsFd;
 use std::process::ExitCode;
@@ -13,9 +12,6 @@ use web_console::ConsoleServer;
 
 pub fn run(args: &ConsoleArgs) -> Result<ExitCode, StartError> {
     let socket = args.supervisor.map(join_node).transpose()?;
-    // Each session has its own connections to each broker. The console also works with the lower limit.
-    let limit = getrlimit(Resource::Nofile);
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     let server = ConsoleServer::new(&args.options, socket).map_err(StartError::Invalid)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(system("a runtime"))?;
     let ended = runtime.block_on(async {
@@ -24,8 +20,7 @@ pub fn run(args: &ConsoleArgs) -> Result<ExitCode, StartError> {
             true => serde_json::json!({ "console": server.url() }).to_string(),
             false => format!("The console is at {}", server.url()),
         };
-        // The console also runs without a standard output.
-        let _ = writeln!(std::io::stdout(), "{line}");
+        print_event(line);
         tokio::select! {
             () = signals.received() => Ok(()),
             ended = server.serve() => ended.map_err(system("the socket of the console")),

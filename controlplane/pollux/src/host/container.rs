@@ -1,6 +1,5 @@
 //! What the executable does differently in its container image, which has no start script.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::path::PathBuf;
 
 /// The second place is that of the image apache/kafka.
@@ -14,14 +13,4 @@ pub fn is_container() -> bool {
 /// The configuration file that the user has mounted into the container.
 pub fn mounted_config() -> Option<PathBuf> {
     CONFIG_FILES.into_iter().map(PathBuf::from).find(|path| is_container() && path.exists())
-}
-
-/// A container may start with a soft limit of 1,024 open files, and a pod of Kubernetes has no setting for it.
-pub fn raise_file_limit() {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    if is_container()
-        && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
-    {
-        tracing::warn!(%error, "cannot raise the limit on open files");
-    }
 }

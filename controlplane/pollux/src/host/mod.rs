@@ -6,6 +6,7 @@ pub mod container;
 mod dma;
 mod files;
 mod finding;
+pub mod open_files;
 #[cfg(test)]
 mod tests;
 
