@@ -2,13 +2,11 @@
 
 use crate::node::scratch_folder;
 use crate::node::secured_run::{java_options, tool_arguments};
-use crate::process::prefixed;
 use crate::process::{FinishedProcess, Process};
 use crate::{Result, wait};
-use perf::nodes::java::compile;
+use perf::nodes::java::{compile, java_with_classes};
 pub use perf::nodes::java::{jars, java, kafka_options, quick_options};
 use serde_json::{Value, json};
-use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -59,11 +57,8 @@ impl Runner {
 
     /// The same with further options of the JVM.
     pub(crate) fn start_with(options: &[String], classes: &Arc<Classes>, log: &Path) -> Result<Runner> {
-        let mut command = prefixed(&[], OsStr::new("java"));
-        let sources = folder().join("conformance/java");
-        command.args(quick_options()).args(options);
-        command.arg(format!("-Dlog4j2.configurationFile={}", sources.join("log4j2.properties").display()));
-        command.arg("-cp").arg(format!("{}:{}/*", classes.0.path().display(), jars()?.display())).arg("Runner");
+        let mut command = java_with_classes(&[&quick_options(), options].concat(), &[], &[classes.0.path()])?;
+        command.arg("Runner");
         let mut process = Process::start(command, "the Java runner", log, true)?;
         let out = process.child().stdout.take().ok_or("the runner's output is piped")?;
         let answers = lines(out);

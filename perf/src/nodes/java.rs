@@ -32,16 +32,22 @@ pub fn jars() -> Result<PathBuf> {
 
 /// JVM options for a short start and little memory. The JVM does not verify the bytecode of Kafka's jars.
 pub fn quick_options() -> Vec<String> {
-    [
+    let options = [
         "-Xshare:auto",
         "-XX:+UseSerialGC",
         "-XX:TieredStopAtLevel=1",
         "-Xmx768m",
         "-XX:+UnlockDiagnosticVMOptions",
         "-XX:-BytecodeVerificationRemote",
-    ]
-    .map(str::to_owned)
-    .into()
+    ];
+    options.map(str::to_owned).into_iter().chain(class_archive_options().into_iter().flatten()).collect()
+}
+
+/// `.ci/run class-archive` leaves the parsed classes of Kafka beside its jars. A JVM uses them if its class path begins
+/// with those jars. Otherwise it ignores them, and must not say so on the standard output.
+fn class_archive_options() -> Option<[String; 2]> {
+    let archive = jars().ok()?.join("classes.jsa");
+    archive.is_file().then(|| [format!("-XX:SharedArchiveFile={}", archive.display()), "-Xlog:cds*=off".to_owned()])
 }
 
 /// The JVM options of Kafka's own start script, for measurements.
@@ -71,15 +77,15 @@ pub fn java_with_classes(options: &[String], prefix: &[String], folders: &[&Path
     let mut command = prefixed(prefix, OsStr::new("java"));
     let logging = workspace().join("tests/conformance/java/log4j2.properties");
     command.args(options).arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
-    command.arg("-cp").arg(std::env::join_paths([folders, &[&jars()?.join("*")]].concat())?);
+    command.arg("-cp").arg(std::env::join_paths([&[&*jars()?.join("*")], folders].concat())?);
     Ok(command)
 }
 
 /// Compiles the Java files of the folder `sources` into the folder `classes`.
 pub fn compile(sources: &Path, classes: &Path) -> Result<()> {
-    let mut command = Command::new("javac");
-    command.args(quick_options().iter().map(|option| format!("-J{option}")));
-    command.args(["-Xlint:all,-processing", "-Werror", "-d"]).arg(classes).arg("-cp").arg(jars()?.join("*"));
+    // Unlike the command `javac`, this JVM has the class path of the archive.
+    let mut command = java(&quick_options(), &[])?;
+    command.args(["com.sun.tools.javac.Main", "-Xlint:all,-processing", "-Werror", "-d"]).arg(classes);
     let mut found = false;
     for entry in std::fs::read_dir(sources)? {
         let path = entry?.path();

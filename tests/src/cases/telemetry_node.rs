@@ -28,7 +28,7 @@ impl TelemetryNode {
             let words = [
                 format!("-Dreceiver.folder={}", folder.display()),
                 "-cp".to_owned(),
-                format!("{}:{}/*", folder.display(), java::jars()?.display()),
+                format!("{}/*:{}", java::jars()?.display(), folder.display()),
                 "Receiver".to_owned(),
             ];
             options.jvm_options = Some(java::quick_options().into_iter().chain(words).collect());
