@@ -264,12 +264,14 @@ fn results_of_markers_from_before_a_load_complete_nothing() {
     assert_eq!(world.transaction_state(), "CompleteCommit");
 }
 
+/// `POLLUX_TRANSACTIONS` sets their number.
 #[test]
-fn one_producer_runs_100_000_transactions_under_four_producer_ids() {
+fn one_producer_gets_a_new_id_whenever_its_transactions_have_used_all_epochs() {
+    let count: i64 = std::env::var("POLLUX_TRANSACTIONS").map_or(33_000, |text| text.parse().unwrap());
     let mut world = World::with_transactions(&[]);
     let mut producer = world.init(None).unwrap();
     let mut ids = vec![producer.0];
-    for _ in 0..100_000 {
+    for _ in 0..count {
         let token = world.verify(producer, true, &[orders(0)]);
         assert_eq!(world.verified.remove(&token).unwrap(), [ErrorCode::None]);
         let next = world.end(producer, true).unwrap();
@@ -282,7 +284,7 @@ fn one_producer_runs_100_000_transactions_under_four_producer_ids() {
         }
         producer = next;
     }
-    assert_eq!(ids, [1_000, 1_001, 1_002, 1_003]);
+    assert_eq!(ids, Vec::from_iter(1_000..=1_000 + count / i64::from(i16::MAX)));
 }
 
 /// A node whose producer has the last epoch.

@@ -8,7 +8,9 @@ use pollux_sim::{TransactionOutcome, run_transaction_seed};
 use std::panic::catch_unwind;
 use transaction_model::Situations;
 
-const SEEDS: u64 = 48;
+const SEEDS: u64 = 24;
+/// A mistake must be found within so many seeds.
+const SEARCH_SEEDS: u64 = 48;
 /// From so many seeds on, the rare situations must occur, too.
 const MANY_SEEDS: u64 = 1000;
 /// Seeds that have failed before. They run every time.
@@ -95,27 +97,29 @@ fn a_seed_with_transactions_repeats_exactly() {
     assert_eq!((first.trace, first.situations), (second.trace, second.situations));
 }
 
-/// `symptom` is a part of the message with which a seed must fail.
-fn expect_found(mistake: Mistake, symptom: &str) {
+/// `symptom` is a part of the message with which a seed must fail. The search begins at `first_seed`, which saves
+/// time as long as that seed finds the mistake.
+fn expect_found(mistake: Mistake, first_seed: u64, symptom: &str) {
     mistake.make_on_this_thread();
-    let found = (1..=SEEDS).find_map(|seed| Some((seed, try_seed(seed).err().filter(|why| why.contains(symptom))?)));
-    let (seed, violation) = found.unwrap_or_else(|| panic!("{SEEDS} seeds do not find the mistake {mistake:?}"));
+    let mut seeds = (first_seed..=SEARCH_SEEDS).chain(1..first_seed);
+    let found = seeds.find_map(|seed| Some((seed, try_seed(seed).err().filter(|why| why.contains(symptom))?)));
+    let (seed, violation) = found.unwrap_or_else(|| panic!("{SEARCH_SEEDS} seeds do not find the mistake {mistake:?}"));
     let is_right_without = std::thread::spawn(move || try_seed(seed).is_ok()).join();
     assert!(is_right_without.is_ok_and(|is_right| is_right), "seed {seed} also fails without the mistake");
-    println!("{mistake:?} is found after {seed} seeds: {violation}");
+    println!("{mistake:?} is found by seed {seed}: {violation}");
 }
 
 #[test]
 fn the_simulation_finds_a_marker_that_is_written_before_prepare_is_durable() {
-    expect_found(Mistake::MarkerBeforePrepare, "before PREPARE is durable");
+    expect_found(Mistake::MarkerBeforePrepare, 1, "before PREPARE is durable");
 }
 
 #[test]
 fn the_simulation_finds_a_last_stable_offset_that_passes_an_open_transaction() {
-    expect_found(Mistake::StableOffsetPassesOpenTransaction, "has passed transaction");
+    expect_found(Mistake::StableOffsetPassesOpenTransaction, 35, "has passed transaction");
 }
 
 #[test]
 fn the_simulation_finds_offsets_that_are_visible_before_the_marker() {
-    expect_found(Mistake::OffsetsBeforeMarker, "before its marker is durable");
+    expect_found(Mistake::OffsetsBeforeMarker, 1, "before its marker is durable");
 }

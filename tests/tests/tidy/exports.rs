@@ -12,8 +12,11 @@ use syn::{ImplItem, Item, ItemImpl, UseTree, Visibility};
 const NO_LIBRARIES: &[&str] = &["tests", "fuzz-targets", "testkit"];
 
 /// Names that a crate exports, each with the crate and the module that define it.
-fn exports(package: &Package, crates: &BTreeMap<String, String>) -> BTreeMap<String, BTreeSet<(String, String)>> {
-    let modules = modules(package);
+fn exports(
+    package: &Package,
+    modules: &[Module],
+    crates: &BTreeMap<String, String>,
+) -> BTreeMap<String, BTreeSet<(String, String)>> {
     let by_path: BTreeMap<&ModulePath, &Module> = modules.iter().map(|module| (&module.path, module)).collect();
     let mut found: BTreeMap<String, BTreeSet<(String, String)>> = BTreeMap::new();
     let mut open = vec![Vec::new()];
@@ -101,7 +104,7 @@ fn an_exported_name_has_one_meaning() {
     let crates = crate_names(&packages);
     let mut owners: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for package in packages.iter().filter(is_library) {
-        for (name, places) in exports(package, &crates) {
+        for (name, places) in exports(package, &modules(package), &crates) {
             owners.entry(name).or_default().extend(places.into_iter().map(|(owner, _)| owner));
         }
     }
@@ -195,8 +198,9 @@ fn what_is_public_has_a_user() {
                 .map(str::to_owned),
         );
         let mut signatures = Signatures::default();
-        modules(package).iter().flat_map(|module| &module.items).for_each(|item| signatures.visit_item(item));
-        for (name, places) in exports(package, &crates) {
+        let modules = modules(package);
+        modules.iter().flat_map(|module| &module.items).for_each(|item| signatures.visit_item(item));
+        for (name, places) in exports(package, &modules, &crates) {
             let is_own = places.iter().any(|(owner, _)| *owner == package.name);
             let elsewhere = by_package.iter().any(|(other, words)| **other != package.name && words.contains(&name));
             if is_own && !elsewhere && !own.contains(&name) && !signatures.words.contains(&name) {

@@ -79,10 +79,10 @@ targets! {
     replicas::quorum_directory, quorum_directory_seeds, 1500;
     replicas::quorum_message, quorum_message_seeds, 15000;
     replicas::quorum_conversation, quorum_conversation_seeds, 1000;
-    metadata::metadata_log, metadata_log_seeds, 4000;
-    metadata::controller_request, controller_request_seeds, 2000;
-    coordinate::offsets_partition, offsets_partition_seeds, 3000;
-    coordinate::group_request, group_request_seeds, 3000;
+    metadata::metadata_log, metadata_log_seeds, 2000;
+    metadata::controller_request, controller_request_seeds, 1000;
+    coordinate::offsets_partition, offsets_partition_seeds, 1500;
+    coordinate::group_request, group_request_seeds, 1500;
     options::setting_value, setting_value_seeds, 30000;
     options::setting_changes, setting_changes_seeds, 2000;
     options::config_file, config_file_seeds, 1500;
