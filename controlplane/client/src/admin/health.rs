@@ -74,9 +74,9 @@ impl Health {
         let brokers = self.nodes.iter().filter(|node| node.broker).count();
         let Some(needed) = survey.default_replication_factor.filter(|needed| brokers < *needed) else { return };
         // A new voter that has not registered its broker yet looks like one that is only a controller.
-        let may_be_starting = self.nodes.len() >= needed;
+        let may_be_starting = self.partition_count == 0 && self.nodes.len() >= needed;
         let findings = if may_be_starting { &mut self.problems } else { &mut self.warnings };
-        let cure = "start the others, or lower default.replication.factor";
+        let cure = "start more brokers, or lower default.replication.factor";
         findings.push(format!("a new topic needs {needed} brokers, but the cluster has {brokers}; {cure}"));
     }
 
@@ -198,7 +198,10 @@ mod tests {
             survey.quorum.as_mut().expect("a quorum").voters[index].in_contact = false;
         }
         expect_finding(false, "node 4 is down", |survey| survey.fenced.push(broker(4)));
-        expect_finding(false, "needs 3 brokers", |survey| survey.default_replication_factor = Some(3));
+        expect_finding(false, "needs 3 brokers", |survey| {
+            survey.default_replication_factor = Some(3);
+            survey.metadata.topics.clear();
+        });
         expect_finding(false, "node 3 is down", |survey| silence(survey, 2));
         expect_finding(false, "controller 2 does not follow", |survey| silence(survey, 1));
         expect_finding(false, "2 is unreachable", |survey| survey.storage.extend([(2, failure(ErrorKind::Tls))]));
@@ -207,7 +210,7 @@ mod tests {
         expect_finding(false, "out of sync: t/0", |survey| partition(survey).in_sync_replicas.truncate(1));
         expect_finding(false, "is offline", |survey| directory(survey).error_code = 56);
         expect_finding(false, "is full", |survey| directory(survey).usable_bytes = 9);
-        expect_finding(true, "needs 4 brokers", |survey| survey.default_replication_factor = Some(4));
+        expect_finding(true, "needs 3 brokers", |survey| survey.default_replication_factor = Some(3));
         expect_finding(true, "less than 10% free", |survey| directory(survey).usable_bytes = 99);
         expect_finding(true, "not checked", |survey| survey.quorum = failure(ErrorKind::Denied));
     }

@@ -54,7 +54,7 @@ pub(super) struct Survey {
     pub fenced: Vec<Broker>,
     pub storage: Storage,
     pub quorum: Result<ControllerQuorum>,
-    /// `None` without the right to read settings.
+    /// `None` without the right to read settings, or if the broker does not tell it in time.
     pub default_replication_factor: Option<usize>,
 }
 
