@@ -53,6 +53,7 @@ def test_records_outlive_an_upgrade_a_removal_and_a_purge(root: Path) -> None:
     # An earlier installation by hand may have left a user without a group of that name.
     run("chroot", root, "groupmod", "--new-name", "brokers", "pollux")
     run(*dpkg, "--install", "/pollux.deb")
+    assert "pollux" in run("chroot", root, "id", "--name", "--groups", "pollux").split()
     with running(*start):
         wait_for_node()
         has_first_record(*nobody, "pollux")
