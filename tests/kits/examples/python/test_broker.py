@@ -74,7 +74,7 @@ def test_a_broker_ends_with_a_killed_suite(tmp_path):
         ({"settings": {"durabilty": "cache"}}, "did you mean durability"),
         ({"executable": "/no/such/pollux"}, "set POLLUX_BIN"),
         ({"executable": "echo"}, "instead of its address"),
-        ({"executable": "false"}, "log is empty; check that TMPDIR has free space"),
+        ({"executable": "false"}, "log is empty, which a full TMPDIR can cause"),
         # This node waits for ever to read its configuration from its own output.
         ({"arguments": ["--config=/dev/stdout"], "timeout": 0.05}, "not ready after 0.05 s"),
     ],

@@ -58,7 +58,7 @@ impl Pollux {
 
     fn describe_log(&self) -> String {
         match self.log().as_str() {
-            "" => "Its log is empty; check that TMPDIR has free space".to_owned(),
+            "" => "Its log is empty, which a full TMPDIR can cause".to_owned(),
             log => format!("Its log:\n{log}"),
         }
     }

@@ -47,7 +47,7 @@ fn a_failed_start_says_why() {
         (Pollux::builder().set("durabilty", "cache"), "did you mean durability?"),
         (Pollux::builder().executable("/no/such/pollux"), "set POLLUX_BIN"),
         (Pollux::builder().executable("echo"), "instead of its address"),
-        (Pollux::builder().executable("false"), "log is empty; check that TMPDIR has free space"),
+        (Pollux::builder().executable("false"), "log is empty, which a full TMPDIR can cause"),
         // This node waits for ever to read its configuration from its own output.
         (Pollux::builder().argument("--config=/dev/stdout").timeout(Duration::from_millis(50)), "not ready after 50ms"),
     ];

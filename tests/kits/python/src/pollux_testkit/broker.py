@@ -83,7 +83,7 @@ class Pollux(AbstractContextManager["Pollux"]):
         def failure(fault: str) -> StartError:
             if log := self.log():
                 return StartError(f"{program} {fault}. Its log:\n{log}")
-            return StartError(f"{program} {fault}. Its log is empty; check that TMPDIR has free space")
+            return StartError(f"{program} {fault}. Its log is empty, which a full TMPDIR can cause")
 
         output = self._process.stdout
         assert output is not None

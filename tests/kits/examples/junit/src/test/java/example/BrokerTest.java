@@ -64,7 +64,7 @@ class BrokerTest {
         fails(Pollux.builder().set("durabilty", "cache"), "did you mean durability?");
         fails(Pollux.builder().executable(Path.of("/no/such/pollux")), "set POLLUX_BIN");
         fails(Pollux.builder().executable(Path.of("echo")), "instead of its address");
-        fails(Pollux.builder().executable(Path.of("false")), "log is empty; check that java.io.tmpdir has free space");
+        fails(Pollux.builder().executable(Path.of("false")), "log is empty, which a full java.io.tmpdir can cause");
         fails(Pollux.builder().nodes(0).timeout(Duration.ofSeconds(Long.MAX_VALUE)), "--nodes");
         // This node waits for ever to read its configuration from its own output.
         fails(Pollux.builder().argument("--config=/dev/stdout").timeout(Duration.ofMillis(50)), "not ready after 50");

@@ -110,7 +110,7 @@ public final class Pollux implements AutoCloseable {
 
     private String describeLog() {
         String text = log();
-        return text.isEmpty() ? "Its log is empty; check that java.io.tmpdir has free space" : "Its log:\n" + text;
+        return text.isEmpty() ? "Its log is empty, which a full java.io.tmpdir can cause" : "Its log:\n" + text;
     }
 
     private String readAddress(Duration timeout) throws IOException {
