@@ -264,10 +264,11 @@ fn results_of_markers_from_before_a_load_complete_nothing() {
     assert_eq!(world.transaction_state(), "CompleteCommit");
 }
 
-/// `POLLUX_TRANSACTIONS` sets their number.
+/// `POLLUX_TRANSACTIONS` sets the number of transactions.
 #[test]
 fn one_producer_gets_a_new_id_whenever_its_transactions_have_used_all_epochs() {
     let count: i64 = std::env::var("POLLUX_TRANSACTIONS").map_or(33_000, |text| text.parse().unwrap());
+    assert!(count > i64::from(i16::MAX), "fewer transactions never use all epochs");
     let mut world = World::with_transactions(&[]);
     let mut producer = world.init(None).unwrap();
     let mut ids = vec![producer.0];
