@@ -367,3 +367,18 @@ fn an_ephemeral_node_starts_with_a_temporary_folder_that_is_too_long_for_a_socke
     until("the address", || node.log().find("{\"bootstrap\""));
     assert!(node.stop().success());
 }
+
+/// Without the brackets, librdkafka takes the port for a part of the address.
+#[test]
+fn an_ephemeral_node_prints_an_ipv6_address_in_brackets() {
+    if let Err(error) = TcpListener::bind("[::1]:0") {
+        return println!("skipped: no IPv6 on this host ({error})");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    command.args(["start", "--ephemeral", "--listen=[::1]:0"]);
+    let mut node = Running::spawn(command, &folder.path().join("unused"), 0, 0);
+    until("the address", || node.log().find("{\"bootstrap\""));
+    assert!(node.log().contains("{\"bootstrap\":\"[::1]:"));
+    assert!(node.stop().success());
+}

@@ -1,6 +1,7 @@
 //! The addresses of a leader. A helper thread resolves its host name, and the addresses are tried in turn.
 
 use base::NodeId;
+use settings::HostAndPort;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
@@ -45,7 +46,8 @@ impl Addresses {
 
     /// Host and port, for the log.
     pub(crate) fn describe(&self) -> Option<String> {
-        self.advertised.as_ref().map(|advertised| format!("{}:{}", advertised.host, advertised.port))
+        let advertised = self.advertised.as_ref()?;
+        Some(HostAndPort { host: advertised.host.clone(), port: advertised.port }.to_string())
     }
 }
 

@@ -104,7 +104,7 @@ impl Network {
             match bind(&listener.bind).await {
                 Ok(socket) => drop(tokio::spawn(accept(socket, secured, self.sender.clone()))),
                 Err(error) => {
-                    let address = format!("{}:{}", listener.bind.host, listener.bind.port);
+                    let address = listener.bind.to_string();
                     let error = DaemonError::ControllerListener { address, error };
                     if cluster.has_peers {
                         return Err(error);

@@ -22,7 +22,7 @@ impl From<quorum::VoterEndpoint> for PeerAddress {
 
 impl fmt::Display for PeerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.host.escape_debug(), self.port)
+        settings::HostAndPort { host: self.host.escape_debug().to_string(), port: self.port }.fmt(f)
     }
 }
 

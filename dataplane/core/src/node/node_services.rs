@@ -30,7 +30,7 @@ use net::{Close, StreamEvent, StreamId, Streams};
 use nvme_log::{NamespaceSpace, PassError, SlabPool, SpaceLevel, StopReason, SuperblockWriter};
 use nvme_plan::{Completion, Plan, Token};
 use offload::Offload;
-use settings::{BrokerSettings, CleanerSettings};
+use settings::{BrokerSettings, CleanerSettings, HostAndPort};
 use std::sync::Arc;
 use view::{MetadataError, View, ViewBuilder, ViewUpdate, ViewUpdateResult, ViewUpdater};
 
@@ -122,7 +122,7 @@ impl NodeServices {
     /// The first client listener as clients reach it: `host:port`.
     pub(crate) fn first_address(&self) -> Option<String> {
         let listener = self.hello.listeners.first()?;
-        Some(format!("{}:{}", listener.advertised_host, listener.advertised_port))
+        Some(HostAndPort { host: listener.advertised_host.clone(), port: listener.advertised_port }.to_string())
     }
 
     pub(crate) fn view(&self) -> &Arc<View> {
