@@ -1,5 +1,6 @@
 //! Encoding and decoding of little-endian fields.
 
+use crate::zeroes::is_zeroes;
 use base::{
     Block, LaneId, LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, Position, ProducerEpoch, ProducerId,
     Sequence, ShardId, Tenancy, TopicId, Uuid, WallMillis,
@@ -210,6 +211,6 @@ impl<'a> FieldReader<'a> {
 
     /// Checks that only zeroes follow.
     pub(crate) fn end(&self) -> Result<(), Malformed> {
-        if self.bytes.iter().all(|b| *b == 0) { Ok(()) } else { Err(Malformed) }
+        if is_zeroes(self.bytes) { Ok(()) } else { Err(Malformed) }
     }
 }

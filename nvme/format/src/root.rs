@@ -5,6 +5,7 @@ use crate::crc;
 use crate::older;
 use crate::place::BlobPlace;
 use crate::superblock::Generation;
+use crate::zeroes::is_zeroes;
 use base::{LaneId, ShardId, Uuid};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXRT");
@@ -95,7 +96,7 @@ impl Root {
                 RootReading::Present(root)
             }
             Ok(_) => RootReading::Unreadable,
-            Err(Malformed) if block.iter().all(|b| *b == 0) => RootReading::Empty,
+            Err(Malformed) if is_zeroes(block) => RootReading::Empty,
             Err(Malformed) => RootReading::Unreadable,
         }
     }

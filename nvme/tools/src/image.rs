@@ -9,6 +9,7 @@ use nvme_format::decisions::{CheckpointDecision, CheckpointState, WhichCheckpoin
 use nvme_format::region::superblock_candidates;
 use nvme_format::root::{Root, RootReading};
 use nvme_format::superblock::{Superblock, SuperblockReading, choose, copies_named_at_start, media_format, read};
+use nvme_format::zeroes::is_zeroes;
 
 /// One copy of the superblock, compared with the superblock that counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +55,7 @@ pub(crate) fn superblocks(source: &mut Overlay) -> Result<Superblocks, ToolError
     let state = |copy: usize| match (&copies[copy], differing.contains(&copy)) {
         (Err(error), _) => CopyState::Unreadable(*error),
         (Ok(_), false) => CopyState::Equal,
-        (Ok(block), true) if block.iter().all(|byte| *byte == 0) => CopyState::Zeroes,
+        (Ok(block), true) if is_zeroes(block) => CopyState::Zeroes,
         (Ok(_), true) => CopyState::Differs,
     };
     let media_format = (0..copies.len()).filter_map(|copy| media_format(copies[copy].as_ref().ok()?, copy)).min();

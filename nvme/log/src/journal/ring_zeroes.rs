@@ -13,6 +13,7 @@ use crate::device::io_batch::IoBatch;
 use crate::journal::Journal;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, Block, Monotonic, Now};
+use nvme_format::zeroes::is_zeroes;
 use nvme_plan::{Class, Promise};
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ pub fn pace(writers: u16) -> Duration {
 
 /// Returns whether the whole ring with this last block was written.
 pub fn was_written(last_block: &[u8]) -> bool {
-    last_block.iter().any(|byte| *byte != 0)
+    !is_zeroes(last_block)
 }
 
 fn mark(block: &mut [u8]) {
