@@ -138,7 +138,8 @@ pub(super) fn survey(cluster: &mut Cluster) -> Result<Survey> {
         response => response?,
     };
     // A request without the right would leave a denial in the audit log at each check.
-    let answering = storage.iter().find(|(_, answer)| answer.is_ok() && allows(&described, AclAction::DescribeConfigs));
+    let may_read_settings = allows(&described, AclAction::DescribeConfigs);
+    let answering = storage.iter().find(|(_, answer)| may_read_settings && answer.is_ok());
     let default_replication_factor =
         answering.and_then(|(node, _)| node_setting(cluster, *node, "default.replication.factor")?.parse().ok());
     let fenced = described.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| Broker {
