@@ -48,7 +48,7 @@ fn the_option_overrides_the_variable_in_all_processes() {
     let folder = tempfile::tempdir().unwrap();
     let command = with_variable(&["start", "--ephemeral", "--log-format=text"]);
     let mut node = Running::spawn(command, &folder.path().join("unused"), 0, 0);
-    until("the address", || node.log().find("{\"bootstrap\""));
+    node.wait_for_address();
     assert!(node.stop().success());
     assert!(node.log().contains(" INFO the control plane has stopped") && !node.log().contains("\"level\""));
 }

@@ -364,7 +364,7 @@ fn an_ephemeral_node_starts_with_a_temporary_folder_that_is_too_long_for_a_socke
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.args(["start", "--ephemeral"]).env("TMPDIR", folder.path());
     let mut node = Running::spawn(command, &folder.path().join("unused"), 0, 0);
-    until("the address", || node.log().find("{\"bootstrap\""));
+    node.wait_for_address();
     assert!(node.stop().success());
 }
 
@@ -378,7 +378,7 @@ fn an_ephemeral_node_prints_an_ipv6_address_in_brackets() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.args(["start", "--ephemeral", "--listen=[::1]:0"]);
     let mut node = Running::spawn(command, &folder.path().join("unused"), 0, 0);
-    until("the address", || node.log().find("{\"bootstrap\""));
+    node.wait_for_address();
     assert!(node.log().contains("{\"bootstrap\":\"[::1]:"));
     assert!(node.stop().success());
 }

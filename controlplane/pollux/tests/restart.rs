@@ -41,7 +41,7 @@ fn a_process_restarts_after_its_executable_was_replaced() {
     command.args(["start", "--ephemeral", "--set", &format!("metrics=\"127.0.0.1:{metrics}\"")]);
     command.arg(format!("--listen=127.0.0.1:{port}"));
     let node = Running::spawn(command, &folder.path().join("unused"), port, metrics).ready();
-    until("the address", || node.log().find("{\"bootstrap\""));
+    node.wait_for_address();
     std::fs::remove_file(&installed).unwrap();
     std::fs::write(&installed, "another release").unwrap();
     let killed = node.part("controlplane").unwrap();

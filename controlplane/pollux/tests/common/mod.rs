@@ -121,6 +121,11 @@ impl Running {
         self
     }
 
+    /// Waits until an ephemeral node has printed its address.
+    pub fn wait_for_address(&self) {
+        until("the address", || self.log().find("{\"bootstrap\""));
+    }
+
     pub fn wait_ready(&self) {
         until("the node to be ready", || self.http("/ready").filter(|answer| answer.starts_with("HTTP/1.1 200")));
     }
