@@ -64,7 +64,8 @@ fn main() -> ExitCode {
 }
 
 fn run(command: Command) -> Result<ExitCode, StartError> {
-    // A pod of Kubernetes has no setting for this limit. Each session of the console has connections to each broker.
+    // Kubernetes gives users no way to raise the limit on open files of a container.
+    // The console needs many files, because it connects to every broker for each visitor who has logged in.
     if host::container::is_container() || matches!(command, Command::Console(_)) {
         host::open_files::raise_file_limit();
     }

@@ -1,24 +1,24 @@
-//! Prints without the panic of `println!`, which a full disk or a closed pipe would cause.
+//! Writes lines to the standard output. Unlike `println!`, it does not panic on a full disk or a closed pipe.
 
 use crate::start_error::{StartError, system};
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-/// Prints the result of a command as its last line.
+/// Prints the last line of a command, and returns the exit code for success.
 pub fn print_result(line: impl Display) -> Result<ExitCode, StartError> {
     writeln!(io::stdout(), "{line}").or_else(ignore_closed_output)?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints a line of a process that serves clients. The process goes on if that fails.
+/// Prints a line for a running server. A failed write causes at most a warning, so the server keeps running.
 pub fn print_event(line: impl Display) {
     if let Err(error) = print_result(&line) {
         tracing::warn!(%line, "a line was not printed: {error}");
     }
 }
 
-/// The reader of the output may end first, as in `pollux dump ... | head`.
+/// Treats a closed pipe as success, because a reader may stop early, as in `pollux dump ... | head`.
 pub fn ignore_closed_output(error: io::Error) -> Result<(), StartError> {
     match error.kind() {
         io::ErrorKind::BrokenPipe => Ok(()),

@@ -45,7 +45,7 @@ impl Line {
 
 /// Every process looks up all settings when it starts, so the table is arranged for searching.
 struct Table {
-    /// The lines for one name, sorted by their keys.
+    /// The lines without a star, sorted by their keys.
     names: Vec<Line>,
     /// The lines with a star, the longest first.
     prefixes: Vec<Line>,

@@ -8,7 +8,8 @@ import pytest
 
 from pollux_testkit.broker import Pollux
 
-# By the name of the fixture. The arguments of a test lack them if another fixture has failed.
+# The running brokers, by the name of their fixture.
+# A failure report reads them here, because a test's arguments are incomplete after a failed setup.
 _running: dict[str | None, Pollux] = {}
 
 
