@@ -23,6 +23,16 @@ pub fn encode<M: Serialize>(message: &M, out: &mut Vec<u8>) {
     out[start..start + 4].copy_from_slice(&(length as u32).to_be_bytes());
 }
 
+/// Decodes a message without its length.
+pub fn decode<M: DeserializeOwned>(body: &[u8]) -> Result<M, LinkFrameError> {
+    let (message, left) =
+        postcard::take_from_bytes::<M>(body).map_err(|error| LinkFrameError::Malformed(error.to_string()))?;
+    if !left.is_empty() {
+        return Err(LinkFrameError::Malformed(format!("{} bytes follow the message", left.len())));
+    }
+    Ok(message)
+}
+
 /// Cuts the bytes that arrive from a socket into messages.
 #[derive(Debug, Default)]
 pub struct Framer {
@@ -50,11 +60,7 @@ impl Framer {
             return Err(LinkFrameError::TooLong(length));
         }
         let Some(body) = rest.get(4..4 + length) else { return Ok(None) };
-        let (message, left) =
-            postcard::take_from_bytes::<M>(body).map_err(|error| LinkFrameError::Malformed(error.to_string()))?;
-        if !left.is_empty() {
-            return Err(LinkFrameError::Malformed(format!("{} bytes follow the message", left.len())));
-        }
+        let message = decode(body)?;
         self.consumed += 4 + length;
         Ok(Some(message))
     }

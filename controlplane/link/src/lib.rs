@@ -11,6 +11,7 @@ pub mod frame;
 mod isr;
 mod security;
 mod share;
+mod tier;
 mod to_control_plane;
 mod to_dataplane;
 mod topic_usage;
@@ -22,6 +23,7 @@ pub use frame::{Framer, LinkFrameError};
 pub use isr::*;
 pub use security::{ScramCredential, SecurityChange, ViewAcl, ViewToken};
 pub use share::*;
+pub use tier::*;
 pub use to_control_plane::*;
 pub use to_dataplane::*;
 pub use topic_usage::*;
@@ -29,7 +31,7 @@ pub use transactions::*;
 pub use view::*;
 
 /// Both ends must have the same version. Raise it with every change of a message.
-pub const PROTOCOL_VERSION: u16 = 7;
+pub const PROTOCOL_VERSION: u16 = 8;
 
 /// Largest message in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;

@@ -2,6 +2,7 @@
 
 use crate::isr::IsrProposal;
 use crate::share::ShareToControlPlane;
+use crate::tier::TierToControlPlane;
 use crate::topic_usage::UsagePage;
 use crate::transactions::VerificationMessage;
 use base::{ConnectionId, LeaderEpoch, ListenerId, NodeId, Offset, PartitionId, Uuid};
@@ -93,6 +94,7 @@ pub enum ToControlPlane {
     Share(ShareToControlPlane),
     /// Answer to `ToDataplane::ReadUsage`.
     Usage(Box<UsagePage>),
+    Tier(TierToControlPlane),
 }
 
 /// The data plane's first message on every connection.

@@ -3,6 +3,7 @@
 use crate::assignments::AssignmentsPart;
 use crate::isr::IsrAnswer;
 use crate::share::ShareToDataplane;
+use crate::tier::TierCall;
 use crate::topic_usage::UsageCursor;
 use crate::transactions::MarkersMessage;
 use crate::view::ViewPart;
@@ -86,6 +87,7 @@ pub enum ToDataplane {
         api_key: i16,
         error_codes: Vec<i16>,
     },
+    Tier(TierCall),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -384,7 +384,7 @@ impl ControlPlane {
                     receiver.on_connection_closed(id);
                 }
             }
-            ToControlPlane::Pong(_) | ToControlPlane::Usage(_) => {}
+            ToControlPlane::Pong(_) | ToControlPlane::Usage(_) | ToControlPlane::Tier(_) => {}
             ToControlPlane::AutoCreateTopics { topics, principal, token_authenticated, client_host, client_id } => {
                 match Sender::parse(&principal, token_authenticated, &client_host, client_id) {
                     Ok(sender) => self.admin.create_topics(&topics, Some(sender), &self.shared.lend(now)),

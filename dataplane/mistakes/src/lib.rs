@@ -44,6 +44,8 @@ pub enum Mistake {
     HandOverBeforeRevocation,
     /// A share partition confirms an acknowledgement before the share coordinator has stored it.
     ConfirmBeforeStoring,
+    /// A replica may delete a local segment as soon as its copy has started.
+    DeleteBeforeCopyFinished,
 }
 
 #[cfg(feature = "possible")]

@@ -299,6 +299,7 @@ impl NodeServices {
             ToDataplane::Share(message) => {
                 on_share_message(core, self.view.published(), &mut self.coordinator_requests, message)
             }
+            ToDataplane::Tier(_) => {}
             ToDataplane::ReadUsage { core: to, from } => read_usage(core, to, from),
             ToDataplane::CountErrors { api_key, error_codes } => core.counters.record_errors(api_key, error_codes),
             ToDataplane::Stop => self.stop(core),

@@ -1,0 +1,2 @@
+//! `pollux tier check` and `pollux tier restore`.
+#![forbid(unsafe_code)]
