@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut};
 use tier_link::{EpochOffset, RemoteSegment, SegmentId, SegmentOrigin};
 
 /// Each block of a log has a checksum. Only the last block is shorter.
-pub const BLOCK_BYTES: u32 = 256 << 10;
+pub const BLOCK_BYTES: u32 = 64 << 10;
 
 const MAGIC: &[u8] = b"PLXTIER\n";
 const VERSION: i16 = 1;

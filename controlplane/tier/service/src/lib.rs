@@ -2,3 +2,5 @@
 #![forbid(unsafe_code)]
 
 pub mod bucket;
+pub mod copy;
+pub mod delete;
