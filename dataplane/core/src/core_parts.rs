@@ -10,6 +10,7 @@ use net::Streams;
 use nvme_log::Store;
 use partition::Partitions;
 use session::Sessions;
+use std::path::PathBuf;
 
 pub struct CoreParts<S: Streams, N, O> {
     pub id: CoreId,
@@ -29,6 +30,8 @@ pub struct CoreParts<S: Streams, N, O> {
     pub mesh: Mesh<S::Detached>,
     /// On core 0 only.
     pub services: Option<NodeServices>,
+    /// Where the tier process listens for cores. `None` without tiered storage.
+    pub tier_socket: Option<PathBuf>,
     pub counters: CoreCounters,
     /// `None` in the simulator.
     pub clocks: Option<WatchdogClocks>,

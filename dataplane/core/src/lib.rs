@@ -17,6 +17,7 @@ mod mesh;
 mod node;
 mod startup;
 mod storage;
+mod tier;
 mod turn;
 mod usage_report;
 

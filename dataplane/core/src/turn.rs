@@ -121,6 +121,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         let counters = parts.counters;
         let mut storage = Storage::new(parts.directory, parts.store, &parts.store_arena, parts.partitions);
         storage.following().log_in_with(parts.sessions.facts().sasl.clone());
+        storage.connect_to_tier(parts.id, parts.tier_socket);
         let mut core = Core {
             storage,
             memory: CoreMemory::new([parts.store_arena, parts.arena.clone()]),
@@ -250,7 +251,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             self.runs_again = true;
             return services.on_event(core, event);
         }
-        if !self.storage.following().takes(core, &event) {
+        if !self.storage.takes(core, &event) {
             self.clients.on_event(core, event);
         }
     }
@@ -463,6 +464,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         if let Some(services) = &mut self.services {
             services.flush_link(core);
         }
+        self.storage.send_to_tier(core);
         core.net.flush(core.now);
         let count = self.clients.on_flushed(core);
         core.mesh.flush();

@@ -27,6 +27,9 @@ pub trait Host {
     /// socket is reported as readable or over, and its `receive` returns the error.
     fn connect(&mut self, address: SocketAddr, receive_buffer: Option<usize>) -> io::Result<Self::Socket>;
 
+    /// As `Streams::connect_local`.
+    fn connect_local(&mut self, path: &Path, send_buffer: usize) -> io::Result<Self::Socket>;
+
     /// As `Streams::set_listener_paused`.
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool);
 

@@ -197,6 +197,15 @@ impl Host for KernelHost {
         }
     }
 
+    fn connect_local(&mut self, path: &Path, send_buffer: usize) -> io::Result<OwnedFd> {
+        let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
+        // macOS refuses a size above its limit. The default size works too.
+        let _ = socket.set_send_buffer_size(send_buffer);
+        socket.connect(&socket2::SockAddr::unix(path)?)?;
+        Ok(socket.into())
+    }
+
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool) {
         if let Some(listener) = self.listeners.get_mut(&listener) {
             listener.set_paused(paused);

@@ -131,7 +131,10 @@ pub trait Streams {
     /// `receive_buffer` is the size of the socket's buffer, if the system is not to choose it.
     fn connect(&mut self, address: SocketAddr, receive_buffer: Option<usize>) -> io::Result<StreamId>;
 
-    /// Receives from a stream of `connect`, once after each `Readable`. Returns the number of bytes, which may be 0.
+    /// As `connect`, to a Unix socket. Fails at once if nobody listens there. The system may limit `send_buffer`.
+    fn connect_local(&mut self, path: &Path, send_buffer: usize) -> io::Result<StreamId>;
+
+    /// Receives from a stream of `connect`. Call it after each `Readable`. Returns the number of bytes, which may be 0.
     /// The stream ends when its peer has finished.
     fn receive(&mut self, stream: StreamId, into: &mut [u8]) -> usize {
         self.table_mut().receive(stream, into)

@@ -206,6 +206,12 @@ impl<H: Host> Streams for Net<H> {
         self.register(stream)
     }
 
+    fn connect_local(&mut self, path: &Path, send_buffer: usize) -> io::Result<StreamId> {
+        let socket = self.host.connect_local(path, send_buffer)?;
+        let stream = self.table.open_outgoing(AnySocket::Host(socket));
+        self.register(stream)
+    }
+
     fn set_listener_paused(&mut self, listener: ListenerId, paused: bool) {
         self.host.set_listener_paused(listener, paused);
         self.ports.set_listener_paused(listener, paused);

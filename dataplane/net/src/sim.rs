@@ -101,6 +101,8 @@ struct NetworkState {
     waiting: BTreeMap<Address, Vec<VecDeque<SlotToken>>>,
     /// Connections that a node has opened, until the test takes their other ends.
     dialed: VecDeque<(SocketAddr, SlotToken)>,
+    /// The same for the Unix sockets on which the test listens.
+    dialed_local: BTreeMap<PathBuf, VecDeque<SlotToken>>,
     has_node_acted: bool,
     /// Whether a connection can leave the core that has accepted it.
     movable: bool,
@@ -157,6 +159,7 @@ impl SimNetwork {
             connections,
             waiting,
             dialed: VecDeque::new(),
+            dialed_local: BTreeMap::new(),
             has_node_acted: false,
             movable: true,
             next_port: 40_000,
@@ -188,6 +191,13 @@ impl SimNetwork {
     pub fn take_dialed(&self) -> Option<(SocketAddr, SimPeer)> {
         let (address, id) = self.0.borrow_mut().dialed.pop_front()?;
         Some((address, SimPeer { network: self.clone(), id }))
+    }
+
+    /// The other end of the next connection that a node has opened to this Unix socket. Before the first call, nobody
+    /// listens there. `SimPeer::reset` refuses the connection.
+    pub fn accept_local(&self, path: &Path) -> Option<SimPeer> {
+        let id = self.0.borrow_mut().dialed_local.entry(path.to_owned()).or_default().pop_front()?;
+        Some(SimPeer { network: self.clone(), id })
     }
 
     /// Returns whether a node may have sent bytes or ended a connection since the last call.
@@ -446,6 +456,14 @@ impl Host for SimHost {
         let net = &mut *self.network.0.borrow_mut();
         let id = net.connections.insert(Connection { peer: Some(address), ..Connection::default() });
         net.dialed.push_back((address, id));
+        Ok(SimSocket { network: self.network.clone(), id, moved: false })
+    }
+
+    fn connect_local(&mut self, path: &Path, _: usize) -> io::Result<SimSocket> {
+        let net = &mut *self.network.0.borrow_mut();
+        let waiting = net.dialed_local.get_mut(path).ok_or(io::ErrorKind::NotFound)?;
+        let id = net.connections.insert(Connection::default());
+        waiting.push_back(id);
         Ok(SimSocket { network: self.network.clone(), id, moved: false })
     }
 

@@ -3,7 +3,10 @@
 
 use crate::changes::retries::RetryQueue;
 use crate::leader::unannounced::Unannounced;
-use crate::tokens::{QueuedBatchId, RequestToken};
+use crate::remote::calls::{Caller, TierCalls, TierRequest};
+use crate::remote::read_ahead::RemoteReadAhead;
+use crate::remote::waits::RemoteWaits;
+use crate::tokens::{QueuedBatchId, ReadOwner, RequestToken};
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
 use handoff::{DirectAnswer, Outcome, PartitionNotice, Verification};
 use nvme_log::{ReadTicket, Store};
@@ -96,14 +99,6 @@ pub(crate) struct Context<'a> {
     pub effects: &'a mut Effects,
 }
 
-/// An entry of a request that reads records, while it waits for the device or for a helper thread.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ReadOwner {
-    pub request: RequestToken,
-    /// The index in the request's list of entries.
-    pub entry: usize,
-}
-
 /// What a job was sent for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum JobOwner {
@@ -130,6 +125,8 @@ pub(crate) enum Timer {
     /// More followers have to be woken than one turn may.
     Announce,
     Shares,
+    /// Requests to the tier process may be due.
+    TierCalls,
 }
 
 pub(crate) struct Effects {
@@ -145,6 +142,11 @@ pub(crate) struct Effects {
     unannounced: Unannounced,
     /// What the store refused for lack of room.
     pub(crate) retries: RetryQueue,
+    pub(crate) tier: TierCalls,
+    /// It fires at the next deadline of `tier`, or earlier.
+    tier_timer: Option<(Monotonic, TimerToken)>,
+    pub(crate) remote_ahead: RemoteReadAhead,
+    pub(crate) remote_waits: RemoteWaits,
 }
 
 impl Effects {
@@ -159,6 +161,10 @@ impl Effects {
             reads: IdMap::default(),
             unannounced: Unannounced::default(),
             retries: RetryQueue::default(),
+            tier: TierCalls::default(),
+            tier_timer: None,
+            remote_ahead: RemoteReadAhead::default(),
+            remote_waits: RemoteWaits::default(),
         }
     }
 
@@ -229,6 +235,28 @@ impl Effects {
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         self.timers.next_deadline()
+    }
+
+    /// Returns the id of the request.
+    pub(crate) fn ask_tier(&mut self, now: Now, caller: Caller, request: TierRequest) -> u64 {
+        let id = self.tier.ask(now.monotonic, caller, request);
+        self.arm_tier_timer();
+        id
+    }
+
+    /// Follows each call that may give `tier` an earlier deadline.
+    pub(crate) fn arm_tier_timer(&mut self) {
+        if let Some(due) = self.tier.next_deadline()
+            && self.tier_timer.is_none_or(|(armed, _)| due < armed)
+        {
+            self.disarm_tier_timer();
+            self.tier_timer = Some((due, self.set_timer(due, Timer::TierCalls)));
+        }
+    }
+
+    pub(crate) fn disarm_tier_timer(&mut self) {
+        let timer = self.tier_timer.take();
+        self.cancel_timer(timer.map(|(_, timer)| timer));
     }
 
     pub(crate) fn send_job(&mut self, owner: JobOwner, work: Box<dyn Work>) {

@@ -23,6 +23,7 @@ mod produce;
 mod producers;
 mod read;
 mod refusals;
+mod remote;
 mod replica;
 mod sharing;
 mod tokens;
@@ -33,3 +34,4 @@ pub use changes::stray_search::{DROPPED_PER_TURN, SEARCHED_PER_TURN, StraySearch
 pub use effects::{JobId, LeaderMetrics, PartitionCounts, PartitionOutputs, TransactionCounts, TransactionGauges};
 pub use follower::{Cut, FetchPosition, FollowChange, FollowError, FollowedLog};
 pub use partitions::{PartitionOptions, Partitions};
+pub use remote::calls::TierFrame;

@@ -15,3 +15,11 @@ pub(crate) struct QueuedBatchId {
     pub partition: PartitionToken,
     pub number: u64,
 }
+
+/// An entry of a request that reads records, while it waits for the device, a helper thread or the tier process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadOwner {
+    pub request: RequestToken,
+    /// The index in the request's list of entries.
+    pub entry: usize,
+}

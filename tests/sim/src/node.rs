@@ -329,6 +329,7 @@ impl<D: Disk> Node<D> {
                 sessions,
                 mesh,
                 services,
+                tier_socket: None,
                 counters: CoreCounters::new(Arc::clone(&words), id),
                 clocks: None,
             }));

@@ -93,6 +93,7 @@ pub(crate) fn build(
     };
     let monitor = seed.ports.start(shared, id, &mut net, receive)?;
     let services = start_services(&mut net, &mut random, store_arena.clone())?;
+    let is_tiered = settings.value("remote.log.storage.system.enable").and_then(|it| it.as_boolean()) == Some(true);
     let core = Core::new(CoreParts {
         id,
         store,
@@ -107,6 +108,7 @@ pub(crate) fn build(
         random,
         mesh: seed.mesh,
         services,
+        tier_socket: is_tiered.then(|| shared.options.link.with_file_name(tier_link::CORES_SOCKET)),
         counters,
         clocks: Some(WATCHDOG_CLOCKS),
     });

@@ -8,6 +8,7 @@ pub(crate) mod following;
 pub(crate) mod host_memory;
 mod leader_report;
 pub(crate) mod log_event_queue;
+mod outgoing_streams;
 pub(crate) mod partition_report;
 pub(crate) mod scrub_report;
 mod share_report;
@@ -23,6 +24,7 @@ use crate::storage::leader_report::{count_leaders, log_cut_off};
 use crate::storage::log_event_queue::LogEventQueue;
 use crate::storage::partition_report::PartitionReport;
 use crate::storage::share_report::count_shares;
+use crate::tier::TierConnection;
 use arena::{Arena, Buffer};
 use base::counters::{CoreCounters, Counter, Histogram};
 use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, TopicId, Uuid, Work};
@@ -51,6 +53,8 @@ pub(crate) struct Storage {
     store: Store,
     partitions: Partitions,
     following: Following,
+    /// `None` without tiered storage.
+    tier: Option<Box<TierConnection>>,
     /// `None` if the caches have fixed sizes.
     cache_growth: Option<CacheGrowth>,
     /// What the store has told and the loop has not handled yet.
@@ -78,6 +82,7 @@ impl Storage {
             store,
             partitions,
             following: Following::default(),
+            tier: None,
             events: LogEventQueue::default(),
             assignments: None,
             report: None,
@@ -488,6 +493,7 @@ impl Storage {
             self.store.next_deadline(),
             self.partitions.next_deadline(),
             self.following.next_deadline(),
+            self.tier.as_ref().and_then(|tier| tier.next_deadline()),
             look,
         ])
     }

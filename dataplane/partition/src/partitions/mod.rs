@@ -2,12 +2,13 @@
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
 mod roles;
+mod tier_link;
 mod usage;
 
 use crate::changes::delete_records::Deletions;
 use crate::changes::retries::Retry;
 use crate::changes::settings_updates::SettingsUpdates;
-use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, ReadOwner, Timer};
+use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, Timer};
 use crate::fetch::FetchRequest;
 use crate::fetch::read_window::WindowRequest;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
@@ -26,8 +27,9 @@ use crate::sharing::acquire::AcquireRequest;
 use crate::sharing::coordinator_commands::{on_list_ends, on_prune};
 use crate::sharing::shares::Shares;
 use crate::sharing::start_lookup::StartLookup;
-use crate::tokens::{PartitionToken, RequestToken};
+use crate::tokens::{PartitionToken, ReadOwner, RequestToken};
 use crate::transactions::markers::{on_markers_deadline, on_write_markers};
+use ::tier_link::{RemoteAnswer, RemoteError};
 use base::{CoreId, Monotonic, NodeId, Now, Offset, PartitionId, TopicId, Work};
 use batch::long_check::LongCheck;
 use handoff::{
@@ -81,6 +83,8 @@ pub struct Partitions {
     /// The namespace has stopped, and with it all partitions.
     stopped: bool,
     usage: UsageCollector,
+    /// Answers of the tier process to followers.
+    tier_answers: Vec<(u64, Result<RemoteAnswer, RemoteError>)>,
     /// Holds expired timers. The memory is reused.
     expired: Vec<Timer>,
 }
@@ -88,6 +92,7 @@ pub struct Partitions {
 impl Partitions {
     pub fn new(now: Now, options: PartitionOptions, broker: BrokerSettings) -> Partitions {
         let mut effects = Effects::new(now, options.link_core);
+        effects.remote_waits.set(&broker);
         Partitions {
             node: options.node,
             core: options.core,
@@ -108,6 +113,7 @@ impl Partitions {
             leaders: 0,
             stopped: false,
             usage: UsageCollector::default(),
+            tier_answers: Vec::new(),
             expired: Vec::new(),
         }
     }
@@ -318,6 +324,7 @@ impl Partitions {
                 }
                 Timer::UpdateSettings => settings.update_some(context, table),
                 Timer::Shares => self.shares.on_timer(context, table),
+                Timer::TierCalls => self.on_tier_timer(now, store),
                 Timer::Review => self.review_some(now, store),
                 Timer::Announce => _ = self.wake_followers(now, store),
                 Timer::RetryRefused => self.retry_some(now, store),
@@ -341,6 +348,7 @@ impl Partitions {
     /// The settings of all topics follow from these, apart from what topics set themselves.
     pub fn set_broker_settings(&mut self, broker: BrokerSettings) {
         self.appender.set_verifies(broker.typed().transaction_partition_verification_enable);
+        self.effects.remote_waits.set(&broker);
         self.settings.set_broker(broker, &self.table, &mut self.effects);
     }
 

@@ -1,7 +1,9 @@
 //! Reads consecutive records of a log. First the store has to locate them, for which it may need an index from the
 //! device. Then some of the records are in memory, and the others are read from the device.
 
-use crate::effects::{Context, ReadOwner};
+use crate::effects::Context;
+use crate::remote::calls::{Caller, Reply, TierRequest};
+use crate::tokens::ReadOwner;
 use arena::BufferRef;
 use handoff::{FetchError, PartitionError};
 use nvme_log::{Part, ReadError, ReadPlan, Stretch};
@@ -46,6 +48,8 @@ enum State {
     ToLocate,
     /// The store reads an index, and has to locate the records again after that.
     ReadingIndex,
+    /// The reply of the tier process. None until it has come.
+    Remote(Option<Box<Reply>>),
     /// The located pieces in the order of the log. None while the device reads a piece.
     Located(Vec<Option<Result<BufferRef, ReadError>>>),
 }
@@ -73,6 +77,27 @@ impl LogRead {
     pub(crate) fn read_index(&mut self, context: &mut Context<'_>, plan: ReadPlan) {
         context.effects.await_read(context.store.read(plan), self.owner, None);
         self.state = State::ReadingIndex;
+    }
+
+    pub(crate) fn ask_tier(&mut self, context: &mut Context<'_>, request: TierRequest) {
+        context.effects.ask_tier(context.now, Caller::Read(self.owner), request);
+        self.await_tier();
+    }
+
+    pub(crate) fn await_tier(&mut self) {
+        self.state = State::Remote(None);
+    }
+
+    pub(crate) fn on_tier_reply(&mut self, reply: Reply) {
+        assert!(matches!(self.state, State::Remote(None)), "the request has waited for this reply");
+        self.state = State::Remote(Some(Box::new(reply)));
+    }
+
+    pub(crate) fn take_tier_reply(&mut self) -> Option<Reply> {
+        let State::Remote(reply) = &mut self.state else { return None };
+        let reply = reply.take()?;
+        self.state = State::ToLocate;
+        Some(*reply)
     }
 
     /// Reads the parts that are not in memory.
@@ -151,6 +176,7 @@ impl LogRead {
         match &self.state {
             State::ToLocate => false,
             State::ReadingIndex => true,
+            State::Remote(reply) => reply.is_none(),
             State::Located(pieces) => pieces.iter().any(Option::is_none),
         }
     }

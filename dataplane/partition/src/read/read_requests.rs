@@ -1,7 +1,7 @@
 //! Requests that read records. All have the same life: each entry locates its records, waits until the device has read
 //! them, and does so again if the store has moved them meanwhile. With the last entry, the request is answered.
 
-use crate::effects::{Context, ReadOwner};
+use crate::effects::Context;
 use crate::fetch::FetchRequest;
 use crate::fetch::read_window::WindowRequest;
 use crate::fetch::waiting_fetches::FetchToWait;
@@ -9,10 +9,11 @@ use crate::partition_table::PartitionTable;
 use crate::read::coordinator_read::advance_coordinator_read;
 use crate::read::list_offsets::OffsetLookup;
 use crate::read::log_read::LogRead;
+use crate::remote::calls::Reply;
 use crate::sharing::acquire::AcquireRequest;
 use crate::sharing::shares::Shares;
 use crate::sharing::start_lookup::StartLookup;
-use crate::tokens::RequestToken;
+use crate::tokens::{ReadOwner, RequestToken};
 use arena::BufferRef;
 use base::{IdMap, Slots, Work};
 use handoff::{InternalRead, PendingRequestId};
@@ -90,6 +91,12 @@ impl ReadRequests {
     ) -> bool {
         let reading = self.requests.get_mut(owner.request);
         reading.is_some_and(|reading| reading.reads[owner.entry].on_read(piece, result))
+    }
+
+    /// The caller has to `advance` the entry.
+    pub(crate) fn on_tier_reply(&mut self, owner: ReadOwner, reply: Reply) {
+        let reading = self.requests.get_mut(owner.request).expect("a request stays until its entries are done");
+        reading.reads[owner.entry].on_tier_reply(reply);
     }
 
     /// A helper thread has searched a batch for an entry. The caller has to `advance` the entry.

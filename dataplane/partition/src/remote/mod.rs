@@ -1,0 +1,5 @@
+//! Reads of records that only the object store has (dataplane/TIERED.md).
+
+pub(crate) mod calls;
+pub(crate) mod read_ahead;
+pub(crate) mod waits;
