@@ -24,3 +24,6 @@ pub const CORES_SOCKET: &str = "remote.sock";
 
 /// The most producers, transactions or segments in one message.
 pub const PAGE_ITEMS_MAX: usize = 512;
+
+/// The topic whose records say which segments the store has. Kafka does not mark it as internal.
+pub const METADATA_TOPIC: &str = "__remote_log_metadata";
