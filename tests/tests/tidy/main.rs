@@ -142,7 +142,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "view",
         ],
     ),
-    ("client", &["base", "sasl", "tls", "batch", "settings", "wire"]),
+    ("client", &["base", "sasl", "tls", "batch", "settings", "tier-manager", "wire"]),
     ("commands", &["base", "client", "wire"]),
     ("console", &["client", "sasl", "settings", "tls"]),
     ("perf-tool", &["base", "client", "sasl", "batch", "wire"]),

@@ -1,7 +1,6 @@
 //! Writes and reads records. The types here borrow a `Cluster` for each call, so they share its connections.
 
 mod background;
-mod key_hash;
 mod member;
 mod producer;
 mod reader;
@@ -9,8 +8,8 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-pub use key_hash::partition_of_key;
 pub use member::GroupMember;
 pub use producer::{Producer, ProducerOptions, RecordDelivery, SendOutcome};
 pub use reader::{Cursor, Jump, Reader, ReaderOptions};
 pub use record::{Header, NewRecord, RECORD_BYTES_MAX, Record};
+pub use tier_manager::partition_of_key;

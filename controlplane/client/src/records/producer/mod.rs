@@ -6,7 +6,6 @@ mod queue;
 pub use options::ProducerOptions;
 pub use queue::{RecordDelivery, SendOutcome};
 
-use super::key_hash::partition_of_key;
 use super::record::{NewRecord, RECORD_BYTES_MAX};
 use crate::cluster::metadata::TopicMetadata;
 use crate::cluster::{Cluster, Target};
@@ -16,6 +15,7 @@ use batch::BatchProducer;
 use queue::{BATCH_BYTES_MAX, Queue};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
+use tier_manager::partition_of_key;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 

@@ -1,0 +1,3 @@
+//! The integration tests of `controlplane/tier/manager`.
+
+mod records;
