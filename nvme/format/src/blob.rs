@@ -11,6 +11,8 @@ use base::{LeaderEpoch, Offset, PartitionId, Position, ProducerEpoch, ProducerId
 pub(crate) const MAGIC: u32 = u32::from_le_bytes(*b"PXPB");
 /// The version of the layout. `older.rs` reads the earlier ones.
 pub(crate) const VERSION: u16 = 5;
+/// The same layout, followed by the local start. Only a log with remote records has it, so no blob grows in an upgrade.
+pub(crate) const VERSION_TIERED: u16 = 6;
 /// Number of batches per producer whose duplicates are recognised, as in Kafka.
 pub const PRODUCER_BATCHES: usize = 5;
 /// Size of a batch header in Kafka's format, and where it has two of its fields.
@@ -178,6 +180,8 @@ pub struct PartitionBlob {
     pub version: Version,
     pub created_at: i64,
     pub log_start: Offset,
+    /// The records from the log start up to this offset are only in an object store.
+    pub local_start: Offset,
     pub end: Offset,
     pub end_position: Position,
     pub high_watermark: Offset,
@@ -289,7 +293,8 @@ impl PartitionBlob {
     /// As `encode`, if the caller has encoded each of the `pages` into `entries`.
     pub fn encode_with(&self, entries: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(512 + self.tail_bytes.len() + entries.len());
-        (MAGIC, VERSION).encode(&mut bytes);
+        let is_tiered = self.local_start > self.log_start;
+        (MAGIC, if is_tiered { VERSION_TIERED } else { VERSION }).encode(&mut bytes);
         self.id.encode(&mut bytes);
         self.version.encode(&mut bytes);
         self.created_at.encode(&mut bytes);
@@ -314,6 +319,9 @@ impl PartitionBlob {
         bytes.put(entries);
         self.tail.first().copied().filter(|first| first.is_rest).encode(&mut bytes);
         self.tail_bytes.as_slice().encode(&mut bytes);
+        if is_tiered {
+            self.local_start.encode(&mut bytes);
+        }
         bytes
     }
 
@@ -324,6 +332,7 @@ impl PartitionBlob {
             version: reader.read()?,
             created_at: reader.read()?,
             log_start: reader.read()?,
+            local_start: Offset::ZERO,
             end: reader.read()?,
             end_position: reader.read()?,
             high_watermark: reader.read()?,
@@ -347,6 +356,7 @@ impl PartitionBlob {
         if blob.tail.iter().any(|part| !part.is_rest) {
             return Err(Malformed);
         }
+        blob.local_start = blob.log_start;
         blob.find_tail_batches()?;
         Ok(blob)
     }
@@ -408,7 +418,7 @@ impl PartitionBlob {
         let bytes: u64 = self.tail.iter().map(|part| u64::from(part.len)).sum();
         at == self.end_position.0
             && bytes == self.tail_bytes.len() as u64
-            && self.log_start <= self.end
+            && self.local_start <= self.end
             && self.pages.is_sorted_by_key(|page| page.list)
     }
 }

@@ -63,6 +63,11 @@ pub fn decode_blob(bytes: &[u8]) -> Result<PartitionBlob, Malformed> {
     let mut reader = FieldReader::new(bytes);
     let blob = match reader.read()? {
         (blob::MAGIC, blob::VERSION) => PartitionBlob::decode_fields(&mut reader)?,
+        (blob::MAGIC, blob::VERSION_TIERED) => {
+            let blob = PartitionBlob::decode_fields(&mut reader)?;
+            let local_start = Some(reader.read()?).filter(|start| *start > blob.log_start).ok_or(Malformed)?;
+            PartitionBlob { local_start, ..blob }
+        }
         (blob::MAGIC, layout @ older::BLOB_PLAIN..=older::BLOB_BEGUN) => older::blob(layout, &mut reader)?,
         _ => return Err(Malformed),
     };

@@ -161,6 +161,7 @@ pub(crate) fn blob(layout: u16, reader: &mut FieldReader<'_>) -> Result<Partitio
         version,
         created_at,
         log_start,
+        local_start: log_start,
         end,
         end_position,
         high_watermark,

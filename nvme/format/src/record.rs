@@ -5,7 +5,7 @@
 
 pub use crate::blob::BATCH_HEADER;
 pub use crate::blob::Version;
-use crate::blob::{AbortedRange, CleanedLog, GivenUp, ProducerState};
+use crate::blob::{AbortedRange, CleanedLog, EpochStart, GivenUp, ProducerState};
 use crate::block_map::BlockMap;
 use crate::codec::{FieldReader, Length, Malformed, Sink, Stored, encode_count, stored};
 use crate::index::IndexEntry;
@@ -74,6 +74,15 @@ pub struct Truncated {
     pub extent_largest: (WallMillis, Offset),
     pub segment_largest: (WallMillis, Offset),
     /// Earlier states of the producers that the truncation changes.
+    pub producers: Vec<ProducerState>,
+}
+
+/// Removes all records. The log goes on at `at`, after records that are only in an object store (nvme/TIERING.md).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Continued {
+    pub log_start: Offset,
+    pub at: Offset,
+    pub epochs: Vec<EpochStart>,
     pub producers: Vec<ProducerState>,
 }
 
@@ -197,6 +206,11 @@ pub enum JournalChange<'a> {
     CleanerStep(CleanerStep),
     /// The appended part is empty, and the extents of the cleaned parts take its place. A truncation into them follows.
     Rejoined,
+    /// Removes the local segments before this offset, and keeps the log start.
+    LocalStartMoved {
+        to: Offset,
+    },
+    Continued(Continued),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -324,6 +338,8 @@ stored_changes! {
     24 "cleaned" CleanerStep(step);
     25 "reindexed" Reindexed { tenancy, entries };
     26 "rolled" Rolled;
+    27 "local-start-moved" LocalStartMoved { to };
+    28 "continued" Continued(continued);
 }
 
 stored! {
@@ -333,6 +349,7 @@ stored! {
         if |done| done.headers.len().is_multiple_of(BATCH_HEADER) && done.direct_block.0 < 1 << 48;
     ExtentTaken { blocks, tenancy, position, base_offset };
     Truncated { to, position, entries, extent_largest, segment_largest, producers };
+    Continued { log_start, at, epochs, producers } if |continued| continued.log_start <= continued.at;
     CleanerStep { from, log, cut, keys_read_until, aborted_kept }
         if |step| step.log.is_sound() && !step.log.segments.is_empty();
     TransactionEnded { producer, epoch, coordinator_epoch, marker, aborted, timestamp };

@@ -12,7 +12,7 @@ const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXSB");
 /// The version of the whole media format. Each opening writes it, so that an older executable refuses the namespace: it
 /// would take newer records and blobs for damage. Version 2 has compacted logs, and version 3 has transactions. Version 4
 /// has extents that grow, and state in pages.
-pub const MEDIA_FORMAT: u32 = 4;
+pub const MEDIA_FORMAT: u32 = 5;
 /// The oldest version that this code can read.
 const MEDIA_FORMAT_MIN: u32 = 1;
 /// Longest cluster id in bytes. Kafka's tools make ids of 22 characters.

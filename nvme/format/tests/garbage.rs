@@ -82,12 +82,21 @@ fn impossible_block_maps_and_places_are_refused() {
 }
 
 #[test]
+fn only_a_blob_with_remote_records_stores_its_local_start() {
+    let plain = full_blob();
+    let tiered = PartitionBlob { local_start: plain.log_start.plus(1), ..full_blob() };
+    assert_eq!(tiered.encode().len(), plain.encode().len() + 8);
+    assert_eq!(decode_blob(&tiered.encode()), Ok(tiered));
+}
+
+#[test]
 fn impossible_blobs_are_refused() {
-    let changes: [fn(&mut PartitionBlob); 5] = [
+    let changes: [fn(&mut PartitionBlob); 6] = [
         |blob| blob.pages.swap(0, 1),
         |blob| blob.extents[0].len = blob.extents[0].blocks.bytes() + 1,
         |blob| blob.extents[0].index = Some(IndexPlace { block: 5, entries: 1 }),
         |blob| blob.log_start = blob.end.plus(1),
+        |blob| blob.local_start = blob.end.plus(1),
         |blob| blob.tail[0].position.0 += 1,
     ];
     for (number, change) in changes.into_iter().enumerate() {

@@ -2,9 +2,9 @@
 
 use crate::cleaning::{LogSurvey, PassError, PassReport};
 use arena::BufferRef;
-use base::{CoreId, LeaderEpoch, Offset, PartitionId, SlotToken, Tenancy, WallMillis};
+use base::{CoreId, LeaderEpoch, Offset, PartitionId, ProducerId, SlotToken, Tenancy, WallMillis};
 use nvme_format::BlockMap;
-use nvme_format::blob::IndexPlace;
+use nvme_format::blob::{AbortedRange, IndexPlace, ProducerState};
 use nvme_plan::DeviceError;
 use std::time::Duration;
 
@@ -210,6 +210,7 @@ pub enum Relocated {
 pub enum Located {
     /// There is no batch between the offset and the upper bound.
     Nothing,
+    /// The offset lies before the local start, or after the end.
     OutOfRange,
     /// Whole batches in order. The first one contains the offset.
     Found(Vec<Part>, FoundSpan),
@@ -242,6 +243,25 @@ pub enum ReadError {
     NoMemory,
     #[error("the namespace has stopped")]
     Stopped,
+}
+
+/// What the copy of a rolled segment reads (nvme/TIERING.md).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SegmentRequest {
+    /// Bytes, whatever the borders of the batches. The position counts from the start of the segment.
+    Bytes { position: u64, length: usize },
+    /// The producers as they were at the end of the segment, in the order of their ids.
+    Producers { from: ProducerId, count_max: usize },
+    /// The aborted transactions whose markers lie in the segment, from this marker on.
+    Aborted { from: Offset, count_max: usize },
+}
+
+/// `next` says where the next page begins. A page may be short or empty even if it is not the last.
+#[derive(Clone, Debug)]
+pub enum SegmentAnswer {
+    Bytes(Vec<BufferRef>),
+    Producers { states: Vec<ProducerState>, next: Option<ProducerId> },
+    Aborted { ranges: Vec<AbortedRange>, next: Option<Offset> },
 }
 
 /// Why a truncation has not reached its offset. The log is valid, and may be shorter than before.
@@ -320,6 +340,10 @@ pub enum LogEvent {
     AppendFailed { slot: LogSlot, from: Offset },
     /// The end of a read that `Store::read` began.
     ReadDone { ticket: ReadTicket, result: Result<BufferRef, ReadError> },
+    /// The end of a read that `Store::read_segment` began.
+    SegmentRead { ticket: ReadTicket, result: Result<SegmentAnswer, ReadError> },
+    /// So many copied segments were deleted early, because space is short. For metrics.
+    Evicted { segments: u64 },
     /// Batches from about this offset on cannot be read. Reported once, until a read of them succeeds.
     Unreadable { partition: PartitionId, from: Offset, error: ReadError },
     /// The scrub has found that the batches with these offsets cannot be read. Each cycle reports them again, and a

@@ -26,6 +26,26 @@ pub struct LogConfig {
     pub flush_age: Option<Duration>,
     /// `None` if the cleaner must leave the log alone.
     pub compaction: Option<CompactionConfig>,
+    pub tiering: Tiering,
+}
+
+/// Whether an object store has the older records of a log (nvme/TIERING.md).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tiering {
+    /// The settings of the topic are missing, invalid or perhaps outdated. The log keeps its remote offsets.
+    Unknown,
+    /// The log gives up its remote offsets: its log start moves to the local start.
+    Off,
+    /// No further segment is copied. Retention works as without tiering.
+    ReadOnly,
+    /// The retention settings are the local ones. They delete only copied segments, and keep the log start.
+    Copying,
+}
+
+impl Tiering {
+    pub(crate) fn is_on(self) -> bool {
+        matches!(self, Tiering::ReadOnly | Tiering::Copying)
+    }
 }
 
 /// Settings of a compacted log.
@@ -54,6 +74,7 @@ impl Default for LogConfig {
             flush_messages: None,
             flush_age: None,
             compaction: None,
+            tiering: Tiering::Unknown,
         }
     }
 }

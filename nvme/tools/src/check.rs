@@ -350,8 +350,8 @@ fn check_state(
 /// Returns the offsets that an operator gave up before. Adjacent ranges are combined.
 fn given_up(blob: &PartitionBlob) -> Vec<GivenUpOffsets> {
     let mut offsets: Vec<GivenUpOffsets> = Vec::new();
-    for range in blob.all_extents().flat_map(|extent| &extent.given_up).filter(|range| range.next > blob.log_start) {
-        let (from, to) = (range.first.max(blob.log_start).0, range.next.0);
+    for range in blob.all_extents().flat_map(|extent| &extent.given_up).filter(|range| range.next > blob.local_start) {
+        let (from, to) = (range.first.max(blob.local_start).0, range.next.0);
         match offsets.last_mut() {
             Some(last) if last.to == from => last.to = to,
             _ => offsets.push(GivenUpOffsets { partition: blob.id.to_string(), from, to }),

@@ -206,6 +206,7 @@ fn partition(source: &mut Overlay, blob: &PartitionBlob, out: Out<'_>) -> std::i
     out(DumpLine::new("partition")
         .with("partition", id.as_str())
         .with("log_start", blob.log_start.0)
+        .with("local_start", blob.local_start.0)
         .with("end", blob.end.0)
         .with("high_watermark", blob.high_watermark.0)
         .with("dirty_offset", blob.dirty_offset.map(|offset| offset.0))

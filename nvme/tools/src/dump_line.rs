@@ -136,7 +136,12 @@ fn change_line(line: DumpLine, change: &JournalChange<'_>) -> DumpLine {
             .with("position", cut.position.0)
             .with("entries", cut.entries.len())
             .with("producers", cut.producers.len()),
-        JournalChange::LogStartMoved { to } => line.with("to", to.0),
+        JournalChange::Continued(continued) => line
+            .with("log_start", continued.log_start.0)
+            .with("at", continued.at.0)
+            .with("epochs", continued.epochs.len())
+            .with("producers", continued.producers.len()),
+        JournalChange::LogStartMoved { to } | JournalChange::LocalStartMoved { to } => line.with("to", to.0),
         JournalChange::Restarted { at } => line.with("at", at.0),
         JournalChange::EpochStarted { epoch, offset } => line.with("epoch", epoch.0).with("offset", offset.0),
         JournalChange::HighWatermark { offset } | JournalChange::DirtyOffset { offset } => {

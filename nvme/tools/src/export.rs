@@ -66,7 +66,10 @@ fn export_opened(
     out: &mut dyn Write,
     progress: &mut dyn FnMut(BytesRead),
 ) -> Result<TransferSummary, ToolError> {
-    let from = offsets.start.max(blob.log_start);
+    let from = offsets.start.max(blob.local_start);
+    if offsets.start.max(blob.log_start) < from.min(offsets.end) {
+        tracing::warn!("the export lacks the records before offset {from}: they are only in the object store");
+    }
     let mut done = TransferSummary::default();
     let mut result = Ok(());
     let mut read = BytesRead { done_bytes: 0, all_bytes: partition_check::bytes_of(blob) };

@@ -96,7 +96,7 @@ pub(crate) fn check_blob(blob: &PartitionBlob) -> Vec<Fault> {
         }
     }
     if blob.segments.is_empty() {
-        say(blob.log_start, "it has no segments".into());
+        say(blob.local_start, "it has no segments".into());
     }
     for pair in blob.epochs.windows(2) {
         if pair[0].epoch >= pair[1].epoch || pair[0].offset >= pair[1].offset {
@@ -452,7 +452,7 @@ impl Reading<'_> {
             let text = format!("the batch at offset {} lies before its segment at offset {}", batch.base, next.base);
             self.say(batch.base, text);
         }
-        if batch.base < self.blob.log_start.max(self.part.live_from) || batch.epoch.0 < 0 {
+        if batch.base < self.blob.local_start.max(self.part.live_from) || batch.epoch.0 < 0 {
             return;
         }
         let covering = self.blob.epochs.iter().rev().find(|start| start.offset <= batch.base);

@@ -113,7 +113,7 @@ fn new_end(blob: &PartitionBlob, extents: &[(Tenancy, Vec<GivenUp>)]) -> Option<
     while let Some(last) = ranges.pop().filter(|last| last.next == end) {
         end = last.first;
     }
-    (end < blob.end).then_some(end.max(blob.log_start))
+    (end < blob.end).then_some(end.max(blob.local_start))
 }
 
 impl UnreadableRecords {

@@ -18,6 +18,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "CommitPolicy",
             "CompactedBytes",
             "CompactionConfig",
+            "CopyRead",
             "DamagedStretch",
             "DirectWrite",
             "ExtentBytes",
@@ -52,6 +53,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "Removal",
             "ResponseBytes",
             "Rewritten",
+            "RolledSegment",
             "SavedView",
             "ShardSeed",
             "SplitStretch",
@@ -66,6 +68,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "StretchCheck",
             "SubmittedCommit",
             "TailPiece",
+            "Untiered",
         ],
     ),
     (

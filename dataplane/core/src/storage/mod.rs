@@ -318,6 +318,7 @@ impl Storage {
                 tell_cleaner(core, CleanerNews::PassEnded { partition, result: Box::new(result) });
             }
             LogEvent::Scrubbed { bytes } => core.counters.add(Counter::ScrubReadBytes, bytes),
+            LogEvent::Evicted { segments } => core.counters.add(Counter::EvictedSegments, segments),
             LogEvent::ScrubEnded { began } => self.scrub_report.on_cycle_ended(&core.counters, began),
             LogEvent::Repaired { class } => report_repaired(&core.counters, class),
             LogEvent::Unrepaired { class } => report_unrepaired(&core.counters, class),

@@ -264,6 +264,8 @@ impl Partitions {
             | LogEvent::Repaired { .. }
             | LogEvent::Unrepaired { .. }
             | LogEvent::Scrubbed { .. }
+            | LogEvent::SegmentRead { .. }
+            | LogEvent::Evicted { .. }
             | LogEvent::ScrubEnded { .. }
             | LogEvent::Committed { .. }
             | LogEvent::ViewSaved { .. }

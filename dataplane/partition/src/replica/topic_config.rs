@@ -64,6 +64,7 @@ impl TopicConfig {
             retention_age: limit(topic.retention_ms).and_then(age),
             flush_messages: (topic.flush_messages < i64::MAX as u64).then_some(topic.flush_messages),
             flush_age: age(topic.flush_ms),
+            tiering: nvme_log::Tiering::Unknown,
             compaction: (topic.cleanup_policy.compact && topic.cleanup_allowed).then(|| CompactionConfig {
                 min_dirty_ratio: topic.min_cleanable_dirty_ratio,
                 min_lag: Duration::from_millis(topic.min_compaction_lag_ms),

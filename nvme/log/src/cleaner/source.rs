@@ -1,14 +1,13 @@
 //! Reads the segments of one scan from the first byte to the last: from memory what is there, and the rest from the
 //! device. It reads several stretches at once, and past the cache for consumers.
 
-use super::worker::{ReadChunk, StretchCheck};
 use crate::api::{LogPart, LogSlot, ReadError};
 use crate::cleaning::PassError;
 use crate::device::device_requests::{CleanerRead, Purpose};
 use crate::partition::Partition;
 use crate::partition::extent::Extent;
-use crate::partition::log_bytes::LogBytes;
 use crate::partition::part::PlacedPart;
+use crate::read::chunks::{ReadChunk, from_memory, on_device};
 use crate::read::read_cache::ReadCache;
 use crate::read::read_scheduler::ReadScheduler;
 use crate::read::wanted_read::LEFT_TO_APPENDS;
@@ -16,13 +15,10 @@ use crate::read::wanted_read::Reader;
 use crate::resources::Resources;
 use arena::{BufferRef, Parcel};
 use base::{BLOCK_SIZE, Monotonic, Offset, Tenancy};
-use nvme_format::BlockMap;
 use nvme_format::index::IndexEntry;
 use nvme_plan::{Class, Completion, DeviceError, Operation};
 use std::collections::VecDeque;
 use std::ops::Range;
-
-const BLOCK: u64 = BLOCK_SIZE as u64;
 
 /// The result of an attempt to read on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,7 +143,7 @@ impl Source {
         let (bytes, chunk, read) = match from_memory(log, positions.start..end.min(positions.start + len_max as u64)) {
             Some(bytes) => {
                 let (len, from) = (bytes.len(), extent.state().base_offset);
-                (vec![Some(bytes)], ReadChunk { wanted: 0..len, from, seed: 0, checks: Vec::new() }, len)
+                (vec![Some(bytes.into_parcel())], ReadChunk { wanted: 0..len, from, seed: 0, checks: Vec::new() }, len)
             }
             None => {
                 let Some((blocks, chunk)) = on_device(extent, positions.start..end, len_max, read_cache) else {
@@ -219,46 +215,4 @@ pub fn bytes_of(result: Result<BufferRef, ReadError>, from: Offset) -> Result<Op
         Err(ReadError::Corrupt) => Err(PassError::Unreadable { from, error: None }),
         Err(ReadError::Device(error)) => Err(PassError::Unreadable { from, error: Some(error) }),
     }
-}
-
-/// Returns a copy of the first of these bytes, as far as they are in memory.
-fn from_memory(log: &LogBytes, positions: Range<u64>) -> Option<Parcel> {
-    let mut copy = Vec::new();
-    for piece in log.tail().pieces_from(log.tail().index_at(positions.start)?) {
-        let at = positions.start + copy.len() as u64;
-        let Some(bytes) = piece.ready().filter(|_| piece.position <= at && at < positions.end) else { break };
-        copy.reserve((positions.end - at) as usize);
-        copy.extend_from_slice(
-            &bytes[(at - piece.position) as usize..(positions.end.min(piece.end()) - piece.position) as usize],
-        );
-    }
-    (!copy.is_empty()).then(|| BufferRef::from_vec(copy).into_parcel())
-}
-
-/// Returns the blocks with the first stretches of these bytes, or `None` if the index has to be read first.
-fn on_device(
-    extent: &Extent,
-    positions: Range<u64>,
-    len_max: usize,
-    cache: &ReadCache,
-) -> Option<(BlockMap, ReadChunk)> {
-    let entries = extent.entries(cache)?;
-    let wanted = positions.start - extent.position()..positions.end - extent.position();
-    let index = entries.partition_point(|entry| entry.end() <= wanted.start);
-    let first = entries.get(index).filter(|first| first.end() <= extent.written());
-    let first = first.expect("bytes that are not in memory are on the device");
-    let start = u64::from(first.position) / BLOCK * BLOCK;
-    let end_max = (start + len_max as u64).min(extent.written()).max(first.end());
-    let (mut checks, mut end) = (Vec::new(), start);
-    for entry in (index..).map_while(|index| entries.get(index)) {
-        if entry.end() > end_max || u64::from(entry.position) >= wanted.end {
-            break;
-        }
-        let bytes = (u64::from(entry.position) - start) as usize..(entry.end() - start) as usize;
-        checks.push(StretchCheck { bytes, crc: entry.crc, base: extent.offset_at(entry.offset) });
-        end = entry.end();
-    }
-    let wanted = (wanted.start - start) as usize..(wanted.end.min(end) - start) as usize;
-    let chunk = ReadChunk { wanted, from: extent.offset_at(first.offset), seed: extent.seed(), checks };
-    Some((extent.state().blocks.holding(start..end), chunk))
 }

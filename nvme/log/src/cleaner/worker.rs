@@ -6,6 +6,7 @@ use super::steps::StepSegments;
 use crate::cleaning::PassError;
 use crate::partition::extent::{STRETCH_MAX, STRETCH_TARGET};
 use crate::partition::segments::note_in_segment;
+use crate::read::chunks::ReadChunk;
 use crate::write::sum::Sum;
 use arena::Parcel;
 use base::{Offset, WallMillis, Work, give_way};
@@ -18,24 +19,6 @@ use std::ops::Range;
 
 /// A job ends after so many uncompressed bytes. Its input may inflate to gigabytes, and a node that stops waits for it.
 const BYTES_A_JOB: u64 = 8 << 20;
-
-/// What the bytes of one read contain.
-pub struct ReadChunk {
-    /// The bytes that continue the scan. They may begin and end within a batch.
-    pub wanted: Range<usize>,
-    /// About the offset at which they begin, for error messages.
-    pub from: Offset,
-    /// The start value for the CRCs of the stretches.
-    pub seed: u32,
-    /// Empty for bytes from memory.
-    pub checks: Vec<StretchCheck>,
-}
-
-pub struct StretchCheck {
-    pub bytes: Range<usize>,
-    pub crc: u32,
-    pub base: Offset,
-}
 
 /// Batches that remain, and the runs into which they are divided.
 #[derive(Default)]

@@ -1,12 +1,14 @@
-//! Deletes old records: moves the log start of each partition as its retention settings demand.
+//! Deletes old records: moves the log start of each partition as its retention settings demand. In a log
+//! that is being copied to an object store, only the local start moves (nvme/TIERING.md).
 
 use crate::api::{LogSlot, SpaceLevel};
+use crate::config::Tiering;
 use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
 use crate::partition::segments::{DELETED_AT_ONCE, LogEnd, retained_from};
 use crate::resources::Resources;
 use crate::write::changes::change;
-use base::{DeletionClock, Monotonic, Now, WallMillis};
+use base::{DeletionClock, Monotonic, Now, Offset, WallMillis};
 use nvme_format::record::JournalChange;
 use std::time::Duration;
 
@@ -14,6 +16,8 @@ use std::time::Duration;
 const BATCH: usize = 512;
 /// Time until the next round when the namespace is full: producers can only go on if something is deleted.
 const DELAY_WHEN_FULL: Duration = Duration::from_secs(1);
+/// When space is short, the only segment of a tiered log rolls at this size, so that it can be copied and evicted.
+const EARLY_ROLL_BYTES: u64 = 1 << 20;
 
 pub struct Retention {
     interval: Duration,
@@ -91,14 +95,44 @@ impl Retention {
     ) -> usize {
         let may_delete = |log: &&Partition| log.config().deletes && log.suspect_from().is_none();
         let Some(log) = resources.partitions.get(slot).filter(may_delete) else { return 0 };
-        let end = LogEnd { size: log.size(), end: log.end(), high_watermark: log.high_watermark() };
-        let Some((wanted, count)) = retained_from(log.segments(), log.config(), now, end) else { return 0 };
-        let to = wanted.min(log.durable_end());
+        let due = match log.config().tiering {
+            Tiering::Copying => local_change(log, now, resources.space.level()),
+            // Only the settings tell whether an old local segment takes the remote ones with it.
+            Tiering::Unknown if log.has_remote_records() => None,
+            _ => total_change(log, now),
+        };
+        let Some((due, count)) = due else { return 0 };
+        // After a local deletion, the active segment may have to roll.
+        let goes_on = count == DELETED_AT_ONCE || matches!(due, JournalChange::LocalStartMoved { .. });
         // Without room in the journal, the next round tries again.
-        let is_due = to > log.log_start() && !truncations.is_running(slot);
-        if is_due && change(resources, slot, JournalChange::LogStartMoved { to }).is_ok() && count == DELETED_AT_ONCE {
+        if !truncations.is_running(slot) && change(resources, slot, due).is_ok() && goes_on {
             self.queue.push(slot);
         }
         count
     }
+}
+
+/// The end and the number of the segments that retention does not keep, among those that end at or before `limit`.
+fn expired_before(log: &Partition, limit: Offset, now: WallMillis) -> Option<(Offset, usize)> {
+    let end = LogEnd { size: log.size(), end: log.end(), high_watermark: limit };
+    retained_from(log.segments(), log.config(), now, end)
+}
+
+/// The change that the total retention asks for, and the number of segments that it deletes.
+fn total_change(log: &Partition, now: WallMillis) -> Option<(JournalChange<'static>, usize)> {
+    let (wanted, count) = expired_before(log, log.high_watermark(), now)?;
+    let to = wanted.min(log.durable_end());
+    (to > log.log_start()).then_some((JournalChange::LogStartMoved { to }, count))
+}
+
+/// The same for the local retention. As in Kafka, the active segment rolls when its turn to be deleted has come.
+fn local_change(log: &Partition, now: WallMillis, level: SpaceLevel) -> Option<(JournalChange<'static>, usize)> {
+    if log.segments().nth(1).is_some() {
+        let (to, count) = expired_before(log, log.deletable_end()?, now)?;
+        return (to > log.local_start()).then_some((JournalChange::LocalStartMoved { to }, count));
+    }
+    let keeps_nothing = log.config().retention_bytes == Some(0) && log.size() > 0 && log.high_watermark() == log.end();
+    let needs_space = level != SpaceLevel::Plenty && log.size() >= EARLY_ROLL_BYTES;
+    let rolls = keeps_nothing || needs_space || expired_before(log, log.high_watermark(), now).is_some();
+    rolls.then_some((JournalChange::Rolled, 0))
 }

@@ -1,11 +1,12 @@
 //! The steps of one truncation, some in each turn (nvme/CHECKPOINTS.md#truncations).
 
-use crate::api::{LogSlot, Part, ReadError, ReadPlan, TruncateError};
+use crate::api::{ChangeError, LogSlot, Part, ReadError, ReadPlan, TruncateError};
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::deletion::truncation_search::TruncationSearch;
 use crate::partition::Partition;
 use crate::partition::changes::growth_of_lists;
 use crate::partition::producer_pages::PAGE_STATES;
+use crate::partition::restart_state::RestartState;
 use crate::partition::rollback::{Remains, Rollback};
 use crate::partition::state_size::{PRODUCER_BYTES, StateSize};
 use crate::read::locate::SearchedLog;
@@ -59,7 +60,7 @@ enum Stage {
     /// former producers leave the memory meanwhile.
     Checkpoints {
         until: u64,
-        former: Remains,
+        former: Option<Remains>,
     },
 }
 
@@ -128,6 +129,37 @@ impl Truncation {
         Truncation { slot, to, stage: Stage::Start, can_go_on: true, budget: 0, is_reading: false, input: None }
     }
 
+    /// Empties a log and gives it a state. If that is too large for a journal record, checkpoints make it durable as in
+    /// `cut_before_checkpoints`. Then the returned truncation waits for them.
+    pub fn restart(
+        slot: LogSlot,
+        state: &mut RestartState,
+        turn: &mut TruncationTurn<'_>,
+    ) -> Result<Option<Truncation>, ChangeError> {
+        match turn.admit(state.size()) {
+            Ok(()) => {}
+            Err(Pause::Full) => return Err(ChangeError::Full),
+            Err(_) => {
+                turn.resources.backpressure.on_refused();
+                return Err(ChangeError::Pressure);
+            }
+        }
+        let bytes_max =
+            (RECORDED_PRODUCERS_MAX as u64 * PRODUCER_BYTES).min(turn.resources.journal.record_max() as u64 / 2);
+        if let Some(record) = state.to_record(bytes_max) {
+            return change(turn.resources, slot, JournalChange::Continued(record)).map(|()| None);
+        }
+        turn.resources.partitions.get_mut(slot).ok_or(ChangeError::Unknown)?.pending_mut().hold();
+        change_reserved(turn.resources, slot, JournalChange::Continued(state.to_bare_record()));
+        let Resources { partitions, space, .. } = turn.resources;
+        let partition = partitions.get_mut(slot).expect("it was changed");
+        let before = partition.state_size();
+        state.move_into(partition);
+        space.on_resized(before, partition.state_size());
+        let stage = Stage::Checkpoints { until: turn.checkpoints_begun() + 2, former: None };
+        Ok(Some(Truncation { stage, ..Truncation::new(slot, state.at()) }))
+    }
+
     /// Returns whether the next step can follow at once.
     pub fn can_go_on(&self) -> bool {
         self.can_go_on
@@ -184,7 +216,7 @@ impl Truncation {
                 if turn.checkpoints_begun() < *until {
                     turn.checkpointer.request();
                 }
-                if former.drop_some() {
+                if former.as_mut().is_some_and(Remains::drop_some) {
                     return Ok(());
                 }
                 if turn.checkpointer.newest().checkpoint < *until {
@@ -283,7 +315,7 @@ impl Truncation {
         space.on_resized(before, partition.state_size());
         partition.pending_mut().hold();
         change_reserved(turn.resources, self.slot, JournalChange::Truncated(record));
-        self.stage = Stage::Checkpoints { until: turn.checkpoints_begun() + 2, former };
+        self.stage = Stage::Checkpoints { until: turn.checkpoints_begun() + 2, former: Some(former) };
         // The checkpoint begins in the next turn.
         self.budget = 0;
     }

@@ -4,6 +4,7 @@
 use crate::api::{ChangeError, LogEvent, LogSlot, TruncateError, TruncateOutcome};
 use crate::deletion::truncation::{Truncation, TruncationTurn};
 use crate::partition::epochs::NO_EPOCH;
+use crate::partition::restart_state::RestartState;
 use crate::read::read_scheduler::ReadScheduler;
 use crate::resources::Resources;
 use crate::write::changes::change;
@@ -50,7 +51,7 @@ impl Truncations {
             return Err(ChangeError::Stopped);
         }
         let partition = resources.partitions.get(slot).ok_or(ChangeError::Unknown)?;
-        if to < partition.log_start() {
+        if to < partition.local_start() {
             return Err(ChangeError::OutOfRange);
         }
         if !self.is_running(slot) && to >= partition.end() {
@@ -71,6 +72,26 @@ impl Truncations {
             None => drop(self.running.insert(slot, truncation)),
         }
         Ok(TruncateOutcome::Reading)
+    }
+
+    /// Removes all records, and continues with this state.
+    pub fn restart(
+        &mut self,
+        slot: LogSlot,
+        state: &mut RestartState,
+        mut turn: TruncationTurn<'_>,
+    ) -> Result<(), ChangeError> {
+        let resources = turn.resources();
+        if resources.journal.has_ended() {
+            return Err(ChangeError::Stopped);
+        }
+        let partition = resources.partitions.get(slot).ok_or(ChangeError::Unknown)?;
+        if !partition.may_restart_at(state.at()) || self.is_running(slot) {
+            resources.backpressure.on_refused();
+            return Err(ChangeError::Pressure);
+        }
+        self.running.extend(Truncation::restart(slot, state, &mut turn)?.map(|waiting| (slot, waiting)));
+        Ok(())
     }
 
     pub fn poll(&mut self, mut turn: TruncationTurn<'_>) {

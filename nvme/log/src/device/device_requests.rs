@@ -38,6 +38,7 @@ pub enum Purpose {
     Read(ReadTarget),
     ReadAhead(BlockSpan),
     CleanerRead(CleanerRead),
+    CopyRead(CopyRead),
     /// A write to an extent that the cleaner fills.
     CleanerWrite(Tenancy),
     /// Makes all writes of the cleaner durable.
@@ -59,6 +60,14 @@ pub enum Purpose {
 /// A read of the cleaner: a piece of the chunk with this number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanerRead {
+    pub tenancy: Tenancy,
+    pub chunk: u64,
+    pub piece: usize,
+}
+
+/// A read for the copy of a segment: a piece of the chunk with this number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CopyRead {
     pub tenancy: Tenancy,
     pub chunk: u64,
     pub piece: usize,
@@ -102,6 +111,7 @@ impl Purpose {
             Purpose::Read(ReadTarget::Plan(ReadPlan::Stretch(stretch))) => Some(stretch.tenancy),
             Purpose::Read(ReadTarget::Plan(ReadPlan::Index(index))) => Some(index.tenancy),
             Purpose::CleanerRead(CleanerRead { tenancy, .. }) | Purpose::CleanerWrite(tenancy) => Some(*tenancy),
+            Purpose::CopyRead(read) => Some(read.tenancy),
             Purpose::ReadAhead(span) => Some(span.tenancy),
             Purpose::ScrubRead(tenancy) => *tenancy,
             _ => None,
@@ -116,7 +126,7 @@ impl Purpose {
             Purpose::DirectWrite(..) | Purpose::CopyOut(..) | Purpose::Read(_) | Purpose::RingZeroes => {
                 StopReason::Data(error)
             }
-            Purpose::CleanerRead(..) | Purpose::CleanerWrite(_) => StopReason::Data(error),
+            Purpose::CopyRead(_) | Purpose::CleanerRead(..) | Purpose::CleanerWrite(_) => StopReason::Data(error),
             Purpose::CleanerFlush | Purpose::CommitFlush { .. } | Purpose::PeriodicFlush { .. } => {
                 StopReason::Flush(error)
             }

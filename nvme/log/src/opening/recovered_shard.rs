@@ -356,6 +356,8 @@ fn end_shown_by(change: &JournalChange<'_>) -> Offset {
         }
         JournalChange::LogStartMoved { to: offset }
         | JournalChange::Restarted { at: offset }
+        | JournalChange::LocalStartMoved { to: offset }
+        | JournalChange::Continued(Continued { at: offset, .. })
         | JournalChange::EpochStarted { offset, .. }
         | JournalChange::HighWatermark { offset }
         | JournalChange::LossAccepted { end: offset } => *offset,

@@ -3,6 +3,7 @@
 use super::Partition;
 use super::epochs::NO_EPOCH;
 use super::extent::Extent;
+use super::restart_state::RestartState;
 use super::segments::empty_segment;
 use super::state_size::{EPOCH_BYTES, EXTENT_BYTES, INDEX_ENTRY_BYTES, SEGMENT_BYTES};
 use crate::journal::commit_effects::FreedExtent;
@@ -53,6 +54,12 @@ fn apply(partition: &mut Partition, change: &JournalChange<'_>) -> Vec<FreedExte
         JournalChange::Rolled => roll(partition),
         JournalChange::Truncated(truncated) => return truncate(partition, truncated),
         JournalChange::LogStartMoved { to } => return move_log_start(partition, *to),
+        JournalChange::LocalStartMoved { to } => return move_local_start(partition, *to),
+        JournalChange::Continued(continued) => {
+            let freed = partition.clear(continued.at);
+            RestartState::from_record(continued).move_into(partition);
+            return freed;
+        }
         JournalChange::Restarted { at } => return partition.restart(*at),
         JournalChange::EpochStarted { epoch: NO_EPOCH, offset } => partition.epochs.truncate(*offset),
         JournalChange::EpochStarted { epoch, offset } => {
@@ -118,7 +125,7 @@ fn swap(partition: &mut Partition, step: &CleanerStep) -> Vec<FreedExtent> {
     let markers = step.from.unwrap_or(Offset::ZERO)..clean_until;
     if !markers.is_empty() {
         partition.transactions.aborted_mut().replace(markers, step.aborted_kept.clone());
-        partition.transactions.aborted_mut().delete_before(partition.log_start);
+        partition.transactions.aborted_mut().delete_before(partition.local_start);
     }
     let largest = step.log.extents.iter().map(|extent| extent.blocks.bytes()).max();
     partition.largest_extent = partition.largest_extent.max(largest.unwrap_or(0));
@@ -142,8 +149,16 @@ fn move_log_start(partition: &mut Partition, to: Offset) -> Vec<FreedExtent> {
         return Vec::new();
     }
     partition.log_start = to;
-    let freed = partition.parts.delete_before(to, partition.end);
     partition.epochs.delete_before(to);
+    move_local_start(partition, to)
+}
+
+fn move_local_start(partition: &mut Partition, to: Offset) -> Vec<FreedExtent> {
+    if to <= partition.local_start {
+        return Vec::new();
+    }
+    partition.local_start = to;
+    let freed = partition.parts.delete_before(to, partition.end);
     partition.transactions.aborted_mut().delete_before(to);
     partition.history.delete_before(partition.parts.appended_segments());
     partition.high_watermark = partition.high_watermark.max(to);
@@ -155,6 +170,7 @@ fn move_log_start(partition: &mut Partition, to: Offset) -> Vec<FreedExtent> {
 fn truncate(partition: &mut Partition, truncated: &Truncated) -> Vec<FreedExtent> {
     let to = truncated.to;
     partition.end = to;
+    partition.tiered_end = partition.tiered_end.filter(|end| *end <= to);
     partition.durable.truncate(partition.version, to);
     partition.staged = partition.staged.map(|(version, up_to)| (version, up_to.min(to)));
     partition.epochs.truncate(to);

@@ -16,11 +16,13 @@ pub mod pending_records;
 pub mod producer_pages;
 pub mod producers;
 pub mod recent_history;
+pub mod restart_state;
 pub mod rollback;
 pub mod segments;
 pub mod state_size;
 pub mod stored;
 pub mod tail;
+pub mod tiered;
 pub mod transactions;
 
 mod durable_end;
@@ -59,6 +61,7 @@ pub struct Partition {
     version: Version,
     created_at: i64,
     log_start: Offset,
+    local_start: Offset,
     end: Offset,
     durable: DurableEnd,
     high_watermark: Offset,
@@ -81,6 +84,8 @@ pub struct Partition {
     blob_size: BlobSize,
     /// Changes of the log start whose records are not durable yet.
     staged_log_starts: u32,
+    durable_log_start: Offset,
+    tiered_end: Option<Offset>,
     reserve_use: ReserveUse,
     growth: ExtentGrowth,
     /// No extent has more bytes of blocks.
@@ -140,7 +145,8 @@ impl Partition {
         self.staged_log_starts += 1;
     }
 
-    pub(crate) fn on_log_start_durable(&mut self) {
+    pub(crate) fn on_log_start_durable(&mut self, to: Offset) {
+        self.durable_log_start = to;
         self.staged_log_starts -= 1;
     }
 
@@ -198,7 +204,7 @@ impl Partition {
 
     /// The first offset whose keys no pass of the cleaner has read.
     pub fn dirty_offset(&self) -> Offset {
-        self.dirty_offset.unwrap_or(self.log_start)
+        self.dirty_offset.unwrap_or(self.local_start)
     }
 
     /// What a pass of the cleaner may clean now. `None` if the log is not compacted.
@@ -244,6 +250,7 @@ impl Partition {
     }
 
     pub(crate) fn configure(&mut self, config: LogConfig) {
+        self.tiered_end = self.tiered_end.filter(|_| config.tiering.is_on());
         self.config = config;
     }
 
@@ -387,7 +394,8 @@ impl Partition {
 
     /// What holds after every change.
     fn check_invariants(&self) {
-        debug_assert!(self.log_start <= self.end && self.high_watermark <= self.end, "{}: offsets", self.id);
+        debug_assert!(self.log_start <= self.local_start && self.tiered_end <= Some(self.end), "{}: tiers", self.id);
+        debug_assert!(self.local_start <= self.end && self.high_watermark <= self.end, "{}: offsets", self.id);
         debug_assert!(self.durable_end() <= self.end, "{}: only appended records are durable", self.id);
         debug_assert!(self.parts.appended_segments().active().base <= self.end, "{}: the active segment", self.id);
         debug_assert!(self.epochs.latest().is_none_or(|latest| latest.offset <= self.end), "{}: epochs", self.id);
@@ -518,17 +526,25 @@ impl Partition {
     /// Removes all records, also those that wait for a direct write. The log goes on at an offset.
     fn restart(&mut self, at: Offset) -> Vec<FreedExtent> {
         let mut freed = self.pending.cancel();
+        freed.append(&mut self.clear(at));
+        freed
+    }
+
+    /// As `restart`, but the pending records stay.
+    fn clear(&mut self, at: Offset) -> Vec<FreedExtent> {
         self.epochs = EpochTable::default();
         self.producers = ProducerTable::default();
         self.transactions.truncate(Offset(i64::MIN));
         self.log_start = at;
+        self.local_start = at;
+        self.tiered_end = None;
         self.end = at;
         self.high_watermark = at;
         self.journaled_high_watermark = at;
         self.durable.reset(at);
         self.staged = None;
         self.dirty_offset = None;
-        freed.append(&mut self.parts.restart(at));
+        let freed = self.parts.restart(at);
         self.history.clear(self.parts.appended_segments());
         freed
     }
@@ -547,10 +563,16 @@ impl Partition {
         self.bytes().active_extent().map_or(0, Extent::tail_len)
     }
 
-    /// Gives up all records, because none of them can be trusted.
+    /// Gives up all local records, because none of them can be trusted. The remote ones stay.
     pub(crate) fn lose_everything(&mut self) {
-        let log_start = self.log_start;
+        let Partition { log_start, local_start, .. } = *self;
+        let epochs = std::mem::take(&mut self.epochs);
         self.restart(self.end);
-        (self.suspect, self.changed) = (Some(log_start), true);
+        if log_start < local_start {
+            self.log_start = log_start;
+            self.epochs = epochs;
+        }
+        self.suspect = Some(local_start);
+        self.changed = true;
     }
 }

@@ -115,7 +115,7 @@ impl LogParts {
         self.segments_from(offset).next().expect("a log has a segment").0
     }
 
-    /// The first offset whose bytes are still there. It may lie below the log start.
+    /// The first offset whose bytes are still there. It may lie below the local start.
     pub fn first_kept(&self) -> Offset {
         self.cleaned.first().map_or(&self.appended, |first| &first.part).base()
     }
@@ -271,15 +271,15 @@ impl LogParts {
         self.cleaned.drain(..).flat_map(free_all).chain(self.appended.bytes_mut().delete_all()).collect()
     }
 
-    /// Drops the segments that end at or below the new log start. The log ends at `end`.
-    pub fn delete_before(&mut self, log_start: Offset, end: Offset) -> Vec<FreedExtent> {
-        let deleted = self.cleaned.partition_point(|cleaned| cleaned.end <= log_start);
+    /// Drops the segments that end at or below the new local start. The log ends at `end`.
+    pub fn delete_before(&mut self, local_start: Offset, end: Offset) -> Vec<FreedExtent> {
+        let deleted = self.cleaned.partition_point(|cleaned| cleaned.end <= local_start);
         let mut freed: Vec<_> = self.cleaned.drain(..deleted).flat_map(free_all).collect();
-        if log_start >= end {
-            *self.appended_segments_mut() = Segments::new(log_start, self.bytes().end());
-            self.bytes_mut().seal(log_start);
+        if local_start >= end {
+            *self.appended_segments_mut() = Segments::new(local_start, self.bytes().end());
+            self.bytes_mut().seal(local_start);
         }
-        self.parts_mut().for_each(|part| freed.append(&mut part.delete_before(log_start)));
+        self.parts_mut().for_each(|part| freed.append(&mut part.delete_before(local_start)));
         freed
     }
 

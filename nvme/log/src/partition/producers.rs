@@ -120,10 +120,16 @@ impl ProducerTable {
         let mut rollback = Rollback::new(earlier);
         while self.step_rollback(&mut rollback) {}
         self.roll_back(rollback);
-        for earlier in left_out {
-            self.open.extend(earlier.transaction.map(|first| (first, earlier.id)));
-            self.write(earlier.id, earlier.last_offset, |_| (), |state| state.clone_from(earlier));
+        left_out.into_iter().for_each(|earlier| self.insert(earlier.clone()));
+    }
+
+    /// Adds a producer, or replaces its state.
+    pub(crate) fn insert(&mut self, state: ProducerState) {
+        let ProducerState { id, last_offset, transaction, .. } = state;
+        if let Some(first) = self.write(id, last_offset, |_| (), |old| std::mem::replace(old, state).transaction) {
+            self.open.remove(&(first, id));
         }
+        self.open.extend(transaction.map(|first| (first, id)));
     }
 
     /// See `Rollback::step`.

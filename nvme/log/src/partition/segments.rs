@@ -102,6 +102,11 @@ impl Segments {
         self.segments.partition_point(|segment| segment.base <= offset).saturating_sub(1)
     }
 
+    /// The number of segments from the one that holds this offset.
+    pub fn count_from(&self, offset: Offset) -> usize {
+        self.len() - self.index_of(offset)
+    }
+
     /// The segment that holds an offset. For an offset below the first segment, that one.
     pub fn containing(&self, offset: Offset) -> &Segment {
         &self.segments[self.index_of(offset)]
@@ -194,9 +199,9 @@ impl Segments {
         segment.modified = appended_at;
     }
 
-    /// Drops the segments that end at or below the new log start. The last segment always stays.
-    pub fn delete_before(&mut self, log_start: Offset) {
-        self.segments.drop_front(self.index_of(log_start));
+    /// Drops the segments that end at or below the new local start. The last segment always stays.
+    pub fn delete_before(&mut self, local_start: Offset) {
+        self.segments.drop_front(self.index_of(local_start));
         self.update_peaks();
     }
 

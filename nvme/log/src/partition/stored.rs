@@ -73,6 +73,8 @@ pub fn from_blob(mut blob: PartitionBlob, shard: ShardId, stored_len: u32) -> Re
     let states = ArchivedList::from_blob(blob.history, &blob.pages);
     let mut partition = Partition {
         log_start: blob.log_start,
+        durable_log_start: blob.log_start,
+        local_start: blob.local_start,
         end: blob.end,
         high_watermark: blob.high_watermark,
         journaled_high_watermark: blob.high_watermark,
@@ -189,6 +191,7 @@ fn blob_without_producers(partition: &Partition, staged: &[u8], listing: Listing
         version: partition.version,
         created_at: partition.created_at,
         log_start: partition.log_start,
+        local_start: partition.local_start,
         end: partition.end,
         end_position: Position(partition.bytes().end()),
         high_watermark: partition.high_watermark,

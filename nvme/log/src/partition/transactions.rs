@@ -46,6 +46,12 @@ pub fn overlapping(
     later.iter().take(count).filter(move |range| range.first < offsets.end).copied()
 }
 
+/// Those of a section's transactions whose markers have these offsets.
+pub fn with_markers(ranges: &[AbortedRange], markers: Range<Offset>) -> &[AbortedRange] {
+    let later = &ranges[ranges.partition_point(|range| range.last < markers.start)..];
+    &later[..later.partition_point(|range| range.last < markers.end)]
+}
+
 impl Transactions {
     /// `pages` are all pages of the blob.
     pub(crate) fn from_blob(
@@ -94,6 +100,13 @@ impl Transactions {
         let sections =
             sections.take_while(move |it| std::mem::replace(&mut may_follow, it.keys().lowest_after < offsets.end));
         sections.filter(move |section| section.keys().lowest < offsets.end)
+    }
+
+    /// False only if no marker with one of these offsets aborts a transaction.
+    pub(crate) fn may_have_aborts(&self, markers: Range<Offset>) -> bool {
+        let sections = self.aborted.sections_from(markers.start);
+        let mut sections = sections.take_while(|section| section.keys().first < markers.end);
+        sections.any(|section| !section.items().is_ok_and(|ranges| with_markers(ranges, markers.clone()).is_empty()))
     }
 
     /// The first offset of an open transaction, or of one whose marker is not below the high watermark.

@@ -215,8 +215,8 @@ impl<'a> SearchedLog<'a> {
     }
 
     fn locate_time_in_part(self, at: WallMillis) -> Result<Option<Offset>, ReadPlan> {
-        let (log, log_start) = (self.bytes(), self.partition.log_start().max(self.offsets().start));
-        let first = log.index_of(log_start).unwrap_or(0);
+        let (log, local_start) = (self.bytes(), self.partition.local_start().max(self.offsets().start));
+        let first = log.index_of(local_start).unwrap_or(0);
         for (number, extent) in log.extents().iter().enumerate().skip(first) {
             if extent.largest().0 < at || extent.state().len == 0 {
                 continue;
@@ -230,8 +230,8 @@ impl<'a> SearchedLog<'a> {
             };
             let next = log.extents().get(number + 1).map_or(self.offsets().end, |next| next.state().base_offset);
             // The timestamp may be that of a deleted record. Then the rest of the extent has to be searched.
-            if next > log_start {
-                return Ok(Some(base.max(log_start)));
+            if next > local_start {
+                return Ok(Some(base.max(local_start)));
             }
         }
         Ok(None)

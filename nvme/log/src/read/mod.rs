@@ -2,6 +2,7 @@
 
 pub(crate) mod aborted_windows;
 pub(crate) mod block_cache;
+pub(crate) mod chunks;
 pub(crate) mod locate;
 pub(crate) mod page_cache;
 pub(crate) mod read_ahead;

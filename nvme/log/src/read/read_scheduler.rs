@@ -77,6 +77,7 @@ pub struct ReadScheduler {
     /// Results for truncations.
     for_truncations: Vec<(LogSlot, Result<BufferRef, ReadError>)>,
     for_cleaner: Option<Result<BufferRef, ReadError>>,
+    for_copies: Vec<(ReadTicket, Result<BufferRef, ReadError>)>,
 }
 
 impl ReadScheduler {
@@ -90,8 +91,7 @@ impl ReadScheduler {
     /// `locate` finds more.
     pub fn read(&mut self, plan: ReadPlan, resources: &mut Resources) -> ReadTicket {
         resources.memory.note_use();
-        let ticket = ReadTicket(self.next_ticket);
-        self.next_ticket += 1;
+        let ticket = self.new_ticket();
         if let ReadPlan::Stretch(stretch) = &plan
             && let Some(bytes) = cached_stretch(stretch, resources)
         {
@@ -100,6 +100,11 @@ impl ReadScheduler {
             self.request(plan, Reader::Client(ticket));
         }
         ticket
+    }
+
+    pub fn new_ticket(&mut self) -> ReadTicket {
+        self.next_ticket += 1;
+        ReadTicket(self.next_ticket - 1)
     }
 
     /// A response has these records, and some of them are not in the tail of their log.
@@ -148,6 +153,11 @@ impl ReadScheduler {
     /// The result of the cleaner's read, if it has ended.
     pub fn take_for_cleaner(&mut self) -> Option<Result<BufferRef, ReadError>> {
         self.for_cleaner.take()
+    }
+
+    /// The next result for a read of a rolled segment.
+    pub fn take_for_copy(&mut self) -> Option<(ReadTicket, Result<BufferRef, ReadError>)> {
+        self.for_copies.pop()
     }
 
     /// Returns whether no read waits to be given to the device, and no result for its reader.
@@ -292,6 +302,7 @@ impl ReadScheduler {
             match reader {
                 Reader::Client(ticket) => resources.events.push(LogEvent::ReadDone { ticket, result }),
                 Reader::Truncation(slot) => self.for_truncations.push((slot, result)),
+                Reader::Copy(ticket) => self.for_copies.push((ticket, result)),
                 Reader::Cleaner => self.for_cleaner = Some(result),
             }
         }

@@ -26,6 +26,8 @@ pub enum Reader {
     Truncation(LogSlot),
     /// The pass of the cleaner, which needs an index or a page.
     Cleaner,
+    /// A read of a rolled segment, which needs an index or a page.
+    Copy(ReadTicket),
 }
 
 /// Several readers may wait for one read.

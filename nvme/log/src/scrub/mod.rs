@@ -244,7 +244,7 @@ impl Scrub {
                 return now.monotonic;
             }
             (Some((slot, partition)), Some(visit)) => {
-                let from = offset.max(partition.log_start());
+                let from = offset.max(partition.local_start());
                 if let Some(placed) = PlacedExtent::from_offset(partition, from).filter(|_| from < visit.until) {
                     let check = ExtentCheck::new(slot, placed.extent.state().tenancy, from..placed.end);
                     self.check = Some(Check::Extent(check));

@@ -19,6 +19,8 @@ const INTERNAL_PART: u64 = 128;
 const INTERNAL_MIN: u64 = 4 * MIB;
 const INTERNAL_PART_MIN: u64 = 32;
 const INTERNAL_MAX: u64 = 8 * MIB;
+const EVICTION_PART: u64 = 8;
+const EVICTION_MAX: u64 = 256 * MIB;
 /// The journal record of a batch has 32 bytes for each 64 KiB of it, and may take an eighth of the ring.
 const BATCH_PER_RING_BYTE: u64 = 2048 / 8;
 
@@ -60,6 +62,11 @@ impl SpaceLimits {
     /// The largest batch that an empty namespace takes. Kafka's batches have less than 2 GiB.
     pub fn batch_bytes(&self) -> u64 {
         self.batch_bytes
+    }
+
+    /// Most bytes that one round of eviction deletes, unless one segment has more.
+    pub fn eviction_bytes(&self) -> u64 {
+        (self.namespace / EVICTION_PART).min(EVICTION_MAX)
     }
 
     pub fn internal_blocks(&self) -> u64 {

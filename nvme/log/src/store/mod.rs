@@ -3,6 +3,7 @@
 
 mod reading;
 pub mod reindexing;
+mod tiered;
 
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
@@ -25,6 +26,7 @@ use crate::scrub::Scrub;
 use crate::seed::{LoadedStore, StoreSeed, load};
 use crate::space::reserves::CompactedBytes;
 use crate::space::unused_blocks::UnusedBlocks;
+use crate::tiering::TierWork;
 use crate::write::acknowledge::Acknowledgements;
 use crate::write::append::{Appender, BatchSource};
 use crate::write::changes::{self, HighWatermarks};
@@ -51,6 +53,7 @@ pub struct Store {
     unused_blocks: UnusedBlocks,
     cleaner: Cleaner,
     scrub: Scrub,
+    tier: TierWork,
     high_watermarks: HighWatermarks,
     acknowledgements: Acknowledgements,
     ring_zeroes: RingZeroes,
@@ -80,6 +83,7 @@ impl Store {
             cleaner: Cleaner::new(map, cores, Random::from_seed(random.clone().next_u64()), options.read_deadline),
             appender: Appender::new(geometry.direct_write_from, random),
             copy_out: CopyOut::default(),
+            tier: TierWork::new(options.read_deadline),
             tail_cache,
             reads: ReadScheduler::new(cores, &geometry, options.read_deadline),
             truncations: Truncations::default(),
@@ -137,8 +141,11 @@ impl Store {
     /// The plan may get direct writes too. So the owner must submit it before the plan of the next `poll`, or else remove
     /// their padding (nvme/FOLIOS.md).
     pub fn poll_background(&mut self, now: Now, plan: &mut Plan, events: &mut Vec<LogEvent>) {
+        let had_staged = self.resources.journal.has_staged();
+        if self.tier.is_in_use() {
+            self.poll_tier(now);
+        }
         let resources = &mut self.resources;
-        let had_staged = resources.journal.has_staged();
         if self.stop_reason.is_none() {
             self.acknowledgements.poll(now, resources);
             self.tail_cache.poll(now.monotonic, resources);
@@ -210,7 +217,8 @@ impl Store {
             backpressure.next_deadline(requests.is_idle()),
             (!self.is_stopping).then(|| self.retention.next_deadline()),
         ];
-        Monotonic::earliest(deadlines).filter(|_| self.stop_reason.is_none())
+        let earliest = Monotonic::earliest(deadlines).filter(|_| self.stop_reason.is_none());
+        if self.tier.is_in_use() { self.with_tier_deadline(earliest) } else { earliest }
     }
 
     pub fn on_completion(&mut self, now: Now, completion: Completion, events: &mut Vec<LogEvent>) {
@@ -225,6 +233,7 @@ impl Store {
             (Purpose::ReadAhead(span), _) => self.reads.on_read_ahead(now, span, completion, &mut self.resources),
             (Purpose::ScrubRead(_), _) => self.scrub.on_read(now, completion, &mut self.checkpointer),
             (Purpose::CleanerRead(read), _) => self.cleaner.on_read(read, completion),
+            (Purpose::CopyRead(read), _) => self.tier.reads_mut().on_read(read, completion),
             (Purpose::Eviction, _) => self.resources.page_cache.on_evicted(),
             (Purpose::Trim, _) => {
                 self.resources.space.on_trimmed();
@@ -268,7 +277,11 @@ impl Store {
             Purpose::CleanerWrite(_) | Purpose::CleanerFlush => self.cleaner.on_written(),
             Purpose::ScrubRepair => self.scrub.on_written(now),
             Purpose::Withdrawal => {}
-            Purpose::Read(_) | Purpose::ReadAhead(_) | Purpose::CleanerRead(..) | Purpose::ScrubRead(_) => {
+            Purpose::Read(_)
+            | Purpose::ReadAhead(_)
+            | Purpose::CopyRead(_)
+            | Purpose::CleanerRead(..)
+            | Purpose::ScrubRead(_) => {
                 unreachable!("the caller handles reads")
             }
             Purpose::Eviction | Purpose::Trim => unreachable!("the caller handles hints"),
@@ -397,6 +410,7 @@ impl Store {
     pub fn delete(&mut self, slot: LogSlot) -> Result<(), ChangeError> {
         changes::delete(&mut self.resources, slot)?;
         self.truncations.cancel(slot);
+        self.tier.eviction_mut().forget(slot);
         Ok(())
     }
 
@@ -408,6 +422,7 @@ impl Store {
             self.resources.space.reserves_mut().add_compacted(bytes);
         }
         partition.configure(config);
+        self.tier.on_configured(slot, partition);
         Ok(())
     }
 
@@ -446,8 +461,8 @@ impl Store {
             return Err(ChangeError::OutOfRange);
         }
         let log_start = partition.log_start();
-        if to <= log_start && self.resources.journal.is_idle() {
-            self.resources.events.push(LogEvent::LogStartMoved { slot, to: log_start });
+        if to <= partition.durable_log_start() && self.resources.journal.is_idle() {
+            self.resources.events.push(LogEvent::LogStartMoved { slot, to: partition.durable_log_start() });
             return Ok(());
         }
         // The record of the present log start may not be durable yet. This one will be durable after it.
@@ -470,6 +485,7 @@ impl Store {
     }
 
     /// Removes the records from an offset on, the batch that contains it, and the leader epochs that start there or later.
+    /// An offset before the local start is out of range, because the log does not know the producers there.
     pub fn truncate(&mut self, now: Now, slot: LogSlot, to: Offset) -> Result<TruncateOutcome, ChangeError> {
         let Store { resources, reads, truncations, checkpointer, .. } = self;
         let outcome = truncations.start(slot, to, TruncationTurn::new(now, resources, reads, checkpointer));

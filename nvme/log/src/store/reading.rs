@@ -49,7 +49,7 @@ impl Store {
     /// batch is returned whole, however large it is.
     pub fn locate(&mut self, now: Now, slot: LogSlot, from: Offset, upper: Offset, max_bytes: usize) -> Located {
         let expires = now.monotonic + self.lease_time;
-        locate(slot, from..upper, max_bytes, Partition::log_start, expires, &mut self.resources)
+        locate(slot, from..upper, max_bytes, Partition::local_start, expires, &mut self.resources)
     }
 
     /// The sequence number of the journal commit that is being built. It rises when that commit's records become readable.

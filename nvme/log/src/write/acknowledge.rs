@@ -2,7 +2,7 @@
 //! `Durability::Cache`, flushes from time to time, and earlier where a topic sets `flush.messages` or `flush.ms`
 //! (nvme/README.md#commit-policy).
 
-use crate::api::LogEvent;
+use crate::api::{LogEvent, LogSlot};
 use crate::config::LogConfig;
 use crate::device::device_requests::Purpose;
 use crate::journal::commit_effects::CommitEffect;
@@ -29,7 +29,7 @@ pub struct Acknowledgements {
     /// An append waits for a flush.
     is_flush_wanted: bool,
     /// Appends that reached their topic's `flush.messages`, and later ones of the same partitions, with the sequence of
-    /// their commit. They are acknowledged when they are flushed, as in Kafka.
+    /// their commit. They are acknowledged when they are flushed, as in Kafka. So are the log starts of tiered logs.
     held: VecDeque<(u64, CommitEffect)>,
 }
 
@@ -65,13 +65,28 @@ impl Acknowledgements {
 
     /// Returns whether the effect of a complete commit has to wait for a flush.
     fn has_to_wait(&mut self, effect: &CommitEffect, partitions: &mut PartitionTable) -> bool {
-        let CommitEffect::Appended { slot, .. } = effect else { return false };
+        let slot = match effect {
+            CommitEffect::Appended { slot, .. } => slot,
+            CommitEffect::LogStartMoved { slot, .. } if self.flushes => return self.holds_log_start(*slot, partitions),
+            _ => return false,
+        };
         if !self.counts_records {
             return false;
         }
         let is_same = |held: &CommitEffect| matches!(held, CommitEffect::Appended { slot: other, .. } if other == slot);
         let Some(partition) = partitions.get_mut(*slot) else { return false };
         let waits = partition.takes_flush() || self.held.iter().any(|(_, held)| is_same(held));
+        self.is_flush_wanted |= waits;
+        waits
+    }
+
+    /// The objects before a tiered log's start get deleted, so no power cut may bring an earlier start back.
+    #[cold]
+    fn holds_log_start(&mut self, slot: LogSlot, partitions: &PartitionTable) -> bool {
+        let is_same =
+            |held: &CommitEffect| matches!(held, CommitEffect::LogStartMoved { slot: other, .. } if *other == slot);
+        let is_tiered = partitions.get(slot).is_some_and(|log| log.config().tiering.is_on());
+        let waits = is_tiered || self.held.iter().any(|(_, held)| is_same(held));
         self.is_flush_wanted |= waits;
         waits
     }
@@ -141,7 +156,7 @@ fn carry_out(effect: CommitEffect, resources: &mut Resources) {
         }
         CommitEffect::LogStartMoved { slot, to } => {
             if let Some(partition) = partitions.get_mut(slot) {
-                partition.on_log_start_durable();
+                partition.on_log_start_durable(to);
             }
             events.push(LogEvent::LogStartMoved { slot, to });
         }
@@ -158,7 +173,6 @@ fn carry_out(effect: CommitEffect, resources: &mut Resources) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::LogSlot;
     use crate::partition::Partition;
     use base::{Offset, PartitionId, ShardId};
     use nvme_format::record::Version;

@@ -11,7 +11,7 @@ use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
 use crate::space::reserves::{Claimant, Reserves};
 use base::{Monotonic, Now, Offset, PartitionId};
-use nvme_format::record::{JournalChange, JournalRecord, JournalRecordView, Link, Version};
+use nvme_format::record::{Continued, JournalChange, JournalRecord, JournalRecordView, Link, Version};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -96,7 +96,9 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
             (partition.parts().extent(*tenancy), None)
         }
         JournalChange::CleanerStep(_) => (None, Some(CommitEffect::Cleaned { slot })),
-        JournalChange::LogStartMoved { to } | JournalChange::Restarted { at: to } => {
+        JournalChange::LogStartMoved { to }
+        | JournalChange::Restarted { at: to }
+        | JournalChange::Continued(Continued { log_start: to, .. }) => {
             partition.on_log_start_staged();
             (None, Some(CommitEffect::LogStartMoved { slot, to: *to }))
         }

@@ -84,6 +84,7 @@ fn blob() -> PartitionBlob {
         version: Version(7),
         created_at: 1,
         log_start: Offset(2),
+        local_start: Offset(2),
         end: Offset(9),
         end_position: Position(1000),
         high_watermark: Offset(8),
