@@ -10,6 +10,7 @@ use crate::input::file::read_file;
 use crate::input::findings::{ConfigError, Findings, Place};
 use crate::input::item::{Item, kafka_item, overlay, written_texts};
 use crate::input::placeholders::{check_providers_exist, resolved};
+use crate::input::written::Written;
 use crate::node::cluster_rules::{Member, ignore_peers, listen_as_voter};
 use crate::node::data_directory::{HostPaths, PathContents, data_directory, report_only};
 use crate::node::group_rules::warn_of_group_settings;
@@ -24,6 +25,9 @@ use crate::node::ports::{PortSettings, read_ports};
 use crate::node::security_rules::{check_authorizer, check_listeners};
 use crate::security::java_options::JavaOptions;
 use crate::security::providers::ConfigProviders;
+use crate::tier::rules::store_of_node;
+use crate::tier::store::StoreSettings;
+use crate::tier::texts::TierTexts;
 use base::{NodeId, Uuid};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -127,6 +131,8 @@ pub struct NodeConfig {
     pub advertised: Vec<Listener>,
     /// Kafka's settings of this node, without dynamic ones.
     pub broker: BrokerSettings,
+    /// The object store, if the node is a broker with tiered storage.
+    pub tier: Option<StoreSettings>,
     /// The files from which the configuration has taken passwords.
     pub secret_files: Vec<PathBuf>,
     /// What the user should know about this configuration. Each is one line for the log.
@@ -150,7 +156,7 @@ impl NodeConfig {
         let mut findings = Findings::default();
         let Combined { items, providers, secret_files } = sources.combined(&mut findings);
         let cluster_id = sources.uses_variables.then(|| cluster_id(&sources.variables, &mut findings)).flatten();
-        let config = NodeConfig::from_items(&items, cluster_id, &sources.host, &mut findings);
+        let config = NodeConfig::from_items(&items, cluster_id, &providers, &sources.host, &mut findings);
         let warnings = findings.finish()?;
         let mut config = NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") };
         config.secret_files = secret_files;
@@ -164,6 +170,7 @@ impl NodeConfig {
     fn from_items(
         items: &[Item],
         cluster_id: Option<Uuid>,
+        providers: &ConfigProviders,
         host: &HostPaths<'_>,
         findings: &mut Findings,
     ) -> Option<NodeConfig> {
@@ -184,7 +191,8 @@ impl NodeConfig {
         // After an error, any id and address will do for the other checks.
         add_defaults(&mut kafka, node.as_ref().map_or(0, |node| node.id), listen.as_deref().unwrap_or(":0"));
         let broker = broker_settings(items, kafka, findings)?;
-        let broker = fitted_to_cluster(items, &broker, lone_directory.as_deref(), findings)?;
+        let mut broker = fitted_to_cluster(items, &broker, lone_directory.as_deref(), findings)?;
+        let tier = store_of_node(items, &mut broker, providers, host, findings);
         check_authorizer(items, &broker, findings);
         warn_of_group_settings(items, &broker, findings);
         let cluster = broker.cluster();
@@ -214,15 +222,31 @@ impl NodeConfig {
             listeners,
             advertised,
             broker,
+            tier,
             secret_files: Vec::new(),
             warnings: Vec::new(),
         })
     }
 }
 
+impl ConfigSources<'_> {
+    /// Reads the store alone, for a tool. Tiered storage need not be switched on.
+    pub fn store(&self) -> Result<StoreSettings, ConfigError> {
+        let mut findings = Findings::default();
+        let Combined { items, providers, .. } = self.combined(&mut findings);
+        let texts = TierTexts::new(&items, &providers, &mut findings);
+        let store = StoreSettings::read(texts, &self.host, &mut findings);
+        findings.finish()?;
+        Ok(store.expect("each step that gives up has noted an error"))
+    }
+}
+
 fn secret_files(items: &[Item], providers: &ConfigProviders, variables: &BTreeMap<String, String>) -> Vec<PathBuf> {
     let files = |item: &Item| {
-        let text = item.kafka_text().unwrap_or_default();
+        let text = match &item.value {
+            Written::Text(text) => text.clone(),
+            _ => item.kafka_text().unwrap_or_default(),
+        };
         let is_literal = |text: &str| !providers.has_provider_for(text);
         let is_secret_option = |word: &&str| word.contains('=') && !word.starts_with("username=");
         let has_literal = match item.key.identity().ends_with("sasl.jaas.config") {

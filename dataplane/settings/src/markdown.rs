@@ -2,7 +2,7 @@
 
 use crate::catalog::{Catalog, DefaultValue};
 use crate::kind::Scope;
-use crate::pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS};
+use crate::pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, TIER_SETTINGS};
 use crate::status::SettingStatus;
 use std::fmt::Write;
 
@@ -47,6 +47,9 @@ pub fn pollux_settings_markdown() -> String {
         let _ =
             writeln!(text, "| `[{}] {}` | {} | `{}` | {} |", own.table, own.key, own.form, own.default, own.meaning);
     }
+    for own in TIER_SETTINGS.iter() {
+        let _ = writeln!(text, "| `[tier] {}` | {} | {} | {} |", own.key, own.form, own.default, own.meaning);
+    }
     for own in PORT_SETTINGS.iter() {
         let _ = writeln!(text, "| `[[port]] {}` | {} | {} | {} |", own.key, own.form, own.default, own.meaning);
     }
@@ -83,6 +86,7 @@ mod tests {
             assert_eq!(rows.len(), count);
             assert!(rows.iter().all(|row| row.matches('|').count() == 8), "a cell holds a bar");
         }
-        assert_eq!(pollux_settings_markdown().lines().count(), POLLUX_SETTINGS.len() + PORT_SETTINGS.len() + 2);
+        let own = POLLUX_SETTINGS.len() + TIER_SETTINGS.len() + PORT_SETTINGS.len();
+        assert_eq!(pollux_settings_markdown().lines().count(), own + 2);
     }
 }

@@ -1,4 +1,4 @@
-//! Pollux's own settings, from `table/pollux.txt`. They are three tables of the configuration file, and one more for
+//! Pollux's own settings, from `table/pollux.txt`. They are four tables of the configuration file, and one more for
 //! each port. The defaults fit a server. The built-in laptop.toml sets smaller values.
 
 use std::sync::LazyLock;
@@ -11,14 +11,18 @@ pub struct PolluxSetting {
     pub key: &'static str,
     /// The accepted values. A size is a number of bytes, or a text like "512MiB".
     pub form: &'static str,
-    /// The default, as TOML. For a port it may be a word of the documentation instead, such as "required".
+    /// The default, as TOML. For a port or the store it may be a word of the documentation instead, such as "none".
     pub default: &'static str,
     pub meaning: &'static str,
 }
 
-/// The settings of the tables that occur once.
+/// The settings of `[node]`, `[data]` and `[network]`.
 pub(crate) static POLLUX_SETTINGS: LazyLock<Vec<PolluxSetting>> =
-    LazyLock::new(|| all_settings().filter(|own| own.table != "port").collect());
+    LazyLock::new(|| all_settings().filter(|own| !matches!(own.table, "port" | "tier")).collect());
+
+/// The settings of `[tier]`. Outside of that table, their names begin with `tier.`.
+pub(crate) static TIER_SETTINGS: LazyLock<Vec<PolluxSetting>> =
+    LazyLock::new(|| all_settings().filter(|own| own.table == "tier").collect());
 
 /// The settings of a `[[port]]` table.
 pub(crate) static PORT_SETTINGS: LazyLock<Vec<PolluxSetting>> =

@@ -102,6 +102,24 @@ impl TopicSettings {
         TopicSettings::from_values(&Values { values: &values }, cleanup_allowed)
     }
 
+    pub fn effective_local_retention_ms(&self) -> RetentionLimit {
+        self.local_retention_ms.unwrap_or(self.retention_ms)
+    }
+
+    /// The age from which a segment is copied.
+    pub fn effective_copy_lag_ms(&self) -> RetentionLimit {
+        self.remote_copy_lag_ms.map_or(self.effective_local_retention_ms(), RetentionLimit::At)
+    }
+
+    pub fn effective_local_retention_bytes(&self) -> RetentionLimit {
+        self.local_retention_bytes.unwrap_or(self.retention_bytes)
+    }
+
+    /// The bytes after a segment from which it is copied.
+    pub fn effective_copy_lag_bytes(&self) -> RetentionLimit {
+        self.remote_copy_lag_bytes.map_or(self.effective_local_retention_bytes(), RetentionLimit::At)
+    }
+
     fn from_values(from: &Values<'_>, cleanup_allowed: bool) -> TopicSettings {
         let policy = from.get("cleanup.policy").as_list().unwrap_or_default();
         let gzip = from.integer("compression.gzip.level");

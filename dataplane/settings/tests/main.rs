@@ -8,3 +8,4 @@ mod groups;
 mod honoured;
 mod security;
 mod sources;
+mod tier;

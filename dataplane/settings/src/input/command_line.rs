@@ -3,6 +3,7 @@
 use crate::input::findings::{Finding, Place};
 use crate::input::item::Item;
 use crate::input::keys::{Key, all_names, unknown};
+use crate::input::tier_names::url_may_have_secret;
 use crate::input::written::Written;
 use crate::pollux_settings::PORT_SETTINGS;
 
@@ -20,8 +21,8 @@ pub(crate) fn read_override(text: &str) -> Result<Item, Finding> {
     })?;
     let value = match Written::parse(value.trim()) {
         Ok(text @ Written::Text(_)) => text,
-        // A password may look like a number or a list.
-        _ if key.is_secret() => Written::Text(value.to_owned()),
+        // A password or the name of a bucket may look like a number or a list.
+        _ if key.is_secret() || matches!(key, Key::Tier(_)) => Written::Text(value.to_owned()),
         other => other.map_err(|reason| place.says(reason))?,
     };
     Ok(Item { key, value, place })
@@ -31,7 +32,11 @@ pub(crate) fn read_override(text: &str) -> Result<Item, Finding> {
 pub fn override_has_secret(text: &str) -> bool {
     const WORDS: [&str; 7] = ["pass", "secret", "key", "jaas", "token", "ssl", "sasl"];
     let name = leading_name(text);
-    Key::named(name).map_or_else(|| WORDS.iter().any(|word| name.to_lowercase().contains(word)), |key| key.is_secret())
+    match Key::named(name) {
+        Some(Key::Tier(_)) if url_may_have_secret(text) => true,
+        Some(key) => key.is_secret(),
+        None => WORDS.iter().any(|word| name.to_lowercase().contains(word)),
+    }
 }
 
 fn leading_name(text: &str) -> &str {

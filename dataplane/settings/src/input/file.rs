@@ -5,6 +5,7 @@ use crate::input::findings::{Findings, Place};
 use crate::input::item::{Item, kafka_item};
 use crate::input::java_properties::{JavaProperty, java_properties};
 use crate::input::keys::{Key, advice, all_names};
+use crate::input::tier_names::PREFIX_SETTINGS;
 use crate::input::toml_file::read_toml;
 use crate::input::written::Written;
 use crate::kind::Scope;
@@ -37,6 +38,7 @@ fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item>
             Err(error) => findings.refuse(Place::line(file, error.line).says(error.to_string())),
         }
     }
+    use_usual_prefixes(&mut last);
     let mut properties: Vec<JavaProperty> = last.into_values().collect();
     properties.sort_by_key(|property| property.line);
     if !has_extension(file, "properties") && properties.iter().all(|property| Key::named(&property.name).is_none()) {
@@ -61,6 +63,7 @@ fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item>
         let value = match key {
             // Quotes are a part of a password, as in Kafka.
             _ if key.is_secret() => Ok(Written::Text(value)),
+            Key::Tier(_) => Ok(Written::plain(&value)),
             _ if has_swallowed_secret(&value) => {
                 Err(place.says(format!("the value of {name} runs into a password; remove the backslash at its end")))
             }
@@ -71,6 +74,19 @@ fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item>
     }
     items.extend(default_listeners(&items));
     items
+}
+
+/// Renames the settings of a plugin for tiered storage, if the file gives them a prefix of its own.
+fn use_usual_prefixes(properties: &mut BTreeMap<String, JavaProperty>) {
+    for (setting, usual) in PREFIX_SETTINGS {
+        let Some(prefix) = properties.get(setting).map(|property| property.value.trim().to_owned()) else { continue };
+        let is_renamed = |name: &String| name.starts_with(&prefix) && Key::named(name).is_none();
+        let renamed: Vec<_> = properties.extract_if(.., |name, _| is_renamed(name)).collect();
+        for (name, property) in renamed {
+            let name = name.replacen(&prefix, usual, 1);
+            properties.insert(name.clone(), JavaProperty { name, ..property });
+        }
+    }
 }
 
 /// Whether a value has the next line of the file, and that line sets a secret. Errors about the value would show it.

@@ -1,8 +1,9 @@
 //! Finds the setting that a name means, and advises on a name that means none.
 
 use crate::catalog::{Catalog, Setting};
+use crate::input::tier_names::{is_secret_name, tier_name};
 use crate::kind::Scope;
-use crate::pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, PolluxSetting};
+use crate::pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, PolluxSetting, TIER_SETTINGS};
 use crate::security::names::SecurityName;
 
 /// The most edits between an unknown name and the name that is suggested. A short name allows fewer.
@@ -24,6 +25,8 @@ pub(crate) enum Key {
     Port(String, &'static PolluxSetting),
     /// A setting of Kafka, by the written name, which may have the prefix of a listener.
     Kafka(&'static Setting, String),
+    /// A setting of the object store or of a plugin for tiered storage, by its whole name.
+    Tier(String),
 }
 
 impl Key {
@@ -43,7 +46,8 @@ impl Key {
         let below_listener = || catalog.find(Scope::Broker, catalog.listener_base(name)?);
         let below_mechanism = || SecurityName::parse(name).map(|name| name.setting);
         let setting = catalog.find(Scope::Broker, name).or_else(below_listener).or_else(below_mechanism);
-        setting.or_else(|| catalog.find_plugin(name)).map(|setting| Key::Kafka(setting, name.to_owned()))
+        let key = setting.or_else(|| catalog.find_plugin(name)).map(|setting| Key::Kafka(setting, name.to_owned()));
+        key.or_else(|| tier_name(name).map(Key::Tier))
     }
 
     pub(crate) fn of_port(port: &str, key: &str) -> Option<Key> {
@@ -51,7 +55,11 @@ impl Key {
     }
 
     pub(crate) fn is_secret(&self) -> bool {
-        matches!(self, Key::Kafka(setting, _) if setting.kind.is_sensitive())
+        match self {
+            Key::Kafka(setting, _) => setting.kind.is_sensitive(),
+            Key::Tier(name) => is_secret_name(name),
+            Key::Own(_) | Key::Port(..) => false,
+        }
     }
 
     pub(crate) fn is_own(&self, key: &str) -> bool {
@@ -69,7 +77,7 @@ impl Key {
             _ if self.is_own("listen") => "listeners".to_owned(),
             Key::Own(own) => own.key.to_owned(),
             Key::Port(port, own) => format!("port.{port}.{}", own.key),
-            Key::Kafka(_, name) => name.clone(),
+            Key::Kafka(_, name) | Key::Tier(name) => name.clone(),
         }
     }
 }
@@ -94,6 +102,11 @@ pub(crate) fn advice(name: &str, known: impl Iterator<Item = &'static str>) -> S
     }
     if name.starts_with("KAFKA_") {
         return "; put this variable into the environment, and add --env".to_owned();
+    }
+    if let Some(key) = name.strip_prefix("tier.") {
+        let keys: Vec<&str> = TIER_SETTINGS.iter().map(|own| own.key).collect();
+        let all = || format!("; the settings of [tier] are {}", keys.join(", "));
+        return nearest(key, &keys).map_or_else(all, |meant| format!("; did you mean tier.{meant}?"));
     }
     let known: Vec<&str> = known.collect();
     let replaced = REPLACED.iter().find(|(old, _)| *old == name).map(|(_, new)| *new);

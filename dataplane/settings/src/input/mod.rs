@@ -12,5 +12,6 @@ pub(crate) mod keys;
 pub(crate) mod placeholders;
 pub(crate) mod size;
 pub(crate) mod text;
+pub(crate) mod tier_names;
 pub(crate) mod toml_file;
 pub(crate) mod written;

@@ -1,5 +1,5 @@
-//! Reads a configuration file in TOML. Its tables [node], [data], [network] and [[port]] have Pollux's settings, and
-//! [kafka] has Kafka's.
+//! Reads a configuration file in TOML. Its tables [node], [data], [network], [tier] and [[port]] have Pollux's
+//! settings, and [kafka] has Kafka's.
 
 use crate::input::findings::{Findings, Place};
 use crate::input::item::Item;
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-const TABLES: &str = "the tables are [node], [data], [network], [[port]] and [kafka]";
+const TABLES: &str = "the tables are [node], [data], [network], [tier], [[port]] and [kafka]";
 
 pub(crate) fn read_toml(file: &str, text: &str, findings: &mut Findings) -> Vec<Item> {
     let text = if DeTable::parse(text).is_ok() { Cow::Borrowed(text) } else { with_missing_quotes(text) };
@@ -92,7 +92,8 @@ fn misplaced(name: &str) -> Option<String> {
         Key::Own(own) if own.key != name => Some(format!("write {name} as {} in [{}]", own.key, own.table)),
         Key::Own(own) => Some(format!("{name} belongs in [{}]", own.table)),
         Key::Port(_, own) => Some(format!("{} belongs in a [[port]]", own.key)),
-        Key::Kafka(..) => Some(format!("{name} belongs in [kafka]")),
+        Key::Tier(name) if name.starts_with("tier.") => Some(format!("{} belongs in [tier]", &name["tier.".len()..])),
+        Key::Kafka(..) | Key::Tier(_) => Some(format!("{name} belongs in [kafka]")),
     }
 }
 
@@ -146,6 +147,10 @@ impl Reader<'_> {
             if table == "kafka" {
                 let key = Key::of_kafka(name);
                 self.add(key.ok_or_else(|| elsewhere().unwrap_or_else(|| unknown(name, kafka_names()))), leaf);
+            } else if table == "tier" {
+                let whole = format!("tier.{name}");
+                let reason = || misplaced(name).unwrap_or_else(|| unknown(&whole, kafka_names()));
+                self.add(Key::of_kafka(&whole).ok_or_else(reason), leaf);
             } else if own().next().is_some() {
                 let key = own().find(|own| own.key == name).map(Key::Own);
                 let reason = || elsewhere().unwrap_or_else(|| unknown(name, own().map(|own| own.key)));

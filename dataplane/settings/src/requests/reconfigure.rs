@@ -60,7 +60,7 @@ fn ensure_threads(before: &BrokerSettings, after: &BrokerSettings) -> Result<(),
     Ok(())
 }
 
-fn ensure_retention(after: &BrokerSettings) -> Result<(), InvalidSetting> {
+pub(crate) fn ensure_retention(after: &BrokerSettings) -> Result<(), InvalidSetting> {
     let find = |name: &str| after.value(name).unwrap_or(&Value::Null);
     for unit in ["ms", "bytes"] {
         let whole = topic_default_number(&format!("retention.{unit}"), &find);

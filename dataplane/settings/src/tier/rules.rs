@@ -1,0 +1,47 @@
+//! Decides whether a node uses the store, and checks the rules that hold only with tiered storage.
+
+use crate::broker::BrokerSettings;
+use crate::input::findings::{Findings, Place};
+use crate::input::item::Item;
+use crate::input::tier_names::ENABLE;
+use crate::node::data_directory::HostPaths;
+use crate::node::kafka_settings::{broker_settings, item_named_in};
+use crate::requests::reconfigure::ensure_retention;
+use crate::security::providers::ConfigProviders;
+use crate::tier::budgets::{REPLICATION_FACTOR, TierSettings};
+use crate::tier::store::StoreSettings;
+use crate::tier::texts::TierTexts;
+
+/// The store of a broker with tiered storage. Adds the settings of `__remote_log_metadata` to `broker`.
+pub(crate) fn store_of_node(
+    items: &[Item],
+    broker: &mut BrokerSettings,
+    providers: &ConfigProviders,
+    host: &HostPaths<'_>,
+    findings: &mut Findings,
+) -> Option<StoreSettings> {
+    let item = |name: &str| items.iter().find(|item| item.key.identity() == name);
+    if !broker.typed().remote_log_storage_system_enable {
+        findings.warn(item("tier.store")?.place.says(format!("tier.store has no effect without {ENABLE}=true")));
+        return None;
+    }
+    if let Err(error) = ensure_retention(broker) {
+        findings.refuse(item_named_in(&error.0, items.iter()).map_or(&Place::Whole, |item| &item.place).says(error.0));
+    }
+    let cluster = broker.cluster();
+    if !cluster.is_broker {
+        return None;
+    }
+    let mut texts = TierTexts::new(items, providers, findings);
+    let mut file = broker.file().clone();
+    file.extend(texts.take_metadata_topic(findings));
+    *broker = broker_settings(items, file, findings)?;
+    let replicas = TierSettings::of(broker).metadata_topic.replication_factor;
+    if let Some(item) = item(REPLICATION_FACTOR).filter(|_| replicas > 1 && !cluster.has_peers) {
+        findings.warn(item.place.says(format!(
+            "{REPLICATION_FACTOR} is {replicas}, but the cluster has 1 node, so no segment can be copied unless \
+             __remote_log_metadata exists already; set it to 1"
+        )));
+    }
+    StoreSettings::read(texts, host, findings)
+}
