@@ -7,6 +7,8 @@ use bytes::{Buf, Bytes};
 const OFFSET_ENTRY_BYTES: usize = 8;
 pub(crate) const TIME_ENTRY_BYTES: usize = 12;
 
+type OffsetEntry = (Offset, u32);
+
 /// An entry has the position of a batch, and the last offset of that batch or of a later one.
 #[derive(Clone, Debug)]
 pub struct OffsetIndex {
@@ -24,9 +26,17 @@ impl OffsetIndex {
 
     /// The position of a batch. All batches before it end at or before `offset`.
     pub fn position_before(&self, offset: Offset) -> u32 {
-        let entries = self.entries();
-        let count = entries.partition_point(|entry| self.decode(entry).0 <= offset);
-        entries[..count].last().map_or(0, |entry| self.decode(entry).1)
+        self.around(&|last, _| last <= offset).0.map_or(0, |(_, position)| position)
+    }
+
+    /// The last entry that is early, and the one after it.
+    pub fn around(&self, is_early: &dyn Fn(Offset, u32) -> bool) -> (Option<OffsetEntry>, Option<OffsetEntry>) {
+        let count = self.entries().partition_point(|entry| {
+            let (offset, position) = self.decode(entry);
+            is_early(offset, position)
+        });
+        let (early, late) = self.entries().split_at(count);
+        (early.last().map(|entry| self.decode(entry)), late.first().map(|entry| self.decode(entry)))
     }
 
     fn entries(&self) -> &[[u8; OFFSET_ENTRY_BYTES]] {

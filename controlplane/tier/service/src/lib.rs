@@ -1,6 +1,28 @@
-//! What the tier process does, without I/O of its own: copies, deletes and reads remote segments.
+//! What the tier process does, without I/O of its own: copies, deletes and reads remote segments
+//! (controlplane/tier/READING.md and OBJECTS.md).
+//!
+//! Invariants: no byte of a log leaves before it is verified. The crate has no clock, thread or random order, so the
+//! same inputs give the same outputs. Tests: `tests/`, with a bucket in memory.
 #![forbid(unsafe_code)]
 
 pub mod bucket;
 pub mod copy;
+mod cores;
 pub mod delete;
+mod epochs;
+mod lists;
+mod open_reads;
+mod options;
+mod output;
+mod read;
+mod runtime;
+mod segment_reader;
+mod service;
+mod store;
+
+pub use base::ConnectionId;
+pub use options::{Buckets, CHUNK_BYTES_DIRECTORY, CHUNK_BYTES_NETWORK, ServiceOptions};
+pub use output::Output;
+pub use segment_reader::SegmentReader;
+pub use service::{ProtocolError, TierService};
+pub use store::SegmentError;

@@ -1,0 +1,12 @@
+//! Answers the requests of the cores (controlplane/tier/READING.md).
+
+mod aborted;
+mod copies;
+mod cursors;
+mod leases;
+mod quota;
+mod records;
+mod requests;
+mod search;
+
+pub(crate) use requests::{Answered, Readers};
