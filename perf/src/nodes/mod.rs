@@ -8,8 +8,10 @@ pub mod network_namespace;
 pub mod nvme_target;
 pub mod process;
 pub mod reference;
+pub mod seaweed;
 pub mod secured_run;
 pub mod subject;
+pub mod tier_directory;
 pub mod wait;
 pub mod wiring;
 
