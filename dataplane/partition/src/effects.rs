@@ -9,7 +9,9 @@ use crate::remote::waits::RemoteWaits;
 use crate::tokens::{QueuedBatchId, ReadOwner, RequestToken};
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
 use handoff::{DirectAnswer, Outcome, PartitionNotice, Verification};
+use link::TierToControlPlane;
 use nvme_log::{ReadTicket, Store};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// What the core takes from its partitions after each batch of inputs.
@@ -20,13 +22,15 @@ pub struct PartitionOutputs {
     /// Jobs for helper threads.
     pub work: Vec<(JobId, Box<dyn Work>)>,
     pub notices: Vec<PartitionNotice>,
+    /// The answers to `Partitions::on_tier_call`.
+    pub surveys: VecDeque<TierToControlPlane>,
     pub counts: PartitionCounts,
 }
 
 impl PartitionOutputs {
     /// True if there is nothing to send. There may still be counts.
     pub fn is_empty(&self) -> bool {
-        self.outcomes.is_empty() && self.work.is_empty() && self.notices.is_empty()
+        self.outcomes.is_empty() && self.work.is_empty() && self.notices.is_empty() && self.surveys.is_empty()
     }
 }
 

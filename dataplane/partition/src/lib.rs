@@ -26,12 +26,13 @@ mod refusals;
 mod remote;
 mod replica;
 mod sharing;
+mod tiering;
 mod tokens;
 mod transactions;
 
 pub use changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
 pub use changes::stray_search::{DROPPED_PER_TURN, SEARCHED_PER_TURN, StraySearch};
 pub use effects::{JobId, LeaderMetrics, PartitionCounts, PartitionOutputs, TransactionCounts, TransactionGauges};
-pub use follower::{Cut, FetchPosition, FollowChange, FollowError, FollowedLog};
+pub use follower::{Cut, FetchPosition, FollowChange, FollowError, FollowedLog, RemoteState};
 pub use partitions::{PartitionOptions, Partitions};
 pub use remote::calls::TierFrame;

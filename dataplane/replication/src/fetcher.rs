@@ -3,7 +3,7 @@
 use crate::connection::{Connection, ConnectionError};
 use crate::followed_partitions::{Applied, FollowedPartitions};
 use crate::options::Options;
-use crate::requests::{LIST_OFFSETS_VERSION, fetch_request, fetch_version};
+use crate::requests::{EPOCH_ENDS_VERSION, QuestionsRequest, QuestionsResponse, fetch_request, fetch_version};
 use crate::turn::{Budget, FollowerTurn};
 use base::counters::Counter;
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, TopicId};
@@ -22,6 +22,8 @@ const NEW_PARTITION_WAITS: Duration = Duration::from_millis(5);
 const BURST_TIME: Duration = Duration::from_millis(100);
 /// A partition for which the store has no room holds up the rest of a response for this long.
 const PRESSURE_WAIT_MAX: Duration = Duration::from_millis(100);
+/// The longest wait of a Fetch while another partition waits for tiered storage, and may soon need the connection.
+const WAIT_DURING_LOAD: Duration = Duration::from_millis(50);
 
 enum Round {
     /// No request is in flight. The next one leaves when the logs are durable.
@@ -30,7 +32,8 @@ enum Round {
         wait: Duration,
         gives_up_at: Option<Monotonic>,
     },
-    ListingOffsets {
+    Asking {
+        for_epochs: bool,
         asked: Vec<PartitionId>,
     },
     Applying(Answers),
@@ -131,6 +134,10 @@ impl Fetcher {
         &self.partitions
     }
 
+    pub(crate) fn partitions_mut(&mut self) -> &mut FollowedPartitions {
+        &mut self.partitions
+    }
+
     pub(crate) fn is_unreachable(&self) -> bool {
         self.partitions.count() > 0 && self.connection.has_trouble()
     }
@@ -182,9 +189,13 @@ impl Fetcher {
                     self.disconnect(turn.net);
                 }
             }
-            Round::ListingOffsets { asked } => {
-                if let Some(response) = self.connection.take_response()? {
-                    self.partitions.on_offsets(turn, asked, &response);
+            Round::Asking { for_epochs, asked } => {
+                let response = match for_epochs {
+                    true => self.connection.take_response()?.map(QuestionsResponse::EpochEnds),
+                    false => self.connection.take_response()?.map(QuestionsResponse::Offsets),
+                };
+                if let Some(response) = response {
+                    self.partitions.on_answers(turn, asked, &response);
                     self.round = Round::Settling;
                 }
             }
@@ -228,9 +239,16 @@ impl Fetcher {
         if !self.connection.open(turn)? {
             return Ok(());
         }
-        if let Some((request, asked)) = self.partitions.offsets_request() {
-            self.connection.send(turn, LIST_OFFSETS_VERSION, &request, Duration::ZERO);
-            self.round = Round::ListingOffsets { asked };
+        if let Some((request, asked)) = self.partitions.questions_request() {
+            match &request {
+                QuestionsRequest::Offsets { version, request } => {
+                    self.connection.send(turn, *version, request, Duration::ZERO)
+                }
+                QuestionsRequest::EpochEnds(request) => {
+                    self.connection.send(turn, EPOCH_ENDS_VERSION, request, Duration::ZERO)
+                }
+            }
+            self.round = Round::Asking { for_epochs: matches!(request, QuestionsRequest::EpochEnds(_)), asked };
             return Ok(());
         }
         let node = self.options.node;
@@ -251,7 +269,8 @@ impl Fetcher {
         }
         let until_retry = self.partitions.next_retry().map_or(Duration::MAX, |at| at.since(now));
         let in_burst = if now < self.burst_ends_at { NEW_PARTITION_WAITS } else { Duration::MAX };
-        self.options.wait_max.min(until_retry).min(in_burst)
+        let wait = self.options.wait_max.min(until_retry).min(in_burst);
+        if self.partitions.tier_requests().is_waiting() { wait.min(WAIT_DURING_LOAD) } else { wait }
     }
 
     fn fail(&mut self, turn: &mut FollowerTurn<'_, impl Streams>, error: &ConnectionError) {
@@ -276,7 +295,7 @@ impl Fetcher {
                 Monotonic::earliest([sends_at, self.partitions.next_retry(), self.connection.times_out_at()])
             }
             Round::Fetching { gives_up_at, .. } => Monotonic::earliest([*gives_up_at, self.connection.times_out_at()]),
-            Round::ListingOffsets { .. } => self.connection.times_out_at(),
+            Round::Asking { .. } => self.connection.times_out_at(),
             Round::Applying(answers) => Some(answers.continues_at()),
         }
     }

@@ -21,6 +21,7 @@ mod replication;
 mod requests;
 mod response_buffer;
 mod setback;
+mod tiered;
 mod turn;
 
 pub use addresses::HostLookup;

@@ -67,9 +67,16 @@ impl Replication {
         self.fetchers.iter_mut().for_each(Fetcher::on_room);
     }
 
-    /// Appends what the leaders have sent. Returns the work done.
+    /// Applies what the leaders and the tier process have sent. Returns the work done.
     pub fn apply_responses(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> usize {
         let mut budget = Budget::new();
+        for (id, result) in turn.partitions.take_tier_answers() {
+            budget.spend(0);
+            let mut all = self.fetchers.iter_mut().map(Fetcher::partitions_mut);
+            if let Some(partitions) = all.find(|partitions| partitions.tier_requests().has_sent(id)) {
+                partitions.on_tier_answer(turn, id, result);
+            }
+        }
         self.fetchers.iter_mut().for_each(|fetcher| fetcher.apply_response(turn, &mut budget));
         if budget.is_spent() {
             // Another leader is first in the next turn.

@@ -1,25 +1,29 @@
-//! The requests that a follower sends.
+//! The requests that a follower sends, and the answers to its questions.
 
 use crate::fetch_session::SessionRequest;
 use crate::options::Options;
-use base::{BrokerEpoch, NodeId, PartitionId};
-use partition::{FetchPosition, FollowedLog};
+use crate::setback::Setback;
+use base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionId};
+use partition::{FetchPosition, FollowError, FollowedLog};
 use std::time::Duration;
 use view::View;
+use wire::ErrorCode;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{FetchRequest, ListOffsetsRequest};
+use wire::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use wire::messages::{
+    FetchRequest, ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+};
 
 /// Every broker of a KRaft cluster has this version.
-pub(crate) const LIST_OFFSETS_VERSION: i16 = 7;
+pub(crate) const EPOCH_ENDS_VERSION: i16 = 4;
 /// From this version on, a Fetch has the follower's broker epoch (KIP-903).
 const REPLICA_STATE_SINCE: i16 = 15;
 
 /// As in Kafka, `metadata.version` decides, because each registered broker supports it. So a new connection needs no
 /// ApiVersions request.
 pub(crate) fn fetch_version(view: &View) -> i16 {
-    let (_, features) = view.features();
-    match features.iter().find(|(name, _)| name == "metadata.version").map_or(0, |(_, level)| *level) {
+    match metadata_level(view) {
         27.. => 18, // 4.1-IV1
         21.. => 17, // 3.9-IV0
         19.. => 16, // 3.7-IV4
@@ -27,6 +31,11 @@ pub(crate) fn fetch_version(view: &View) -> i16 {
         9 => 14,    // 3.5-IV0
         _ => 13,
     }
+}
+
+fn metadata_level(view: &View) -> i16 {
+    let (_, features) = view.features();
+    features.iter().find(|(name, _)| name == "metadata.version").map_or(0, |(_, level)| *level)
 }
 
 pub(crate) fn fetch_request(
@@ -75,34 +84,137 @@ pub(crate) fn fetch_request(
     request
 }
 
-/// An end of the leader's log, as the timestamp that asks ListOffsets for it. Kafka's leaders tell neither with
+/// An offset of the leader's log, as the timestamp that asks ListOffsets for it. Kafka's leaders tell none with
 /// OFFSET_OUT_OF_RANGE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogBound {
-    Start = -2,
     End = -1,
+    Start = -2,
+    LocalStart = -4,
+    LastTiered = -5,
+    /// The first offset that is not uploaded.
+    FirstPending = -6,
 }
 
-pub(crate) fn list_offsets_request<'a>(
-    node: NodeId,
-    questions: impl Iterator<Item = (&'a FollowedLog, LogBound)>,
-) -> ListOffsetsRequest {
-    let mut topics: Vec<ListOffsetsTopic> = Vec::new();
-    for (log, bound) in questions {
-        let partition = ListOffsetsPartition {
-            partition_index: log.id().index.0,
-            current_leader_epoch: log.leader_epoch().0,
-            timestamp: bound as i64,
-            ..ListOffsetsPartition::default()
-        };
-        match topics.last_mut().filter(|topic| &*topic.name == log.topic_name()) {
-            Some(topic) => topic.partitions.push(partition),
-            None => topics.push(ListOffsetsTopic {
-                name: log.topic_name().into(),
-                partitions: vec![partition],
-                ..ListOffsetsTopic::default()
-            }),
+impl LogBound {
+    /// The first version of ListOffsets that has it. Every broker of a KRaft cluster has version 7.
+    fn version(self) -> i16 {
+        match self {
+            LogBound::End | LogBound::Start => 7,
+            LogBound::LocalStart => 8,
+            LogBound::LastTiered => 9,
+            LogBound::FirstPending => 11,
         }
     }
-    ListOffsetsRequest { replica_id: node.0, topics, ..ListOffsetsRequest::default() }
+
+    /// Whether all brokers of the cluster answer for it.
+    pub(crate) fn is_known_in(self, view: &View) -> bool {
+        let known = match metadata_level(view) {
+            29.. => 11, // 4.2-IV1
+            21.. => 9,  // 3.9-IV0
+            9.. => 8,   // 3.5-IV0
+            _ => 7,
+        };
+        self.version() <= known
+    }
+}
+
+/// What a follower asks its leader about one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Question {
+    Offset(LogBound),
+    /// The leader's newest epoch that is not newer than this one, and its end.
+    EpochEnd(LeaderEpoch),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LeaderAnswer {
+    pub offset: Option<Offset>,
+    /// Negative if the leader knows none.
+    pub epoch: LeaderEpoch,
+}
+
+/// Questions of one kind.
+pub(crate) enum QuestionsRequest {
+    Offsets { version: i16, request: ListOffsetsRequest },
+    EpochEnds(OffsetForLeaderEpochRequest),
+}
+
+impl QuestionsRequest {
+    /// An empty request that takes such a question.
+    pub(crate) fn like(node: NodeId, question: Question) -> QuestionsRequest {
+        match question {
+            Question::Offset(bound) => QuestionsRequest::Offsets {
+                version: bound.version(),
+                request: ListOffsetsRequest { replica_id: node.0, ..Default::default() },
+            },
+            Question::EpochEnd(_) => {
+                QuestionsRequest::EpochEnds(OffsetForLeaderEpochRequest { replica_id: node.0, ..Default::default() })
+            }
+        }
+    }
+
+    /// Returns false for a question of the other kind. The partitions of a topic have to follow each other.
+    pub(crate) fn add(&mut self, log: &FollowedLog, question: Question) -> bool {
+        let name = log.topic_name();
+        match (self, question) {
+            (QuestionsRequest::Offsets { version, request }, Question::Offset(bound)) => {
+                *version = bound.version().max(*version);
+                let topic = request.topics.pop_if(|topic| &*topic.name == name);
+                let mut topic = topic.unwrap_or_else(|| ListOffsetsTopic { name: name.into(), ..Default::default() });
+                topic.partitions.push(ListOffsetsPartition {
+                    partition_index: log.id().index.0,
+                    current_leader_epoch: log.leader_epoch().0,
+                    timestamp: bound as i64,
+                    ..ListOffsetsPartition::default()
+                });
+                request.topics.push(topic);
+            }
+            (QuestionsRequest::EpochEnds(request), Question::EpochEnd(epoch)) => {
+                let topic = request.topics.pop_if(|topic| &*topic.topic == name);
+                let mut topic =
+                    topic.unwrap_or_else(|| OffsetForLeaderTopic { topic: name.into(), ..Default::default() });
+                topic.partitions.push(OffsetForLeaderPartition {
+                    partition: log.id().index.0,
+                    current_leader_epoch: log.leader_epoch().0,
+                    leader_epoch: epoch.0,
+                    ..OffsetForLeaderPartition::default()
+                });
+                request.topics.push(topic);
+            }
+            _ => return false,
+        }
+        true
+    }
+}
+
+pub(crate) enum QuestionsResponse {
+    Offsets(ListOffsetsResponse),
+    EpochEnds(OffsetForLeaderEpochResponse),
+}
+
+impl QuestionsResponse {
+    pub(crate) fn answer_for(&self, log: &FollowedLog) -> Result<LeaderAnswer, Setback> {
+        let index = log.id().index.0;
+        let answer = match self {
+            QuestionsResponse::Offsets(response) => {
+                let topics = response.topics.iter().filter(|topic| &*topic.name == log.topic_name());
+                let found = topics.flat_map(|topic| &topic.partitions).find(|it| it.partition_index == index);
+                found.map(|it| leader_answer(it.error_code, it.offset, it.leader_epoch))
+            }
+            QuestionsResponse::EpochEnds(response) => {
+                let topics = response.topics.iter().filter(|topic| &*topic.topic == log.topic_name());
+                let found = topics.flat_map(|topic| &topic.partitions).find(|it| it.partition == index);
+                found.map(|it| leader_answer(it.error_code, it.end_offset, it.leader_epoch))
+            }
+        };
+        answer.unwrap_or(Err(FollowError::Unfitting.into()))
+    }
+}
+
+fn leader_answer(error_code: i16, offset: i64, epoch: i32) -> Result<LeaderAnswer, Setback> {
+    if error_code != ErrorCode::None.code() {
+        return Err(Setback::Leader(error_code));
+    }
+    Ok(LeaderAnswer { offset: (0..i64::MAX).contains(&offset).then_some(Offset(offset)), epoch: LeaderEpoch(epoch) })
 }

@@ -3,6 +3,7 @@
 use base::Monotonic;
 use partition::FollowError;
 use std::time::Duration;
+use tier_link::RemoteError;
 use wire::ErrorCode;
 
 const PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -19,6 +20,20 @@ pub(crate) enum Setback {
     Leader(i16),
     #[error(transparent)]
     Log(#[from] FollowError),
+    #[error("its state cannot be loaded from tiered storage: {}", tier_reason(*.0))]
+    Tier(RemoteError),
+}
+
+fn tier_reason(error: RemoteError) -> &'static str {
+    match error {
+        RemoteError::NotReady => "this node does not know the segment yet; check the topic __remote_log_metadata",
+        RemoteError::NoSegment => "no remote segment fits the leader's log; run `pollux tier check`",
+        RemoteError::Throttled => "too many remote reads wait; raise remote.log.reader.max.pending.tasks",
+        RemoteError::Unavailable => {
+            "the store does not answer; check remote.log.storage.system.enable and tier.store on this node"
+        }
+        RemoteError::Damaged => "an object is missing or damaged; run `pollux tier check`",
+    }
 }
 
 impl Setback {
@@ -40,14 +55,21 @@ impl Setback {
                 )
             ),
             Setback::Log(error) => {
-                matches!(error, FollowError::Pressure | FollowError::Truncating | FollowError::NewerEpoch(_))
+                matches!(
+                    error,
+                    FollowError::Pressure
+                        | FollowError::Truncating
+                        | FollowError::NewerEpoch(_)
+                        | FollowError::NotTiered
+                )
             }
+            Setback::Tier(error) => matches!(error, RemoteError::NotReady | RemoteError::Throttled),
         }
     }
 
     /// Whether this node cannot store the partition until somebody acts.
     pub(crate) fn is_failure(&self) -> bool {
-        matches!(self, Setback::Log(_)) && !self.is_brief()
+        matches!(self, Setback::Log(_) | Setback::Tier(RemoteError::Damaged)) && !self.is_brief()
     }
 
     /// `backoff` is `replica.fetch.backoff.ms`.

@@ -3,12 +3,15 @@
 use base::Now;
 use base::counters::CoreCounters;
 use nvme_log::Store;
+use partition::Partitions;
 use view::View;
 
 pub struct FollowerTurn<'a, S> {
     pub now: Now,
     pub net: &'a mut S,
     pub store: &'a mut Store,
+    /// They have the present settings, and reach the tier process.
+    pub partitions: &'a mut Partitions,
     pub view: &'a View,
     pub counters: &'a CoreCounters,
 }

@@ -43,7 +43,7 @@ pub enum Tiering {
 }
 
 impl Tiering {
-    pub(crate) fn is_on(self) -> bool {
+    pub fn is_on(self) -> bool {
         matches!(self, Tiering::ReadOnly | Tiering::Copying)
     }
 }

@@ -52,7 +52,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "partition",
         &["base", "arena", "batch", "handoff", "link", "share", "mistakes", "settings", "nvme-log", "tier-link"],
     ),
-    ("replication", &["base", "sasl", "tls", "wire", "net", "view", "settings", "partition", "nvme-log"]),
+    ("replication", &["base", "sasl", "tls", "wire", "net", "view", "settings", "partition", "nvme-log", "tier-link"]),
     (
         "data-core",
         &[

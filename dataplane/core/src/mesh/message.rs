@@ -5,8 +5,8 @@ use arena::Parcel;
 use base::{CoreId, ListenerId, PartitionId};
 use handoff::{ClusterNews, Command, Internal, Outcome, ProposedIsr, RefusedBatch, ShareCommand};
 use link::{
-    PartitionAssignment, PartitionRemoval, ShareAnswer, ShareCall, StoredPartition, ToControlPlane, USAGE_PAGE_ITEMS,
-    UsageCursor, VerificationMessage,
+    PartitionAssignment, PartitionRemoval, ShareAnswer, ShareCall, StoredPartition, TierCall, TierToControlPlane,
+    ToControlPlane, USAGE_PAGE_ITEMS, UsageCursor, VerificationMessage,
 };
 use net::StreamId;
 use nvme_log::{PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
@@ -155,6 +155,8 @@ pub enum StorageMessage {
         error_codes: Vec<i16>,
     },
     ShareAnswer(ShareAnswer),
+    /// Answered by `NodeMessage::TierAnswer`.
+    TierCall(Box<TierCall>),
     /// The control plane is gone, and answers no question that it got.
     LinkDown,
     /// The partitions of the sender have refused a batch (dataplane/FIRST_SEQUENCE.md).
@@ -223,6 +225,7 @@ pub enum NodeMessage {
     VerifyTransaction(Box<VerificationMessage>),
     /// Each call is answered by `StorageMessage::ShareAnswer`.
     ShareCalls(Vec<ShareCall>),
+    TierAnswer(TierToControlPlane),
     /// The body of a large request, for the control plane.
     Body {
         id: u64,
@@ -258,6 +261,8 @@ const NEWS_A_PARTITION: usize = 16;
 const WATCHES_A_PARTITION: usize = 4;
 /// The same for the entries of a `UsagePage`.
 const USAGES_A_PARTITION: usize = 4;
+/// To make or encode the survey of a log takes as long as to serve so many partitions.
+const SURVEY_WEIGHT: usize = 4;
 
 impl<D> CoreMessage<D> {
     /// What the message takes of a turn's budget: one for itself, and one for each partition in it.
@@ -275,6 +280,9 @@ impl<D> CoreMessage<D> {
             CoreMessage::Storage(StorageMessage::TransactionVerified { error_codes, .. }) => error_codes.len(),
             CoreMessage::Storage(StorageMessage::RefusalsSettled(batches)) => batches.len(),
             CoreMessage::Storage(StorageMessage::Cluster(ClusterNews::IsrDecisions(decisions))) => decisions.len(),
+            CoreMessage::Storage(StorageMessage::TierCall(_)) | CoreMessage::Node(NodeMessage::TierAnswer(_)) => {
+                SURVEY_WEIGHT
+            }
             _ => 0,
         }
     }

@@ -115,7 +115,8 @@ impl CoordinatorRequests {
         self.link_ids.clear();
     }
 
-    fn begin(&mut self, link_id: u64) -> u64 {
+    /// Returns the id of the command for the request with this id of the control plane.
+    pub(crate) fn begin(&mut self, link_id: u64) -> u64 {
         self.last_id += 1;
         self.link_ids.insert(self.last_id, link_id);
         self.last_id

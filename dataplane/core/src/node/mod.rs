@@ -14,3 +14,4 @@ mod link_messages;
 pub(crate) mod node_services;
 pub(crate) mod producer_id_supply;
 mod share_link;
+mod tier_calls;

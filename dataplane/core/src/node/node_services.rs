@@ -16,6 +16,7 @@ use crate::node::leader_link::{LeaderLink, send_answers, tell_all};
 use crate::node::link_messages::{forward, items, read_usage, send_verified};
 use crate::node::producer_id_supply::ProducerIdSupply;
 use crate::node::share_link::{on_share_message, send_share_calls};
+use crate::node::tier_calls::{send_tier_answer, send_tier_call};
 use crate::startup::calibration::{FlushCalibration, Measurement};
 use crate::storage::cleaner_report::log_pass;
 use crate::storage::partition_report::PartitionReportCollector;
@@ -299,7 +300,7 @@ impl NodeServices {
             ToDataplane::Share(message) => {
                 on_share_message(core, self.view.published(), &mut self.coordinator_requests, message)
             }
-            ToDataplane::Tier(_) => {}
+            ToDataplane::Tier(call) => send_tier_call(core, &self.assignments, &mut self.coordinator_requests, call),
             ToDataplane::ReadUsage { core: to, from } => read_usage(core, to, from),
             ToDataplane::CountErrors { api_key, error_codes } => core.counters.record_errors(api_key, error_codes),
             ToDataplane::Stop => self.stop(core),
@@ -347,6 +348,7 @@ impl NodeServices {
             }
             NodeMessage::VerifyTransaction(question) => send_verified(core, question.id, Vec::new()),
             NodeMessage::ShareCalls(calls) => send_share_calls(core, &mut self.link, calls),
+            NodeMessage::TierAnswer(answer) => send_tier_answer(&mut self.link, &mut self.coordinator_requests, answer),
             NodeMessage::Body { id, bytes } => self.link.send_body(id, core.arena.open(bytes)),
             NodeMessage::AssignmentsApplied { core: from, number } => {
                 if let Some((set, placements)) = self.assignments.on_applied(from, number) {

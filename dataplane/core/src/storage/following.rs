@@ -64,7 +64,8 @@ impl Following {
             self.replication.get_or_insert_with(new).on_change(core.now.monotonic, &mut core.net, change);
         }
         let Some(replication) = &mut self.replication else { return 0 };
-        let turn = &mut FollowerTurn { now: core.now, net: &mut core.net, store, view, counters: &core.counters };
+        let turn =
+            &mut FollowerTurn { now: core.now, net: &mut core.net, store, partitions, view, counters: &core.counters };
         let count = match step {
             FollowStep::Append => replication.apply_responses(turn),
             FollowStep::Fetch => replication.send_requests(turn),

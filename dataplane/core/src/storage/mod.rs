@@ -191,6 +191,7 @@ impl Storage {
                     ShareAnswer { id: id - first_id_of(core.id), result },
                 );
             }
+            StorageMessage::TierCall(call) => self.partitions.on_tier_call(now, &mut self.store, *call),
             StorageMessage::Cluster(news) => self.partitions.on_cluster_news(now, &mut self.store, news),
             StorageMessage::LinkDown => self.partitions.on_link_down(now, &mut self.store),
             StorageMessage::Refused(batch) => self.partitions.on_refused(now, *batch),
@@ -362,6 +363,9 @@ impl Storage {
         }
         for (id, work) in outputs.work.drain(..) {
             core.jobs.submit(core.now.monotonic, JobOwner::Partitions(id), work);
+        }
+        while let Some(answer) = outputs.surveys.pop_front() {
+            core.send_to_node(NodeMessage::TierAnswer(answer));
         }
         for notice in outputs.notices.drain(..) {
             match notice {

@@ -31,9 +31,9 @@ impl SettingsUpdates {
         &self.broker
     }
 
-    pub(crate) fn topic_config(&self, overrides: SettingTexts) -> TopicConfig {
+    pub(crate) fn topic_config(&self, topic: &str, overrides: SettingTexts) -> TopicConfig {
         let settings = self.resolve(&overrides);
-        TopicConfig::new(overrides, settings, self.inflate_max)
+        TopicConfig::new(topic, overrides, settings, self.inflate_max)
     }
 
     pub(crate) fn set_broker(&mut self, broker: BrokerSettings, table: &PartitionTable, effects: &mut Effects) {

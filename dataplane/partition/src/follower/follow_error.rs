@@ -32,6 +32,8 @@ pub enum FollowError {
          and run `pollux repair --extents`"
     )]
     NotTruncated(Offset),
+    #[error("the leader has remote records, but this node's metadata lacks remote.storage.enable=true for the topic")]
+    NotTiered,
 }
 
 impl From<AppendError> for FollowError {

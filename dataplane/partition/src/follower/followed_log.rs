@@ -1,6 +1,7 @@
 //! What a follower does to its log: where it fetches, what it appends, and where it truncates.
 
 use crate::follower::follow_error::FollowError;
+use crate::follower::remote_state::RemoteState;
 use crate::replica::Replica;
 use crate::replica::epochs::end_of;
 use base::{LeaderEpoch, Now, Offset, PartitionId};
@@ -43,6 +44,8 @@ pub enum Cut {
     Records { to: Offset, former_end: Offset, were_committed: bool },
     /// The whole log. It continues at this offset.
     Everything { at: Offset },
+    /// All local records. The log continues after remote ones, which end here.
+    Remote { end: Offset },
 }
 
 impl FollowedLog {
@@ -68,6 +71,15 @@ impl FollowedLog {
 
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
+    }
+
+    pub fn is_tiered(&self, store: &Store) -> bool {
+        store.partition(self.log).config().tiering.is_on()
+    }
+
+    /// Whether the log has no record, and has skipped none.
+    pub fn is_new(&self, store: &Store) -> bool {
+        store.partition(self.log).end() == Offset::ZERO
     }
 
     /// How many committed offsets this log lacks, as of the leader's last answer.
@@ -176,6 +188,22 @@ impl FollowedLog {
         self.cut(now, store, end).map(Some)
     }
 
+    /// Empties the log, and continues after a remote segment of the leader. `None` if the log reaches that far.
+    pub fn skip_remote(&mut self, now: Now, store: &mut Store, state: RemoteState) -> Result<Option<Cut>, FollowError> {
+        let end = state.end();
+        if let Some(newer) = state.last_epoch().filter(|epoch| *epoch > self.leader_epoch) {
+            return Err(FollowError::NewerEpoch(newer));
+        }
+        if !self.is_tiered(store) {
+            return Err(FollowError::NotTiered);
+        }
+        if end <= store.partition(self.log).end() {
+            return Ok(None);
+        }
+        store.restart_with(now, self.log, &mut state.into_restart())?;
+        Ok(Some(Cut::Remote { end }))
+    }
+
     fn cut(&mut self, now: Now, store: &mut Store, to: Offset) -> Result<Cut, FollowError> {
         let log = store.partition(self.log);
         debug_assert!(to <= log.end());
@@ -183,9 +211,12 @@ impl FollowedLog {
         if to < Offset::ZERO || (to == log.end() && !has_empty_epoch) {
             return Err(FollowError::Unfitting);
         }
-        if to < log.log_start() {
-            store.restart_at(self.log, to)?;
-            return Ok(Cut::Everything { at: to });
+        if to < log.local_start() {
+            // Only tiered storage knows the producers there. The log start must not rise: as a leader, this replica
+            // would delete the remote records before it.
+            let at = to.min(log.log_start());
+            store.restart_at(self.log, at)?;
+            return Ok(Cut::Everything { at });
         }
         let cut = match log.end() {
             end if end == to => Cut::EmptyEpoch,

@@ -3,9 +3,11 @@
 
 mod follow_error;
 mod followed_log;
+mod remote_state;
 
 pub use follow_error::FollowError;
 pub use followed_log::{Cut, FetchPosition, FollowedLog};
+pub use remote_state::RemoteState;
 
 use crate::changes::assignments::ReplicaAssignment;
 use crate::replica::Replica;

@@ -1,6 +1,7 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
+mod log_starts;
 mod roles;
 mod tier_link;
 mod usage;
@@ -27,10 +28,12 @@ use crate::sharing::acquire::AcquireRequest;
 use crate::sharing::coordinator_commands::{on_list_ends, on_prune};
 use crate::sharing::shares::Shares;
 use crate::sharing::start_lookup::StartLookup;
+use crate::tiering::copy_source::CopyReads;
+use crate::tiering::steps::TierSteps;
 use crate::tokens::{PartitionToken, ReadOwner, RequestToken};
 use crate::transactions::markers::{on_markers_deadline, on_write_markers};
 use ::tier_link::{RemoteAnswer, RemoteError};
-use base::{CoreId, Monotonic, NodeId, Now, Offset, PartitionId, TopicId, Work};
+use base::{CoreId, Monotonic, NodeId, Now, PartitionId, TopicId, Work};
 use batch::long_check::LongCheck;
 use handoff::{
     Command, DirectAnswer, DirectAppend, DirectRequestId, Fetch, Internal, PartitionError, PartitionNotice, ReaderKind,
@@ -67,6 +70,8 @@ pub struct Partitions {
     reads: ReadRequests,
     waiting_fetches: WaitingFetches,
     deletions: Deletions,
+    tier_steps: TierSteps,
+    copy_reads: CopyReads,
     shares: Shares,
     followed: FollowedLeaders,
     leader: Leader,
@@ -102,6 +107,8 @@ impl Partitions {
             waiting_fetches: WaitingFetches::default(),
             shares: Shares::new(options.share_budget),
             deletions: Deletions::default(),
+            tier_steps: TierSteps::default(),
+            copy_reads: CopyReads::default(),
             followed: FollowedLeaders::default(),
             leader: Leader::new(&broker),
             producer_expiry: ProducerExpiry::new(now, &broker, &mut effects),
@@ -248,7 +255,11 @@ impl Partitions {
                     self.continue_entry(now, store, owner);
                 }
             }
-            LogEvent::LogStartMoved { slot, to } => self.on_log_start_moved(store, slot, to),
+            LogEvent::LogStartMoved { slot, to } => self.on_log_start_moved(now, store, slot, to),
+            LogEvent::SegmentRead { ticket, result } => {
+                let context = &mut Context { now, store, effects: &mut self.effects };
+                self.copy_reads.on_read(context, &self.table, ticket, result);
+            }
             LogEvent::NamespaceStopped { reason } => self.on_namespace_stopped(now, store, reason.to_string()),
             LogEvent::Deleted { .. } => self.unrecorded_removals -= 1,
             LogEvent::Room => {
@@ -264,7 +275,6 @@ impl Partitions {
             | LogEvent::Repaired { .. }
             | LogEvent::Unrepaired { .. }
             | LogEvent::Scrubbed { .. }
-            | LogEvent::SegmentRead { .. }
             | LogEvent::Evicted { .. }
             | LogEvent::ScrubEnded { .. }
             | LogEvent::Committed { .. }
@@ -426,21 +436,9 @@ impl Partitions {
             if partition.replica.leadership().has_followers() {
                 tell_offsets(store, &mut self.effects, &partition.replica);
             }
-            if !self.shares.partitions().is_empty() {
-                let id = partition.replica.id();
-                let context = &mut Context { now, store, effects: &mut self.effects };
-                self.shares.tell(context, &self.table, |shares, now, logs| shares.on_more_records(now, logs, id));
-            }
+            let id = partition.replica.id();
+            self.notify_shares(now, store, id);
         }
-    }
-
-    fn on_log_start_moved(&mut self, store: &Store, log: LogSlot, to: Offset) {
-        let Some(token) = self.table.token_of_log(log) else { return };
-        let Some(partition) = self.table.get_mut(token) else { return };
-        partition.replica.on_log_start_moved(to.min(store.partition(log).log_start()));
-        tell_offsets(store, &mut self.effects, &partition.replica);
-        self.deletions.on_log_start_moved(&mut self.effects, partition, self.leader.peers(), to);
-        self.notify_fetches(store, token, Change::LogStart(to));
     }
 
     /// Tries again some of what the store refused for lack of room.
@@ -525,6 +523,7 @@ impl Partitions {
         self.leader.wake_all(&mut self.effects, &mut partition.replica);
         self.appender.refuse_queue(&mut Context { now, store, effects: &mut self.effects }, partition, error);
         self.shares.on_epoch_ended(&mut self.effects, partition.replica.id(), error);
+        self.tier_steps.refuse_waiting(&mut self.effects, partition.replica.id());
         self.notify_fetches(store, token, Change::Role);
     }
 

@@ -46,7 +46,7 @@ impl Partitions {
         if partition.as_ref().is_some_and(|known| known.replica.leadership().is_newer_than(&assignment)) {
             return Err(AssignmentError::Old);
         }
-        let config = self.settings.topic_config(assignment.config.iter().cloned().collect());
+        let config = self.settings.topic_config(&assignment.topic_name, assignment.config.iter().cloned().collect());
         let token = match (known, partition) {
             (Some(token), Some(partition)) => {
                 partition.replica.set_config(config);

@@ -1,11 +1,12 @@
 //! Hands the messages of the tier process, and the failures of requests to it, to their owners.
 
 use super::Partitions;
+use crate::effects::Context;
 use crate::remote::calls::{CALL_TIME_MAX, CallError, CallLimit, Caller, Reply, TierFrame, TierRequest};
 use arena::BufferRef;
 use base::{Now, PartitionId};
 use nvme_log::Store;
-use tier_link::{LocalError, RemoteAnswer, RemoteError, RemoteRequest, TierToCore};
+use tier_link::{RemoteAnswer, RemoteError, RemoteRequest, TierToCore};
 
 /// Requests that one turn repeats or ends.
 const DUE_CALLS_PER_TURN: usize = 32;
@@ -19,9 +20,10 @@ impl Partitions {
 
     pub fn on_tier_message(&mut self, now: Now, store: &mut Store, message: TierToCore, payload: BufferRef) {
         match message {
-            TierToCore::Request { id, .. } => {
+            TierToCore::Request { id, segment, request } => {
                 let id = self.effects.tier.local_request_id(id);
-                self.effects.tier.answer(id, Err(LocalError::NotLeader), Vec::new());
+                let context = &mut Context { now, store, effects: &mut self.effects };
+                self.copy_reads.on_request(context, &self.table, id, segment, request);
             }
             TierToCore::Answer { id, result } => {
                 let reply = result.map(|answer| (answer, payload)).map_err(CallError::Remote);

@@ -280,10 +280,10 @@ impl Leadership {
         moved
     }
 
-    /// The log starts at `log_start` now. On a follower, that may be above the high watermark, because the leader has
-    /// deleted the records before it.
-    pub(crate) fn raise_high_watermark(&mut self, log_start: Offset) {
-        self.high_watermark = self.high_watermark.max(log_start);
+    /// The local log starts at `start` now. That may be above the high watermark: on a follower because the leader has
+    /// deleted the records before it, and on a leader because it has adopted restored records.
+    pub(crate) fn raise_high_watermark(&mut self, start: Offset) {
+        self.high_watermark = self.high_watermark.max(start);
     }
 }
 

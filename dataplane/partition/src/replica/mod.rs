@@ -51,7 +51,7 @@ pub(crate) enum RoleChange {
 impl Replica {
     pub(crate) fn new(store: &Store, log: LogSlot, assignment: &ReplicaAssignment, config: TopicConfig) -> Replica {
         let stored = store.partition(log);
-        let high_watermark = stored.high_watermark().max(stored.log_start());
+        let high_watermark = stored.high_watermark().max(stored.local_start());
         Replica {
             id: assignment.partition,
             topic_name: assignment.topic_name.as_str().into(),
@@ -190,6 +190,10 @@ impl Replica {
         assignment: &ReplicaAssignment,
     ) -> isize {
         self.image = image;
+        if *self.topic_name == *tier_link::METADATA_TOPIC {
+            // Only a recorded copy frees the space of a tiered log. Other brokers write these records as producers.
+            store.allow_reserve(self.log, ReserveUse::Whole);
+        }
         store.configure(self.log, self.config.log_config()).expect("the log of a replica is open");
         self.leadership.set_replicas(node, assignment)
     }
@@ -232,7 +236,7 @@ impl Replica {
         match store.start_epoch(self.log, epoch, log_end) {
             Ok(()) => {
                 let stored = store.partition(self.log);
-                self.leadership.lead(node, assignment, log_end, stored.high_watermark().max(stored.log_start()));
+                self.leadership.lead(node, assignment, log_end, stored.high_watermark().max(stored.local_start()));
                 tracing::debug!(partition = %self.id, epoch = epoch.0, from = log_end.0, isr = ?assignment.isr, "leading");
                 Ok(RoleChange::BeganToLead)
             }

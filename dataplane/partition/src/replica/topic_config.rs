@@ -1,9 +1,11 @@
 //! The settings of one topic, in the forms that the store and the checks of batches need.
 
+use base::is_internal_topic;
 use batch::{AppendOrigin, AppendRules, Codec, Compression, InflateLimits};
-use nvme_log::{CompactionConfig, LogConfig};
+use nvme_log::{CompactionConfig, LogConfig, Tiering};
 use settings::{CompressionType, RetentionLimit, SettingTexts, TopicSettings};
 use std::time::Duration;
+use tier_link::METADATA_TOPIC;
 
 #[derive(Debug)]
 pub(crate) struct TopicConfig {
@@ -13,11 +15,18 @@ pub(crate) struct TopicConfig {
     rules: AppendRules,
     /// The most bytes that one compressed batch may inflate to.
     inflate_max: usize,
+    may_be_tiered: bool,
 }
 
 impl TopicConfig {
-    pub(crate) fn new(overrides: SettingTexts, settings: TopicSettings, inflate_max: usize) -> TopicConfig {
-        TopicConfig { overrides, rules: produce_rules(&settings, inflate_max), settings, inflate_max }
+    pub(crate) fn new(
+        topic: &str,
+        overrides: SettingTexts,
+        settings: TopicSettings,
+        inflate_max: usize,
+    ) -> TopicConfig {
+        let may_be_tiered = !is_internal_topic(topic) && topic != METADATA_TOPIC;
+        TopicConfig { overrides, rules: produce_rules(&settings, inflate_max), settings, inflate_max, may_be_tiered }
     }
 
     pub(crate) fn overrides(&self) -> &SettingTexts {
@@ -49,22 +58,49 @@ impl TopicConfig {
         self.settings.cleanup_policy.delete
     }
 
+    /// False while a setting of the topic is invalid.
+    pub(crate) fn allows_cleanup(&self) -> bool {
+        self.settings.cleanup_allowed
+    }
+
+    /// The node's `remote.log.storage.system.enable` does not count. Without it the log learns of no copy, so it keeps
+    /// its log start and all local segments.
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.may_be_tiered && self.settings.remote_storage_enable && !self.settings.cleanup_policy.compact
+    }
+
+    /// `Tiering::Off` gives up the remote records, so it needs valid settings that say so. They are never outdated,
+    /// because only a control plane that has caught up sends assignments.
+    fn tiering(&self) -> Tiering {
+        match self.is_tiered() {
+            true if self.settings.remote_log_copy_disable => Tiering::ReadOnly,
+            true => Tiering::Copying,
+            false if self.allows_cleanup() && !self.settings.remote_storage_enable => Tiering::Off,
+            false => Tiering::Unknown,
+        }
+    }
+
     pub(crate) fn log_config(&self) -> LogConfig {
         let topic = &self.settings;
         // Only a segment that has rolled can be cleaned, so `max.compaction.lag.ms` limits the age of the active one.
         let max_lag_ms = if topic.cleanup_policy.compact { topic.max_compaction_lag_ms } else { u64::MAX };
         // Kafka draws a jitter that is less than both of these settings, and subtracts it from the smaller age.
         let jitter_ms = topic.segment_jitter_ms.min(topic.segment_ms).saturating_sub(1);
+        let tiering = self.tiering();
+        // The control plane applies the total retention of a log whose segments it copies.
+        let is_copied = tiering == Tiering::Copying;
+        let retention_bytes = if is_copied { topic.effective_local_retention_bytes() } else { topic.retention_bytes };
+        let retention_ms = if is_copied { topic.effective_local_retention_ms() } else { topic.retention_ms };
         LogConfig {
+            tiering,
             segment_bytes: u64::from(topic.segment_bytes),
             segment_age: age(topic.segment_ms.min(max_lag_ms)),
             segment_jitter: Duration::from_millis(jitter_ms),
-            deletes: topic.cleanup_policy.delete && topic.cleanup_allowed,
-            retention_bytes: limit(topic.retention_bytes),
-            retention_age: limit(topic.retention_ms).and_then(age),
+            deletes: (topic.cleanup_policy.delete || is_copied) && topic.cleanup_allowed,
+            retention_bytes: limit(retention_bytes),
+            retention_age: limit(retention_ms).and_then(age),
             flush_messages: (topic.flush_messages < i64::MAX as u64).then_some(topic.flush_messages),
             flush_age: age(topic.flush_ms),
-            tiering: nvme_log::Tiering::Unknown,
             compaction: (topic.cleanup_policy.compact && topic.cleanup_allowed).then(|| CompactionConfig {
                 min_dirty_ratio: topic.min_cleanable_dirty_ratio,
                 min_lag: Duration::from_millis(topic.min_compaction_lag_ms),

@@ -245,7 +245,7 @@ impl Partition {
         &mut self.pending
     }
 
-    pub(crate) fn config(&self) -> &LogConfig {
+    pub fn config(&self) -> &LogConfig {
         &self.config
     }
 

@@ -81,7 +81,7 @@ impl Partition {
 
     pub(crate) fn set_tiered_end(&mut self, end: Offset) {
         if self.config.tiering.is_on() && end <= self.end {
-            self.tiered_end = Some(end);
+            self.tiered_end = (end > self.log_start).then_some(end);
         }
     }
 

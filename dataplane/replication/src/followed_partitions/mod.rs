@@ -1,12 +1,16 @@
 //! The partitions that a core follows from one leader, and what the leader's answers do to them.
 //!
-//! A partition is in the fetch session, or paused after a setback, or out of range. No step visits a partition that has
-//! not changed.
+//! A partition is in the fetch session, or paused after a setback, or asks where to continue. No step visits a
+//! partition that has not changed.
+
+mod questions;
 
 use crate::fetch_session::FetchSession;
 use crate::options::Options;
-use crate::requests::{LogBound, list_offsets_request};
+use crate::requests::{LogBound, Question};
 use crate::setback::{Setback, Trouble};
+use crate::tiered::state_load::StateLoad;
+use crate::tiered::tier_requests::TierRequests;
 use crate::turn::{Budget, FollowerTurn};
 use base::counters::{CoreCounters, Counter};
 use base::{IdMap, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, RepeatedEvents};
@@ -16,10 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use wire::ErrorCode;
 use wire::messages::fetch_response::PartitionData;
-use wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
-/// Partitions of one ListOffsets request. Its response is applied in one turn.
-const QUESTIONS_MAX: usize = 128;
 /// What a truncation takes from the budget of a turn, in bytes. It looks at the batches before the cut.
 const CUT_WEIGHT: usize = 32 << 10;
 
@@ -28,6 +29,8 @@ struct Followed {
     paused_until: Option<Monotonic>,
     /// Set from a setback until an answer is stored.
     trouble: Option<Trouble>,
+    /// Set while the partition loads its state from tiered storage.
+    load: Option<Box<StateLoad>>,
 }
 
 /// How far the answer for a partition was applied.
@@ -50,7 +53,9 @@ pub(crate) struct FollowedPartitions {
     /// Those of them that were not durable when they were looked at.
     not_durable: Vec<PartitionId>,
     paused: BTreeSet<(Monotonic, PartitionId)>,
-    out_of_range: BTreeMap<PartitionId, LogBound>,
+    /// What partitions outside the session ask the leader.
+    questions: BTreeMap<PartitionId, Question>,
+    tier_requests: TierRequests,
     failed: BTreeSet<PartitionId>,
     /// The lag of each partition that has one.
     lags: BTreeMap<PartitionId, u64>,
@@ -68,7 +73,8 @@ impl FollowedPartitions {
             unsettled: Vec::new(),
             not_durable: Vec::new(),
             paused: BTreeSet::new(),
-            out_of_range: BTreeMap::new(),
+            questions: BTreeMap::new(),
+            tier_requests: TierRequests::default(),
             failed: BTreeSet::new(),
             lags: BTreeMap::new(),
             warnings: RepeatedEvents::default(),
@@ -77,7 +83,7 @@ impl FollowedPartitions {
 
     pub(crate) fn add(&mut self, log: FollowedLog) {
         self.unsettled.push(log.id());
-        let former = self.all.insert(log.id(), Followed { log, paused_until: None, trouble: None });
+        let former = self.all.insert(log.id(), Followed { log, paused_until: None, trouble: None, load: None });
         debug_assert!(former.is_none(), "a partition is followed under one epoch at a time");
     }
 
@@ -86,7 +92,8 @@ impl FollowedPartitions {
             self.paused.remove(&(until, id));
         }
         self.session.remove(id);
-        self.out_of_range.remove(&id);
+        self.questions.remove(&id);
+        self.tier_requests.cancel(id);
         self.failed.remove(&id);
         self.lags.remove(&id);
     }
@@ -107,6 +114,10 @@ impl FollowedPartitions {
         &mut self.session
     }
 
+    pub(crate) fn tier_requests(&self) -> &TierRequests {
+        &self.tier_requests
+    }
+
     /// When the first pause ends.
     pub(crate) fn next_retry(&self) -> Option<Monotonic> {
         self.paused.first().map(|(until, _)| *until)
@@ -115,7 +126,7 @@ impl FollowedPartitions {
     /// Whether a request can be sent: there is something to ask, and all positions are durable.
     pub(crate) fn has_request(&self) -> bool {
         let is_settled = self.unsettled.is_empty() && self.not_durable.is_empty();
-        is_settled && !(self.session.is_empty() && self.out_of_range.is_empty())
+        is_settled && !(self.session.is_empty() && self.questions.is_empty())
     }
 
     /// Ends the pauses that are over, and gives the session the positions that have become durable.
@@ -146,8 +157,8 @@ impl FollowedPartitions {
 
     /// Returns false if the partition is not durable yet.
     fn settle_one<S>(&mut self, turn: &mut FollowerTurn<'_, S>, id: PartitionId) -> bool {
-        let followed = self.all.get_mut(&id).filter(|followed| followed.paused_until.is_none());
-        let Some(followed) = followed.filter(|_| !self.out_of_range.contains_key(&id)) else { return true };
+        let followed = self.all.get_mut(&id).filter(|it| it.paused_until.is_none() && it.load.is_none());
+        let Some(followed) = followed.filter(|_| !self.questions.contains_key(&id)) else { return true };
         match followed.log.settle(turn.now, turn.store) {
             Ok(None) => return false,
             Ok(Some(position)) => self.session.set(id, position),
@@ -166,11 +177,8 @@ impl FollowedPartitions {
     ) -> Applied {
         let Some(followed) = self.all.get_mut(&id).filter(|_| self.session.expects(id)) else { return Applied::All };
         let diverging = &answer.diverging_epoch;
-        if answer.error_code == ErrorCode::OffsetOutOfRange.code() {
-            self.session.remove(id);
-            self.out_of_range.insert(id, LogBound::Start);
-        } else if answer.error_code != ErrorCode::None.code() {
-            self.pause(turn.now.monotonic, id, Setback::Leader(answer.error_code));
+        if answer.error_code != ErrorCode::None.code() {
+            self.on_error(turn, id, answer.error_code);
         } else if diverging.epoch >= 0 {
             let leader_end = Offset(diverging.end_offset);
             let cut = followed.log.on_diverging(turn.now, turn.store, LeaderEpoch(diverging.epoch), leader_end);
@@ -198,6 +206,17 @@ impl FollowedPartitions {
             }
         }
         Applied::All
+    }
+
+    fn on_error<S>(&mut self, turn: &FollowerTurn<'_, S>, id: PartitionId, code: i16) {
+        match ErrorCode::from_code(code) {
+            Some(ErrorCode::OffsetOutOfRange) => {
+                self.session.remove(id);
+                self.questions.insert(id, Question::Offset(LogBound::Start));
+            }
+            Some(ErrorCode::OffsetMovedToTieredStorage) => self.begin_load(turn, id),
+            _ => self.pause(turn.now.monotonic, id, Setback::Leader(code)),
+        }
     }
 
     fn on_cut<S>(&mut self, turn: &mut FollowerTurn<'_, S>, id: PartitionId, cut: Result<Cut, FollowError>) {
@@ -234,45 +253,6 @@ impl FollowedPartitions {
         self.paused.insert((until, id));
         self.session.remove(id);
     }
-
-    /// The request that finds out why partitions are out of range, with those partitions.
-    pub(crate) fn offsets_request(&self) -> Option<(ListOffsetsRequest, Vec<PartitionId>)> {
-        if self.out_of_range.is_empty() {
-            return None;
-        }
-        let asked: Vec<_> = self.out_of_range.keys().take(QUESTIONS_MAX).copied().collect();
-        let questions = asked.iter().map(|id| (&self.all[id].log, self.out_of_range[id]));
-        Some((list_offsets_request(self.options.node, questions), asked))
-    }
-
-    pub(crate) fn on_offsets<S>(
-        &mut self,
-        turn: &mut FollowerTurn<'_, S>,
-        asked: &[PartitionId],
-        response: &ListOffsetsResponse,
-    ) {
-        let now = turn.now;
-        for &id in asked {
-            let Some(bound) = self.out_of_range.remove(&id) else { continue };
-            let log = &mut self.all.get_mut(&id).expect("`remove` ends a question").log;
-            let cut = match (offset_in(response, log), bound) {
-                (Ok(start), LogBound::Start) => log.on_leader_start(turn.store, start),
-                (Ok(end), LogBound::End) => log.on_leader_end(now, turn.store, end),
-                (Err(setback), _) => {
-                    self.pause(now.monotonic, id, setback);
-                    continue;
-                }
-            };
-            match (cut.transpose(), bound) {
-                (Some(cut), _) => self.on_cut(turn, id, cut),
-                (None, LogBound::Start) => drop(self.out_of_range.insert(id, LogBound::End)),
-                // The leader's log has grown past the fetch offset meanwhile.
-                (None, LogBound::End) => {
-                    self.pause(now.monotonic, id, Setback::Leader(ErrorCode::OffsetOutOfRange.code()));
-                }
-            }
-        }
-    }
 }
 
 fn append<S>(
@@ -300,15 +280,6 @@ fn append<S>(
     Ok(Applied::All)
 }
 
-fn offset_in(response: &ListOffsetsResponse, log: &FollowedLog) -> Result<Offset, Setback> {
-    let topics = response.topics.iter().filter(|topic| &*topic.name == log.topic_name());
-    match topics.flat_map(|topic| &topic.partitions).find(|answer| answer.partition_index == log.id().index.0) {
-        Some(answer) if answer.error_code != ErrorCode::None.code() => Err(Setback::Leader(answer.error_code)),
-        Some(answer) if (0..i64::MAX).contains(&answer.offset) => Ok(Offset(answer.offset)),
-        _ => Err(FollowError::Unfitting.into()),
-    }
-}
-
 fn report_cut(counters: &CoreCounters, leader: NodeId, log: &FollowedLog, cut: Cut) {
     let topic = log.topic_name();
     let partition = log.id().index.0;
@@ -329,6 +300,10 @@ fn report_cut(counters: &CoreCounters, leader: NodeId, log: &FollowedLog, cut: C
             } else {
                 tracing::info!(topic, partition, leader, ?offsets, "removing records that the leader does not have");
             }
+        }
+        Cut::Remote { end } => {
+            counters.add(Counter::FollowerRemoteStates, 1);
+            tracing::info!(topic, partition, leader, at = end.0, "the replica continues after its remote records");
         }
         Cut::Everything { at } => {
             counters.add(Counter::FollowerRestarts, 1);

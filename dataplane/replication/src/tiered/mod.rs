@@ -1,0 +1,4 @@
+//! A follower skips the records that lie only in tiered storage (dataplane/FOLLOWERS.md#tiered-topics).
+
+pub(crate) mod state_load;
+pub(crate) mod tier_requests;
