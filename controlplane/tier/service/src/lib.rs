@@ -26,3 +26,6 @@ pub use output::Output;
 pub use segment_reader::SegmentReader;
 pub use service::{ProtocolError, TierService};
 pub use store::SegmentError;
+
+#[cfg(test)]
+mod tests;

@@ -1,7 +1,5 @@
 //! The parsed objects that lie beside a log.
 
-use crate::epochs::epoch_at;
-use base::Offset;
 use bytes::Bytes;
 use std::rc::Rc;
 use tier_format::{
@@ -31,6 +29,16 @@ pub(super) enum Index {
 
 fn agrees(holds: bool) -> Result<(), FormatError> {
     if holds { Ok(()) } else { Err(FormatError::Damaged("it contradicts the metadata of its segment".into())) }
+}
+
+/// Takes from an unverified checkpoint only what lies before the epochs that the metadata lists.
+fn with_listed_epochs(mut epochs: Vec<EpochOffset>, listed: &[EpochOffset]) -> Vec<EpochOffset> {
+    if let Some(first) = listed.first() {
+        epochs.retain(|entry| entry.epoch <= first.epoch && entry.offset < first.offset);
+    }
+    epochs.extend(listed);
+    epochs.dedup_by_key(|entry| entry.epoch);
+    epochs
 }
 
 impl Guide {
@@ -67,12 +75,8 @@ impl Index {
             IndexKind::Offset => Index::Offset(OffsetIndex::parse(bytes, segment.base)?),
             IndexKind::Time => Index::Time(TimeIndex::parse(bytes, segment.base)?),
             IndexKind::Producers => Index::Producers(parse_producers(&bytes)?.into()),
-            IndexKind::Epochs => {
-                let epochs = parse_epochs(&bytes)?;
-                let last = Offset(segment.end.0.saturating_sub(1));
-                agrees(is_verified || epoch_at(&epochs, last) == epoch_at(&segment.epochs, last))?;
-                Index::Epochs(epochs.into())
-            }
+            IndexKind::Epochs if is_verified => Index::Epochs(parse_epochs(&bytes)?.into()),
+            IndexKind::Epochs => Index::Epochs(with_listed_epochs(parse_epochs(&bytes)?, &segment.epochs).into()),
             IndexKind::Transactions => {
                 let aborted = parse_aborted(&bytes)?;
                 let fits = |it: &AbortedTransaction| {

@@ -1,0 +1,9 @@
+//! Tests of the whole service, over a bucket in memory.
+
+mod caching;
+mod damage;
+mod memory_bucket;
+mod orders;
+mod reading;
+mod rig;
+mod segments;
