@@ -21,6 +21,7 @@ pub use admin::health::{Health, check_health};
 pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};
 pub use admin::settings::{SettingChange, SettingEntry, SettingsOwner, change_settings, describe_settings};
+pub use admin::tier::{RemoteSizes, TierHistory, read_tier_metadata};
 pub use admin::topic_changes::{
     CreatedTopic, Effect, NewTopic, create_topic, raise_partition_count, remove_topic, trim_partitions,
 };

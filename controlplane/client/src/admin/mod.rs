@@ -8,6 +8,7 @@ pub(crate) mod quorum;
 pub(crate) mod settings;
 mod spreading;
 mod storage;
+pub(crate) mod tier;
 pub(crate) mod topic_changes;
 pub(crate) mod topics;
 pub(crate) mod users;

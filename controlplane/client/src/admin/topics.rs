@@ -30,6 +30,10 @@ pub struct TopicSummary {
 pub struct TopicDescription {
     #[serde(flatten)]
     pub summary: TopicSummary,
+    /// `None` without the right to read the settings.
+    pub tiered: Option<bool>,
+    /// The finished copies in the object store. For a tiered topic it is `None` until `RemoteSizes` has found it.
+    pub remote_size_bytes: Option<u64>,
     pub partitions: Vec<PartitionDescription>,
     /// `None` without the right to read them.
     pub settings: Option<Vec<SettingEntry>>,
@@ -43,6 +47,7 @@ pub struct PartitionDescription {
     pub start_offset: Option<i64>,
     pub end_offset: Option<i64>,
     pub size_bytes: Option<u64>,
+    pub remote_size_bytes: Option<u64>,
 }
 
 impl TopicSummary {
@@ -70,6 +75,10 @@ pub fn list_topics(cluster: &mut Cluster) -> Result<Vec<TopicSummary>> {
     Ok(metadata.topics.values().flatten().map(|topic| TopicSummary::new(topic, &sizes)).collect())
 }
 
+fn enables_tiering(setting: &SettingEntry) -> bool {
+    setting.name == "remote.storage.enable" && setting.value.as_ref().is_some_and(|it| it.eq_ignore_ascii_case("true"))
+}
+
 pub fn topic_details(cluster: &mut Cluster, name: &str) -> Result<TopicDescription> {
     let metadata = cluster.metadata(Some(&[name]))?;
     let topic = metadata.topic(name)?;
@@ -77,6 +86,8 @@ pub fn topic_details(cluster: &mut Cluster, name: &str) -> Result<TopicDescripti
         Err(error) if error.kind() == ErrorKind::Denied => None,
         settings => Some(settings?),
     };
+    let tiered = settings.as_ref().map(|settings| settings.iter().any(enables_tiering));
+    let remote_size_bytes = (tiered == Some(false)).then_some(0);
     let keys = topic.topic_partitions();
     let starts = available_offsets(cluster, &keys, OffsetSpec::Start)?;
     // A leader that has just failed to answer is not awaited again.
@@ -88,6 +99,8 @@ pub fn topic_details(cluster: &mut Cluster, name: &str) -> Result<TopicDescripti
         start_offset: starts.get(key).copied(),
         end_offset: ends.get(key).copied(),
         size_bytes: sizes.get(&(name, found.partition)).copied(),
+        remote_size_bytes,
     });
-    Ok(TopicDescription { summary: TopicSummary::new(topic, &sizes), partitions: partitions.collect(), settings })
+    let summary = TopicSummary::new(topic, &sizes);
+    Ok(TopicDescription { summary, tiered, remote_size_bytes, partitions: partitions.collect(), settings })
 }

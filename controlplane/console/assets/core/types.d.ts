@@ -62,6 +62,11 @@ export interface Topic extends PartitionHealth {
   size_bytes: number | null;
 }
 
+export interface DescribedTopic extends Topic {
+  tiered: boolean | null;
+  remote_size_bytes: number | null;
+}
+
 export interface Partition {
   partition: number;
   leader: number | null;
@@ -71,6 +76,7 @@ export interface Partition {
   end: string | null;
   records: number | null;
   size_bytes: number | null;
+  remote_size_bytes: number | null;
 }
 
 export type Data = { size: number; truncated: boolean; text?: string; base64?: string };
@@ -131,7 +137,7 @@ export interface Gets {
   charts: { points: Point[]; note: string | null };
   settings: { settings: Setting[] };
   topics: List<Topic>;
-  topic: { topic: Topic; partitions: List<Partition> };
+  topic: { topic: DescribedTopic; partitions: List<Partition> };
   record: KafkaRecord;
   groups: List<Group>;
   group: GroupDetails;

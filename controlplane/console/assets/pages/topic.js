@@ -1,6 +1,6 @@
 // One topic, with its records, partitions and settings.
 
-/** @import { Partition, Topic } from "../core/types.js" */
+/** @import { DescribedTopic, Partition } from "../core/types.js" */
 /** @import { Layout } from "../parts/table.js" */
 import { bytes, count, counted, UNKNOWN } from "../core/format.js";
 import { html } from "../core/lit.js";
@@ -43,10 +43,26 @@ const PARTITIONS = {
   ],
 };
 
-/** @param {Topic} topic */
+/** @type {Layout<Partition>} */
+const TIERED_PARTITIONS = {
+  ...PARTITIONS,
+  columns: [
+    ...PARTITIONS.columns.map((column) => (column.sort === "size_bytes" ? { ...column, title: "Local size" } : column)),
+    { title: "Remote size", kind: "number", sort: "remote_size_bytes", cell: (row) => bytes(row.remote_size_bytes) },
+  ],
+};
+
+/**
+ * @param {number | null} size
+ * @param {string} place
+ */
+const sizeIn = (size, place) => (size === null ? `${place} size unknown` : `${bytes(size)} ${place}`);
+
+/** @param {DescribedTopic} topic */
 function summary(topic) {
   const facts = [counted(topic.partitions, "partition"), counted(topic.replication_factor, "replica")];
-  if (topic.size_bytes !== null) facts.push(bytes(topic.size_bytes));
+  if (topic.tiered) facts.push(sizeIn(topic.size_bytes, "local"), sizeIn(topic.remote_size_bytes, "remote"));
+  else if (topic.size_bytes !== null) facts.push(bytes(topic.size_bytes));
   return [healthBadge(topic), muted(facts.join(" · "))];
 }
 
@@ -61,7 +77,7 @@ export function topicPage(name) {
     loaded(details, ({ topic, partitions }) =>
       tabs({
         records: () => recordBrowser(topic),
-        partitions: () => pagedTable(PARTITIONS, partitions),
+        partitions: () => pagedTable(topic.tiered ? TIERED_PARTITIONS : PARTITIONS, partitions),
         settings: () => settingsView({ kind: "topic", name }),
       }),
     ),

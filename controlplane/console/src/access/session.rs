@@ -1,10 +1,10 @@
-//! What the console keeps for one login: its credentials, its connections to the cluster, and its charts.
+//! What the console keeps for one login: its credentials, its connections to the cluster, its charts and sizes.
 
 use super::lock;
 use super::slots::Slots;
 use crate::charts::history::History;
 use crate::failure::Failure;
-use client::{ClientConfig, Cluster};
+use client::{ClientConfig, Cluster, RemoteSizes};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -20,11 +20,19 @@ pub(crate) struct Session {
     /// Each with the time at which it expires.
     idle: Mutex<Vec<(Cluster, Instant)>>,
     charts: Mutex<History>,
+    remote_sizes: Mutex<RemoteSizes>,
 }
 
 impl Session {
     pub fn new(user: Option<String>, config: ClientConfig) -> Session {
-        Session { user, config, slots: Slots::new(CALLS_MAX), idle: Mutex::default(), charts: Mutex::default() }
+        Session {
+            user,
+            config,
+            slots: Slots::new(CALLS_MAX),
+            idle: Mutex::default(),
+            charts: Mutex::default(),
+            remote_sizes: Mutex::default(),
+        }
     }
 
     pub fn user(&self) -> Option<&str> {
@@ -37,6 +45,10 @@ impl Session {
 
     pub fn charts(&self) -> MutexGuard<'_, History> {
         lock(&self.charts)
+    }
+
+    pub fn remote_sizes(&self) -> MutexGuard<'_, RemoteSizes> {
+        lock(&self.remote_sizes)
     }
 
     /// Lends `work` a handle that has logged in. This blocks.

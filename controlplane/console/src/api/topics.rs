@@ -29,8 +29,14 @@ pub(super) fn list(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
 }
 
 pub(super) fn describe(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
-    let topic = client::topic_details(cluster, &call.name()?)?;
-    Ok(json!({ "topic": topic.summary.to_json(), "partitions": call.query::<ListQuery>()?.page(&topic.partitions) }))
+    let mut topic = client::topic_details(cluster, &call.name()?)?;
+    if topic.tiered == Some(true) {
+        call.session.remote_sizes().add_to(cluster, &mut topic);
+    }
+    let mut shown = topic.summary.to_json();
+    shown["tiered"] = topic.tiered.into();
+    shown["remote_size_bytes"] = topic.remote_size_bytes.into();
+    Ok(json!({ "topic": shown, "partitions": call.query::<ListQuery>()?.page(&topic.partitions) }))
 }
 
 pub(super) fn create(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
@@ -77,6 +83,7 @@ impl Item for PartitionDescription {
         match field {
             "leader" => SortKey::number(self.metadata.leader),
             "size_bytes" => SortKey::number(self.size_bytes),
+            "remote_size_bytes" => SortKey::number(self.remote_size_bytes),
             "records" => SortKey::number(records(self)),
             _ => SortKey::None,
         }
@@ -92,6 +99,7 @@ impl Item for PartitionDescription {
             "end": exact(self.end_offset),
             "records": records(self),
             "size_bytes": self.size_bytes,
+            "remote_size_bytes": self.remote_size_bytes,
         })
     }
 }

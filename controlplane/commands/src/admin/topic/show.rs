@@ -5,10 +5,13 @@ use crate::admin::settings::{is_default, settings_table};
 use crate::error::CommandResult;
 use crate::terminal::{Table, joined, note, optional};
 use crate::values::format_size;
-use client::{PartitionDescription, SettingEntry, TopicSummary};
+use client::{PartitionDescription, RemoteSizes, SettingEntry, TopicSummary};
+use std::fmt::Display;
 
 /// They decide which records a topic keeps, so they are shown even with their defaults.
 const MAIN_SETTINGS: [&str; 4] = ["cleanup.policy", "min.insync.replicas", "retention.bytes", "retention.ms"];
+/// Only a tiered topic has this line and this column.
+const REMOTE_SIZE: &str = "REMOTE-SIZE";
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:
@@ -52,24 +55,32 @@ impl List {
 
 impl Describe {
     pub fn run(self, context: &mut Context) -> CommandResult {
-        let topic = context.work("Reading the topic", |cluster| client::topic_details(cluster, &self.topic))?;
+        let topic = context.work("Reading the topic", |cluster| {
+            client::topic_details(cluster, &self.topic).map(|mut topic| {
+                RemoteSizes::default().add_to(cluster, &mut topic);
+                topic
+            })
+        })?;
+        let is_tiered = topic.tiered == Some(true);
         let is_shown =
             |it: &&SettingEntry| self.all_settings || !is_default(it) || MAIN_SETTINGS.contains(&it.name.as_str());
         context.output.show(&topic, |page| {
             let summary = &topic.summary;
-            page.facts(&[
+            let facts: &[(&str, &dyn Display)] = &[
                 ("TOPIC", &summary.name),
                 ("ID", &optional(summary.id.as_ref())),
                 ("PARTITIONS", &summary.partition_count),
                 ("REPLICAS", &summary.replication_factor),
                 ("SIZE", &optional(summary.size_bytes.map(format_size))),
+                (REMOTE_SIZE, &optional(topic.remote_size_bytes.map(format_size))),
                 ("STATE", &state(summary)),
-            ]);
+            ];
+            page.facts(&Vec::from_iter(facts.iter().copied().filter(|(title, _)| is_tiered || *title != REMOTE_SIZE)));
             match &topic.settings {
                 Some(settings) => page.table(settings_table(settings.iter().filter(is_shown))),
                 None => page.line("You lack the right describe-configs, which shows the settings."),
             }
-            page.table(partitions_table(&topic.partitions));
+            page.table(partitions_table(&topic.partitions, is_tiered));
         })
     }
 }
@@ -82,10 +93,12 @@ fn state(topic: &TopicSummary) -> &'static str {
     }
 }
 
-fn partitions_table(partitions: &[PartitionDescription]) -> Table {
-    let mut table = Table::new(&["PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END", "SIZE"]);
-    for PartitionDescription { metadata, start_offset, end_offset, size_bytes } in partitions {
-        table.row(&[
+fn partitions_table(partitions: &[PartitionDescription], is_tiered: bool) -> Table {
+    let mut titles = vec!["PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END", "SIZE"];
+    titles.extend(is_tiered.then_some(REMOTE_SIZE));
+    let mut table = Table::new(&titles);
+    for PartitionDescription { metadata, start_offset, end_offset, size_bytes, remote_size_bytes } in partitions {
+        let cells: &[&dyn Display] = &[
             &metadata.partition,
             &optional(metadata.leader),
             &joined(&metadata.replicas),
@@ -93,7 +106,9 @@ fn partitions_table(partitions: &[PartitionDescription]) -> Table {
             &optional(*start_offset),
             &optional(*end_offset),
             &optional(size_bytes.map(format_size)),
-        ]);
+            &optional(remote_size_bytes.map(format_size)),
+        ];
+        table.row(&cells[..titles.len()]);
     }
     table
 }
