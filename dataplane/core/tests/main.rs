@@ -17,6 +17,7 @@ mod link;
 #[path = "../../partition/tests/common/node.rs"]
 mod partitions;
 mod random_ids;
+mod remote;
 mod saved_view;
 mod share;
 mod socket_drain;

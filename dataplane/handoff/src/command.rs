@@ -126,6 +126,8 @@ pub struct Fetch {
     pub wait: bool,
     /// `fetch.min.bytes` of the request. A core that has as many bytes does not wait, and needs no `Cancel`.
     pub bytes_min: u32,
+    /// From `Outcome::FetchDelayed`. All commands of a request share one wait for remote records.
+    pub delayed_since: Option<Monotonic>,
     pub entries: Vec<FetchEntry>,
 }
 
@@ -165,8 +167,8 @@ pub struct StoredRange {
     pub partition: PartitionId,
     /// Bytes of the range.
     pub length: u32,
-    /// An extent with its tenancy, position and checksum, or a position in the log. The last number counts the bytes
-    /// that the reader already has.
+    /// An extent with its tenancy, position and checksum, or a position in the log or in a remote segment. The last
+    /// number counts the bytes that the reader already has.
     pub location: [u64; 6],
 }
 
@@ -219,7 +221,22 @@ pub struct ListOffsets {
     pub request_id: PendingRequestId,
     pub reader: ReaderKind,
     pub version: i16,
+    pub time: SearchTime,
     pub entries: Vec<ListOffsetsEntry>,
+}
+
+/// How long a ListOffsets request may wait for tiered storage.
+#[derive(Clone, Copy, Debug)]
+pub struct SearchTime {
+    pub began: Monotonic,
+    /// `None` stands for `remote.list.offsets.request.timeout.ms`.
+    pub timeout: Option<Duration>,
+}
+
+impl SearchTime {
+    pub fn since(began: Monotonic) -> SearchTime {
+        SearchTime { began, timeout: None }
+    }
 }
 
 #[derive(Clone, Debug)]

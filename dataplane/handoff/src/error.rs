@@ -93,6 +93,10 @@ pub enum FetchError {
     NegativeSize,
     /// Stored data failed its checksum.
     Corrupt,
+    /// An object of tiered storage is missing or damaged.
+    RemoteDamaged,
+    /// Tiered storage has not answered in time. A Fetch gets no records instead.
+    RemoteTimedOut,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +106,8 @@ pub enum ListOffsetsError {
     OffsetNotAvailable,
     UnsupportedVersion,
     Corrupt,
+    RemoteDamaged,
+    RemoteTimedOut,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

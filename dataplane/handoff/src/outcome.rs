@@ -6,7 +6,7 @@ use crate::error::*;
 use crate::leading::{FollowerNews, FollowerSessionId};
 use crate::share::{AcquiredRange, ShareConsumer, ShareError, ShareSupply};
 use arena::Parcel;
-use base::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
+use base::{LeaderEpoch, Monotonic, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -28,6 +28,11 @@ pub enum Outcome {
     FetchProgress {
         request_id: PendingRequestId,
         entries: Vec<FetchProgress>,
+    },
+    /// The answer to a Fetch command is slow to come, because it needs remote records.
+    FetchDelayed {
+        request_id: PendingRequestId,
+        since: Monotonic,
     },
     /// Partitions that the session of a follower watches have changed. This answers no command.
     FollowerNews {
@@ -147,6 +152,18 @@ pub struct FetchedRecords {
     pub ends_wait: bool,
     /// The follower's session gets `Outcome::FollowerNews` when the partition changes.
     pub is_watched: bool,
+    /// A follower has asked for records that only tiered storage has. It gets an error, but with the offsets.
+    pub is_moved_to_tier: bool,
+}
+
+impl FetchedRecords {
+    /// Gives the memory of `ready` back. The bytes are read again when the response is sent.
+    pub fn release_memory(&mut self) {
+        if let Some(again) = self.again.take() {
+            self.ready = Vec::new();
+            self.rest.insert(0, again);
+        }
+    }
 }
 
 /// News about one partition of a waiting fetch.

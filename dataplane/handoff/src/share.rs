@@ -2,7 +2,7 @@
 
 use crate::entry::{EntryIndex, PendingRequestId};
 use crate::error::FetchError;
-use base::PartitionId;
+use base::{Monotonic, PartitionId};
 use settings::DeliverySettings;
 use std::ops::Range;
 use std::sync::Arc;
@@ -64,6 +64,8 @@ pub struct ShareAcquire {
     pub index: EntryIndex,
     pub partition: PartitionId,
     pub limits: AcquireLimits,
+    /// When the request began to acquire. All its partitions share one wait for remote records.
+    pub began: Monotonic,
 }
 
 /// What is left of the limits of a ShareFetch.

@@ -4,11 +4,11 @@
 use crate::changes::retries::RetryQueue;
 use crate::leader::unannounced::Unannounced;
 use crate::remote::calls::{Caller, TierCalls, TierRequest};
-use crate::remote::read_ahead::RemoteReadAhead;
+use crate::remote::read_ahead::{RemoteRange, RemoteReadAhead};
 use crate::remote::waits::RemoteWaits;
 use crate::tokens::{QueuedBatchId, ReadOwner, RequestToken};
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
-use handoff::{DirectAnswer, Outcome, PartitionNotice, Verification};
+use handoff::{DirectAnswer, EntryIndex, Outcome, PartitionNotice, PendingRequestId, Verification};
 use link::TierToControlPlane;
 use nvme_log::{ReadTicket, Store};
 use std::collections::VecDeque;
@@ -131,6 +131,10 @@ pub(crate) enum Timer {
     Shares,
     /// Requests to the tier process may be due.
     TierCalls,
+    /// A fetch may still wait for remote records.
+    FetchDelayed(RequestToken),
+    /// The tier process has refused this entry of a fetch. If the fetch still waits, it tries again.
+    RepeatFetch(PendingRequestId, EntryIndex),
 }
 
 pub(crate) struct Effects {
@@ -246,6 +250,11 @@ impl Effects {
         let id = self.tier.ask(now.monotonic, caller, request);
         self.arm_tier_timer();
         id
+    }
+
+    pub(crate) fn read_remote_ahead(&mut self, now: Now, range: RemoteRange) {
+        self.remote_ahead.prepare(now.monotonic, &mut self.tier, range);
+        self.arm_tier_timer();
     }
 
     /// Follows each call that may give `tier` an earlier deadline.

@@ -1,11 +1,13 @@
 //! Translates errors of batch validation and of the store into those that clients get.
 
 use crate::producers::sequence::Verdict;
+use crate::remote::calls::CallError;
 use base::PartitionId;
 use batch::header::ProducerStamp;
 use batch::{BatchError, BatchRefusal, InvalidBatch};
 use handoff::{InvalidRecord, MalformedRecords, PartitionError, ProduceError};
 use nvme_log::{AppendError, ReadError};
+use tier_link::RemoteError;
 
 pub(crate) fn of_validation(refusal: BatchRefusal) -> ProduceError {
     let message = refusal.to_string();
@@ -71,6 +73,14 @@ pub(crate) fn of_sequence(verdict: Verdict, partition: PartitionId, batch: &Prod
             ))
         }
     })
+}
+
+pub(crate) fn of_call(error: CallError) -> handoff::FetchError {
+    match error {
+        CallError::Remote(RemoteError::NoSegment) => handoff::FetchError::OutOfRange,
+        CallError::Remote(RemoteError::Damaged) => handoff::FetchError::RemoteDamaged,
+        _ => handoff::FetchError::RemoteTimedOut,
+    }
 }
 
 pub(crate) fn of_read(error: ReadError) -> handoff::FetchError {

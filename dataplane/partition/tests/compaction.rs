@@ -278,7 +278,8 @@ fn a_search_for_the_largest_timestamp_finds_a_record_while_a_pass_removes_one() 
         let query = OffsetQuery::MaxTimestamp;
         let entry = ListOffsetsEntry { index: EntryIndex(0), partition: P, current_epoch: None, query };
         let (request_id, reader) = (node.request_id(), ReaderKind::Consumer(Isolation::ReadUncommitted));
-        node.send(Command::ListOffsets(ListOffsets { request_id, reader, version: 11, entries: vec![entry] }));
+        let time = SearchTime::since(node.now.monotonic);
+        node.send(Command::ListOffsets(ListOffsets { request_id, reader, time, version: 11, entries: vec![entry] }));
         asked += 1;
         assert!(asked < 100_000, "the pass does not end");
         node.turn();

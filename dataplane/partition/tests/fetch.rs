@@ -349,7 +349,8 @@ fn list_as(
 ) -> Result<ListedOffset, ListOffsetsError> {
     let entries = vec![ListOffsetsEntry { index: EntryIndex(0), partition, current_epoch: None, query }];
     let request_id = node.request_id();
-    node.send(Command::ListOffsets(ListOffsets { request_id, reader, version, entries }));
+    let time = SearchTime::since(node.now.monotonic);
+    node.send(Command::ListOffsets(ListOffsets { request_id, reader, time, version, entries }));
     let listed = node.wait("offsets", |outcome| matches!(outcome, Outcome::OffsetsListed { .. }), |outcome| outcome);
     let Outcome::OffsetsListed { mut entries, .. } = listed else { unreachable!() };
     assert_eq!(entries.len(), 1);
@@ -430,7 +431,8 @@ fn the_largest_timestamp_is_that_of_a_committed_record() {
         let entries = vec![entry(0, OffsetQuery::Latest), entry(1, OffsetQuery::MaxTimestamp)];
         let reader = ReaderKind::Consumer(Isolation::ReadUncommitted);
         let request_id = node.request_id();
-        node.send(Command::ListOffsets(ListOffsets { request_id, reader, version: 11, entries }));
+        let time = SearchTime::since(node.now.monotonic);
+        node.send(Command::ListOffsets(ListOffsets { request_id, reader, time, version: 11, entries }));
         let listed = node.wait("both", |outcome| matches!(outcome, Outcome::OffsetsListed { .. }), |outcome| outcome);
         let Outcome::OffsetsListed { entries, .. } = listed else { unreachable!() };
         let told: Vec<_> = entries.into_iter().map(|(_, result)| found(result).expect("it is led")).collect();

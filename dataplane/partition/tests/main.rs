@@ -12,5 +12,6 @@ mod many_waiters;
 mod model;
 mod partitions;
 mod produce;
+mod remote;
 mod settings;
 mod transactions;

@@ -326,6 +326,7 @@ impl Sessions {
                 }
             }
             Outcome::Fetched { request_id, .. }
+            | Outcome::FetchDelayed { request_id, .. }
             | Outcome::FetchProgress { request_id, .. }
             | Outcome::Produced { request_id, .. }
             | Outcome::OffsetsListed { request_id, .. }

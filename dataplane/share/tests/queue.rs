@@ -129,7 +129,13 @@ impl Queue {
     /// Acquires records and ends the watch.
     pub fn acquire(&mut self, consumer: Arc<ShareConsumer>, records_max: u32) -> Vec<Delivery> {
         let limits = AcquireLimits { records_max, ..self.limits };
-        let command = ShareAcquire { consumer: consumer.clone(), index: EntryIndex(0), partition: PARTITION, limits };
+        let command = ShareAcquire {
+            consumer: consumer.clone(),
+            index: EntryIndex(0),
+            partition: PARTITION,
+            limits,
+            began: Monotonic::ZERO,
+        };
         let mut acquired = Vec::new();
         while acquired.is_empty()
             && let Some(offer) = self.shares.offer(self.now, &mut self.log, &command)

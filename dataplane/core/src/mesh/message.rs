@@ -322,6 +322,7 @@ fn partitions_answered(outcome: &Outcome) -> usize {
         Outcome::LogsDescribed { logs, .. } => logs.len(),
         Outcome::MarkersWritten { results, .. } => results.len(),
         Outcome::Window { .. }
+        | Outcome::FetchDelayed { .. }
         | Outcome::Share(..)
         | Outcome::EndsListed { .. }
         | Outcome::InternalAppended { .. }

@@ -93,7 +93,7 @@ pub(crate) fn build(
     };
     let monitor = seed.ports.start(shared, id, &mut net, receive)?;
     let services = start_services(&mut net, &mut random, store_arena.clone())?;
-    let is_tiered = settings.value("remote.log.storage.system.enable").and_then(|it| it.as_boolean()) == Some(true);
+    let is_tiered = settings.typed().remote_log_storage_system_enable;
     let core = Core::new(CoreParts {
         id,
         store,

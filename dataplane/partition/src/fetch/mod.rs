@@ -5,6 +5,7 @@ pub(crate) mod fetch_answer;
 pub(crate) mod found_records;
 mod limits;
 pub(crate) mod read_window;
+pub(crate) mod remote_entries;
 pub(crate) mod stored_ranges;
 pub(crate) mod waiting_fetches;
 
@@ -12,12 +13,14 @@ use crate::effects::{Context, Effects};
 use crate::fetch::fetch_answer::{NamedPart, split_answer};
 use crate::fetch::found_records::{FoundRecords, Wanted};
 use crate::fetch::limits::Limits;
+use crate::fetch::remote_entries::RemoteWait;
 use crate::fetch::stored_ranges::{range_of_log, range_of_stretch};
 use crate::fetch::waiting_fetches::{EntryToWait, FetchToWait};
 use crate::partition_table::PartitionTable;
 use crate::read::log_read::{LogRead, Progress};
 use crate::read::pieces::{header_at, total};
 use crate::refusals::of_read;
+use crate::remote::records::{RemoteRead, is_remote};
 use crate::replica::Replica;
 use crate::replica::epochs::{Continuity, continuity};
 use arena::BufferRef;
@@ -43,11 +46,16 @@ pub(crate) struct FetchRequest {
     /// What these count towards `bytes_min`.
     bytes: u32,
     to_wait: Vec<EntryToWait>,
+    remote_wait: RemoteWait,
 }
 
 #[derive(Debug)]
 struct Entry {
     asked: FetchEntry,
+    /// The fetch offset, or the end of a remote gap that has it.
+    from: Offset,
+    /// Set while the entry reads remote records.
+    remote: Option<Box<RemoteRead>>,
     /// Set while the entry searches for further records.
     found: Option<FoundRecords>,
     /// The base offset of the first batch of the answer. It lies behind the fetch offset if that is in a gap.
@@ -65,7 +73,7 @@ struct Entry {
 impl FetchRequest {
     pub(crate) fn new(core: CoreId, command: Fetch) -> FetchRequest {
         let limits = Limits::new(&command);
-        let Fetch { request_id, reader, follower, wait, bytes_min, entries, .. } = command;
+        let Fetch { request_id, reader, follower, wait, bytes_min, delayed_since, entries, .. } = command;
         let count = entries.len();
         FetchRequest {
             core,
@@ -79,6 +87,7 @@ impl FetchRequest {
             answers: Vec::with_capacity(count),
             bytes: 0,
             to_wait: Vec::new(),
+            remote_wait: delayed_since.map_or(RemoteWait::None, RemoteWait::Long),
         }
     }
 
@@ -98,6 +107,11 @@ impl FetchRequest {
     pub(crate) fn advance(&mut self, context: &mut Context<'_>, table: &PartitionTable, read: &mut LogRead) -> bool {
         let number = read.owner().entry;
         let mut result = loop {
+            if self.entries[number].remote.is_some()
+                && let Some(result) = self.advance_remote(context, table, read).transpose()
+            {
+                break result;
+            }
             if read.is_to_locate()
                 && let Err(error) = self.locate(context, table, read)
             {
@@ -121,7 +135,7 @@ impl FetchRequest {
                 // waits, although its answer ends where that part ends.
                 let has_records = entry.to_wait.is_some_and(|to_wait| to_wait.available > 0);
                 let reported = counted_bytes(records.bytes, entry.asked.bytes_max);
-                records.ends_wait =
+                records.ends_wait |=
                     has_records && reported < self.bytes_min && entry.begins_in_older_segment(context.store, table);
                 self.bytes = self.bytes.saturating_add(reported);
                 self.may_wait &= records.diverging.is_none() && !records.ends_wait;
@@ -130,6 +144,9 @@ impl FetchRequest {
             Err(_) => self.may_wait = false,
         }
         self.answers.push(FetchedPartition { index: entry.asked.index, result });
+        if matches!(self.remote_wait, RemoteWait::Long(_)) && self.answers.len() < self.entries.len() {
+            self.release_answers();
+        }
         true
     }
 
@@ -230,7 +247,11 @@ impl FetchRequest {
         entry.to_wait =
             Some(EntryToWait { partition: token, index, offset, limit, visible_end, available: 0, reported: 0 });
         let lists_aborted = *reader == ReaderKind::Consumer(Isolation::ReadCommitted);
-        let wanted = Wanted { log, from: offset, visible_end, lists_aborted };
+        let wanted = Wanted { log, from: entry.from, visible_end, lists_aborted };
+        if is_remote(store, log, entry.from) {
+            self.begin_remote(context, replica, read);
+            return Ok(());
+        }
         match wanted.locate(context, limits.room(number).min(limit as usize)) {
             Located::OutOfRange => return Err(FetchError::OutOfRange),
             Located::Nothing => read.read_parts(context, Vec::new()),
@@ -246,6 +267,8 @@ impl Entry {
     fn new(asked: FetchEntry) -> Entry {
         Entry {
             first_offset: asked.offset,
+            from: asked.offset,
+            remote: None,
             asked,
             found: None,
             to_wait: None,

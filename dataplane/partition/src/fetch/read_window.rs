@@ -1,10 +1,11 @@
 //! ReadWindow: reads more bytes of an answer, while the client takes what it was sent.
 
 use crate::effects::Context;
-use crate::fetch::stored_ranges::{RangeSource, source_of};
+use crate::fetch::stored_ranges::{RangeSource, remote_source_of, source_of};
 use crate::partition_table::PartitionTable;
 use crate::read::log_read::{LogRead, Progress};
-use crate::refusals::of_read;
+use crate::refusals::{of_call, of_read};
+use crate::remote::read_ahead::RemoteRange;
 use handoff::{FetchError, Outcome, PartitionError, ReadWindow, StoredRange, WindowRead};
 use nvme_log::{LogSlot, Part, Relocated, Store};
 use std::ops::Range;
@@ -16,11 +17,13 @@ pub(crate) struct WindowRequest {
     cuts: Vec<(Range<usize>, StoredRange)>,
     /// What does not fit into the window.
     rest: Vec<StoredRange>,
+    /// The remote bytes that the window waits for.
+    asked: Option<Box<RemoteRange>>,
 }
 
 impl WindowRequest {
     pub(crate) fn new(command: ReadWindow) -> WindowRequest {
-        WindowRequest { command, cuts: Vec::new(), rest: Vec::new() }
+        WindowRequest { command, cuts: Vec::new(), rest: Vec::new(), asked: None }
     }
 
     /// Returns true when the read is done, and answers it then.
@@ -32,6 +35,9 @@ impl WindowRequest {
     }
 
     fn read(&mut self, context: &mut Context<'_>, table: &PartitionTable, read: &mut LogRead) -> Progress<WindowRead> {
+        if let Some(first) = self.command.ranges.first().and_then(remote_source_of) {
+            return self.read_remote(context, read, first);
+        }
         if read.is_to_locate() {
             let located = read.count_locate().and_then(|()| self.locate(context, table, read));
             located.map_err(FetchError::Partition)?;
@@ -48,6 +54,37 @@ impl WindowRequest {
         Ok(Some(WindowRead { pieces, rest }))
     }
 
+    /// Reads one piece of the first range, and asks for the pieces of the next windows.
+    #[inline(never)]
+    fn read_remote(
+        &mut self,
+        context: &mut Context<'_>,
+        read: &mut LogRead,
+        first: RemoteRange,
+    ) -> Progress<WindowRead> {
+        let ranges = &mut self.command.ranges;
+        let bytes = if let Some(asked) = &self.asked {
+            asked.bytes_of(read.take_tier_reply().expect("the reply continues the read")).map_err(of_call)?
+        } else {
+            let Context { now, effects, .. } = context;
+            let wanted = first.first(self.command.bytes_max);
+            let (piece, bytes) = effects.remote_ahead.read(now.monotonic, &mut effects.tier, read.owner(), wanted);
+            for next in [first.after(piece.length)].into_iter().chain(ranges[1..].iter().filter_map(remote_source_of)) {
+                effects.read_remote_ahead(*now, next);
+            }
+            let Some(bytes) = bytes else {
+                self.asked = Some(Box::new(piece));
+                read.await_tier();
+                return Ok(None);
+            };
+            bytes
+        };
+        let piece = ranges[0].first(bytes.len() as u32);
+        ranges[0] = ranges[0].after(piece.length);
+        ranges.retain(|range| range.length > 0);
+        Ok(Some(WindowRead { pieces: vec![(bytes.into_parcel(), piece)], rest: std::mem::take(ranges) }))
+    }
+
     /// Locates the first `bytes_max` bytes of the ranges, and begins to read them.
     fn locate(
         &mut self,
@@ -60,8 +97,8 @@ impl WindowRequest {
         let mut rest = Vec::new();
         let mut left = self.command.bytes_max;
         for range in &self.command.ranges {
-            // After a range that is not read to its end, nothing may follow.
-            if left == 0 || !rest.is_empty() {
+            // After a range that is not read to its end, nothing may follow. Remote bytes get their own window.
+            if left == 0 || !rest.is_empty() || remote_source_of(range).is_some() {
                 rest.push(*range);
                 continue;
             }

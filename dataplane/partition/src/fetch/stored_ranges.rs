@@ -1,13 +1,17 @@
 //! How `StoredRange` names bytes of a log. Only the core that owns the partition can read its words. The last word
 //! counts the bytes that the reader has taken from the front of the range.
 
-use base::{CoreId, PartitionId};
+use crate::remote::read_ahead::RemoteRange;
+use base::{CoreId, PartitionId, Uuid};
 use handoff::StoredRange;
 use nvme_log::{LogPosition, Stretch};
+use tier_link::SegmentId;
 
 /// Marks a range that is named by its position in the log. Its place is the second word, which otherwise holds a
 /// number of 32 bits.
 const BY_POSITION: u64 = u64::MAX;
+/// Marks a range of a remote segment in the same way.
+const REMOTE: u64 = u64::MAX - 1;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RangeSource {
@@ -27,7 +31,20 @@ pub(crate) fn range_of_log(owner: CoreId, partition: PartitionId, from: LogPosit
     StoredRange { owner, partition, length, location: [from.0, BY_POSITION, 0, 0, 0, 0] }
 }
 
-/// None if the words of the range contradict each other.
+pub(crate) fn range_of_remote(owner: CoreId, range: RemoteRange) -> StoredRange {
+    let RemoteRange { partition, segment: SegmentId(Uuid(id)), position, length } = range;
+    StoredRange { owner, partition, length, location: [position.into(), REMOTE, (id >> 64) as u64, id as u64, 0, 0] }
+}
+
+/// None if the range is local.
+#[inline]
+pub(crate) fn remote_source_of(range: &StoredRange) -> Option<RemoteRange> {
+    let [position, REMOTE, high, low, _, skip] = range.location else { return None };
+    let segment = SegmentId(Uuid(u128::from(high) << 64 | u128::from(low)));
+    Some(RemoteRange { partition: range.partition, segment, position: (position + skip) as u32, length: range.length })
+}
+
+/// For a local range. None if the words of the range contradict each other.
 pub(crate) fn source_of(range: &StoredRange) -> Option<RangeSource> {
     let [a, b, c, d, e, skip] = range.location;
     if b == BY_POSITION {

@@ -12,6 +12,7 @@ use crate::changes::settings_updates::SettingsUpdates;
 use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, Timer};
 use crate::fetch::FetchRequest;
 use crate::fetch::read_window::WindowRequest;
+use crate::fetch::remote_entries::repeat_fetch;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
 use crate::follower::{FollowChange, FollowedLeaders};
 use crate::leader::{Leader, tell_offsets};
@@ -158,7 +159,7 @@ impl Partitions {
                 on_prune(store, table, partition, expected_epoch, before);
             }
             Command::Internal(Internal::Append(append)) => on_coordinator_append(context, table, appender, append),
-            Command::Internal(Internal::Read(read)) => self.read(now, store, ReadRequest::Coordinator(read)),
+            Command::Internal(Internal::Read(read)) => self.read(now, store, ReadRequest::Coordinator(read.into())),
             Command::Internal(Internal::WriteMarkers(markers)) => on_write_markers(context, table, appender, markers),
         }
     }
@@ -337,6 +338,8 @@ impl Partitions {
                 Timer::UpdateSettings => settings.update_some(context, table),
                 Timer::Shares => self.shares.on_timer(context, table),
                 Timer::TierCalls => self.on_tier_timer(now, store),
+                Timer::FetchDelayed(request) => self.reads.on_fetch_delayed(effects, request),
+                Timer::RepeatFetch(request_id, index) => repeat_fetch(effects, request_id, index),
                 Timer::Review => self.review_some(now, store),
                 Timer::Announce => _ = self.wake_followers(now, store),
                 Timer::RetryRefused => self.retry_some(now, store),

@@ -6,6 +6,8 @@ use crate::partition_table::PartitionTable;
 use crate::read::log_read::{LogRead, Progress};
 use crate::read::pieces::total;
 use crate::refusals;
+use crate::remote::time_search::RemoteSearch;
+use crate::replica::Replica;
 use arena::{BufferRef, Parcel};
 use base::{Call, LeaderEpoch, Offset, PartitionId, WallMillis, Work};
 use batch::{BatchView, Codec, FoundTime, InflateLimits, NO_TIMESTAMP, TimeQuery, find_time};
@@ -33,7 +35,7 @@ pub(crate) struct OffsetLookup {
 
 #[derive(Debug)]
 enum State {
-    Searching(Search),
+    Searching(Box<Search>),
     Done(Result<ListedOffset, ListOffsetsError>),
 }
 
@@ -59,6 +61,7 @@ struct Search {
     largest: Option<(WallMillis, Offset)>,
     /// The batches of the present stretch that are not searched yet.
     unsearched: Option<Bytes>,
+    remote: RemoteSearch,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,9 +74,9 @@ enum Target {
 
 impl OffsetLookup {
     pub(crate) fn new(store: &Store, table: &PartitionTable, command: ListOffsets) -> OffsetLookup {
-        let ListOffsets { request_id, reader, version, entries } = command;
+        let ListOffsets { request_id, reader, version, time, entries } = command;
         let entry = |entry: ListOffsetsEntry| {
-            let state = begin_entry(store, table, reader, version, &entry);
+            let state = begin_entry(store, table, reader, version, time, &entry);
             (entry.index, state.unwrap_or_else(|error| State::Done(Err(error))))
         };
         OffsetLookup { request_id, entries: entries.into_iter().map(entry).collect() }
@@ -136,6 +139,7 @@ fn begin_entry(
     table: &PartitionTable,
     reader: ReaderKind,
     version: i16,
+    time: SearchTime,
     entry: &ListOffsetsEntry,
 ) -> Result<State, ListOffsetsError> {
     if !is_supported(entry.query, version) {
@@ -146,23 +150,29 @@ fn begin_entry(
     let (log, visible_end) = (replica.log(), replica.visible_end(store, reader));
     let is_end_uncertain = matches!(reader, ReaderKind::Consumer(_)) && replica.leadership().is_watermark_uncertain();
     let done = |offset, epoch| State::Done(Ok(ListedOffset { offset: Some(offset), timestamp: None, epoch }));
-    let target = match entry.query {
+    let partition = store.partition(log);
+    let stored = |offset| done(offset, partition.epochs().epoch_at(offset));
+    // As in Kafka, these answers need a record that the client may see.
+    let if_visible = |offset: Option<Offset>| match offset {
+        Some(offset) if offset < visible_end => Ok(stored(offset)),
+        Some(_) if is_end_uncertain => Err(ListOffsetsError::OffsetNotAvailable),
+        _ => Ok(State::Done(Ok(NOT_FOUND))),
+    };
+    let at = match entry.query {
         OffsetQuery::Latest if is_end_uncertain => return Err(ListOffsetsError::OffsetNotAvailable),
         OffsetQuery::Latest => return Ok(done(visible_end, Some(replica.leadership().epoch()))),
-        OffsetQuery::Earliest | OffsetQuery::EarliestLocal => {
-            let partition = store.partition(log);
-            return Ok(done(partition.log_start(), partition.epochs().epoch_at(partition.log_start())));
-        }
-        // This cluster has no tiered storage.
-        OffsetQuery::LatestTiered | OffsetQuery::EarliestPendingUpload => return Ok(State::Done(Ok(NOT_FOUND))),
-        OffsetQuery::MaxTimestamp => Target::Largest(NO_TIMESTAMP),
-        OffsetQuery::At(time) => Target::AtOrAfter(WallMillis(time)),
+        OffsetQuery::Earliest => return Ok(stored(partition.log_start())),
+        OffsetQuery::EarliestLocal => return Ok(stored(partition.local_start())),
+        OffsetQuery::LatestTiered => return if_visible(partition.tiered_end().map(|end| Offset(end.0 - 1))),
+        OffsetQuery::EarliestPendingUpload => return if_visible(first_pending(store, replica)),
+        OffsetQuery::MaxTimestamp => None,
+        OffsetQuery::At(time) => Some(WallMillis(time)),
     };
     let search = Search {
         partition: entry.partition,
         epoch: entry.current_epoch,
         log,
-        target,
+        target: at.map_or(Target::Largest(NO_TIMESTAMP), Target::AtOrAfter),
         visible_end,
         largest_end: visible_end.max(replica.high_watermark()),
         is_end_uncertain,
@@ -170,8 +180,16 @@ fn begin_entry(
         cursor: None,
         largest: None,
         unsearched: None,
+        remote: RemoteSearch::new(at, time),
     };
-    Ok(State::Searching(search))
+    Ok(State::Searching(Box::new(search)))
+}
+
+/// The first offset that waits for its copy (KIP-1023). None while the leader does not know its copies.
+fn first_pending(store: &Store, replica: &Replica) -> Option<Offset> {
+    let log = store.partition(replica.log());
+    let has_no_copy = replica.config().is_tiered() && log.local_start() == log.log_start();
+    log.tiered_end().map(|end| end.max(log.log_start())).or(has_no_copy.then(|| log.log_start()))
 }
 
 impl Search {
@@ -183,11 +201,23 @@ impl Search {
         table: &PartitionTable,
         read: &mut LogRead,
     ) -> Progress<ListedOffset, ListOffsetsError> {
-        table.leader(self.partition, self.epoch).map_err(ListOffsetsError::Partition)?;
+        let (_, replica) = table.leader(self.partition, self.epoch).map_err(ListOffsetsError::Partition)?;
+        // The log may have been deleted and created again while the search waited.
+        if replica.log() != self.log {
+            return Err(ListOffsetsError::Partition(PartitionError::NotLeader));
+        }
+        if self.remote.take_reply(read, context.store.partition(self.log).log_start())? {
+            return self.result(None).map(Some);
+        }
         for _ in 0..STRETCHES_PER_TURN {
             let batches = match self.unsearched.take() {
                 Some(batches) => batches,
                 None => {
+                    if read.is_to_locate() && self.remote.ask(context, replica, read) {
+                        self.cursor = None;
+                        self.largest = None;
+                        return Ok(None);
+                    }
                     if read.is_to_locate() && !self.locate(context, read) {
                         return self.result(None).map(Some);
                     }
@@ -264,7 +294,7 @@ impl Search {
 
     /// The answer for a record. One that the client may not see does not exist for it.
     fn result(&self, found: Option<FoundTime>) -> Result<ListedOffset, ListOffsetsError> {
-        match found.filter(|found| found.offset < self.visible_end) {
+        match self.remote.best(found).filter(|found| found.offset < self.visible_end) {
             Some(FoundTime { offset, timestamp, epoch }) => {
                 let epoch = Some(epoch).filter(|epoch| epoch.0 >= 0);
                 Ok(ListedOffset { offset: Some(offset), timestamp: Some(timestamp.0), epoch })
@@ -300,7 +330,7 @@ impl Search {
             // As in Kafka, a record before the log start may have the largest timestamp, until its segment is deleted.
             Target::Largest(_) => store.locate_all(*now, self.log, cursor, self.largest_end, STRETCH_BYTES),
             Target::AtOrAfter(_) => {
-                cursor = cursor.max(store.partition(self.log).log_start());
+                cursor = cursor.max(store.partition(self.log).local_start());
                 store.locate(*now, self.log, cursor, self.visible_end, STRETCH_BYTES)
             }
         };

@@ -1,12 +1,12 @@
 //! Requests that read records. All have the same life: each entry locates its records, waits until the device has read
 //! them, and does so again if the store has moved them meanwhile. With the last entry, the request is answered.
 
-use crate::effects::Context;
+use crate::effects::{Context, Effects};
 use crate::fetch::FetchRequest;
 use crate::fetch::read_window::WindowRequest;
 use crate::fetch::waiting_fetches::FetchToWait;
 use crate::partition_table::PartitionTable;
-use crate::read::coordinator_read::advance_coordinator_read;
+use crate::read::coordinator_read::CoordinatorRead;
 use crate::read::list_offsets::OffsetLookup;
 use crate::read::log_read::LogRead;
 use crate::remote::calls::Reply;
@@ -16,7 +16,7 @@ use crate::sharing::start_lookup::StartLookup;
 use crate::tokens::{ReadOwner, RequestToken};
 use arena::BufferRef;
 use base::{IdMap, Slots, Work};
-use handoff::{InternalRead, PendingRequestId};
+use handoff::PendingRequestId;
 use nvme_log::ReadError;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -26,7 +26,7 @@ pub(crate) enum ReadRequest {
     Fetch(FetchRequest),
     Window(WindowRequest),
     ListOffsets(OffsetLookup),
-    Coordinator(InternalRead),
+    Coordinator(CoordinatorRead),
     ShareAcquire(Box<AcquireRequest>),
     ShareStart(StartLookup),
 }
@@ -78,6 +78,12 @@ impl ReadRequests {
         let reading = token.and_then(|token| self.requests.get_mut(*token));
         if let Some(Reading { request: ReadRequest::Fetch(fetch), .. }) = reading {
             fetch.cancel_wait();
+        }
+    }
+
+    pub(crate) fn on_fetch_delayed(&mut self, effects: &mut Effects, token: RequestToken) {
+        if let Some(Reading { request: ReadRequest::Fetch(fetch), .. }) = self.requests.get_mut(token) {
+            fetch.on_delayed(effects);
         }
     }
 
@@ -149,7 +155,7 @@ impl ReadRequests {
                 ReadRequest::ListOffsets(lookup) => lookup.advance(context, table, read),
                 ReadRequest::ShareAcquire(acquire) => acquire.advance(context, table, shares, read),
                 ReadRequest::ShareStart(start) => start.lookup().advance(context, table, read),
-                ReadRequest::Coordinator(command) => advance_coordinator_read(context, table, command, read),
+                ReadRequest::Coordinator(slice) => slice.advance(context, table, read),
             };
             *unfinished -= usize::from(is_done);
             if read.has_steps() {

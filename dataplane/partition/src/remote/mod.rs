@@ -2,4 +2,6 @@
 
 pub(crate) mod calls;
 pub(crate) mod read_ahead;
+pub(crate) mod records;
+pub(crate) mod time_search;
 pub(crate) mod waits;

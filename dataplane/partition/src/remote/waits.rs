@@ -17,10 +17,9 @@ pub(crate) struct RemoteWaits {
 
 impl RemoteWaits {
     pub(crate) fn set(&mut self, broker: &BrokerSettings) {
-        let number = |name| broker.value(name).and_then(|it| it.as_integer()).unwrap_or(0);
         let duration = |millis: i64| Duration::from_millis(millis.clamp(1, i32::MAX.into()).unsigned_abs());
-        self.fetch = duration(number("remote.fetch.max.wait.ms"));
-        self.list_offsets = duration(number("remote.list.offsets.request.timeout.ms"));
+        self.fetch = duration(broker.typed().remote_fetch_max_wait_ms.into());
+        self.list_offsets = duration(broker.typed().remote_list_offsets_request_timeout_ms);
     }
 
     /// For a fetch that has waited for remote records since `began`.

@@ -16,7 +16,7 @@ use share::{ShareOffer, SharedLogs};
 const SCANS_MAX: u32 = 4;
 
 enum Acquired {
-    /// The device reads.
+    /// The device or the tier process reads.
     NotYet,
     Nothing,
     Records(Box<AcquiredRecords>),
@@ -70,7 +70,11 @@ impl AcquireRequest {
             let Some((offer, mut scan)) = self.scan.take().or_else(begin) else { break };
             let logs = LedLogs::new(context.now, context.store, table);
             let wanted = self.wanted(&logs, table, &offer).map_err(FetchError::Partition)?;
-            match scan.advance(context, wanted, read)? {
+            let scanned = match scan.advance_remote(context, table, &self.command, wanted, read)? {
+                Some(scanned) => scanned,
+                None => scan.advance(context, wanted, read)?,
+            };
+            match scanned {
                 Scanned::NotYet => {
                     self.scan = Some((offer, scan));
                     return Ok(Acquired::NotYet);

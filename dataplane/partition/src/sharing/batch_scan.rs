@@ -3,10 +3,14 @@
 
 use crate::effects::Context;
 use crate::fetch::found_records::{Wanted, release};
-use crate::fetch::stored_ranges::range_of_log;
+use crate::fetch::stored_ranges::{range_of_log, range_of_remote};
+use crate::partition_table::PartitionTable;
 use crate::read::log_read::LogRead;
 use crate::read::pieces::header_at;
 use crate::refusals::of_read;
+use crate::remote::calls::CallLimit;
+use crate::remote::read_ahead::RemoteRange;
+use crate::remote::records::{RemoteRead, RemoteStep, RemoteWanted, is_remote};
 use arena::BufferRef;
 use base::limits::RESPONSE_WINDOW;
 use base::{CoreId, Offset};
@@ -23,7 +27,7 @@ const LOCATES_MAX: u32 = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scanned {
-    /// The device reads.
+    /// The device or the tier process reads.
     NotYet,
     Done,
     /// The log has deleted or moved the records meanwhile.
@@ -46,6 +50,9 @@ pub(super) struct BatchScan {
     /// The bytes that were read since the last wait, and how many bytes of the scan come before them.
     pieces: Vec<BufferRef>,
     pieces_from: usize,
+    remote_read: Option<Box<RemoteRead>>,
+    /// Replaces `position` if the batches are remote.
+    remote: Option<RemoteRange>,
 }
 
 impl BatchScan {
@@ -60,6 +67,8 @@ impl BatchScan {
             aborted: Vec::new(),
             pieces: Vec::new(),
             pieces_from: 0,
+            remote_read: None,
+            remote: None,
         }
     }
 
@@ -69,6 +78,56 @@ impl BatchScan {
 
     pub(super) fn bytes(&self) -> usize {
         self.ends.last().copied().unwrap_or(0)
+    }
+
+    /// Scans remote batches, in one step. Returns none if the scan is local.
+    pub(super) fn advance_remote(
+        &mut self,
+        context: &mut Context<'_>,
+        table: &PartitionTable,
+        command: &ShareAcquire,
+        wanted: Wanted,
+        read: &mut LogRead,
+    ) -> Result<Option<Scanned>, FetchError> {
+        match self.remote_read.as_mut().map(|remote| remote.advance(context, table, read)) {
+            None => {}
+            Some(RemoteStep::Waiting) => return Ok(Some(Scanned::NotYet)),
+            Some(RemoteStep::Failed(FetchError::OutOfRange)) if !is_remote(context.store, wanted.log, wanted.from) => {
+                return Ok(Some(Scanned::Outdated));
+            }
+            Some(RemoteStep::Failed(error)) => return Err(error),
+            // After a scan without batches, the share partition pauses its offers.
+            Some(RemoteStep::Postponed(_)) => return Ok(Some(Scanned::Done)),
+            Some(RemoteStep::Restart(from)) => self.offsets = from.0..self.offsets.end.max(from.0 + 1),
+            // The next batch reaches beyond the offsets, or follows a gap that does.
+            Some(RemoteStep::Found(found)) if found.range.length == 0 && self.offsets.end < wanted.visible_end.0 => {
+                self.offsets.end = wanted.visible_end.0;
+                self.bytes_max = 1;
+            }
+            Some(RemoteStep::Found(found)) => {
+                self.remote = Some(found.range);
+                self.set_aborted(found.aborted);
+                self.end_step(found.ready);
+                return Ok(Some(Scanned::Done));
+            }
+        }
+        self.remote_read = None;
+        let from = Offset(self.offsets.start);
+        if self.locates > 0 || !is_remote(context.store, wanted.log, from) {
+            return Ok(None);
+        }
+        let (_, replica) = table.leader(command.partition, None).map_err(FetchError::Partition)?;
+        let remote = RemoteWanted {
+            offsets: from..wanted.visible_end.min(Offset(self.offsets.end)),
+            bytes_max: self.bytes_max as u32,
+            at_least_one: true,
+            // Only a single batch is longer, and these bytes have its header.
+            ready_max: self.bytes_max.max(batch::BATCH_HEADER_SIZE) as u32,
+            lists_aborted: wanted.lists_aborted,
+            limit: CallLimit::once(context.effects.remote_waits.fetch_deadline(context.now.monotonic, command.began)),
+        };
+        self.remote_read = Some(RemoteRead::begin(context, replica, read, remote));
+        Ok(Some(Scanned::NotYet))
     }
 
     /// The scan sets `wanted.from` itself.
@@ -141,8 +200,7 @@ impl BatchScan {
         span: FoundSpan,
     ) -> Vec<Part> {
         if wanted.lists_aborted {
-            self.aborted = context.store.aborted(wanted.log, wanted.from..span.next);
-            self.aborted.sort_unstable_by_key(|range| (range.producer, range.first));
+            self.set_aborted(context.store.aborted(wanted.log, wanted.from..span.next));
         }
         let len = parts.iter().map(Part::len).sum();
         let is_on_device = parts.iter().any(|part| matches!(part, Part::Device(_)));
@@ -156,6 +214,11 @@ impl BatchScan {
             context.store.read_ahead(context.now, wanted.log, ResponseBytes { from: span.position, len, ready });
         }
         parts
+    }
+
+    fn set_aborted(&mut self, aborted: Vec<AbortedRange>) {
+        self.aborted = aborted;
+        self.aborted.sort_unstable_by_key(|range| (range.producer, range.first));
     }
 
     fn end_step(&mut self, mut pieces: Vec<BufferRef>) {
@@ -207,7 +270,10 @@ impl BatchScan {
                 ready.extend((!part.is_empty()).then(|| piece.slice(part).into_parcel()));
             }
         }
-        let stored = range_of_log(core, command.partition, LogPosition(self.position.0 + from as u64), length as u32);
+        let stored = match self.remote {
+            Some(range) => range_of_remote(core, range.after(from as u32).first(length as u32)),
+            None => range_of_log(core, command.partition, LogPosition(self.position.0 + from as u64), length as u32),
+        };
         Some(Box::new(AcquiredRecords { ranges, stored, ready }))
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::fetch::found_records::release;
 use crate::partition_table::PartitionTable;
+use crate::remote::records::is_remote;
 use base::{Now, Offset, PartitionId};
 use handoff::{Isolation, PartitionError, ReaderKind};
 use nvme_log::{Located, Part, Store};
@@ -37,6 +38,9 @@ impl SharedLogs for LedLogs<'_> {
     /// Records that cannot be counted without a read are old. As in Kafka, they are not worth a wait.
     fn count_bytes(&mut self, partition: PartitionId, offsets: Range<i64>, enough: u32) -> u32 {
         let Some(replica) = self.table.replica(partition) else { return 0 };
+        if is_remote(self.store, replica.log(), Offset(offsets.start)) {
+            return enough;
+        }
         match self.store.locate(self.now, replica.log(), Offset(offsets.start), Offset(offsets.end), enough as usize) {
             Located::Found(parts, span) => {
                 let bytes: usize = parts.iter().map(Part::len).sum();

@@ -6,7 +6,9 @@ use crate::read::list_offsets::OffsetLookup;
 use crate::replica::Replica;
 use crate::sharing::shares::Shares;
 use base::{CoreId, Now, Offset};
-use handoff::{EntryIndex, Isolation, ListOffsets, ListOffsetsEntry, OffsetQuery, PendingRequestId, ReaderKind};
+use handoff::{
+    EntryIndex, Isolation, ListOffsets, ListOffsetsEntry, OffsetQuery, PendingRequestId, ReaderKind, SearchTime,
+};
 use nvme_log::Store;
 use settings::ShareOffsetReset;
 use share::{ShareToken, StartSearch};
@@ -36,6 +38,7 @@ impl StartLookup {
             request_id: NO_REQUEST,
             reader: ReaderKind::Consumer(Isolation::ReadUncommitted),
             version: i16::MAX,
+            time: SearchTime::since(now.monotonic),
             entries: vec![ListOffsetsEntry { index: EntryIndex(0), partition, current_epoch: None, query }],
         };
         let high_watermark = table.replica(partition).map(Replica::high_watermark);

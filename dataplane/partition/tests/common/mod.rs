@@ -126,6 +126,7 @@ impl Node {
             bytes_max: 50 << 20,
             ready_max: base::limits::RESPONSE_WINDOW as u32,
             ranges_max: 512,
+            delayed_since: None,
             goes_on: false,
             has_bytes: false,
             wait,

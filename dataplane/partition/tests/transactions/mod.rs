@@ -2,6 +2,7 @@
 
 mod markers;
 mod reading;
+mod remote;
 mod verification;
 
 use crate::common::*;

@@ -15,7 +15,8 @@ fn latest_committed(node: &mut Node) -> Option<Offset> {
 fn list_committed(node: &mut Node, query: OffsetQuery) -> Option<Offset> {
     let (request_id, reader) = (node.request_id(), ReaderKind::Consumer(Isolation::ReadCommitted));
     let entry = ListOffsetsEntry { index: EntryIndex(0), partition: P(1), current_epoch: None, query };
-    node.send(Command::ListOffsets(ListOffsets { request_id, reader, version: 7, entries: vec![entry] }));
+    let time = SearchTime::since(node.now.monotonic);
+    node.send(Command::ListOffsets(ListOffsets { request_id, reader, time, version: 7, entries: vec![entry] }));
     match node.wait("offsets", |outcome| matches!(outcome, Outcome::OffsetsListed { .. }), |outcome| outcome) {
         Outcome::OffsetsListed { entries, .. } => entries[0].1.expect("an offset").offset,
         _ => unreachable!(),

@@ -301,6 +301,10 @@ impl PartitionResponse {
             });
             aborted.collect()
         });
+        if records.is_moved_to_tier {
+            data.error_code = ErrorCode::OffsetMovedToTieredStorage.code();
+            data.last_stable_offset = -1;
+        }
         if let Some((epoch, end)) = records.diverging {
             data.diverging_epoch = EpochEndOffset { epoch: epoch.0, end_offset: end.0, ..Default::default() };
         }

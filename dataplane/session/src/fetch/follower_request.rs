@@ -88,6 +88,10 @@ impl FollowerRequest {
         for FetchedPartition { index, result } in entries {
             let (id, limit) = self.asked[index.0 as usize];
             match result {
+                Ok(records) if records.is_moved_to_tier => {
+                    partitions.on_error(id);
+                    self.answers.push((id, Ok(records)));
+                }
                 Ok(mut records) => {
                     self.room.take(&mut records, limit);
                     if partitions.on_answer(id, &records) {
@@ -171,6 +175,7 @@ impl FollowerRequest {
                 ranges_max,
                 wait: false,
                 bytes_min: 1,
+                delayed_since: None,
                 goes_on: true,
                 has_bytes: self.room.taken() > 0,
                 entries,

@@ -14,7 +14,7 @@ use crate::guard::requester::{ClientQuotas, Requester};
 use crate::limits::{ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX};
 use crate::outputs::{Effects, drop_on_helper};
 use crate::request::entry_queue::{group_by_core, send_batch};
-use base::{CoreId, PartitionId, PartitionIndex, Principal, TimerToken};
+use base::{CoreId, Monotonic, PartitionId, PartitionIndex, Principal, TimerToken};
 use handoff::{
     Command, EntryIndex, Fetch, FetchEntry, FetchError, FetchProgress, FetchedPartition, FetchedRecords, FollowerFetch,
     PendingRequestId, ReaderKind, counted_bytes,
@@ -69,6 +69,8 @@ pub struct PendingFetch {
     arrived: Vec<FetchedPartition>,
     /// The earlier answers of this phase, cut to the limits.
     answers: Vec<Vec<FetchedPartition>>,
+    /// Set if this phase waits for remote records. Its answers then keep no memory, which producers may need.
+    delayed_since: Option<Monotonic>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,6 +174,7 @@ impl PendingFetch {
             readable: 0,
             arrived: Vec::new(),
             answers: Vec::new(),
+            delayed_since: None,
         }
     }
 
@@ -216,11 +219,22 @@ impl PendingFetch {
             self.arrived.extend(entries);
         }
         self.outstanding -= 1;
+        if self.delayed_since.is_some() && (self.outstanding > 0 || self.next < self.partitions.len()) {
+            release_memory(&mut self.arrived);
+        }
         if self.outstanding > 0 {
             return false;
         }
         self.take_arrived();
         self.ask(id, effects)
+    }
+
+    pub fn on_delayed(&mut self, since: Monotonic) {
+        if self.delayed_since.is_none() {
+            self.delayed_since = Some(since);
+            release_memory(&mut self.arrived);
+            self.answers.iter_mut().for_each(|answers| release_memory(answers));
+        }
     }
 
     /// A core reports that partitions have more records than before, or an error.
@@ -298,6 +312,7 @@ impl PendingFetch {
     fn start_phase(&mut self, phase: Phase, effects: &mut Effects) {
         self.phase = phase;
         self.next = 0;
+        self.delayed_since = None;
         self.room = ResponseRoom::new(self.options.max_bytes);
         let answers = std::mem::take(&mut self.answers);
         if answers.len() > DROPPED_ON_THE_LOOP_MAX {
@@ -339,6 +354,7 @@ impl PendingFetch {
                     ranges_max,
                     wait,
                     bytes_min: self.options.min_bytes,
+                    delayed_since: self.delayed_since,
                     goes_on: from > 0,
                     has_bytes: self.room.taken() > 0,
                     entries,
@@ -376,6 +392,10 @@ impl PendingFetch {
         }
         self.answers.push(arrived);
     }
+}
+
+fn release_memory(answers: &mut [FetchedPartition]) {
+    answers.iter_mut().flat_map(|answer| &mut answer.result).for_each(FetchedRecords::release_memory);
 }
 
 pub fn fetch_entry(index: usize, partition: PartitionId, fetch: &PartitionFetch, is_size_negative: bool) -> FetchEntry {
@@ -442,7 +462,7 @@ mod tests {
     use crate::api::test_view::{all_rights, broker, partition_id, topic, view_on_core};
     use crate::fetch::fetch_session::tests::{fetch_from, key};
     use crate::fetch::fetch_session_cache::FetchMetadata;
-    use base::{Monotonic, NodeId};
+    use base::NodeId;
     use handoff::Isolation;
 
     const ID: PendingRequestId = PendingRequestId { core: CoreId(0), slot: 0, generation: 0 };

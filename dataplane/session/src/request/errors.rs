@@ -124,7 +124,8 @@ pub fn of_fetch(error: FetchError) -> ErrorCode {
     match error {
         FetchError::Partition(error) => of_partition(error),
         FetchError::OutOfRange => ErrorCode::OffsetOutOfRange,
-        FetchError::NegativeSize => ErrorCode::UnknownServerError,
+        FetchError::RemoteTimedOut => ErrorCode::RequestTimedOut,
+        FetchError::NegativeSize | FetchError::RemoteDamaged => ErrorCode::UnknownServerError,
         FetchError::Corrupt => ErrorCode::KafkaStorageError,
     }
 }
@@ -134,6 +135,8 @@ pub fn of_list_offsets(error: ListOffsetsError) -> ErrorCode {
         ListOffsetsError::Partition(error) => of_partition(error),
         ListOffsetsError::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
         ListOffsetsError::UnsupportedVersion => ErrorCode::UnsupportedVersion,
+        ListOffsetsError::RemoteDamaged => ErrorCode::UnknownServerError,
+        ListOffsetsError::RemoteTimedOut => ErrorCode::RequestTimedOut,
         ListOffsetsError::Corrupt => ErrorCode::KafkaStorageError,
     }
 }

@@ -34,6 +34,7 @@ pub enum PartitionRequest {
     ListOffsets {
         reader: ReaderKind,
         version: i16,
+        time: SearchTime,
         questions: Questions<ListOffsetsPartitionResponse, ListOffsetsEntry>,
     },
     EpochEnds(Questions<EpochEndOffset, EpochEndsEntry>),
@@ -76,7 +77,7 @@ impl PartitionRequest {
             ApiKey::Produce => {
                 PartitionRequest::Produce(PendingProduce::read(cluster, rights, node.cores, version, frame, began, d)?)
             }
-            ApiKey::ListOffsets => list_offsets(cluster, rights, version, &Message::decode(d, version)?),
+            ApiKey::ListOffsets => list_offsets(cluster, rights, version, began, &Message::decode(d, version)?),
             ApiKey::OffsetForLeaderEpoch => epoch_ends(cluster, rights, &Message::decode(d, version)?),
             ApiKey::DeleteRecords => delete_records(cluster, rights, began, &Message::decode(d, version)?),
             ApiKey::DescribeProducers => {
@@ -116,10 +117,10 @@ impl PartitionRequest {
     ) -> usize {
         match self {
             PartitionRequest::Produce(produce) => produce.send_commands(request_id, outstanding, frame, commands),
-            PartitionRequest::ListOffsets { reader, version, questions } => {
+            PartitionRequest::ListOffsets { reader, version, time, questions } => {
                 let (reader, version) = (*reader, *version);
                 questions.send(commands, |entries| {
-                    Command::ListOffsets(ListOffsets { request_id, reader, version, entries })
+                    Command::ListOffsets(ListOffsets { request_id, reader, version, time: *time, entries })
                 })
             }
             PartitionRequest::EpochEnds(questions) => {
@@ -229,6 +230,7 @@ fn list_offsets(
     cluster: ClientView<'_>,
     rights: &Rights,
     version: i16,
+    began: Monotonic,
     request: &ListOffsetsRequest,
 ) -> PartitionRequest {
     let reader = match request.replica_id {
@@ -277,7 +279,8 @@ fn list_offsets(
         }
         questions.end_topic(&topic.name);
     }
-    PartitionRequest::ListOffsets { reader, version, questions }
+    let timeout = (request.timeout_ms > 0).then(|| Duration::from_millis(request.timeout_ms as u64));
+    PartitionRequest::ListOffsets { reader, version, time: SearchTime { began, timeout }, questions }
 }
 
 /// What a timestamp asks for. The negative ones have special meanings. `None` if the version does not have that meaning

@@ -170,6 +170,10 @@ impl PendingRequests {
             (State::Fetch(fetch), Outcome::FetchProgress { entries, .. }) => {
                 fetch.on_news(id, context.effects, &entries)
             }
+            (State::Fetch(fetch), Outcome::FetchDelayed { since, .. }) => {
+                fetch.on_delayed(since);
+                false
+            }
             (State::Follower(session), Outcome::Fetched { entries, .. }) => {
                 self.followers.on_fetched(*session, entries);
                 return self.advance_follower(context, id);

@@ -6,7 +6,7 @@ use crate::guard::requester::ClientQuotas;
 use crate::limits::ENTRIES_A_COMMAND;
 use crate::outputs::Effects;
 use crate::request::entry_queue::{group_by_core, send_batch};
-use base::{CoreId, PartitionId};
+use base::{CoreId, Monotonic, PartitionId};
 use handoff::{
     AcquireLimits, AcquiredRange, AcquiredRecords, Command, EntryIndex, ShareAcquire, ShareCommand, ShareConsumer,
     ShareError, ShareOutcome, ShareSupply,
@@ -45,6 +45,8 @@ pub(super) struct Acquiring {
     bytes_min: u32,
     limits: AcquireLimits,
     may_wait: bool,
+    /// When `Phase::Acquiring` began.
+    began: Monotonic,
 }
 
 impl Acquiring {
@@ -67,6 +69,7 @@ impl Acquiring {
             bytes_min: bytes_min.min(limits.bytes_max),
             limits,
             may_wait: true,
+            began: Monotonic::ZERO,
         }
     }
 
@@ -144,6 +147,7 @@ impl Acquiring {
                         self.give_up();
                     }
                     self.phase = Phase::Acquiring(EntryIndex(0));
+                    self.began = context.now;
                 }
                 Phase::Acquiring(from) => match self.supplied.range(from..).next().filter(|_| self.has_room()) {
                     Some(&index) => self.acquire(context.effects, index),
@@ -162,7 +166,13 @@ impl Acquiring {
 
     fn acquire(&mut self, effects: &mut Effects, index: EntryIndex) {
         let FetchedShare { partition, core, .. } = self.entries[index.0 as usize];
-        let acquire = ShareAcquire { consumer: Arc::clone(&self.consumer), index, partition, limits: self.limits };
+        let acquire = ShareAcquire {
+            consumer: Arc::clone(&self.consumer),
+            index,
+            partition,
+            limits: self.limits,
+            began: self.began,
+        };
         effects.outputs.commands.push((core, Command::ShareAcquire(acquire)));
         self.outstanding = 1;
         self.phase = Phase::Acquiring(EntryIndex(index.0 + 1));
