@@ -383,6 +383,7 @@ fn event_name(event: &ControlPlaneEvent) -> &'static str {
         ControlPlaneEvent::Network(_) => "network",
         ControlPlaneEvent::JobDone(_) => "job done",
         ControlPlaneEvent::MeasureLag { .. } => "lag",
+        ControlPlaneEvent::Tier(_) => "tier",
         ControlPlaneEvent::Stop => "stop",
         ControlPlaneEvent::Time => "time",
     }

@@ -25,6 +25,7 @@ use crate::security::sender::Sender;
 use crate::shutdown::{Shutdown, ShutdownProgress, ShutdownStep};
 use crate::status::ControlPlaneStatus;
 use crate::surroundings::SharedParts;
+use crate::tier::{Tiering, missing_tiering};
 use base::{Monotonic, NodeId, Now, Random, SHARE_TOPIC, Uuid};
 use coordinators::{Coordinators, GroupStatistics, LagReport};
 use image::{Credentials, ImageOrigin, Publication, TopicsImage};
@@ -45,6 +46,7 @@ pub struct ControlPlane {
     coordination: Coordination,
     strays: StrayPartitions,
     dead_letters: DeadLetters,
+    tiering: Tiering,
     shutdown: Shutdown,
     /// `None` unless `client_telemetry` is set.
     telemetry: Option<TelemetryReceiver>,
@@ -81,6 +83,7 @@ impl ControlPlane {
             admin: AdminRequests::new(node),
             coordination: Coordination::new(node, settings.clone(), seed()),
             network: Network::new(&metadata, settings, seed()),
+            tiering: Tiering::new(node, metadata.cluster_id(), settings, &mut seed, now),
             shared: SharedParts {
                 metadata,
                 link: DataplaneLink::default(),
@@ -137,6 +140,7 @@ impl ControlPlane {
             ControlPlaneEvent::LinkLost => self.on_link_lost(now),
             ControlPlaneEvent::Quorum(event) => self.shared.metadata.handle(event, now),
             ControlPlaneEvent::Network(event) => self.network.on_event(event, &mut self.shared.lend(now)),
+            ControlPlaneEvent::Tier(event) => self.tiering.on_process(event, now),
             ControlPlaneEvent::RunStored(Ok(())) => self.broker.life_cycle_mut().on_run_stored(),
             ControlPlaneEvent::RunStored(Err(error)) => {
                 self.fail(format!("the file dataplane-run cannot be written: {error}"));
@@ -157,6 +161,7 @@ impl ControlPlane {
             messages: self.shared.link.take_messages(),
             disk: std::mem::take(&mut self.disk),
             network: self.shared.sockets.take_work(),
+            tier: self.tiering.take_messages(),
             jobs: self.take_jobs(),
             errors: self.shared.link.take_errors(),
             controller_answers: self.network.take_answers(),
@@ -175,6 +180,7 @@ impl ControlPlane {
             self.admin.next_deadline(),
             self.coordination.next_deadline(),
             self.dead_letters.next_deadline(),
+            self.tiering.next_deadline(&self.shared.link),
             self.shutdown.next_deadline(),
         ];
         if self.exit.is_some() { None } else { deadlines.into_iter().flatten().min() }
@@ -203,6 +209,11 @@ impl ControlPlane {
             ready: self.is_ready(),
             ..ControlPlaneStatus::read(&self.shared.metadata, &self.shared.link, now)
         }
+    }
+
+    /// `None` without tiered storage. It visits every replica, so call it only for the metrics.
+    pub fn tier_status(&self, now: Now) -> Option<tier_manager::TierStatus> {
+        self.tiering.status(now)
     }
 
     pub fn topics(&self) -> &TopicsImage {
@@ -237,6 +248,7 @@ impl ControlPlane {
         if self.broker.life_cycle().is_unfenced() && self.coordination.asks_for_producer_ids() {
             self.broker.allocate_producer_ids(ProducerIdUser::Coordinators, 1);
         }
+        self.tiering.begin_event(&mut self.admin, &mut self.shared.lend(now));
         while self.exit.is_none() {
             let mut has_work = self.shared.metadata.advance_quorum(now);
             self.take_metadata_outputs();
@@ -254,6 +266,7 @@ impl ControlPlane {
             has_work |= self.admin.advance(&mut self.shared.lend(now));
             has_work |= self.coordination.advance(&mut self.shared.lend(now));
             has_work |= self.dead_letters.advance(&mut self.shared.lend(now));
+            has_work |= self.tiering.advance(&mut self.shared.lend(now));
             if self.coordination.asks_for_share_topic() {
                 self.admin.create_topics(&[SHARE_TOPIC.to_owned()], None, &self.shared.lend(now));
             }
@@ -320,6 +333,7 @@ impl ControlPlane {
             self.coordination.on_settings_changed(self.shared.settings.current().clone());
         }
         self.coordination.on_publication(publication, self.shared.settings.current());
+        self.tiering.on_publication(publication, self.shared.settings.current());
         if !self.is_broker {
             self.shared.metadata.forget_removed_until(i64::MAX);
         }
@@ -359,6 +373,7 @@ impl ControlPlane {
             return;
         }
         let Some(message) = self.dead_letters.take_own(message, &self.shared.lend(now)) else { return };
+        let Some(message) = self.tiering.take_own(message, now) else { return };
         match message {
             ToControlPlane::Hello(hello) => self.on_hello(*hello, now),
             ToControlPlane::StoredPartitions { partitions, last } => {
@@ -446,11 +461,15 @@ impl ControlPlane {
         self.broker.on_link_lost(&mut self.shared.lend(now));
         self.coordination.on_link_lost();
         self.dead_letters.on_link_lost(&mut self.shared.lend(now));
+        self.tiering.on_link_lost(now);
     }
 
     /// Sends the data plane hello and its images, and handles the requests that have waited for that.
     fn serve(&mut self, incarnation: Uuid, now: Now) {
         let Some(hello) = self.shared.link.hello().filter(|_| !self.shared.link.is_initialized()) else { return };
+        if let Some(reason) = missing_tiering(self.node, self.shared.metadata.image(), self.shared.settings.current()) {
+            return self.refuse(reason);
+        }
         let (known, producer_ids) = (hello.assignments_offset, hello.producer_ids_in_hand);
         self.shared.link.send(ToDataplane::Hello(ControlPlaneHello {
             protocol_version: PROTOCOL_VERSION,

@@ -6,6 +6,8 @@ use base::NodeId;
 use bytes::Bytes;
 use link::{ToControlPlane, ToDataplane};
 use settings::BrokerSettings;
+use tier_link::ControlToTier;
+use tier_manager::TierEvent;
 use wire::{ApiKey, ErrorSet};
 
 /// The file that `DiskWork::StoreRun` replaces. It is in the same directory as `meta.properties`.
@@ -30,6 +32,8 @@ pub enum ControlPlaneEvent {
     RunStored(Result<(), String>),
     /// Something has happened on a connection with another node.
     Network(NetworkEvent),
+    /// Something has happened on the connection to the tier process.
+    Tier(TierEvent),
     /// The result of one of `ControlPlaneOutputs::jobs`.
     JobDone(ControlPlaneJobResult),
     /// Begins to measure the lag of all groups, for `ControlPlane::lag_report`.
@@ -65,6 +69,8 @@ pub struct ControlPlaneOutputs {
     pub messages: Vec<ToDataplane>,
     pub disk: Vec<DiskWork>,
     pub network: Vec<NetworkWork>,
+    /// For the tier process. It is empty from `TierEvent::Lost` to the next `TierEvent::Connected`.
+    pub tier: Vec<ControlToTier>,
     /// Computations to run beside the event loop. They may end in any order.
     pub jobs: Vec<ControlPlaneJob>,
     /// For the metrics: the errors of each response in `messages` that has some.

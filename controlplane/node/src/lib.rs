@@ -27,6 +27,7 @@ mod security;
 mod shutdown;
 mod status;
 mod surroundings;
+mod tier;
 
 pub use admin::config_changes::StoreCheck;
 pub use broker::life_cycle::BrokerPhase;
@@ -43,3 +44,4 @@ pub use metadata::stored_image::stored_image;
 pub use network::events::{ControllerAnswer, NetworkEvent, NetworkWork, PeerKind, SocketId};
 pub use status::ControlPlaneStatus;
 pub use telemetry::TelemetrySnapshot;
+pub use tier_manager::{TierCounters, TierEvent, TierStatus, TopicTierStatus};

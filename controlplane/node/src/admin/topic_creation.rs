@@ -1,8 +1,8 @@
-//! Topics that are created on use: those that a client has named in a Metadata request, and the coordinators' own.
+//! Topics that are created on use: those that a client has named in a Metadata request, and the node's own.
 
 use base::{GROUP_TOPIC, SHARE_TOPIC, TRANSACTION_TOPIC};
 use image::TopicsImage;
-use settings::BrokerSettings;
+use settings::{BrokerSettings, RetentionLimit, TierSettings, TopicSettings};
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use wire::ErrorCode;
@@ -49,7 +49,7 @@ impl TopicCreation {
     }
 }
 
-/// The topics of the coordinators get the settings that Kafka gives them.
+/// The topics of the coordinators and of tiered storage get the settings that Kafka gives them.
 fn topic_to_create(name: &str, settings: &BrokerSettings) -> CreatableTopic {
     let values = settings.typed();
     let config = |name: &'static str, value: &dyn Display| CreatableTopicConfig {
@@ -86,6 +86,24 @@ fn topic_to_create(name: &str, settings: &BrokerSettings) -> CreatableTopic {
                 config("segment.bytes", &values.share_state_topic_segment_bytes),
             ];
             (values.share_state_topic_num_partitions, values.share_state_topic_replication_factor, configs)
+        }
+        tier_link::METADATA_TOPIC if values.remote_log_storage_system_enable => {
+            let topic = TierSettings::of(settings).metadata_topic;
+            let mut configs = vec![
+                config("cleanup.policy", &"delete"),
+                config("min.insync.replicas", &topic.min_isr),
+                config("remote.storage.enable", &false),
+                config("retention.ms", &topic.retention_ms),
+            ];
+            // Kafka lets the topic inherit these, but each lost record makes a segment unreadable.
+            let inherited = TopicSettings::resolve(&Default::default(), settings);
+            if inherited.retention_bytes != RetentionLimit::Unlimited {
+                configs.push(config("retention.bytes", &-1));
+            }
+            if inherited.unclean_leader_election_enable {
+                configs.push(config("unclean.leader.election.enable", &false));
+            }
+            (topic.partitions, topic.replication_factor.into(), configs)
         }
         _ => (values.num_partitions, values.default_replication_factor, Vec::new()),
     };

@@ -1,7 +1,8 @@
 //! The request that creates a dead-letter topic in the node's own name, and what its result means.
 
-use super::problem::{LetterError, Misconfiguration, Problem};
+use super::problem::{Misconfiguration, Problem};
 use crate::network::controller_client::{CallFailure, ControllerCall};
+use crate::network::partition_leader::CodedError;
 use crate::surroundings::Surroundings;
 use settings::BrokerSettings;
 use wire::messages::CreateTopicsRequest;
@@ -52,7 +53,7 @@ pub(super) fn creation_result(
     let unanswered = || Problem::temporary(ErrorCode::RequestTimedOut, "the controller has not created the topic");
     let Ok(ResponseKind::CreateTopics(response)) = result else { return Err(unanswered()) };
     let topic = response.topics.first().ok_or_else(unanswered)?;
-    let error = LetterError::received(topic.error_code, topic.error_message.as_deref());
+    let error = CodedError::received(topic.error_code, topic.error_message.as_deref());
     if error.code == ErrorCode::None {
         tracing::info!(name = topic.name.as_str(), "created a dead-letter topic");
     }

@@ -11,14 +11,15 @@ mod call;
 mod creation;
 pub(crate) mod letter_job;
 mod problem;
-mod producer;
 mod progress;
 mod report;
 mod route;
 
 pub use report::DeadLetterStatistics;
 
+use crate::network::batch_sender::BatchSender;
 use crate::network::controller_client::{CLIENT_CALL_TIMEOUT, ControllerClient};
+use crate::network::partition_leader::CodedError;
 use crate::surroundings::Surroundings;
 use base::{Monotonic, NodeId, Now};
 use call::LetterCall;
@@ -28,8 +29,7 @@ use link::{
     InternalReadRefusal, InternalSliceMessage, SHARE_ITEMS_MAX, ShareAnswer, ShareCall, ShareResult, ShareTask,
     ShareToControlPlane, ShareToDataplane, ToControlPlane, ToDataplane,
 };
-use problem::{LetterError, Misconfiguration, Problem};
-use producer::LetterProducer;
+use problem::{Misconfiguration, Problem};
 use progress::FailedCalls;
 use report::LetterReport;
 use route::{LetterRoute, LetterSource, Routing, find_route};
@@ -57,7 +57,7 @@ pub(crate) struct DeadLetters {
     next_round: u64,
     failed: FailedCalls,
     controller: ControllerClient<LetterTopicCreation>,
-    producer: LetterProducer,
+    producer: BatchSender,
     jobs: Vec<LetterJob>,
     answers: Vec<ShareAnswer>,
     report: LetterReport,
@@ -71,7 +71,7 @@ impl DeadLetters {
             next_round: FIRST_ROUND,
             failed: FailedCalls::default(),
             controller: ControllerClient::new(format!("broker-{node}-dead-letter-topics"), CLIENT_CALL_TIMEOUT),
-            producer: LetterProducer::new(node, settings),
+            producer: BatchSender::new(node, "dead-letters", settings),
             jobs: Vec::new(),
             answers: Vec::new(),
             report: LetterReport::default(),
@@ -163,7 +163,7 @@ impl DeadLetters {
         } else {
             let message = "the offsets of dead letters do not ascend; this is a bug in Pollux";
             tracing::error!(group = call.group, "{message}");
-            self.answer_error(call.id, LetterError::new(ErrorCode::InvalidRequest, message));
+            self.answer_error(call.id, CodedError::new(ErrorCode::InvalidRequest, message));
         }
         None
     }
@@ -221,11 +221,11 @@ impl DeadLetters {
         if summary.letters == 0 {
             return self.end_round(call, &summary, node);
         }
-        self.producer.send(round, &route, batch, node);
+        self.producer.send(round, &route.leader, batch, node);
         self.rounds.insert(round, (call, RoundStep::Write { route, summary }));
     }
 
-    fn on_written(&mut self, round: u64, result: Result<(), LetterError>, node: &Surroundings<'_>) {
+    fn on_written(&mut self, round: u64, result: Result<(), CodedError>, node: &Surroundings<'_>) {
         let Some((mut call, RoundStep::Write { route, summary })) = self.rounds.remove(&round) else { return };
         match result.map_err(Problem::of_write) {
             Ok(()) => self.report.on_written(&call.source().group, &route, &summary, node.now.monotonic),
@@ -260,7 +260,7 @@ impl DeadLetters {
         }
     }
 
-    fn answer_error(&mut self, id: u64, error: LetterError) {
+    fn answer_error(&mut self, id: u64, error: CodedError) {
         let result = ShareResult::Failed { error_code: error.code.code(), message: Some(error.message) };
         self.answers.push(ShareAnswer { id, result });
     }

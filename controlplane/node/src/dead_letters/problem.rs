@@ -1,19 +1,14 @@
 //! Why dead letters are not written, and whether another attempt can help.
 
+use crate::network::partition_leader::CodedError;
 use wire::ErrorCode;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Problem {
     /// The call fails, and the share partition repeats it.
-    Temporary(LetterError),
+    Temporary(CodedError),
     /// The records are archived without letters, as in Kafka.
     Permanent(Misconfiguration),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct LetterError {
-    pub code: ErrorCode,
-    pub message: String,
 }
 
 /// Each text tells the operator what to do.
@@ -44,25 +39,13 @@ pub(super) enum Misconfiguration {
     Refused(String),
 }
 
-impl LetterError {
-    pub fn new(code: ErrorCode, message: &str) -> LetterError {
-        LetterError { code, message: message.to_owned() }
-    }
-
-    /// The error in a response. An unknown code becomes UNKNOWN_SERVER_ERROR.
-    pub fn received(code: i16, message: Option<&str>) -> LetterError {
-        let message = message.map_or_else(|| ErrorCode::name_of(code).to_string(), str::to_owned);
-        LetterError { code: ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError), message }
-    }
-}
-
 impl Problem {
     pub fn temporary(code: ErrorCode, message: &str) -> Problem {
-        Problem::Temporary(LetterError::new(code, message))
+        Problem::Temporary(CodedError::new(code, message))
     }
 
     /// What the error of a write means. Every error that does not point to a setting may pass.
-    pub fn of_write(error: LetterError) -> Problem {
+    pub fn of_write(error: CodedError) -> Problem {
         match error.code {
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => Misconfiguration::TooLarge.into(),
             ErrorCode::TopicAuthorizationFailed => Misconfiguration::Denied.into(),

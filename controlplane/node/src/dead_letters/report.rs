@@ -1,8 +1,9 @@
 //! Tells the operator about dead letters, in metrics and in the log.
 
 use super::letter_job::LetterSummary;
-use super::problem::{LetterError, Misconfiguration};
+use super::problem::Misconfiguration;
 use super::route::{LetterRoute, topic_name};
+use crate::network::partition_leader::CodedError;
 use crate::surroundings::Surroundings;
 use base::{Monotonic, RepeatedEvents};
 use std::mem::{Discriminant, discriminant};
@@ -43,7 +44,7 @@ impl LetterReport {
         if without_copy > 0 && self.missing_copies.begins(now, group.to_owned()) {
             tracing::warn!(
                 group,
-                topic = route.topic.as_str(),
+                topic = route.leader.topic.as_str(),
                 "dead letters have only headers, because their records are deleted, unreadable or too large; check the \
                  retention of the source topic and max.message.bytes of the dead-letter topic"
             );
@@ -58,7 +59,7 @@ impl LetterReport {
         }
     }
 
-    pub fn on_failed(&mut self, group: &str, error: &LetterError, node: &Surroundings<'_>) {
+    pub fn on_failed(&mut self, group: &str, error: &CodedError, node: &Surroundings<'_>) {
         self.statistics.failed_calls += 1;
         if self.failures.begins(node.now.monotonic, (group.to_owned(), error.code)) {
             tracing::warn!(

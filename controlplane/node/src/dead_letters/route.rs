@@ -1,7 +1,8 @@
 //! Decides from the metadata and the settings where the dead letters of a share partition go.
 
 use super::problem::{Misconfiguration, Problem};
-use base::{LeaderEpoch, NodeId, PartitionId, PartitionIndex};
+use crate::network::partition_leader::PartitionLeader;
+use base::{LeaderEpoch, PartitionId, PartitionIndex};
 use image::{MetadataImage, Resource, resource_type};
 use settings::{BrokerSettings, CompressionType, TopicSettings};
 use wire::{ErrorCode, KafkaString};
@@ -18,11 +19,8 @@ pub(super) struct LetterSource {
 pub(super) struct LetterRoute {
     pub source_topic: KafkaString,
     pub copies_records: bool,
-    /// The dead-letter topic. The following fields describe it too.
-    pub topic: KafkaString,
-    pub partition: PartitionId,
-    pub leader: NodeId,
-    pub leader_epoch: LeaderEpoch,
+    /// Of the dead-letter partition. The following fields describe its topic.
+    pub leader: PartitionLeader,
     pub batch_bytes_max: usize,
     pub needs_keys: bool,
 }
@@ -57,15 +55,11 @@ pub(super) fn find_route(
     let no_leader = || Problem::temporary(ErrorCode::LeaderNotAvailable, "the dead-letter partition has no leader");
     let index = source.partition.index.0.checked_rem(topic.partitions.len() as i32);
     let index = index.map(PartitionIndex).ok_or_else(no_leader)?;
-    let partition = topic.partition(index).ok_or_else(no_leader)?;
     let copies = group_setting(&source.group, "errors.deadletterqueue.copy.record.enable", image);
     Ok(Routing::Ready(LetterRoute {
         source_topic,
         copies_records: copies.eq_ignore_ascii_case("true"),
-        topic: topic.name.clone(),
-        partition: PartitionId { topic: topic.id, index },
-        leader: partition.leader.ok_or_else(no_leader)?,
-        leader_epoch: partition.leader_epoch,
+        leader: PartitionLeader::of(topic, index).ok_or_else(no_leader)?,
         batch_bytes_max: batch_bytes_max(&settings) as usize,
         needs_keys: settings.cleanup_policy.compact,
     }))

@@ -1,5 +1,6 @@
 //! The control plane's connections to other nodes, without I/O. controlplane/CLUSTER.md describes them.
 
+pub(crate) mod batch_sender;
 pub(crate) mod controller_client;
 mod controller_descriptions;
 mod controller_listener;
@@ -8,6 +9,7 @@ mod denials;
 pub(crate) mod envelope;
 pub(crate) mod events;
 pub(crate) mod frames;
+pub(crate) mod partition_leader;
 pub(crate) mod peer_client;
 mod quorum_client;
 pub(crate) mod sockets;

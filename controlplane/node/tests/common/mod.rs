@@ -48,6 +48,8 @@ pub struct World {
     pub jobs_stall: bool,
     /// What the node wants done on its sockets.
     pub network: VecDeque<NetworkWork>,
+    /// What the node has sent to the tier process.
+    pub tier: Vec<tier_link::ControlToTier>,
     /// Of the client whose requests are forwarded.
     pub principal: Principal,
     pub client_id: String,
@@ -84,6 +86,7 @@ impl World {
             jobs_stall: false,
             jobs: VecDeque::new(),
             network: VecDeque::new(),
+            tier: Vec::new(),
             disk_work: VecDeque::new(),
             principal: Principal::anonymous(),
             client_id: "client".to_owned(),
@@ -152,6 +155,7 @@ impl World {
         self.disk_work.extend(outputs.disk);
         self.jobs.extend(outputs.jobs);
         self.network.extend(outputs.network);
+        self.tier.extend(outputs.tier);
         if let Some(plane) = &mut self.plane {
             outputs.messages.into_iter().for_each(|down| plane.take(down));
         }
@@ -344,6 +348,7 @@ pub fn count_downs(downs: &[ToDataplane]) -> BTreeMap<&'static str, usize> {
             ToDataplane::RequestTime { .. } => "time",
             ToDataplane::ReadUsage { .. } | ToDataplane::CountErrors { .. } => "metrics",
             ToDataplane::Share(_) => "share",
+            ToDataplane::Tier(_) => "tier",
             ToDataplane::ReleaseCredit { .. } => "in hand",
             ToDataplane::InternalAppendPart { .. } => "part of an append",
             ToDataplane::InternalAppend(_) => "append",

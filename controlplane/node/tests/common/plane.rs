@@ -49,6 +49,8 @@ pub struct Plane {
     pub bodies: BTreeMap<u64, Bytes>,
     /// While this is set, the data plane does not send bodies.
     pub bodies_stall: bool,
+    /// The log of each tiered replica.
+    pub survey: Option<link::LogSurvey>,
     parts: BTreeMap<u64, BytesMut>,
     /// The parts of appends that have come.
     appends: BTreeMap<u64, BytesMut>,
@@ -101,6 +103,7 @@ impl Plane {
             bodies_stall: false,
             reads_stall: false,
             stalled_reads: Vec::new(),
+            survey: None,
             parts: BTreeMap::new(),
             appends: BTreeMap::new(),
             ups: VecDeque::new(),
@@ -237,6 +240,7 @@ impl Plane {
                 }
                 self.ups.push_back(ToControlPlane::InternalRead { id: read.id, result });
             }
+            ToDataplane::Tier(call) => self.survey(call),
             ToDataplane::ProducerIds { first, count } => self.producer_ids.push((first, count)),
             ToDataplane::Stop => {
                 self.stop_asked = true;
@@ -247,6 +251,15 @@ impl Plane {
             ToDataplane::DrainSockets(_) if self.never_done_reading => {}
             ToDataplane::DrainSockets(number) => self.ups.push_back(ToControlPlane::SocketsDrained(number)),
         }
+    }
+
+    fn survey(&mut self, call: link::TierCall) {
+        assert_eq!(self.assignments[&call.partition].leader_epoch, call.leader_epoch);
+        if let (Some(survey), link::TierStep::Tiered { end, .. }) = (&mut self.survey, call.step) {
+            survey.tiered_end = Some(end);
+        }
+        let survey = self.survey.clone().map(Box::new);
+        self.ups.push_back(ToControlPlane::Tier(link::TierToControlPlane::Surveyed { id: call.id, survey }));
     }
 
     fn check(&self, provenance: &Provenance, applied: Option<i64>) {

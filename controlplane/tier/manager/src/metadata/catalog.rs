@@ -5,7 +5,7 @@
 
 use super::records::{SegmentState, TierRecord};
 use super::segment_list::{ListedSegment, SegmentKey, SegmentList};
-use base::{Offset, PartitionId};
+use base::{Offset, PartitionId, PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use tier_link::{RemoteSegment, SegmentId, SegmentOrigin};
 
@@ -59,6 +59,11 @@ impl Catalog {
 
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &PartitionCatalog)> {
         self.partitions.iter().map(|(id, partition)| (*id, partition))
+    }
+
+    pub(crate) fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = PartitionId> {
+        let first = PartitionId { topic, index: PartitionIndex(0) };
+        self.partitions.range(first..).map(|(id, _)| *id).take_while(move |id| id.topic == topic)
     }
 }
 
@@ -115,6 +120,11 @@ impl PartitionCatalog {
 
     pub(crate) fn deleting(&self) -> &SegmentList {
         &self.deleting
+    }
+
+    /// The segments whose deletion has not started.
+    pub(crate) fn undeleted(&self) -> impl Iterator<Item = &ListedSegment> {
+        self.finished.iter().chain(self.started.iter())
     }
 
     pub(crate) fn has_objects(&self) -> bool {

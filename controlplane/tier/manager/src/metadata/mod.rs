@@ -4,3 +4,7 @@ pub(crate) mod catalog;
 pub(crate) mod partitioner;
 pub(crate) mod records;
 pub(crate) mod segment_list;
+pub(crate) mod topic;
+mod topic_reader;
+mod topic_writer;
+pub(crate) mod waiter;

@@ -1,7 +1,7 @@
 //! The segments of one partition that have the same state, in the order of their ends.
 
 use base::{LeaderEpoch, NodeId, Offset, PartitionId};
-use std::collections::{VecDeque, vec_deque};
+use std::collections::{BTreeMap, VecDeque, vec_deque};
 use tier_link::{EpochOffset, RemoteSegment, SegmentId, SegmentOrigin};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,11 +75,14 @@ impl ListedSegment {
 pub(crate) struct SegmentList {
     segments: VecDeque<ListedSegment>,
     bytes: u64,
+    /// How many segments end in each epoch.
+    last_epochs: BTreeMap<LeaderEpoch, usize>,
 }
 
 impl SegmentList {
     pub fn insert(&mut self, segment: ListedSegment) {
         self.bytes += u64::from(segment.bytes);
+        *self.last_epochs.entry(segment.last_epoch()).or_default() += 1;
         let at = self.position(segment.key()).expect_err("the catalog adds each segment once");
         self.segments.insert(at, segment);
     }
@@ -87,6 +90,9 @@ impl SegmentList {
     pub fn remove(&mut self, key: SegmentKey) -> Option<ListedSegment> {
         let segment = self.segments.remove(self.position(key).ok()?)?;
         self.bytes -= u64::from(segment.bytes);
+        if let Some(count @ 2..) = self.last_epochs.remove(&segment.last_epoch()) {
+            self.last_epochs.insert(segment.last_epoch(), count - 1);
+        }
         if self.segments.len() <= self.segments.capacity() / 4 {
             self.segments.shrink_to(2 * self.segments.len());
         }
@@ -109,6 +115,11 @@ impl SegmentList {
     /// All segments for `None`.
     pub fn after(&self, key: Option<SegmentKey>) -> vec_deque::Iter<'_, ListedSegment> {
         self.segments.range(self.segments.partition_point(|segment| Some(segment.key()) <= key)..)
+    }
+
+    /// The oldest epoch in which a segment ends.
+    pub fn oldest_epoch(&self) -> Option<LeaderEpoch> {
+        self.last_epochs.keys().next().copied()
     }
 
     pub fn count(&self) -> u64 {

@@ -1,0 +1,114 @@
+//! A read of `__remote_log_metadata` at another broker, with the requests of an ordinary consumer.
+
+use crate::network::events::PeerKind;
+use crate::network::partition_leader::PartitionLeader;
+use crate::network::peer_client::PeerRequest;
+use base::Offset;
+use tier_manager::{TopicRead, TopicReadResult};
+use wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use wire::messages::{FetchRequest, ListOffsetsRequest};
+use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
+
+/// The manager applies about a thousand records in one event.
+pub(super) const READ_BYTES: u32 = 128 << 10;
+const CONSUMER: i32 = -1;
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RemoteReadStep {
+    /// A new leader answers a Fetch with a high watermark that may be stale, but it refuses ListOffsets (KIP-207).
+    ConfirmWatermark,
+    Fetch,
+    /// The answer to a Fetch that is out of range lacks the log start.
+    FindLogStart,
+}
+
+pub(super) struct RemoteRead {
+    pub read: TopicRead,
+    pub leader: PartitionLeader,
+    pub step: RemoteReadStep,
+}
+
+pub(super) enum RemoteReadProgress {
+    Next(RemoteReadStep),
+    Done(TopicReadResult),
+}
+
+impl PeerRequest for RemoteRead {
+    const PEER: PeerKind = PeerKind::Broker;
+
+    fn api(&self) -> ApiKey {
+        if self.step == RemoteReadStep::Fetch { ApiKey::Fetch } else { ApiKey::ListOffsets }
+    }
+
+    fn in_version(&self, _: i16) -> Result<RequestKind, String> {
+        Ok(match self.step {
+            RemoteReadStep::ConfirmWatermark => self.list_offsets(LATEST).into(),
+            RemoteReadStep::Fetch => self.fetch().into(),
+            RemoteReadStep::FindLogStart => self.list_offsets(EARLIEST).into(),
+        })
+    }
+}
+
+impl RemoteRead {
+    pub fn on_response(&self, response: Option<ResponseKind>) -> RemoteReadProgress {
+        let failed = |problem| RemoteReadProgress::Done(TopicReadResult::Failed(problem));
+        match response.and_then(|response| self.progress(response)) {
+            Some(Ok(progress)) => progress,
+            Some(Err(code)) => failed(format!("broker {} answers {}", self.leader.node, ErrorCode::name_of(code))),
+            None => failed(format!("broker {} has not answered for the partition", self.leader.node)),
+        }
+    }
+
+    fn progress(&self, response: ResponseKind) -> Option<Result<RemoteReadProgress, i16>> {
+        use RemoteReadProgress::{Done, Next};
+        match response {
+            ResponseKind::ListOffsets(response) => {
+                let partition = response.topics.first()?.partitions.first()?;
+                Some(match (partition.error_code, self.step) {
+                    (0, RemoteReadStep::ConfirmWatermark) => Ok(Next(RemoteReadStep::Fetch)),
+                    (0, _) => Ok(Done(TopicReadResult::OutOfRange { log_start: Offset(partition.offset) })),
+                    (code, _) => Err(code),
+                })
+            }
+            ResponseKind::Fetch(response) => {
+                let partition = response.responses.first()?.partitions.first()?;
+                let batches = partition.records.clone().unwrap_or_default();
+                let end = Offset(partition.high_watermark);
+                Some(match partition.error_code {
+                    0 if end < Offset::ZERO => return None,
+                    0 => Ok(Done(TopicReadResult::Slice { batches, next: self.read.offset, end })),
+                    code if code == ErrorCode::OffsetOutOfRange.code() => Ok(Next(RemoteReadStep::FindLogStart)),
+                    code => Err(code),
+                })
+            }
+            _ => None,
+        }
+    }
+
+    fn list_offsets(&self, timestamp: i64) -> ListOffsetsRequest {
+        let partitions = vec![ListOffsetsPartition {
+            partition_index: self.read.index.0,
+            current_leader_epoch: self.leader.epoch.0,
+            timestamp,
+            ..Default::default()
+        }];
+        let topics = vec![ListOffsetsTopic { name: self.leader.topic.clone(), partitions, ..Default::default() }];
+        ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() }
+    }
+
+    fn fetch(&self) -> FetchRequest {
+        let partitions = vec![FetchPartition {
+            partition: self.read.index.0,
+            current_leader_epoch: self.leader.epoch.0,
+            fetch_offset: self.read.offset.0,
+            partition_max_bytes: READ_BYTES as i32,
+            ..Default::default()
+        }];
+        let topic_id = self.leader.partition.topic.0;
+        let topics = vec![FetchTopic { topic: self.leader.topic.clone(), topic_id, partitions, ..Default::default() }];
+        FetchRequest { topics, ..Default::default() }
+    }
+}
