@@ -1,0 +1,119 @@
+//! S3, Google Cloud Storage or Azure as the store.
+
+use crate::buffers::BufferPool;
+use crate::store::backend::{Backend, ListedObject, object_path, read_length};
+use crate::store::client::Client;
+use crate::store::errors::{failure, object_error};
+use crate::store::lane::Lane;
+use crate::store::upload::PartsUpload;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt};
+use object_store::path::Path;
+use object_store::{Attribute, Attributes, GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
+use std::io::Write;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+use tier_service::bucket::{Bucket, BucketError, Reply, Upload};
+
+/// S3 and Google need at least 5 MiB.
+const PART_BYTES: usize = 8 << 20;
+/// So many objects of a listing have one deadline. A page of S3 has as many.
+const PAGE_OBJECTS: usize = 1000;
+
+pub(super) struct CloudBucket {
+    client: Arc<Client>,
+    lane: Rc<Lane>,
+    buffers: BufferPool,
+    attributes: Attributes,
+}
+
+impl CloudBucket {
+    pub fn new(client: Client, storage_class: Option<String>, lane: Rc<Lane>, buffers: BufferPool) -> CloudBucket {
+        let attributes = storage_class.into_iter().map(|class| (Attribute::StorageClass, class)).collect();
+        CloudBucket { client: Arc::new(client), lane, buffers, attributes }
+    }
+
+    fn with_key<T: Send + 'static, F: Future<Output = Result<T, BucketError>> + Send>(
+        &self,
+        key: &str,
+        work: impl FnOnce(Arc<dyn ObjectStore>, Path) -> F + Send + 'static,
+    ) -> Reply<T> {
+        let client = Arc::clone(&self.client);
+        let key = object_path(key);
+        self.lane.run(async move { work(client.current().await, key?).await })
+    }
+}
+
+impl Bucket for CloudBucket {
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+        let buffers = self.buffers.clone();
+        self.with_key(key, |store, key| async move {
+            let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
+            download(store.get_opts(&key, options).await.map_err(object_error)?, &buffers).await
+        })
+    }
+
+    fn put(&self, key: &str, pieces: Vec<Bytes>) -> Reply<()> {
+        let options = self.attributes.clone().into();
+        self.with_key(key, |store, key| async move {
+            store.put_opts(&key, PutPayload::from_iter(pieces), options).await.map(drop).map_err(failure)
+        })
+    }
+
+    fn begin_upload(&self, key: &str) -> Reply<Box<dyn Upload>> {
+        let options = self.attributes.clone().into();
+        let begun = self
+            .with_key(key, |store, key| async move { store.put_multipart_opts(&key, options).await.map_err(failure) });
+        PartsUpload::after(begun, Rc::clone(&self.lane), PART_BYTES)
+    }
+
+    fn delete(&self, key: &str) -> Reply<()> {
+        self.with_key(key, |store, key| async move {
+            match store.delete(&key).await.map_err(object_error) {
+                Err(BucketError::NotFound) => Ok(()),
+                other => other,
+            }
+        })
+    }
+}
+
+impl Backend for CloudBucket {
+    fn list(&self, folder: &str) -> Reply<Vec<ListedObject>> {
+        let client = Arc::clone(&self.client);
+        let lane = Rc::clone(&self.lane);
+        let folder = folder.strip_suffix('/').map(object_path).transpose();
+        Box::pin(async move {
+            let mut rest = lane.run(async move { Ok(client.current().await.list(folder?.as_ref())) }).await?;
+            let mut objects = Vec::new();
+            loop {
+                let next = lane.run(async move {
+                    let page = rest.by_ref().take(PAGE_OBJECTS).map_ok(listed).try_collect::<Vec<_>>().await;
+                    Ok((page.map_err(failure)?, rest))
+                });
+                let page;
+                (page, rest) = next.await?;
+                let is_last = page.len() < PAGE_OBJECTS;
+                objects.extend(page);
+                if is_last {
+                    return Ok(objects);
+                }
+            }
+        })
+    }
+}
+
+fn listed(object: ObjectMeta) -> ListedObject {
+    ListedObject { key: object.location.into(), bytes: object.size, modified: object.last_modified.timestamp_millis() }
+}
+
+async fn download(answer: GetResult, buffers: &BufferPool) -> Result<Bytes, BucketError> {
+    let wrong_length = || BucketError::Failed("the server sent another number of bytes than it announced".to_owned());
+    let mut buffer = buffers.take(read_length(&answer.range)?);
+    let mut unfilled = buffer.as_mut();
+    let mut body = answer.into_stream();
+    while let Some(piece) = body.try_next().await.map_err(failure)? {
+        unfilled.write_all(&piece).map_err(|_| wrong_length())?;
+    }
+    if unfilled.is_empty() { Ok(buffer.freeze()) } else { Err(wrong_length()) }
+}

@@ -1,0 +1,180 @@
+//! A directory as the store. `object_store` writes the files, and syncs them and their folders. Reading, listing and
+//! deleting go around it, because it cannot fill a given buffer, and hides its staging files.
+//!
+//! A missing root is a failure of the store, such as a file system that is not mounted. No request creates it.
+
+use crate::buffers::BufferPool;
+use crate::store::backend::{Backend, ListedObject, object_path, read_length};
+use crate::store::errors::failure;
+use crate::store::lane::Lane;
+use crate::store::upload::PartsUpload;
+use bytes::Bytes;
+use object_store::local::LocalFileSystem;
+use object_store::{ObjectStoreExt, PutPayload};
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use tier_service::bucket::{Bucket, BucketError, Reply, Upload};
+use tokio::runtime::Handle;
+
+/// A small part is still in the processor's cache when it is written.
+const PART_BYTES: usize = 1 << 20;
+
+pub(super) struct Directory {
+    root: Root,
+    lane: Rc<Lane>,
+    buffers: BufferPool,
+}
+
+/// All its methods block.
+#[derive(Clone)]
+struct Root(Arc<Path>);
+
+/// What one folder holds.
+#[derive(Default)]
+struct Entries {
+    objects: Vec<ListedObject>,
+    folders: Vec<String>,
+}
+
+impl Directory {
+    pub fn new(root: &Path, lane: Rc<Lane>, buffers: BufferPool) -> Directory {
+        Directory { root: Root(root.into()), lane, buffers }
+    }
+
+    fn with_key<T: Send + 'static>(
+        &self,
+        key: &str,
+        work: impl FnOnce(Root, object_store::path::Path) -> Result<T, BucketError> + Send + 'static,
+    ) -> Reply<T> {
+        let root = self.root.clone();
+        let key = object_path(key);
+        self.lane.run_blocking(move || work(root, key?))
+    }
+}
+
+impl Bucket for Directory {
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+        let buffers = self.buffers.clone();
+        self.with_key(key, move |root, key| root.read(key.as_ref(), range, &buffers))
+    }
+
+    fn put(&self, key: &str, pieces: Vec<Bytes>) -> Reply<()> {
+        let opened = self.with_key(key, |root, key| Ok((root.writer()?, key)));
+        let lane = Rc::clone(&self.lane);
+        Box::pin(async move {
+            let (writer, key) = opened.await?;
+            lane.run(async move { writer.put(&key, PutPayload::from_iter(pieces)).await.map(drop).map_err(failure) })
+                .await
+        })
+    }
+
+    fn begin_upload(&self, key: &str) -> Reply<Box<dyn Upload>> {
+        // `put_multipart` creates its file on the calling thread.
+        let begin = |root: Root, key| Handle::current().block_on(root.writer()?.put_multipart(&key)).map_err(failure);
+        PartsUpload::after(self.with_key(key, begin), Rc::clone(&self.lane), PART_BYTES)
+    }
+
+    fn delete(&self, key: &str) -> Reply<()> {
+        self.with_key(key, |root, key| root.remove(key.as_ref()))
+    }
+}
+
+impl Backend for Directory {
+    fn list(&self, folder: &str) -> Reply<Vec<ListedObject>> {
+        let root = self.root.clone();
+        let lane = Rc::clone(&self.lane);
+        let mut folders = vec![folder.to_owned()];
+        Box::pin(async move {
+            let mut objects = Vec::new();
+            while let Some(folder) = folders.pop() {
+                let root = root.clone();
+                let entries = lane.run_blocking(move || root.unless_missing(&folder, root.entries(&folder))).await?;
+                objects.extend(entries.objects);
+                folders.extend(entries.folders);
+            }
+            Ok(objects)
+        })
+    }
+}
+
+impl Root {
+    fn missing(&self) -> BucketError {
+        BucketError::Failed(format!("the directory {} is missing; mount it, or create it", self.0.display()))
+    }
+
+    fn error(&self, key: &str, error: &io::Error) -> BucketError {
+        match error.kind() {
+            ErrorKind::NotFound if self.0.is_dir() => BucketError::NotFound,
+            ErrorKind::NotFound => self.missing(),
+            _ => BucketError::Failed(format!("{}: {error}", self.0.join(key).display())),
+        }
+    }
+
+    /// A missing file or folder below the root is no error.
+    fn unless_missing<T: Default>(&self, key: &str, result: io::Result<T>) -> Result<T, BucketError> {
+        match result.map_err(|error| self.error(key, &error)) {
+            Err(BucketError::NotFound) => Ok(T::default()),
+            other => other,
+        }
+    }
+
+    fn writer(&self) -> Result<LocalFileSystem, BucketError> {
+        match LocalFileSystem::new_with_prefix(&self.0) {
+            Ok(writer) => Ok(writer.with_fsync(true)),
+            Err(_) if matches!(self.0.try_exists(), Ok(false)) => Err(self.missing()),
+            Err(error) => Err(failure(error)),
+        }
+    }
+
+    fn read(&self, key: &str, range: Option<Range<u64>>, buffers: &BufferPool) -> Result<Bytes, BucketError> {
+        let failed = |error| self.error(key, &error);
+        let file = File::open(self.0.join(key)).map_err(failed)?;
+        let size = file.metadata().map_err(failed)?.len();
+        let range = match range {
+            Some(range) if range.start >= size => return Err(BucketError::TooShort),
+            Some(range) => range.start..range.end.min(size),
+            None => 0..size,
+        };
+        let mut buffer = buffers.take(read_length(&range)?);
+        file.read_exact_at(buffer.as_mut(), range.start).map_err(failed)?;
+        Ok(buffer.freeze())
+    }
+
+    /// Also removes the folders that become empty, because a bucket has none.
+    fn remove(&self, key: &str) -> Result<(), BucketError> {
+        self.unless_missing(key, std::fs::remove_file(self.0.join(key)))?;
+        for (end, _) in key.rmatch_indices('/') {
+            if std::fs::remove_dir(self.0.join(&key[..end])).is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn entries(&self, folder: &str) -> io::Result<Entries> {
+        let mut entries = Entries::default();
+        for entry in std::fs::read_dir(self.0.join(folder))? {
+            let entry = entry?;
+            // Keys are UTF-8. The root may be that of a file system, whose lost+found only its administrator can read.
+            let name = entry.file_name();
+            let Some(name) = name.to_str().filter(|name| *name != "lost+found") else { continue };
+            match std::fs::metadata(entry.path()) {
+                Ok(file) if file.is_dir() => entries.folders.push(format!("{folder}{name}/")),
+                Ok(file) => entries.objects.push(ListedObject {
+                    key: format!("{folder}{name}"),
+                    bytes: file.len(),
+                    modified: file.mtime().saturating_mul(1000).saturating_add(file.mtime_nsec() / 1_000_000),
+                }),
+                // A broker has just deleted or renamed it.
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(entries)
+    }
+}

@@ -1,0 +1,10 @@
+//! The object stores behind `Bucket`.
+
+pub(crate) mod backend;
+mod client;
+mod cloud;
+mod directory;
+mod errors;
+mod lane;
+pub(crate) mod opening;
+mod upload;
