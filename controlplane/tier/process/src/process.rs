@@ -17,8 +17,8 @@ use std::task::{Context, Poll};
 use std::time::{Duration, UNIX_EPOCH};
 use tier_link::frame::{decode_message, encode_head};
 use tier_link::{CONTROL_SOCKET, CORES_SOCKET};
-use tier_service::bucket::{Bucket, BucketError, Reply};
-use tier_service::{Buckets, ConnectionId, Output, ServiceOptions, TierService};
+use tier_service::bucket::{Bucket, BucketError, BucketReply};
+use tier_service::{Buckets, ConnectionId, ServiceOptions, ServiceOutput, TierService};
 use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
@@ -97,7 +97,7 @@ pub fn run_tier_process(settings: &StoreSettings, run_dir: &Path, on_ready: &dyn
     })
 }
 
-async fn report_probe(reply: Reply<Bytes>, store: &StoreSettings) {
+async fn report_probe(reply: BucketReply<Bytes>, store: &StoreSettings) {
     match reply.await {
         Err(BucketError::Failed(error)) => {
             tracing::warn!(%store, error, "the store of tiered storage fails; segments stay local until it works");
@@ -194,14 +194,14 @@ impl Process {
         result.map_err(io::Error::other)
     }
 
-    fn send(&self, output: Output) {
+    fn send(&self, output: ServiceOutput) {
         let mut head = Vec::new();
         let (id, payload) = match output {
-            Output::Control(message) => {
+            ServiceOutput::Control(message) => {
                 encode_head(&message, 0, &mut head);
                 (self.control, Vec::new())
             }
-            Output::Core { connection, message, payload } => {
+            ServiceOutput::Core { connection, message, payload } => {
                 encode_head(&message, payload.iter().map(Bytes::len).sum(), &mut head);
                 (Some(connection.0), payload)
             }

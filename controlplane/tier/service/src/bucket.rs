@@ -5,7 +5,7 @@ use futures_util::future::LocalBoxFuture;
 use std::ops::Range;
 
 /// Each request has a deadline, so each reply comes. Dropping a reply abandons its request, which may still take effect.
-pub type Reply<T> = LocalBoxFuture<'static, Result<T, BucketError>>;
+pub type BucketReply<T> = LocalBoxFuture<'static, Result<T, BucketError>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
@@ -22,15 +22,15 @@ pub enum BucketError {
 /// Keys do not have the prefix from the settings.
 pub trait Bucket {
     /// Reads the whole object, or a range. A range that ends after the object gives fewer bytes.
-    fn get(&self, key: &str, range: Option<Range<u64>>) -> Reply<Bytes>;
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> BucketReply<Bytes>;
 
     /// The object appears whole or not at all. It is durable when the reply comes.
-    fn put(&self, key: &str, pieces: Vec<Bytes>) -> Reply<()>;
+    fn put(&self, key: &str, pieces: Vec<Bytes>) -> BucketReply<()>;
 
-    fn begin_upload(&self, key: &str) -> Reply<Box<dyn Upload>>;
+    fn begin_upload(&self, key: &str) -> BucketReply<Box<dyn Upload>>;
 
     /// A missing object is no error.
-    fn delete(&self, key: &str) -> Reply<()>;
+    fn delete(&self, key: &str) -> BucketReply<()>;
 }
 
 /// An object that is written in parts. Dropping it aborts the upload, as far as the store can be reached.
@@ -39,8 +39,8 @@ pub trait Upload {
     fn part_bytes(&self) -> usize;
 
     /// Parts count in the order of the calls. Several may be under way.
-    fn put_part(&mut self, pieces: Vec<Bytes>) -> Reply<()>;
+    fn put_part(&mut self, pieces: Vec<Bytes>) -> BucketReply<()>;
 
     /// All parts must have succeeded. The object is durable when the reply comes.
-    fn complete(self: Box<Self>) -> Reply<()>;
+    fn complete(self: Box<Self>) -> BucketReply<()>;
 }

@@ -1,7 +1,7 @@
 //! Asks the data cores for the segments that are copied.
 
 use crate::copy::Source;
-use crate::output::{Outbox, Output};
+use crate::output::{Outbox, ServiceOutput};
 use crate::runtime::Runtime;
 use base::ConnectionId;
 use bytes::Bytes;
@@ -63,7 +63,11 @@ impl Core {
     fn send(&mut self, request: Request) {
         self.last_id += 1;
         let message = TierToCore::Request { id: self.last_id, segment: request.segment, request: request.request };
-        self.outbox.borrow_mut().push_back(Output::Core { connection: self.connection, message, payload: Vec::new() });
+        self.outbox.borrow_mut().push_back(ServiceOutput::Core {
+            connection: self.connection,
+            message,
+            payload: Vec::new(),
+        });
         self.open.insert(self.last_id, request);
     }
 }

@@ -21,8 +21,8 @@ mod service;
 mod store;
 
 pub use base::ConnectionId;
-pub use options::{Buckets, CHUNK_BYTES_DIRECTORY, CHUNK_BYTES_NETWORK, ServiceOptions};
-pub use output::Output;
+pub use options::{Buckets, ServiceOptions};
+pub use output::ServiceOutput;
 pub use segment_reader::SegmentReader;
 pub use service::{ProtocolError, TierService};
 pub use store::SegmentError;

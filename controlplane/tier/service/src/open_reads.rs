@@ -1,6 +1,6 @@
 //! The requests of the cores that have no answer yet. Each is a task.
 
-use crate::output::{Outbox, Output};
+use crate::output::{Outbox, ServiceOutput};
 use crate::read::{Answered, Readers};
 use crate::runtime::Runtime;
 use base::{ConnectionId, Offset, PartitionId};
@@ -60,7 +60,7 @@ impl OpenReads {
             Err(error) => (Err(error), Vec::new()),
         };
         let (connection, id) = key;
-        self.outbox.borrow_mut().push_back(Output::Core {
+        self.outbox.borrow_mut().push_back(ServiceOutput::Core {
             connection,
             message: TierToCore::Answer { id, result },
             payload,

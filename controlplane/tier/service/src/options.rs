@@ -6,10 +6,10 @@ use std::time::Duration;
 use tier_format::Layout;
 
 /// A directory answers at once, and small chunks stay in the processor's cache until they are sent.
-pub const CHUNK_BYTES_DIRECTORY: u32 = 1 << 20;
+const CHUNK_BYTES_DIRECTORY: u32 = 1 << 20;
 const READ_AHEAD_DIRECTORY: u32 = 2;
 /// A server takes long for the first byte of each request, and limits the speed of each connection.
-pub const CHUNK_BYTES_NETWORK: u32 = 4 << 20;
+const CHUNK_BYTES_NETWORK: u32 = 4 << 20;
 const READ_AHEAD_NETWORK: u32 = 8;
 
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use tier_link::{TierToControl, TierToCore};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Output {
+pub enum ServiceOutput {
     Control(TierToControl),
     /// The pieces of the payload are slices of cached chunks.
     Core {
@@ -18,4 +18,4 @@ pub enum Output {
     },
 }
 
-pub(crate) type Outbox = Rc<RefCell<VecDeque<Output>>>;
+pub(crate) type Outbox = Rc<RefCell<VecDeque<ServiceOutput>>>;

@@ -5,7 +5,7 @@ use crate::cores::Cores;
 use crate::delete::delete_segment;
 use crate::open_reads::OpenReads;
 use crate::options::{Buckets, ServiceOptions};
-use crate::output::{Outbox, Output};
+use crate::output::{Outbox, ServiceOutput};
 use crate::read::Readers;
 use crate::runtime::Executor;
 use crate::store::Store;
@@ -113,7 +113,7 @@ impl TierService {
     pub fn control_lost(&mut self) {
         self.cluster_id = None;
         self.orders.take().values().for_each(AbortHandle::abort);
-        self.outbox.borrow_mut().retain(|output| !matches!(output, Output::Control(_)));
+        self.outbox.borrow_mut().retain(|output| !matches!(output, ServiceOutput::Control(_)));
         self.store.lists.borrow_mut().outdate();
     }
 
@@ -151,7 +151,7 @@ impl TierService {
         self.reads.close(lost);
         self.outbox
             .borrow_mut()
-            .retain(|output| !matches!(output, Output::Core { connection, .. } if *connection == lost));
+            .retain(|output| !matches!(output, ServiceOutput::Core { connection, .. } if *connection == lost));
     }
 
     pub fn poll(&mut self, now: Now, context: &mut Context<'_>) {
@@ -162,7 +162,7 @@ impl TierService {
         }
     }
 
-    pub fn next_output(&mut self) -> Option<Output> {
+    pub fn next_output(&mut self) -> Option<ServiceOutput> {
         self.outbox.borrow_mut().pop_front()
     }
 
@@ -172,7 +172,7 @@ impl TierService {
     }
 
     fn tell_control(&self, message: TierToControl) {
-        self.outbox.borrow_mut().push_back(Output::Control(message));
+        self.outbox.borrow_mut().push_back(ServiceOutput::Control(message));
     }
 
     fn begin_order(&self, task: u64, work: LocalBoxFuture<'static, Result<(), String>>) {
@@ -181,7 +181,7 @@ impl TierService {
         let handle = self.executor.runtime().spawn(Box::pin(async move {
             let result = work.await;
             orders.borrow_mut().remove(&task);
-            outbox.borrow_mut().push_back(Output::Control(TierToControl::Done { task, result }));
+            outbox.borrow_mut().push_back(ServiceOutput::Control(TierToControl::Done { task, result }));
         }));
         let earlier = self.orders.borrow_mut().insert(task, handle);
         debug_assert!(earlier.is_none(), "the control plane numbers its tasks");

@@ -2,7 +2,7 @@
 
 use object_store::path::Path;
 use std::ops::Range;
-use tier_service::bucket::{Bucket, BucketError, Reply};
+use tier_service::bucket::{Bucket, BucketError, BucketReply};
 
 /// No segment is larger, so a larger read would only exhaust the memory.
 const READ_BYTES_MAX: u64 = i32::MAX as u64;
@@ -10,7 +10,7 @@ const READ_BYTES_MAX: u64 = i32::MAX as u64;
 /// Its keys have the prefix from the settings.
 pub(super) trait Backend: Bucket {
     /// All objects below a folder, in any order. `folder` is empty or ends with a slash.
-    fn list(&self, folder: &str) -> Reply<Vec<ListedObject>>;
+    fn list(&self, folder: &str) -> BucketReply<Vec<ListedObject>>;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

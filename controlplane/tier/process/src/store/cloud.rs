@@ -14,7 +14,7 @@ use std::io::Write;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
-use tier_service::bucket::{Bucket, BucketError, Reply, Upload};
+use tier_service::bucket::{Bucket, BucketError, BucketReply, Upload};
 
 /// S3 and Google need at least 5 MiB.
 const PART_BYTES: usize = 8 << 20;
@@ -38,7 +38,7 @@ impl CloudBucket {
         &self,
         key: &str,
         work: impl FnOnce(Arc<dyn ObjectStore>, Path) -> F + Send + 'static,
-    ) -> Reply<T> {
+    ) -> BucketReply<T> {
         let client = Arc::clone(&self.client);
         let key = object_path(key);
         self.lane.run(async move { work(client.current().await, key?).await })
@@ -46,7 +46,7 @@ impl CloudBucket {
 }
 
 impl Bucket for CloudBucket {
-    fn get(&self, key: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> BucketReply<Bytes> {
         let buffers = self.buffers.clone();
         self.with_key(key, |store, key| async move {
             let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
@@ -54,21 +54,21 @@ impl Bucket for CloudBucket {
         })
     }
 
-    fn put(&self, key: &str, pieces: Vec<Bytes>) -> Reply<()> {
+    fn put(&self, key: &str, pieces: Vec<Bytes>) -> BucketReply<()> {
         let options = self.attributes.clone().into();
         self.with_key(key, |store, key| async move {
             store.put_opts(&key, PutPayload::from_iter(pieces), options).await.map(drop).map_err(failure)
         })
     }
 
-    fn begin_upload(&self, key: &str) -> Reply<Box<dyn Upload>> {
+    fn begin_upload(&self, key: &str) -> BucketReply<Box<dyn Upload>> {
         let options = self.attributes.clone().into();
         let begun = self
             .with_key(key, |store, key| async move { store.put_multipart_opts(&key, options).await.map_err(failure) });
         PartsUpload::after(begun, Rc::clone(&self.lane), PART_BYTES)
     }
 
-    fn delete(&self, key: &str) -> Reply<()> {
+    fn delete(&self, key: &str) -> BucketReply<()> {
         self.with_key(key, |store, key| async move {
             match store.delete(&key).await.map_err(object_error) {
                 Err(BucketError::NotFound) => Ok(()),
@@ -79,7 +79,7 @@ impl Bucket for CloudBucket {
 }
 
 impl Backend for CloudBucket {
-    fn list(&self, folder: &str) -> Reply<Vec<ListedObject>> {
+    fn list(&self, folder: &str) -> BucketReply<Vec<ListedObject>> {
         let client = Arc::clone(&self.client);
         let lane = Rc::clone(&self.lane);
         let folder = folder.strip_suffix('/').map(object_path).transpose();

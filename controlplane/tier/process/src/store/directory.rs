@@ -18,7 +18,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
-use tier_service::bucket::{Bucket, BucketError, Reply, Upload};
+use tier_service::bucket::{Bucket, BucketError, BucketReply, Upload};
 use tokio::runtime::Handle;
 
 /// A small part is still in the processor's cache when it is written.
@@ -50,7 +50,7 @@ impl Directory {
         &self,
         key: &str,
         work: impl FnOnce(Root, object_store::path::Path) -> Result<T, BucketError> + Send + 'static,
-    ) -> Reply<T> {
+    ) -> BucketReply<T> {
         let root = self.root.clone();
         let key = object_path(key);
         self.lane.run_blocking(move || work(root, key?))
@@ -58,12 +58,12 @@ impl Directory {
 }
 
 impl Bucket for Directory {
-    fn get(&self, key: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> BucketReply<Bytes> {
         let buffers = self.buffers.clone();
         self.with_key(key, move |root, key| root.read(key.as_ref(), range, &buffers))
     }
 
-    fn put(&self, key: &str, pieces: Vec<Bytes>) -> Reply<()> {
+    fn put(&self, key: &str, pieces: Vec<Bytes>) -> BucketReply<()> {
         let opened = self.with_key(key, |root, key| Ok((root.writer()?, key)));
         let lane = Rc::clone(&self.lane);
         Box::pin(async move {
@@ -73,19 +73,19 @@ impl Bucket for Directory {
         })
     }
 
-    fn begin_upload(&self, key: &str) -> Reply<Box<dyn Upload>> {
+    fn begin_upload(&self, key: &str) -> BucketReply<Box<dyn Upload>> {
         // `put_multipart` creates its file on the calling thread.
         let begin = |root: Root, key| Handle::current().block_on(root.writer()?.put_multipart(&key)).map_err(failure);
         PartsUpload::after(self.with_key(key, begin), Rc::clone(&self.lane), PART_BYTES)
     }
 
-    fn delete(&self, key: &str) -> Reply<()> {
+    fn delete(&self, key: &str) -> BucketReply<()> {
         self.with_key(key, |root, key| root.remove(key.as_ref()))
     }
 }
 
 impl Backend for Directory {
-    fn list(&self, folder: &str) -> Reply<Vec<ListedObject>> {
+    fn list(&self, folder: &str) -> BucketReply<Vec<ListedObject>> {
         let root = self.root.clone();
         let lane = Rc::clone(&self.lane);
         let mut folders = vec![folder.to_owned()];

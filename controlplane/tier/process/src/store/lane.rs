@@ -4,7 +4,7 @@ use std::io;
 use std::rc::Rc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
-use tier_service::bucket::{BucketError, Reply};
+use tier_service::bucket::{BucketError, BucketReply};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -51,7 +51,7 @@ impl Lane {
     pub fn run<T: Send + 'static>(
         self: &Rc<Self>,
         work: impl Future<Output = Result<T, BucketError>> + Send + 'static,
-    ) -> Reply<T> {
+    ) -> BucketReply<T> {
         self.run_within(self.timeout, Box::pin(work))
     }
 
@@ -59,7 +59,7 @@ impl Lane {
         self: &Rc<Self>,
         timeout: Duration,
         work: futures_util::future::BoxFuture<'static, Result<T, BucketError>>,
-    ) -> Reply<T> {
+    ) -> BucketReply<T> {
         self.reply(timeout, self.runtime.spawn(work))
     }
 
@@ -67,7 +67,7 @@ impl Lane {
     pub fn run_blocking<T: Send + 'static>(
         self: &Rc<Self>,
         work: impl FnOnce() -> Result<T, BucketError> + Send + 'static,
-    ) -> Reply<T> {
+    ) -> BucketReply<T> {
         self.reply(self.timeout, self.runtime.spawn_blocking(work))
     }
 
@@ -81,7 +81,11 @@ impl Lane {
         });
     }
 
-    fn reply<T: 'static>(self: &Rc<Self>, timeout: Duration, task: JoinHandle<Result<T, BucketError>>) -> Reply<T> {
+    fn reply<T: 'static>(
+        self: &Rc<Self>,
+        timeout: Duration,
+        task: JoinHandle<Result<T, BucketError>>,
+    ) -> BucketReply<T> {
         let request = Request { task, _lane: Rc::clone(self) };
         let _timers_of_lane = self.runtime.enter();
         let limited = tokio::time::timeout(timeout, request.result());

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use settings::{StoreLayout, StoreRoot, StoreSettings};
 use std::ops::Range;
 use tier_format::Layout;
-use tier_service::bucket::{Bucket, BucketError, Reply, Upload};
+use tier_service::bucket::{Bucket, BucketError, BucketReply, Upload};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreAccess {
@@ -69,7 +69,7 @@ impl TierStore {
 
     /// The objects whose keys begin with `start`, in the order of their keys. A directory's staging files are among
     /// them, and `delete` removes those too.
-    pub fn list(&self, start: &str) -> Reply<Vec<ListedObject>> {
+    pub fn list(&self, start: &str) -> BucketReply<Vec<ListedObject>> {
         let start = self.whole_key(start);
         let listing = self.backend.list(start.trim_end_matches(|c| c != '/'));
         let prefix_bytes = self.prefix.len();
@@ -86,7 +86,7 @@ impl TierStore {
         format!("{}{key}", self.prefix)
     }
 
-    fn change<T>(&self, key: &str, request: impl FnOnce(&str) -> Reply<T>) -> Reply<T> {
+    fn change<T>(&self, key: &str, request: impl FnOnce(&str) -> BucketReply<T>) -> BucketReply<T> {
         match self.access {
             StoreAccess::ReadWrite => request(&self.whole_key(key)),
             StoreAccess::ReadOnly => {
@@ -97,7 +97,7 @@ impl TierStore {
 }
 
 impl Bucket for TierStore {
-    fn get(&self, key: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> BucketReply<Bytes> {
         // HTTP cannot ask for no bytes.
         if range.as_ref().is_some_and(Range::is_empty) {
             return Box::pin(async { Ok(Bytes::new()) });
@@ -105,15 +105,15 @@ impl Bucket for TierStore {
         self.backend.get(&self.whole_key(key), range)
     }
 
-    fn put(&self, key: &str, pieces: Vec<Bytes>) -> Reply<()> {
+    fn put(&self, key: &str, pieces: Vec<Bytes>) -> BucketReply<()> {
         self.change(key, |key| self.backend.put(key, pieces))
     }
 
-    fn begin_upload(&self, key: &str) -> Reply<Box<dyn Upload>> {
+    fn begin_upload(&self, key: &str) -> BucketReply<Box<dyn Upload>> {
         self.change(key, |key| self.backend.begin_upload(key))
     }
 
-    fn delete(&self, key: &str) -> Reply<()> {
+    fn delete(&self, key: &str) -> BucketReply<()> {
         self.change(key, |key| self.backend.delete(key))
     }
 }

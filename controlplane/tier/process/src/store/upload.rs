@@ -6,7 +6,7 @@ use bytes::Bytes;
 use object_store::{MultipartUpload, PutPayload};
 use std::rc::Rc;
 use std::sync::Arc;
-use tier_service::bucket::{Reply, Upload};
+use tier_service::bucket::{BucketReply, Upload};
 use tokio::sync::Mutex;
 
 /// Completing syncs a file or joins the parts. It gets the time of one more request for each so many bytes.
@@ -21,7 +21,11 @@ pub(super) struct PartsUpload {
 }
 
 impl PartsUpload {
-    pub fn after(begun: Reply<Box<dyn MultipartUpload>>, lane: Rc<Lane>, part_bytes: usize) -> Reply<Box<dyn Upload>> {
+    pub fn after(
+        begun: BucketReply<Box<dyn MultipartUpload>>,
+        lane: Rc<Lane>,
+        part_bytes: usize,
+    ) -> BucketReply<Box<dyn Upload>> {
         Box::pin(async move {
             let upload = Arc::new(Mutex::new(Some(begun.await?)));
             Ok(Box::new(PartsUpload { lane, upload, part_bytes, bytes: 0 }) as Box<dyn Upload>)
@@ -34,7 +38,7 @@ impl Upload for PartsUpload {
         self.part_bytes
     }
 
-    fn put_part(&mut self, pieces: Vec<Bytes>) -> Reply<()> {
+    fn put_part(&mut self, pieces: Vec<Bytes>) -> BucketReply<()> {
         let payload = PutPayload::from_iter(pieces);
         self.bytes += payload.content_length();
         let mut upload = self.upload.try_lock().expect("only the end of the upload shares the lock");
@@ -42,7 +46,7 @@ impl Upload for PartsUpload {
         self.lane.run(async { part.await.map_err(failure) })
     }
 
-    fn complete(self: Box<Self>) -> Reply<()> {
+    fn complete(self: Box<Self>) -> BucketReply<()> {
         let upload = Arc::clone(&self.upload);
         let work = async move {
             let mut upload = upload.lock().await;

@@ -4,7 +4,7 @@ use super::aborted::Transactions;
 use super::copies::RemoteLog;
 use super::cursors::Trail;
 use crate::lists::Span;
-use crate::store::{self, BatchWalk, Place, Rank, Run, SegmentView};
+use crate::store::{self, BatchWalk, Place, Rank, Run, SegmentView, seek_offset};
 use base::Offset;
 use batch::{BATCH_HEADER_SIZE, BatchHeader};
 use futures_util::FutureExt;
@@ -97,7 +97,7 @@ impl RecordsRead<'_> {
     async fn begin_walk(&self, view: &SegmentView, from: Offset) -> store::Result<BatchWalk> {
         let trail = self.previous.filter(|trail| trail.segment == view.segment.id);
         let place = trail.and_then(|trail| [trail.end, trail.start].into_iter().find(|place| place.offset <= from));
-        let Some(place) = place else { return view.seek_offset(from).await };
+        let Some(place) = place else { return seek_offset(view, from).await };
         let mut walk = BatchWalk::new(view, place);
         walk.skip_to(from).await?;
         Ok(walk)

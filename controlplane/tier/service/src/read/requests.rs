@@ -6,7 +6,7 @@ use super::leases::Leases;
 use super::quota::FetchQuota;
 use super::records::{FoundRecords, RecordsRead};
 use super::search::{largest_timestamp, offset_at};
-use crate::store::{Rank, SegmentView, Store};
+use crate::store::{Rank, SegmentView, Store, load_verified};
 use base::{LeaderEpoch, Offset, PartitionId, ProducerId};
 use bytes::Bytes;
 use futures_util::future::try_join;
@@ -136,7 +136,7 @@ impl Readers {
         if range.end > view.log_bytes() {
             return Err(RemoteError::NoSegment);
         }
-        let (run, verified_end) = view.load_verified(range.clone()).await?;
+        let (run, verified_end) = load_verified(&view, range.clone()).await?;
         let pieces = run.pieces(range.clone());
         self.leases.borrow_mut().hold(segment, range.end..verified_end, run, self.store.runtime.now());
         Ok(pieces)

@@ -3,7 +3,7 @@
 use super::copies::{RemoteLog, SEGMENTS_PER_TURN};
 use crate::lists::Span;
 use crate::runtime::give_turn;
-use crate::store::{self, BatchWalk, SegmentView};
+use crate::store::{self, BatchWalk, SegmentView, seek_offset, seek_time};
 use base::Offset;
 use base::limits::INFLATE_BYTES_MAX;
 use batch::{BatchHeader, BatchView, InflateLimits, NO_TIMESTAMP, Walk, walk_records};
@@ -80,7 +80,7 @@ async fn first_in(view: &SegmentView, span: &Span, timestamp: i64) -> store::Res
     if view.segment.largest_timestamp < timestamp {
         return Ok(None);
     }
-    let mut walk = view.seek_time(span.from, timestamp).await?;
+    let mut walk = seek_time(view, span.from, timestamp).await?;
     let mut found = None;
     while found.is_none()
         && let Some(header) = take_reaching(&mut walk, span, timestamp).await?
@@ -106,7 +106,7 @@ async fn largest_in(view: &SegmentView, span: &Span, largest: &mut Largest) -> s
         return Ok(());
     }
     // That record lies outside the span, and no index knows the largest of the others.
-    let mut walk = view.seek_offset(span.from).await?;
+    let mut walk = seek_offset(view, span.from).await?;
     while let Some(header) = take_reaching(&mut walk, span, largest.precedence.0).await? {
         if header.records_count == 0 && header.base_offset < span.end {
             largest.offer(header.max_timestamp.0, header.base_offset, None);

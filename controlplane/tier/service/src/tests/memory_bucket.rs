@@ -1,6 +1,6 @@
 //! A bucket that records its downloads, and can hold them back.
 
-use crate::bucket::{Bucket, BucketError, Reply, Upload};
+use crate::bucket::{Bucket, BucketError, BucketReply, Upload};
 use bytes::Bytes;
 use futures_channel::oneshot;
 use std::cell::{Cell, RefCell};
@@ -29,7 +29,7 @@ impl MemoryBucket {
 }
 
 impl Bucket for MemoryBucket {
-    fn get(&self, key: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> BucketReply<Bytes> {
         self.gets.borrow_mut().push(key.into());
         let result = match (self.objects.borrow().get(key), range) {
             _ if self.is_down.get() => Err(BucketError::Failed("connection refused".into())),
@@ -46,16 +46,16 @@ impl Bucket for MemoryBucket {
         })
     }
 
-    fn put(&self, key: &str, pieces: Vec<Bytes>) -> Reply<()> {
+    fn put(&self, key: &str, pieces: Vec<Bytes>) -> BucketReply<()> {
         self.objects.borrow_mut().insert(key.into(), pieces.concat().into());
         Box::pin(ready(Ok(())))
     }
 
-    fn begin_upload(&self, _: &str) -> Reply<Box<dyn Upload>> {
+    fn begin_upload(&self, _: &str) -> BucketReply<Box<dyn Upload>> {
         unreachable!("these tests copy only small segments")
     }
 
-    fn delete(&self, key: &str) -> Reply<()> {
+    fn delete(&self, key: &str) -> BucketReply<()> {
         self.objects.borrow_mut().remove(key);
         Box::pin(ready(Ok(())))
     }

@@ -2,7 +2,7 @@
 
 use super::rig::{CORE, Rig, TIMEOUT, change, plain_rig};
 use super::segments::Draft;
-use crate::{Output, ProtocolError};
+use crate::{ProtocolError, ServiceOutput};
 use base::{ConnectionId, LeaderEpoch, Uuid};
 use bytes::Bytes;
 use tier_link::*;
@@ -21,8 +21,9 @@ fn order_copy(rig: &mut Rig, task: u64, draft: &Draft) {
 /// One core answers its open requests, and the others stay silent. Returns the number of reads.
 fn serve(rig: &mut Rig, draft: &Draft) -> usize {
     let mut reads = 0;
-    for output in rig.outputs.extract_if(.., |output| matches!(output, Output::Core { .. })) {
-        let Output::Core { connection: CORE, message: TierToCore::Request { id, request, .. }, .. } = output else {
+    for output in rig.outputs.extract_if(.., |output| matches!(output, ServiceOutput::Core { .. })) {
+        let ServiceOutput::Core { connection: CORE, message: TierToCore::Request { id, request, .. }, .. } = output
+        else {
             continue;
         };
         let mut payload = Bytes::new();
@@ -45,8 +46,9 @@ fn serve(rig: &mut Rig, draft: &Draft) -> usize {
 }
 
 fn results(rig: &mut Rig) -> Vec<Result<(), String>> {
-    let result =
-        |output| if let Output::Control(TierToControl::Done { result, .. }) = output { Some(result) } else { None };
+    let result = |output| {
+        if let ServiceOutput::Control(TierToControl::Done { result, .. }) = output { Some(result) } else { None }
+    };
     rig.outputs.drain(..).filter_map(result).collect()
 }
 

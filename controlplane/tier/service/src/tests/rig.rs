@@ -2,7 +2,7 @@
 
 use super::memory_bucket::MemoryBucket;
 use super::segments::{Draft, epochs};
-use crate::{Buckets, Output, ServiceOptions, TierService};
+use crate::{Buckets, ServiceOptions, ServiceOutput, TierService};
 use base::{ConnectionId, CoreId, LeaderEpoch, Now, Offset, PartitionId, Uuid};
 use bytes::Bytes;
 use std::rc::Rc;
@@ -34,7 +34,7 @@ pub struct Rig {
     /// The replica's local start and epochs.
     pub end: Offset,
     pub epochs: Vec<EpochOffset>,
-    pub outputs: Vec<Output>,
+    pub outputs: Vec<ServiceOutput>,
     now: Now,
     last_id: u64,
 }
@@ -173,7 +173,7 @@ impl Rig {
 
     pub fn answer(&mut self, asked: u64) -> Option<Answer> {
         let (index, answer) = self.outputs.iter().enumerate().find_map(|(index, output)| match output {
-            Output::Core { message: TierToCore::Answer { id, result }, payload, .. } if *id == asked => {
+            ServiceOutput::Core { message: TierToCore::Answer { id, result }, payload, .. } if *id == asked => {
                 Some((index, result.clone().map(|answer| (answer, payload.concat()))))
             }
             _ => None,
@@ -221,7 +221,7 @@ impl Rig {
 
     pub fn statistics(&mut self) -> ReadStatistics {
         self.control(ControlToTier::ReadStatistics);
-        let Some(Output::Control(TierToControl::Statistics(statistics))) = self.outputs.pop() else { panic!() };
+        let Some(ServiceOutput::Control(TierToControl::Statistics(statistics))) = self.outputs.pop() else { panic!() };
         statistics
     }
 }
