@@ -30,7 +30,7 @@ impl Storage {
     pub(crate) fn send_to_tier(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         if let Some(tier) = &mut self.tier {
             tier.send(core, &mut self.partitions);
-            core.counters.set(Counter::RemoteFetchTimeouts, self.partitions.remote_fetch_timeouts());
+            core.counters.add(Counter::RemoteFetchTimeouts, self.partitions.take_fetch_timeouts());
         }
     }
 }

@@ -50,8 +50,8 @@ impl Partitions {
     }
 
     /// How often a partition has answered a fetch without records, because `remote.fetch.max.wait.ms` had passed.
-    pub fn remote_fetch_timeouts(&self) -> u64 {
-        self.effects.remote_waits.fetch_timeouts()
+    pub fn take_fetch_timeouts(&mut self) -> u64 {
+        self.effects.remote_waits.take_fetch_timeouts()
     }
 
     pub(super) fn on_tier_timer(&mut self, now: Now, store: &mut Store) {

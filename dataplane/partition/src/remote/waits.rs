@@ -35,7 +35,7 @@ impl RemoteWaits {
         self.fetch_timeouts += 1;
     }
 
-    pub(crate) fn fetch_timeouts(&self) -> u64 {
-        self.fetch_timeouts
+    pub(crate) fn take_fetch_timeouts(&mut self) -> u64 {
+        std::mem::take(&mut self.fetch_timeouts)
     }
 }

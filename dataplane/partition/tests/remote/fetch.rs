@@ -56,7 +56,7 @@ fn a_late_partition_answers_empty_and_the_others_keep_no_memory_meanwhile() {
     assert_eq!(node.whole(local, 1000), stamped(&batch(1, 10), 2, 1));
     let late = answers.next().unwrap();
     assert!(late.bytes == 0 && late.ends_wait && late.high_watermark == Offset(3));
-    assert_eq!((node.partitions.remote_fetch_timeouts(), node.partitions.pending()), (1, 0));
+    assert_eq!((node.partitions.take_fetch_timeouts(), node.partitions.pending()), (1, 0));
 }
 
 #[test]
