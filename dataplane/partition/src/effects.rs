@@ -3,10 +3,11 @@
 
 use crate::changes::retries::RetryQueue;
 use crate::leader::unannounced::Unannounced;
-use crate::remote::calls::{Caller, TierCalls, TierRequest};
+use crate::remote::calls::{Caller, Reply, TierCalls, TierRequest};
 use crate::remote::read_ahead::{RemoteRange, RemoteReadAhead};
 use crate::remote::waits::RemoteWaits;
 use crate::tokens::{QueuedBatchId, ReadOwner, RequestToken};
+use arena::BufferRef;
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
 use handoff::{DirectAnswer, EntryIndex, Outcome, PartitionNotice, PendingRequestId, Verification};
 use link::TierToControlPlane;
@@ -153,8 +154,8 @@ pub(crate) struct Effects {
     pub(crate) tier: TierCalls,
     /// It fires at the next deadline of `tier`, or earlier.
     tier_timer: Option<(Monotonic, TimerToken)>,
-    pub(crate) remote_ahead: RemoteReadAhead,
-    pub(crate) remote_waits: RemoteWaits,
+    remote_ahead: RemoteReadAhead,
+    remote_waits: RemoteWaits,
 }
 
 impl Effects {
@@ -250,6 +251,26 @@ impl Effects {
         let id = self.tier.ask(now.monotonic, caller, request);
         self.arm_tier_timer();
         id
+    }
+
+    pub(crate) fn remote_waits(&mut self) -> &mut RemoteWaits {
+        &mut self.remote_waits
+    }
+
+    /// See `RemoteReadAhead::read`.
+    pub(crate) fn read_remote(
+        &mut self,
+        now: Now,
+        owner: ReadOwner,
+        wanted: RemoteRange,
+    ) -> (RemoteRange, Option<BufferRef>) {
+        let piece = self.remote_ahead.read(now.monotonic, &mut self.tier, owner, wanted);
+        self.arm_tier_timer();
+        piece
+    }
+
+    pub(crate) fn on_read_ahead(&mut self, now: Now, id: u64, reply: Reply) -> Option<(ReadOwner, Reply)> {
+        self.remote_ahead.on_reply(now.monotonic, id, reply)
     }
 
     pub(crate) fn read_remote_ahead(&mut self, now: Now, range: RemoteRange) {

@@ -8,7 +8,6 @@ pub(crate) mod following;
 pub(crate) mod host_memory;
 mod leader_report;
 pub(crate) mod log_event_queue;
-mod outgoing_streams;
 pub(crate) mod partition_report;
 pub(crate) mod scrub_report;
 mod share_report;
@@ -30,7 +29,7 @@ use base::counters::{CoreCounters, Counter, Histogram};
 use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, TopicId, Uuid, Work};
 use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice, Verification};
 use link::{ShareAnswer, ToControlPlane, TopicUsage, VerificationMessage};
-use net::Streams;
+use net::{StreamEvent, Streams};
 use nvme_log::{LogEvent, NamespaceSpace, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
 use nvme_plan::{Completion, DeviceError, Plan};
 use offload::Offload;
@@ -38,6 +37,7 @@ use partition::{JobId, Partitions, TransactionCounts};
 use scrub_report::{ScrubReport, report_repaired, report_unrepaired};
 use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use view::View;
@@ -101,6 +101,30 @@ impl Storage {
 
     pub(crate) fn following(&mut self) -> &mut Following {
         &mut self.following
+    }
+
+    pub(crate) fn connect_to_tier(&mut self, core: CoreId, socket: Option<PathBuf>) {
+        self.tier = socket.map(|path| Box::new(TierConnection::new(core, path)));
+    }
+
+    /// Returns whether the event is about a connection to a leader or to the tier process.
+    #[inline]
+    pub(crate) fn takes(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, event: &StreamEvent) -> bool {
+        if let Some(tier) = &mut self.tier
+            && tier.takes(core, &mut self.partitions, &mut self.store, event)
+        {
+            self.send_outputs(core);
+            return true;
+        }
+        self.following.takes(core, event)
+    }
+
+    #[inline]
+    pub(crate) fn send_to_tier(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        if let Some(tier) = &mut self.tier {
+            tier.send(core, &mut self.partitions);
+            core.counters.add(Counter::RemoteFetchTimeouts, self.partitions.take_fetch_timeouts());
+        }
     }
 
     /// Returns the work done.

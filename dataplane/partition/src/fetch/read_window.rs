@@ -68,7 +68,7 @@ impl WindowRequest {
         } else {
             let Context { now, effects, .. } = context;
             let wanted = first.first(self.command.bytes_max);
-            let (piece, bytes) = effects.remote_ahead.read(now.monotonic, &mut effects.tier, read.owner(), wanted);
+            let (piece, bytes) = effects.read_remote(*now, read.owner(), wanted);
             for next in [first.after(piece.length)].into_iter().chain(ranges[1..].iter().filter_map(remote_source_of)) {
                 effects.read_remote_ahead(*now, next);
             }

@@ -1,19 +1,16 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
-mod log_starts;
 mod roles;
-mod tier_link;
 mod usage;
 
 use crate::changes::delete_records::Deletions;
 use crate::changes::retries::Retry;
 use crate::changes::settings_updates::SettingsUpdates;
 use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, Timer};
-use crate::fetch::FetchRequest;
 use crate::fetch::read_window::WindowRequest;
-use crate::fetch::remote_entries::repeat_fetch;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
+use crate::fetch::{FetchRequest, repeat_fetch};
 use crate::follower::{FollowChange, FollowedLeaders};
 use crate::leader::{Leader, tell_offsets};
 use crate::partition_table::PartitionTable;
@@ -33,7 +30,6 @@ use crate::tiering::copy_source::CopyReads;
 use crate::tiering::steps::TierSteps;
 use crate::tokens::{PartitionToken, ReadOwner, RequestToken};
 use crate::transactions::markers::{on_markers_deadline, on_write_markers};
-use ::tier_link::{RemoteAnswer, RemoteError};
 use base::{CoreId, Monotonic, NodeId, Now, PartitionId, TopicId, Work};
 use batch::long_check::LongCheck;
 use handoff::{
@@ -46,6 +42,7 @@ use settings::BrokerSettings;
 use share::{ShareCounts, SharePartitions};
 use std::any::Any;
 use std::ops::Range;
+use tier_link::{RemoteAnswer, RemoteError};
 use usage::UsageCollector;
 
 /// Timers that one call handles.
@@ -98,7 +95,7 @@ pub struct Partitions {
 impl Partitions {
     pub fn new(now: Now, options: PartitionOptions, broker: BrokerSettings) -> Partitions {
         let mut effects = Effects::new(now, options.link_core);
-        effects.remote_waits.set(&broker);
+        effects.remote_waits().set(&broker);
         Partitions {
             node: options.node,
             core: options.core,
@@ -363,7 +360,7 @@ impl Partitions {
     /// The settings of all topics follow from these, apart from what topics set themselves.
     pub fn set_broker_settings(&mut self, broker: BrokerSettings) {
         self.appender.set_verifies(broker.typed().transaction_partition_verification_enable);
-        self.effects.remote_waits.set(&broker);
+        self.effects.remote_waits().set(&broker);
         self.settings.set_broker(broker, &self.table, &mut self.effects);
     }
 

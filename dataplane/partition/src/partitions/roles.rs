@@ -1,4 +1,5 @@
-//! The inputs of `Partitions` that concern the role of this node in the cluster: its assignments and its followers.
+//! The inputs of `Partitions` that concern the role of this node in the cluster: its assignments, its followers,
+//! and its part in tiered storage.
 
 use super::Partitions;
 use crate::changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
@@ -7,12 +8,17 @@ use crate::changes::stray_search::StraySearch;
 use crate::effects::{Context, LeaderMetrics};
 use crate::fetch::byte_count::ByteCount;
 use crate::fetch::waiting_fetches::Change;
+use crate::leader::tell_offsets;
 use crate::partition_table::Partition;
+use crate::remote::calls::{CALL_TIME_MAX, CallError, CallLimit, Caller, Reply, TierFrame, TierRequest};
 use crate::replica::{Replica, RoleChange};
 use crate::tokens::PartitionToken;
-use base::{NodeId, Now};
+use arena::BufferRef;
+use base::{NodeId, Now, Offset, PartitionId};
 use handoff::{ClusterNews, Fetch, PartitionError};
-use nvme_log::{ChangeError, Store};
+use link::TierCall;
+use nvme_log::{ChangeError, LogSlot, Store};
+use tier_link::{RemoteAnswer, RemoteError, RemoteRequest, TierToCore};
 
 /// Assignments create and remove partitions, and change their roles.
 impl Partitions {
@@ -207,6 +213,119 @@ impl Partitions {
         self.advance(now, store, token);
         if let Some(partition) = self.table.get_mut(token).filter(|partition| !partition.deletions.is_empty()) {
             self.deletions.answer_due(&mut self.effects, partition, self.leader.peers());
+        }
+    }
+}
+
+/// What moves the start of a log, and who learns of that.
+impl Partitions {
+    /// The answer comes now or later, in `PartitionOutputs::surveys`.
+    pub fn on_tier_call(&mut self, now: Now, store: &mut Store, call: TierCall) {
+        let id = call.partition;
+        let context = &mut Context { now, store, effects: &mut self.effects };
+        let Some(adopted_end) = self.tier_steps.on_call(context, self.table.replica(id), call) else { return };
+        let (token, partition) = self.table.find_mut(id).expect("it has adopted records");
+        // Every replica can read restored records, so they are committed without the followers.
+        partition.replica.leadership_mut().raise_high_watermark(adopted_end);
+        self.leader.wake_all(&mut self.effects, &mut partition.replica);
+        self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, token, &mut partition.replica);
+        self.notify_fetches(store, token, Change::Role);
+    }
+
+    pub(super) fn on_log_start_moved(&mut self, now: Now, store: &mut Store, log: LogSlot, to: Offset) {
+        let Some(token) = self.table.token_of_log(log) else { return };
+        let Some(partition) = self.table.get_mut(token) else { return };
+        let id = partition.replica.id();
+        partition.replica.on_log_start_moved(to.min(store.partition(log).log_start()));
+        tell_offsets(store, &mut self.effects, &partition.replica);
+        self.deletions.on_log_start_moved(&mut self.effects, partition, self.leader.peers(), to);
+        self.tier_steps.on_log_start_moved(store, &mut self.effects, &partition.replica, to);
+        self.notify_fetches(store, token, Change::LogStart(to));
+        self.notify_shares(now, store, id);
+    }
+
+    /// The share partitions of this log may have more records to hand out.
+    #[inline]
+    pub(super) fn notify_shares(&mut self, now: Now, store: &mut Store, id: PartitionId) {
+        if !self.shares.partitions().is_empty() {
+            let context = &mut Context { now, store, effects: &mut self.effects };
+            self.shares.tell(context, &self.table, |shares, now, logs| shares.on_more_records(now, logs, id));
+        }
+    }
+}
+
+/// Requests that one turn repeats or ends.
+const DUE_CALLS_PER_TURN: usize = 32;
+
+/// Hands the messages of the tier process, and the failures of requests to it, to their owners.
+impl Partitions {
+    /// The core has connected to the tier process, or has lost it. No request of an earlier connection is answered.
+    pub fn on_tier_connection(&mut self, now: Now, is_connected: bool) {
+        self.effects.tier.on_connection(now.monotonic, is_connected);
+        self.effects.arm_tier_timer();
+    }
+
+    pub fn on_tier_message(&mut self, now: Now, store: &mut Store, message: TierToCore, payload: BufferRef) {
+        match message {
+            TierToCore::Request { id, segment, request } => {
+                let id = self.effects.tier.local_request_id(id);
+                let context = &mut Context { now, store, effects: &mut self.effects };
+                self.copy_reads.on_request(context, &self.table, id, segment, request);
+            }
+            TierToCore::Answer { id, result } => {
+                let reply = result.map(|answer| (answer, payload)).map_err(CallError::Remote);
+                match self.effects.tier.on_reply(now.monotonic, id, &reply) {
+                    Some(caller) => self.deliver_reply(now, store, id, caller, reply),
+                    None => self.effects.arm_tier_timer(),
+                }
+            }
+        }
+    }
+
+    pub fn take_tier_frame(&mut self) -> Option<TierFrame> {
+        self.effects.tier.take_frame()
+    }
+
+    /// Asks for a follower. Returns the id under which `take_tier_answers` will have exactly one answer.
+    pub fn ask_tier(&mut self, now: Now, partition: PartitionId, request: RemoteRequest) -> u64 {
+        let limit = CallLimit::once(now.monotonic + CALL_TIME_MAX);
+        self.effects.ask_tier(now, Caller::Follower, TierRequest { partition, request, limit })
+    }
+
+    pub fn take_tier_answers(&mut self) -> Vec<(u64, Result<RemoteAnswer, RemoteError>)> {
+        std::mem::take(&mut self.tier_answers)
+    }
+
+    /// How often a partition has answered a fetch without records, because `remote.fetch.max.wait.ms` had passed.
+    pub fn take_fetch_timeouts(&mut self) -> u64 {
+        self.effects.remote_waits().take_fetch_timeouts()
+    }
+
+    pub(super) fn on_tier_timer(&mut self, now: Now, store: &mut Store) {
+        self.effects.disarm_tier_timer();
+        for _ in 0..DUE_CALLS_PER_TURN {
+            if let Some((id, caller, error)) = self.effects.tier.take_failed(now.monotonic) {
+                self.deliver_reply(now, store, id, caller, Err(error));
+            }
+        }
+        self.effects.arm_tier_timer();
+    }
+
+    fn deliver_reply(&mut self, now: Now, store: &mut Store, id: u64, caller: Caller, reply: Reply) {
+        let for_reader = match caller {
+            Caller::Read(owner) => Some((owner, reply)),
+            Caller::ReadAhead => self.effects.on_read_ahead(now, id, reply),
+            Caller::Follower => {
+                let result = reply.map(|(answer, _)| answer).map_err(|error| match error {
+                    CallError::Remote(error) => error,
+                    CallError::TimedOut => RemoteError::Unavailable,
+                });
+                return self.tier_answers.push((id, result));
+            }
+        };
+        if let Some((owner, reply)) = for_reader {
+            self.reads.on_tier_reply(owner, reply);
+            self.continue_entry(now, store, owner);
         }
     }
 }

@@ -39,7 +39,7 @@ impl RemoteSearch {
             Some(at) => RemoteRequest::OffsetAt { lineage, timestamp: at.0 },
             None => RemoteRequest::LargestTimestamp { lineage },
         };
-        let timeout = self.time.timeout.unwrap_or(context.effects.remote_waits.list_offsets());
+        let timeout = self.time.timeout.unwrap_or(context.effects.remote_waits().list_offsets());
         let limit = CallLimit::with_retries(self.time.began + timeout);
         read.ask_tier(context, TierRequest { partition: replica.id(), request, limit });
         true

@@ -124,7 +124,7 @@ impl BatchScan {
             // Only a single batch is longer, and these bytes have its header.
             ready_max: self.bytes_max.max(batch::BATCH_HEADER_SIZE) as u32,
             lists_aborted: wanted.lists_aborted,
-            limit: CallLimit::once(context.effects.remote_waits.fetch_deadline(context.now.monotonic, command.began)),
+            limit: CallLimit::once(context.effects.remote_waits().fetch_deadline(context.now.monotonic, command.began)),
         };
         self.remote_read = Some(RemoteRead::begin(context, replica, read, remote));
         Ok(Some(Scanned::NotYet))
