@@ -14,4 +14,5 @@ mod partitions;
 mod produce;
 mod remote;
 mod settings;
+mod tiering;
 mod transactions;

@@ -4,3 +4,4 @@ mod logins;
 mod logs;
 mod rounds;
 mod script;
+mod tiered;

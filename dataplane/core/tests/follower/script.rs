@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use wire::messages::fetch_request::FetchPartition;
 use wire::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+use wire::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use wire::messages::*;
 use wire::{Decoder, ErrorCode, Request, RequestHeaderView, Response};
 
@@ -36,7 +37,7 @@ pub struct Script {
     correlation_id: i32,
     /// The fetch session, as a leader keeps it.
     pub session: BTreeMap<i32, FetchPartition>,
-    _directory: TempDir,
+    pub directory: TempDir,
 }
 
 impl Script {
@@ -70,7 +71,7 @@ impl Script {
             version: 0,
             correlation_id: 0,
             session: BTreeMap::new(),
-            _directory: directory,
+            directory,
         };
         script.change_view(vec![ViewChange::Broker(leader), metadata_version(33)]);
         script.assign(0..partitions, 2, EPOCH);
@@ -187,12 +188,36 @@ impl Script {
 
     /// Expects ListOffsets for partition 0 with this timestamp, and answers it.
     pub fn list_offset(&mut self, timestamp: i64, offset: i64) {
+        self.list_offset_with_epoch(timestamp, offset, -1);
+    }
+
+    pub fn list_offset_with_epoch(&mut self, timestamp: i64, offset: i64, leader_epoch: i32) {
         let request: ListOffsetsRequest = self.request();
         assert_eq!(request.replica_id, 1);
         assert_eq!(request.topics[0].partitions[0].timestamp, timestamp);
-        let partitions = vec![ListOffsetsPartitionResponse { offset, ..Default::default() }];
+        let partitions = vec![ListOffsetsPartitionResponse { offset, leader_epoch, ..Default::default() }];
         let topics = vec![ListOffsetsTopicResponse { name: "t".into(), partitions, ..Default::default() }];
         self.respond(&ListOffsetsResponse { topics, ..Default::default() });
+    }
+
+    /// Expects OffsetForLeaderEpoch for partition 0 with the epoch `asked`, and answers it.
+    pub fn end_epoch(&mut self, asked: i32, leader_epoch: i32, end_offset: i64) {
+        let request: OffsetForLeaderEpochRequest = self.request();
+        assert_eq!(request.topics[0].partitions[0].leader_epoch, asked);
+        let partitions = vec![EpochEndOffset { leader_epoch, end_offset, ..Default::default() }];
+        let topics = vec![OffsetForLeaderTopicResult { topic: "t".into(), partitions, ..Default::default() }];
+        self.respond(&OffsetForLeaderEpochResponse { topics, ..Default::default() });
+    }
+
+    /// Calls a replica as the control plane does, under `EPOCH`.
+    pub fn call(&mut self, index: i32, step: TierStep) -> Option<Box<LogSurvey>> {
+        let partition = PartitionId { topic: TOPIC, index: PartitionIndex(index) };
+        self.plane.say(ToDataplane::Tier(TierCall { id: 500, partition, leader_epoch: LeaderEpoch(EPOCH), step }));
+        loop {
+            if let ToControlPlane::Tier(TierToControlPlane::Surveyed { id: 500, survey }) = self.plane.next() {
+                return survey;
+            }
+        }
     }
 
     pub fn counter(&self, counter: Counter) -> u64 {

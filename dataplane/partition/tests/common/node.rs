@@ -35,6 +35,7 @@ pub struct Node {
     pub disorder: bool,
     pub outcomes: Vec<Outcome>,
     pub notices: Vec<PartitionNotice>,
+    pub tier_answers: Vec<link::TierToControlPlane>,
     /// The last measurement of the open transactions.
     pub gauges: Option<TransactionGauges>,
     /// What the store has told of its cleaner.
@@ -124,6 +125,7 @@ impl Node {
             disorder: false,
             outcomes: Vec::new(),
             notices: Vec::new(),
+            tier_answers: Vec::new(),
             gauges: None,
             surveys: Vec::new(),
             passes: Vec::new(),
@@ -184,6 +186,7 @@ impl Node {
         self.outcomes.extend(outputs.outcomes.into_iter().map(|(_, outcome)| outcome));
         self.work.extend(outputs.work);
         self.notices.extend(outputs.notices);
+        self.tier_answers.extend(outputs.surveys);
         self.gauges = outputs.counts.transactions.and_then(|counts| counts.gauges).or(self.gauges);
     }
 

@@ -1,5 +1,6 @@
 //! A leader of one partition. The tests play its two followers and the controller.
 
+mod adoption;
 mod isr;
 mod waiting;
 mod watermark;

@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// A command for `P(1)`, under transaction version 0 or 1.
-    fn marker(&self, (id, epoch): Producer, commits: bool) -> WriteMarkers {
+    pub fn marker(&self, (id, epoch): Producer, commits: bool) -> WriteMarkers {
         WriteMarkers {
             id: 0,
             producer_id: ProducerId(id),
