@@ -30,6 +30,7 @@ pub mod replicas;
 pub mod sessions;
 pub mod socket;
 pub mod stacks;
+pub mod tiers;
 pub mod topic_requests;
 
 /// A decoder that is fuzzed.
@@ -105,6 +106,9 @@ targets! {
     logins::signing_keys, signing_keys_seeds, 500;
     logins::token_claims, token_claims_seeds, 1500;
     logins::login_connection, login_connection_seeds, 100;
+    tiers::tier_frame, tier_frame_seeds, 5000;
+    tiers::tier_metadata, tier_metadata_seeds, 2000;
+    tiers::tier_object, tier_object_seeds, 5000;
     frames::ethernet_frame, ethernet_frame_seeds, 30000;
     stacks::tcp_stack, tcp_stack_seeds, 4000;
 }

@@ -1,6 +1,7 @@
 //! The link between the two processes in both directions, and the view that the data plane stores.
 
 use crate::memory::bounded;
+use crate::tiers::{tier_answers, tier_calls};
 use ::view::{View, ViewBuilder, decode_view, encode_view};
 use base::{
     BrokerEpoch, ConnectionId, CoreId, LeaderEpoch, ListenerId, NodeId, Offset, PartitionEpoch, PartitionId,
@@ -223,7 +224,7 @@ pub fn link_up_seeds() -> Vec<Vec<u8>> {
         })),
         ToControlPlane::SocketsDrained(10),
     ];
-    streams(3, &[messages, share_messages_up()].concat())
+    streams(3, &[messages, share_messages_up(), tier_answers()].concat())
 }
 
 /// A stream for each message, and one with all of them in pieces of this size.
@@ -370,7 +371,7 @@ pub fn link_down_seeds() -> Vec<Vec<u8>> {
         ToDataplane::Ping(9),
         ToDataplane::DrainSockets(10),
     ];
-    streams(7, &[messages, share_messages_down()].concat())
+    streams(7, &[messages, share_messages_down(), tier_calls()].concat())
 }
 
 fn verification() -> VerificationMessage {
