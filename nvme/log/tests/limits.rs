@@ -9,25 +9,27 @@ use pollux_nvme_log::*;
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
+pub const COMPACT_ALL: CompactionConfig =
+    CompactionConfig { min_dirty_ratio: 0.0, min_lag: Duration::ZERO, max_lag: None, delete_retention: Duration::ZERO };
 
-struct Bench {
-    node: Node,
-    random: Random,
+pub struct Bench {
+    pub node: Node,
+    pub random: Random,
 }
 
 impl Bench {
-    fn new(mib: u64) -> Bench {
+    pub fn new(mib: u64) -> Bench {
         Bench::with(mib, &options(1))
     }
 
-    fn with(mib: u64, options: &OpenOptions) -> Bench {
+    pub fn with(mib: u64, options: &OpenOptions) -> Bench {
         let disk = SimDisk::new(SimOptions::new(mib * MIB / BLOCK_SIZE as u64), Random::from_seed(1));
         let (mut random, mut now) = (Random::from_seed(2), START);
         format(&disk, 2, 0, &mut random, &mut now);
         Bench { node: open(&disk, options, &mut random, &mut now), random }
     }
 
-    fn produce(
+    pub fn produce(
         &mut self,
         slot: LogSlot,
         producer: i64,
@@ -38,12 +40,12 @@ impl Bench {
         self.node.append(slot, &bytes, 0)
     }
 
-    fn checkpoint(&mut self) {
+    pub fn checkpoint(&mut self) {
         self.node.store().checkpoint();
         self.until("a checkpoint", |node| (!node.store().is_checkpointing()).then_some(()));
     }
 
-    fn until<R>(&mut self, what: &str, mut result: impl FnMut(&mut Node) -> Option<R>) -> R {
+    pub fn until<R>(&mut self, what: &str, mut result: impl FnMut(&mut Node) -> Option<R>) -> R {
         let found = (0..200_000).find_map(|_| {
             self.node.turn();
             result(&mut self.node)
@@ -52,7 +54,7 @@ impl Bench {
     }
 
     /// Returns whether the log was truncated.
-    fn truncate(&mut self, slot: LogSlot, to: Offset) -> bool {
+    pub fn truncate(&mut self, slot: LogSlot, to: Offset) -> bool {
         let now = self.node.now;
         self.node.store().truncate(now, slot, to).expect("begun") == TruncateOutcome::Done
             || self.until("a truncation", |node| {
@@ -63,8 +65,35 @@ impl Bench {
             })
     }
 
+    /// Raises the high watermark to the end of the log.
+    pub fn commit(&mut self, slot: LogSlot) {
+        self.node.settle();
+        let now = self.node.now;
+        let end = self.node.store().partition(slot).end();
+        self.node.store().record_high_watermark(now, slot, end);
+    }
+
+    /// Runs a pass of the cleaner.
+    pub fn clean(&mut self, slot: LogSlot) {
+        self.commit(slot);
+        let now = self.node.now;
+        let pass = PassOptions { map_bytes: 4 << 20, load_factor: 0.9, bytes_per_second: None, inflate_max: 1 << 20 };
+        assert!(self.node.store().clean(now, slot, pass));
+        let result = self.until("the pass", |node| {
+            if let Some(mut job) = node.store().take_cleaner_job() {
+                job.run();
+                node.store().on_cleaner_job(job);
+            }
+            node.cores[0].events.drain(..).find_map(|event| match event {
+                LogEvent::Cleaned { result, .. } => Some(result),
+                _ => None,
+            })
+        });
+        result.expect("cleaned");
+    }
+
     /// Fills the namespace with partition 2, also the space that checkpoints give back.
-    fn fill(&mut self) {
+    pub fn fill(&mut self) {
         let slot = self.node.create(2, LogConfig::default());
         let bytes = batch(&mut self.random, 1, 20_000, START.wall);
         for _ in 0..3 {
@@ -100,7 +129,7 @@ impl Bench {
     }
 
     /// Cuts the power and opens the namespace again. Returns the slot of partition 1.
-    fn crash(self) -> (Bench, LogSlot) {
+    pub fn crash(self) -> (Bench, LogSlot) {
         let mut bench = self.try_crash(1).expect("it opens");
         let slot = bench.node.store().find(partition(1)).expect("recovered");
         (bench, slot)
@@ -307,35 +336,14 @@ fn a_truncation_that_changes_all_pages_of_producers_leaves_room_for_checkpoints(
 fn a_truncation_into_many_cleaned_segments_leaves_room_for_checkpoints() {
     const SEGMENTS: i64 = 40_000;
     let mut bench = Bench::new(24);
-    let compaction = CompactionConfig {
-        min_dirty_ratio: 0.0,
-        min_lag: Duration::ZERO,
-        max_lag: None,
-        delete_retention: Duration::ZERO,
-    };
     let slot =
-        bench.node.create(1, LogConfig { segment_bytes: 1, compaction: Some(compaction), ..LogConfig::default() });
+        bench.node.create(1, LogConfig { segment_bytes: 1, compaction: Some(COMPACT_ALL), ..LogConfig::default() });
     for key in 0..SEGMENTS {
         let mut builder = BatchBuilder::new();
         builder.append(START.wall, Some(&key.to_le_bytes()), Some(b"v"), &[]);
         bench.node.append(slot, &builder.build(), 0).expect("appended");
     }
-    bench.node.settle();
-    let now = bench.node.now;
-    bench.node.store().record_high_watermark(now, slot, Offset(SEGMENTS));
-    let pass = PassOptions { map_bytes: 4 << 20, load_factor: 0.9, bytes_per_second: None, inflate_max: 1 << 20 };
-    assert!(bench.node.store().clean(now, slot, pass));
-    let result = bench.until("the pass", |node| {
-        if let Some(mut job) = node.store().take_cleaner_job() {
-            job.run();
-            node.store().on_cleaner_job(job);
-        }
-        node.cores[0].events.drain(..).find_map(|event| match event {
-            LogEvent::Cleaned { result, .. } => Some(result),
-            _ => None,
-        })
-    });
-    result.expect("cleaned");
+    bench.clean(slot);
     let (mut bench, slot) = bench.truncate_when_full(slot, Offset(SEGMENTS - 10));
     assert!(bench.node.store().partition(slot).segments().map(|(it, _)| it.base.0).eq(0..SEGMENTS - 10));
 }

@@ -19,4 +19,5 @@ mod seeds;
 mod settings;
 mod simulation;
 mod space;
+mod tiering;
 mod writes;

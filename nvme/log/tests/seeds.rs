@@ -15,18 +15,20 @@ const FAILED_BEFORE: [u64; 15] = [
 ];
 
 /// Kinds of events that must happen in a run over several seeds.
-const KINDS: [&str; 25] = [
+const KINDS: [&str; 29] = [
     "appends",
     "appends of a follower",
     "appends refused for want of room or time",
     "blocks grown",
     "checkpoints",
+    "copies compared",
     "crashes inside a recovery",
     "creations",
     "deletions",
     "epochs",
     "empty epochs removed",
     "high watermarks",
+    "local deletions",
     "log starts",
     "openings under another number of cores",
     "operations",
@@ -35,6 +37,8 @@ const KINDS: [&str; 25] = [
     "power losses",
     "reads compared",
     "restarts at an offset",
+    "restarts with a large state",
+    "restarts with a state",
     "transaction markers",
     "trims that failed",
     "trims that were late",

@@ -2,6 +2,8 @@
 //! with a model. Each seed makes at least 2,000 operations on 20 partitions, and crashes five times, once inside a
 //! recovery. `seeds.rs` runs the seeds.
 
+mod tiered;
+
 use crate::common;
 use crate::model;
 
@@ -82,6 +84,7 @@ impl Simulation {
         options.store.index_cache = [4 << 10, 1 << 20][random.below(2) as usize];
         options.store.zero_ahead = seed % 2 == 1;
         options.store.high_watermark_interval = Duration::from_millis(20);
+        options.store.retention_interval = Duration::from_millis(1);
         options.store.lease_time = Duration::from_millis(50);
         if crash == Crash::Kill && random.chance(1, 2) {
             options.store.durability = Durability::Cache;
@@ -156,8 +159,10 @@ impl Simulation {
                     LogEvent::Truncated { slot, result } => {
                         let to = result.unwrap_or_else(|error| panic!("seed {seed}: truncation: {error}"));
                         let id = core.store.partition(slot).id();
-                        histories.get_mut(&id).expect("known").push(Op::Truncate(to.0));
-                        truncating.remove(&id);
+                        // A restart with a large state ends with this event too.
+                        if truncating.remove(&id) {
+                            histories.get_mut(&id).expect("known").push(Op::Truncate(to.0));
+                        }
                     }
                     LogEvent::Deleted { partition } => {
                         let history = histories.get(&partition);
@@ -274,8 +279,8 @@ impl Simulation {
                 history.push(Op::Truncate(end.0));
                 "empty epochs removed"
             }),
-            0..=2 if end > start => {
-                let span = (end.0 - start.0) as u64;
+            0..=2 if end > store.partition(slot).local_start() => {
+                let span = (end.0 - store.partition(slot).local_start().0) as u64;
                 let back = if pick.is_multiple_of(4) { pick % span + 1 } else { (pick % 8 + 1).min(span) };
                 let to = Offset(end.0 - back as i64);
                 match store.truncate(now, slot, to) {
@@ -337,7 +342,7 @@ impl Simulation {
         }
         let state = self.histories[&id].now();
         let upper = self.node().cores[core].store.partition(slot).durable_end();
-        let start = Offset(state.log_start);
+        let start = Offset(state.local_start);
         if upper <= start {
             return;
         }
@@ -392,6 +397,7 @@ impl Simulation {
                 let node = self.node();
                 node.now = advance(node.now, wait);
             }
+            67..=69 => self.use_tiering(),
             _ => self.turn(),
         }
     }

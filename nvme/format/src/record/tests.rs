@@ -58,6 +58,12 @@ fn changes_of_format_4() -> Vec<JournalChange<'static>> {
     ]
 }
 
+fn changes_of_format_5() -> Vec<JournalChange<'static>> {
+    let epochs = vec![EpochStart { epoch: LeaderEpoch(1), offset: Offset(2) }];
+    let continued = Continued { log_start: Offset(2), at: Offset(7), epochs, producers: vec![] };
+    vec![JournalChange::LocalStartMoved { to: Offset(7) }, JournalChange::Continued(continued)]
+}
+
 fn older_changes() -> Vec<JournalChange<'static>> {
     let done = AppendDirect {
         direct_block: Block(64),
@@ -115,6 +121,7 @@ fn every_record() -> Vec<JournalRecord<'static>> {
         JournalRecord::CheckpointPublished { sequence: 6, root: 1 },
     ]);
     records.extend(changes_of_format_4().into_iter().map(record));
+    records.extend(changes_of_format_5().into_iter().map(record));
     records
 }
 
@@ -150,7 +157,7 @@ fn the_layout_of_records_never_changes() {
         [
             861290855, 3273442458, 544839927, 3193750105, 3391540069, 2808802506, 958411058, 398346, 4109334723,
             722387101, 2250040001, 3472213435, 3864239935, 1384104034, 1456693696, 1585867066, 3126824575, 3671250269,
-            3749292909, 760812125, 2290485410, 4229805503, 3242248605, 3500131024
+            3749292909, 760812125, 2290485410, 4229805503, 3242248605, 3500131024, 3464225482, 3324159466
         ]
     );
 }

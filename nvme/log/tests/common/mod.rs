@@ -1,5 +1,7 @@
 //! A node on the simulated device: one store and one device queue for each core, the slab pool, and simulated time.
 
+mod copies;
+
 use arena::{Arena, ArenaSize};
 use base::*;
 use batch::{BatchBuilder, BatchProducer, Batches, CheckedBatch, EndTransaction};
@@ -352,7 +354,7 @@ impl Node {
     /// Reads a whole log as a consumer does, with at most `max` bytes in a fetch.
     pub fn read_all(&mut self, core: usize, slot: LogSlot, upper: Offset, max: usize) -> Vec<u8> {
         let mut all = Vec::new();
-        let mut from = self.cores[core].store.partition(slot).log_start();
+        let mut from = self.cores[core].store.partition(slot).local_start();
         while let Some(bytes) = self.fetch(core, slot, from, upper, max) {
             let last = Batches::new(&bytes).last().expect("a batch").expect("a good one");
             let first = Batches::new(&bytes).next().expect("a batch").expect("a good one");

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::Command;
 use std::rc::Rc;
 
-pub const FORMATS: [u32; 3] = [1, 2, 3];
+pub const FORMATS: [u32; 4] = [1, 2, 3, 4];
 /// The text file describes this topic after its transaction has got a marker, which the namespace does not have.
 const LEFT_OPEN: &str = "left-open";
 
@@ -41,7 +41,7 @@ struct LogContents {
 }
 
 pub fn namespaces() -> Vec<Golden> {
-    FORMATS.into_iter().flat_map(|format| ["stopped", "killed"].map(|end| Golden::load(format, end))).collect()
+    ["stopped", "killed"].into_iter().flat_map(|end| FORMATS.map(|format| Golden::load(format, end))).collect()
 }
 
 impl Golden {

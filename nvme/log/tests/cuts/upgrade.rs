@@ -151,7 +151,7 @@ impl Attempt {
 pub fn run(seed: u64, golden: &Golden, counts: &mut Counts) -> Result<(), String> {
     let mut random = Random::from_seed(seed);
     let first = Attempt::new(golden.medium.clone(), &mut random);
-    // Six namespaces and five phases: any 30 seeds in a row have each pair.
+    // Four formats and five phases: any 20 seeds in a row have each pair.
     let (mut medium, phase) = first.cut(PHASES[seed as usize % PHASES.len()], &mut random)?;
     counts.add(name_of(golden.format, phase));
     for _ in 0..random.below(3) {

@@ -12,6 +12,9 @@ pub enum Op {
     Truncate(i64),
     LogStart(i64),
     Restart(i64),
+    LocalStart(i64),
+    /// A restart with this state.
+    Continue(Rc<State>),
     Epoch(i32, i64),
     Delete,
 }
@@ -28,12 +31,27 @@ struct Entry {
 pub struct State {
     entries: Vec<Entry>,
     epochs: Vec<(i32, i64)>,
+    /// The producers before the first entry.
+    inherited: Rc<Vec<ProducerState>>,
     pub log_start: i64,
+    pub local_start: i64,
     pub end: i64,
     pub deleted: bool,
 }
 
 impl State {
+    /// A log without local records.
+    pub fn continued(remote: std::ops::Range<i64>, epoch: i32, producers: Vec<ProducerState>) -> State {
+        State {
+            epochs: vec![(epoch, remote.start)],
+            inherited: Rc::new(producers),
+            log_start: remote.start,
+            local_start: remote.end,
+            end: remote.end,
+            ..State::default()
+        }
+    }
+
     pub fn apply(&mut self, op: &Op) {
         match op {
             Op::Append(bytes) => {
@@ -51,6 +69,7 @@ impl State {
             }
             Op::LogStart(to) => {
                 self.log_start = self.log_start.max(*to);
+                self.local_start = self.local_start.max(*to);
                 while self.epochs.len() > 1 && self.epochs[1].1 <= self.log_start {
                     self.epochs.remove(0);
                 }
@@ -58,17 +77,19 @@ impl State {
                     first.1 = first.1.max(self.log_start);
                 }
             }
-            Op::Restart(at) => *self = State { log_start: *at, end: *at, ..State::default() },
+            Op::Restart(at) => *self = State { log_start: *at, local_start: *at, end: *at, ..State::default() },
             Op::Epoch(epoch, offset) => self.start_epoch(*epoch, *offset),
+            Op::LocalStart(to) => self.local_start = *to,
+            Op::Continue(state) => self.clone_from(state),
             Op::Delete => self.deleted = true,
         }
     }
 
-    /// The bytes that consumers can read: whole batches from the one that contains the log start.
+    /// The bytes that consumers can read: whole batches from the one that contains the local start.
     pub fn bytes(&self) -> Vec<u8> {
         let mut all = Vec::new();
         for entry in &self.entries {
-            if entry.last >= self.log_start {
+            if entry.last >= self.local_start {
                 all.extend_from_slice(&entry.bytes);
             }
         }
@@ -76,7 +97,7 @@ impl State {
     }
 
     pub fn batch_starts(&self) -> Vec<i64> {
-        self.entries.iter().filter(|entry| entry.last >= self.log_start).map(|entry| entry.base).collect()
+        self.entries.iter().filter(|entry| entry.last >= self.local_start).map(|entry| entry.base).collect()
     }
 
     fn start_epoch(&mut self, epoch: i32, offset: i64) {
@@ -88,9 +109,10 @@ impl State {
 
     /// Producers and aborted ranges.
     pub fn producers(&self) -> (BTreeMap<i64, ProducerState>, Vec<AbortedRange>) {
-        let mut producers: BTreeMap<i64, ProducerState> = BTreeMap::new();
+        let mut producers: BTreeMap<i64, ProducerState> =
+            self.inherited.iter().map(|state| (state.id.0, state.clone())).collect();
         let mut aborted = Vec::new();
-        let mut open = BTreeSet::new();
+        let mut open: BTreeSet<Offset> = self.inherited.iter().filter_map(|state| state.transaction).collect();
         for entry in &self.entries {
             let Entry { base, last, bytes } = entry;
             let view = BatchView::parse(bytes).expect("good").0;
@@ -137,7 +159,7 @@ impl State {
                 open.insert(Offset(*base));
             }
         }
-        aborted.retain(|range| range.last.0 >= self.log_start);
+        aborted.retain(|range| range.last.0 >= self.local_start);
         (producers, aborted)
     }
 
@@ -146,6 +168,9 @@ impl State {
         let found = (store.partition(slot).log_start().0, store.partition(slot).end().0);
         if found != (self.log_start, self.end) {
             return Some(format!("start and end are {found:?}, not {:?}", (self.log_start, self.end)));
+        }
+        if store.partition(slot).local_start().0 != self.local_start {
+            return Some(format!("the local start is not {}", self.local_start));
         }
         let epochs: Vec<(i32, i64)> =
             store.partition(slot).epochs().starts().iter().map(|start| (start.epoch.0, start.offset.0)).collect();
@@ -196,6 +221,8 @@ impl Op {
             Op::LogStart(to) => format!("log start {to}"),
             Op::Restart(at) => format!("restart {at}"),
             Op::Epoch(epoch, offset) => format!("epoch {epoch} at {offset}"),
+            Op::LocalStart(to) => format!("local start {to}"),
+            Op::Continue(state) => format!("continue at {} from {}", state.end, state.log_start),
             Op::Delete => "delete".to_owned(),
         }
     }
@@ -227,7 +254,11 @@ impl History {
     }
 
     pub fn on_log_start(&mut self, to: i64) {
-        let covered = self.pending.iter().rposition(|op| matches!(op, Op::LogStart(at) | Op::Restart(at) if *at == to));
+        let covered = self.pending.iter().position(|op| match op {
+            Op::LogStart(at) | Op::Restart(at) => *at == to,
+            Op::Continue(state) => state.log_start == to,
+            _ => false,
+        });
         if let Some(last) = covered {
             self.acknowledge(last + 1);
         }

@@ -164,6 +164,25 @@ impl Driver {
         }
     }
 
+    /// Visits the producers as they were at the end of a segment.
+    pub fn producers_after(&mut self, segment: RolledSegment, mut visit: impl FnMut(&ProducerState)) {
+        self.enter("copies");
+        let mut page = Some(ProducerId(0));
+        while let Some(from) = page {
+            let request = SegmentRequest::Producers { from, count_max: 512 };
+            self.turn(|store, _, slot| store.read_segment(slot, segment.base..segment.end, request));
+            let is_answer = |event: &&LogEvent| matches!(event, LogEvent::SegmentRead { .. });
+            self.until(|driver| driver.events.iter().any(|event| is_answer(&event)));
+            let answer = self.events.iter().find(is_answer);
+            let Some(LogEvent::SegmentRead { result: Ok(SegmentAnswer::Producers { states, next }), .. }) = answer
+            else {
+                panic!("{answer:?}")
+            };
+            states.iter().for_each(&mut visit);
+            page = *next;
+        }
+    }
+
     pub fn expire_producers(&mut self, before: WallMillis) {
         self.enter("expiry");
         self.turn(|store, now, slot| store.expire_producers(now, slot, before));

@@ -50,6 +50,10 @@ fn producers_in_steps(driver: &mut Driver, count: i64, stride: i64) {
     driver.append(count * 7 / 4..2 * count, make);
     driver.crash();
     check(driver, 2 * count);
+    let segment = driver.log().untiered_segments().find(|segment| segment.end.0 > count).expect("it has rolled");
+    let mut batches = 0;
+    driver.producers_after(segment, |state| batches += state.batches.len() as i64);
+    assert_eq!(batches, segment.end.0);
     driver.truncate(2 * count - 3);
     let end = count * 4 / 3;
     driver.truncate(end);
