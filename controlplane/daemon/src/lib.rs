@@ -20,6 +20,7 @@ mod metrics_server;
 mod network;
 mod process;
 mod prometheus;
+mod tier_client;
 
 pub use acceptor::serve_connections;
 pub use directory::{LoggedTopics, formatted_ids, logged_topics, reserved_bytes};

@@ -6,6 +6,7 @@ use crate::certificates::Certificates;
 use crate::error::DaemonError;
 use crate::metrics::lag::LagMetrics;
 use crate::metrics::telemetry::telemetry_metrics;
+use crate::metrics::tier::TierScrape;
 use crate::metrics::topics::TopicScrape;
 use crate::metrics::{self, ProcessMetrics};
 use base::FileError;
@@ -42,6 +43,7 @@ pub(crate) struct LoopStatus {
     pub own: ProcessMetrics,
     pub settings: BrokerSettings,
     pub clients: TelemetrySnapshot,
+    pub tier: Option<TierScrape>,
 }
 
 /// What a scrape asks for.
@@ -160,6 +162,9 @@ async fn metrics_page(
     let Some(state) = ask_loop(ask, StatusRequest::Metrics).await else { return Ok(None) };
     let mut page = metrics::metrics(&state.status, &state.groups, &state.own, &files.counters);
     page += &files.certificates.metrics(state.settings).await;
+    if let Some(tier) = state.tier {
+        page += &tier.into_text(series == Series::All).await?;
+    }
     if series == Series::All {
         let _ = tokio::time::timeout(LAG_TIMEOUT, ask_loop(ask, StatusRequest::MeasureLag)).await;
         let Some((topics, lag)) = ask_loop(ask, StatusRequest::Topics).await else { return Ok(None) };

@@ -10,9 +10,11 @@ use crate::link_client::{self, LinkEvent, Writer};
 use crate::metrics::ProcessMetrics;
 use crate::metrics::event_timer::EventTimer;
 use crate::metrics::lag::LagMetrics;
+use crate::metrics::tier::TierScrape;
 use crate::metrics::topics::TopicReader;
 use crate::metrics_server::{self, LoopStatus, MetricsListener, StatusRequest};
 use crate::network::Network;
+use crate::tier_client::TierClient;
 use base::{Monotonic, NodeId, Now, Random, Uuid};
 use link::ToDataplane;
 use node::{
@@ -41,7 +43,7 @@ pub struct DaemonOptions {
     pub directory: PathBuf,
     /// The directory is temporary, so the process reserves no room on the file system, and does not sync its log.
     pub ephemeral: bool,
-    /// The socket on which the data plane listens.
+    /// The socket on which the data plane listens. That of the tier process lies beside it.
     pub link: PathBuf,
     /// The file with the data plane's counters.
     pub counters: PathBuf,
@@ -135,6 +137,7 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
         timer: EventTimer::start(),
         network: Network::new(&options.config.broker),
         writer: None,
+        tier: TierClient::default(),
         messages: Vec::new(),
         metrics: ProcessMetrics::default(),
         topics: TopicReader::new(options.config.node.metrics_series_max),
@@ -182,6 +185,7 @@ struct Process {
     writer: Option<Writer>,
     /// Messages to the data plane that are not sent yet.
     messages: Vec<ToDataplane>,
+    tier: TierClient,
     metrics: ProcessMetrics,
     topics: TopicReader,
     /// The scrapes that wait for the lag of the groups.
@@ -194,6 +198,9 @@ impl Process {
         self.network.listen(&options.config.broker).await?;
         let has_dataplane = options.config.broker.cluster().is_broker;
         let mut link = if has_dataplane { link_client::start(options.link.clone()) } else { mpsc::channel(1).1 };
+        if options.config.tier.is_some() {
+            self.tier.start(options.link.with_file_name(tier_link::CONTROL_SOCKET));
+        }
         let mut status_requests =
             metrics_server::start(options.metrics.clone(), options.counters.clone(), &options.config).await?;
         let mut terminate = signal(SignalKind::terminate()).map_err(system("a signal handler"))?;
@@ -217,6 +224,7 @@ impl Process {
                 // The quorum comes before clients, so that their load causes no election.
                 event = self.network.next(&self.node) => self.handle(ControlPlaneEvent::Network(event)),
                 Some(result) = self.jobs.next() => self.handle(ControlPlaneEvent::JobDone(result)),
+                Some(event) = self.tier.next() => self.handle(ControlPlaneEvent::Tier(event)),
                 Some(event) = link.recv() => self.on_link(event),
                 Some(request) = status_requests.recv() => self.on_status_request(request, &options.config),
                 () = tokio::time::sleep_until(deadline.into()) => self.handle(ControlPlaneEvent::Time),
@@ -283,7 +291,12 @@ impl Process {
                 self.metrics.set_pending_jobs(self.jobs.pending());
                 let settings = self.node.settings().clone();
                 let clients = self.node.client_metrics();
-                drop(reply.send(LoopStatus { status, groups, own: self.metrics.clone(), settings, clients }));
+                let tier = self.node.tier_status(now).map(|status| TierScrape {
+                    status,
+                    reads: self.tier.ask_for_statistics(),
+                    series_max: config.node.metrics_series_max,
+                });
+                drop(reply.send(LoopStatus { status, groups, own: self.metrics.clone(), settings, clients, tier }));
             }
             StatusRequest::Topics(reply) => {
                 if let Some(cores) = self.node.data_cores() {
@@ -335,6 +348,7 @@ impl Process {
             self.messages.push(ToDataplane::CountErrors { api_key: api.code(), error_codes: errors.codes().collect() });
         }
         self.messages.extend(outputs.messages);
+        self.tier.send(&outputs.tier);
         outputs.network.into_iter().for_each(|work| self.network.carry_out(work, self.node.settings()));
         outputs.jobs.into_iter().for_each(|job| self.jobs.submit(job.pool(), || job.run()));
         for work in outputs.disk {

@@ -46,7 +46,7 @@ Any Kafka client can connect to the same address. README.md explains durability 
 
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Start a node. This formats a new data directory, runs the node's two processes, and restarts them if they fail.
+    /// Start a node. This formats a new data directory, runs the node's processes, and restarts them if they fail.
     Start(StartArgs),
     #[command(flatten)]
     Everyday(EverydayCommand),
@@ -61,6 +61,8 @@ pub enum Command {
     Dataplane(ProcessArgs),
     /// Run only the control plane, which manages topics and groups. Use this to run each process as its own service.
     Controlplane(ProcessArgs),
+    /// Run only the tier process, which uses the object store. Use this to run each process as its own service.
+    TierProcess(Deferred<ProcessArgs>),
     /// Check the data of a stopped node, without changing it.
     #[command(
         after_help = "Exit codes: 0 clean, 1 recoverable (nothing is lost; the next start repairs it or uses an intact copy), 2 some partitions may have lost records, 3 damaged, 4 the check failed."
@@ -191,7 +193,7 @@ pub struct FormatArgs {
 pub struct ProcessArgs {
     #[command(flatten)]
     pub node: NodeArgs,
-    /// The directory for the socket between the two processes [default: DIR/run].
+    /// The directory for the sockets between the processes [default: DIR/run].
     #[arg(long, value_name = "DIR")]
     pub run_dir: Option<PathBuf>,
     /// The process id of the supervisor. This process ends when the supervisor ends.

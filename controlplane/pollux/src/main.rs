@@ -1,7 +1,8 @@
-//! The executable `pollux`: its command line, the supervisor of a node's two processes, and tools for operators.
+//! The executable `pollux`: its command line, the supervisor of a node's processes, and tools for operators.
 //!
-//! `pollux start` is the supervisor. It starts `pollux dataplane` and `pollux controlplane`, which do the work. This
-//! crate knows how to start them, and not how they work. Invariant: the two processes never outlive their supervisor.
+//! `pollux start` is the supervisor. It starts `pollux dataplane` and `pollux controlplane`, which do the work, and
+//! `pollux tier-process` with tiered storage. This crate knows how to start them, and not how they work.
+//! Invariant: the processes never outlive their supervisor.
 //! Tests: next to the code, and `tests/`, which runs the executable.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
@@ -29,6 +30,7 @@ mod start_error;
 mod starter;
 mod supervisor;
 mod tables;
+mod tier_store;
 mod topic_names;
 mod version;
 
@@ -87,6 +89,7 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
         Command::Format(args) => format(*args.0),
         Command::Dataplane(args) => processes::dataplane(&prepared(args)?),
         Command::Controlplane(args) => processes::controlplane(&prepared(args)?),
+        Command::TierProcess(args) => processes::tier_process(&args),
         Command::Check(args) => Ok(namespace_tools::exit_code(namespace_tools::check(&args))),
         Command::Repair(args) => Ok(namespace_tools::exit_code(namespace_tools::repair(&args))),
         Command::Dump(args) => Ok(namespace_tools::exit_code(namespace_tools::dump(&args))),
@@ -117,10 +120,12 @@ fn start_log(command: &Command) -> WorkerGuard {
         Command::Format(args) => (args.node.log_format, "format"),
         Command::Dataplane(args) => (args.node.log_format, "dataplane"),
         Command::Controlplane(args) => (args.node.log_format, "controlplane"),
+        Command::TierProcess(args) => (args.node.log_format, "tier-process"),
         Command::Console(args) => (args.log_format, "console"),
         _ => (log_output::LogFormat::Text, "tool"),
     };
-    log_output::start(format, process, !matches!(command, Command::Dataplane(_) | Command::Controlplane(_)))
+    let is_part_of_node = matches!(command, Command::Dataplane(_) | Command::Controlplane(_) | Command::TierProcess(_));
+    log_output::start(format, process, !is_part_of_node)
 }
 
 fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
@@ -144,8 +149,7 @@ fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
     join_if_new(&config)?;
     let data = config.data.directory;
     if let Some(cluster_id) = config.node.cluster_id {
-        let run_dir =
-            args.run_dir.clone().map_or_else(|| RunDirectory::of(&data), |path| Ok(RunDirectory::existing(path)))?;
+        let run_dir = processes::run_directory(&args, &data)?;
         node_ids::reserve_cluster_id(cluster_id, &data, run_dir.path())?;
     }
     args.node.chosen_data = Some(data);
@@ -174,6 +178,9 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
         }
     };
     security::checks::ensure_usable(&config, &args.add_scram)?;
+    if let Some(reason) = tier_store::store_obstacle(&config) {
+        return Err(StartError::Invalid(reason));
+    }
     let console = NodeConsole::bind(&console, &args, &config)?;
     match cluster_id.filter(|_| launcher.is_some() && args.ephemeral) {
         // The launcher starts each voter of a temporary cluster only once.

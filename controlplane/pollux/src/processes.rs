@@ -1,4 +1,5 @@
-//! The subcommands `dataplane`, `controlplane` and `format`: they work out the options of a process, and run it.
+//! The subcommands `dataplane`, `controlplane`, `tier-process` and `format`: they work out the options of a process,
+//! and run it.
 
 use crate::cli::{FormatArgs, NodeArgs, ProcessArgs};
 use crate::cluster::marks::mark_as_member;
@@ -14,10 +15,14 @@ use crate::security::initial_users::initial_users;
 use crate::standard_output::{print_event, print_result};
 use crate::start_error::{StartError, system};
 use crate::starter::end_with_parent_thread;
+use crate::tier_store::prepare_store;
 use base::Uuid;
 use settings::NodeConfig;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+
+/// Where the tier process shares a CPU with another process of the node, this gives it a quarter of the time.
+const TIER_NICENESS: i32 = 5;
 
 pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let _cleanup = end_with_supervisor(args)?;
@@ -59,18 +64,45 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
 pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let _cleanup = end_with_supervisor(args)?;
     let environment = Environment::prepare(args, None)?;
-    let leave_data_cores =
-        || args.cpus.as_ref().map_or_else(data_core::keep_off_data_cores, data_core::CpuPlan::keep_off);
-    leave_data_cores()?;
+    leave_data_cores(args)?;
     let _flush_on_exit = audit_log::start(&environment.config, "controlplane")?;
     daemon::run_control_plane(environment.controlplane_options(args)?, || {
         // Without a supervisor, the data plane may have claimed its CPUs after this process started.
-        if let Err(error) = leave_data_cores() {
+        if let Err(error) = leave_data_cores(args) {
             tracing::warn!(%error, "cannot keep the control plane off the CPUs of the data cores, so it can slow them down");
         }
         print_event(serde_json::json!({ "event": "ready" }));
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+pub fn tier_process(args: &ProcessArgs) -> Result<ExitCode, StartError> {
+    let _cleanup = end_with_supervisor(args)?;
+    survive_file_size_limit()?;
+    let config = if args.supervisor.is_some() { args.node.config()? } else { args.node.config_with_warnings()? };
+    let Some(store) = &config.tier else {
+        let reason = "only a broker with remote.log.storage.system.enable=true has a tier process";
+        return Err(StartError::Invalid(reason.to_owned()));
+    };
+    // The threads that start later inherit the CPUs and the priority.
+    leave_data_cores(args)?;
+    if let Err(error) = rustix::process::nice(TIER_NICENESS) {
+        tracing::warn!(%error, "cannot lower the priority of the tier process");
+    }
+    let run_dir = run_directory(args, &config.data.directory)?;
+    if let Err(error) = prepare_store(store, &config.data.directory) {
+        tracing::error!(%error, "cannot prepare the store of tiered storage");
+    }
+    tier_process::run_tier_process(store, run_dir.path(), &|| print_event(serde_json::json!({ "event": "ready" })))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn leave_data_cores(args: &ProcessArgs) -> Result<(), StartError> {
+    Ok(args.cpus.as_ref().map_or_else(data_core::keep_off_data_cores, data_core::CpuPlan::keep_off)?)
+}
+
+pub fn run_directory(args: &ProcessArgs, data: &Path) -> Result<RunDirectory, StartError> {
+    args.run_dir.clone().map_or_else(|| RunDirectory::of(data), |path| Ok(RunDirectory::existing(path)))
 }
 
 /// Formats namespace and metadata of a data directory. Fails if the directory is in use or already formatted.
@@ -216,10 +248,7 @@ impl Environment {
         } else {
             create(&data)?;
         }
-        let run_dir = match &args.run_dir {
-            Some(path) => RunDirectory::existing(path.clone()),
-            None => RunDirectory::of(&data)?,
-        };
+        let run_dir = run_directory(args, &data)?;
         let ids = NodeIds::load(&data, run_dir.path(), cluster_id)?;
         Ok(Environment { config, data, run_dir, ids })
     }

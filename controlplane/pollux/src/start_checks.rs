@@ -7,6 +7,7 @@ use crate::processes::planned_options;
 use crate::security::audit_log::audit_directory;
 use crate::security::checks::security_obstacles;
 use crate::start_error::StartError;
+use crate::tier_store::store_obstacle;
 use base::DeviceName;
 use data_core::{DataplaneError, DataplaneOptions};
 use nvme_tools::{OpenError, StoredTopics, ToolError};
@@ -29,6 +30,7 @@ const BYTES_OF_START: u64 = 256 << 10;
 pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     let mut obstacles = missing_libraries(config);
     obstacles.extend(security_obstacles(config));
+    obstacles.extend(store_obstacle(config));
     let audit = audit_directory(config).filter(|audit| audit.exists() || !audit.starts_with(&config.data.directory));
     obstacles.extend(audit.as_deref().and_then(unusable_folder));
     obstacles.extend(too_few_descriptors());

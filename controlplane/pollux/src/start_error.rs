@@ -33,6 +33,8 @@ pub enum StartError {
     #[error("{0}")]
     ControlPlane(#[from] daemon::DaemonError),
     #[error("{0}")]
+    Tier(#[from] tier_process::TierProcessError),
+    #[error("{0}")]
     Tool(#[from] nvme_tools::ToolError),
     #[error("{0}")]
     Inspection(#[from] inspect::InspectionError),
@@ -56,6 +58,7 @@ impl StartError {
         ExitCode::from(match self {
             StartError::Config(_) | StartError::ConfigFile(_) | StartError::Invalid(_) => EXIT_CONFIG,
             StartError::ControlPlane(daemon::DaemonError::Refused(_)) => EXIT_CONFIG,
+            StartError::Tier(tier_process::TierProcessError::Store(_)) => EXIT_CONFIG,
             StartError::Dataplane(error) if error.is_final() => EXIT_CORRUPTION,
             StartError::Dataplane(data_core::DataplaneError::DeviceLost(_)) => EXIT_DEVICE_LOST,
             StartError::Dataplane(data_core::DataplaneError::PortLost { .. }) => EXIT_DEVICE_LOST,

@@ -1,5 +1,6 @@
 //! The supervisor, `pollux start`. It runs data plane and control plane, restarts a process that has failed, and stops
-//! both when it ends. A node that is only a controller has no data plane.
+//! them when it ends. A node that is only a controller has no data plane. A broker with tiered storage also has a tier
+//! process. The node neither waits for that one nor ends with it, because producers do not need it.
 
 use crate::announcement::Announcement;
 use crate::cli::NodeArgs;
@@ -33,11 +34,14 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 const MEMBER_STOP_TIMEOUT: Duration = Duration::from_secs(18);
 /// The part of a clean stop that is reserved for the data plane. The control plane is killed before.
 const DATAPLANE_STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The tier process stops last, and only has to abort its uploads.
+const TIER_STOP_TIMEOUT: Duration = Duration::from_millis(1500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
     Dataplane,
     ControlPlane,
+    Tier,
 }
 
 impl Role {
@@ -45,11 +49,12 @@ impl Role {
         match self {
             Role::Dataplane => "dataplane",
             Role::ControlPlane => "controlplane",
+            Role::Tier => "tier-process",
         }
     }
 }
 
-/// One of the two processes. It runs, or waits for its restart.
+/// One process of the node. It runs, or waits for its restart.
 struct Process {
     role: Role,
     child: Option<Child>,
@@ -148,6 +153,7 @@ pub struct Supervisor {
     args: NodeArgs,
     /// `None` if the node has no data plane.
     cpus: Option<Placement>,
+    has_tier: bool,
     pause_max: Duration,
     stop_timeout: Duration,
     /// `None` once the node has been ready.
@@ -174,6 +180,7 @@ impl Supervisor {
         Ok(Supervisor {
             args,
             cpus,
+            has_tier: config.tier.is_some(),
             pause_max: restart_pause_max(config),
             stop_timeout: if cluster.has_peers { MEMBER_STOP_TIMEOUT } else { STOP_TIMEOUT },
             announcement: Some(announcement),
@@ -224,44 +231,50 @@ impl Supervisor {
         Ok(child)
     }
 
+    fn has(&self, role: Role) -> bool {
+        match role {
+            Role::Dataplane => self.cpus.is_some(),
+            Role::ControlPlane => true,
+            Role::Tier => self.has_tier,
+        }
+    }
+
+    /// Starts the process, if the node has one in this role.
     fn process(&self, role: Role) -> Result<Process, StartError> {
-        Ok(Process::new(role, Some(self.spawn(role)?), self.pause_max))
+        Ok(Process::new(role, self.has(role).then(|| self.spawn(role)).transpose()?, self.pause_max))
     }
 
     /// Runs the node until a signal comes, or until a process fails in a way that a restart cannot mend.
     pub async fn run(mut self) -> Result<ExitCode, StartError> {
         let mut signals = StopSignals::new()?;
-        let has_dataplane = self.cpus.is_some();
-        let mut dataplane = match has_dataplane {
-            true => self.process(Role::Dataplane)?,
-            false => Process::new(Role::Dataplane, None, self.pause_max),
-        };
+        let mut dataplane = self.process(Role::Dataplane)?;
         let mut controlplane = self.process(Role::ControlPlane)?;
-        loop {
-            tokio::select! {
+        let mut tier = self.process(Role::Tier)?;
+        let mut failure = None;
+        while failure.is_none() {
+            let (process, event) = tokio::select! {
                 () = signals.received() => break,
-                Some(report) = self.inbox.recv() => self.on_report(&report, &mut dataplane),
-                event = next_event(&mut dataplane), if has_dataplane => {
-                    if let Some(code) = self.on_process_event(&mut dataplane, event)? {
-                        stop(&mut controlplane, Instant::now() + self.stop_timeout).await;
-                        return Ok(code);
-                    }
+                Some(report) = self.inbox.recv() => {
+                    self.on_report(&report, &mut dataplane);
+                    continue;
                 }
-                event = next_event(&mut controlplane) => {
-                    if let Some(code) = self.on_process_event(&mut controlplane, event)? {
-                        stop(&mut dataplane, Instant::now() + self.stop_timeout).await;
-                        return Ok(code);
-                    }
-                }
-            }
+                event = next_event(&mut dataplane), if self.has(Role::Dataplane) => (&mut dataplane, event),
+                event = next_event(&mut controlplane) => (&mut controlplane, event),
+                event = next_event(&mut tier), if self.has(Role::Tier) => (&mut tier, event),
+            };
+            failure = self.on_process_event(process, event)?;
         }
         // The control plane stops the data plane cleanly. The signal to the data plane is for the case that the control
         // plane does not run.
         let deadline = Instant::now() + self.stop_timeout;
-        stop(&mut controlplane, deadline - DATAPLANE_STOP_TIMEOUT).await;
+        let reserved = if failure.is_some() { Duration::ZERO } else { DATAPLANE_STOP_TIMEOUT };
+        stop(&mut controlplane, deadline - reserved).await;
         stop(&mut dataplane, deadline).await;
-        tracing::info!("the node has stopped");
-        Ok(ExitCode::SUCCESS)
+        stop(&mut tier, Instant::now() + TIER_STOP_TIMEOUT).await;
+        if failure.is_none() {
+            tracing::info!("the node has stopped");
+        }
+        Ok(failure.unwrap_or(ExitCode::SUCCESS))
     }
 
     fn on_report(&mut self, Report { role, value }: &Report, dataplane: &mut Process) {
@@ -271,6 +284,7 @@ impl Supervisor {
                 dataplane.has_listened = true;
             }
             (Role::ControlPlane, Some("ready")) => self.controlplane_is_ready = true,
+            (Role::Tier, Some("ready")) => {}
             _ => tracing::debug!(process = role.subcommand(), %value, "a process printed an unknown report"),
         }
         if self.has_served() || !self.controlplane_is_ready || (self.cpus.is_some() && self.address.is_none()) {
@@ -294,6 +308,8 @@ impl Supervisor {
         match role {
             Role::Dataplane => self.address.is_some(),
             Role::ControlPlane => self.controlplane_is_ready,
+            // The start has checked its settings.
+            Role::Tier => true,
         }
     }
 
@@ -315,7 +331,9 @@ impl Supervisor {
         let status = status.map_err(system("the exit status of a process"))?;
         let code = status.code().and_then(|code| u8::try_from(code).ok());
         process.child = None;
-        if let Some(code) = code.filter(|code| [EXIT_CORRUPTION, EXIT_CONFIG].contains(code)) {
+        if let Some(code) = code.filter(|code| [EXIT_CORRUPTION, EXIT_CONFIG].contains(code))
+            && process.role != Role::Tier
+        {
             tracing::error!(
                 process = name,
                 code,

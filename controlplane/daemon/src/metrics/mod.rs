@@ -8,6 +8,7 @@ pub(crate) mod event_timer;
 mod groups;
 pub(crate) mod lag;
 pub(crate) mod telemetry;
+pub(crate) mod tier;
 pub(crate) mod topics;
 
 use crate::network::LoginCounts;

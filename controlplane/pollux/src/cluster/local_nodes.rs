@@ -136,7 +136,7 @@ fn reserve_port() -> io::Result<(TcpSocket, SocketAddr)> {
 }
 
 /// Settings of Kafka that the nodes get unless the user sets them.
-fn defaults(count: u16) -> [(&'static str, String); 8] {
+fn defaults(count: u16) -> [(&'static str, String); 10] {
     let replicas = count.min(3);
     let in_sync = replicas - 1;
     [
@@ -147,6 +147,8 @@ fn defaults(count: u16) -> [(&'static str, String); 8] {
         ("transaction.state.log.min.isr", in_sync.to_string()),
         ("share.coordinator.state.topic.replication.factor", replicas.to_string()),
         ("share.coordinator.state.topic.min.isr", in_sync.to_string()),
+        ("rlmm.config.remote.log.metadata.topic.replication.factor", replicas.to_string()),
+        ("rlmm.config.remote.log.metadata.topic.min.isr", in_sync.to_string()),
         // The nodes stop together, so nobody could take over their partitions.
         ("controlled.shutdown.enable", false.to_string()),
     ]

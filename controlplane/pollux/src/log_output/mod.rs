@@ -91,7 +91,8 @@ fn parse_filter(text: &str) -> (Targets, Vec<String>) {
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     let (valid, invalid): (Vec<&str>, Vec<&str>) = parts.partition(|part| is_valid(part));
     let filter: Targets = match valid.is_empty() {
-        true => Targets::new().with_default(LevelFilter::INFO),
+        // That crate reports each retry. The tier process reports the failed request itself.
+        true => Targets::new().with_default(LevelFilter::INFO).with_target("object_store", LevelFilter::WARN),
         false => valid.join(",").parse().expect("each directive is valid"),
     };
     let for_others = filter.default_level().unwrap_or(LevelFilter::WARN);

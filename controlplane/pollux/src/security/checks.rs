@@ -83,6 +83,7 @@ fn private_paths(config: &NodeConfig) -> BTreeSet<PathBuf> {
     let mut paths = BTreeSet::from([controlplane_path(data), run_path(data)]);
     paths.extend(audit_directory(config));
     paths.extend(config.secret_files.iter().cloned());
+    paths.extend(config.tier.iter().filter_map(|store| store.credentials.file.clone()));
     if let Ok(DeviceName::Path(namespace)) = device::configured(config) {
         paths.insert(namespace);
     }
