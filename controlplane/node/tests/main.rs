@@ -14,3 +14,4 @@ mod reference;
 mod requests;
 mod security;
 mod settings;
+mod tier;

@@ -5,7 +5,8 @@ use super::plane::Plane;
 use super::{CLUSTER, TryFromKind, World, options};
 use base::{NodeId, Now, Principal, Uuid};
 use pollux_node::{
-    ControlPlaneEvent, ControlPlaneOptions, InitialVoter, NetworkEvent, NetworkWork, SocketId, format_member_steps,
+    ControlPlaneEvent, ControlPlaneOptions, InitialVoter, NetworkEvent, NetworkWork, PeerKind, SocketId,
+    format_member_steps,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -163,6 +164,10 @@ impl Cluster {
     fn carry(&mut self, from: i32, work: NetworkWork) {
         let closed = |socket| NetworkEvent::Closed { socket, reason: "closed".to_owned() };
         let (to, event) = match work {
+            // The simulated data planes have no listeners.
+            NetworkWork::Connect { socket, peer: PeerKind::Broker, .. } => {
+                return self.node(from).event(ControlPlaneEvent::Network(closed(socket)));
+            }
             NetworkWork::Connect { socket, host, .. } => {
                 let to = host.trim_start_matches("node-").parse().expect("the host of a node");
                 if !self.nodes.contains_key(&to) {

@@ -2,6 +2,7 @@
 
 pub mod cluster;
 pub mod disk;
+pub mod peer;
 pub mod plane;
 
 use base::{Monotonic, NodeId, Now, Principal, Random, Uuid, WallMillis};

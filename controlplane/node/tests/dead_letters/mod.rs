@@ -54,7 +54,7 @@ fn copying_node() -> World {
     world
 }
 
-fn change(resource_type: i8, resource: &str, name: &str, value: &str) -> IncrementalAlterConfigsRequest {
+pub fn change(resource_type: i8, resource: &str, name: &str, value: &str) -> IncrementalAlterConfigsRequest {
     let configs = vec![AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() }];
     let resource =
         AlterConfigsResource { resource_type, resource_name: resource.into(), configs, ..Default::default() };

@@ -2,13 +2,12 @@
 
 use super::*;
 use crate::common::cluster::{Cluster, STATIC_VOTERS};
-use bytes::BytesMut;
-use pollux_node::{NetworkEvent, NetworkWork};
+use crate::common::peer::respond;
 use wire::messages::api_versions_response::ApiVersion;
 use wire::messages::create_topics_request::CreatableReplicaAssignment;
 use wire::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use wire::messages::{ApiVersionsResponse, ProduceResponse};
-use wire::{ApiKey, Decoder, RequestHeaderView, RequestKind, ResponseKind};
+use wire::{ApiKey, RequestKind, ResponseKind};
 
 /// Node 1 has a call for two letters, and has learned the highest version of Produce at node 2.
 fn calling_cluster(max_version: i16) -> Cluster {
@@ -30,18 +29,6 @@ fn calling_cluster(max_version: i16) -> Cluster {
     let produce = ApiVersion { api_key: ApiKey::Produce.code(), min_version: 3, max_version, ..Default::default() };
     respond(cluster.node(1), ApiVersionsResponse { api_keys: vec![produce], ..Default::default() }.into());
     cluster
-}
-
-/// Answers the last request, and returns it.
-fn respond(world: &mut World, response: ResponseKind) -> RequestKind {
-    let Some(NetworkWork::Send { socket, frame }) = world.network.drain(..).next_back() else { panic!("no request") };
-    let mut decoder = Decoder::shared(&frame);
-    let RequestHeaderView { api, version, correlation_id, .. } = RequestHeaderView::decode(&mut decoder).unwrap();
-    let mut out = BytesMut::new();
-    wire::put_response_header(&mut out, api, version, correlation_id).unwrap();
-    response.encode(&mut out, version).unwrap();
-    world.event(ControlPlaneEvent::Network(NetworkEvent::Frame { socket, frame: out.freeze() }));
-    RequestKind::decode(api, version, &mut decoder).unwrap()
 }
 
 fn produced(error: ErrorCode) -> ResponseKind {
