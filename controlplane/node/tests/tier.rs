@@ -35,7 +35,7 @@ fn logs_on(broker: i32) -> CreateTopicsRequest {
 }
 
 fn deletion_of(name: &str) -> DeleteTopicsRequest {
-    DeleteTopicsRequest { topic_names: vec![name.into()], ..Default::default() }
+    DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: 1000, ..Default::default() }
 }
 
 fn connect_process(world: &mut World) {
@@ -162,16 +162,21 @@ fn a_broker_without_tiering_serves_only_when_its_topics_have_switched_it_off() {
 }
 
 #[test]
-fn added_partitions_of_the_metadata_topic_do_not_hide_segments() {
+fn the_metadata_topic_keeps_its_number_of_partitions() {
     let mut world = tiering_node(&[ONE_PARTITION]);
     let name = METADATA_TOPIC.into();
     let more =
         create_partitions_request::CreatePartitionsTopic { name, count: 7, assignments: None, ..Default::default() };
     copy_segment(&mut world);
-    let lines = logged(|| world.ask(3, &CreatePartitionsRequest { topics: vec![more], ..Default::default() }));
+    let response =
+        world.ask(3, &CreatePartitionsRequest { topics: vec![more], timeout_ms: 1000, ..Default::default() });
+    assert_eq!(response.results[0].error_code, ErrorCode::InvalidPartitions.code());
+    let plane = world.disconnect().restarted(2);
+    let mut world = World::start(options(&TIERING), world.disk, world.now).unwrap();
+    world.connect(plane);
+    let lines = logged(|| world.pass(SECOND));
     assert!(lines.iter().any(|line| line.contains("num.partitions")), "{lines:?}");
-    let mut world = world.restart_node();
-    assert_eq!(world.node.tier_status(world.now).unwrap().topics["logs"].remote_bytes, 99);
+    assert_eq!(world.node.tier_status(world.now).unwrap().loading_partitions, 1);
     world.ask(5, &deletion_of(METADATA_TOPIC));
     copy_segment(&mut world);
 }

@@ -94,7 +94,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("link", &["base"]),
     ("tier-link", &["base", "link"]),
     ("tier-format", &["base", "batch", "tier-link"]),
-    ("tier-manager", &["base", "batch", "codec", "link", "mistakes", "settings", "tier-link", "wire"]),
+    ("tier-manager", &["base", "batch", "link", "mistakes", "settings", "tier-link", "wire"]),
     ("tier-service", &["base", "batch", "tier-format", "tier-link"]),
     ("tier-process", &["base", "settings", "tls", "tier-format", "tier-link", "tier-service"]),
     (
@@ -116,7 +116,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorum", &["base", "batch", "wire"]),
     // The assignments and the view that an image is told as are the link's messages.
     ("image", &["base", "access", "wire", "settings", "link"]),
-    ("controller", &["base", "access", "sasl", "batch", "wire", "image", "settings"]),
+    ("controller", &["base", "access", "sasl", "batch", "wire", "image", "settings", "tier-link"]),
     ("telemetry", &["base", "batch", "checksum", "settings", "wire"]),
     ("assignors", &["base", "wire"]),
     ("coordinators", &["base", "access", "assignors", "batch", "mistakes", "wire", "image", "settings", "link"]),

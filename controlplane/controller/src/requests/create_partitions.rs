@@ -81,6 +81,11 @@ fn add_partitions(
             "The topic {name} currently has {present} partition(s); {count} would not be an increase."
         ));
     }
+    if *name == tier_link::METADATA_TOPIC {
+        return invalid(format!(
+            "The topic {name} must keep its {present} partition(s), or the brokers would not find remote segments."
+        ));
+    }
     let added = count as usize - present;
     let factor = topic.partition(PartitionIndex(0)).map_or(1, |partition| partition.replicas.len());
     let partitions = match &request.assignments {
