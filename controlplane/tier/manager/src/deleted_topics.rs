@@ -1,4 +1,5 @@
-//! Decides which node removes the objects of a deleted topic (rule 9). If two nodes do, that only repeats records.
+//! Decides which node removes the objects of a deleted topic (controlplane/tier/README.md rule 9). If two nodes do,
+//! that only repeats records.
 
 use crate::metadata::catalog::PartitionCatalog;
 use crate::metadata::topic::MetadataTopic;

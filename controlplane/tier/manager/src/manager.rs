@@ -195,7 +195,7 @@ impl TierManager {
         }
     }
 
-    /// The caller must be certain, because all objects of the topic go (rule 9).
+    /// The caller must be certain, because all objects of the topic go (controlplane/tier/README.md rule 9).
     pub fn on_topic_deleted(&mut self, topic: TopicId, now: Now) {
         let of_topic = |index| PartitionId { topic, index: PartitionIndex(index) };
         let own: Vec<PartitionId> = self.replicas.range(of_topic(0)..=of_topic(i32::MAX)).map(|(id, _)| *id).collect();

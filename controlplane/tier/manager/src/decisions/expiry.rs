@@ -56,14 +56,15 @@ fn start_by_size(log: RemoteLog<'_>, limit: u64) -> Option<Offset> {
     None
 }
 
-/// An earlier leader may have deleted segments before this replica learned its log start (rule 7).
+/// An earlier leader may have deleted segments before this replica learned its log start
+/// (controlplane/tier/README.md rule 7).
 pub(crate) fn start_after_deletions(log: RemoteLog<'_>) -> Offset {
     let start = log.survey.log_start;
     let deleted_end = log.catalog.deleted_end();
     if start < deleted_end { log.next_stored(start).min(deleted_end) } else { start }
 }
 
-/// The segments whose deletion a leader under `leader_epoch` may start (rules 5 and 6).
+/// The segments whose deletion a leader under `leader_epoch` may start (controlplane/tier/README.md rules 5 and 6).
 pub(crate) fn unneeded(log: RemoteLog<'_>, leader_epoch: LeaderEpoch) -> impl Iterator<Item = &ListedSegment> {
     let survey = log.survey;
     let first_epoch = survey.epochs.first().filter(|it| it.offset <= survey.log_start).map(|it| it.epoch);

@@ -12,7 +12,7 @@ use std::ops::Range;
 pub(crate) struct RemoteLog<'a> {
     pub catalog: &'a PartitionCatalog,
     pub survey: &'a LogSurvey,
-    /// Finished copies have all local records before this offset (rule 2).
+    /// Finished copies have all local records before this offset (controlplane/tier/README.md rule 2).
     pub copied_end: Offset,
 }
 
@@ -80,7 +80,7 @@ impl<'a> RemoteLog<'a> {
         }
     }
 
-    /// The step by which an empty leader takes over a finished restore (rule 10).
+    /// The step by which an empty leader takes over a finished restore (controlplane/tier/README.md rule 10).
     pub fn adoption(&self) -> Option<TierStep> {
         let end = self.unadopted_end().filter(|_| self.survey.log_start == self.survey.end)?;
         let mut log_start = end;

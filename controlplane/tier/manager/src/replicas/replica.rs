@@ -39,7 +39,7 @@ pub(crate) struct ReplicaPlan {
     pub role_check: Option<RoleCheck>,
 }
 
-/// Whether it is certain that the topic still discards its objects (rule 8).
+/// Whether it is certain that the topic still discards its objects (controlplane/tier/README.md rule 8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Discarding {
     Unchecked,
@@ -50,7 +50,8 @@ enum Discarding {
 pub(crate) struct TieredReplica {
     partition: PartitionId,
     role: ReplicaRole,
-    /// A new role begins a new term. The replica decides nothing in it before it has caught up (rule 3).
+    /// A new role begins a new term. The replica decides nothing in it before it has caught up
+    /// (controlplane/tier/README.md rule 3).
     term: u64,
     has_caught_up: bool,
     discarding: Discarding,

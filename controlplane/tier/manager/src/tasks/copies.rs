@@ -1,4 +1,5 @@
-//! The copies of this node: COPY_SEGMENT_STARTED, the objects, COPY_SEGMENT_FINISHED (rule 4).
+//! The copies of this node: COPY_SEGMENT_STARTED, the objects, COPY_SEGMENT_FINISHED
+//! (controlplane/tier/README.md rule 4).
 
 use super::context::TierContext;
 use super::copy_quota::CopyQuota;

@@ -1,4 +1,5 @@
-//! The deletions of this node: DELETE_SEGMENT_STARTED, the objects, DELETE_SEGMENT_FINISHED (rule 4).
+//! The deletions of this node: DELETE_SEGMENT_STARTED, the objects, DELETE_SEGMENT_FINISHED
+//! (controlplane/tier/README.md rule 4).
 //!
 //! The first record needs neither the store nor the budget. The second step takes any segment with that record, so it
 //! also finishes what an earlier leader has begun.
