@@ -1,7 +1,8 @@
 //! Runs the whole data plane in one deterministic process. Cores, network, device and time are simulated, and
 //! everything else is production code. Clients behave well and badly, a simulated control plane comes and goes, and a
 //! model checks every response. The seeds of `transactions` run the real control plane, too. Those of
-//! `multi_node` run a cluster of such nodes (CLUSTER.md). Those of `groups` and `share` run groups on it.
+//! `multi_node` run a cluster of such nodes (CLUSTER.md). Those of `groups` and `share` run groups on it, and those
+//! of `tier` add tiered storage.
 //!
 //! The executable `sim` and the tests use this crate. It knows a node only by its listener, its link and its device.
 //! The seed decides everything, so a failure can be repeated. Whatever a client has seen must fit all later responses,
@@ -36,6 +37,7 @@ mod scenario;
 mod share;
 mod simulator;
 mod stats;
+mod tier;
 mod times;
 mod trace;
 mod transactions;
@@ -50,6 +52,7 @@ pub use scenario::{COMPACTION_SEEDS, PORT_SEEDS, Scenario};
 pub use share::{run_share_seed, share_campaign};
 pub use simulator::SimOutcome;
 pub use stats::Stats;
+pub use tier::{run_tier_seed, tier_campaign};
 pub use trace::Trace;
 pub use transactions::{TransactionOutcome, run_transaction_seed};
 

@@ -38,8 +38,11 @@ struct Arguments {
     /// Run share groups on one or three nodes. Each seed has 15 simulated seconds of faults
     #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster", "groups"])]
     share: bool,
-    /// With --verbose and --transactions, --cluster, --groups or --share: also print every request, response and link
-    /// message
+    /// Run a cluster with tiered storage. Each seed has 30 simulated seconds of faults
+    #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster", "groups", "share"])]
+    tier: bool,
+    /// With --verbose and --transactions, --cluster, --groups, --share or --tier: also print every request, response
+    /// and link message
     #[arg(long)]
     messages: bool,
 }
@@ -89,6 +92,9 @@ fn main() -> ExitCode {
     }
     if arguments.share {
         return run_campaign(&arguments, pollux_sim::share_campaign());
+    }
+    if arguments.tier {
+        return run_campaign(&arguments, pollux_sim::tier_campaign());
     }
     let mut failed = Vec::new();
     for seed in arguments.seed..arguments.seed + arguments.count {

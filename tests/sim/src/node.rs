@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub const LINK: &str = "/run/link";
+pub const TIER_SOCKET: &str = "/run/remote";
 const MIB: usize = 1 << 20;
 /// A real device needs more turns than the simulated one, because a turn does not wait.
 const OPENING_TURNS_MAX: u64 = 1 << 32;
@@ -329,7 +330,7 @@ impl<D: Disk> Node<D> {
                 sessions,
                 mesh,
                 services,
-                tier_socket: None,
+                tier_socket: self.options.broker.typed().remote_log_storage_system_enable.then(|| TIER_SOCKET.into()),
                 counters: CoreCounters::new(Arc::clone(&words), id),
                 clocks: None,
             }));

@@ -7,4 +7,5 @@ mod groups;
 mod recording;
 mod seeds;
 mod share;
+mod tier;
 mod transactions;

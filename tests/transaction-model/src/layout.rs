@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 use wire::KafkaString;
 
-pub(crate) const PLAIN_TOPIC: &str = "plain";
+pub const PLAIN_TOPIC: &str = "plain";
 /// All its keys differ, so the cleaner may remove only aborted records.
 pub const COMPACTED_TOPIC: &str = "compacted";
 /// The topic for which offsets are committed. It has no records.

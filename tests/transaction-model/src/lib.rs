@@ -27,7 +27,9 @@ mod vocabulary;
 pub use audit::Audit;
 pub use client::{ClientAction, ClientProgress, ModelClient};
 pub use history::History;
-pub use layout::{COMPACTED_TOPIC, TransactionProtocol, TransactionalIdOptions, WorkloadOptions, transactional_id};
+pub use layout::{
+    COMPACTED_TOPIC, PLAIN_TOPIC, TransactionProtocol, TransactionalIdOptions, WorkloadOptions, transactional_id,
+};
 pub use producer::error_codes;
 pub use setup::Setup;
 pub use state_records::{StateRecord, StoredState};

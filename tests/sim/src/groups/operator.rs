@@ -138,6 +138,10 @@ impl ModelClient for Operator {
         let code = match response {
             ResponseKind::CreateTopics(response) => response.topics[0].error_code,
             ResponseKind::CreatePartitions(response) => response.results[0].error_code,
+            ResponseKind::DeleteTopics(response) => match response.responses[0].error_code {
+                code if code == ErrorCode::UnknownTopicOrPartition.code() => 0,
+                code => code,
+            },
             ResponseKind::FindCoordinator(response) => response.error_code,
             ResponseKind::IncrementalAlterConfigs(response) => response.responses[0].error_code,
             ResponseKind::AlterPartitionReassignments(response) => response.error_code,

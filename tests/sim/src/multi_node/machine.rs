@@ -7,10 +7,10 @@ use super::fabric::{CONTROLLER_PORT, End, Fabric, Host, Packet};
 use super::scenario::ClusterScenario;
 use super::sockets::{ControlSockets, DataSockets};
 use crate::node::Node;
-use crate::processes::{ControlProcess, DataProcess, MetadataDisk};
+use crate::processes::{ControlProcess, DataProcess, MetadataDisk, Objects, StoreClient, StoreTrouble, TierProcess};
 use base::{Monotonic, NodeId, Now, Random};
 use net::sim::SimNetwork;
-use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions};
+use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, TierEvent};
 use nvme_device::sim::FaultPlan;
 use std::time::Duration;
 use transaction_model::{Checked, Violation};
@@ -38,12 +38,14 @@ pub struct Machine {
     control_paused_until: Monotonic,
     /// The time that the control plane's clock has not counted.
     control_lag: Duration,
+    /// `None` without tiered storage.
+    tier: Option<TierProcess>,
     wakes_at: Monotonic,
     busy_turns: u32,
 }
 
 impl Machine {
-    pub fn new(id: NodeId, scenario: &ClusterScenario, mut random: Random) -> Machine {
+    pub fn new(id: NodeId, scenario: &ClusterScenario, objects: &Objects, mut random: Random) -> Machine {
         let clock = MachineClock::new(&mut random);
         let mut now = clock.read(Monotonic::ZERO);
         let mut seed = || Random::from_seed(random.next_u64());
@@ -53,6 +55,10 @@ impl Machine {
             let options = scenario.node_options(id, settings.clone());
             DataProcess::new(scenario.disk.clone(), options, network.clone(), seed(), &mut now)
         });
+        let tier = scenario
+            .tier
+            .filter(|_| data.is_some())
+            .map(|options| TierProcess::new(options, StoreClient::new(objects.clone(), seed()), network.clone()));
         let metadata = MetadataDisk::formatted(&scenario.format_steps(id, now));
         let options = ControlPlaneOptions { node: id, settings };
         Machine {
@@ -67,6 +73,7 @@ impl Machine {
             control_sockets: ControlSockets::new(Host::Node(id)),
             control_paused_until: Monotonic::ZERO,
             control_lag: Duration::ZERO,
+            tier,
             wakes_at: Monotonic::ZERO,
             busy_turns: 0,
             random,
@@ -87,6 +94,14 @@ impl Machine {
 
     pub fn status(&self, time: Monotonic) -> Option<node::ControlPlaneStatus> {
         self.control.plane().map(|plane| plane.status(self.control_now(time)))
+    }
+
+    pub fn tier_status(&self, time: Monotonic) -> Option<node::TierStatus> {
+        self.control.plane()?.tier_status(self.control_now(time))
+    }
+
+    pub fn store(&self) -> Option<&StoreClient> {
+        self.tier.as_ref().map(TierProcess::store)
     }
 
     pub fn has_jobs(&self) -> bool {
@@ -124,11 +139,15 @@ impl Machine {
         if self.data_wakes_at.is_some_and(|at| at <= time) {
             self.data_wakes_at = self.turn_data(time, fabric, observer)?;
         }
+        let now = self.clock.read(time);
+        let has_tier_sent = self.tier.as_mut().is_some_and(|tier| tier.turn(now));
         let control_wakes_at = self.turn_control(time, fabric, observer)?;
-        if self.control.take_link_activity() {
+        if self.control.take_link_activity() || has_tier_sent {
             self.data_wakes_at = Some(time);
         }
-        self.sleep(time, Monotonic::earliest([self.data_wakes_at, control_wakes_at]).unwrap_or(time + SLEEP_MAX))
+        let tier_deadline = self.tier.as_ref().and_then(|tier| tier.next_deadline(now));
+        let deadlines = [self.data_wakes_at, control_wakes_at, tier_deadline.map(|at| self.clock.true_time_of(at))];
+        self.sleep(time, Monotonic::earliest(deadlines).unwrap_or(time + SLEEP_MAX))
     }
 
     /// Returns when the data plane needs its next turn.
@@ -173,8 +192,28 @@ impl Machine {
             self.control.handle(ControlPlaneEvent::Network(event), now, &mut observer.link_of(self.id))?;
         }
         self.control.turn(now, &mut observer.link_of(self.id))?;
+        self.exchange_with_tier(now, observer)?;
         self.transmit_control(fabric);
         Ok(self.control.next_deadline().map(|at| self.clock.true_time_of(at + self.control_lag)))
+    }
+
+    /// Carries the messages between the control plane and the tier process.
+    fn exchange_with_tier(&mut self, now: Now, observer: &mut Observer) -> Checked<()> {
+        let Some(tier) = &mut self.tier else { return Ok(()) };
+        while self.control.plane().is_some() {
+            for order in self.control.take_tier_orders() {
+                observer.copies_mut().on_order(self.id, &order)?;
+                tier.send(order);
+            }
+            let Some(event) = tier.next_event() else { return Ok(()) };
+            match &event {
+                TierEvent::Message(answer) => observer.copies_mut().on_answer(self.id, answer),
+                TierEvent::Connected | TierEvent::Lost => observer.copies_mut().on_connection_ended(self.id),
+            }
+            self.control.handle(ControlPlaneEvent::Tier(event), now, &mut observer.link_of(self.id))?;
+        }
+        observer.copies_mut().on_connection_ended(self.id);
+        Ok(())
     }
 
     fn transmit_control(&mut self, fabric: &mut Fabric) {
@@ -183,6 +222,7 @@ impl Machine {
         }
         if self.control.plane().is_none() {
             self.control_sockets.close_all(fabric);
+            self.tier.iter_mut().for_each(TierProcess::on_control_plane_ended);
         }
     }
 
@@ -216,7 +256,20 @@ impl Machine {
         self.transmit_control(fabric);
     }
 
+    pub fn kill_tier_process(&mut self, until: Monotonic) {
+        self.tier.iter_mut().for_each(|tier| tier.kill(self.clock.read(until).monotonic));
+    }
+
+    pub fn pause_tier_process(&mut self, until: Monotonic) {
+        self.tier.iter_mut().for_each(|tier| tier.suspend(self.clock.read(until).monotonic));
+    }
+
+    pub fn disturb_store(&self, trouble: StoreTrouble, until: Monotonic) {
+        self.store().iter().for_each(|store| store.disturb(trouble, self.clock.read(until).monotonic));
+    }
+
     pub fn lose_power(&mut self, until: Monotonic, fabric: &mut Fabric) {
+        self.kill_tier_process(until);
         self.kill_control_plane(until, fabric);
         self.data.iter_mut().for_each(|data| data.lose_power(self.clock.read(until).monotonic));
         self.data_sockets.transmit(fabric);

@@ -15,14 +15,17 @@ mod sockets;
 mod world;
 
 pub use campaign::ClusterCampaign;
-pub use clients::{ACKS_ALL, Pace, Subject, delete_records_request, move_and_elect};
+pub use checks::{DOOMED, LogMarks, SharedLedger, TierTask, Topic};
+pub use clients::{ACKS_ALL, Consumer, Pace, Subject, delete_records_request, move_and_elect, produce_to};
 pub use fabric::Host;
 pub use faults::{Faults, fault_names};
 pub use machine::Machine;
-pub use scenario::{COORDINATOR_PARTITIONS, ClusterScenario};
+pub use scenario::{COORDINATOR_PARTITIONS, ClusterScenario, REPLICAS};
 pub use shared::Shared;
-pub use simulation::{ClusterOutcome, run_cluster_seed, run_world};
-pub use world::World;
+pub use simulation::{
+    ClusterOutcome, audit_cluster, end_workload, run_cluster_seed, run_world, set_up_cluster, start_workload,
+};
+pub use world::{World, index_of};
 
 /// For tests that script a cluster. As unit tests, they would have the whole node compiled a second time.
 pub mod cluster_parts {

@@ -53,6 +53,8 @@ pub struct ClusterScenario {
     pub settings: Vec<String>,
     pub session_timeout: Duration,
     pub workload: WorkloadOptions,
+    /// Set if the brokers have a tier process.
+    pub tier: Option<tier_service::ServiceOptions>,
 }
 
 impl ClusterScenario {
@@ -60,6 +62,7 @@ impl ClusterScenario {
     pub fn plain() -> ClusterScenario {
         ClusterScenario {
             seed: 0,
+            tier: None,
             voters: node_ids(LAYOUTS[0].voters),
             brokers: node_ids(LAYOUTS[0].brokers),
             has_static_voters: false,

@@ -60,18 +60,31 @@ pub fn run_world(
 }
 
 fn run_phases(world: &mut World, scenario: &ClusterScenario, mut random: Random) -> Checked<()> {
+    set_up_cluster(world, scenario)?;
+    let ledger = start_workload(world, scenario, &mut random);
+    Faults::new(scenario, Random::from_seed(random.next_u64())).run(world, &ledger, TIME_WITH_FAULTS)?;
+    end_workload(world, scenario, &ledger)?;
+    audit_cluster(world, &ledger, random)
+}
+
+pub fn set_up_cluster(world: &mut World, scenario: &ClusterScenario) -> Checked<()> {
     world.run_until("the start of all nodes", World::is_healthy)?;
     world.add_client(Box::new(TopicSetup::default()));
     world.add_client(Box::new(Setup::new(&scenario.workload)));
-    world.run_clients("the setup")?;
+    world.run_clients("the setup")
+}
 
+pub fn start_workload(world: &mut World, scenario: &ClusterScenario, random: &mut Random) -> SharedLedger {
     let ledger = SharedLedger::default();
-    let clients = workload_clients(&scenario.workload, &mut random);
-    for client in clients.into_iter().chain(record_clients(scenario, &ledger, &mut random)) {
+    let clients = workload_clients(&scenario.workload, random);
+    for client in clients.into_iter().chain(record_clients(scenario, &ledger, random)) {
         world.add_client(client);
     }
-    Faults::new(scenario, Random::from_seed(random.next_u64())).run(world, &ledger, TIME_WITH_FAULTS)?;
+    ledger
+}
 
+/// Runs until the cluster has recovered from the faults, and each client has had a last success.
+pub fn end_workload(world: &mut World, scenario: &ClusterScenario, ledger: &SharedLedger) -> Checked<()> {
     ledger.lock().end_administration();
     world.fabric.set_weather(Weather { loss: None, ..scenario.weather });
     world.run_for(RETRANSMISSION_MAX)?;
@@ -81,8 +94,10 @@ fn run_phases(world: &mut World, scenario: &ClusterScenario, mut random: Random)
         (0..commits.len()).all(|id| world.history.has_committed_since(id, &commits))
     })?;
     world.history.end_workload();
-    world.run_clients("a last success of every client")?;
+    world.run_clients("a last success of every client")
+}
 
+pub fn audit_cluster(world: &mut World, ledger: &SharedLedger, random: Random) -> Checked<()> {
     world.expect_answers();
     world.add_client(Box::new(Audit::new(COORDINATOR_PARTITIONS as i32, random)));
     world.run_clients("the end of all transactions")?;

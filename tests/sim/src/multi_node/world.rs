@@ -6,6 +6,7 @@ use super::clock::true_wall;
 use super::fabric::{Delivery, Fabric, Host, Packet};
 use super::machine::Machine;
 use super::scenario::ClusterScenario;
+use crate::processes::Objects;
 use crate::trace::Trace;
 use base::{Monotonic, NodeId, Now, Random};
 use nvme_log::Durability;
@@ -23,6 +24,7 @@ pub struct World {
     pub fabric: Fabric,
     pub observer: Observer,
     pub history: History,
+    pub objects: Objects,
     brokers: Vec<NodeId>,
     clients: Vec<Carrier>,
     /// No client has work before this time.
@@ -47,8 +49,10 @@ pub fn index_of(node: NodeId) -> usize {
 impl World {
     pub fn new(scenario: &ClusterScenario, mut random: Random) -> World {
         let mut seed = || Random::from_seed(random.next_u64());
+        let objects = Objects::default();
         World {
-            machines: scenario.nodes().into_iter().map(|id| Machine::new(id, scenario, seed())).collect(),
+            machines: scenario.nodes().into_iter().map(|id| Machine::new(id, scenario, &objects, seed())).collect(),
+            objects,
             fabric: Fabric::new(scenario.weather, seed()),
             observer: Observer::default(),
             history: History::new(&scenario.workload),

@@ -8,6 +8,7 @@ use link::{Framer, InternalAppendRefusal, ToControlPlane, ToDataplane, frame};
 use net::sim::{PeerState, SimNetwork, SimPeer};
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneJob, ControlPlaneOptions, ExitReason, NetworkWork};
 use std::time::Duration;
+use tier_link::ControlToTier;
 use transaction_model::{Checked, Violation};
 use wire::ErrorCode;
 
@@ -40,6 +41,7 @@ pub struct ControlProcess {
     link: Option<Link>,
     has_used_link: bool,
     network_work: Vec<NetworkWork>,
+    tier_orders: Vec<ControlToTier>,
     jobs: Delayed<ControlPlaneJob>,
     refuses_appends_until: Monotonic,
     /// The process is dead or stands still until this time.
@@ -65,6 +67,7 @@ impl ControlProcess {
             link: None,
             has_used_link: false,
             network_work: Vec::new(),
+            tier_orders: Vec::new(),
             jobs: Delayed::new(),
             refuses_appends_until: Monotonic::ZERO,
             runs_from: now.monotonic,
@@ -82,6 +85,10 @@ impl ControlProcess {
         std::mem::take(&mut self.network_work)
     }
 
+    pub fn take_tier_orders(&mut self) -> Vec<ControlToTier> {
+        std::mem::take(&mut self.tier_orders)
+    }
+
     pub fn has_jobs(&self) -> bool {
         self.jobs.next_deadline().is_some()
     }
@@ -97,6 +104,7 @@ impl ControlProcess {
         self.deadline = None;
         self.link = None;
         self.jobs.clear();
+        self.tier_orders.clear();
         self.has_used_link = true;
         self.runs_from = until;
         self.disk.interrupt(&mut self.random);
@@ -209,6 +217,7 @@ impl ControlProcess {
         outputs.disk.into_iter().for_each(|work| self.disk.submit(work, now.monotonic, &mut self.random));
         outputs.jobs.into_iter().for_each(|job| self.jobs.push(job, now.monotonic, &mut self.random));
         self.network_work.extend(outputs.network);
+        self.tier_orders.extend(outputs.tier);
         let mut bytes = Vec::new();
         for message in &outputs.messages {
             tracing::trace!(at = now.monotonic.millis(), ?message, "to the data plane");

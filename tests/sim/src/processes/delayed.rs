@@ -21,7 +21,10 @@ impl<T> Delayed<T> {
 
     pub fn push(&mut self, item: T, now: Monotonic, random: &mut Random) {
         let most = Duration::from_millis(pick(random, &DELAYS_MAX_MS));
-        let due = now + some_time(random, most);
+        self.push_at(item, now + some_time(random, most));
+    }
+
+    pub fn push_at(&mut self, item: T, due: Monotonic) {
         self.items.insert(self.items.partition_point(|(at, _)| *at <= due), (due, item));
     }
 

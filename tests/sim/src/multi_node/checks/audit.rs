@@ -20,13 +20,14 @@ pub fn audit_replicas(brokers: &[&Node], observer: &mut Observer, ledger: &mut L
     for (id, state) in observer.metadata().newest_states() {
         let topic = observer.metadata().topic_name(id);
         let is_compacted = observer.metadata().is_compacted(id);
-        let starts = state.replicas.iter().filter_map(|node| observer.marks_of(id, *node)).map(|marks| marks.start);
-        let start = starts.max().unwrap_or(Offset(0));
+        let marks = || state.replicas.iter().filter_map(|node| observer.marks_of(id, *node));
+        let start = marks().map(|marks| marks.start.max(marks.local_start)).max().unwrap_or(Offset(0));
+        let remote_end = if marks().any(|marks| marks.local_start > marks.start) { start.0 } else { 0 };
         let bytes_of = |node| devices[node].get(&id).map_or(&[][..], Vec::as_slice);
         for (node, next) in state.replicas.iter().zip(state.replicas.iter().cycle().skip(1)) {
             let on_node = |what: String| observer.violation(id, &format!("on the device of node {}, {what}", node.0));
             if let Some(log) = Log::named(topic, id.index.0).filter(|log| log.topic != Topic::Unclean) {
-                let cleaned = ledger.audit(log, bytes_of(node)).map_err(|Violation(what)| on_node(what))?;
+                let cleaned = ledger.audit(log, remote_end, bytes_of(node)).map_err(|Violation(what)| on_node(what))?;
                 situations.raise("records removed by the cleaner", cleaned);
             }
             let others: BTreeMap<_, _> =

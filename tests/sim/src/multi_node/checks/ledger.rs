@@ -152,8 +152,9 @@ impl Ledger {
         known.deleted_below = known.deleted_below.max(below);
     }
 
-    /// Checks all batches of a replica. Returns how many records the cleaner has removed.
-    pub fn audit(&mut self, log: Log, batches: &[u8]) -> Checked<u64> {
+    /// Checks all batches of a replica, which may lack those before `remote_end`. Returns how many records the cleaner
+    /// has removed.
+    pub fn audit(&mut self, log: Log, remote_end: i64, batches: &[u8]) -> Checked<u64> {
         let mut present = Vec::new();
         for batch in Batches::new(batches).map_while(Result::ok) {
             present.extend(self.on_read(log, &batch)?);
@@ -161,7 +162,7 @@ impl Ledger {
         let known = self.logs.entry(log).or_default();
         let mut has_later_record = [false; KEYS as usize];
         let mut cleaned = 0;
-        for (offset, number) in known.numbers.range(known.deleted_below..).rev() {
+        for (offset, number) in known.numbers.range(known.deleted_below.max(remote_end)..).rev() {
             let is_superseded = std::mem::replace(&mut has_later_record[(number % KEYS) as usize], true);
             match present.binary_search(offset) {
                 Ok(_) => {}
@@ -186,8 +187,8 @@ mod tests {
         assert!(ledger.on_committed(log, first, 6).is_err());
         assert!(ledger.on_committed(log, second, 5).is_err());
         ledger.allow_deletion(log, 5);
-        assert!(ledger.audit(log, &[]).is_err());
+        assert!(ledger.audit(log, 0, &[]).is_err());
         ledger.allow_deletion(log, 6);
-        assert_eq!(ledger.audit(log, &[]), Ok(0));
+        assert_eq!(ledger.audit(log, 0, &[]), Ok(0));
     }
 }

@@ -12,6 +12,9 @@ use link::{PartitionAssignment, ViewPartition};
 use std::collections::BTreeMap;
 use transaction_model::{COMPACTED_TOPIC, Checked, Situations, Violation};
 
+/// A topic with this name may be deleted at any time, so its replicas are not checked.
+pub const DOOMED: &str = "doomed";
+
 #[derive(Debug, Default)]
 struct PartitionHistory {
     states: BTreeMap<PartitionEpoch, ViewPartition>,
@@ -130,12 +133,14 @@ impl CommittedMetadata {
     }
 
     pub fn newest_states(&self) -> impl Iterator<Item = (PartitionId, &ViewPartition)> {
-        self.partitions.iter().filter_map(|(id, history)| Some((*id, history.states.last_key_value()?.1)))
+        let lasting = self.partitions.iter().filter(|(id, _)| self.topic_name(**id) != DOOMED);
+        lasting.filter_map(|(id, history)| Some((*id, history.states.last_key_value()?.1)))
     }
 
     /// The replicas that a clean election may choose.
     pub fn electable(&self, id: PartitionId) -> &[NodeId] {
-        self.partitions.get(&id).and_then(|history| history.electable.as_ref()).map_or(&[], |(_, nodes)| nodes)
+        let history = self.partitions.get(&id).filter(|_| self.topic_name(id) != DOOMED);
+        history.and_then(|history| history.electable.as_ref()).map_or(&[], |(_, nodes)| nodes)
     }
 
     /// The nodes that have not yet learned that their leader epoch is over.

@@ -2,12 +2,15 @@
 //! the clients are told. `audit_replicas` reads the devices at the end.
 
 mod audit;
+mod copies;
 mod ledger;
 mod metadata;
 mod observer;
 mod replicas;
 
 pub use audit::audit_replicas;
+pub use copies::TierTask;
 pub use ledger::{Log, SharedLedger, Topic};
-pub use metadata::CommittedMetadata;
+pub use metadata::{CommittedMetadata, DOOMED};
 pub use observer::{Moment, Observer};
+pub use replicas::LogMarks;

@@ -1,6 +1,7 @@
 //! Reads the link and the store of every node, so a seed fails in the turn that breaks a rule. A client would notice
 //! most of these violations only after further faults.
 
+use super::copies::Copies;
 use super::metadata::{CommittedMetadata, describe_state, is_fully_replicated};
 use super::replicas::{LogMarks, Replicas};
 use crate::node::Node;
@@ -55,6 +56,7 @@ struct WatchedNode {
 pub struct Observer {
     metadata: CommittedMetadata,
     partitions: BTreeMap<PartitionId, Replicas>,
+    copies: Copies,
     nodes: BTreeMap<NodeId, WatchedNode>,
     /// Nodes that have lost data, until they have told the controller.
     lossy: BTreeSet<NodeId>,
@@ -77,6 +79,14 @@ impl Observer {
         &self.metadata
     }
 
+    pub fn copies(&self) -> &Copies {
+        &self.copies
+    }
+
+    pub fn copies_mut(&mut self) -> &mut Copies {
+        &mut self.copies
+    }
+
     pub fn situations(&mut self) -> &mut Situations {
         &mut self.situations
     }
@@ -91,6 +101,7 @@ impl Observer {
             });
             self.situations.count_if(has_succeeded, "AlterPartition requests with an unknown outcome");
         }
+        self.situations.add(self.copies.situations());
         std::mem::take(&mut self.situations)
     }
 
@@ -235,6 +246,9 @@ impl Observer {
         replicas.update(node, log, self.metadata.is_compacted(id));
         if !self.metadata.allows_unclean_elections(id) && !replicas.commit(node) {
             return Err(self.violation(id, "the logs differ below the high watermark"));
+        }
+        if let Some(offset) = self.copies.on_log(node, log) {
+            return Err(self.violation(id, &format!("the log lacks offset {offset}, which no finished copy has")));
         }
         self.check_electable(id)
     }

@@ -28,6 +28,7 @@ impl fmt::Display for Epochs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogMarks {
     pub start: Offset,
+    pub local_start: Offset,
     pub high_watermark: Offset,
     pub durable_end: Offset,
     pub end: Offset,
@@ -38,6 +39,7 @@ impl LogMarks {
     pub fn of(log: &Partition) -> LogMarks {
         LogMarks {
             start: log.log_start(),
+            local_start: log.local_start(),
             high_watermark: log.high_watermark().max(log.log_start()),
             durable_end: log.durable_end(),
             end: log.end(),
@@ -134,8 +136,9 @@ impl Replicas {
 
 impl fmt::Display for LogMarks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let LogMarks { start, high_watermark, durable_end, end, .. } = self;
-        write!(f, "offsets {start}..{end}, durable to {durable_end}, high watermark {high_watermark}")
+        let LogMarks { start, local_start, high_watermark, durable_end, end, .. } = self;
+        write!(f, "offsets {start}..{end}, durable to {durable_end}, high watermark {high_watermark}")?;
+        if local_start > start { write!(f, ", local from {local_start}") } else { Ok(()) }
     }
 }
 

@@ -20,12 +20,26 @@ pub struct Consumer {
     ledger: SharedLedger,
     pace: Pace,
     positions: BTreeMap<Log, i64>,
+    rewinds: bool,
 }
 
 impl Consumer {
     pub fn new(ledger: SharedLedger, pace: Pace) -> Consumer {
         let positions = Log::all().filter(|log| log.topic != Topic::Unclean).map(|log| (log, 0)).collect();
-        Consumer { ledger, pace, positions }
+        Consumer { ledger, pace, positions, rewinds: false }
+    }
+
+    /// Until the workload ends, the consumer often goes back to any earlier offset.
+    pub fn rewinding(self) -> Consumer {
+        Consumer { rewinds: true, ..self }
+    }
+
+    fn rewind(&mut self) {
+        for position in self.positions.values_mut() {
+            if self.pace.random.chance(1, 16) {
+                *position = self.pace.random.below(*position as u64 + 1) as i64;
+            }
+        }
     }
 
     fn fetch(&self) -> VersionedRequest {
@@ -74,6 +88,12 @@ impl ModelClient for Consumer {
     fn next_action(&mut self, history: &mut History) -> ClientAction {
         if history.is_ending() && self.positions.iter().all(|(log, at)| *at >= self.ledger.lock().known_end(*log)) {
             return ClientAction::Done;
+        }
+        if self.rewinds {
+            if history.is_ending() {
+                return ClientAction::Done;
+            }
+            self.rewind();
         }
         self.pace.pause().unwrap_or_else(|| ClientAction::Send(vec![self.fetch()]))
     }

@@ -14,9 +14,10 @@ mod splitting;
 
 pub use admin::{TopicSetup, delete_records_request, move_and_elect};
 pub use carrier::{Carrier, Surroundings};
+pub use consumer::Consumer;
 pub use errand::Errand;
 pub use pace::Pace;
-pub use producer::{ACKS_ALL, produce_request};
+pub use producer::{ACKS_ALL, produce_request, produce_to};
 pub use routes::Subject;
 
 use super::checks::{Log, SharedLedger, Topic};
@@ -35,7 +36,7 @@ pub fn record_clients(
     let mut pace = || Pace::new(pause_max, Random::from_seed(random.next_u64()));
     let mut clients: Vec<Box<dyn ModelClient>> = vec![
         Box::new(admin::Admin::new(scenario.brokers.clone(), ledger.clone(), pace())),
-        Box::new(consumer::Consumer::new(ledger.clone(), pace())),
+        Box::new(Consumer::new(ledger.clone(), pace())),
         Box::new(committer::Committer::new(pace())),
     ];
     for log in Log::all() {

@@ -49,8 +49,12 @@ pub struct Producer {
 }
 
 pub fn produce_request(log: Log, acks: i16, batch: Bytes) -> VersionedRequest {
-    let partition_data = vec![PartitionProduceData { index: log.index, records: Some(batch), ..Default::default() }];
-    let topic_data = vec![TopicProduceData { name: log.topic.name().into(), partition_data, ..Default::default() }];
+    produce_to(log.topic.name(), log.index, acks, batch)
+}
+
+pub fn produce_to(topic: &str, index: i32, acks: i16, batch: Bytes) -> VersionedRequest {
+    let partition_data = vec![PartitionProduceData { index, records: Some(batch), ..Default::default() }];
+    let topic_data = vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
     VersionedRequest::new(
         11,
         ProduceRequest { transactional_id: None, acks, timeout_ms: TIMEOUT_MS, topic_data, ..Default::default() },

@@ -180,6 +180,7 @@ impl<'a> Faults<'a> {
             Fault::DataPlaneKilled => machine.kill_data_plane(until, &mut world.fabric),
             Fault::ControlPlaneKilled => machine.kill_control_plane(until, &mut world.fabric),
             Fault::NodeKilled => {
+                machine.kill_tier_process(until);
                 machine.kill_data_plane(until, &mut world.fabric);
                 machine.kill_control_plane(until, &mut world.fabric);
             }
@@ -195,6 +196,7 @@ impl<'a> Faults<'a> {
             Fault::DataPlanePaused => machine.pause_data_plane(until),
             Fault::ControlPlanePaused => machine.pause_control_plane(time, until),
             Fault::MachinePaused => {
+                machine.pause_tier_process(until);
                 machine.pause_data_plane(until);
                 machine.pause_control_plane(time, until);
             }
