@@ -135,6 +135,17 @@ impl Layout {
         }
     }
 
+    /// Each key of a topic with this name begins with one of these texts. Keys of other topics may do so too.
+    pub fn topic_prefixes(self, topic_name: &str) -> Vec<String> {
+        let checksums = format!("{CHECKSUMS_FOLDER}/{topic_name}/");
+        match self {
+            Layout::Aiven => vec![format!("{topic_name}-"), checksums],
+            Layout::Local => {
+                vec![format!("{LOCAL_FOLDER}/{topic_name}-"), format!("{LONG_NAMES_FOLDER}/{topic_name}/"), checksums]
+            }
+        }
+    }
+
     /// The inverse of `key_of`. Returns `None` for every other key.
     pub fn parse_key(self, key: &str) -> Option<(SegmentName, ObjectKind)> {
         let (folder, file) = key.rsplit_once('/')?;

@@ -12,6 +12,8 @@ mod keys;
 mod manifest;
 mod objects;
 mod state;
+#[cfg(test)]
+mod tests;
 
 pub use checksums::{BLOCK_BYTES, Checksums, Provenance};
 pub use error::FormatError;

@@ -2,6 +2,7 @@
 
 use crate::error::{FormatError, damaged, unknown_version};
 use crate::keys::{IndexKind, IndexPlace, ObjectKind};
+use base::Offset;
 use serde_json::{Map, Value, json};
 use std::ops::Range;
 use tier_link::RemoteSegment;
@@ -16,6 +17,8 @@ const INDEX_NAMES: [&str; 5] = ["offset", "timestamp", "producerSnapshot", "lead
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     pub log_bytes: u32,
+    /// The offset after the segment. Early releases of the plugin did not write it.
+    pub end: Option<Offset>,
     indexes: [Range<u64>; 5],
 }
 
@@ -41,7 +44,8 @@ impl Manifest {
                 indexes[kind as usize] = position..position + u64::from(number(index, "size")?);
             }
         }
-        Ok(Manifest { log_bytes: number(&json["chunkIndex"], "originalFileSize")?, indexes })
+        let end = json["remoteLogSegmentMetadata"]["endOffset"].as_i64().map(|last| Offset(last.saturating_add(1)));
+        Ok(Manifest { log_bytes: number(&json["chunkIndex"], "originalFileSize")?, end, indexes })
     }
 
     /// `None` if the index is empty.
