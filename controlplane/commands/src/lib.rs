@@ -12,10 +12,12 @@ mod records;
 mod terminal;
 mod values;
 
+pub use admin::context::{Context, counted};
 pub use deferred::Deferred;
 pub use error::{CommandError, CommandResult};
 pub use exit::exit_code;
-pub use terminal::{Progress, escape_json, note};
+pub use terminal::{Confirmation, Page, Progress, Table, escape_json, note};
+pub use values::{format_size, format_time};
 
 // `pollux --help` lists the commands in this order.
 #[derive(clap::Subcommand, Debug)]

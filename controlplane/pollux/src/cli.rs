@@ -50,6 +50,8 @@ pub enum Command {
     Start(StartArgs),
     #[command(flatten)]
     Everyday(EverydayCommand),
+    /// Check the object store of tiered storage, or restore a topic from one.
+    Tier(Deferred<tier_tools::TierArgs>),
     /// Serve the web console for a cluster of Pollux or Apache Kafka.
     Console(Deferred<ConsoleArgs>),
     /// Format a data directory and its device without starting the node. `start` does this too, but only for a file,

@@ -86,6 +86,7 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
         }
         Command::Console(args) => console::process::run(&args.0),
         Command::Everyday(command) => Ok(commands::exit_code(command.run())),
+        Command::Tier(args) => Ok(commands::exit_code(args.0.run())),
         Command::Format(args) => format(*args.0),
         Command::Dataplane(args) => processes::dataplane(&prepared(args)?),
         Command::Controlplane(args) => processes::controlplane(&prepared(args)?),

@@ -30,4 +30,5 @@ mod scrub;
 mod security;
 mod stopping;
 mod store_limits;
+mod tier_tools;
 mod version;

@@ -17,6 +17,8 @@ pub(crate) type LedPartitions<'a> = BTreeMap<&'a str, Vec<i32>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
     Start,
+    /// The first offset on the leader's own storage. Earlier records of a tiered topic are remote.
+    LocalStart,
     /// The high watermark.
     End,
     /// The end for consumers that read only committed transactions.
@@ -100,7 +102,8 @@ fn list_offsets(cluster: &mut Cluster, partitions: &[TopicPartition], query: Off
     // The ends come first. Otherwise a record that arrives between the two requests would count as an old one.
     let is_time = matches!(query, OffsetSpec::Time(_));
     let ends = if is_time { list_offsets(cluster, partitions, OffsetSpec::End) } else { PerPartition::new() };
-    let mut offsets = ask_leaders(cluster, partitions, 7, &|led| offsets_request(led, query), read_offsets);
+    let version = if query == OffsetSpec::LocalStart { 8 } else { 7 };
+    let mut offsets = ask_leaders(cluster, partitions, version, &|led| offsets_request(led, query), read_offsets);
     for (partition, end) in ends {
         if matches!(offsets.get(&partition), Some(Ok(..0))) {
             offsets.insert(partition, end);
@@ -166,6 +169,7 @@ fn topic_names<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> Vec<
 fn offsets_request(led: &LedPartitions<'_>, query: OffsetSpec) -> ListOffsetsRequest {
     let timestamp = match query {
         OffsetSpec::Start => -2,
+        OffsetSpec::LocalStart => -4,
         OffsetSpec::End | OffsetSpec::StableEnd => -1,
         OffsetSpec::Time(time) => time.max(0),
     };

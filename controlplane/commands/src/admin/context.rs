@@ -7,7 +7,7 @@ use serde::Serialize;
 
 // It connects at the first work, so that a command can refuse its arguments before that.
 #[derive(clap::Args)]
-pub(super) struct Context {
+pub struct Context {
     #[command(flatten)]
     pub output: Output,
     #[command(flatten)]
@@ -106,7 +106,7 @@ pub(super) fn distinct(names: &[String]) -> Vec<&str> {
 }
 
 /// Such as `1 topic` or `2 topics`.
-pub(super) fn counted(count: impl ToString, noun: &str) -> String {
+pub fn counted(count: impl ToString, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }

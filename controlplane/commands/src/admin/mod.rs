@@ -2,7 +2,7 @@
 
 pub(crate) mod acl;
 pub(crate) mod cluster;
-mod context;
+pub(crate) mod context;
 pub(crate) mod group;
 mod settings;
 pub(crate) mod topic;

@@ -1,7 +1,7 @@
 //! The object that Pollux adds to a segment. OBJECTS.md lists its bytes, which later releases must go on reading.
 
-use crate::error::{FormatError, damaged, ensure};
-use crate::keys::{IndexKind, IndexPlace, Layout, ObjectKind};
+use crate::error::{ObjectError, damaged, ensure};
+use crate::keys::{IndexKind, IndexLocation, Layout, ObjectKind};
 use crate::state::expect_version;
 use base::crc32c::crc32c;
 use base::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TopicId, Uuid};
@@ -20,7 +20,7 @@ const LAST_RESTORED: u8 = 8;
 
 /// What a tool can learn about a segment without its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Provenance {
+pub struct SegmentProvenance {
     pub layout: Layout,
     pub cluster_id: String,
     pub segment: RemoteSegment,
@@ -43,21 +43,26 @@ impl Digest {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checksums {
-    pub provenance: Provenance,
+    pub provenance: SegmentProvenance,
     indexes: [Digest; 5],
     manifest: Digest,
     blocks: Vec<u32>,
 }
 
 impl Checksums {
-    pub(crate) fn new(provenance: Provenance, indexes: &[Vec<u8>; 5], manifest: &[u8], blocks: Vec<u32>) -> Checksums {
+    pub(crate) fn new(
+        provenance: SegmentProvenance,
+        indexes: &[Vec<u8>; 5],
+        manifest: &[u8],
+        blocks: Vec<u32>,
+    ) -> Checksums {
         assert_eq!(blocks.len(), provenance.segment.bytes.div_ceil(BLOCK_BYTES) as usize);
         let indexes = indexes.each_ref().map(|index| Digest::of(index));
         Checksums { provenance, indexes, manifest: Digest::of(manifest), blocks }
     }
 
     /// Refuses the checksums of any segment other than `id`.
-    pub fn parse(bytes: &[u8], id: SegmentId) -> Result<Checksums, FormatError> {
+    pub fn parse(bytes: &[u8], id: SegmentId) -> Result<Checksums, ObjectError> {
         let (covered, crc) = bytes.split_last_chunk().ok_or_else(|| damaged("it is too short"))?;
         ensure(crc32c(covered) == u32::from_be_bytes(*crc), "it fails its own checksum")?;
         let mut rest = covered.strip_prefix(MAGIC).ok_or_else(|| damaged("it is no checksum object of Pollux"))?;
@@ -91,7 +96,7 @@ impl Checksums {
     }
 
     /// Verifies whole blocks of the log. `position` is a multiple of `BLOCK_BYTES`.
-    pub fn verify_log(&self, position: u32, bytes: &[u8]) -> Result<(), FormatError> {
+    pub fn verify_log(&self, position: u32, bytes: &[u8]) -> Result<(), ObjectError> {
         assert!(position.is_multiple_of(BLOCK_BYTES));
         let mut expected = self.blocks.iter().skip((position / BLOCK_BYTES) as usize);
         let mut position = position as usize;
@@ -104,20 +109,20 @@ impl Checksums {
         Ok(())
     }
 
-    pub fn verify_index(&self, kind: IndexKind, bytes: &[u8]) -> Result<(), FormatError> {
+    pub fn verify_index(&self, kind: IndexKind, bytes: &[u8]) -> Result<(), ObjectError> {
         ensure(Digest::of(bytes) == self.indexes[kind as usize], "the index fails its checksum")
     }
 
-    pub fn verify_manifest(&self, bytes: &[u8]) -> Result<(), FormatError> {
+    pub fn verify_manifest(&self, bytes: &[u8]) -> Result<(), ObjectError> {
         ensure(Digest::of(bytes) == self.manifest, "the manifest fails its checksum")
     }
 
     /// `None` if the index is empty. With this, a reader does not need the manifest.
-    pub fn index_place(&self, kind: IndexKind) -> Option<IndexPlace> {
+    pub fn index_place(&self, kind: IndexKind) -> Option<IndexLocation> {
         let range = total_bytes(&self.indexes[..kind as usize])..total_bytes(&self.indexes[..=kind as usize]);
         (!range.is_empty()).then_some(match self.provenance.layout {
-            Layout::Aiven => IndexPlace { object: ObjectKind::Indexes, range: Some(range) },
-            Layout::Local => IndexPlace { object: ObjectKind::Index(kind), range: None },
+            Layout::Aiven => IndexLocation { object: ObjectKind::Indexes, range: Some(range) },
+            Layout::Local => IndexLocation { object: ObjectKind::Index(kind), range: None },
         })
     }
 
@@ -137,7 +142,7 @@ fn total_bytes(digests: &[Digest]) -> u64 {
     digests.iter().map(|digest| u64::from(digest.bytes)).sum()
 }
 
-fn put_provenance(out: &mut Vec<u8>, provenance: &Provenance) {
+fn put_provenance(out: &mut Vec<u8>, provenance: &SegmentProvenance) {
     let segment = &provenance.segment;
     let flags = [
         (AIVEN_LAYOUT, provenance.layout == Layout::Aiven),
@@ -166,9 +171,9 @@ fn put_provenance(out: &mut Vec<u8>, provenance: &Provenance) {
     }
 }
 
-fn take_provenance(rest: &mut &[u8]) -> Result<Provenance, FormatError> {
+fn take_provenance(rest: &mut &[u8]) -> Result<SegmentProvenance, ObjectError> {
     let flags = rest.try_get_u8()?;
-    Ok(Provenance {
+    Ok(SegmentProvenance {
         layout: if flags & AIVEN_LAYOUT == 0 { Layout::Local } else { Layout::Aiven },
         cluster_id: take_text(rest)?,
         partition_count: rest.try_get_u32()?,
@@ -196,7 +201,7 @@ fn take_provenance(rest: &mut &[u8]) -> Result<Provenance, FormatError> {
     })
 }
 
-fn take_epoch(rest: &mut &[u8]) -> Result<EpochOffset, FormatError> {
+fn take_epoch(rest: &mut &[u8]) -> Result<EpochOffset, ObjectError> {
     Ok(EpochOffset { epoch: LeaderEpoch(rest.try_get_i32()?), offset: Offset(rest.try_get_i64()?) })
 }
 
@@ -205,7 +210,7 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
     out.put_slice(text.as_bytes());
 }
 
-fn take_text(rest: &mut &[u8]) -> Result<String, FormatError> {
+fn take_text(rest: &mut &[u8]) -> Result<String, ObjectError> {
     let length = rest.try_get_u32()? as usize;
     let text = rest.split_off(..length).and_then(|bytes| str::from_utf8(bytes).ok());
     text.map(str::to_owned).ok_or_else(|| damaged("it has a malformed text"))

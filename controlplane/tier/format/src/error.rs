@@ -2,7 +2,7 @@
 
 /// The text continues a sentence that has named the object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FormatError {
+pub enum ObjectError {
     #[error("{0}")]
     Damaged(String),
     /// The object may be intact.
@@ -10,20 +10,20 @@ pub enum FormatError {
     Unsupported(String),
 }
 
-impl From<bytes::TryGetError> for FormatError {
-    fn from(_: bytes::TryGetError) -> FormatError {
+impl From<bytes::TryGetError> for ObjectError {
+    fn from(_: bytes::TryGetError) -> ObjectError {
         damaged("it ends too early")
     }
 }
 
-pub(crate) fn damaged(why: impl Into<String>) -> FormatError {
-    FormatError::Damaged(why.into())
+pub(crate) fn damaged(why: impl Into<String>) -> ObjectError {
+    ObjectError::Damaged(why.into())
 }
 
-pub(crate) fn ensure(holds: bool, otherwise: &str) -> Result<(), FormatError> {
+pub(crate) fn ensure(holds: bool, otherwise: &str) -> Result<(), ObjectError> {
     if holds { Ok(()) } else { Err(damaged(otherwise)) }
 }
 
-pub(crate) fn unknown_version(version: &str) -> FormatError {
-    FormatError::Unsupported(format!("it has the format version {version:?}, which this release of Pollux cannot read"))
+pub(crate) fn unknown_version(version: &str) -> ObjectError {
+    ObjectError::Unsupported(format!("it has the format version {version:?}, which this release of Pollux cannot read"))
 }

@@ -1,7 +1,7 @@
 //! Builds the offset index, the time index and the checksums of a log in one pass.
 
 use crate::checksums::BLOCK_BYTES;
-use crate::error::{FormatError, damaged, ensure};
+use crate::error::{ObjectError, damaged, ensure};
 use crate::indexes::TIME_ENTRY_BYTES;
 use base::{Offset, WallMillis, crc32c};
 use batch::{BATCH_HEADER_SIZE, BatchHeader, NO_TIMESTAMP};
@@ -60,7 +60,7 @@ impl Indexer {
     }
 
     /// After an error, the indexer must not be used again.
-    pub fn push(&mut self, piece: &[u8]) -> Result<(), FormatError> {
+    pub fn push(&mut self, piece: &[u8]) -> Result<(), ObjectError> {
         let end = self.position + piece.len();
         ensure(end <= self.log_bytes, "the log is longer than its metadata says")?;
         self.add_to_checksums(piece);
@@ -77,7 +77,7 @@ impl Indexer {
         Ok(())
     }
 
-    pub fn finish(mut self) -> Result<IndexedLog, FormatError> {
+    pub fn finish(mut self) -> Result<IndexedLog, ObjectError> {
         ensure(self.position == self.log_bytes, "the log is shorter than its metadata says")?;
         ensure(self.next_batch == self.log_bytes, "the log ends within a batch")?;
         self.add_time_entry();
@@ -96,7 +96,7 @@ impl Indexer {
         }
     }
 
-    fn add_batch(&mut self, header: &BatchHeader) -> Result<(), FormatError> {
+    fn add_batch(&mut self, header: &BatchHeader) -> Result<(), ObjectError> {
         let first = header.base_offset;
         let last = Offset(first.0.saturating_add(header.last_offset_delta.into()));
         if first < self.next_offset || last < first || last >= self.offsets.end {

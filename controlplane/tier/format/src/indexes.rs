@@ -1,6 +1,6 @@
 //! Searches in Kafka's offset index and time index. Offsets in both are relative to the base of the segment.
 
-use crate::error::{FormatError, ensure};
+use crate::error::{ObjectError, ensure};
 use base::Offset;
 use bytes::{Buf, Bytes};
 
@@ -17,7 +17,7 @@ pub struct OffsetIndex {
 }
 
 impl OffsetIndex {
-    pub fn parse(bytes: Bytes, base: Offset) -> Result<OffsetIndex, FormatError> {
+    pub fn parse(bytes: Bytes, base: Offset) -> Result<OffsetIndex, ObjectError> {
         let index = OffsetIndex { base, bytes: without_padding(bytes, OFFSET_ENTRY_BYTES)? };
         let entries = index.entries().iter().map(|entry| index.decode(entry));
         ensure(entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1), "the offset index is out of order")?;
@@ -56,7 +56,7 @@ pub struct TimeIndex {
 }
 
 impl TimeIndex {
-    pub fn parse(bytes: Bytes, base: Offset) -> Result<TimeIndex, FormatError> {
+    pub fn parse(bytes: Bytes, base: Offset) -> Result<TimeIndex, ObjectError> {
         let index = TimeIndex { base, bytes: without_padding(bytes, TIME_ENTRY_BYTES)? };
         let entries = index.entries().iter().map(|entry| index.decode(entry));
         ensure(entries.is_sorted_by(|a, b| a.0 <= b.0 && a.1 <= b.1), "the time index is out of order")?;
@@ -89,7 +89,7 @@ fn absolute(base: Offset, relative: u32) -> Offset {
 }
 
 /// Kafka fills an index with zeros in advance, and a crash can prevent that it trims them.
-fn without_padding(mut bytes: Bytes, entry_bytes: usize) -> Result<Bytes, FormatError> {
+fn without_padding(mut bytes: Bytes, entry_bytes: usize) -> Result<Bytes, ObjectError> {
     ensure(bytes.len().is_multiple_of(entry_bytes), "the index ends within an entry")?;
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     bytes.truncate(used.next_multiple_of(entry_bytes));

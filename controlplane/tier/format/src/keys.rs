@@ -70,7 +70,7 @@ impl ObjectKind {
 
 /// Where the bytes of an index lie.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IndexPlace {
+pub struct IndexLocation {
     pub object: ObjectKind,
     /// `None` for the whole object.
     pub range: Option<Range<u64>>,

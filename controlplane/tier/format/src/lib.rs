@@ -15,11 +15,11 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use checksums::{BLOCK_BYTES, Checksums, Provenance};
-pub use error::FormatError;
+pub use checksums::{BLOCK_BYTES, Checksums, SegmentProvenance};
+pub use error::ObjectError;
 pub use indexer::{IndexedLog, Indexer};
 pub use indexes::{OffsetIndex, TimeIndex};
-pub use keys::{IndexKind, IndexPlace, Layout, ObjectKind, SegmentName};
+pub use keys::{IndexKind, IndexLocation, Layout, ObjectKind, SegmentName};
 pub use manifest::Manifest;
-pub use objects::{SegmentState, side_objects};
+pub use objects::{PartitionHistory, side_objects};
 pub use state::{parse_aborted, parse_epochs, parse_producers};

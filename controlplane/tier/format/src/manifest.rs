@@ -1,7 +1,7 @@
 //! The manifest of Aiven's plugin. The plugin refuses unknown fields, so Pollux adds none.
 
-use crate::error::{FormatError, damaged, unknown_version};
-use crate::keys::{IndexKind, IndexPlace, ObjectKind};
+use crate::error::{ObjectError, damaged, unknown_version};
+use crate::keys::{IndexKind, IndexLocation, ObjectKind};
 use base::Offset;
 use serde_json::{Map, Value, json};
 use std::ops::Range;
@@ -23,7 +23,7 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    pub fn parse(bytes: &[u8]) -> Result<Manifest, FormatError> {
+    pub fn parse(bytes: &[u8]) -> Result<Manifest, ObjectError> {
         let json: Value =
             serde_json::from_slice(bytes).map_err(|error| damaged(format!("the manifest is no JSON: {error}")))?;
         let version = json["version"].as_str().ok_or_else(|| lacks("version"))?;
@@ -49,22 +49,22 @@ impl Manifest {
     }
 
     /// `None` if the index is empty.
-    pub fn index_place(&self, kind: IndexKind) -> Option<IndexPlace> {
+    pub fn index_place(&self, kind: IndexKind) -> Option<IndexLocation> {
         let range = self.indexes[kind as usize].clone();
-        (!range.is_empty()).then_some(IndexPlace { object: ObjectKind::Indexes, range: Some(range) })
+        (!range.is_empty()).then_some(IndexLocation { object: ObjectKind::Indexes, range: Some(range) })
     }
 }
 
-fn number(object: &Value, field: &str) -> Result<u32, FormatError> {
+fn number(object: &Value, field: &str) -> Result<u32, ObjectError> {
     object[field].as_u64().and_then(|number| number.try_into().ok()).ok_or_else(|| lacks(field))
 }
 
-fn lacks(field: &str) -> FormatError {
+fn lacks(field: &str) -> ObjectError {
     damaged(format!("the manifest has no valid field `{field}`"))
 }
 
-fn transformed(how: &str, setting: &str) -> FormatError {
-    FormatError::Unsupported(format!(
+fn transformed(how: &str, setting: &str) -> ObjectError {
+    ObjectError::Unsupported(format!(
         "Aiven's plugin has {how} the segment (`{setting}`), so only a Kafka broker with that plugin can read it"
     ))
 }

@@ -1,6 +1,6 @@
 //! Puts together the objects that lie beside a log.
 
-use crate::checksums::{Checksums, Provenance};
+use crate::checksums::{Checksums, SegmentProvenance};
 use crate::indexer::IndexedLog;
 use crate::keys::{IndexKind, Layout, ObjectKind};
 use crate::manifest::encode_manifest;
@@ -10,7 +10,7 @@ use tier_link::{AbortedTransaction, EpochOffset, SnapshotProducer};
 
 /// What the batches of one segment do not tell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SegmentState {
+pub struct PartitionHistory {
     /// As they were at the end of the segment.
     pub producers: Vec<SnapshotProducer>,
     /// From the log start to the end of the segment.
@@ -20,7 +20,11 @@ pub struct SegmentState {
 }
 
 /// All objects of a segment except the log. The layout's final object comes last.
-pub fn side_objects(provenance: &Provenance, log: IndexedLog, state: &SegmentState) -> Vec<(ObjectKind, Bytes)> {
+pub fn side_objects(
+    provenance: &SegmentProvenance,
+    log: IndexedLog,
+    state: &PartitionHistory,
+) -> Vec<(ObjectKind, Bytes)> {
     let layout = provenance.layout;
     let mut indexes = [
         log.offset_index,

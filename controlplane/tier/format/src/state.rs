@@ -1,6 +1,6 @@
 //! Kafka's producer snapshot, transaction index and leader epoch checkpoint.
 
-use crate::error::{FormatError, damaged, ensure, unknown_version};
+use crate::error::{ObjectError, damaged, ensure, unknown_version};
 use base::crc32c::crc32c;
 use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use bytes::{Buf, BufMut};
@@ -29,7 +29,7 @@ pub(crate) fn encode_producers(producers: &[SnapshotProducer]) -> Vec<u8> {
 }
 
 /// Returns the producers in the order of their ids.
-pub fn parse_producers(mut bytes: &[u8]) -> Result<Vec<SnapshotProducer>, FormatError> {
+pub fn parse_producers(mut bytes: &[u8]) -> Result<Vec<SnapshotProducer>, ObjectError> {
     expect_version(&mut bytes, SNAPSHOT_VERSION)?;
     ensure(bytes.try_get_u32()? == crc32c(bytes), "the producer snapshot fails its checksum")?;
     let mut producers = Vec::new();
@@ -69,7 +69,7 @@ pub(crate) fn encode_aborted(transactions: &[AbortedTransaction]) -> Vec<u8> {
 }
 
 /// Returns the transactions in the order of their markers.
-pub fn parse_aborted(mut bytes: &[u8]) -> Result<Vec<AbortedTransaction>, FormatError> {
+pub fn parse_aborted(mut bytes: &[u8]) -> Result<Vec<AbortedTransaction>, ObjectError> {
     let mut transactions = Vec::new();
     while !bytes.is_empty() {
         expect_version(&mut bytes, ABORTED_VERSION)?;
@@ -93,7 +93,7 @@ pub(crate) fn encode_epochs(epochs: &[EpochOffset]) -> Vec<u8> {
 }
 
 /// Returns rising epochs. One without records has the same offset as the next.
-pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<EpochOffset>, FormatError> {
+pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<EpochOffset>, ObjectError> {
     let epochs = parse_epoch_lines(bytes).ok_or_else(|| damaged("the leader epoch checkpoint is malformed"))?;
     let is_ordered = epochs.is_sorted_by(|a, b| a.epoch < b.epoch && a.offset <= b.offset);
     ensure(is_ordered, "the leader epoch checkpoint is out of order")?;
@@ -115,7 +115,7 @@ fn parse_epoch_lines(bytes: &[u8]) -> Option<Vec<EpochOffset>> {
     (epochs.len() == count).then_some(epochs)
 }
 
-pub(crate) fn expect_version(bytes: &mut &[u8], known: i16) -> Result<(), FormatError> {
+pub(crate) fn expect_version(bytes: &mut &[u8], known: i16) -> Result<(), ObjectError> {
     match bytes.try_get_i16()? {
         version if version == known => Ok(()),
         version => Err(unknown_version(&version.to_string())),

@@ -53,13 +53,19 @@ impl Sample {
         self.objects.get(&ObjectKind::Index(kind)).cloned().unwrap_or_default()
     }
 
-    fn provenance(&self, layout: Layout) -> Provenance {
+    fn provenance(&self, layout: Layout) -> SegmentProvenance {
         let segment = self.segment.clone();
-        Provenance { layout, cluster_id: "cluster".into(), segment, partition_count: 3, leader_epoch: LeaderEpoch(4) }
+        SegmentProvenance {
+            layout,
+            cluster_id: "cluster".into(),
+            segment,
+            partition_count: 3,
+            leader_epoch: LeaderEpoch(4),
+        }
     }
 
     fn rewritten(&self, layout: Layout, piece_bytes: usize) -> Objects {
-        let state = SegmentState {
+        let state = PartitionHistory {
             producers: parse_producers(&self.index(IndexKind::Producers)).unwrap(),
             epochs: parse_epochs(&self.index(IndexKind::Epochs)).unwrap(),
             aborted: parse_aborted(&self.index(IndexKind::Transactions)).unwrap(),
@@ -69,7 +75,7 @@ impl Sample {
     }
 }
 
-fn indexed(segment: &RemoteSegment, log: &[u8], piece_bytes: usize) -> Result<IndexedLog, FormatError> {
+fn indexed(segment: &RemoteSegment, log: &[u8], piece_bytes: usize) -> Result<IndexedLog, ObjectError> {
     let mut indexer = Indexer::new(segment, INTERVAL);
     log.chunks(piece_bytes).try_for_each(|piece| indexer.push(piece))?;
     indexer.finish()
@@ -158,7 +164,7 @@ fn the_manifest_locates_each_index_and_transformed_segments_are_refused_by_name(
             let mut changed: Value = serde_json::from_slice(&objects[&ObjectKind::Manifest]).unwrap();
             changed[field] = value;
             let parsed = Manifest::parse(changed.to_string().as_bytes());
-            assert!(matches!(parsed, Err(FormatError::Unsupported(why)) if why.contains(word)), "{field}");
+            assert!(matches!(parsed, Err(ObjectError::Unsupported(why)) if why.contains(word)), "{field}");
         }
     }
 }

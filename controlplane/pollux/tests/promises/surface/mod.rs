@@ -5,6 +5,7 @@ mod everyday;
 mod exit_codes;
 mod json;
 mod served;
+mod tier_tools;
 
 use super::executable::Executable;
 use super::stored::golden_folder;
@@ -34,6 +35,7 @@ fn surface(pollux: &Executable) -> Facts {
     json::of_rare_reports(&mut facts);
     json::of_all_dump_lines(&mut facts);
     everyday::results(&mut facts);
+    tier_tools::results(&mut facts);
     let data = tempfile::tempdir().expect("a folder");
     let mut node = pollux.start(data.path(), 1);
     json::of_perf(pollux, &node, &mut facts);

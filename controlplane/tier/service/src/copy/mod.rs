@@ -9,7 +9,7 @@ use base::{Offset, ProducerId};
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, try_join};
 use futures_util::{StreamExt, stream};
-use tier_format::{Layout, Provenance, SegmentState};
+use tier_format::{Layout, PartitionHistory, SegmentProvenance};
 use tier_link::frame::PAYLOAD_BYTES_MAX;
 use tier_link::{AbortedTransaction, CopyOrder, LOCAL_READS_MAX, LocalAnswer, LocalRequest, SnapshotProducer};
 
@@ -29,8 +29,8 @@ pub async fn copy_segment(
 ) -> Result<(), String> {
     let segment = &order.segment;
     let (producers, aborted) = try_join(read_producers(source), read_aborted(source, segment.base)).await?;
-    let state = SegmentState { producers, epochs: order.epochs.clone(), aborted };
-    let provenance = Provenance {
+    let state = PartitionHistory { producers, epochs: order.epochs.clone(), aborted };
+    let provenance = SegmentProvenance {
         layout,
         cluster_id: cluster_id.to_owned(),
         segment: segment.clone(),

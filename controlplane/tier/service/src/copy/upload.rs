@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::future::{try_join, try_join_all};
 use futures_util::stream::{self, Fuse, LocalBoxStream};
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
-use tier_format::{FormatError, IndexedLog, Indexer, ObjectKind, Provenance, SegmentState, side_objects};
+use tier_format::{IndexedLog, Indexer, ObjectError, ObjectKind, PartitionHistory, SegmentProvenance, side_objects};
 
 /// A log of at most this size takes one request instead of three or more.
 const SINGLE_PUT_BYTES_MAX: u32 = 8 << 20;
@@ -15,7 +15,7 @@ const PARTS_MAX: usize = 3;
 /// A segment whose log has passed the indexer. None of its objects is visible yet.
 pub struct SegmentUpload<'a> {
     bucket: &'a dyn Bucket,
-    provenance: Provenance,
+    provenance: SegmentProvenance,
     indexed: IndexedLog,
     log: PendingLog,
 }
@@ -29,7 +29,7 @@ impl<'a> SegmentUpload<'a> {
     /// `pieces` are the bytes of the log, cut anywhere.
     pub async fn send_log(
         bucket: &'a dyn Bucket,
-        provenance: Provenance,
+        provenance: SegmentProvenance,
         index_interval: u32,
         pieces: LocalBoxStream<'_, Result<Bytes, String>>,
     ) -> Result<SegmentUpload<'a>, String> {
@@ -47,8 +47,8 @@ impl<'a> SegmentUpload<'a> {
     }
 
     /// Writes the final object after all others are durable, so that it proves a complete segment.
-    pub async fn finish(self, state: &SegmentState) -> Result<(), String> {
-        let Provenance { layout, segment, .. } = &self.provenance;
+    pub async fn finish(self, state: &PartitionHistory) -> Result<(), String> {
+        let SegmentProvenance { layout, segment, .. } = &self.provenance;
         if !segment.may_have_aborts && !state.aborted.is_empty() {
             return Err("the segment has aborted transactions, but its metadata says that it has none".into());
         }
@@ -112,6 +112,6 @@ fn write_failed(key: &str, error: BucketError) -> String {
     format!("writing {key}: {error}")
 }
 
-fn malformed(error: FormatError) -> String {
+fn malformed(error: ObjectError) -> String {
     format!("the segment is malformed: {error}")
 }

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use std::rc::Rc;
 use tier_format::{
-    Checksums, FormatError, IndexKind, IndexPlace, Layout, Manifest, ObjectKind, OffsetIndex, TimeIndex, parse_aborted,
-    parse_epochs, parse_producers,
+    Checksums, IndexKind, IndexLocation, Layout, Manifest, ObjectError, ObjectKind, OffsetIndex, TimeIndex,
+    parse_aborted, parse_epochs, parse_producers,
 };
 use tier_link::{AbortedTransaction, EpochOffset, RemoteSegment, SegmentOrigin, SnapshotProducer};
 
@@ -27,8 +27,8 @@ pub(super) enum Index {
     Transactions(Rc<[AbortedTransaction]>),
 }
 
-fn agrees(holds: bool) -> Result<(), FormatError> {
-    if holds { Ok(()) } else { Err(FormatError::Damaged("it contradicts the metadata of its segment".into())) }
+fn agrees(holds: bool) -> Result<(), ObjectError> {
+    if holds { Ok(()) } else { Err(ObjectError::Damaged("it contradicts the metadata of its segment".into())) }
 }
 
 /// Takes from an unverified checkpoint only what lies before the epochs that the metadata lists.
@@ -42,7 +42,7 @@ fn with_listed_epochs(mut epochs: Vec<EpochOffset>, listed: &[EpochOffset]) -> V
 }
 
 impl Guide {
-    pub fn parse(bytes: &[u8], segment: &RemoteSegment) -> Result<Guide, FormatError> {
+    pub fn parse(bytes: &[u8], segment: &RemoteSegment) -> Result<Guide, ObjectError> {
         if segment.origin == SegmentOrigin::Kafka {
             let manifest = Manifest::parse(bytes)?;
             agrees(manifest.log_bytes == segment.bytes)?;
@@ -58,18 +58,18 @@ impl Guide {
     }
 
     /// `None` if the index is empty.
-    pub fn place(&self, kind: IndexKind) -> Option<IndexPlace> {
+    pub fn place(&self, kind: IndexKind) -> Option<IndexLocation> {
         match self {
             Guide::Checksums(checksums) => checksums.index_place(kind),
             Guide::Manifest(manifest) => manifest.index_place(kind),
-            Guide::Files => Some(IndexPlace { object: ObjectKind::Index(kind), range: None }),
+            Guide::Files => Some(IndexLocation { object: ObjectKind::Index(kind), range: None }),
         }
     }
 }
 
 impl Index {
     /// Kafka's indexes have no checksums, so they are compared with the metadata as far as that goes.
-    pub fn parse(kind: IndexKind, bytes: Bytes, segment: &RemoteSegment, layout: Layout) -> Result<Index, FormatError> {
+    pub fn parse(kind: IndexKind, bytes: Bytes, segment: &RemoteSegment, layout: Layout) -> Result<Index, ObjectError> {
         let is_verified = segment.origin != SegmentOrigin::Kafka;
         Ok(match kind {
             IndexKind::Offset => Index::Offset(OffsetIndex::parse(bytes, segment.base)?),

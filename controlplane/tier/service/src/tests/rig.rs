@@ -8,7 +8,7 @@ use bytes::Bytes;
 use std::rc::Rc;
 use std::task::{Context, Waker};
 use std::time::Duration;
-use tier_format::{Indexer, Layout, ObjectKind, Provenance, side_objects};
+use tier_format::{Indexer, Layout, ObjectKind, SegmentProvenance, side_objects};
 use tier_link::*;
 
 pub const CORE: ConnectionId = ConnectionId(1);
@@ -119,7 +119,7 @@ impl Rig {
         let segment = RemoteSegment { id, origin: self.origin, ..draft.segment.clone() };
         let mut indexer = Indexer::new(&segment, 100);
         indexer.push(&draft.log).unwrap();
-        let provenance = Provenance {
+        let provenance = SegmentProvenance {
             layout: self.layout,
             cluster_id: "cluster".into(),
             segment: segment.clone(),

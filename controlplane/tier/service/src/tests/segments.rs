@@ -2,7 +2,7 @@
 
 use base::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Uuid, WallMillis};
 use batch::{BatchBuilder, BatchProducer, BatchView, Codec, Compression, EndTransaction};
-use tier_format::SegmentState;
+use tier_format::PartitionHistory;
 use tier_link::{AbortedTransaction, EpochOffset, RemoteSegment, SegmentId, SegmentOrigin, SnapshotProducer};
 
 pub fn epochs(list: &[(i32, i64)]) -> Vec<EpochOffset> {
@@ -13,7 +13,7 @@ pub fn epochs(list: &[(i32, i64)]) -> Vec<EpochOffset> {
 pub struct Draft {
     pub segment: RemoteSegment,
     pub log: Vec<u8>,
-    pub state: SegmentState,
+    pub state: PartitionHistory,
 }
 
 impl Draft {
@@ -32,7 +32,7 @@ impl Draft {
             copied_at: 0,
             origin: SegmentOrigin::Pollux,
         };
-        Draft { segment, log: Vec::new(), state: SegmentState::default() }.epoch(0)
+        Draft { segment, log: Vec::new(), state: PartitionHistory::default() }.epoch(0)
     }
 
     pub fn epoch(mut self, epoch: i32) -> Draft {

@@ -1,0 +1,127 @@
+//! Restores segments that Kafka and Pollux have written.
+
+use super::node::{TieredNode, copy, files, flip_last_byte};
+use crate::common::until;
+use base::LeaderEpoch;
+use serde_json::{Value, json};
+use std::fs;
+
+/// The records of the sample that are committed, or belong to no transaction.
+const COMMITTED: [i64; 22] = [2, 6, 10, 14, 16, 17, 18, 19, 20, 22, 24, 25, 26, 27, 28, 30, 32, 33, 34, 35, 36, 38];
+const SAMPLE_ID: &str = "I72ji2wpQD6L7RtdnPz0MA";
+
+fn records(node: &TieredNode, selection: &str) -> Vec<Value> {
+    let text =
+        node.text(&format!("consume {selection} --from start --until end --json -X isolation.level=read_committed"));
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn offsets(node: &TieredNode, topic: &str) -> Vec<i64> {
+    records(node, topic).iter().map(|record| record["offset"].as_i64().unwrap()).collect()
+}
+
+#[test]
+fn restored_topics_equal_their_originals() {
+    let node = TieredNode::start("aiven");
+    an_interrupted_restore_continues(&node);
+    a_transaction_without_a_marker_is_aborted(&node);
+    overlaps_epochs_and_the_log_start_are_followed(&node);
+    ambiguous_and_damaged_sources_need_a_choice(&node);
+    a_second_cluster_gets_what_the_first_has_uploaded(&node);
+}
+
+fn an_interrupted_restore_continues(node: &TieredNode) {
+    node.add_sample("whole");
+    let contents = || Vec::from_iter(files(&node.path("whole")).into_iter().map(|it| (fs::read(&it).unwrap(), it)));
+    let original = contents();
+    // An aborted transaction spans the border at which the first run stops.
+    let second = node.object("whole", 12, "log");
+    flip_last_byte(&second);
+    node.refuses("tier restore txn --from whole", 1, "--skip-segment=AnyJqHXiQdKha6iYxbIXJA");
+    node.refuses("produce txn", 1, "max.message.bytes");
+    node.refuses("tier restore txn --from whole --skip-segment=AnyJqHXiQdKha6iYxbIXJA", 1, "has used other segments");
+    flip_last_byte(&second);
+    let restored =
+        json!({"partition": 0, "start": 0, "end": 40, "segments": 3, "bytes": 3050, "aborted_transactions": []});
+    assert_eq!(node.json("tier restore txn --from whole", 0)["partitions"], json!([restored]));
+    assert_eq!(offsets(node, "txn"), COMMITTED);
+    assert_eq!(contents(), original);
+    let report = node.json("tier check --verify --older-than 0s", 0);
+    assert_eq!(json!([report["segments"], report["running_copies"], report["orphans"]]), json!([3, 0, []]));
+    let kafkas_index = fs::read(node.object("whole", 12, "txnindex")).unwrap();
+    assert!(fs::read(node.object("store", 12, "indexes")).unwrap().ends_with(&kafkas_index));
+    node.refuses("tier restore txn --from whole", 1, "choose another name with --as");
+}
+
+fn a_transaction_without_a_marker_is_aborted(node: &TieredNode) {
+    node.add_sample("cut");
+    fs::remove_file(node.object("cut", 26, "snapshot")).unwrap();
+    let report = node.json("tier restore txn --as cut --from cut", 0);
+    assert_eq!(report["partitions"][0]["aborted_transactions"], json!([{"producer_id": 2, "first_offset": 24}]));
+    assert_eq!(report["left_out"][0]["reason"], "incomplete");
+    assert!(node.run("produce cut", "new\n").success);
+    assert_eq!(offsets(node, "cut"), [&COMMITTED[..10], &[27]].concat());
+}
+
+/// Replaces the last segment with that of a later leader, which begins within the second one.
+fn overlaps_epochs_and_the_log_start_are_followed(node: &TieredNode) {
+    node.add_sample("overlap");
+    let both = [12, 26].map(|base| fs::read(node.object("overlap", base, "log")).unwrap()).concat();
+    let mut log = Vec::new();
+    for batch in batch::Batches::new(&both).flatten().filter(|batch| (19..32).contains(&batch.base_offset().0)) {
+        let mut bytes = batch.bytes().to_vec();
+        batch::stamp_offset(
+            &mut bytes,
+            batch.base_offset(),
+            LeaderEpoch(if batch.base_offset().0 < 22 { 0 } else { 7 }),
+        );
+        log.extend(bytes);
+    }
+    let snapshot = node.object("overlap", 26, "snapshot");
+    let path = |suffix: &str| snapshot.with_file_name(format!("{:020}-AAAAAAAAAAAAAAAAAAAAAA.{suffix}", 19));
+    fs::write(path("log"), log).unwrap();
+    fs::write(path("index"), "").unwrap();
+    fs::write(path("timeindex"), "").unwrap();
+    fs::write(path("leader_epoch_checkpoint"), "0\n2\n0 4\n7 22\n").unwrap();
+    copy(&snapshot, &path("snapshot"));
+    assert_eq!(node.json("tier restore txn --as overlap --from overlap", 0)["left_out"][0]["reason"], "diverged");
+    assert_eq!(offsets(node, "overlap"), COMMITTED[1..16]);
+}
+
+fn ambiguous_and_damaged_sources_need_a_choice(node: &TieredNode) {
+    node.add_sample("twice");
+    for file in files(&node.path("twice")) {
+        copy(&file, file.to_str().unwrap().replace(SAMPLE_ID, "BBBBBBBBBBBBBBBBBBBBBA").as_ref());
+    }
+    node.refuses("tier restore tx --from twice", 1, "no complete segment");
+    node.refuses("tier restore tx --from nowhere", 1, "nowhere");
+    assert!(!node.path("nowhere").exists());
+    node.refuses("tier restore ../txn --from twice", 2, "no name of a topic");
+    let line = "tier restore txn --as gap --from twice --skip-segment=AnyJqHXiQdKha6iYxbIXJA";
+    node.refuses(line, 1, SAMPLE_ID);
+    let text = node.text(&format!("{line} --topic-id {SAMPLE_ID}"));
+    assert!(text.contains("left out 1 segment from offset 0, because a gap follows"), "{text}");
+    assert_eq!(offsets(node, "gap"), COMMITTED[12..]);
+}
+
+fn a_second_cluster_gets_what_the_first_has_uploaded(first: &TieredNode) {
+    let segments = || first.json("tier check", 0)["segments"].as_u64();
+    let before = segments();
+    first.text("topic create own --partitions 3 --set remote.storage.enable=true --set segment.bytes=1MiB");
+    let lines: String = (0..30).map(|number| format!("{number}{}\n", "x".repeat(50_000))).collect();
+    assert!(first.run("produce own --partition 1", &lines).success);
+    until("the upload", || (segments() > before).then_some(()));
+
+    let second = TieredNode::start("local");
+    let from = format!("--from-config {}", first.path("server.properties").display());
+    second.refuses(&format!("tier restore own {from} --partitions 2"), 2, "the source has 3 partitions");
+    let partitions = second.json(&format!("tier restore own {from}"), 0)["partitions"].take();
+    let end = partitions[1]["end"].as_u64().unwrap() as usize;
+    assert!(end > 0 && partitions[2]["end"] == 0, "{partitions}");
+    assert!(records(&second, "own") == records(first, "own")[..end]);
+
+    // Without our checksums, the store looks like that of Aiven's plugin.
+    fs::remove_dir_all(first.path("store/pollux-checksums")).unwrap();
+    second.text(&format!("tier restore txn {from}"));
+    assert_eq!(records(&second, "txn"), records(first, "txn"));
+}
