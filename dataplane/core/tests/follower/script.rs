@@ -186,7 +186,7 @@ impl Script {
         self.position(index)
     }
 
-    /// Expects ListOffsets for partition 0 with this timestamp, and answers it.
+    /// Expects ListOffsets with this timestamp, and gives all its partitions the same answer.
     pub fn list_offset(&mut self, timestamp: i64, offset: i64) {
         self.list_offset_with_epoch(timestamp, offset, -1);
     }
@@ -195,7 +195,13 @@ impl Script {
         let request: ListOffsetsRequest = self.request();
         assert_eq!(request.replica_id, 1);
         assert_eq!(request.topics[0].partitions[0].timestamp, timestamp);
-        let partitions = vec![ListOffsetsPartitionResponse { offset, leader_epoch, ..Default::default() }];
+        let answer = |partition_index| ListOffsetsPartitionResponse {
+            partition_index,
+            offset,
+            leader_epoch,
+            ..Default::default()
+        };
+        let partitions = request.topics[0].partitions.iter().map(|asked| answer(asked.partition_index)).collect();
         let topics = vec![ListOffsetsTopicResponse { name: "t".into(), partitions, ..Default::default() }];
         self.respond(&ListOffsetsResponse { topics, ..Default::default() });
     }

@@ -39,8 +39,12 @@ impl Tier {
     }
 
     fn answer(&mut self, result: Result<RemoteAnswer, RemoteError>) {
+        self.say(&TierToCore::Answer { id: self.id, result });
+    }
+
+    fn say(&mut self, message: &TierToCore) {
         let mut bytes = Vec::new();
-        encode_head(&TierToCore::Answer { id: self.id, result }, 0, &mut bytes);
+        encode_head(message, 0, &mut bytes);
         self.socket.write_all(&bytes).unwrap();
     }
 
@@ -218,5 +222,21 @@ fn a_slow_store_holds_up_no_other_partition_and_an_answer_for_an_old_epoch_is_dr
     script.answer(vec![]);
     assert_eq!(script.position(0).fetch_offset, 0, "it tries again");
     assert_eq!(script.counter(Counter::FollowerRemoteStateErrors), 1);
+    script.stop();
+}
+
+#[test]
+fn the_follower_pool_limits_the_open_requests() {
+    let (mut script, mut tier) = start(5, &["remote.log.manager.follower.thread.pool.size=1"]);
+    script.answer((0..5).map(|index| with_error(index, MOVED)).collect());
+    script.list_offset_with_epoch(-4, 30, 0);
+    script.list_offset(-2, 0);
+    (0..4).for_each(|_| _ = tier.expect_state_before(30, 0));
+    let segment =
+        CopySource { partition: PartitionId::default(), leader_epoch: LeaderEpoch(0), base: Offset(0), end: Offset(1) };
+    tier.say(&TierToCore::Request { id: 1, segment, request: LocalRequest::Probe });
+    assert_eq!(tier.next(), CoreToTier::Answer { id: 1, result: Err(LocalError::NotLeader) }, "the fifth waits");
+    tier.answer(Err(RemoteError::Unavailable));
+    tier.expect_state_before(30, 0);
     script.stop();
 }
