@@ -1,6 +1,6 @@
 //! The types in the interface of `Store`.
 
-use crate::cleaning::{LogSurvey, PassError, PassReport};
+use crate::cleaning::{CleanerSurvey, PassError, PassReport};
 use arena::BufferRef;
 use base::{CoreId, LeaderEpoch, Offset, PartitionId, ProducerId, SlotToken, Tenancy, WallMillis};
 use nvme_format::BlockMap;
@@ -362,7 +362,7 @@ pub enum LogEvent {
     /// The end of a truncation for which `Store::truncate` returned `Reading`.
     Truncated { slot: LogSlot, result: Result<Offset, TruncateError> },
     /// The end of `Store::survey_logs`.
-    Surveyed(LogSurvey),
+    Surveyed(CleanerSurvey),
     /// The end of a pass that `Store::clean` began. With `Ok`, the cleaned log is durable.
     Cleaned { partition: PartitionId, result: Result<PassReport, PassError> },
     /// The deletion of the partition is durable.

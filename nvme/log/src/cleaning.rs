@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// What the cleaner has found among the compacted logs of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct LogSurvey {
+pub struct CleanerSurvey {
     /// The log with the highest dirty ratio among those for which a pass is due, and that ratio.
     pub dirtiest: Option<(PartitionId, f64)>,
     /// The highest dirty ratio, whether or not a pass is due. Uncleanable logs do not count.

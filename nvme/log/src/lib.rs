@@ -41,7 +41,7 @@ pub use api::*;
 pub use base::Durability;
 pub use checkpoint::phase::CheckpointPhase;
 pub use checkpoint::saved_view::SavedView;
-pub use cleaning::{LogSurvey, PassError, PassOptions, PassPhase, PassReport, PassStep};
+pub use cleaning::{CleanerSurvey, PassError, PassOptions, PassPhase, PassReport, PassStep};
 pub use config::{CompactionConfig, LogConfig, ReserveUse, StoreOptions, Tiering};
 pub use device::superblocks::{SuperblockProbe, SuperblockWriter};
 pub use formatting::{FormatError, FormatOptions, Formatting};

@@ -2,10 +2,10 @@
 
 use base::PartitionId;
 use base::counters::{CoreCounters, Counter};
-use nvme_log::{LogSurvey, PassError, PassReport};
+use nvme_log::{CleanerSurvey, PassError, PassReport};
 use view::View;
 
-pub(crate) fn count_survey(counters: &CoreCounters, survey: &LogSurvey) {
+pub(crate) fn count_survey(counters: &CoreCounters, survey: &CleanerSurvey) {
     counters.set(Counter::CleanerMaxDirtyPercent, (100.0 * survey.max_dirty_ratio) as u64);
     counters.set(Counter::CleanerUncleanablePartitions, survey.uncleanable_partitions);
     counters.set(Counter::CleanerUncleanableBytes, survey.uncleanable_bytes);

@@ -1,7 +1,7 @@
 //! Looks for the log that is to be cleaned next, and remembers the logs that could not be cleaned.
 
 use crate::api::{LogSlot, SpaceLevel};
-use crate::cleaning::{LogSurvey, PassError, PassReport};
+use crate::cleaning::{CleanerSurvey, PassError, PassReport};
 use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
 use crate::partition::cleanable::{RATIO_WHEN_SHORT, WORTHWHILE_BYTES};
@@ -43,7 +43,7 @@ pub struct Surveyor {
 struct Progress {
     /// The next log to look at. `None` stands for the first.
     next: Option<LogSlot>,
-    found: LogSurvey,
+    found: CleanerSurvey,
     compacted: CompactedBytes,
 }
 
@@ -79,7 +79,7 @@ impl Surveyor {
         resources: &mut Resources,
         in_pass: Option<LogSlot>,
         truncations: &Truncations,
-    ) -> Option<LogSurvey> {
+    ) -> Option<CleanerSurvey> {
         let mut progress = self.running.take()?;
         let mut steps = 0;
         loop {

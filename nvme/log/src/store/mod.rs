@@ -3,13 +3,12 @@
 
 mod reading;
 pub mod reindexing;
-mod tiered;
 
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::checkpoint::saved_view::SavedView;
 use crate::cleaner::Cleaner;
-use crate::cleaning::{PassOptions, PassPhase, PassStep};
+use crate::cleaning::PassOptions;
 use crate::config::{LogConfig, ReserveUse, StoreOptions};
 use crate::deletion::producer_expiry::ProducerExpiry;
 use crate::deletion::retention::Retention;
@@ -18,6 +17,7 @@ use crate::deletion::truncations::Truncations;
 use crate::device::device_requests::Purpose;
 use crate::journal::ring_zeroes::RingZeroes;
 use crate::partition::Partition;
+use crate::partition::restart_state::RestartState;
 use crate::read::page_cache::PageCache;
 use crate::read::read_scheduler::ReadScheduler;
 use crate::read::tail_cache::TailCache;
@@ -176,6 +176,18 @@ impl Store {
         events.append(&mut self.resources.events);
     }
 
+    #[inline(never)]
+    fn poll_tier(&mut self, now: Now) {
+        self.tier.reads_mut().poll(now, &mut self.reads, &mut self.resources);
+        if self.takes_changes() {
+            self.tier.delete(now, &self.truncations, &mut self.resources);
+            if self.resources.space.level() != SpaceLevel::Plenty {
+                // Retention rolls the active segments that hold the space.
+                self.retention.hasten(now);
+            }
+        }
+    }
+
     /// Returns whether the owner must not sleep after `poll_background`, because the next turn has something to do at
     /// once: requests for the slab pool, a record to commit, or callers to tell of room.
     pub fn needs_another_turn(&self) -> bool {
@@ -312,10 +324,6 @@ impl Store {
             self.checkpointer.request();
             self.resources.backpressure.stop();
         }
-    }
-
-    pub fn stop_reason(&self) -> Option<StopReason> {
-        self.stop_reason
     }
 
     /// The next request for the slab pool.
@@ -484,6 +492,14 @@ impl Store {
         self.change(slot, JournalChange::Restarted { at })
     }
 
+    /// Removes all records, and continues with this state. A crash leaves the old log, or the new one with its whole
+    /// state. `LogEvent::LogStartMoved` follows when that is durable. A large state counts as a truncation meanwhile.
+    /// After an error, the caller may try again with the same state.
+    pub fn restart_with(&mut self, now: Now, slot: LogSlot, state: &mut RestartState) -> Result<(), ChangeError> {
+        let Store { resources, reads, truncations, checkpointer, .. } = self;
+        truncations.restart(slot, state, TruncationTurn::new(now, resources, reads, checkpointer))
+    }
+
     /// Removes the records from an offset on, the batch that contains it, and the leader epochs that start there or later.
     /// An offset before the local start is out of range, because the log does not know the producers there.
     pub fn truncate(&mut self, now: Now, slot: LogSlot, to: Offset) -> Result<TruncateOutcome, ChangeError> {
@@ -491,11 +507,6 @@ impl Store {
         let outcome = truncations.start(slot, to, TruncationTurn::new(now, resources, reads, checkpointer));
         reads.poll(now, resources);
         outcome
-    }
-
-    /// Whether a truncation for which `truncate` returned `Reading` is still under way.
-    pub fn is_truncating(&self, slot: LogSlot) -> bool {
-        self.truncations.is_running(slot)
     }
 
     /// Notes the partition's high watermark. The journal gets it from time to time.
@@ -564,22 +575,9 @@ impl Store {
         self.cleaner.on_job(work);
     }
 
-    pub fn pass_phase(&self) -> Option<PassPhase> {
-        self.cleaner.phase()
-    }
-
-    /// The step that the pass under way is at.
-    pub fn pass_step(&self) -> Option<PassStep> {
-        self.cleaner.step()
-    }
-
     /// Asks for a checkpoint now.
     pub fn checkpoint(&mut self) {
         self.checkpointer.request();
-    }
-
-    pub fn is_checkpointing(&self) -> bool {
-        self.checkpointer.is_busy()
     }
 
     /// Sets whether commits are written durably or followed by a flush, whichever the node has measured to be faster.

@@ -3,13 +3,14 @@
 use super::Store;
 use crate::api::*;
 use crate::checkpoint::phase::CheckpointPhase;
+use crate::cleaning::{PassPhase, PassStep};
 use crate::partition::Partition;
 use crate::read::block_cache::BlockCacheUse;
 use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
 use crate::read::read_ahead::ResponseBytes;
 use crate::read::wanted_read::cached_stretch;
 use arena::BufferRef;
-use base::{Now, Offset, PartitionId, WallMillis};
+use base::{Monotonic, Now, Offset, PartitionId, WallMillis};
 use nvme_format::blob::AbortedRange;
 use std::ops::Range;
 
@@ -139,6 +140,56 @@ impl Store {
     /// `aborted_known_until` must have confirmed that they are known.
     pub fn aborted(&self, slot: LogSlot, offsets: Range<Offset>) -> Vec<AbortedRange> {
         self.resources.read_cache.aborted().list(slot, self.partition(slot).transactions(), offsets)
+    }
+
+    /// Finished copies hold all local records before `end`, so the store may delete these. It ignores an offset after
+    /// the end of the log, and a log without tiering.
+    pub fn set_tiered_end(&mut self, slot: LogSlot, end: Offset) {
+        if let Some(partition) = self.resources.partitions.get_mut(slot) {
+            partition.set_tiered_end(end);
+            self.tier.eviction_mut().note(slot, partition);
+        }
+    }
+
+    /// Reads from the rolled segment with exactly these offsets. One `LogEvent::SegmentRead` follows. It has
+    /// `ReadError::Gone` if there is no such segment, or if the segment has fewer bytes.
+    pub fn read_segment(&mut self, slot: LogSlot, offsets: Range<Offset>, request: SegmentRequest) -> ReadTicket {
+        let ticket = self.reads.new_ticket();
+        self.tier.reads_mut().add(ticket, slot, offsets, request);
+        ticket
+    }
+
+    /// A change after the last commit would be lost in a clean stop.
+    pub(super) fn takes_changes(&self) -> bool {
+        !self.is_stopping && self.stop_reason.is_none()
+    }
+
+    #[inline(never)]
+    pub(super) fn with_tier_deadline(&self, other: Option<Monotonic>) -> Option<Monotonic> {
+        let deletion = self.tier.next_deletion(self.resources.space.level()).filter(|_| self.takes_changes());
+        Monotonic::earliest([other, deletion, self.tier.reads().next_deadline()])
+    }
+
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        self.stop_reason
+    }
+
+    /// Whether a truncation for which `truncate` returned `Reading` is still under way.
+    pub fn is_truncating(&self, slot: LogSlot) -> bool {
+        self.truncations.is_running(slot)
+    }
+
+    pub fn pass_phase(&self) -> Option<PassPhase> {
+        self.cleaner.phase()
+    }
+
+    /// The step that the pass under way is at.
+    pub fn pass_step(&self) -> Option<PassStep> {
+        self.cleaner.step()
+    }
+
+    pub fn is_checkpointing(&self) -> bool {
+        self.checkpointer.is_busy()
     }
 
     pub fn checkpoint_phase(&self) -> Option<CheckpointPhase> {

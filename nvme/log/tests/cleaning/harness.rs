@@ -87,7 +87,7 @@ pub fn take_pass_result(node: &mut Node) -> Option<Result<PassReport, PassError>
 }
 
 /// Surveys the logs of core 0. Returns the result, and the number of turns that it took.
-pub fn survey_in_turns(node: &mut Node) -> (LogSurvey, usize) {
+pub fn survey_in_turns(node: &mut Node) -> (CleanerSurvey, usize) {
     node.store().survey_logs();
     let ended = (1..TURNS_MAX).find_map(|turns| {
         node.turn();

@@ -59,7 +59,7 @@ impl Bench {
         self.node.now = advance(self.node.now, time);
     }
 
-    fn survey(&mut self) -> LogSurvey {
+    fn survey(&mut self) -> CleanerSurvey {
         survey_in_turns(&mut self.node).0
     }
 
@@ -97,7 +97,7 @@ fn the_dirtiest_log_comes_first_until_none_is_due() {
     bench.fill(not_compacted, 10, 1, 100);
     for (number, ratio, max_dirty_ratio) in [(3, 1.0, 1.0), (2, 0.75, 0.75), (4, 0.25, 0.5)] {
         let dirtiest = Some((partition(number), ratio));
-        assert_eq!(bench.survey(), LogSurvey { dirtiest, max_dirty_ratio, ..LogSurvey::default() });
+        assert_eq!(bench.survey(), CleanerSurvey { dirtiest, max_dirty_ratio, ..CleanerSurvey::default() });
         let slot = bench.node.store().find(partition(number)).expect("it exists");
         bench.clean(slot, UNLIMITED).expect("cleaned");
     }
@@ -116,7 +116,7 @@ fn a_log_with_nothing_to_clean_is_not_chosen_and_causes_no_requests() {
     bench.wait(MINUTE);
     bench.wait(MINUTE);
     let requests = (bench.node.writes.len(), bench.node.background_bytes);
-    assert_eq!(bench.survey(), LogSurvey::default());
+    assert_eq!(bench.survey(), CleanerSurvey::default());
     for slot in [empty, only_active, clean, uncommitted, young] {
         assert!(!bench.begin(slot, UNLIMITED));
     }
@@ -134,7 +134,7 @@ fn an_expired_tombstone_alone_is_no_reason_for_a_pass() {
     let report = bench.clean(slot, UNLIMITED).expect("cleaned");
     assert_eq!((report.records_before, report.records_after), (2, 2));
     bench.wait(2 * MINUTE);
-    assert_eq!(bench.survey(), LogSurvey::default());
+    assert_eq!(bench.survey(), CleanerSurvey::default());
     bench.fill(slot, 1, 1, 100);
     assert!(bench.survey().dirtiest.is_some());
     let report = bench.clean(slot, UNLIMITED).expect("cleaned");
@@ -175,19 +175,19 @@ fn an_uncleanable_log_is_counted_and_tried_again_ever_more_rarely() {
     bench.node.disk.set_faults(FaultPlan { read_error: PerMillion::ALWAYS, ..FaultPlan::none() });
     let (now, size) = (bench.node.now.wall, bench.node.store().partition(damaged).size());
     let uncleanable_bytes = bench.node.store().partition(damaged).cleanable(now).expect("compacted").dirty_bytes;
-    let waiting = LogSurvey { uncleanable_partitions: 1, uncleanable_bytes, ..LogSurvey::default() };
+    let waiting = CleanerSurvey { uncleanable_partitions: 1, uncleanable_bytes, ..CleanerSurvey::default() };
     for minutes in [1, 2, 4, 8, 16, 32, 60, 60] {
         let error = bench.clean(damaged, UNLIMITED).expect_err("no read succeeds");
         assert!(matches!(error, PassError::Unreadable { .. }) && error.to_string().contains("pollux check"), "{error}");
         bench.wait(minutes * MINUTE - Duration::from_secs(5));
         assert_eq!(bench.survey(), waiting, "shortly before {minutes} minutes");
         bench.wait(Duration::from_secs(5));
-        assert_eq!(bench.survey(), LogSurvey { dirtiest: Some((partition(1), 1.0)), ..waiting });
+        assert_eq!(bench.survey(), CleanerSurvey { dirtiest: Some((partition(1), 1.0)), ..waiting });
     }
     assert_eq!(bench.node.store().partition(damaged).size(), size);
     bench.node.disk.set_faults(FaultPlan::none());
     bench.clean(damaged, UNLIMITED).expect("the device works again");
-    assert_eq!(bench.survey(), LogSurvey::default());
+    assert_eq!(bench.survey(), CleanerSurvey::default());
 }
 
 #[test]
