@@ -394,3 +394,39 @@ tests:
         expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxLoginsFail", alertstate="firing"})
         exp_samples:
           - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
+
+  - name: PolluxTierCopiesLate
+    interval: 1m
+    input_series:
+      - series: pollux_tier_oldest_pending_segment_age_seconds{job="pollux", instance="a"}
+        values: 0x14 0+60x45
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxTierCopiesLate"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxTierCopiesLate", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
+
+  - name: PolluxTierProcessDown
+    interval: 1m
+    input_series:
+      - series: pollux_tier_process_up{job="pollux", instance="a"}
+        values: 1x29 0x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxTierProcessDown"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxTierProcessDown", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
+
+  - name: PolluxTierObjectDamaged
+    interval: 1m
+    input_series:
+      - series: pollux_tier_damaged_objects_total{job="pollux", instance="a"}
+        values: 0x29 1x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxTierObjectDamaged"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxTierObjectDamaged", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="critical"}', value: 1}

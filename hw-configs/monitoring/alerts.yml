@@ -279,3 +279,33 @@ groups:
           summary: "{{ $value | humanize }} logins fail each second on {{ $labels.instance }}."
           description: >-
             The audit log names the users and their addresses. Correct their passwords, or block the addresses.
+
+  - name: pollux-tier
+    rules:
+      - alert: PolluxTierCopiesLate
+        expr: pollux_tier_oldest_pending_segment_age_seconds > 15 * 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A segment on {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for its copy."
+          description: >-
+            The namespace fills until copying goes on. The log names a failure of the store. If there is none, look for
+            an open transaction, a low copy quota, or an offline partition of __remote_log_metadata.
+
+      - alert: PolluxTierProcessDown
+        expr: pollux_tier_process_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no tier process, so it neither copies nor reads remote segments."
+          description: >-
+            The log says why the process has ended. Without a supervisor, run `pollux tier-process`.
+
+      - alert: PolluxTierObjectDamaged
+        expr: increase(pollux_tier_damaged_objects_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has found a missing or damaged object in the store."
+          description: >-
+            The log names its key. Run `pollux tier check`, put the object back, and check that no lifecycle rule of
+            the bucket expires objects.

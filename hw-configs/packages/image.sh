@@ -27,7 +27,7 @@ package-image() {
 image-system() {
     mkdir -p "$root"/{etc/{pollux,kafka/secrets,ssl/certs},mnt/shared/config,var/lib/dpkg/status.d}
     # Any user id can write here. Compose files for apache/kafka often name the last of these folders.
-    install -d -m 1777 "$root"/{tmp,var/lib/pollux,var/lib/kafka/data}
+    install -d -m 1777 "$root"/{tmp,mnt/tier,var/lib/pollux,var/lib/kafka/data}
     printf '%s\n' root:x:0:0::/:/sbin/nologin pollux:x:1000:1000::/var/lib/pollux:/sbin/nologin >"$root/etc/passwd"
     printf '%s\n' root:x:0: pollux:x:1000: >"$root/etc/group"
     echo "hosts: files dns" >"$root/etc/nsswitch.conf"

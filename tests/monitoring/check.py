@@ -121,7 +121,7 @@ def check_dead_leader(prometheus: Prometheus, cluster: Cluster, lags: dict[str, 
 def check_log(cluster: Cluster) -> None:
     # A line of the audit log has no process.
     found = {(line.get("node"), line.get("process")) for line in cluster.log()}
-    processes = ["supervisor", "dataplane", "controlplane", None]
+    processes = ["supervisor", "dataplane", "controlplane", "tier-process", None]
     assert found == {(None, "launcher")} | {(node + 1, it) for node in range(NODES) for it in processes}, found
     print("each line of the log is JSON")
 

@@ -190,7 +190,7 @@ fn check_documented_metrics(page: &str) {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../pollux/docs/metrics.md");
     let mut text = std::fs::read_to_string(&path).unwrap();
     let kafka: Vec<&str> = text.lines().filter(|line| line.starts_with("| `kafka")).collect();
-    assert_eq!(kafka.len(), 66);
+    assert_eq!(kafka.len(), 82);
     for row in kafka {
         let ours = row.split('`').nth(3).unwrap();
         assert!(page.contains(&format!("# TYPE {ours} ")), "metrics.md names {ours}, which does not exist");
@@ -254,7 +254,7 @@ fn the_process_serves_a_data_plane_and_stops() {
     ] {
         assert!(page.lines().any(|found| found == line), "{line} is not in\n{page}");
     }
-    check_documented_metrics(&page);
+    assert!(!page.contains("pollux_tier_process_up"));
     assert_eq!(http(metrics, "/nothing").unwrap().0, 404);
     assert_eq!(formatted_ids(&options.directory).unwrap(), Some((CLUSTER.to_owned(), Uuid(0x5000))));
     assert!(matches!(format_control_plane(&options), Err(DaemonError::Lock(_))));
@@ -277,14 +277,18 @@ fn the_process_serves_a_data_plane_and_stops() {
     let other = DaemonOptions { cluster_id: "another".to_owned(), ..options.clone() };
     assert!(matches!(run_control_plane(other, || ()), Err(DaemonError::OtherCluster { .. })));
 
-    // The second start loads the same metadata.
-    let (process, ready) = start(DaemonOptions { seed: 8, ..options.clone() });
+    // The second start loads the same metadata. With tiered storage, its page has all metrics.
+    let tiered = ["remote.log.storage.system.enable=true", "tier.store=/unused"].map(str::to_owned);
+    let config = settings::NodeConfig::laptop(&tiered).unwrap();
+    let (process, ready) = start(DaemonOptions { seed: 8, config, ..options.clone() });
     let mut plane = Plane::accept(&listener, 2);
     plane.next(|down| matches!(down, ToDataplane::View(_)));
     ready.recv_timeout(PATIENCE).unwrap();
     assert_ne!(plane.incarnation, incarnation, "after a clean stop, the broker registers under a new incarnation id");
-    let (_, page) = http(metrics, "/metrics").unwrap();
-    assert!(page.lines().any(|line| line == "pollux_topics 1"));
+    // The second topic is `__remote_log_metadata`.
+    let (_, page) =
+        wait_for("both topics", || http(metrics, "/metrics").filter(|(_, page)| page.contains("\npollux_topics 2\n")));
+    check_documented_metrics(&page);
 
     // The control plane refuses a data plane of another cluster, and continues to run.
     drop(plane);

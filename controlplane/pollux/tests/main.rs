@@ -30,5 +30,6 @@ mod scrub;
 mod security;
 mod stopping;
 mod store_limits;
+mod tier_process;
 mod tier_tools;
 mod version;
