@@ -33,9 +33,11 @@ fn damage_is_reported(node: &TieredNode) {
             assert!(problems[0]["kind"] == kind && problems[1].is_null(), "{problems}");
         };
         let intact = fs::read(file).unwrap();
-        flip_last_byte(file);
-        expect("tier check --verify", "unreadable");
-        fs::write(file, &intact[1..]).unwrap();
+        if !intact.is_empty() {
+            flip_last_byte(file);
+            expect("tier check --verify", "unreadable");
+        }
+        fs::write(file, [&intact[..], b"x"].concat()).unwrap();
         expect("tier check", if file.extension().unwrap() == "checksums" { "unreadable" } else { "wrong_size" });
         fs::remove_file(file).unwrap();
         expect("tier check", "missing");
