@@ -37,10 +37,13 @@ export class Cluster {
     this.url = ready.console;
   }
 
-  /** Has the super user `admin`, as whom `pollux` runs, and the user `guest` without any right. */
-  async startSecured() {
+  /**
+   * Has the super user `admin`, as whom `pollux` runs, and the user `guest` without any right.
+   * @param {string[]} settings
+   */
+  async startSecured(settings = []) {
     const users = ["admin", "guest"].map((user) => `-SSCRAM-SHA-256=[name=${user},password=${passwordOf(user)}]`);
-    await this.start(...SECURED.map((setting) => `--set=${setting}`), ...users);
+    await this.start(...[...SECURED, ...settings].map((setting) => `--set=${setting}`), ...users);
     this.#login = [
       "security.protocol=SASL_PLAINTEXT",
       "sasl.mechanism=SCRAM-SHA-256",

@@ -1,7 +1,9 @@
 // The console in Chromium, against real nodes. The tests share two nodes and a tab, and each has its own topics.
 
 import assert from "node:assert/strict";
-import { readFile } from "node:fs/promises";
+import { mkdtemp, readdir, readFile, rm, stat } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { gone, launch, shows, Visitor } from "./browser.js";
 import { Cluster } from "./cluster.js";
@@ -14,9 +16,17 @@ const user = await Visitor.create(browser);
 const { page, rows } = user;
 const cluster = new Cluster();
 const secured = new Cluster();
+const store = await mkdtemp(join(tmpdir(), "pollux-console-"));
+const TIERING = [
+  "remote.log.storage.system.enable=true",
+  `tier.store=${store}`,
+  "rlmm.config.remote.log.metadata.topic.num.partitions=3",
+  "remote.log.manager.task.interval.ms=100",
+];
 
-before(() => Promise.all([cluster.start(), secured.startSecured()]));
+before(() => Promise.all([cluster.start(), secured.startSecured(TIERING)]));
 after(() => Promise.all([browser.close(), cluster.stop(), secured.stop()]));
+after(() => rm(store, { recursive: true }));
 
 /**
  * @param {string} name
@@ -275,6 +285,35 @@ scenario("a user without rights sees and changes nothing", async () => {
 
   await page.context().clearCookies();
   await user.find("link", "Topics").click();
+  await user.find("heading", "Log in").waitFor();
+});
+
+scenario("a tiered topic shows its remote size to those who may read it", async () => {
+  const settings = ["--set=remote.storage.enable=true", "--set=segment.bytes=1MiB"];
+  await secured.run("pollux", ["topic", "create", "archive", "--partitions=2", ...settings]);
+  await user.open(secured, "topics/archive");
+  await user.logIn("admin");
+  await user.find("link", "Partitions").click();
+  await user.sees("0 B local · 0 B remote");
+  // The second record does not fit into the first segment.
+  await secured.run("pollux", ["produce", "archive", "--partition=1"], `${"x".repeat(600 * 1024)}\n`.repeat(2));
+  await user.sees("600 KiB remote");
+  await user.press("Remote size");
+  await shows(rows.first(), /Partition 1.*MiB\s*600 KiB/s);
+
+  const [log] = (await readdir(store, { recursive: true })).filter((file) => file.endsWith(".log"));
+  const { size } = await stat(join(store, log));
+  const topic = JSON.parse(await secured.run("pollux", ["topic", "describe", "archive", "--json"]));
+  const sizes = [topic, ...topic.partitions].map((it) => it.remote_size_bytes);
+  assert.deepEqual(sizes, [size, 0, size]);
+  assert.match(await secured.run("pollux", ["topic", "describe", "archive"]), /REMOTE-SIZE +600.*SIZE +REMOTE-SIZE/s);
+
+  const rights = ["--operation=describe", "--operation=describe-configs", "--topic=archive"];
+  await secured.run("pollux", ["acl", "create", "guest", ...rights]);
+  await user.press("Log out");
+  await user.logIn("guest");
+  await user.sees("remote size unknown");
+  await user.press("Log out");
   await user.find("heading", "Log in").waitFor();
 });
 
