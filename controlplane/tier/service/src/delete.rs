@@ -7,7 +7,7 @@ use tier_link::RemoteSegment;
 
 /// The final object goes first, so that what a failure leaves never looks complete. The checksums go last, because they
 /// tell whose the other objects are.
-pub async fn delete_segment(bucket: &dyn Bucket, layout: Layout, segment: &RemoteSegment) -> Result<(), String> {
+pub(crate) async fn delete_segment(bucket: &dyn Bucket, layout: Layout, segment: &RemoteSegment) -> Result<(), String> {
     let delete = async |kind| {
         let key = layout.key(segment, kind);
         bucket.delete(&key).await.map_err(|error| format!("deleting {key}: {error}"))

@@ -8,7 +8,7 @@
 pub mod bucket;
 pub mod copy;
 mod cores;
-pub mod delete;
+mod delete;
 mod epochs;
 mod lists;
 mod open_reads;

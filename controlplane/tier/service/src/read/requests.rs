@@ -60,13 +60,15 @@ impl Readers {
         answered.unwrap_or(Err(RemoteError::Unavailable))
     }
 
-    /// Counts an answer that is sent to its core.
+    /// Counts an answer that is sent to its core. Only payloads count, because a core leaves out the records that do
+    /// not fit into its response.
     pub fn account(&self, answered: &Answered) {
         self.store.count(|totals| match answered {
-            Ok((RemoteAnswer::Records(records), _)) => {
-                totals.reads += 1;
-                totals.read_bytes += u64::from(records.length);
-                self.quota.borrow_mut().charge(self.store.runtime.now(), records.length.into());
+            Ok((answer @ (RemoteAnswer::Records(_) | RemoteAnswer::Bytes), payload)) => {
+                let bytes: u64 = payload.iter().map(|piece| piece.len() as u64).sum();
+                totals.reads += u64::from(matches!(answer, RemoteAnswer::Records(_)));
+                totals.read_bytes += bytes;
+                self.quota.borrow_mut().charge(self.store.runtime.now(), bytes);
             }
             Err(RemoteError::Throttled) => totals.throttled_reads += 1,
             Err(RemoteError::Damaged | RemoteError::Unavailable) => totals.read_errors += 1,

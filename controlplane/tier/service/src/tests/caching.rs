@@ -134,3 +134,30 @@ fn the_quota_holds_the_rate_and_never_cuts_an_answer() {
     rig.control(ControlToTier::Limits(LIMITS));
     assert_eq!(rig.consume(0, 1).1, None);
 }
+
+#[test]
+fn records_that_the_core_does_not_take_use_no_quota() {
+    let mut rig = plain_rig();
+    fill(&mut rig, 1, 10);
+    rig.control(ControlToTier::Limits(TierLimits { fetch_bytes_per_second: Some(1), ..LIMITS }));
+    rig.ask(RemoteRequest::Records(RecordsRequest { ready_max: 0, ..rig.request(0, 1 << 20) })).unwrap();
+    assert_eq!(rig.consume(0, 1 << 20).1, None);
+    assert_eq!(rig.consume(0, 1 << 20).1, Some(RemoteError::Throttled));
+}
+
+#[test]
+fn the_index_cache_keeps_to_its_size() {
+    let mut rig = plain_rig();
+    fill(&mut rig, 10, 8);
+    for (index_cache_bytes, downloads) in [(1 << 20, 10), (5000, 20), (0, 20)] {
+        rig.control(ControlToTier::Limits(TierLimits { index_cache_bytes, ..LIMITS }));
+        rig.bucket.gets.take();
+        for segment in (0..10).chain(0..10) {
+            // The reader is forgotten, so each read needs the offset index.
+            rig.pass(Duration::from_secs(15));
+            rig.fetch(rig.request(segment * 8 + 5, 1)).unwrap();
+            assert!(rig.statistics().index_cache_bytes <= index_cache_bytes);
+        }
+        assert_eq!(rig.bucket.gets_of(".index"), downloads);
+    }
+}
