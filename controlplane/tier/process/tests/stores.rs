@@ -2,6 +2,9 @@
 
 use bytes::Bytes;
 use pollux_tier_process::{StoreAccess, TierStore};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use settings::ConfigSources;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -55,12 +58,13 @@ async fn a_directory_keeps_objects_under_their_exact_keys() {
     assert!(open(&setting, StoreAccess::ReadOnly).delete(key).await.is_err());
 
     let mut upload = store.begin_upload("u/whole").await.unwrap();
-    let first = upload.put_part(vec!["1".into()]);
-    upload.put_part(vec!["2".into()]).await.unwrap();
+    let part = "1".repeat(upload.part_bytes());
+    let first = upload.put_part(vec![part.clone().into()]);
+    upload.put_part(vec!["2".into(), "3".into()]).await.unwrap();
     first.await.unwrap();
     assert_eq!(store.list("u/w").await.unwrap()[0].staged_key(), Some("u/whole"));
     upload.complete().await.unwrap();
-    assert_eq!(store.get("u/whole", None).await.unwrap(), "12");
+    assert!(store.get("u/whole", None).await.unwrap() == part + "23");
 
     drop(store.begin_upload("u/aborted").await.unwrap());
     let deadline = Instant::now() + PATIENCE;
@@ -155,4 +159,32 @@ async fn a_changed_file_of_credentials_is_used_unless_it_is_broken() {
     while !signs_as("new").await {
         assert!(attempts.tick().await < deadline.into(), "the old key stays in use");
     }
+}
+
+#[tokio::test]
+async fn a_server_is_trusted_only_with_its_authority() {
+    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/golden/tls");
+    let chain = vec![CertificateDer::from_pem_file(format!("{golden}/node.crt")).unwrap()];
+    let key = PrivateKeyDer::from_pem_file(format!("{golden}/node.key")).unwrap();
+    let builder = ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
+    let config = builder
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain, key)
+        .unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let settings = format!("store=s3://b {KEYS} endpoint=https://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let mut client = StreamOwned::new(ServerConnection::new(config.clone().into()).unwrap(), client);
+            if BufReader::new(&mut client).lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                client.write_all(b"HTTP/1.1 404 X\r\nContent-Length: 0\r\n\r\n").unwrap();
+            }
+        }
+    });
+    let get = |file: &str| open(&format!("{settings} ca_file={golden}/{file}"), StoreAccess::ReadOnly).get("k", None);
+    assert_eq!(get("ca.pem").await, Err(BucketError::NotFound));
+    let refused = get("alice.crt").await.unwrap_err().to_string();
+    assert!(refused.contains("certificate"), "{refused}");
 }

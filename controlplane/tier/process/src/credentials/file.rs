@@ -40,7 +40,9 @@ pub(super) fn login_in(
     }
     let expected = match cloud {
         Cloud::Google => "there is neither the key of a service account nor an access_token, in JSON",
-        _ => "there are no lines aws_access_key_id=ID and aws_secret_access_key=SECRET",
+        _ => {
+            "there are neither lines aws_access_key_id=ID and aws_secret_access_key=SECRET, nor those keys in plain JSON"
+        }
     };
     Ok(Login::of_keys(cloud, keys)?.ok_or(expected)?)
 }

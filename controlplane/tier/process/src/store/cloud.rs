@@ -5,7 +5,7 @@ use crate::store::backend::{Backend, ListedObject, object_path, read_length};
 use crate::store::client::Client;
 use crate::store::errors::{failure, object_error};
 use crate::store::lane::Lane;
-use crate::store::upload::PartsUpload;
+use crate::store::multipart::PartsUpload;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::path::Path;
@@ -16,8 +16,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use tier_service::bucket::{Bucket, BucketError, BucketReply, Upload};
 
-/// S3 and Google need at least 5 MiB.
-const PART_BYTES: usize = 8 << 20;
 /// So many objects of a listing have one deadline. A page of S3 has as many.
 const PAGE_OBJECTS: usize = 1000;
 
@@ -65,7 +63,7 @@ impl Bucket for CloudBucket {
         let options = self.attributes.clone().into();
         let begun = self
             .with_key(key, |store, key| async move { store.put_multipart_opts(&key, options).await.map_err(failure) });
-        PartsUpload::after(begun, Rc::clone(&self.lane), PART_BYTES)
+        PartsUpload::after(begun, Rc::clone(&self.lane))
     }
 
     fn delete(&self, key: &str) -> BucketReply<()> {

@@ -1,5 +1,5 @@
-//! A directory as the store. `object_store` writes the files, and syncs them and their folders. Reading, listing and
-//! deleting go around it, because it cannot fill a given buffer, and hides its staging files.
+//! A directory as the store. `object_store` writes whole objects, and syncs them and their folders. The other requests go
+//! around it, because it cannot fill a given buffer, has no direct writes, and hides its staging files.
 //!
 //! A missing root is a failure of the store, such as a file system that is not mounted. No request creates it.
 
@@ -7,7 +7,7 @@ use crate::buffers::BufferPool;
 use crate::store::backend::{Backend, ListedObject, object_path, read_length};
 use crate::store::errors::failure;
 use crate::store::lane::Lane;
-use crate::store::upload::PartsUpload;
+use crate::store::staged_file::{FileUpload, StagedFile};
 use bytes::Bytes;
 use object_store::local::LocalFileSystem;
 use object_store::{ObjectStoreExt, PutPayload};
@@ -19,10 +19,6 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use tier_service::bucket::{Bucket, BucketError, BucketReply, Upload};
-use tokio::runtime::Handle;
-
-/// A small part is still in the processor's cache when it is written.
-const PART_BYTES: usize = 1 << 20;
 
 pub(super) struct Directory {
     root: Root,
@@ -74,9 +70,12 @@ impl Bucket for Directory {
     }
 
     fn begin_upload(&self, key: &str) -> BucketReply<Box<dyn Upload>> {
-        // `put_multipart` creates its file on the calling thread.
-        let begin = |root: Root, key| Handle::current().block_on(root.writer()?.put_multipart(&key)).map_err(failure);
-        PartsUpload::after(self.with_key(key, begin), Rc::clone(&self.lane), PART_BYTES)
+        let staged = self.with_key(key, |root, key| {
+            StagedFile::create(&root.0, key.as_ref()).map_err(|error| root.error(key.as_ref(), &error))
+        });
+        let lane = Rc::clone(&self.lane);
+        let buffers = self.buffers.clone();
+        Box::pin(async { Ok(Box::new(FileUpload::new(staged.await?, lane, buffers)) as Box<dyn Upload>) })
     }
 
     fn delete(&self, key: &str) -> BucketReply<()> {

@@ -13,6 +13,8 @@ use tokio::task::JoinHandle;
 const BLOCKING_THREADS_MAX: usize = 64;
 /// How long the end of a lane waits for the aborts of its uploads.
 const CLEANUP_TIMEOUT: Duration = Duration::from_millis(500);
+/// Completing an upload syncs a file or joins the parts. It gets the time of one more request for each so many bytes.
+const COMPLETED_BYTES_PER_TIMEOUT: usize = 128 << 20;
 
 pub(super) struct Lane {
     runtime: Handle,
@@ -43,8 +45,8 @@ impl Lane {
         Ok(Rc::new(lane))
     }
 
-    pub fn timeout(&self) -> Duration {
-        self.timeout
+    pub fn completion_timeout(&self, bytes: usize) -> Duration {
+        self.timeout * (1 + bytes / COMPLETED_BYTES_PER_TIMEOUT) as u32
     }
 
     /// Starts a request at once. Any executor can wait for the reply.
@@ -68,7 +70,15 @@ impl Lane {
         self: &Rc<Self>,
         work: impl FnOnce() -> Result<T, BucketError> + Send + 'static,
     ) -> BucketReply<T> {
-        self.reply(self.timeout, self.runtime.spawn_blocking(work))
+        self.run_blocking_within(self.timeout, work)
+    }
+
+    pub fn run_blocking_within<T: Send + 'static>(
+        self: &Rc<Self>,
+        timeout: Duration,
+        work: impl FnOnce() -> Result<T, BucketError> + Send + 'static,
+    ) -> BucketReply<T> {
+        self.reply(timeout, self.runtime.spawn_blocking(work))
     }
 
     /// For work whose result nobody needs.

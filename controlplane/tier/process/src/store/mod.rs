@@ -6,5 +6,6 @@ mod cloud;
 mod directory;
 mod errors;
 mod lane;
+mod multipart;
 pub(crate) mod opening;
-mod upload;
+mod staged_file;

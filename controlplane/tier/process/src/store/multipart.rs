@@ -1,4 +1,4 @@
-//! An object that is written in parts.
+//! An object of a cloud's store that is written in parts.
 
 use crate::store::errors::{describe, failure};
 use crate::store::lane::Lane;
@@ -9,33 +9,28 @@ use std::sync::Arc;
 use tier_service::bucket::{BucketReply, Upload};
 use tokio::sync::Mutex;
 
-/// Completing syncs a file or joins the parts. It gets the time of one more request for each so many bytes.
-const COMPLETED_BYTES_PER_TIMEOUT: usize = 128 << 20;
+/// S3 and Google need at least 5 MiB.
+const PART_BYTES: usize = 8 << 20;
 
 pub(super) struct PartsUpload {
     lane: Rc<Lane>,
     /// None when the object is complete. The lock lets an abort follow a completion that has failed or was abandoned.
     upload: Arc<Mutex<Option<Box<dyn MultipartUpload>>>>,
-    part_bytes: usize,
     bytes: usize,
 }
 
 impl PartsUpload {
-    pub fn after(
-        begun: BucketReply<Box<dyn MultipartUpload>>,
-        lane: Rc<Lane>,
-        part_bytes: usize,
-    ) -> BucketReply<Box<dyn Upload>> {
+    pub fn after(begun: BucketReply<Box<dyn MultipartUpload>>, lane: Rc<Lane>) -> BucketReply<Box<dyn Upload>> {
         Box::pin(async move {
             let upload = Arc::new(Mutex::new(Some(begun.await?)));
-            Ok(Box::new(PartsUpload { lane, upload, part_bytes, bytes: 0 }) as Box<dyn Upload>)
+            Ok(Box::new(PartsUpload { lane, upload, bytes: 0 }) as Box<dyn Upload>)
         })
     }
 }
 
 impl Upload for PartsUpload {
     fn part_bytes(&self) -> usize {
-        self.part_bytes
+        PART_BYTES
     }
 
     fn put_part(&mut self, pieces: Vec<Bytes>) -> BucketReply<()> {
@@ -56,7 +51,7 @@ impl Upload for PartsUpload {
             *upload = None;
             Ok(())
         };
-        let timeout = self.lane.timeout() * (1 + self.bytes / COMPLETED_BYTES_PER_TIMEOUT) as u32;
+        let timeout = self.lane.completion_timeout(self.bytes);
         let reply = self.lane.run_within(timeout, Box::pin(work));
         Box::pin(async move {
             let _aborts_unless_complete = self;
