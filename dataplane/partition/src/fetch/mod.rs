@@ -244,7 +244,11 @@ impl FetchRequest {
             read.read_parts(context, Vec::new());
             return Ok(());
         }
-        let limit = bytes_max.unwrap_or(0);
+        if matches!(reader, ReaderKind::Follower(_)) {
+            // A follower of Apache Kafka gives up a partition whose answer does not fit into one segment.
+            entry.asked.bytes_max = bytes_max.map(|bytes| bytes.min(replica.rules().segment_bytes));
+        }
+        let limit = entry.asked.bytes_max.unwrap_or(0);
         entry.to_wait =
             Some(EntryToWait { partition: token, index, offset, limit, visible_end, available: 0, reported: 0 });
         let lists_aborted = *reader == ReaderKind::Consumer(Isolation::ReadCommitted);

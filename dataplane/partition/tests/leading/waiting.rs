@@ -164,3 +164,14 @@ fn a_batch_that_is_checked_beyond_its_deadline_does_not_wait_for_followers() {
     node.hold_work = false;
     assert_eq!(node.produced(request)[0].result, Err(ProduceError::TimedOut));
 }
+
+#[test]
+fn a_follower_gets_no_more_than_fits_into_a_segment() {
+    let mut node = leader(&[1, 2, 3]);
+    let two_batches = 2 * batch(1, 10).len();
+    let small = assignment(P, 0, &[("internal.segment.bytes", &(two_batches + 1).to_string())]);
+    let ReplicaAssignment { partition_epoch, replicas, isr, .. } = state(0, 1, &[1, 2, 3]);
+    node.assign(ReplicaAssignment { partition_epoch, replicas, isr, ..small });
+    (0..5).for_each(|_| node.append(1));
+    assert_eq!(node.copy(2, 0).bytes as usize, two_batches);
+}
