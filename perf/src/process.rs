@@ -61,6 +61,11 @@ pub fn device_bytes_read(pids: &[u32]) -> io::Result<u64> {
     sum_of_field(pids, "io", "read_bytes:")
 }
 
+/// The bytes that the system calls of these processes have read, also from the page cache.
+pub fn bytes_read(pids: &[u32]) -> io::Result<u64> {
+    sum_of_field(pids, "io", "rchar:")
+}
+
 /// The bytes that these processes have written to devices, or have made dirty in the page cache.
 pub fn device_bytes_written(pids: &[u32]) -> io::Result<u64> {
     sum_of_field(pids, "io", "write_bytes:")

@@ -104,7 +104,7 @@ pub fn end_offsets(name: &str, partitions: i32) -> ListOffsetsRequest {
     offsets_at(name, partitions, LATEST)
 }
 
-fn offsets_at(name: &str, partitions: i32, timestamp: i64) -> ListOffsetsRequest {
+pub fn offsets_at(name: &str, partitions: i32, timestamp: i64) -> ListOffsetsRequest {
     let one = |index| ListOffsetsPartition { partition_index: index, timestamp, ..Default::default() };
     let partitions = (0..partitions).map(one).collect();
     let topic = ListOffsetsTopic { name: KafkaString::from(name), partitions, ..Default::default() };

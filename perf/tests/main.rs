@@ -14,6 +14,7 @@ fn every_program_says_how_it_is_used() {
         env!("CARGO_BIN_EXE_nvme"),
         env!("CARGO_BIN_EXE_ports"),
         env!("CARGO_BIN_EXE_store"),
+        env!("CARGO_BIN_EXE_tiering"),
         env!("CARGO_BIN_EXE_transactions"),
     ] {
         let output = Command::new(program).arg("--help").output().expect("the program was built");

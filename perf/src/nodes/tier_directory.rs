@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
+/// Of `__remote_log_metadata`.
+pub const METADATA_PARTITIONS: u8 = 5;
 /// A random id has so many characters in a name, with the hyphen before it.
 const ID_LENGTH: usize = 23;
 
@@ -32,11 +34,16 @@ impl TierDirectory {
         settings
     }
 
+    /// It has a folder for each partition.
+    pub fn root(&self) -> PathBuf {
+        self.0.path().join("kafka-tiered-storage")
+    }
+
     /// All files of a partition such as `orders-0`, in the order of their offsets. A broker may delete them meanwhile.
     pub fn files(&self, partition: &str) -> Vec<PathBuf> {
         let entries = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
         let is_wanted = |name: &str| name.strip_prefix(partition).is_some_and(|id| id.len() == ID_LENGTH);
-        let folders = entries(self.0.path().join("kafka-tiered-storage"));
+        let folders = entries(self.root());
         let wanted = folders.filter(|folder| is_wanted(&folder.file_name().to_string_lossy()));
         let mut files: Vec<_> = wanted.flat_map(|folder| entries(folder.path())).map(|file| file.path()).collect();
         files.sort();
@@ -59,7 +66,7 @@ pub fn tiering_settings() -> BTreeMap<String, String> {
         ("remote.log.metadata.manager.listener.name", "PLAINTEXT"),
         ("rlmm.config.remote.log.metadata.topic.replication.factor", "1"),
         ("rlmm.config.remote.log.metadata.topic.min.isr", "1"),
-        ("rlmm.config.remote.log.metadata.topic.num.partitions", "5"),
+        ("rlmm.config.remote.log.metadata.topic.num.partitions", &METADATA_PARTITIONS.to_string()),
         ("remote.log.manager.task.interval.ms", "200"),
     ])
 }
