@@ -7,7 +7,9 @@ use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims
 use pollux_tests::cluster::groups::GroupRounds;
 use pollux_tests::cluster::share::ShareRounds;
 use pollux_tests::cluster::throughput::Throughput;
-use pollux_tests::cluster::{Cluster, ClusterOptions, Product, SideBySide, admin_tools, commands, failover};
+use pollux_tests::cluster::{
+    Cluster, ClusterOptions, Product, SideBySide, admin_tools, commands, failover, tier_replicas,
+};
 use pollux_tests::node::secured_run::{Protection, SecuredRun};
 use pollux_tests::{Result, jvm};
 use std::process::ExitCode;
@@ -67,6 +69,8 @@ enum Campaign {
     Groups(GroupRounds),
     /// Move, pause or kill the leaders and coordinators of share groups
     Share(ShareRounds),
+    /// Move tiered partitions between brokers that share a directory
+    TierReplicas,
     /// Run Kafka's tools for the quorum, features, reassignments and elections, under load
     Tools,
     /// Run `pollux cluster` and `pollux topic` while nodes fail
@@ -144,6 +148,7 @@ fn run(arguments: &Arguments) -> Result<()> {
         }
         Campaign::Groups(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::Share(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
+        Campaign::TierReplicas => tier_replicas::run(options(arguments, arguments.against)),
         Campaign::Tools => with_cluster(arguments, |cluster| admin_tools::run(cluster, arguments.rate)),
         Campaign::Commands => with_cluster(arguments, commands::run),
         Campaign::Failover { partitions, pairs } => failover::measure(&mut both()?, partitions, pairs),

@@ -3,8 +3,8 @@
 
 use clap::{Parser, ValueEnum};
 use pollux_tests::cases::known::KnownDifferences;
-use pollux_tests::cases::run::{ComparedBrokers, Detail, Queue};
-use pollux_tests::cases::{self, Case};
+use pollux_tests::cases::run::{ComparedBrokers, Detail, Queue, Summary};
+use pollux_tests::cases::tier::{self, TieredBroker};
 use pollux_tests::cluster::{self, Product};
 use pollux_tests::differential::{self, mask};
 use pollux_tests::jvm::{Classes, Runner};
@@ -14,7 +14,7 @@ use pollux_tests::node::wiring::{WiringArguments, WiringOptions};
 use pollux_tests::node::{BrokerProcess, scratch_folder};
 use pollux_tests::reference::Kafka;
 use pollux_tests::subject::Pollux;
-use pollux_tests::{Fault, Result, applications};
+use pollux_tests::{Fault, Result, applications, cases};
 use std::cell::RefCell;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -45,6 +45,9 @@ struct Arguments {
     /// Run the applications that use transactions and groups, instead of the other cases
     #[arg(long)]
     applications: bool,
+    /// Run the cases of tiered storage, instead of the other cases
+    #[arg(long, conflicts_with_all = ["applications", "cluster", "tls", "nvme_tcp", "jobs", "repeat_timeouts"])]
+    tiered: bool,
     /// A setting of Pollux as KEY=VALUE, for example cores=[0,1]
     #[arg(long = "set")]
     own: Vec<String>,
@@ -86,30 +89,32 @@ struct Arguments {
     known: Vec<std::path::PathBuf>,
 }
 
-fn start(arguments: &Arguments, options: &BrokerOptions) -> Result<Vec<Box<dyn BrokerProcess>>> {
-    let products: &[Product] = match arguments.against {
-        Brokers::Kafka => &[Product::Kafka],
-        Brokers::KafkaTwice => &[Product::Kafka, Product::Kafka],
-        Brokers::Pollux => &[Product::Pollux],
-        Brokers::Both => &[Product::Kafka, Product::Pollux],
-    };
-    let start_one = |product: &Product| -> Result<Box<dyn BrokerProcess>> {
-        Ok(match product {
-            _ if arguments.cluster => Box::new(cluster::for_conformance(*product, options)?),
-            Product::Kafka => Box::new(Kafka::start_new(options)?),
-            Product::Pollux => Box::new(Pollux::start_new(options)?),
-        })
-    };
-    products.iter().map(start_one).collect()
+impl Arguments {
+    fn products(&self) -> &[Product] {
+        match self.against {
+            Brokers::Kafka => &[Product::Kafka],
+            Brokers::KafkaTwice => &[Product::Kafka, Product::Kafka],
+            Brokers::Pollux => &[Product::Pollux],
+            Brokers::Both => &[Product::Kafka, Product::Pollux],
+        }
+    }
+
+    fn is_chosen(&self, case: &str) -> bool {
+        let has_any = |words: &[String]| words.iter().any(|word| case.contains(word.as_str()));
+        (self.filters.is_empty() || has_any(&self.filters)) && !has_any(&self.without)
+    }
+
+    fn detail(&self) -> Detail {
+        Detail { answers: self.show, differences: self.differences, long: self.long }
+    }
 }
 
-fn chosen(arguments: &Arguments, cases: Vec<Case>) -> Vec<Case> {
-    let any = |words: &[String], name: &str| words.iter().any(|word| name.contains(word.as_str()));
-    cases
-        .into_iter()
-        .filter(|case| arguments.filters.is_empty() || any(&arguments.filters, &case.name))
-        .filter(|case| !any(&arguments.without, &case.name))
-        .collect()
+fn start(arguments: &Arguments, product: Product, options: &BrokerOptions) -> Result<Box<dyn BrokerProcess>> {
+    Ok(match product {
+        _ if arguments.cluster => Box::new(cluster::for_conformance(product, options)?),
+        Product::Kafka => Box::new(Kafka::start_new(options)?),
+        Product::Pollux => Box::new(Pollux::start_new(options)?),
+    })
 }
 
 /// Starts another set of nodes, with its own log.
@@ -126,11 +131,29 @@ fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &tempfile::Temp
     if arguments.applications {
         options.settings.extend(applications::broker_settings());
     }
-    Ok(ComparedBrokers { brokers: start(arguments, &options)?, java })
+    let brokers = arguments.products().iter().map(|product| start(arguments, *product, &options));
+    Ok(ComparedBrokers { brokers: brokers.collect::<Result<_>>()?, java })
+}
+
+fn run_tiered(arguments: &Arguments) -> Result<bool> {
+    let mut names = tier::names();
+    names.retain(|name| arguments.is_chosen(name));
+    if arguments.list {
+        println!("{}", names.join("\n"));
+        return Ok(true);
+    }
+    let known = KnownDifferences::read(&arguments.known)?;
+    let start_one =
+        |product: &Product| TieredBroker::start(&arguments.own, |options| start(arguments, *product, options));
+    let brokers: Vec<_> = arguments.products().iter().map(start_one).collect::<Result<_>>()?;
+    Ok(conclude(arguments, &tier::run(&brokers, &names, &known, arguments.detail())?, &known))
 }
 
 fn run(arguments: &Arguments) -> Result<bool> {
     arguments.wiring.apply()?;
+    if arguments.tiered {
+        return run_tiered(arguments);
+    }
     let is_on_loopback = WiringOptions::of_program().is_none();
     let _client_file = arguments.tls.then(|| SecuredRun::begin(Protection::Tls, is_on_loopback)).transpose()?;
     let scratch = scratch_folder("runner")?;
@@ -145,20 +168,25 @@ fn run(arguments: &Arguments) -> Result<bool> {
     }
     let served: Vec<ApiKey> = advertised.keys().copied().collect();
     let java = first.java.borrow_mut().cases()?;
-    let all = if arguments.applications { applications::cases() } else { cases::all(&java, &advertised) };
-    let cases = chosen(arguments, all);
+    let mut cases = if arguments.applications { applications::cases() } else { cases::all(&java, &advertised) };
+    cases.retain(|case| arguments.is_chosen(&case.name));
     if arguments.list {
         cases.iter().for_each(|case| println!("{}", case.name));
         first.stop()?;
         return Ok(true);
     }
     mask::print();
-    let detail = Detail { answers: arguments.show, differences: arguments.differences, long: arguments.long };
+    let detail = arguments.detail();
     let known = KnownDifferences::read(&arguments.known)?;
     let queue =
         Queue { cases: &cases, served: &served, known: &known, detail, repeats_timeouts: arguments.repeat_timeouts };
     let more = arguments.jobs.saturating_sub(1);
     let summary = queue.run(first, more, || stand(arguments, &classes, &scratch))?;
+    Ok(conclude(arguments, &summary, &known))
+}
+
+/// Prints the summary, and returns whether the run has passed.
+fn conclude(arguments: &Arguments, summary: &Summary, known: &KnownDifferences) -> bool {
     for line in known.stale() {
         println!("listed as a known difference, and equal: {line}");
     }
@@ -168,7 +196,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
         println!("no case has run");
     }
     let skips = arguments.no_skips && !summary.skipped.is_empty();
-    Ok(ran && summary.failed.is_empty() && !skips)
+    ran && summary.failed.is_empty() && !skips
 }
 
 fn main() -> ExitCode {

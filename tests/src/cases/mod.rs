@@ -8,6 +8,7 @@ pub mod known;
 pub mod run;
 mod telemetry;
 pub(crate) mod telemetry_node;
+pub mod tier;
 pub(crate) mod traps;
 mod traps_compaction;
 mod traps_connections;

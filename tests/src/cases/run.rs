@@ -50,14 +50,17 @@ impl Summary {
     fn of(cases: &[Case], verdicts: Verdicts) -> Summary {
         let mut summary = Summary::default();
         for (number, verdict) in verdicts {
-            let name = cases[number].name.clone();
-            match verdict {
-                Verdict::Passed => summary.passed.push(name),
-                Verdict::Failed(_) | Verdict::TimedOut(_) => summary.failed.push(name),
-                Verdict::Skipped(reason) => summary.skipped.push(format!("{name}: {reason}")),
-            }
+            summary.add(&cases[number].name, verdict);
         }
         summary
+    }
+
+    pub(super) fn add(&mut self, name: &str, verdict: Verdict) {
+        match verdict {
+            Verdict::Passed => self.passed.push(name.to_owned()),
+            Verdict::Failed(_) | Verdict::TimedOut(_) => self.failed.push(name.to_owned()),
+            Verdict::Skipped(reason) => self.skipped.push(format!("{name}: {reason}")),
+        }
     }
 
     pub fn print(&self) {
@@ -179,22 +182,33 @@ impl Queue<'_> {
             let result = if lived { result } else { Err("a process of the node ended, see above".into()) };
             results.push(BrokerResult { broker: broker.name().to_owned(), result });
         }
-        let mut report = Vec::new();
-        if self.detail.answers
-            && let Some(BrokerResult { result: Ok(value), .. }) = results.first()
-        {
-            report.push(indented(&format!("{value:#}")));
-        }
-        self.known.begin(&case.name);
-        let verdict = judge(&case.name, &results, self.known, self.detail.differences);
-        report.push(format!("{} {} ({:.1} s)", mark(&verdict), case.name, start.elapsed().as_secs_f64()));
-        if let Verdict::Failed(text) | Verdict::TimedOut(text) | Verdict::Skipped(text) = &verdict {
-            report.push(indented(text));
-        }
-        // One call, since other threads print as well.
-        println!("{}", report.join("\n"));
-        Ok(verdict)
+        Ok(report(&case.name, &results, self.known, self.detail, start))
     }
+}
+
+/// Compares the results of a case, and prints the verdict.
+pub(super) fn report(
+    name: &str,
+    results: &[BrokerResult],
+    known: &KnownDifferences,
+    detail: Detail,
+    start: Instant,
+) -> Verdict {
+    let mut report = Vec::new();
+    if detail.answers
+        && let Some(BrokerResult { result: Ok(value), .. }) = results.first()
+    {
+        report.push(indented(&format!("{value:#}")));
+    }
+    known.begin(name);
+    let verdict = judge(name, results, known, detail.differences);
+    report.push(format!("{} {name} ({:.1} s)", mark(&verdict), start.elapsed().as_secs_f64()));
+    if let Verdict::Failed(text) | Verdict::TimedOut(text) | Verdict::Skipped(text) = &verdict {
+        report.push(indented(text));
+    }
+    // One call, since other threads print as well.
+    println!("{}", report.join("\n"));
+    verdict
 }
 
 /// The cases that get a second try. A wrong answer never gets one.

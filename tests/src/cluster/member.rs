@@ -72,6 +72,11 @@ impl Member {
         need(process::run(command, "format", b"", NODE_PATIENCE)?, "format").map(drop)
     }
 
+    /// The line counts from the next start on.
+    pub(super) fn add_setting(&self, line: &str) -> Result<()> {
+        Ok(fs::write(self.settings_path(), fs::read_to_string(self.settings_path())? + line + "\n")?)
+    }
+
     /// Starts the node unless it runs, and returns at once.
     pub(super) fn launch(&mut self) -> Result<()> {
         if self.process.is_some() {

@@ -148,20 +148,22 @@ impl Encoder<'_> {
 }
 
 /// Builds the batch `{"Count": RECORDS, "AgeMs": AGE, "Transaction": [PRODUCER, EPOCH, SEQUENCE]}`. The last two are
-/// optional.
+/// optional. `Idempotent` may replace `Transaction`, and `LaterMs` is added to the fixed time of a batch without an age.
 fn described_batch(description: &Value) -> Result<BatchBuilder> {
     let mut batch = BatchBuilder::new();
-    if let Some(transaction) = description.get("Transaction") {
-        let (id, epoch, sequence) = serde_json::from_value(transaction.clone())?;
+    let transaction = description.get("Transaction");
+    if let Some(producer) = transaction.or(description.get("Idempotent")) {
+        let (id, epoch, sequence) = serde_json::from_value(producer.clone())?;
         let base_sequence = Some(Sequence(sequence));
-        batch.transactional(true).producer(BatchProducer {
+        batch.transactional(transaction.is_some()).producer(BatchProducer {
             id: ProducerId(id),
             epoch: ProducerEpoch(epoch),
             base_sequence,
         });
     }
     let now = std::time::UNIX_EPOCH.elapsed()?.as_millis() as i64;
-    let time = description["AgeMs"].as_i64().map_or(TIME, |age| WallMillis(now - age));
+    let fixed = WallMillis(TIME.0 + description["LaterMs"].as_i64().unwrap_or(0));
+    let time = description["AgeMs"].as_i64().map_or(fixed, |age| WallMillis(now - age));
     for number in 0..description["Count"].as_u64().ok_or("a batch needs a count")? {
         batch.append(time, None, Some(number.to_string().as_bytes()), &[]);
     }

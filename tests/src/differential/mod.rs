@@ -12,6 +12,7 @@ pub(crate) mod scenarios;
 mod script;
 pub mod scripts;
 pub(crate) mod secured;
+pub(crate) mod tier;
 
 use crate::Result;
 use crate::raw::RawConnection;

@@ -12,6 +12,8 @@ pub(super) enum Line {
     Tool { label: String, command: String },
     Disconnect { member: String },
     Await { label: String, member: String },
+    Node { id: String },
+    Store { label: String, verb: String, topic: String, numbers: Vec<i64> },
     Request(Request),
     Command(Command),
 }
@@ -51,6 +53,8 @@ pub(super) struct Request {
     pub body: Map<String, Value>,
     /// The request is repeated until its response contains this text.
     pub until: String,
+    /// Texts that the last response must contain.
+    pub expected: Vec<String>,
 }
 
 pub(super) fn read(file: &str) -> Result<Vec<Line>> {
@@ -69,7 +73,8 @@ struct Reader {
 
 impl Reader {
     fn include(&mut self, file: &str) -> Result<()> {
-        let folder = if file.starts_with("share/") { "conformance" } else { "conformance/groups" };
+        let has_own_folder = file.starts_with("share/") || file.starts_with("tier/");
+        let folder = if has_own_folder { "conformance" } else { "conformance/groups" };
         let text = std::fs::read_to_string(crate::jvm::folder().join(folder).join(file))?;
         let mut lines = text.lines().zip(1..).peekable();
         while let Some((first, number)) = lines.next() {
@@ -90,6 +95,7 @@ impl Reader {
             self.lines.push(Line::Command(Command::parse(command, place)?));
             return Ok(());
         }
+        let (line, expected) = line.split_once(" => ").unwrap_or((line, ""));
         let (line, until) = line.split_once(" until ").unwrap_or((line, ""));
         let (head, body) = line.split_at(line.find('{').unwrap_or(line.len()));
         let body = if body.is_empty() { Map::new() } else { serde_json::from_str(body)? };
@@ -103,6 +109,11 @@ impl Reader {
             ["let"] => Line::Let(body),
             ["group", name] => Line::Group { name: name.to_owned(), settings: body },
             ["topic", name, partitions] => Line::Topic { name: name.to_owned(), partitions: partitions.parse()? },
+            ["node", id] => Line::Node { id: id.to_owned() },
+            ["store", verb, topic, ref numbers @ ..] => {
+                let numbers = numbers.iter().map(|number| number.parse()).collect::<std::result::Result<_, _>>()?;
+                Line::Store { label, verb: verb.to_owned(), topic: topic.to_owned(), numbers }
+            }
             ["disconnect", member] => Line::Disconnect { member: member.to_owned() },
             ["await", member, ..] => Line::Await { label, member: member.to_owned() },
             [tool, ..] if tool.starts_with("kafka-") => Line::Tool { label, command: line.to_owned() },
@@ -115,7 +126,7 @@ impl Reader {
                 };
                 let is_compared = !label.ends_with("not compared");
                 let is_in_background = label.ends_with("in the background");
-                let until = until.to_owned();
+                let until = until.trim_end().to_owned();
                 Line::Request(Request {
                     member: member.to_owned(),
                     api,
@@ -125,6 +136,7 @@ impl Reader {
                     is_in_background,
                     body,
                     until,
+                    expected: expected.split_terminator(" | ").map(|text| text.trim().to_owned()).collect(),
                 })
             }
             _ => return Err("too few words".into()),

@@ -4,6 +4,7 @@ use crate::differential::encoder::{Chosen, encode};
 use crate::raw::RawConnection;
 use crate::transactional::error_codes;
 use crate::{Result, topics, wait};
+use base::Uuid;
 use bytes::BytesMut;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
@@ -61,6 +62,18 @@ impl Metadata {
         }
         self.note_change();
         Ok(())
+    }
+
+    /// Remembers the ids in a response of CreateTopics.
+    pub fn learn_ids(&mut self, answer: &Value) {
+        let created = answer["Topics"].as_array().into_iter().flatten().filter(|topic| topic["ErrorCode"] == 0);
+        let entry =
+            |topic: &Value| Some((topic["Name"].as_str()?.to_owned(), topic["TopicId"].as_str()?.parse().ok()?));
+        self.chosen.topic_ids.extend(created.filter_map(entry));
+    }
+
+    pub fn topic_id(&self, name: &str) -> Result<Uuid> {
+        Ok(*self.chosen.topic_ids.get(&self.with_prefix(name)).ok_or("the scenario has not created that topic")?)
     }
 
     /// Gives groups the usual settings and their own, in one request.

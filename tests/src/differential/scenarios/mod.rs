@@ -1,5 +1,5 @@
-//! Scenarios for consumer, streams and share groups. They are text files in `tests/conformance/groups` and
-//! `tests/conformance/share`, and the READMEs there explain their lines.
+//! Scenarios for consumer, streams and share groups, and for tiered storage. They are text files in the folders
+//! `groups`, `share` and `tier` of `tests/conformance`, and the READMEs there explain their lines.
 
 mod comparable;
 mod lines;
@@ -8,18 +8,20 @@ mod player;
 mod share_sessions;
 mod variables;
 
+use super::mask;
 use super::script::Script;
 use crate::cases::case::{Case, CaseContext};
 use crate::node::BrokerOptions;
 use crate::raw::RawConnection;
 use crate::{Result, raw_share};
 use player::Player;
+pub(crate) use player::TierSetup;
 use serde_json::Value;
 use std::net::SocketAddr;
 use wire::ApiKey;
 
 /// The cases that belong to no single API, with their files.
-const CASES: [(&str, &str); 19] = [
+const CASES: [(&str, &str); 20] = [
     ("raw/groups/patterns", "consumer/patterns.txt"),
     ("raw/groups/migration", "consumer/migration.txt"),
     ("raw/groups/consumer-offsets", "consumer/offsets.txt"),
@@ -38,6 +40,7 @@ const CASES: [(&str, &str); 19] = [
     ("raw/share/removed", "share/delivery/removed.txt"),
     ("raw/share/connections", "share/delivery/connections.txt"),
     ("raw/share/kinds", "share/groups/kinds.txt"),
+    ("raw/without-tiering", "tier/without-tiering.txt"),
     ("tools/share", "share/tools.txt"),
 ];
 
@@ -72,6 +75,21 @@ fn play(context: &CaseContext<'_>, address: SocketAddr, file: &str) -> Result<Va
     let mut script = Script::new(0, &mut raw, &context.prefix, &[]);
     Player::new(&script, None, Some(context)).play(&mut script, &lines::read(file)?)?;
     Ok(Value::Object(script.into_answers()))
+}
+
+/// What `~` stands for in a tiered scenario.
+pub(crate) fn tiered_prefix(file: &str, [a, b]: [usize; 2]) -> String {
+    format!("{}-{a}{b}-", file.trim_end_matches(".txt").replace('/', "-"))
+}
+
+/// The scenario begins at the node `$a`.
+pub(crate) fn play_tiered(file: &str, setup: TierSetup<'_>) -> Result<Value> {
+    let mut raw = RawConnection::new(setup.nodes[setup.roles[0] - 1]);
+    let mut script = Script::new(0, &mut raw, "", &[]);
+    Player::tiered(&script, setup, tiered_prefix(file, setup.roles)).play(&mut script, &lines::read(file)?)?;
+    let mut answers = Value::Object(script.into_answers());
+    mask::apply(&mut answers);
+    Ok(answers)
 }
 
 fn limits(context: &mut CaseContext<'_>) -> Result<Value> {

@@ -9,22 +9,43 @@ use crate::cases::case::CaseContext;
 use crate::cases::traps_groups::coordinated;
 use crate::commands::invocation::{expect_text, pollux};
 use crate::differential::script::Script;
+use crate::differential::tier::store::StoredTopic;
+use crate::node::tier_directory::TierDirectory;
+use crate::raw::RawConnection;
 use crate::{Result, tools_groups, wait};
 use serde_json::Value;
+use std::net::SocketAddr;
+use std::time::Duration;
 use wire::ApiKey;
 
 /// A coordinator learns the effect of these APIs after their response.
 const CHANGING_METADATA: [ApiKey; 4] =
     [ApiKey::CreatePartitions, ApiKey::DeleteTopics, ApiKey::IncrementalAlterConfigs, ApiKey::UpdateFeatures];
 
+/// Many tiered scenarios wait at the same time, so each pauses between its requests.
+const TIERED_PAUSE: Duration = Duration::from_millis(50);
+
+/// Where a scenario of tiered storage plays.
+#[derive(Clone, Copy)]
+pub(crate) struct TierSetup<'a> {
+    pub directory: &'a TierDirectory,
+    /// In the order of their ids, from 1 on.
+    pub nodes: &'a [SocketAddr],
+    /// The ids of the nodes `$a` and `$b`.
+    pub roles: [usize; 2],
+}
+
 pub(super) struct Player<'a, 'b> {
     /// The API that is sent in the version of the script.
     tested: Option<ApiKey>,
     /// Tools need it.
     context: Option<&'a CaseContext<'b>>,
+    tier: Option<TierSetup<'a>>,
     metadata: Metadata,
     variables: Variables,
     sessions: ShareSessions,
+    /// Responses that lack an expected text. The scenario goes on, and fails at its end.
+    misses: Vec<String>,
 }
 
 impl<'a, 'b> Player<'a, 'b> {
@@ -32,13 +53,30 @@ impl<'a, 'b> Player<'a, 'b> {
         Player {
             tested,
             context,
+            tier: None,
+            misses: Vec::new(),
             metadata: Metadata::new(s.name("s") + "-"),
             variables: Variables::default(),
             sessions: ShareSessions::new(s.raw.address()),
         }
     }
 
+    pub fn tiered(s: &Script<'_>, tier: TierSetup<'a>, prefix: String) -> Player<'a, 'b> {
+        let mut player = Player { tier: Some(tier), metadata: Metadata::new(prefix), ..Player::new(s, None, None) };
+        player.variables.set(&["$a", "$b"].map(str::to_owned).into_iter().zip(tier.roles.map(Value::from)).collect());
+        player
+    }
+
     pub fn play(mut self, s: &mut Script<'_>, lines: &[Line]) -> Result<()> {
+        let played = self.play_lines(s, lines);
+        if self.misses.is_empty() {
+            return played;
+        }
+        self.misses.extend(played.err().map(|fault| fault.to_string()));
+        Err(self.misses.join("\n").into())
+    }
+
+    fn play_lines(&mut self, s: &mut Script<'_>, lines: &[Line]) -> Result<()> {
         let groups = lines.iter().filter_map(|line| match line {
             Line::Group { name, settings } => Some((name, settings)),
             _ => None,
@@ -55,6 +93,11 @@ impl<'a, 'b> Player<'a, 'b> {
                 Line::Topic { name, partitions } => self.metadata.create_topic(s.raw, name, *partitions)?,
                 Line::Tool { label, command } => self.run_tool(s, label, command)?,
                 Line::Command(command) => self.run_command(s, command)?,
+                Line::Node { id } => self.switch_node(s, id)?,
+                Line::Store { label, verb, topic, numbers } => {
+                    let applied = self.stored(topic).and_then(|topic| topic.apply(s.raw, verb, numbers));
+                    applied.map_err(|fault| wait::reworded(&fault, format!("{label}: {fault}")))?;
+                }
                 Line::Disconnect { member } => self.sessions.disconnect(member),
                 Line::Await { label, member } => {
                     let told = self.sessions.receive(member);
@@ -68,6 +111,22 @@ impl<'a, 'b> Player<'a, 'b> {
             }
         }
         Ok(())
+    }
+
+    fn switch_node(&mut self, s: &mut Script<'_>, id: &str) -> Result<()> {
+        let TierSetup { nodes, roles, .. } = self.tier.ok_or("only a tiered scenario has several nodes")?;
+        let id = match id {
+            "$a" => roles[0],
+            "$b" => roles[1],
+            number => number.parse()?,
+        };
+        *s.raw = RawConnection::new(*nodes.get(id.wrapping_sub(1)).ok_or("there is no such node")?);
+        Ok(())
+    }
+
+    fn stored(&self, topic: &str) -> Result<StoredTopic<'a>> {
+        let directory = self.tier.ok_or("only a tiered scenario has a store")?.directory;
+        Ok(StoredTopic { directory, name: self.metadata.with_prefix(topic), id: self.metadata.topic_id(topic)? })
     }
 
     fn run_tool(&mut self, s: &mut Script<'_>, label: &str, command: &str) -> Result<()> {
@@ -103,10 +162,16 @@ impl<'a, 'b> Player<'a, 'b> {
         for version in if request.versions.is_empty() { &usual[..] } else { &request.versions } {
             let mut told = Value::Null;
             let waited = wait::until(&request.until, PATIENCE, || {
+                if self.tier.is_some() && !told.is_null() {
+                    std::thread::sleep(TIERED_PAUSE);
+                }
                 told = self.exchange(s, request, *version)?;
                 Ok(told.to_string().contains(&request.until).then_some(()))
             });
             waited.map_err(|fault| wait::reworded(&fault, format!("{fault}: {told}")))?;
+            if let Some(missing) = request.expected.iter().find(|text| !told.to_string().contains(*text)) {
+                self.misses.push(format!("{}: {missing} is missing in {told}", request.label));
+            }
             if request.is_compared && !request.is_in_background {
                 s.note(&format!("{} v{version}", request.label), told);
             }
@@ -136,6 +201,9 @@ impl<'a, 'b> Player<'a, 'b> {
             self.variables.advance_session(&request.member, &fields);
         }
         self.variables.learn(&request.member, &told["answer"]);
+        if request.api == ApiKey::CreateTopics {
+            self.metadata.learn_ids(&told["answer"]);
+        }
         if request.api == ApiKey::ListGroups
             && let Some(groups) = told.pointer_mut("/answer/Groups").and_then(Value::as_array_mut)
         {
