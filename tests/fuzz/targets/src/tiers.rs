@@ -9,7 +9,9 @@ use nvme_format::crc::crc32c;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
-use tier_format::{Checksums, IndexKind, Indexer, Layout, Manifest, ObjectKind, OffsetIndex, Provenance, TimeIndex};
+use tier_format::{
+    Checksums, IndexKind, Indexer, Layout, Manifest, ObjectKind, OffsetIndex, SegmentProvenance, TimeIndex,
+};
 use tier_link::frame::{PREFIX_BYTES, decode_message, decode_prefix, encode_head};
 use tier_link::*;
 use tier_manager::{Catalog, SegmentState, TierRecord};
@@ -182,8 +184,9 @@ fn objects_of(layout: Layout, log: &[u8], piece: usize) -> Option<Vec<(ObjectKin
     let segment = RemoteSegment { bytes: log.len() as u32, ..segment() };
     let mut indexer = Indexer::new(&segment, 1);
     log.chunks(piece).try_for_each(|piece| indexer.push(piece)).ok()?;
-    let provenance = Provenance { layout, cluster_id: "c".into(), segment, partition_count: 2, leader_epoch: EPOCH };
-    let state = tier_format::SegmentState { producers: producers(), epochs: epochs(), aborted: aborted() };
+    let provenance =
+        SegmentProvenance { layout, cluster_id: "c".into(), segment, partition_count: 2, leader_epoch: EPOCH };
+    let state = tier_format::PartitionHistory { producers: producers(), epochs: epochs(), aborted: aborted() };
     Some(tier_format::side_objects(&provenance, indexer.finish().ok()?, &state))
 }
 
