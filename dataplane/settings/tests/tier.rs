@@ -32,7 +32,7 @@ fn only_a_broker_with_tiered_storage_reads_the_store() {
 
 #[test]
 fn all_sources_give_the_same_store() {
-    let expected = store("tier.store = S3://b/p/q/ \ntier.cache_size=1 GiB\ntier.secret_access_key=007\n");
+    let expected = store("tier.store = S3://b/p/q/ \ntier.cache_size=1 GiB\ntier.secret_access_key=\"007\"\n");
     assert_eq!(expected.to_string(), "s3://b/p/q/");
     assert_eq!((expected.layout, expected.cache_bytes), (StoreLayout::Aiven, 1 << 30));
     assert!(!expected.credentials.metadata_service);
@@ -53,6 +53,9 @@ fn the_files_of_kafkas_plugins_work_unchanged() {
     assert_eq!(store(&format!("{LOCAL}rsm.config.dir=/d")), store("tier.store=/d"));
     let prefixed = format!("{LOCAL}remote.log.storage.manager.impl.prefix=my.\nmy.dir=/d");
     assert_eq!(store(&prefixed), store("tier.store=file:///d"));
+    let prefixed = "remote.log.metadata.manager.impl.prefix=my.\nmy.remote.log.metadata.topic.num.partitions=7";
+    let broker = read(&format!("{ON}tier.store=/d\n{prefixed}")).unwrap().broker;
+    assert_eq!(TierSettings::of(&broker).metadata_topic.partitions, 7);
     for (theirs, ours) in [
         ("filesystem.FileSystemStorage root=/d", "store=/d layout=aiven"),
         ("gcs.GcsStorage gcs.bucket.name=b gcs.credentials.path=/c", "store=gs://b credentials_file=/c"),

@@ -61,9 +61,10 @@ fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item>
             continue;
         };
         let value = match key {
+            // No cloud's key has quotes around it.
+            Key::Tier(_) => Ok(Written::plain(&value)),
             // Quotes are a part of a password, as in Kafka.
             _ if key.is_secret() => Ok(Written::Text(value)),
-            Key::Tier(_) => Ok(Written::plain(&value)),
             _ if has_swallowed_secret(&value) => {
                 Err(place.says(format!("the value of {name} runs into a password; remove the backslash at its end")))
             }

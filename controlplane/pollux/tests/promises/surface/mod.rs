@@ -41,6 +41,7 @@ fn surface(pollux: &Executable) -> Facts {
     json::of_perf(pollux, &node, &mut facts);
     served::api_versions(&node, &mut facts);
     served::metrics(&node, &mut facts);
+    served::tier_metrics(pollux, &mut facts);
     exit_codes::of_node(pollux, &mut node, data.path(), &mut facts);
     facts
 }

@@ -2,7 +2,7 @@
 
 use super::Facts;
 use crate::common::until;
-use crate::promises::executable::Node;
+use crate::promises::executable::{Executable, Node};
 use perf::client::api_versions_request;
 
 /// The values of these labels depend on the machine, or on the requests so far.
@@ -13,6 +13,15 @@ pub fn api_versions(node: &Node, facts: &mut Facts) {
         let name = wire::ApiKey::ALL.iter().find(|known| known.code() == api.api_key).expect("an API of Kafka").name();
         facts.extend((api.min_version..=api.max_version).map(|version| format!("api {name} version {version:02}")));
     }
+}
+
+pub fn tier_metrics(pollux: &Executable, facts: &mut Facts) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let store = format!("--set=tier.store={}", folder.path().join("store").display());
+    let words = ["start", "--ephemeral", "--set=remote.log.storage.system.enable=true", &store];
+    let mut all = Facts::new();
+    metrics(&pollux.spawn(&words, folder.path(), 1), &mut all);
+    facts.extend(all.into_iter().filter(|fact| fact.starts_with("metric pollux_tier_")));
 }
 
 /// The node must have served requests.
