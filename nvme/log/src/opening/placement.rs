@@ -5,6 +5,7 @@ use super::report::OpenError;
 use crate::checkpoint::checkpoint_storage::StoredState;
 use crate::checkpoint::saved_view::SavedView;
 use crate::partition::Partition;
+use crate::partition::recovery;
 use crate::seed::ShardSeed;
 use crate::space::free_blocks::{FreeBlocks, numbers};
 use base::{BlockRange, ShardId};
@@ -98,7 +99,7 @@ fn take_extents(
     for partition in partitions {
         let is_suspect = partition.suspect_from().is_some();
         if is_suspect || is_of_older_format {
-            partition.drop_unused_blocks();
+            recovery::drop_unused_blocks(partition);
         }
         let ranges: Vec<BlockRange> = partition.extents().flat_map(|extent| extent.state().blocks.ranges()).collect();
         let mut take = |range: &&BlockRange| {
@@ -112,7 +113,7 @@ fn take_extents(
             return Err(OpenError::TwoOwners { partition: partition.id(), blocks: *claimed });
         }
         ranges[..taken].iter().for_each(|range| free.insert(numbers(*range)));
-        partition.lose_everything();
+        recovery::lose_everything(partition);
     }
     Ok(())
 }

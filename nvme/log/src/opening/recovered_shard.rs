@@ -8,6 +8,7 @@ use crate::checkpoint::saved_view::SavedView;
 use crate::journal::commit_effects::FreedExtent;
 use crate::numbers::Numbers;
 use crate::partition::extent::Extent;
+use crate::partition::recovery;
 use crate::partition::stored::from_blob;
 use crate::partition::tail::TailBytes;
 use crate::partition::{Partition, changes};
@@ -190,13 +191,13 @@ impl RecoveredShard {
             let damage = damage_reach(recovered.bridged);
             let (suspicion, gap) = (recovered.suspicion, recovered.gap);
             let continuity = judge_partition(PartitionFinding::Recovered { suspicion, gap, damage });
-            recovered.partition.note_continuity(continuity);
+            recovery::note_continuity(&mut recovered.partition, continuity);
         }
         for (id, end) in std::mem::take(&mut self.unreadable) {
             let version = self.numbers.take_version();
             let mut partition = Partition::new(id, self.id, version, 0);
             changes::make(&mut partition, version, &JournalChange::Restarted { at: end });
-            partition.note_continuity(judge_partition(PartitionFinding::Unreadable));
+            recovery::note_continuity(&mut partition, judge_partition(PartitionFinding::Unreadable));
             self.insert(partition, false);
         }
     }
@@ -403,7 +404,7 @@ fn replay_inline(partition: &mut Partition, facts: &AppendFacts, batches: &[u8],
     let whole: usize = Batches::new(batches).map_while(Result::ok).map(|view| view.size()).sum();
     let active = partition.bytes().active_extent();
     let free = active.map_or(0, |extent| extent.state().blocks.bytes() - extent.state().len);
-    if !partition.is_continued_by(facts) || whole != batches.len() || whole as u64 > free {
+    if !recovery::is_continued_by(partition, facts) || whole != batches.len() || whole as u64 > free {
         return false;
     }
     let mut facts = *facts;
@@ -418,8 +419,8 @@ fn replay_inline(partition: &mut Partition, facts: &AppendFacts, batches: &[u8],
 fn replay_direct(partition: &mut Partition, facts: &AppendFacts, done: &AppendDirect<'_>, commit: &BufferRef) -> bool {
     let headers: Vec<BatchHeader> = done.headers().map_while(|bytes| BatchHeader::from_bytes(bytes).ok()).collect();
     headers.len() * BATCH_HEADER == done.headers.len()
-        && partition.is_continued_by(facts)
-        && partition.append_replayed(&headers, facts, done, &view_of(commit, done.remainder))
+        && recovery::is_continued_by(partition, facts)
+        && recovery::append_replayed(partition, &headers, facts, done, &view_of(commit, done.remainder))
 }
 
 /// The bytes of `part`, which lies in the commit, without a copy.

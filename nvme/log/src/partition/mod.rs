@@ -16,6 +16,7 @@ pub mod pending_records;
 pub mod producer_pages;
 pub mod producers;
 pub mod recent_history;
+pub mod recovery;
 pub mod restart_state;
 pub mod rollback;
 pub mod segments;
@@ -41,8 +42,7 @@ use extent::{DirectWrite, Extent};
 use history::History;
 use log_bytes::LogBytes;
 use nvme_format::blob::Segment;
-use nvme_format::decisions::Continuity;
-use nvme_format::record::{AppendDirect, AppendFacts, Link, Version};
+use nvme_format::record::{AppendFacts, Link, Version};
 use parts::LogParts;
 use pending_records::PendingRecords;
 use producers::ProducerTable;
@@ -51,6 +51,7 @@ use segments::empty_segment;
 use state_size::{BlobSize, EPOCH_BYTES, SEGMENT_BYTES, StateSize};
 use std::ops::Range;
 use tail::TailBytes;
+use tiered::{PlacedSegment, RolledSegment, Untiered, rolled_from, untiered_from};
 use transactions::Transactions;
 
 #[derive(Default)]
@@ -121,6 +122,37 @@ impl Partition {
 
     pub fn log_start(&self) -> Offset {
         self.log_start
+    }
+
+    /// The first offset that the namespace has. The records from the log start up to it are only in an object store.
+    pub fn local_start(&self) -> Offset {
+        self.local_start
+    }
+
+    pub(crate) fn has_remote_records(&self) -> bool {
+        self.log_start < self.local_start
+    }
+
+    /// No crash brings back the records before this offset.
+    pub fn durable_log_start(&self) -> Offset {
+        self.durable_log_start.min(self.log_start)
+    }
+
+    /// An object store has all local records before this offset. It is not stored.
+    pub fn tiered_end(&self) -> Option<Offset> {
+        self.tiered_end
+    }
+
+    pub(crate) fn set_tiered_end(&mut self, end: Offset) {
+        if self.config.tiering.is_on() && end <= self.end {
+            self.tiered_end = (end > self.log_start).then_some(end);
+        }
+    }
+
+    /// The segments that end at or before this offset may leave the namespace.
+    pub(crate) fn deletable_end(&self) -> Option<Offset> {
+        let copied = self.tiered_end.filter(|_| self.suspect.is_none())?;
+        Some(copied.min(self.high_watermark).min(self.durable_end()).min(self.parts.appended_segments().active().base))
     }
 
     pub fn end(&self) -> Offset {
@@ -195,6 +227,26 @@ impl Partition {
     /// The segments, oldest first, each with its size as clients see it.
     pub fn segments(&self) -> impl Iterator<Item = (&Segment, u64)> + Clone {
         self.parts.segments_from(Offset(i64::MIN))
+    }
+
+    pub fn untiered(&self) -> Untiered {
+        untiered_from(&self.parts, self.tiered_end.unwrap_or(self.local_start))
+    }
+
+    /// The rolled segments that end after the tiered end, oldest first.
+    pub fn untiered_segments(&self) -> impl Iterator<Item = RolledSegment> {
+        rolled_from(&self.parts, self.tiered_end.unwrap_or(self.local_start))
+            .map(|placed| placed.describe(&self.transactions))
+    }
+
+    /// The rolled segment with exactly these offsets, if its records are durable.
+    pub fn rolled_segment(&self, offsets: Range<Offset>) -> Option<RolledSegment> {
+        self.placed_segment(offsets).map(|placed| placed.describe(&self.transactions))
+    }
+
+    pub(crate) fn placed_segment(&self, offsets: Range<Offset>) -> Option<PlacedSegment<'_>> {
+        let placed = rolled_from(&self.parts, offsets.start).next()?;
+        (offsets == placed.offsets() && offsets.end <= self.durable_end()).then_some(placed)
     }
 
     /// The extents of all parts of the log.
@@ -467,60 +519,10 @@ impl Partition {
         self.shard = shard;
     }
 
-    /// Takes the unused blocks from the extents of a recovered partition, without a journal record.
-    pub(crate) fn drop_unused_blocks(&mut self) {
-        let unused = self.extents().filter(|extent| extent.unused_blocks() > 0);
-        let unused: Vec<_> =
-            unused.map(|it| (it.state().tenancy, it.state().blocks.count() - it.unused_blocks())).collect();
-        for (tenancy, blocks) in unused {
-            self.blob_size.add(self.parts.change_extent(tenancy, |extent| drop(extent.shrink(blocks))));
-            self.changed = true;
-        }
-        self.largest_extent = self.extents().map(|extent| extent.state().blocks.bytes()).max().unwrap_or(0);
-    }
-
-    /// Returns whether a replayed append continues the log.
-    pub(crate) fn is_continued_by(&self, facts: &AppendFacts) -> bool {
-        let active = self.bytes().active_extent().filter(|extent| extent.state().tenancy == facts.tenancy);
-        active.is_some_and(|extent| extent.end() == facts.position.0)
-            && facts.position.0 == self.bytes().end()
-            && facts.previous_end == self.end
-    }
-
-    /// Appends the batches of a replayed direct write. `remainder` holds the bytes that are not on the device. Returns
-    /// false if the write does not fit the extent.
-    pub(crate) fn append_replayed(
-        &mut self,
-        headers: &[BatchHeader],
-        facts: &AppendFacts,
-        done: &AppendDirect<'_>,
-        remainder: &BufferRef,
-    ) -> bool {
-        if !self.bytes_mut().replay_direct(headers, done) {
-            return false;
-        }
-        for (number, header) in headers.iter().enumerate() {
-            self.note_batch(header, facts.rolls && number == 0, facts.appended_at);
-            self.bytes_mut().replay_batch(header, done.direct_from.0 + done.direct_len, remainder);
-        }
-        self.note_active_extent();
-        true
-    }
-
     /// The change with this version was replayed from the journal, so it is durable.
     pub(crate) fn on_replayed(&mut self, version: Version) {
         (self.version, self.changed) = (version, true);
         self.durable.reset(self.end);
-    }
-
-    /// Notes which records may be lost, as the recovery decided.
-    pub(crate) fn note_continuity(&mut self, continuity: Continuity) {
-        let suspect = match continuity {
-            Continuity::Proven | Continuity::SuspectAsBefore => return,
-            Continuity::SuspectFromEnd => self.end,
-            Continuity::SuspectFromStart => Offset::ZERO,
-        };
-        (self.suspect, self.changed) = (Some(suspect), true);
     }
 
     /// Removes all records, also those that wait for a direct write. The log goes on at an offset.
@@ -561,18 +563,5 @@ impl Partition {
 
     fn tail_len(&self) -> u64 {
         self.bytes().active_extent().map_or(0, Extent::tail_len)
-    }
-
-    /// Gives up all local records, because none of them can be trusted. The remote ones stay.
-    pub(crate) fn lose_everything(&mut self) {
-        let Partition { log_start, local_start, .. } = *self;
-        let epochs = std::mem::take(&mut self.epochs);
-        self.restart(self.end);
-        if log_start < local_start {
-            self.log_start = log_start;
-            self.epochs = epochs;
-        }
-        self.suspect = Some(local_start);
-        self.changed = true;
     }
 }

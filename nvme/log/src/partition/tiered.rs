@@ -1,9 +1,10 @@
-//! What tiered storage needs to know about a log: its offsets, and its rolled segments (nvme/TIERING.md).
+//! The rolled segments of a log, as tiered storage copies them (nvme/TIERING.md).
 
-use super::Partition;
 use super::log_bytes::LogBytes;
 use super::part::PlacedPart;
+use super::parts::LogParts;
 use super::segments::newest_time;
+use super::transactions::Transactions;
 use base::{Offset, WallMillis};
 use nvme_format::blob::Segment;
 use std::ops::Range;
@@ -45,6 +46,21 @@ impl<'a> PlacedSegment<'a> {
         self.log
     }
 
+    pub fn offsets(&self) -> Range<Offset> {
+        self.segment.base..self.end
+    }
+
+    pub fn describe(&self, transactions: &Transactions) -> RolledSegment {
+        RolledSegment {
+            base: self.segment.base,
+            end: self.end,
+            bytes: self.readable().map(|kept| kept.end - kept.start).sum(),
+            largest_timestamp: newest_time(self.segment),
+            modified: self.segment.modified,
+            may_have_aborts: transactions.may_have_aborts(self.segment.base..self.end),
+        }
+    }
+
     /// The positions of its bytes, without those that were given up. Each range lies in one extent.
     pub fn readable(&self) -> impl Iterator<Item = Range<u64>> {
         let start = self.segment.position.0;
@@ -59,86 +75,20 @@ impl<'a> PlacedSegment<'a> {
     }
 }
 
-impl Partition {
-    /// The first offset that the namespace has. The records from the log start up to it are only in an object store.
-    pub fn local_start(&self) -> Offset {
-        self.local_start
-    }
+/// Counts the segments from the one that holds this offset.
+pub fn untiered_from(parts: &LogParts, from: Offset) -> Untiered {
+    let from = parts.segment_at(from).base;
+    let count: usize = parts.iter_from(from).map(|placed| placed.part.segments().count_from(from)).sum();
+    let active = parts.bytes().end() - parts.appended_segments().active().position.0;
+    let bytes = parts.size() - parts.size_below(from);
+    Untiered { bytes, rolled_count: count as u64 - 1, rolled_bytes: bytes - active }
+}
 
-    pub(crate) fn has_remote_records(&self) -> bool {
-        self.log_start < self.local_start
-    }
-
-    /// No crash brings back the records before this offset.
-    pub fn durable_log_start(&self) -> Offset {
-        self.durable_log_start.min(self.log_start)
-    }
-
-    /// An object store has all local records before this offset. It is not stored.
-    pub fn tiered_end(&self) -> Option<Offset> {
-        self.tiered_end
-    }
-
-    pub(crate) fn set_tiered_end(&mut self, end: Offset) {
-        if self.config.tiering.is_on() && end <= self.end {
-            self.tiered_end = (end > self.log_start).then_some(end);
-        }
-    }
-
-    /// The segments that end at or before this offset may leave the namespace.
-    pub(crate) fn deletable_end(&self) -> Option<Offset> {
-        let copied = self.tiered_end.filter(|_| self.suspect.is_none())?;
-        Some(copied.min(self.high_watermark).min(self.durable_end()).min(self.parts.appended_segments().active().base))
-    }
-
-    fn untiered_from(&self) -> Offset {
-        self.tiered_end.unwrap_or(self.local_start)
-    }
-
-    pub fn untiered(&self) -> Untiered {
-        let from = self.parts.segment_at(self.untiered_from()).base;
-        let count: usize = self.parts.iter_from(from).map(|placed| placed.part.segments().count_from(from)).sum();
-        let active = self.bytes().end() - self.parts.appended_segments().active().position.0;
-        let bytes = self.size() - self.parts.size_below(from);
-        Untiered { bytes, rolled_count: count as u64 - 1, rolled_bytes: bytes - active }
-    }
-
-    /// The rolled segments that end after the tiered end, oldest first.
-    pub fn untiered_segments(&self) -> impl Iterator<Item = RolledSegment> {
-        self.rolled_from(self.untiered_from()).map(|placed| self.describe(&placed))
-    }
-
-    /// The rolled segment with exactly these offsets, if its records are durable.
-    pub fn rolled_segment(&self, offsets: Range<Offset>) -> Option<RolledSegment> {
-        self.placed_segment(offsets).map(|placed| self.describe(&placed))
-    }
-
-    pub(crate) fn placed_segment(&self, offsets: Range<Offset>) -> Option<PlacedSegment<'_>> {
-        let placed = self.rolled_from(offsets.start).next()?;
-        (offsets == (placed.segment.base..placed.end) && placed.end <= self.durable_end()).then_some(placed)
-    }
-
-    fn rolled_from(&self, from: Offset) -> impl Iterator<Item = PlacedSegment<'_>> {
-        self.parts.iter_from(from).flat_map(move |PlacedPart { part, end, .. }| {
-            let ends = part.segments_from(from).skip(1).map(|(next, _)| next.base).chain(end);
-            let log = part.bytes();
-            part.segments_from(from).zip(ends).map(move |((segment, size), end)| PlacedSegment {
-                log,
-                segment,
-                end,
-                size,
-            })
-        })
-    }
-
-    fn describe(&self, placed: &PlacedSegment<'_>) -> RolledSegment {
-        RolledSegment {
-            base: placed.segment.base,
-            end: placed.end,
-            bytes: placed.readable().map(|kept| kept.end - kept.start).sum(),
-            largest_timestamp: newest_time(placed.segment),
-            modified: placed.segment.modified,
-            may_have_aborts: self.transactions.may_have_aborts(placed.segment.base..placed.end),
-        }
-    }
+/// The rolled segments from the one that holds this offset.
+pub fn rolled_from(parts: &LogParts, from: Offset) -> impl Iterator<Item = PlacedSegment<'_>> {
+    parts.iter_from(from).flat_map(move |PlacedPart { part, end, .. }| {
+        let ends = part.segments_from(from).skip(1).map(|(next, _)| next.base).chain(end);
+        let log = part.bytes();
+        part.segments_from(from).zip(ends).map(move |((segment, size), end)| PlacedSegment { log, segment, end, size })
+    })
 }
