@@ -71,7 +71,7 @@ impl CommittedReader {
 }
 
 /// The aborted transactions that one response lists.
-struct Aborts {
+pub struct Aborts {
     /// Those that have not begun at the current batch, the earliest last.
     later: Vec<AbortedTransaction>,
     /// The producers of those that have begun and have not ended.
@@ -79,13 +79,13 @@ struct Aborts {
 }
 
 impl Aborts {
-    fn new(mut listed: Vec<AbortedTransaction>) -> Aborts {
+    pub fn new(mut listed: Vec<AbortedTransaction>) -> Aborts {
         listed.sort_by_key(|transaction| -transaction.first_offset);
         Aborts { later: listed, producers: BTreeSet::new() }
     }
 
     /// Takes the next batch of the response. Returns whether it has records of an aborted transaction.
-    fn cover(&mut self, batch: &BatchView<'_>) -> bool {
+    pub fn cover(&mut self, batch: &BatchView<'_>) -> bool {
         while let Some(begun) = self.later.pop_if(|transaction| transaction.first_offset <= batch.last_offset().0) {
             self.producers.insert(begun.producer_id);
         }

@@ -146,12 +146,17 @@ impl Member {
 
     /// Sends SIGKILL. If only the control plane or the data plane dies, the supervisor restarts it.
     pub(super) fn kill_processes(&mut self, which: ProcessesToKill) -> Result<()> {
-        let pid = match which {
-            ProcessesToKill::Everything => return self.kill(),
-            ProcessesToKill::ControlPlane => self.plane("controlplane")?,
-            ProcessesToKill::Dataplane => self.dataplane()?,
-            ProcessesToKill::Target(..) => return Err("a node of a cluster has no NVMe target".into()),
-        };
+        match which {
+            ProcessesToKill::Everything => self.kill(),
+            ProcessesToKill::ControlPlane => self.kill_child("controlplane"),
+            ProcessesToKill::Dataplane => self.kill_child("dataplane"),
+            ProcessesToKill::Target(..) => Err("a node of a cluster has no NVMe target".into()),
+        }
+    }
+
+    /// Sends SIGKILL to the supervised process with this subcommand.
+    pub(super) fn kill_child(&mut self, subcommand: &str) -> Result<()> {
+        let pid = self.plane(subcommand)?;
         process::signal(pid, Signal::KILL)?;
         self.killed_planes += 1;
         wait::until("the end of a killed process", NODE_PATIENCE, || Ok((!process::is_alive(pid)).then_some(())))

@@ -15,6 +15,7 @@ mod nodes;
 pub mod share;
 mod side_by_side;
 pub mod throughput;
+pub mod tier;
 pub mod tier_replicas;
 
 pub use as_broker::for_conformance;

@@ -1,0 +1,16 @@
+//! Campaigns for tiered storage with real nodes (tests/TIER.md). `bin/tier.rs` has the command line.
+
+mod client;
+mod damage;
+mod kills;
+mod large;
+mod ledger;
+mod operations;
+mod outage;
+mod setup;
+mod writer;
+
+pub use damage::damage;
+pub use kills::kills;
+pub use large::large;
+pub use outage::outage;
