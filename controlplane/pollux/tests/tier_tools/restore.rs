@@ -122,6 +122,8 @@ fn a_second_cluster_gets_what_the_first_has_uploaded(first: &TieredNode) {
 
     // Without our checksums, the store looks like that of Aiven's plugin.
     fs::remove_dir_all(first.path("store/pollux-checksums")).unwrap();
-    second.text(&format!("tier restore txn {from}"));
+    let own = format!("--set tier.store={} --set tier.layout=local", second.path("store").display());
+    let from = format!("--from {} --from-set tier.layout=auto", first.path("store").display());
+    second.text(&format!("tier restore txn {own} {from}"));
     assert_eq!(records(&second, "txn"), records(first, "txn"));
 }

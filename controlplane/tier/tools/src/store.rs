@@ -38,6 +38,13 @@ impl fmt::Debug for StoreOptions {
 }
 
 impl StoreOptions {
+    /// Takes `NAME=VALUE`. Merely adding it would fail, because two values of one name contradict each other.
+    pub fn replace(&mut self, setting: &str) {
+        let name = |pair: &str| pair.split_once('=').map(|(name, _)| name.trim().replace(['_', '-'], "."));
+        self.set.retain(|earlier| name(earlier) != name(setting));
+        self.set.push(setting.to_owned());
+    }
+
     pub fn open(&self, access: StoreAccess) -> CommandResult<OpenStore> {
         if self.config.is_none() && !self.env && self.set.is_empty() {
             let advice = "name the cluster's store with --config FILE, --env or --set tier.store=STORE";

@@ -111,11 +111,13 @@ impl Restore {
             Some(file) => StoreOptions { config: Some(file.clone()), env: false, set: Vec::new() },
             None => self.store.clone(),
         };
-        options.set.extend_from_slice(&self.from_set);
+        for setting in &self.from_set {
+            options.replace(setting);
+        }
         if let Some(from) = &self.from {
             let location = if from.contains("://") { Ok(from.into()) } else { std::path::absolute(from) };
             let location = location.map_err(|error| CommandError::Usage(format!("--from: {error}")))?;
-            options.set.push(format!("tier.store={}", location.display()));
+            options.replace(&format!("tier.store={}", location.display()));
         }
         Ok(options)
     }
