@@ -13,9 +13,11 @@ use crate::{Result, topics, transactional};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-const SETTINGS: [&str; 4] = [
+const SETTINGS: [&str; 5] = [
     "remote.fetch.max.wait.ms=10000",
     "transaction.state.log.num.partitions=1",
+    // Kafka repeats its registration for as long as the answer takes longer than this.
+    "broker.heartbeat.interval.ms=2000",
     // The scenarios expect certain leader epochs, so a busy machine must not cause an election.
     "broker.session.timeout.ms=60000",
     "replica.lag.time.max.ms=60000",

@@ -148,7 +148,7 @@ impl Encoder<'_> {
 }
 
 /// Builds the batch `{"Count": RECORDS, "AgeMs": AGE, "Transaction": [PRODUCER, EPOCH, SEQUENCE]}`. The last two are
-/// optional. `Idempotent` may replace `Transaction`, and `LaterMs` is added to the fixed time of a batch without an age.
+/// optional. `Idempotent` may replace `Transaction`. Without an age, `LaterMs` is added to a fixed time.
 fn described_batch(description: &Value) -> Result<BatchBuilder> {
     let mut batch = BatchBuilder::new();
     let transaction = description.get("Transaction");
