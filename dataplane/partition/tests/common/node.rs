@@ -6,7 +6,7 @@ use base::*;
 use handoff::*;
 use nvme_device::sim::{SimDisk, SimNamespace, SimOptions};
 use nvme_log::{FormatOptions, Formatting, LogEvent, OpenOptions, Opening, SlabPool, Store, StoreOptions};
-use nvme_log::{LogSurvey, PassError, PassReport};
+use nvme_log::{CleanerSurvey, PassError, PassReport};
 use nvme_plan::{Completion, Namespace, Plan};
 use pollux_partition::{AssignmentError, JobId, PartitionOptions, Partitions, ReplicaAssignment, TransactionGauges};
 use settings::BrokerSettings;
@@ -39,7 +39,7 @@ pub struct Node {
     /// The last measurement of the open transactions.
     pub gauges: Option<TransactionGauges>,
     /// What the store has told of its cleaner.
-    pub surveys: Vec<LogSurvey>,
+    pub surveys: Vec<CleanerSurvey>,
     pub passes: Vec<Result<PassReport, PassError>>,
 }
 

@@ -25,7 +25,7 @@ fn restored_records_are_committed_at_once_and_everyone_who_waits_learns_of_them(
         );
         assert_eq!(call(node, epoch, adopt), None, "the log has records");
 
-        assert!(node.copy_with(3, entry(P, 0, 1000)).is_err());
+        assert!(node.copy(3, 0).is_moved_to_tier);
         assert!(node.proposal().is_none());
         node.copy(3, 90);
         assert_eq!(members(&node.proposal().unwrap()), [1, 2, 3]);
