@@ -75,9 +75,10 @@ impl LetterCall {
         let failed_reads = self.progress.count_read(matches!(result, Err(InternalReadRefusal::Failed { .. })));
         match result {
             Ok(slice) if first < slice.next => Ok(SourceRecords { batches: slice.batches, end: slice.next }),
-            Ok(slice) if first < slice.high_watermark => {
-                Err(Problem::temporary(ErrorCode::OffsetNotAvailable, "the source partition waits for its followers"))
-            }
+            Ok(slice) if first < slice.high_watermark => Err(Problem::temporary(
+                ErrorCode::OffsetNotAvailable,
+                "the source waits for its followers or for tiered storage",
+            )),
             Err(InternalReadRefusal::OutOfRange { log_start }) if first < log_start => {
                 Ok(SourceRecords::missing_before(log_start))
             }

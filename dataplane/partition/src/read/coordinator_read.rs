@@ -47,14 +47,18 @@ impl CoordinatorRead {
         let leader = table.leader(self.command.partition, Some(self.command.expected_epoch));
         let (_, replica) = leader.map_err(|error| InternalReadError::Failed(FetchError::Partition(error)))?;
         let log_start = context.store.partition(replica.log()).log_start();
-        let bytes = self.read_bytes(context, table, replica, read).map_err(|error| match error {
-            FetchError::OutOfRange => InternalReadError::OutOfRange { log_start },
-            error => InternalReadError::Failed(error),
-        });
-        let Some(bytes) = bytes? else { return Ok(None) };
+        let (bytes, is_postponed) = match self.read_bytes(context, table, replica, read) {
+            Ok(None) => return Ok(None),
+            Ok(Some(bytes)) => (bytes, false),
+            // The records are not damaged, so the reader gets an empty slice and asks again.
+            Err(FetchError::RemoteTimedOut) => (Vec::new(), true),
+            Err(FetchError::OutOfRange) => return Err(InternalReadError::OutOfRange { log_start }),
+            Err(error) => return Err(InternalReadError::Failed(error)),
+        };
         let offset = self.command.offset;
         // Compaction may have left no batch between the offset and the high watermark.
-        let without_batch = if bytes.is_empty() { replica.high_watermark().max(offset) } else { offset };
+        let is_gap = bytes.is_empty() && !is_postponed;
+        let without_batch = if is_gap { replica.high_watermark().max(offset) } else { offset };
         let (length, next) = whole_batches(&bytes).unwrap_or((0, without_batch));
         let pieces = first_bytes(bytes, length);
         let high_watermark = needed_high_watermark(context.store, replica);

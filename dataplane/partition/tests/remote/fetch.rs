@@ -110,6 +110,24 @@ fn a_follower_gets_offsets_instead_of_remote_records() {
 #[test]
 fn a_coordinator_gets_a_whole_batch_of_any_size() {
     let (mut node, tier) = with_remote(&[10, 400_000]);
+    read_as_coordinator(&mut node);
+    tier.serve(&mut node);
+    let Some(Outcome::InternalRead { result: Ok(slice), .. }) = node.outcomes.pop() else { panic!("no slice") };
+    assert_eq!(slice.next, Offset(4));
+    assert!(slice.pieces.iter().flat_map(|piece| piece.iter()).eq(&stamped(&batch(2, 400_000), 2, 0)));
+}
+
+#[test]
+fn a_dead_letter_waits_for_a_silent_store() {
+    let (mut node, _) = with_remote(&[10, 10]);
+    read_as_coordinator(&mut node);
+    node.pass(Duration::from_secs(9));
+    let Some(Outcome::InternalRead { result: Ok(slice), .. }) = node.outcomes.pop() else { panic!("no slice") };
+    assert_eq!(slice.next, Offset(3));
+    assert!(slice.pieces.is_empty() && slice.next < slice.high_watermark);
+}
+
+fn read_as_coordinator(node: &mut Node) {
     let read = InternalRead {
         id: 1,
         partition: partition(1),
@@ -118,8 +136,4 @@ fn a_coordinator_gets_a_whole_batch_of_any_size() {
         bytes_max: 1,
     };
     node.send(Command::Internal(Internal::Read(read)));
-    tier.serve(&mut node);
-    let Some(Outcome::InternalRead { result: Ok(slice), .. }) = node.outcomes.pop() else { panic!("no slice") };
-    assert_eq!(slice.next, Offset(4));
-    assert!(slice.pieces.iter().flat_map(|piece| piece.iter()).eq(&stamped(&batch(2, 400_000), 2, 0)));
 }
