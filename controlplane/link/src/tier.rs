@@ -29,12 +29,13 @@ pub enum TierStep {
     /// Changes nothing.
     Survey,
     /// Finished copies hold all local records before `end`, so the replica may delete these. The replica ignores this
-    /// step unless its record before `end` has the epoch `last_epoch`.
+    /// step unless its record before `end` has the epoch `last_epoch`. The end may fall. One at or before the log start
+    /// says that nothing is copied.
     Tiered { end: Offset, last_epoch: LeaderEpoch },
     /// The leader raises its log start, at most to the high watermark. It answers when that is durable.
     MoveLogStart { to: Offset },
-    /// A leader whose log has never had a record continues after restored segments, which have the leader epoch 0. It
-    /// answers when that is durable.
+    /// A leader whose log is empty at 0 or at `log_start` continues after restored segments, which have the leader epoch
+    /// 0. It answers when that is durable.
     Adopt { log_start: Offset, end: Offset },
 }
 

@@ -14,7 +14,7 @@ use image::resource_type::{BROKER, TOPIC};
 use link::{EpochOffset, LocalSegment, LogSurvey};
 use pollux_node::{ControlPlaneEvent, ExitReason, NetworkWork, PeerKind, TierEvent};
 use std::time::Duration;
-use tier_link::{ControlToTier, METADATA_TOPIC, RemoteSegment, TierToControl};
+use tier_link::{ControlToTier, RemoteSegment, TIER_TOPIC, TierToControl};
 use tier_manager::TierRecord;
 use wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopicConfig};
 use wire::messages::*;
@@ -97,7 +97,7 @@ fn tiered_end(world: &mut World) -> Option<Offset> {
 #[test]
 fn a_lone_node_creates_the_topic_and_knows_its_copies_after_a_restart() {
     let mut world = tiering_node(&["log.retention.bytes=1000000"]);
-    let config = &world.plane().assignment(METADATA_TOPIC, 49).config;
+    let config = &world.plane().assignment(TIER_TOPIC, 49).config;
     let config: Vec<String> = config.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let expected =
         "cleanup.policy=delete min.insync.replicas=1 remote.storage.enable=false retention.bytes=-1 retention.ms=-1";
@@ -164,7 +164,7 @@ fn a_broker_without_tiering_serves_only_when_its_topics_have_switched_it_off() {
 #[test]
 fn the_metadata_topic_keeps_its_number_of_partitions() {
     let mut world = tiering_node(&[ONE_PARTITION]);
-    let name = METADATA_TOPIC.into();
+    let name = TIER_TOPIC.into();
     let more =
         create_partitions_request::CreatePartitionsTopic { name, count: 7, assignments: None, ..Default::default() };
     copy_segment(&mut world);
@@ -177,7 +177,7 @@ fn the_metadata_topic_keeps_its_number_of_partitions() {
     let lines = logged(|| world.pass(SECOND));
     assert!(lines.iter().any(|line| line.contains("num.partitions")), "{lines:?}");
     assert_eq!(world.node.tier_status(world.now).unwrap().loading_partitions, 1);
-    world.ask(5, &deletion_of(METADATA_TOPIC));
+    world.ask(5, &deletion_of(TIER_TOPIC));
     copy_segment(&mut world);
 }
 
@@ -185,7 +185,7 @@ fn the_metadata_topic_keeps_its_number_of_partitions() {
 fn tiering_cluster() -> (Cluster, i32) {
     let mut cluster = Cluster::of_three(&[STATIC_VOTERS, TIERING[0], TIERING[1], ONE_PARTITION]);
     cluster.pass(2 * SECOND);
-    let leader = cluster.node(1).plane().assignment(METADATA_TOPIC, 0).leader.unwrap().0;
+    let leader = cluster.node(1).plane().assignment(TIER_TOPIC, 0).leader.unwrap().0;
     (cluster, leader)
 }
 
@@ -198,7 +198,7 @@ fn a_topic_that_the_image_lacks_loses_its_objects_only_when_the_controller_agree
     connect_process(world);
     let mut batch = BatchBuilder::new();
     batch.append(world.now.wall, None, Some(&TierRecord::Segment(segment.clone()).encode()), &[]);
-    let home = world.plane().assignment(METADATA_TOPIC, 0).partition;
+    let home = world.plane().assignment(TIER_TOPIC, 0).partition;
     let log = world.plane().logs.entry(home).or_default();
     log.batches.push((Offset(0), batch.build().into()));
     log.end = Offset(1);
@@ -269,7 +269,7 @@ fn another_leader_of_the_metadata_topic_is_read_only_after_it_has_confirmed_its_
     assert_eq!(serve(world, listed(ErrorCode::None)).api(), ApiKey::ListOffsets);
     assert!(!world.tier.contains(&ControlToTier::AllListed));
     let RequestKind::Fetch(fetch) = serve(world, fetched(None)) else { panic!("no Fetch") };
-    assert_eq!(fetch.topics[0].partitions[0].current_leader_epoch, world.plane().epoch(METADATA_TOPIC, 0).0);
+    assert_eq!(fetch.topics[0].partitions[0].current_leader_epoch, world.plane().epoch(TIER_TOPIC, 0).0);
     serve(world, versions());
     let RequestKind::Produce(produce) = serve(world, produced()) else { panic!("no Produce") };
     assert_eq!(produce.acks, -1);

@@ -34,7 +34,7 @@ fn accept(listener: &UnixListener) -> UnixStream {
     let (mut socket, _) = accepted.unwrap();
     socket.set_nonblocking(false).unwrap();
     socket.set_read_timeout(Some(DEADLINE)).unwrap();
-    assert!(matches!(read_message(&mut socket), Ok(CoreToTier::Hello { protocol_version: PROTOCOL_VERSION, .. })));
+    assert!(matches!(read_message(&mut socket), Ok(CoreToTier::Hello { protocol_version: TIER_PROTOCOL_VERSION, .. })));
     socket
 }
 

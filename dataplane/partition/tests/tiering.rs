@@ -195,7 +195,7 @@ fn a_segment_is_copied_after_its_transactions_have_ended_with_the_state_at_its_e
     assert_eq!(copy(node, 30..41, LocalRequest::Probe).unwrap().0, LocalAnswer::Present);
     let (answer, _) = copy(node, 30..41, LocalRequest::Producers { from: ProducerId(0) }).unwrap();
     assert!(matches!(&answer, LocalAnswer::Producers(page) if page.producers[0].transaction == Some(Offset(40))));
-    let aborted = tier_link::AbortedTransaction {
+    let aborted = tier_link::IndexedAbort {
         producer: producer.id,
         first: Offset(40),
         marker: Offset(51),

@@ -38,7 +38,7 @@ struct Arguments {
     /// Run share groups on one or three nodes. Each seed has 15 simulated seconds of faults
     #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster", "groups"])]
     share: bool,
-    /// Run a cluster with tiered storage. Each seed has 30 simulated seconds of faults
+    /// Run a cluster with tiered storage. Each seed has 15 simulated seconds of faults
     #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster", "groups", "share"])]
     tier: bool,
     /// With --verbose and --transactions, --cluster, --groups, --share or --tier: also print every request, response

@@ -9,7 +9,7 @@ use crate::records::{Reader, ReaderOptions};
 use base::{PartitionId, PartitionIndex, TopicId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use tier_manager::{Catalog, METADATA_TOPIC, TierRecord, metadata_partition};
+use tier_manager::{TIER_TOPIC, TierCatalog, TierRecord, metadata_partition};
 
 const FETCH_WAIT: Duration = Duration::from_millis(100);
 /// `RemoteSizes` remembers so many topics.
@@ -34,7 +34,7 @@ pub fn read_tier_metadata(
     only: Option<&[PartitionId]>,
     visit: &mut dyn FnMut(&[u8]),
 ) -> Result<TierHistory> {
-    let topic = match cluster.topic(METADATA_TOPIC) {
+    let topic = match cluster.topic(TIER_TOPIC) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(TierHistory::Missing),
         topic => topic?,
     };
@@ -48,7 +48,7 @@ pub fn read_tier_metadata(
 
 /// The partition of the metadata topic that has the records about a partition.
 fn home(metadata: &TopicMetadata, partition: PartitionId) -> TopicPartition {
-    TopicPartition::new(METADATA_TOPIC, metadata_partition(partition, metadata.partitions.len().max(1)).0)
+    TopicPartition::new(TIER_TOPIC, metadata_partition(partition, metadata.partitions.len().max(1)).0)
 }
 
 fn homes(metadata: &TopicMetadata, partitions: &[PartitionId]) -> Vec<TopicPartition> {
@@ -65,7 +65,7 @@ fn read_values(
 ) -> Result<()> {
     let mut reader = Reader::new(ReaderOptions::default());
     for (key, end) in ends {
-        reader.assign(METADATA_TOPIC, key.partition, positions.get(key).copied().unwrap_or(0), Some(*end));
+        reader.assign(TIER_TOPIC, key.partition, positions.get(key).copied().unwrap_or(0), Some(*end));
     }
     let mut read = || {
         while !reader.is_done() && deadline.is_none_or(|deadline| Instant::now() < deadline) {
@@ -94,7 +94,7 @@ pub struct RemoteSizes {
 struct KnownTopic {
     id: TopicId,
     positions: Offsets,
-    catalog: Catalog,
+    catalog: TierCatalog,
 }
 
 impl RemoteSizes {
@@ -113,7 +113,7 @@ impl RemoteSizes {
 
     fn sizes(&mut self, cluster: &mut Cluster, id: TopicId, partitions: &[PartitionId]) -> Result<Vec<Option<u64>>> {
         let deadline = Instant::now() + cluster.detail_time();
-        let metadata = cluster.topic(METADATA_TOPIC)?;
+        let metadata = cluster.topic(TIER_TOPIC)?;
         let starts = available_offsets(cluster, &homes(&metadata, partitions), OffsetSpec::Start)?;
         let whole: Vec<TopicPartition> =
             starts.into_iter().filter(|(_, start)| *start == 0).map(|(key, _)| key).collect();

@@ -81,7 +81,7 @@ fn add_partitions(
             "The topic {name} currently has {present} partition(s); {count} would not be an increase."
         ));
     }
-    if *name == tier_link::METADATA_TOPIC {
+    if *name == tier_link::TIER_TOPIC {
         return invalid(format!(
             "The topic {name} must keep its {present} partition(s), or the brokers would not find remote segments."
         ));

@@ -87,7 +87,7 @@ fn topic_to_create(name: &str, settings: &BrokerSettings) -> CreatableTopic {
             ];
             (values.share_state_topic_num_partitions, values.share_state_topic_replication_factor, configs)
         }
-        tier_link::METADATA_TOPIC if values.remote_log_storage_system_enable => {
+        tier_link::TIER_TOPIC if values.remote_log_storage_system_enable => {
             let topic = TierSettings::of(settings).metadata_topic;
             let mut configs = vec![
                 config("cleanup.policy", &"delete"),

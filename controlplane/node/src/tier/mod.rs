@@ -17,7 +17,7 @@ use link::{TierToControlPlane, ToControlPlane, ToDataplane};
 use roles::RoleFeed;
 use settings::{BrokerSettings, TierSettings};
 use std::time::Duration;
-use tier_link::{ControlToTier, METADATA_TOPIC};
+use tier_link::{ControlToTier, TIER_TOPIC};
 use tier_manager::{TierEvent, TierManager, TierStatus};
 use topic_client::TopicClient;
 
@@ -133,11 +133,11 @@ impl Tiering {
 
 impl TieringParts {
     fn create_topic(&mut self, admin: &mut AdminRequests, node: &Surroundings<'_>) {
-        if node.metadata.image().topics.id(METADATA_TOPIC).is_some() {
+        if node.metadata.image().topics.id(TIER_TOPIC).is_some() {
             self.create_at = None;
         } else if self.create_at.is_none_or(|at| at <= node.now.monotonic) {
             self.create_at = Some(node.now.monotonic + CREATION_INTERVAL);
-            admin.create_topics(&[METADATA_TOPIC.to_owned()], None, node);
+            admin.create_topics(&[TIER_TOPIC.to_owned()], None, node);
         }
     }
 

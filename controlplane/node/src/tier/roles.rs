@@ -5,7 +5,7 @@ use image::{MetadataImage, Overrides, Publication, Resource, TopicImage, resourc
 use settings::{BrokerSettings, TierSettings, TopicSettings};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tier_link::METADATA_TOPIC;
+use tier_link::TIER_TOPIC;
 use tier_manager::{ReplicaRole, TierManager, TopicPolicy};
 
 pub(super) struct RoleFeed {
@@ -40,8 +40,8 @@ impl RoleFeed {
             return;
         }
         let mut update = RoleUpdate { node: self.node, image, settings, manager, now, policies: BTreeMap::new() };
-        let id = image.topics.id(METADATA_TOPIC);
-        if id != before.topics.id(METADATA_TOPIC) || id.is_some_and(|id| delta.partitions.contains_key(&id)) {
+        let id = image.topics.id(TIER_TOPIC);
+        if id != before.topics.id(TIER_TOPIC) || id.is_some_and(|id| delta.partitions.contains_key(&id)) {
             update.metadata_topic();
         }
         if delta.changes_settings_of(self.node) {
@@ -75,7 +75,7 @@ impl RoleUpdate<'_> {
     /// As in Kafka, the topic is unusable with another number of partitions. Records would lie in the wrong ones.
     fn metadata_topic(&mut self) {
         let expected = TierSettings::of(self.settings).metadata_topic.partitions as usize;
-        let mut topic = self.image.topics.named(METADATA_TOPIC);
+        let mut topic = self.image.topics.named(TIER_TOPIC);
         if let Some(other) = topic.take_if(|topic| topic.partitions.len() != expected) {
             tracing::error!(
                 partitions = other.partitions.len(),
@@ -99,7 +99,7 @@ impl RoleUpdate<'_> {
 
     fn partitions(&mut self, topic: &TopicImage, indexes: &mut dyn Iterator<Item = &PartitionIndex>) {
         // Nobody could find its remote segments.
-        if topic.name == METADATA_TOPIC {
+        if topic.name == TIER_TOPIC {
             return;
         }
         let overrides =

@@ -13,7 +13,7 @@ use link::{
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
-use tier_link::METADATA_TOPIC;
+use tier_link::TIER_TOPIC;
 use tier_manager::{TierManager, TopicAppend, TopicRead, TopicReadResult};
 
 /// Added to the manager's ids on the link. Those of the coordinators lie below, and those of dead letters above.
@@ -157,7 +157,7 @@ impl TopicClient {
 }
 
 fn leader_of(index: PartitionIndex, node: &Surroundings<'_>) -> Option<PartitionLeader> {
-    PartitionLeader::of(node.metadata.image().topics.named(METADATA_TOPIC)?, index)
+    PartitionLeader::of(node.metadata.image().topics.named(TIER_TOPIC)?, index)
 }
 
 /// On the link, a leader gives its log end while its high watermark may be stale.

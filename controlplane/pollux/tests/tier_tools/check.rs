@@ -83,7 +83,7 @@ fn only_orphans_are_removed(node: &TieredNode) {
 
 /// The path of the log of the only unfinished segment.
 fn running_copy(node: &TieredNode) -> std::path::PathBuf {
-    let mut catalog = tier_manager::Catalog::default();
+    let mut catalog = tier_manager::TierCatalog::default();
     client::read_tier_metadata(&mut node.cluster(), None, &mut |value| catalog.apply_value(value)).unwrap();
     let mut segments = catalog.partitions().flat_map(|(_, partition)| partition.segments());
     let (segment, _) = segments.find(|(_, state)| *state == tier_manager::SegmentState::CopyStarted).unwrap();

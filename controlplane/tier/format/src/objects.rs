@@ -6,7 +6,7 @@ use crate::keys::{IndexKind, Layout, ObjectKind};
 use crate::manifest::encode_manifest;
 use crate::state::{encode_aborted, encode_epochs, encode_producers};
 use bytes::Bytes;
-use tier_link::{AbortedTransaction, EpochOffset, SnapshotProducer};
+use tier_link::{EpochOffset, IndexedAbort, SnapshotProducer};
 
 /// What the batches of one segment do not tell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct PartitionHistory {
     /// From the log start to the end of the segment.
     pub epochs: Vec<EpochOffset>,
     /// The transactions whose abort markers lie in the segment.
-    pub aborted: Vec<AbortedTransaction>,
+    pub aborted: Vec<IndexedAbort>,
 }
 
 /// All objects of a segment except the log. The layout's final object comes last.

@@ -4,7 +4,7 @@ use crate::error::{ObjectError, damaged, ensure, unknown_version};
 use base::crc32c::crc32c;
 use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use bytes::{Buf, BufMut};
-use tier_link::{AbortedTransaction, EpochOffset, SnapshotBatch, SnapshotProducer};
+use tier_link::{EpochOffset, IndexedAbort, SnapshotBatch, SnapshotProducer};
 
 const SNAPSHOT_VERSION: i16 = 1;
 const ABORTED_VERSION: i16 = 0;
@@ -56,7 +56,7 @@ pub fn parse_producers(mut bytes: &[u8]) -> Result<Vec<SnapshotProducer>, Object
     Ok(producers)
 }
 
-pub(crate) fn encode_aborted(transactions: &[AbortedTransaction]) -> Vec<u8> {
+pub(crate) fn encode_aborted(transactions: &[IndexedAbort]) -> Vec<u8> {
     let mut out = Vec::new();
     for transaction in transactions {
         out.put_i16(ABORTED_VERSION);
@@ -69,11 +69,11 @@ pub(crate) fn encode_aborted(transactions: &[AbortedTransaction]) -> Vec<u8> {
 }
 
 /// Returns the transactions in the order of their markers.
-pub fn parse_aborted(mut bytes: &[u8]) -> Result<Vec<AbortedTransaction>, ObjectError> {
+pub fn parse_aborted(mut bytes: &[u8]) -> Result<Vec<IndexedAbort>, ObjectError> {
     let mut transactions = Vec::new();
     while !bytes.is_empty() {
         expect_version(&mut bytes, ABORTED_VERSION)?;
-        let transaction = AbortedTransaction {
+        let transaction = IndexedAbort {
             producer: ProducerId(bytes.try_get_i64()?),
             first: Offset(bytes.try_get_i64()?),
             marker: Offset(bytes.try_get_i64()?),

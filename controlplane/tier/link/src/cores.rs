@@ -1,7 +1,7 @@
 //! The messages between a data core and the tier process. Both sides ask: the core for remote records, and the tier
 //! process for the local ones that it copies. Record batches travel as the payload of a frame.
 
-use crate::segment::{AbortedTransaction, SegmentId, SnapshotProducer};
+use crate::segment::{IndexedAbort, SegmentId, SnapshotProducer};
 use base::{CoreId, LeaderEpoch, Offset, PartitionId, ProducerId};
 use link::EpochOffset;
 use serde::{Deserialize, Serialize};
@@ -100,7 +100,7 @@ pub struct RemoteRecords {
     /// The offset after the last batch.
     pub next: Offset,
     /// The aborted transactions in these records whose markers lie before the local start.
-    pub aborted: Vec<AbortedTransaction>,
+    pub aborted: Vec<IndexedAbort>,
     /// A transaction in these records may have its marker in the local log.
     pub may_end_locally: bool,
 }
@@ -162,7 +162,7 @@ pub enum LocalAnswer {
     Present,
     Bytes,
     Producers(ProducersPage),
-    Aborted { transactions: Vec<AbortedTransaction>, next: Option<Offset> },
+    Aborted { transactions: Vec<IndexedAbort>, next: Option<Offset> },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

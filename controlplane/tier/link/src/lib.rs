@@ -16,7 +16,7 @@ pub use link::EpochOffset;
 pub use segment::*;
 
 /// The first message of each connection has this version. Raise it with every change of a message.
-pub const PROTOCOL_VERSION: u16 = 1;
+pub const TIER_PROTOCOL_VERSION: u16 = 1;
 
 /// The names of the sockets, which lie beside that of the link.
 pub const CONTROL_SOCKET: &str = "tier.sock";
@@ -26,4 +26,4 @@ pub const CORES_SOCKET: &str = "remote.sock";
 pub const PAGE_ITEMS_MAX: usize = 512;
 
 /// The topic whose records say which segments the store has. Kafka does not mark it as internal.
-pub const METADATA_TOPIC: &str = "__remote_log_metadata";
+pub const TIER_TOPIC: &str = "__remote_log_metadata";

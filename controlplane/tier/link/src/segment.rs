@@ -61,7 +61,7 @@ pub struct SnapshotBatch {
 
 /// An entry of Kafka's transaction index. It belongs to the segment that has its marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AbortedTransaction {
+pub struct IndexedAbort {
     pub producer: ProducerId,
     pub first: Offset,
     pub marker: Offset,

@@ -1,6 +1,6 @@
 //! Decides which segments are copied and deleted, and keeps the state of `__remote_log_metadata`.
 //!
-//! `node` drives the `TierManager`, which does no I/O and reads no clock. The tools use the records and the `Catalog`.
+//! `node` drives the `TierManager`, which does no I/O and reads no clock. The tools use the records and the `TierCatalog`.
 //! Invariants: the rules of controlplane/tier/README.md. Tests: `tests/`, with models of the logs and of the store.
 #![forbid(unsafe_code)]
 
@@ -17,9 +17,9 @@ mod tasks;
 
 pub use decisions::role::{ReplicaRole, TopicPolicy};
 pub use manager::{TierEvent, TierManager};
-pub use metadata::catalog::{Catalog, PartitionCatalog};
+pub use metadata::catalog::{PartitionCatalog, TierCatalog};
 pub use metadata::partitioner::{metadata_partition, partition_of_key};
 pub use metadata::records::{SegmentState, SegmentUpdate, TierRecord, TierRecordError};
 pub use outputs::{RoleCheck, TierOutputs, TopicAppend, TopicRead, TopicReadResult};
 pub use status::{TierCounters, TierStatus, TopicTierStatus};
-pub use tier_link::METADATA_TOPIC;
+pub use tier_link::TIER_TOPIC;

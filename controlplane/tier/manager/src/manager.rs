@@ -16,7 +16,7 @@ use base::{DeletionClock, Monotonic, NodeId, Now, PartitionId, PartitionIndex, R
 use link::{LogSurvey, TierStep};
 use settings::TierSettings;
 use std::collections::BTreeMap;
-use tier_link::{ControlToTier, PROTOCOL_VERSION, TierLimits, TierToControl};
+use tier_link::{ControlToTier, TIER_PROTOCOL_VERSION, TierLimits, TierToControl};
 
 /// The most partitions of deleted topics that one event looks at.
 const EVENT_PARTITIONS_MAX: usize = 64;
@@ -329,7 +329,7 @@ impl TierManager {
         let context = &mut self.context;
         context.is_process_connected = true;
         let cluster_id = self.cluster_id.clone();
-        context.out.tell_process(ControlToTier::Hello { protocol_version: PROTOCOL_VERSION, cluster_id });
+        context.out.tell_process(ControlToTier::Hello { protocol_version: TIER_PROTOCOL_VERSION, cluster_id });
         context.out.tell_process(ControlToTier::Limits(limits(&context.settings)));
         let lists = self.lists.insert(SegmentLists::default());
         for (partition, replica) in self.replicas.iter().filter(|(_, replica)| replica.role().policy.is_tiered) {

@@ -2,7 +2,7 @@
 
 use base::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TopicId, Uuid};
 use pollux_tier_manager::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
-use pollux_tier_manager::{Catalog, TierRecord, metadata_partition};
+use pollux_tier_manager::{TierCatalog, TierRecord, metadata_partition};
 use tier_link::{EpochOffset, RemoteSegment, SegmentId, SegmentOrigin};
 
 pub const ORDERS: PartitionId =
@@ -67,7 +67,7 @@ fn the_state_of_a_segment_only_moves_forward() {
     let values = names.map(golden);
     // Every sequence of five records.
     for sequence in 0..5usize.pow(5) {
-        let mut catalog = Catalog::default();
+        let mut catalog = TierCatalog::default();
         let mut expected = None;
         for record in (0..5).map(|step| sequence / 5usize.pow(step) % 5) {
             catalog.apply_value(&values[record]);
@@ -87,7 +87,7 @@ fn the_state_of_a_segment_only_moves_forward() {
 
 #[test]
 fn an_update_without_custom_metadata_keeps_the_origin() {
-    let mut catalog = Catalog::default();
+    let mut catalog = TierCatalog::default();
     catalog.apply_value(&golden("origin-0"));
     let bare = RemoteSegment { origin: SegmentOrigin::Kafka, ..sample() };
     catalog.apply_value(&TierRecord::update(&bare, CopyFinished, NodeId(1), 1).encode());
@@ -96,7 +96,7 @@ fn an_update_without_custom_metadata_keeps_the_origin() {
 
 #[test]
 fn garbage_is_skipped() {
-    let mut catalog = Catalog::default();
+    let mut catalog = TierCatalog::default();
     for invalid in [
         RemoteSegment { topic_name: "../etc".to_owned(), ..sample() },
         RemoteSegment { end: Offset(100), ..sample() },

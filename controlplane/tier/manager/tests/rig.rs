@@ -28,7 +28,7 @@ pub enum Health {
 pub struct Models {
     pub logs: BTreeMap<PartitionId, ModelLog>,
     pub values: Vec<Vec<u8>>,
-    pub catalog: Catalog,
+    pub catalog: TierCatalog,
     pub store: Health,
     pub appends: Health,
     /// Reads see only so many records, as at a new leader.

@@ -3,7 +3,7 @@
 use crate::buffers::BufferPool;
 use crate::connection::{Connection, Frame, Received};
 use crate::store::opening::{StoreAccess, StoreOpenError, TierStore, layout_of};
-use base::{FileError, Monotonic, Now, WallMillis};
+use base::{ConnectionId, FileError, Monotonic, Now, WallMillis};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use settings::{StoreRoot, StoreSettings};
@@ -18,7 +18,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use tier_link::frame::{decode_message, encode_head};
 use tier_link::{CONTROL_SOCKET, CORES_SOCKET};
 use tier_service::bucket::{Bucket, BucketError, BucketReply};
-use tier_service::{Buckets, ConnectionId, ServiceOptions, ServiceOutput, TierService};
+use tier_service::{Buckets, ServiceOptions, ServiceOutput, TierService};
 use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{Receiver, Sender, channel};

@@ -2,7 +2,7 @@
 //! (controlplane/tier/READING.md and OBJECTS.md).
 //!
 //! Invariants: no byte of a log leaves before it is verified. The crate has no clock, thread or random order, so the
-//! same inputs give the same outputs. Tests: `tests/`, with a bucket in memory.
+//! same inputs give the same outputs. Tests: `src/tests/`, with a bucket in memory.
 #![forbid(unsafe_code)]
 
 pub mod bucket;
@@ -20,7 +20,6 @@ mod segment_reader;
 mod service;
 mod store;
 
-pub use base::ConnectionId;
 pub use options::{Buckets, ServiceOptions};
 pub use output::ServiceOutput;
 pub use segment_reader::SegmentReader;

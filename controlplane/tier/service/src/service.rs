@@ -19,8 +19,8 @@ use std::task::Context;
 use std::time::Duration;
 use tier_link::frame::PAYLOAD_BYTES_MAX;
 use tier_link::{
-    ControlToTier, CopyOrder, CopySource, CoreToTier, PROTOCOL_VERSION, ReadStatistics, RemoteRequest, RemoteSegment,
-    TierToControl,
+    ControlToTier, CopyOrder, CopySource, CoreToTier, ReadStatistics, RemoteRequest, RemoteSegment,
+    TIER_PROTOCOL_VERSION, TierToControl,
 };
 
 /// How often idle readers and cache entries are looked for, while there are any.
@@ -29,7 +29,9 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// The caller closes the connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
-    #[error("the peer speaks version {0}, and the tier process version {PROTOCOL_VERSION}: restart the whole node")]
+    #[error(
+        "the peer speaks version {0}, and the tier process version {TIER_PROTOCOL_VERSION}: restart the whole node"
+    )]
     Version(u16),
     #[error("the connection did not begin with a greeting")]
     NoHello,
@@ -54,7 +56,7 @@ pub struct TierService {
 }
 
 fn check_version(version: u16) -> Result<(), ProtocolError> {
-    if version == PROTOCOL_VERSION { Ok(()) } else { Err(ProtocolError::Version(version)) }
+    if version == TIER_PROTOCOL_VERSION { Ok(()) } else { Err(ProtocolError::Version(version)) }
 }
 
 impl TierService {

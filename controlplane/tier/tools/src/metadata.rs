@@ -6,10 +6,10 @@ use client::{TierHistory, read_tier_metadata};
 use commands::{CommandError, CommandResult, Context};
 use std::time::SystemTime;
 use tier_link::{RemoteSegment, SegmentId};
-use tier_manager::{Catalog, METADATA_TOPIC, SegmentState, TierRecord};
+use tier_manager::{SegmentState, TIER_TOPIC, TierCatalog, TierRecord};
 
 pub(crate) struct SegmentRecords {
-    pub catalog: Catalog,
+    pub catalog: TierCatalog,
     /// Why the catalog may lack segments.
     pub doubt: Option<String>,
 }
@@ -17,17 +17,17 @@ pub(crate) struct SegmentRecords {
 impl SegmentRecords {
     /// Reads all records that were committed before the call, or fails.
     pub fn load(context: &mut Context, only: Option<&[PartitionId]>) -> CommandResult<SegmentRecords> {
-        let mut catalog = Catalog::default();
+        let mut catalog = TierCatalog::default();
         let mut doubt = None;
         let mut apply = |value: &[u8]| {
             if let Err(error) = TierRecord::decode(value) {
-                doubt = Some(format!("{METADATA_TOPIC} has a record that this release cannot read ({error})"));
+                doubt = Some(format!("{TIER_TOPIC} has a record that this release cannot read ({error})"));
             }
             catalog.apply_value(value);
         };
         match context.work("Reading the metadata", |cluster| read_tier_metadata(cluster, only, &mut apply))? {
             TierHistory::Missing => return Err(tiering_is_off()),
-            TierHistory::Trimmed => doubt = Some(format!("{METADATA_TOPIC} has lost its oldest records")),
+            TierHistory::Trimmed => doubt = Some(format!("{TIER_TOPIC} has lost its oldest records")),
             TierHistory::Whole => {}
         }
         Ok(SegmentRecords { catalog, doubt })
@@ -49,7 +49,7 @@ impl SegmentRecords {
 }
 
 fn tiering_is_off() -> CommandError {
-    failed(format!("the cluster has no topic {METADATA_TOPIC}; check that its brokers run with tiered storage"))
+    failed(format!("the cluster has no topic {TIER_TOPIC}; check that its brokers run with tiered storage"))
 }
 
 /// Milliseconds since 1970.

@@ -12,7 +12,7 @@ use partition::{Partitions, TierFrame};
 use std::path::PathBuf;
 use std::time::Duration;
 use tier_link::frame::{PAYLOAD_BYTES_MAX, encode_head};
-use tier_link::{CoreToTier, LOCAL_READS_MAX, PROTOCOL_VERSION};
+use tier_link::{CoreToTier, LOCAL_READS_MAX, TIER_PROTOCOL_VERSION};
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// The socket has room for all records that the tier process may ask for at once.
@@ -119,7 +119,7 @@ impl TierConnection {
         match core.net.connect_local(&self.path, SEND_BUFFER_BYTES) {
             Ok(stream) => {
                 self.state = State::Connected(stream);
-                let message = CoreToTier::Hello { protocol_version: PROTOCOL_VERSION, core: core.id };
+                let message = CoreToTier::Hello { protocol_version: TIER_PROTOCOL_VERSION, core: core.id };
                 self.queue(&mut core.net, stream, TierFrame { message, payload: Vec::new() });
                 partitions.on_tier_connection(core.now, true);
             }

@@ -14,7 +14,7 @@ use base::{LeaderEpoch, Offset, PartitionId};
 use handoff::{FetchError, PartitionError};
 use nvme_log::{AbortedRange, LogSlot, Store};
 use std::ops::Range;
-use tier_link::{AbortedTransaction, EpochOffset, Lineage, RecordsRequest, RemoteAnswer, RemoteRecords, RemoteRequest};
+use tier_link::{EpochOffset, IndexedAbort, Lineage, RecordsRequest, RemoteAnswer, RemoteRecords, RemoteRequest};
 
 /// Whether only the object store has this offset of the log.
 #[inline]
@@ -166,7 +166,7 @@ impl RemoteRead {
         if self.wanted.lists_aborted && may_end_locally && length > 0 {
             self.unlisted = self.wanted.offsets.start..next;
         }
-        let range_of = |AbortedTransaction { producer, first, marker, last_stable }| AbortedRange {
+        let range_of = |IndexedAbort { producer, first, marker, last_stable }| AbortedRange {
             producer,
             first,
             last: marker,

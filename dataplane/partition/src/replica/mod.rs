@@ -190,7 +190,7 @@ impl Replica {
         assignment: &ReplicaAssignment,
     ) -> isize {
         self.image = image;
-        if *self.topic_name == *tier_link::METADATA_TOPIC {
+        if *self.topic_name == *tier_link::TIER_TOPIC {
             // Only a recorded copy frees the space of a tiered log. Other brokers write these records as producers.
             store.allow_reserve(self.log, ReserveUse::Whole);
         }

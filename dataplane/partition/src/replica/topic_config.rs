@@ -5,7 +5,7 @@ use batch::{AppendOrigin, AppendRules, Codec, Compression, InflateLimits};
 use nvme_log::{CompactionConfig, LogConfig, Tiering};
 use settings::{CompressionType, RetentionLimit, SettingTexts, TopicSettings};
 use std::time::Duration;
-use tier_link::METADATA_TOPIC;
+use tier_link::TIER_TOPIC;
 
 #[derive(Debug)]
 pub(crate) struct TopicConfig {
@@ -25,7 +25,7 @@ impl TopicConfig {
         settings: TopicSettings,
         inflate_max: usize,
     ) -> TopicConfig {
-        let may_be_tiered = !is_internal_topic(topic) && topic != METADATA_TOPIC;
+        let may_be_tiered = !is_internal_topic(topic) && topic != TIER_TOPIC;
         TopicConfig { overrides, rules: produce_rules(&settings, inflate_max), settings, inflate_max, may_be_tiered }
     }
 

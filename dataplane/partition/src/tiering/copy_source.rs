@@ -8,7 +8,7 @@ use crate::tiering::snapshot::to_snapshot;
 use base::IdMap;
 use nvme_log::{AbortedRange, LogSlot, ReadError, ReadTicket, SegmentAnswer, SegmentRequest, Store};
 use tier_link::frame::PAYLOAD_BYTES_MAX;
-use tier_link::{AbortedTransaction, CopySource, LocalAnswer, LocalError, LocalRequest, PAGE_ITEMS_MAX, ProducersPage};
+use tier_link::{CopySource, IndexedAbort, LocalAnswer, LocalError, LocalRequest, PAGE_ITEMS_MAX, ProducersPage};
 
 #[derive(Default)]
 pub(crate) struct CopyReads {
@@ -79,6 +79,6 @@ fn log_to_copy(store: &Store, table: &PartitionTable, source: CopySource) -> Res
     if may_be_copied { Ok(replica.log()) } else { Err(LocalError::Gone) }
 }
 
-fn aborted_transaction(AbortedRange { producer, first, last, last_stable }: AbortedRange) -> AbortedTransaction {
-    AbortedTransaction { producer, first, marker: last, last_stable }
+fn aborted_transaction(AbortedRange { producer, first, last, last_stable }: AbortedRange) -> IndexedAbort {
+    IndexedAbort { producer, first, marker: last, last_stable }
 }

@@ -23,7 +23,7 @@ const SEGMENT: SegmentId = SegmentId(Uuid(7 << 100 | 9));
 #[derive(Default)]
 pub struct Tier {
     pub bytes: Vec<u8>,
-    pub aborted: Vec<AbortedTransaction>,
+    pub aborted: Vec<IndexedAbort>,
 }
 
 impl Tier {

@@ -3,10 +3,10 @@
 use super::*;
 use crate::remote::{Tier, tiered_node};
 use settings::ShareOffsetReset;
-use tier_link::AbortedTransaction;
+use tier_link::IndexedAbort;
 
-fn aborted(producer: i64, first: i64, marker: i64) -> AbortedTransaction {
-    AbortedTransaction {
+fn aborted(producer: i64, first: i64, marker: i64) -> IndexedAbort {
+    IndexedAbort {
         producer: ProducerId(producer),
         first: Offset(first),
         marker: Offset(marker),

@@ -14,7 +14,7 @@ use tier_format::{
 };
 use tier_link::frame::{PREFIX_BYTES, decode_message, decode_prefix, encode_head};
 use tier_link::*;
-use tier_manager::{Catalog, SegmentState, TierRecord};
+use tier_manager::{SegmentState, TierCatalog, TierRecord};
 
 const FACTOR: u64 = 256;
 const BASE: u64 = 64 << 10;
@@ -72,7 +72,7 @@ pub fn tier_frame_seeds() -> Vec<Vec<u8>> {
         CopyOrder { segment: segment(), leader_epoch: EPOCH, epochs: epochs(), index_interval: 1, partition_count: 2 };
     let list = SegmentsPart { partition, is_whole: true, last: true, added: vec![segment()], removed: vec![ID] };
     vec![
-        frame(0, &CoreToTier::Hello { protocol_version: PROTOCOL_VERSION, core: CoreId(1) }),
+        frame(0, &CoreToTier::Hello { protocol_version: TIER_PROTOCOL_VERSION, core: CoreId(1) }),
         frame(0, &CoreToTier::Request { id: 1, partition, request: RemoteRequest::OffsetAt { lineage, timestamp: 5 } }),
         frame(0, &CoreToTier::Answer { id: 2, result: Ok(LocalAnswer::Producers(page)) }),
         frame(1, &TierToCore::Request { id: 3, segment: source, request: LocalRequest::Aborted { from: FIRST } }),
@@ -213,7 +213,7 @@ pub fn tier_object_seeds() -> Vec<Vec<u8>> {
 /// Values of `__remote_log_metadata`, each after a byte with its length. Any client may have written them.
 pub fn tier_metadata(data: &[u8]) {
     bounded(data, FACTOR, BASE, || {
-        let mut catalog = Catalog::default();
+        let mut catalog = TierCatalog::default();
         let mut rest = data;
         while let Some(value) = rest.split_off_first().and_then(|length| rest.split_off(..usize::from(*length))) {
             catalog.apply_value(value);
@@ -279,6 +279,6 @@ fn producers() -> Vec<SnapshotProducer> {
     vec![producer(7), producer(8)]
 }
 
-fn aborted() -> Vec<AbortedTransaction> {
-    vec![AbortedTransaction { producer: ProducerId(6), first: FIRST, marker: FIRST.plus(3), last_stable: Offset(90) }]
+fn aborted() -> Vec<IndexedAbort> {
+    vec![IndexedAbort { producer: ProducerId(6), first: FIRST, marker: FIRST.plus(3), last_stable: Offset(90) }]
 }

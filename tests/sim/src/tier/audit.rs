@@ -6,16 +6,16 @@ use base::PartitionId;
 use batch::Batches;
 use std::collections::BTreeSet;
 use tier_format::{Layout, ObjectKind};
-use tier_manager::{Catalog, METADATA_TOPIC, SegmentState};
+use tier_manager::{SegmentState, TIER_TOPIC, TierCatalog};
 use transaction_model::{Checked, Violation};
 
 /// Reads each partition of the topic from the device of its leader.
-pub fn read_catalog(world: &World) -> Checked<Catalog> {
+pub fn read_catalog(world: &World) -> Checked<TierCatalog> {
     let metadata = world.observer.metadata();
-    let mut catalog = Catalog::default();
+    let mut catalog = TierCatalog::default();
     for node in world.machines.iter().filter_map(Machine::data_plane) {
         let led = metadata.newest_states().filter(|(_, state)| state.leader == Some(node.options.identity.id));
-        let ids: Vec<_> = led.map(|(id, _)| id).filter(|id| metadata.topic_name(*id) == METADATA_TOPIC).collect();
+        let ids: Vec<_> = led.map(|(id, _)| id).filter(|id| metadata.topic_name(*id) == TIER_TOPIC).collect();
         if ids.is_empty() {
             continue;
         }
@@ -39,7 +39,7 @@ pub fn tiered_logs(world: &World) -> Vec<(PartitionId, LogMarks)> {
 }
 
 /// Describes a copy or a deletion that is still due.
-pub fn unfinished_work(world: &World, catalog: &Catalog) -> Option<String> {
+pub fn unfinished_work(world: &World, catalog: &TierCatalog) -> Option<String> {
     let logs = tiered_logs(world);
     for (segment, state) in catalog.partitions().flat_map(|(_, partition)| partition.segments()) {
         let is_in_log = logs.iter().any(|(id, marks)| *id == segment.partition && segment.end > marks.start);
@@ -61,7 +61,7 @@ pub fn unfinished_work(world: &World, catalog: &Catalog) -> Option<String> {
 
 /// Each finished segment has its batches in the store. Each other object belongs to a segment that the metadata knows,
 /// so `pollux tier check` can remove it.
-pub fn audit_store(world: &mut World, catalog: &Catalog) -> Checked<()> {
+pub fn audit_store(world: &mut World, catalog: &TierCatalog) -> Checked<()> {
     let situations = world.observer.situations();
     let mut stored = BTreeSet::new();
     for (key, bytes) in world.objects.borrow().iter() {

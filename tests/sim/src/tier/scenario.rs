@@ -6,7 +6,7 @@ use crate::processes::REQUEST_TIMEOUT;
 use crate::scenario::pick;
 use base::Random;
 use tier_format::Layout;
-use tier_manager::METADATA_TOPIC;
+use tier_manager::TIER_TOPIC;
 use tier_service::ServiceOptions;
 use transaction_model::{PLAIN_TOPIC, VersionedRequest};
 use wire::messages::DeleteTopicsRequest;
@@ -76,7 +76,7 @@ pub fn changes(scenario: &ClusterScenario, random: &mut Random) -> Vec<Vec<Versi
     let mut changes = Vec::from(["false", "true", "true"].map(switch));
     let deletion = DeleteTopicsRequest { topic_names: vec![DOOMED.into()], timeout_ms: 1000, ..Default::default() };
     changes.push(vec![VersionedRequest::new(5, deletion)]);
-    for topic in [SIZED, SIZED, AGED, SWITCHED, PLAIN_TOPIC, PLAIN_TOPIC, METADATA_TOPIC] {
+    for topic in [SIZED, SIZED, AGED, SWITCHED, PLAIN_TOPIC, PLAIN_TOPIC, TIER_TOPIC] {
         let partitions = if OWN_TOPICS.contains(&topic) { 1 } else { METADATA_PARTITIONS };
         let first = random.below((scenario.brokers.len() - REPLICAS + 1) as u64) as usize;
         changes.push(move_leaders(topic, partitions, &scenario.brokers[first..first + REPLICAS], random));

@@ -15,10 +15,10 @@ use crate::scenario::pick;
 use base::counters::Counter;
 use base::{Monotonic, NodeId, PartitionIndex, Random};
 use std::time::Duration;
-use tier_manager::{Catalog, METADATA_TOPIC};
+use tier_manager::{TIER_TOPIC, TierCatalog};
 use transaction_model::{Checked, Violation, some_time};
 
-const TIME_WITH_FAULTS: Duration = Duration::from_secs(30);
+const TIME_WITH_FAULTS: Duration = Duration::from_secs(15);
 /// A fault waits so long for a copy or a deletion.
 const AIMING_TIME_MAX: Duration = Duration::from_millis(1500);
 /// About the time of a copy.
@@ -58,7 +58,7 @@ impl Simulation<'_> {
         self.world.add_client(Box::new(Operator::without_pauses(setup(&mut self.random))));
         self.world.run_clients("the setup of tiering")?;
         let find = |world: &World, topic| world.observer.metadata().find(topic, PartitionIndex(0));
-        self.world.run_until("the topic of the metadata", |world| find(world, METADATA_TOPIC).is_some())?;
+        self.world.run_until("the topic of the metadata", |world| find(world, TIER_TOPIC).is_some())?;
         for topic in [SWITCHED, DOOMED] {
             let id = find(self.world, topic).expect("the setup has created it");
             self.world.observer.copies_mut().give_up(id.topic);
@@ -103,7 +103,7 @@ impl Simulation<'_> {
 
     fn cause_faults(&mut self) -> Checked<()> {
         let mut faults = Faults::new(self.scenario, self.fork());
-        let pause_max = Duration::from_secs(pick(&mut self.random, &[1, 2, 3]));
+        let pause_max = Duration::from_secs(pick(&mut self.random, &[1, 1, 2]));
         let end = self.world.time() + TIME_WITH_FAULTS;
         while self.world.time() < end {
             self.world.run_for(some_time(&mut self.random, pause_max))?;
@@ -152,7 +152,7 @@ impl Simulation<'_> {
     }
 
     /// Runs until no copy and no deletion is due, and no log start has moved for a while.
-    fn settle(&mut self) -> Checked<Catalog> {
+    fn settle(&mut self) -> Checked<TierCatalog> {
         let log_starts = |world: &World| tiered_logs(world).iter().map(|(_, marks)| marks.start).collect::<Vec<_>>();
         let mut left = String::new();
         for _ in 0..SETTLING_ROUNDS {

@@ -13,7 +13,7 @@ use tier_link::{RemoteSegment, SegmentId, SegmentOrigin};
 const PARTITION_DELETED: i8 = 2;
 
 #[derive(Debug, Default)]
-pub struct Catalog {
+pub struct TierCatalog {
     partitions: BTreeMap<PartitionId, PartitionCatalog>,
 }
 
@@ -27,7 +27,7 @@ pub(crate) enum ListChange {
     Replaced,
 }
 
-impl Catalog {
+impl TierCatalog {
     /// Takes the next value of a partition of the topic. It skips a value that is malformed or does not fit the state.
     pub fn apply_value(&mut self, value: &[u8]) {
         if let Ok(record) = TierRecord::decode(value) {

@@ -1,6 +1,6 @@
 //! Follows one partition of `__remote_log_metadata`, and keeps its catalog.
 
-use super::catalog::{Catalog, ListChange};
+use super::catalog::{ListChange, TierCatalog};
 use super::records::TierRecord;
 use super::waiter::{TopicNews, TopicWaiter};
 use crate::outputs::TopicReadResult;
@@ -15,7 +15,7 @@ const INFLATE_LIMITS: InflateLimits = InflateLimits { batch_bytes_max: 16 << 20,
 
 #[derive(Debug, Default)]
 pub(super) struct TopicReader {
-    catalog: Catalog,
+    catalog: TierCatalog,
     next: Offset,
     /// The catalog has once had every committed record.
     is_loaded: bool,
@@ -30,7 +30,7 @@ pub(super) struct TopicReader {
 
 impl TopicReader {
     /// `None` while the partition loads.
-    pub fn catalog(&self) -> Option<&Catalog> {
+    pub fn catalog(&self) -> Option<&TierCatalog> {
         self.is_loaded.then_some(&self.catalog)
     }
 

@@ -11,7 +11,7 @@ use futures_util::future::{LocalBoxFuture, try_join};
 use futures_util::{StreamExt, stream};
 use tier_format::{Layout, PartitionHistory, SegmentProvenance};
 use tier_link::frame::PAYLOAD_BYTES_MAX;
-use tier_link::{AbortedTransaction, CopyOrder, LOCAL_READS_MAX, LocalAnswer, LocalRequest, SnapshotProducer};
+use tier_link::{CopyOrder, IndexedAbort, LOCAL_READS_MAX, LocalAnswer, LocalRequest, SnapshotProducer};
 
 /// One segment at the core that has it.
 pub trait Source {
@@ -64,7 +64,7 @@ async fn read_producers(source: &dyn Source) -> Result<Vec<SnapshotProducer>, St
     Ok(producers)
 }
 
-async fn read_aborted(source: &dyn Source, base: Offset) -> Result<Vec<AbortedTransaction>, String> {
+async fn read_aborted(source: &dyn Source, base: Offset) -> Result<Vec<IndexedAbort>, String> {
     let mut aborted = Vec::new();
     let mut page_start = Some(base);
     while let Some(from) = page_start {

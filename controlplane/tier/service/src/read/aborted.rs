@@ -8,7 +8,7 @@ use base::{Offset, ProducerId};
 use batch::{BatchHeader, BatchView, EndTransaction};
 use std::collections::BTreeMap;
 use tier_format::IndexKind;
-use tier_link::{AbortedTransaction, RemoteError};
+use tier_link::{IndexedAbort, RemoteError};
 
 /// A transaction whose abort marker is in the answer, after at least one of its batches.
 struct SeenAbort {
@@ -26,7 +26,7 @@ pub(super) struct Transactions {
     /// Only in Kafka's objects, whose index has no checksum: what the markers of the answer say.
     seen_aborts: Vec<SeenAbort>,
     last_commits: BTreeMap<ProducerId, Offset>,
-    aborted: Vec<AbortedTransaction>,
+    aborted: Vec<IndexedAbort>,
 }
 
 impl Transactions {
@@ -62,7 +62,7 @@ impl Transactions {
             let entry = self.aborted.binary_search_by_key(&seen.marker, |it| it.marker).map(|at| self.aborted[at]);
             entry.is_ok_and(|entry| entry.producer == seen.producer && entry.first <= seen.first)
         };
-        let hides_commit = |entry: &AbortedTransaction| {
+        let hides_commit = |entry: &IndexedAbort| {
             self.last_commits.get(&entry.producer).is_some_and(|commit| (entry.first..=entry.marker).contains(commit))
         };
         if !self.seen_aborts.iter().all(is_listed) || self.aborted.iter().any(hides_commit) {
@@ -130,7 +130,7 @@ impl Transactions {
         !self.open.is_empty()
     }
 
-    pub fn into_aborted(self) -> Vec<AbortedTransaction> {
+    pub fn into_aborted(self) -> Vec<IndexedAbort> {
         self.aborted
     }
 }

@@ -6,7 +6,7 @@ use tier_format::{
     Checksums, IndexKind, IndexLocation, Layout, Manifest, ObjectError, ObjectKind, OffsetIndex, TimeIndex,
     parse_aborted, parse_epochs, parse_producers,
 };
-use tier_link::{AbortedTransaction, EpochOffset, RemoteSegment, SegmentOrigin, SnapshotProducer};
+use tier_link::{EpochOffset, IndexedAbort, RemoteSegment, SegmentOrigin, SnapshotProducer};
 
 /// Tells where the indexes of a segment lie, and how its objects are verified.
 #[derive(Clone)]
@@ -24,7 +24,7 @@ pub(super) enum Index {
     Time(TimeIndex),
     Producers(Rc<[SnapshotProducer]>),
     Epochs(Rc<[EpochOffset]>),
-    Transactions(Rc<[AbortedTransaction]>),
+    Transactions(Rc<[IndexedAbort]>),
 }
 
 fn agrees(holds: bool) -> Result<(), ObjectError> {
@@ -79,7 +79,7 @@ impl Index {
             IndexKind::Epochs => Index::Epochs(with_listed_epochs(parse_epochs(&bytes)?, &segment.epochs).into()),
             IndexKind::Transactions => {
                 let aborted = parse_aborted(&bytes)?;
-                let fits = |it: &AbortedTransaction| {
+                let fits = |it: &IndexedAbort| {
                     (segment.base..segment.end).contains(&it.marker) && it.last_stable <= it.marker.plus(1)
                 };
                 // A manifest can vouch that the index is empty. A file of no bytes was cut off.

@@ -13,7 +13,7 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::rc::Rc;
 use tier_format::{IndexKind, Layout, ObjectKind, OffsetIndex, TimeIndex};
-use tier_link::{AbortedTransaction, EpochOffset, RemoteSegment, SegmentOrigin, SnapshotProducer};
+use tier_link::{EpochOffset, IndexedAbort, RemoteSegment, SegmentOrigin, SnapshotProducer};
 
 #[derive(Clone)]
 pub(crate) struct SegmentView {
@@ -69,7 +69,7 @@ impl SegmentView {
     accessor!(time_index, Time, TimeIndex);
     accessor!(producers, Producers, Rc<[SnapshotProducer]>);
     accessor!(epochs, Epochs, Rc<[EpochOffset]>);
-    accessor!(transaction_index, Transactions, Rc<[AbortedTransaction]>);
+    accessor!(transaction_index, Transactions, Rc<[IndexedAbort]>);
 
     async fn guide(&self) -> Result<Guide> {
         if !self.has_checksums() && self.store.options.layout == Layout::Local {

@@ -75,11 +75,11 @@ impl Rig {
     }
 
     pub fn connect_control(&mut self) {
-        self.control(ControlToTier::Hello { protocol_version: PROTOCOL_VERSION, cluster_id: "cluster".into() });
+        self.control(ControlToTier::Hello { protocol_version: TIER_PROTOCOL_VERSION, cluster_id: "cluster".into() });
     }
 
     pub fn connect_core(&mut self, connection: ConnectionId) {
-        let hello = CoreToTier::Hello { protocol_version: PROTOCOL_VERSION, core: CoreId(connection.0 as u16) };
+        let hello = CoreToTier::Hello { protocol_version: TIER_PROTOCOL_VERSION, core: CoreId(connection.0 as u16) };
         self.service.core_message(connection, hello, Bytes::new()).unwrap();
     }
 

@@ -3,7 +3,7 @@
 use base::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Uuid, WallMillis};
 use batch::{BatchBuilder, BatchProducer, BatchView, Codec, Compression, EndTransaction};
 use tier_format::PartitionHistory;
-use tier_link::{AbortedTransaction, EpochOffset, RemoteSegment, SegmentId, SegmentOrigin, SnapshotProducer};
+use tier_link::{EpochOffset, IndexedAbort, RemoteSegment, SegmentId, SegmentOrigin, SnapshotProducer};
 
 pub fn epochs(list: &[(i32, i64)]) -> Vec<EpochOffset> {
     list.iter().map(|&(epoch, offset)| EpochOffset { epoch: LeaderEpoch(epoch), offset: Offset(offset) }).collect()
@@ -112,7 +112,7 @@ impl Draft {
         let marker = self.segment.end;
         let others = open().filter(|(producer, _)| *producer != id).map(|(_, first)| first);
         let last_stable = others.min().unwrap_or(marker.plus(1));
-        self.state.aborted.push(AbortedTransaction { producer: ProducerId(id), first, marker, last_stable });
+        self.state.aborted.push(IndexedAbort { producer: ProducerId(id), first, marker, last_stable });
         self.segment.may_have_aborts = true;
         self.marker(id, false)
     }

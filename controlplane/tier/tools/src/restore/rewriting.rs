@@ -8,7 +8,7 @@ use batch::{BatchView, Batches, EndTransaction, stamp_offset};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use tier_format::PartitionHistory;
-use tier_link::{AbortedTransaction, EpochOffset, SnapshotProducer};
+use tier_link::{EpochOffset, IndexedAbort, SnapshotProducer};
 
 pub(super) const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
@@ -16,7 +16,7 @@ pub(super) const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
 pub(super) struct Rewriter {
     open: BTreeMap<ProducerId, SnapshotProducer>,
     /// Those with a marker in the present segment.
-    aborted: Vec<AbortedTransaction>,
+    aborted: Vec<IndexedAbort>,
 }
 
 impl Rewriter {
@@ -71,7 +71,7 @@ impl Rewriter {
         let first = self.open.remove(&producer.id).and_then(|open| open.transaction);
         if let Some(first) = first.filter(|_| !marker.committed) {
             let last_stable = self.open_transactions().map(|(_, first)| first).min().unwrap_or(batch.next_offset());
-            self.aborted.push(AbortedTransaction { producer: producer.id, first, marker: offset, last_stable });
+            self.aborted.push(IndexedAbort { producer: producer.id, first, marker: offset, last_stable });
         }
         Ok(())
     }

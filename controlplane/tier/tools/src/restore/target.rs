@@ -12,7 +12,7 @@ use futures_util::stream::LocalBoxStream;
 use std::cell::RefCell;
 use tier_format::{PartitionHistory, SegmentProvenance};
 use tier_link::RemoteSegment;
-use tier_manager::{METADATA_TOPIC, SegmentState, TierRecord, metadata_partition};
+use tier_manager::{SegmentState, TIER_TOPIC, TierRecord, metadata_partition};
 use tier_service::copy::SegmentUpload;
 
 pub(super) const START_AGAIN: &str = "delete the new topic, and restore it again";
@@ -97,12 +97,12 @@ impl RecordWriter {
     fn new(mut cluster: Cluster) -> ClientResult<RecordWriter> {
         // A new cluster may still be creating the topic.
         let topic = cluster.retry(|cluster| {
-            cluster.topic(METADATA_TOPIC).map_err(|error| match error.kind() {
+            cluster.topic(TIER_TOPIC).map_err(|error| match error.kind() {
                 client::ErrorKind::NotFound => error.retriable(true),
                 _ => error,
             })
         })?;
-        let producer = Producer::new(&mut cluster, METADATA_TOPIC, ProducerOptions::default())?;
+        let producer = Producer::new(&mut cluster, TIER_TOPIC, ProducerOptions::default())?;
         Ok(RecordWriter { cluster, producer, partition_count: topic.partitions.len() })
     }
 
