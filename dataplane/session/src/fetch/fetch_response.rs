@@ -293,7 +293,7 @@ impl PartitionResponse {
         data.high_watermark = records.high_watermark.0;
         data.last_stable_offset = records.last_stable_offset.0;
         data.log_start_offset = records.log_start.0;
-        data.aborted_transactions = committed.then(|| {
+        data.aborted_transactions = (committed && records.diverging.is_none()).then(|| {
             let aborted = records.aborted.iter().map(|(producer, first)| AbortedTransaction {
                 producer_id: producer.0,
                 first_offset: first.0,
