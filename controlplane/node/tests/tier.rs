@@ -96,11 +96,11 @@ fn tiered_end(world: &mut World) -> Option<Offset> {
 
 #[test]
 fn a_lone_node_creates_the_topic_and_knows_its_copies_after_a_restart() {
-    let mut world = tiering_node(&["log.retention.bytes=1000000"]);
+    let mut world = tiering_node(&[]);
     let config = &world.plane().assignment(TIER_TOPIC, 49).config;
     let config: Vec<String> = config.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let expected =
-        "cleanup.policy=delete min.insync.replicas=1 remote.storage.enable=false retention.bytes=-1 retention.ms=-1";
+    let expected = "cleanup.policy=delete min.insync.replicas=1 remote.storage.enable=false retention.bytes=-1 \
+         retention.ms=-1 unclean.leader.election.enable=false";
     assert_eq!(config.join(" "), expected);
     let segment = copy_segment(&mut world);
     let mut world = world.restart_node();

@@ -206,3 +206,17 @@ fn a_segment_is_copied_after_its_transactions_have_ended_with_the_state_at_its_e
         assert_eq!(answer, LocalAnswer::Aborted { transactions, next: None });
     }
 }
+
+#[test]
+fn an_acknowledged_record_about_a_copy_survives_a_power_cut() {
+    for seed in 0..8 {
+        let mut node = Node::with_store(64, 1, StoreOptions { durability: Durability::Cache, ..store_options() });
+        node.apply(ReplicaAssignment { topic_name: tier_link::TIER_TOPIC.into(), ..assignment(P, EPOCH, &[]) })
+            .unwrap();
+        node.produce(Acks::All, P, batch(10, 10)).unwrap();
+        let (disk, now) = node.kill();
+        disk.power_loss(&mut Random::from_seed(seed));
+        let node = Node::open(&disk, 2, now, &broker(&[]), store_options());
+        assert_eq!(node.store.find(P).map(|log| node.store.partition(log).end()), Some(Offset(10)));
+    }
+}

@@ -101,7 +101,9 @@ impl TopicMetadata {
         });
         let mut partitions: Vec<PartitionMetadata> = partitions.collect();
         partitions.sort_unstable_by_key(|found| found.partition);
-        Ok(TopicMetadata { name: name.to_owned(), id: topic.topic_id, is_internal: topic.is_internal, partitions })
+        // Brokers do not mark this topic, but no remote record can be read without it.
+        let is_internal = topic.is_internal || name == tier_manager::TIER_TOPIC;
+        Ok(TopicMetadata { name: name.to_owned(), id: topic.topic_id, is_internal, partitions })
     }
 
     /// The error is retriable if the partition exists and has no leader.

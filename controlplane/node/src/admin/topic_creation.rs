@@ -2,7 +2,7 @@
 
 use base::{GROUP_TOPIC, SHARE_TOPIC, TRANSACTION_TOPIC};
 use image::TopicsImage;
-use settings::{BrokerSettings, RetentionLimit, TierSettings, TopicSettings};
+use settings::{BrokerSettings, TierSettings};
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use wire::ErrorCode;
@@ -89,20 +89,15 @@ fn topic_to_create(name: &str, settings: &BrokerSettings) -> CreatableTopic {
         }
         tier_link::TIER_TOPIC if values.remote_log_storage_system_enable => {
             let topic = TierSettings::of(settings).metadata_topic;
-            let mut configs = vec![
+            let configs = vec![
                 config("cleanup.policy", &"delete"),
                 config("min.insync.replicas", &topic.min_isr),
                 config("remote.storage.enable", &false),
                 config("retention.ms", &topic.retention_ms),
+                // Kafka lets the topic inherit these two, but each lost record makes a segment unreadable.
+                config("retention.bytes", &-1),
+                config("unclean.leader.election.enable", &false),
             ];
-            // Kafka lets the topic inherit these, but each lost record makes a segment unreadable.
-            let inherited = TopicSettings::resolve(&Default::default(), settings);
-            if inherited.retention_bytes != RetentionLimit::Unlimited {
-                configs.push(config("retention.bytes", &-1));
-            }
-            if inherited.unclean_leader_election_enable {
-                configs.push(config("unclean.leader.election.enable", &false));
-            }
             (topic.partitions, topic.replication_factor.into(), configs)
         }
         _ => (values.num_partitions, values.default_replication_factor, Vec::new()),

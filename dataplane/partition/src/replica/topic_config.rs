@@ -16,6 +16,8 @@ pub(crate) struct TopicConfig {
     /// The most bytes that one compressed batch may inflate to.
     inflate_max: usize,
     may_be_tiered: bool,
+    /// Its records let other logs delete their segments, so no power cut may take one back.
+    is_tier_metadata: bool,
 }
 
 impl TopicConfig {
@@ -25,8 +27,16 @@ impl TopicConfig {
         settings: TopicSettings,
         inflate_max: usize,
     ) -> TopicConfig {
-        let may_be_tiered = !is_internal_topic(topic) && topic != TIER_TOPIC;
-        TopicConfig { overrides, rules: produce_rules(&settings, inflate_max), settings, inflate_max, may_be_tiered }
+        let is_tier_metadata = topic == TIER_TOPIC;
+        let may_be_tiered = !is_internal_topic(topic) && !is_tier_metadata;
+        TopicConfig {
+            overrides,
+            rules: produce_rules(&settings, inflate_max),
+            settings,
+            inflate_max,
+            may_be_tiered,
+            is_tier_metadata,
+        }
     }
 
     pub(crate) fn overrides(&self) -> &SettingTexts {
@@ -91,6 +101,7 @@ impl TopicConfig {
         let is_copied = tiering == Tiering::Copying;
         let retention_bytes = if is_copied { topic.effective_local_retention_bytes() } else { topic.retention_bytes };
         let retention_ms = if is_copied { topic.effective_local_retention_ms() } else { topic.retention_ms };
+        let flush_messages = if self.is_tier_metadata { 1 } else { topic.flush_messages };
         LogConfig {
             tiering,
             segment_bytes: u64::from(topic.segment_bytes),
@@ -99,7 +110,7 @@ impl TopicConfig {
             deletes: (topic.cleanup_policy.delete || is_copied) && topic.cleanup_allowed,
             retention_bytes: limit(retention_bytes),
             retention_age: limit(retention_ms).and_then(age),
-            flush_messages: (topic.flush_messages < i64::MAX as u64).then_some(topic.flush_messages),
+            flush_messages: (flush_messages < i64::MAX as u64).then_some(flush_messages),
             flush_age: age(topic.flush_ms),
             compaction: (topic.cleanup_policy.compact && topic.cleanup_allowed).then(|| CompactionConfig {
                 min_dirty_ratio: topic.min_cleanable_dirty_ratio,

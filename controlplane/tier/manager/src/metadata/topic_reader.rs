@@ -83,7 +83,14 @@ impl TopicReader {
                 }
                 self.settle(end, news);
             }
-            TopicReadResult::OutOfRange { log_start } if log_start > self.next => self.next = log_start,
+            TopicReadResult::OutOfRange { log_start } if log_start > self.next => {
+                tracing::error!(
+                    before = log_start.0,
+                    "old records of __remote_log_metadata were deleted, so their segments cannot be read; give that \
+                     topic unlimited retention, and run `pollux tier check`"
+                );
+                self.next = log_start;
+            }
             TopicReadResult::OutOfRange { .. } if self.next > Offset::ZERO => {
                 self.forget_records();
                 news.push(TopicNews::Emptied);
