@@ -111,6 +111,8 @@ fn only_valid_settings_give_up_remote_records() {
         assert_eq!(change(node, &[invalid]), 0..10);
         assert_eq!(call(node, EPOCH, TierStep::MoveLogStart { to: Offset(5) }), None);
     }
+    assert_eq!(change(node, &[("cleanup.policy", "compact")]), 0..10);
+    assert!(node.store.partition(node.store.find(P).unwrap()).config().compaction.is_none());
     assert_eq!(change(node, &[("remote.storage.enable", "false")]), 10..10);
     assert_eq!(change(node, &[]), 10..10, "the copies from before do not count");
     call(node, EPOCH, tiered(20, EPOCH));

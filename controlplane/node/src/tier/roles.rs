@@ -104,7 +104,17 @@ impl RoleUpdate<'_> {
         }
         let overrides =
             self.image.overrides(&Resource::topic(topic.name.clone())).unwrap_or(const { &Overrides::new() });
-        let resolve = || Arc::new(TopicPolicy::of(&TopicSettings::resolve(overrides, self.settings)));
+        let resolve = || {
+            let settings = TopicSettings::resolve(overrides, self.settings);
+            if settings.remote_storage_enable && settings.cleanup_policy.compact {
+                tracing::error!(
+                    topic = topic.name.as_str(),
+                    "tiered topics inherit log.cleanup.policy=compact, so their segments are neither copied nor \
+                     deleted; give each of them cleanup.policy=delete"
+                );
+            }
+            Arc::new(TopicPolicy::of(&settings))
+        };
         let policy = self.policies.entry(overrides).or_insert_with(resolve);
         let topic_name: Arc<str> = topic.name.as_str().into();
         for &index in indexes {

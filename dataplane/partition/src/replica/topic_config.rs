@@ -102,6 +102,9 @@ impl TopicConfig {
         let retention_bytes = if is_copied { topic.effective_local_retention_bytes() } else { topic.retention_bytes };
         let retention_ms = if is_copied { topic.effective_local_retention_ms() } else { topic.retention_ms };
         let flush_messages = if self.is_tier_metadata { 1 } else { topic.flush_messages };
+        // A tiered topic can inherit compaction from a later default. Its remote values would outlive their tombstones.
+        let has_remote_part = self.may_be_tiered && topic.remote_storage_enable;
+        let is_compacted = topic.cleanup_policy.compact && topic.cleanup_allowed && !has_remote_part;
         LogConfig {
             tiering,
             segment_bytes: u64::from(topic.segment_bytes),
@@ -112,7 +115,7 @@ impl TopicConfig {
             retention_age: limit(retention_ms).and_then(age),
             flush_messages: (flush_messages < i64::MAX as u64).then_some(flush_messages),
             flush_age: age(topic.flush_ms),
-            compaction: (topic.cleanup_policy.compact && topic.cleanup_allowed).then(|| CompactionConfig {
+            compaction: is_compacted.then(|| CompactionConfig {
                 min_dirty_ratio: topic.min_cleanable_dirty_ratio,
                 min_lag: Duration::from_millis(topic.min_compaction_lag_ms),
                 max_lag: age(topic.max_compaction_lag_ms),
