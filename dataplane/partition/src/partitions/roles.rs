@@ -225,8 +225,7 @@ impl Partitions {
         let context = &mut Context { now, store, effects: &mut self.effects };
         let Some(adopted_end) = self.tier_steps.on_call(context, self.table.replica(id), call) else { return };
         let (token, partition) = self.table.find_mut(id).expect("it has adopted records");
-        // Every replica can read restored records, so they are committed without the followers.
-        partition.replica.leadership_mut().raise_high_watermark(adopted_end);
+        partition.replica.leadership_mut().on_adopted(adopted_end);
         self.leader.wake_all(&mut self.effects, &mut partition.replica);
         self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, token, &mut partition.replica);
         self.notify_fetches(store, token, Change::Role);

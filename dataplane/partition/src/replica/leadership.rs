@@ -44,6 +44,8 @@ pub(crate) struct Leadership {
     /// The log end when this node began to lead under the present epoch.
     epoch_start: Offset,
     high_watermark: Offset,
+    /// The end of the restored records that this node has adopted.
+    adopted_end: Option<Offset>,
 }
 
 impl Leadership {
@@ -57,6 +59,7 @@ impl Leadership {
             followers: None,
             is_cut_off: false,
             epoch_start: log_end,
+            adopted_end: None,
             high_watermark,
         }
     }
@@ -81,7 +84,19 @@ impl Leadership {
 
     /// True while the leader does not know yet which records of earlier epochs are committed (KIP-207).
     pub(crate) fn is_watermark_uncertain(&self) -> bool {
-        self.epoch_start > self.high_watermark
+        self.epoch_start > self.high_watermark || self.awaits_followers_of_adoption()
+    }
+
+    /// A follower that is still empty could become the leader, and give out the restored offsets again.
+    fn awaits_followers_of_adoption(&self) -> bool {
+        let end = self.high_watermark;
+        self.adopted_end == Some(end) && self.followers.as_ref().is_some_and(|all| all.smallest_end(end) < end)
+    }
+
+    /// Every replica can read restored records, so the high watermark passes them at once.
+    pub(crate) fn on_adopted(&mut self, end: Offset) {
+        self.adopted_end = Some(end);
+        self.raise_high_watermark(end);
     }
 
     pub(crate) fn is_newer_than(&self, assignment: &ReplicaAssignment) -> bool {
