@@ -90,7 +90,7 @@ pub fn tier_process(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         tracing::warn!(%error, "cannot lower the priority of the tier process");
     }
     let run_dir = run_directory(args, &config.data.directory)?;
-    if let Err(error) = prepare_store(store, &config.data.directory) {
+    if let Err(error) = prepare_store(store, &config.data.directory, config.broker.cluster().has_peers) {
         tracing::error!(%error, "cannot prepare the store of tiered storage");
     }
     tier_process::run_tier_process(store, run_dir.path(), &|| print_event(serde_json::json!({ "event": "ready" })))?;

@@ -14,9 +14,9 @@ pub fn store_obstacle(config: &NodeConfig) -> Option<String> {
     TierStore::open(config.tier.as_ref()?, StoreAccess::ReadOnly).err().map(|error| error.to_string())
 }
 
-/// Creates a store that is a directory, but only on its first use. If it is missing later, its file system is probably
-/// not mounted, and a new directory would take segments that no other broker can read.
-pub fn prepare_store(store: &StoreSettings, data: &Path) -> Result<(), FileError> {
+/// A lone node creates a store that is a directory, on its first use. In all other cases, a missing directory means that
+/// its file system is not mounted. A new one would take segments that no other broker can read.
+pub fn prepare_store(store: &StoreSettings, data: &Path, has_peers: bool) -> Result<(), FileError> {
     let note = data.join(LAST_STORE);
     let last = std::fs::read_to_string(&note).unwrap_or_default();
     if last == store.to_string() || !data.is_dir() {
@@ -25,10 +25,16 @@ pub fn prepare_store(store: &StoreSettings, data: &Path) -> Result<(), FileError
     if !last.is_empty() {
         tracing::warn!(%store, last, "the store of tiered storage has changed; it must hold the objects of the last one");
     }
-    if let StoreRoot::Directory(root) = &store.location.root {
-        create_durably(root).map_err(FileError::on("making the directory", root))?;
+    if !has_peers {
+        create_store_directory(store)?;
     }
     base::private_files::write(&note, store.to_string()).map_err(FileError::on("writing", &note))
+}
+
+/// Does nothing for a bucket.
+pub fn create_store_directory(store: &StoreSettings) -> Result<(), FileError> {
+    let StoreRoot::Directory(root) = &store.location.root else { return Ok(()) };
+    create_durably(root).map_err(FileError::on("making the directory", root))
 }
 
 fn create_durably(directory: &Path) -> std::io::Result<()> {
@@ -36,4 +42,20 @@ fn create_durably(directory: &Path) -> std::io::Result<()> {
     let missing = directory.ancestors().take_while(|folder| !folder.exists()).count();
     base::private_files::create_dir_all(&directory)?;
     directory.ancestors().skip(1).take(missing).try_for_each(|parent| File::open(parent)?.sync_all())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_of_a_cluster_creates_no_directory() {
+        for has_peers in [false, true] {
+            let data = tempfile::tempdir().unwrap();
+            let root = data.path().join("mount/store");
+            let settings = ["remote.log.storage.system.enable=true".into(), format!("tier.store={}", root.display())];
+            prepare_store(&NodeConfig::laptop(&settings).unwrap().tier.unwrap(), data.path(), has_peers).unwrap();
+            assert_eq!(root.exists(), !has_peers);
+        }
+    }
 }

@@ -7,6 +7,7 @@ use crate::directories::{contents, controlplane_path, local_cluster_path, random
 use crate::processes::format_member_metadata;
 use crate::security::listeners::has_secured_listener;
 use crate::start_error::{StartError, system};
+use crate::tier_store::create_store_directory;
 use base::Uuid;
 use settings::{AuditLog, Cores, HostAndPort, NodeConfig, PathContents};
 use std::io;
@@ -72,6 +73,7 @@ impl LocalNodes {
         shared.set.extend(missing.map(|(name, value)| format!("{name}={value}")));
         let nodes =
             (0..count).map(|index| node_args(&shared, config, index, &controllers)).collect::<Result<_, _>>()?;
+        config.tier.iter().try_for_each(create_store_directory)?;
         Ok(LocalNodes { nodes, _controller_ports: sockets })
     }
 
