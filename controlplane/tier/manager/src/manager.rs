@@ -348,8 +348,14 @@ impl TierManager {
     }
 
     fn on_done(&mut self, task: u64, result: &Result<(), String>, now: Now) {
-        let copied = self.copies.on_done(task, result, &mut self.context, now);
-        if let Some(partition) = copied.or_else(|| self.deletions.on_done(task, result, &mut self.context, now)) {
+        if let Some(segment) = self.copies.on_done(task, result, &mut self.context, now) {
+            let partition = segment.partition;
+            if result.is_err() {
+                // Nobody else can finish this attempt, and its objects may fill the store.
+                self.deletions.want(partition, &[segment], &mut self.context, now);
+            }
+            self.wake(partition, now);
+        } else if let Some(partition) = self.deletions.on_done(task, result, &mut self.context, now) {
             self.wake(partition, now);
         }
     }

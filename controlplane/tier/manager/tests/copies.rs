@@ -85,7 +85,7 @@ fn a_dead_store_costs_few_records_and_copying_catches_up() {
     rig.models.store = Health::Fails;
     rig.lead(&[]);
     rig.pass(600);
-    assert!((110..130).contains(&rig.models.values.len()), "{}", rig.models.values.len());
+    assert!((220..260).contains(&rig.models.values.len()), "{}", rig.models.values.len());
     assert_eq!(rig.log().tiered_end, None);
     assert_eq!(rig.status().oldest_pending_age.as_secs(), 600);
     assert_eq!(rig.status().topics["orders"].copy_lag_segments, 200);
@@ -94,6 +94,16 @@ fn a_dead_store_costs_few_records_and_copying_catches_up() {
     assert!(rig.models.logs.values().all(|log| log.tiered_end == Some(20)));
     assert_eq!(rig.stored(), "0..10 10..20", "the failed attempts are removed");
     assert!(rig.status().oldest_pending_age.is_zero());
+}
+
+#[test]
+fn failed_attempts_do_not_pile_up_in_the_store() {
+    let mut rig = Rig::new(0..15);
+    rig.models.damaged = rig.models.logs.keys().next().copied();
+    rig.lead(&[]);
+    rig.pass(100);
+    assert!(rig.status().totals.copy_errors > 3);
+    assert_eq!(rig.stored(), "");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::metadata::waiter::WaitPurpose;
 use base::{Monotonic, Now, PartitionId, Random, RepeatedEvents, Uuid};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tier_link::{ControlToTier, CopyOrder, SegmentId};
+use tier_link::{ControlToTier, CopyOrder, RemoteSegment, SegmentId};
 
 struct RunningCopy {
     order: Box<CopyOrder>,
@@ -114,14 +114,14 @@ impl Copies {
         context.out.tell_process(ControlToTier::Copy { task, order: copy.order.clone() });
     }
 
-    /// Returns the partition if the task was a copy.
+    /// Returns the segment if the task was a copy.
     pub fn on_done(
         &mut self,
         task: u64,
         result: &Result<(), String>,
         context: &mut TierContext,
         now: Now,
-    ) -> Option<PartitionId> {
+    ) -> Option<RemoteSegment> {
         let (partition, copy) = self.running.extract_if(.., |_, copy| copy.task == Some(task)).next()?;
         let segment = &copy.order.segment;
         match result {
@@ -148,7 +148,7 @@ impl Copies {
                 }
             }
         }
-        Some(partition)
+        Some(copy.order.segment)
     }
 
     pub fn on_finish_settled(&mut self, partition: PartitionId) {
