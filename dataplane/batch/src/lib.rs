@@ -16,6 +16,7 @@ mod checked_batch;
 pub mod compression;
 pub mod control;
 pub mod header;
+mod key_hash;
 pub mod long_check;
 pub mod record;
 mod record_summary;
@@ -37,6 +38,7 @@ pub use header::{
     Attributes, BATCH_HEADER_SIZE, BatchError, BatchHeader, BatchView, Batches, CRC_COVERS_FROM, NO_TIMESTAMP,
     stamp_offset, update_crc,
 };
+pub use key_hash::partition_of_key;
 pub use record::{HeaderView, RecordError, RecordView, Records};
 pub use stream::{InflateLimits, StreamError, Walk, walk_records};
 pub use time::{FoundTime, TimeQuery, find_time};

@@ -12,4 +12,3 @@ pub use member::GroupMember;
 pub use producer::{Producer, ProducerOptions, RecordDelivery, SendOutcome};
 pub use reader::{Cursor, Jump, Reader, ReaderOptions};
 pub use record::{Header, NewRecord, RECORD_BYTES_MAX, Record};
-pub use tier_manager::partition_of_key;

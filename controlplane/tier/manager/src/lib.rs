@@ -18,7 +18,7 @@ mod tasks;
 pub use decisions::role::{ReplicaRole, TopicPolicy};
 pub use manager::{TierEvent, TierManager};
 pub use metadata::catalog::{PartitionCatalog, TierCatalog};
-pub use metadata::partitioner::{metadata_partition, partition_of_key};
+pub use metadata::partitioner::metadata_partition;
 pub use metadata::records::{SegmentState, SegmentUpdate, TierRecord, TierRecordError};
 pub use outputs::{RoleCheck, TierOutputs, TopicAppend, TopicRead, TopicReadResult};
 pub use status::{TierCounters, TierStatus, TopicTierStatus};

@@ -14,9 +14,9 @@ pub(crate) use settings::ProducerSettings;
 
 use crate::cluster::Cluster;
 use base::{Monotonic, Now, ProducerEpoch, ProducerId, Random};
+use batch::partition_of_key;
 use batch::{BatchProducer, Codec};
 use client::connection::CallError;
-use client::records::partition_of_key;
 use format::PartitionAnswer;
 use partitioner::StickyPartition;
 use queue::{PartitionQueue, PendingBatch};

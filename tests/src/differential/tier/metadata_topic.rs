@@ -34,7 +34,7 @@ fn partition_for(topic: Uuid, partition: i32) -> i32 {
     let hash_long = |half: u64| (half ^ (half >> 32)) as i32;
     let parts = [hash_long(topic.0 as u64), hash_long((topic.0 >> 64) as u64), partition];
     let hash = parts.into_iter().fold(1_i32, |hash, part| hash.wrapping_mul(31).wrapping_add(part));
-    client::records::partition_of_key(&hash.to_be_bytes(), METADATA_PARTITIONS.into()) as i32
+    batch::partition_of_key(&hash.to_be_bytes(), METADATA_PARTITIONS.into()) as i32
 }
 
 fn batches(raw: &mut RawConnection, partition: i32) -> Result<Bytes> {

@@ -12,10 +12,10 @@ use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
 use base::{ProducerEpoch, ProducerId};
 use batch::BatchProducer;
+use batch::partition_of_key;
 use queue::{BATCH_BYTES_MAX, Queue};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
-use tier_manager::partition_of_key;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 
