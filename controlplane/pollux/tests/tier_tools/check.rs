@@ -94,7 +94,8 @@ fn lost_metadata_prevents_removal(node: &TieredNode) {
     let kept = files(&node.path("store"));
     node.text("topic trim __remote_log_metadata --before end");
     node.refuses(REMOVE, 1, "has lost its oldest records");
-    node.text("topic delete __remote_log_metadata");
+    node.refuses("topic delete __remote_log_metadata", 1, "--internal");
+    node.text("topic delete __remote_log_metadata --internal");
     until("a new topic for the metadata", || node.run(REMOVE, "").err.find("the metadata lacks segments"));
     let gap = json!({"key": "txn-0", "kind": "gap", "detail": "the metadata has no segment for the offsets 12 to 39"});
     assert_eq!(node.json(REMOVE, 1)["problems"], json!([gap]));

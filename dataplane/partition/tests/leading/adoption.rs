@@ -25,6 +25,11 @@ fn restored_records_are_committed_at_once_and_everyone_who_waits_learns_of_them(
         );
         assert_eq!(call(node, epoch, adopt), None, "the log has records");
 
+        let end = |node: &mut Node| crate::fetch::list(node, P, OffsetQuery::Latest).map(|listed| listed.offset);
+        assert_eq!(end(node), Err(ListOffsetsError::OffsetNotAvailable), "a follower in sync is still empty");
+        node.copy(2, 90);
+        assert_eq!(end(node), Ok(Some(Offset(90))));
+
         assert!(node.copy(3, 0).is_moved_to_tier);
         assert!(node.proposal().is_none());
         node.copy(3, 90);

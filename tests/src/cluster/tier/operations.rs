@@ -7,7 +7,7 @@ use base::Uuid;
 use batch::Batches;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use tier_manager::{METADATA_TOPIC, SegmentState, TierRecord};
+use tier_manager::{SegmentState, TIER_TOPIC, TierRecord};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OperationKind {
@@ -34,7 +34,7 @@ pub struct Operations {
 
 impl Operations {
     pub fn new(nodes: &[SocketAddr]) -> Operations {
-        let client = TopicClient::new(nodes, METADATA_TOPIC);
+        let client = TopicClient::new(nodes, TIER_TOPIC);
         Operations { client, next_offset: 0, started: Vec::new(), finished_at: BTreeMap::new() }
     }
 
