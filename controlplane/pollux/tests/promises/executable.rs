@@ -23,6 +23,18 @@ const SETTINGS: [&str; 10] = [
     "metadata.log.max.record.bytes.between.snapshots=2000",
     "group.initial.rebalance.delay.ms=0",
 ];
+/// A node has tiered storage if its data directory has the `store_folder` of one of these layouts.
+pub const LAYOUTS: [&str; 2] = ["local", "aiven"];
+const TIER_SETTINGS: [&str; 4] = [
+    "remote.log.storage.system.enable=true",
+    "remote.log.manager.task.interval.ms=100",
+    "rlmm.config.remote.log.metadata.topic.num.partitions=2",
+    "log.retention.check.interval.ms=100",
+];
+
+pub fn store_folder(data: &Path, layout: &str) -> PathBuf {
+    data.join(format!("store-{layout}"))
+}
 
 pub struct Executable {
     path: PathBuf,
@@ -74,6 +86,11 @@ impl Executable {
         command.arg("--data").arg(data).args(["--listen", &format!("127.0.0.1:{port}")]);
         command.args(["--set", &format!("metrics=\"127.0.0.1:{metrics}\""), "--set", &format!("cores={cores}")]);
         command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
+        if let Some(layout) = LAYOUTS.into_iter().find(|layout| store_folder(data, layout).exists()) {
+            command.args(["--set", &format!("tier.store={}", store_folder(data, layout).display())]);
+            command.args(["--set", &format!("tier.layout={layout}")]);
+            command.args(TIER_SETTINGS.iter().flat_map(|setting| ["--set", setting]));
+        }
         let file = || output.as_file().try_clone().expect("a descriptor");
         let child = command.stdout(file()).stderr(file()).spawn().expect("it starts");
         Node { child, port, metrics, output }
@@ -126,7 +143,7 @@ impl Node {
         self.wait()
     }
 
-    /// Sends SIGKILL to all three processes.
+    /// Sends SIGKILL to all processes.
     pub fn kill(&mut self) {
         let supervisor = self.child.id();
         // Otherwise it would restart its children, or they would see its end and stop cleanly.
@@ -134,7 +151,7 @@ impl Node {
         let threads = fs::read_dir(format!("/proc/{supervisor}/task")).expect("it runs").flatten();
         let lists: Vec<String> = threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
         let children: Vec<u32> = lists.iter().flat_map(|list| list.split_whitespace()).flat_map(str::parse).collect();
-        assert_eq!(children.len(), 2);
+        assert!(matches!(children.len(), 2 | 3), "two planes, and perhaps the tier process");
         children.iter().for_each(|child| signal(*child, Signal::KILL));
         until("the end of the children", || children.iter().all(|child| !is_alive(*child)).then_some(()));
         signal(supervisor, Signal::KILL);

@@ -92,7 +92,8 @@ fn copy_folder(from: &Path, to: &Path) {
             fs::create_dir(&target).expect("created");
             copy_folder(&entry.path(), &target);
         // The control plane's reserve of disk space is 4 MiB of noise, and a start creates it again.
-        } else if kind.is_file() && entry.file_name() != "reserve" {
+        // A start also writes the note with the path of the object store.
+        } else if kind.is_file() && entry.file_name() != "reserve" && entry.file_name() != "tier-store" {
             let (bytes, file) = (fs::read(entry.path()).expect("read"), File::create(target).expect("created"));
             file.set_len(bytes.len() as u64).expect("enlarged");
             for (position, block) in (0..).step_by(ZEROES.len()).zip(bytes.chunks(ZEROES.len())) {

@@ -2,7 +2,7 @@
 
 use super::paged;
 use super::requests::*;
-use super::workload::{OPEN, TRANSACTIONS_FROM};
+use super::workload::{BEGIN, OPEN, TIERED, TIERING_FROM, TRANSACTIONS_FROM};
 use crate::common::until;
 use base::crc32c::crc32c;
 use batch::{BatchView, Batches, Records};
@@ -17,7 +17,7 @@ const TOPIC_RESOURCE: i8 = 2;
 pub const BROKER_RESOURCE: i8 = 4;
 /// The sources of settings that the metadata log stores: those of a topic, a broker, and all brokers.
 const STORED_SOURCES: [i8; 3] = [1, 2, 3];
-const EARLIEST: i64 = -2;
+const REMOTE_METADATA: &str = "__remote_log_metadata";
 
 /// `format` is the media format that the data was written in.
 pub fn contents(node: &mut Connection, format: u32) -> Vec<String> {
@@ -31,13 +31,19 @@ pub fn contents(node: &mut Connection, format: u32) -> Vec<String> {
         lines.push(format!("topic {name} id={} partitions={}", topic.topic_id, topic.partitions.len()));
         lines.extend(settings(node, TOPIC_RESOURCE, name));
         // The coordinators write to their topics at any time. Groups and transactions show what these hold.
-        for index in (0..topic.partitions.len() as i32).filter(|_| !topic.is_internal) {
+        // The remote records show what their metadata holds.
+        for index in (0..topic.partitions.len() as i32).filter(|_| !topic.is_internal && name != REMOTE_METADATA) {
             lines.extend(if name == paged::TOPIC { paged::summary(node) } else { partition(node, name, index) });
         }
     }
     lines.extend(groups(node));
     if format >= TRANSACTIONS_FROM {
         lines.extend(transactions(node));
+    }
+    if format >= TIERING_FROM {
+        for timestamp in [EARLIEST_LOCAL, BEGIN, BEGIN + 1_000_000] {
+            lines.push(format!("search {TIERED}-0 {timestamp} offset={}", list_offset(node, TIERED, 0, timestamp)));
+        }
     }
     lines
 }
@@ -93,10 +99,7 @@ fn settings(node: &mut Connection, resource_type: i8, name: &str) -> Vec<String>
 }
 
 fn partition(node: &mut Connection, topic: &str, index: i32) -> Vec<String> {
-    let mut request = perf::topics::end_offsets(topic, index + 1);
-    request.topics[0].partitions.drain(..index as usize);
-    request.topics[0].partitions[0].timestamp = EARLIEST;
-    let start = insist(node, 6, &request, |it| it.topics[0].partitions[0].error_code).topics[0].partitions[0].offset;
+    let start = list_offset(node, topic, index, EARLIEST);
     let fetched = fetch(node, topic, index, start, READ_COMMITTED);
     let (stable, end) = (fetched.last_stable_offset, fetched.high_watermark);
     let mut lines = vec![format!("partition {topic}-{index} start={start} stable={stable} end={end}")];

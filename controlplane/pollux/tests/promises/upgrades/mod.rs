@@ -10,7 +10,7 @@ mod paged;
 mod requests;
 mod workload;
 
-use super::executable::{Executable, Node};
+use super::executable::{Executable, LAYOUTS, Node, store_folder};
 use super::stored::{Ending, StoredDirectory, copy_of};
 use crate::common::records::one_record;
 use crate::common::until;
@@ -18,7 +18,7 @@ use batch::Batches;
 use nvme_format::superblock::MEDIA_FORMAT;
 use requests::{READ_UNCOMMITTED, fetch, init_producer, produce};
 use std::path::Path;
-use workload::{IDEMPOTENT, OPEN, TRANSACTIONS_FROM, Workload};
+use workload::{IDEMPOTENT, OPEN, TIERING_FROM, TRANSACTIONS_FROM, Workload};
 
 const RAISED: &str = "raised the media format";
 
@@ -91,6 +91,15 @@ fn a_tool_that_raises_the_format_says_so() {
     assert!(imported.code == 0 && imported.log.contains(RAISED), "{}", imported.log);
 }
 
+#[test]
+fn an_export_says_that_it_lacks_the_remote_records() {
+    let data = StoredDirectory { format: TIERING_FROM, ending: Ending::Killed }.unpack();
+    let segment = data.path().join("segment");
+    let exported = Executable::current().run(&[Path::new("export"), data.path(), Path::new("tiered-0"), &segment]);
+    assert!(exported.code == 0 && exported.log.contains("only in the object store"), "{}", exported.log);
+    assert_eq!(Batches::new(&std::fs::read(segment).expect("exported")).count(), 1);
+}
+
 /// Lets a release write a data directory. Returns what that release reads from it.
 fn write_directory(
     release: &Executable,
@@ -99,6 +108,9 @@ fn write_directory(
     aborts: usize,
 ) -> Vec<String> {
     let cores = std::thread::available_parallelism().map_or(1, |cpus| cpus.get().min(2));
+    if format >= TIERING_FROM {
+        std::fs::create_dir(store_folder(data, LAYOUTS[usize::from(ending == Ending::Killed)])).expect("created");
+    }
     let mut node = release.start(data, cores);
     Workload::first_run(&node, format, aborts);
     assert_eq!(node.stop(), Some(0));
@@ -132,9 +144,10 @@ fn a_release_reads_the_directory_that_it_has_written() {
     };
     let format = std::env::var("GOLDEN_FORMAT").ok().and_then(|text| text.parse().ok());
     let format = format.expect("GOLDEN_FORMAT is the media format of GOLDEN_EXECUTABLE");
-    for ending in [Ending::Stopped, Ending::Killed] {
-        let (data, stored) = (tempfile::tempdir().expect("a folder"), StoredDirectory { format, ending });
-        assert!(!stored.exists(), "{stored:?} exists, and the directory of a release is never replaced");
+    let both = [Ending::Stopped, Ending::Killed].map(|ending| StoredDirectory { format, ending });
+    assert!(!both.iter().all(StoredDirectory::exists), "they exist, and the directory of a release is never replaced");
+    for stored in both.into_iter().filter(|stored| !stored.exists()) {
+        let data = tempfile::tempdir().expect("a folder");
         let expected = write_directory(&Executable::at(&release), data.path(), stored, paged::ABORTS_FOR_A_PAGE);
         stored.store(data.path(), &expected);
     }

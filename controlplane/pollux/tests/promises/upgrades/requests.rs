@@ -9,6 +9,9 @@ use wire::{ErrorCode, Request};
 
 pub const READ_UNCOMMITTED: i8 = 0;
 pub const READ_COMMITTED: i8 = 1;
+/// Special timestamps of ListOffsets.
+pub const EARLIEST: i64 = -2;
+pub const EARLIEST_LOCAL: i64 = -4;
 /// The key types of FindCoordinator.
 pub const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
@@ -42,7 +45,20 @@ pub fn produce(node: &mut Connection, topic: &str, index: i32, batch: &[u8], tra
 pub fn fetch(node: &mut Connection, topic: &str, index: i32, offset: i64, isolation_level: i8) -> PartitionData {
     let mut request = fetch_request(topic, index, offset, 16 << 20, Duration::ZERO);
     request.isolation_level = isolation_level;
-    insist(node, 11, &request, |it| it.responses[0].partitions[0].error_code).responses[0].partitions[0].clone()
+    // A response is empty if remote records take too long.
+    until("records", || {
+        let mut response = insist(node, 11, &request, |it| it.responses[0].partitions[0].error_code);
+        let found = response.responses[0].partitions.pop();
+        found.filter(|it| offset >= it.last_stable_offset || it.records.as_ref().is_some_and(|bytes| !bytes.is_empty()))
+    })
+}
+
+pub fn list_offset(node: &mut Connection, topic: &str, index: i32, timestamp: i64) -> i64 {
+    let mut request = perf::topics::end_offsets(topic, index + 1);
+    request.topics[0].partitions.drain(..index as usize);
+    request.topics[0].partitions[0].timestamp = timestamp;
+    let version = if timestamp == EARLIEST_LOCAL { 8 } else { 6 };
+    insist(node, version, &request, |it| it.topics[0].partitions[0].error_code).topics[0].partitions[0].offset
 }
 
 pub fn find_coordinator(node: &mut Connection, key: &str, key_type: i8) {

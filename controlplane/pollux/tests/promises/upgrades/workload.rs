@@ -13,10 +13,13 @@ use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, Al
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::{DeleteRecordsRequest, EndTxnRequest, IncrementalAlterConfigsRequest, OffsetCommitRequest};
 
-/// The first media formats with compacted logs, with transactions, and with state in pages.
+/// The first media formats with compacted logs, with transactions, with state in pages, and with remote records.
 const COMPACTION_FROM: u32 = 2;
 pub const TRANSACTIONS_FROM: u32 = 3;
 const PAGES_FROM: u32 = 4;
+pub const TIERING_FROM: u32 = 5;
+/// The topic whose older records are only in the object store.
+pub const TIERED: &str = "tiered";
 /// The name of a topic and of a transaction that is left open in it.
 pub const OPEN: &str = "left-open";
 /// The topic of the idempotent producer.
@@ -56,6 +59,16 @@ impl Workload<'_> {
             workload.create(paged::TOPIC, 1, &[("segment.ms", "1")]);
             paged::write(&mut workload.client, aborts);
         }
+        if format >= TIERING_FROM {
+            let settings = [
+                ("remote.storage.enable", "true"),
+                ("local.retention.bytes", "1"),
+                ("internal.segment.bytes", "16384"),
+            ];
+            workload.create(TIERED, 1, &settings);
+            workload.write_tiered();
+            workload.delete_records(TIERED, 1);
+        }
     }
 
     /// After a kill, the changes of the second run are only in the journal.
@@ -69,6 +82,9 @@ impl Workload<'_> {
         workload.send("late", 0, &[50, 17_000]);
         if format >= COMPACTION_FROM {
             workload.send_keyed("key-0", Some(b"not cleaned yet"));
+        }
+        if format >= TIERING_FROM {
+            workload.write_tiered();
         }
         if format >= TRANSACTIONS_FROM {
             workload.create(OPEN, 1, &[]);
@@ -116,6 +132,17 @@ impl Workload<'_> {
             self.transaction("refunds", &both, Some(false));
             self.transaction("payments", &both[..1], Some(true));
         }
+    }
+
+    /// Only the last record stays local.
+    fn write_tiered(&mut self) {
+        self.send(TIERED, 0, &[5000; 4]);
+        self.transaction("refunds", &[(TIERED, 0)], Some(false));
+        self.transaction("payments", &[(TIERED, 0)], Some(true));
+        let last = self.send(TIERED, 0, &[10_000; 2]);
+        until("the local deletion", || {
+            (list_offset(&mut self.client, TIERED, 0, EARLIEST_LOCAL) == last).then_some(())
+        });
     }
 
     fn create(&self, topic: &str, partitions: i32, settings: &[(&str, &str)]) {
