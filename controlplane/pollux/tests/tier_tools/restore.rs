@@ -97,6 +97,9 @@ fn ambiguous_and_damaged_sources_need_a_choice(node: &TieredNode) {
     node.refuses("tier restore tx --from nowhere", 1, "nowhere");
     assert!(!node.path("nowhere").exists());
     node.refuses("tier restore ../txn --from twice", 2, "no name of a topic");
+    for internal in ["__transaction_state", "__remote_log_metadata"] {
+        node.refuses(&format!("tier restore txn --as {internal} --from twice"), 2, "is an internal topic");
+    }
     let line = "tier restore txn --as gap --from twice --skip-segment=AnyJqHXiQdKha6iYxbIXJA";
     node.refuses(line, 1, SAMPLE_ID);
     let text = node.text(&format!("{line} --topic-id {SAMPLE_ID}"));

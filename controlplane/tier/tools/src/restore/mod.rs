@@ -10,7 +10,7 @@ mod target;
 mod topic;
 
 use crate::store::{LOGS_MAX, OpenStore, StoreOptions, failed};
-use base::{Uuid, is_valid_topic_name};
+use base::{Uuid, is_internal_topic, is_valid_topic_name};
 use clap::value_parser;
 use client::{NewTopic, TopicMetadata};
 use commands::{CommandError, CommandResult, Context, Progress, note};
@@ -23,6 +23,7 @@ use std::fmt;
 use std::path::PathBuf;
 use target::{START_AGAIN, TargetTopic};
 use tier_format::SegmentName;
+use tier_link::TIER_TOPIC;
 use tier_process::StoreAccess;
 
 #[derive(clap::Args)]
@@ -73,6 +74,9 @@ impl Restore {
         let name = self.new_name.as_ref().unwrap_or(&self.topic);
         if let Some(wrong) = [&self.topic, name].into_iter().find(|name| !is_valid_topic_name(name)) {
             return Err(CommandError::Usage(format!("{wrong:?} is no name of a topic; use letters, digits and ._-")));
+        }
+        if is_internal_topic(name) || name == TIER_TOPIC {
+            return Err(CommandError::Usage(format!("{name} is an internal topic; choose another name with --as")));
         }
         let store = self.store.open(StoreAccess::ReadWrite)?;
         let mut source = self.source_options()?.open(StoreAccess::ReadOnly)?;

@@ -40,7 +40,8 @@ impl SourceTopic {
             }
         }
         let location = &store.location;
-        Err(failed(format!("{location} has no complete segment of the topic {topic_name}; check both names")))
+        let advice = "check the name, and give the store as the old cluster's settings did";
+        Err(failed(format!("{location} has no complete segment of the topic {topic_name}; {advice}")))
     }
 
     async fn plan(store: &OpenStore, segments: &Segments) -> CommandResult<SourceTopic> {
