@@ -129,4 +129,10 @@ fn a_second_cluster_gets_what_the_first_has_uploaded(first: &TieredNode) {
     let from = format!("--from {} --from-set tier.layout=auto", first.path("store").display());
     second.text(&format!("tier restore txn {own} {from}"));
     assert_eq!(records(&second, "txn"), records(first, "txn"));
+
+    fs::create_dir(second.path("wrong")).unwrap();
+    let wrong = format!("--set tier.store={}", second.path("wrong").display());
+    for store in [wrong, own] {
+        second.refuses(&format!("tier restore txn --as astray {store} {from}"), 1, "delete the new topic");
+    }
 }

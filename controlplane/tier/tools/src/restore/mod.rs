@@ -104,7 +104,9 @@ impl Restore {
             }
         };
         let partitions = fill(context, &source, &found, store, &topic).await.inspect_err(|_| {
-            note(&format!("The topic {name} stays closed to producers. Run the command again to continue."));
+            note(&format!(
+                "The topic {name} stays closed to producers. A further run continues where this one has stopped."
+            ));
         })?;
         let report = Report { topic: name, topic_id: topic.id.to_string(), partitions, left_out: found.left_out };
         context.output.show(&report, |page| report.describe(page))

@@ -15,6 +15,7 @@ use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use tier_format::{IndexKind, ObjectKind, parse_producers};
 use tier_link::{EpochOffset, RemoteSegment, SegmentId, SegmentOrigin};
+use tier_service::SegmentError;
 
 const LAST: SegmentOrigin = SegmentOrigin::Restored { is_last: true };
 
@@ -69,7 +70,12 @@ impl PartitionCopy<'_> {
         let is_newest = |step| [Role::Inner, Role::Last].iter().any(|role| self.id(step, *role) == newest.id);
         let position = self.plan.steps.iter().position(is_newest).ok_or_else(|| self.source_has_changed())?;
         let snapshot = self.target.store.index(newest, IndexKind::Producers, |bytes| parse_producers(&bytes)).await;
-        let producers = snapshot.map_err(|error| failed(format!("continuing the earlier restore: {error}")))?;
+        let producers = snapshot.map_err(|error| match error {
+            SegmentError::Damaged { .. } => {
+                failed(format!("{error}; if an earlier run has used another store, {START_AGAIN}"))
+            }
+            _ => failed(format!("continuing the earlier restore: {error}")),
+        })?;
         Ok((position + 1, Rewriter::after(producers)))
     }
 

@@ -1,6 +1,7 @@
 //! Creates the new topic closed to producers, and opens it when its leaders serve the restored records.
 
 use super::report::RestoredPartition;
+use super::target::START_AGAIN;
 use client::records::{Reader, ReaderOptions};
 use client::{
     ClientError, ClientResult, Cluster, ErrorKind, NewTopic, OffsetSpec, SettingChange, SettingsOwner, TopicMetadata,
@@ -41,11 +42,11 @@ pub(super) fn create_closed(cluster: &mut Cluster, mut topic: NewTopic) -> Clien
 }
 
 pub(super) fn open_when_readable(cluster: &mut Cluster, name: &str, all: &[RestoredPartition]) -> ClientResult<()> {
+    let advice = format!("if --config and --set do not name the store of this cluster, {START_AGAIN}");
     for restored in all.iter().filter(|restored| restored.segments > 0) {
         let partition = TopicPartition::new(name, restored.partition);
         cluster.retry(|cluster| ensure_adopted(cluster, &partition, restored))?;
-        read_first_batch(cluster, &partition, restored.start)
-            .map_err(|error| error.with_advice("check that --config and --set name the store of this cluster"))?;
+        read_first_batch(cluster, &partition, restored.start).map_err(|error| error.with_advice(&advice))?;
     }
     change_settings(cluster, SettingsOwner::Topic(name), &[SettingChange { name: GATE.to_owned(), value: None }])
 }
