@@ -37,7 +37,11 @@ fn an_interrupted_restore_continues(node: &TieredNode) {
     // An aborted transaction spans the border at which the first run stops.
     let second = node.object("whole", 12, "log");
     flip_last_byte(&second);
-    node.refuses("tier restore txn --from whole", 1, "--skip-segment=AnyJqHXiQdKha6iYxbIXJA");
+    node.refuses(
+        "tier restore txn --from whole",
+        1,
+        "delete the new topic and add --skip-segment=AnyJqHXiQdKha6iYxbIXJA",
+    );
     node.refuses("produce txn", 1, "max.message.bytes");
     node.refuses("tier restore txn --from whole --skip-segment=AnyJqHXiQdKha6iYxbIXJA", 1, "has used other segments");
     flip_last_byte(&second);

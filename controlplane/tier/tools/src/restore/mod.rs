@@ -104,9 +104,7 @@ impl Restore {
             }
         };
         let partitions = fill(context, &source, &found, store, &topic).await.inspect_err(|_| {
-            note(&format!(
-                "The topic {name} stays closed to producers. A further run continues where this one has stopped."
-            ));
+            note(&format!("The topic {name} stays closed to producers until a restore completes it."));
         })?;
         let report = Report { topic: name, topic_id: topic.id.to_string(), partitions, left_out: found.left_out };
         context.output.show(&report, |page| report.describe(page))

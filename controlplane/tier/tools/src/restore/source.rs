@@ -104,7 +104,11 @@ fn only_topic(layout: Layout, segments: &Segments) -> CommandResult<Option<Topic
 
 pub(super) fn source_error(id: SegmentId, error: SegmentError) -> CommandError {
     match error {
-        SegmentError::Damaged { .. } => failed(format!("{error}; repair it, or add --skip-segment={}", id.0)),
+        SegmentError::Damaged { .. } => failed(format!(
+            "{error}; repair it, or delete the new topic and add --skip-segment={}; the partition then starts after \
+             that segment, if others follow it",
+            id.0
+        )),
         _ => failed(error),
     }
 }
