@@ -114,16 +114,17 @@ mod tests {
 
     #[test]
     fn only_the_invalid_directive_is_ignored() {
+        const DEFAULT: &str = "object_store=warn,info";
         let read = |text: &str| {
             let (filter, invalid) = parse_filter(text);
             (filter.to_string(), invalid)
         };
-        assert_eq!(read(""), ("info".to_owned(), vec![]));
+        assert_eq!(read(""), (DEFAULT.to_owned(), vec![]));
         assert_eq!(read("warn, pollux_core=debug"), ("pollux_core=debug,warn".to_owned(), vec![]));
         assert_eq!(read("warn,pollux_core=loud"), ("warn".to_owned(), vec!["pollux_core=loud".to_owned()]));
-        assert_eq!(read("warning"), ("info".to_owned(), vec!["warning".to_owned()]));
+        assert_eq!(read("warning"), (DEFAULT.to_owned(), vec!["warning".to_owned()]));
         assert_eq!(read("pollux_core"), ("pollux_core=trace,warn".to_owned(), vec![]));
         assert_eq!(read("info,="), ("info".to_owned(), vec!["=".to_owned()]));
-        assert_eq!(read("pollux_core=loud"), ("info".to_owned(), vec!["pollux_core=loud".to_owned()]));
+        assert_eq!(read("pollux_core=loud"), (DEFAULT.to_owned(), vec!["pollux_core=loud".to_owned()]));
     }
 }
