@@ -137,7 +137,8 @@ fn damage_first_block(data: &Path, partition: &str) {
 /// The tools open a namespace with one core.
 #[test]
 fn the_tools_work_on_a_full_namespace_that_ran_with_several_cores() {
-    let mut full = FullDirectory::stored(MEDIA_FORMAT - 1, Ending::FullKilled);
+    // Unlike later ones, the directory of format 3 has room for a new partition after its upgrade.
+    let mut full = FullDirectory::stored(3, Ending::FullKilled);
     let data = full.data.path().to_owned();
     let mut node = full.start(4);
     prepare_topic(node.address(), EMPTY, 1, &[("retention.ms", "-1")]).expect("created");
