@@ -25,6 +25,9 @@ fn epoch_ranges(starts: impl Iterator<Item = (LeaderEpoch, Offset)>, end: Offset
 #[derive(Debug, Default)]
 struct CopiedLog {
     highest_log_start: Offset,
+    /// The latest epoch of a committed record at a log start. If a replica has an older epoch after that offset, an
+    /// unclean election has replaced those records.
+    first_epoch: Option<LeaderEpoch>,
     finished: BTreeMap<SegmentId, Vec<EpochRange>>,
     /// What each replica has only in the store.
     needed: BTreeMap<NodeId, Vec<EpochRange>>,
@@ -32,7 +35,7 @@ struct CopiedLog {
 
 impl CopiedLog {
     fn first_missing(&self, needed: &[EpochRange]) -> Option<Offset> {
-        needed.iter().find_map(|(epoch, offsets)| {
+        needed.iter().filter(|(epoch, _)| Some(*epoch) >= self.first_epoch).find_map(|(epoch, offsets)| {
             let mut at = offsets.start.max(self.highest_log_start);
             while at < offsets.end {
                 match self.finished.values().flatten().find(|(own, range)| own == epoch && range.contains(&at)) {
@@ -73,6 +76,9 @@ impl Copies {
     pub fn on_log(&mut self, node: NodeId, log: &nvme_log::Partition) -> Option<Offset> {
         let copied = self.logs.entry(log.id()).or_default();
         copied.highest_log_start = copied.highest_log_start.max(log.log_start());
+        if log.high_watermark() > log.log_start() {
+            copied.first_epoch = copied.first_epoch.max(log.epochs().epoch_at(log.log_start()));
+        }
         if log.local_start() <= log.log_start() || self.given_up.contains(&log.id().topic) {
             copied.needed.remove(&node);
             return None;
