@@ -60,6 +60,8 @@ pub struct LogSurvey {
     pub local_bytes: u64,
     /// Bytes of all local segments that end after `tiered_end`, with the active one.
     pub untiered_bytes: u64,
+    /// The base of the first of them. It lies before `tiered_end` if another replica has made the copies.
+    pub untiered_base: Offset,
     /// The oldest rolled segments that end after `tiered_end`, also those after the last stable offset.
     pub rolled: Vec<LocalSegment>,
     /// The number and the bytes of all such segments.

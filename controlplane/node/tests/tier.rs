@@ -51,6 +51,7 @@ fn connect_process(world: &mut World) {
         epochs: vec![EpochOffset { epoch: LeaderEpoch(0), offset: Offset(0) }],
         local_bytes: 99,
         untiered_bytes: 99,
+        untiered_base: Offset(0),
         rolled: vec![rolled],
         rolled_count: 1,
         rolled_bytes: 99,

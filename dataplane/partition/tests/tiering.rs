@@ -95,6 +95,7 @@ fn local_retention_deletes_only_what_was_copied_from_this_log() {
     assert_eq!(change(node, &[("retention.bytes", "1")]), 0..0);
     let survey = call(node, EPOCH, tiered(20, EPOCH)).unwrap();
     assert_eq!(Vec::from_iter(survey.rolled.iter().map(|segment| segment.base.0)), [20]);
+    assert_eq!(survey.untiered_base.0, 20);
     assert_eq!(survey.untiered_bytes, 2 * large_batch().len() as u64);
     assert_eq!(remote_range(node), 0..20);
     assert_eq!(call(node, EPOCH, tiered(0, 0)).unwrap().tiered_end, None, "the copies were deleted");

@@ -48,6 +48,17 @@ fn retention_by_size_counts_each_record_once() {
 }
 
 #[test]
+fn retention_by_size_counts_the_copied_part_of_the_active_segment_once() {
+    for (limit, log_start) in [(2701, 0), (2500, 8)] {
+        let mut rig = Rig::new(10..35);
+        rig.log().bases = vec![10, 20];
+        rig.finish(&[(0, 8), (8, 18), (18, 32)], 0);
+        rig.lead(&[&format!("retention.bytes={limit}")]);
+        assert_eq!(rig.log().log_start, log_start, "{limit}");
+    }
+}
+
+#[test]
 fn retention_by_time_skips_no_newer_record() {
     let mut rig = Rig::new(30..35);
     for (offsets, largest_timestamp) in [(0..5, 1), (5..20, START), (10..15, 1), (20..30, 1)] {

@@ -77,6 +77,7 @@ impl ModelLog {
             epochs,
             local_bytes: bytes(self.bases[0], self.end),
             untiered_bytes: rolled_bytes + bytes(*self.bases.last().unwrap(), self.end),
+            untiered_base: untiered.clone().next().map_or(Offset(*self.bases.last().unwrap()), |first| first.base),
             rolled_count: untiered.clone().count() as u64,
             rolled: untiered.take(SURVEY_SEGMENTS_MAX).collect(),
             rolled_bytes,

@@ -21,6 +21,7 @@ pub(super) fn survey(store: &Store, replica: &Replica) -> Option<Box<LogSurvey>>
         epochs: epochs.iter().map(|start| EpochOffset { epoch: start.epoch, offset: start.offset }).collect(),
         local_bytes: log.size(),
         untiered_bytes: untiered.bytes,
+        untiered_base: untiered.base,
         rolled: log.untiered_segments().take(SURVEY_SEGMENTS_MAX).map(local_segment).collect(),
         rolled_count: untiered.rolled_count,
         rolled_bytes: untiered.rolled_bytes,

@@ -27,6 +27,7 @@ pub struct RolledSegment {
 /// The segments that end after the tiered end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Untiered {
+    pub base: Offset,
     /// With the active segment.
     pub bytes: u64,
     pub rolled_count: u64,
@@ -81,7 +82,7 @@ pub fn untiered_from(parts: &LogParts, from: Offset) -> Untiered {
     let count: usize = parts.iter_from(from).map(|placed| placed.part.segments().count_from(from)).sum();
     let active = parts.bytes().end() - parts.appended_segments().active().position.0;
     let bytes = parts.size() - parts.size_below(from);
-    Untiered { bytes, rolled_count: count as u64 - 1, rolled_bytes: bytes - active }
+    Untiered { base: from, bytes, rolled_count: count as u64 - 1, rolled_bytes: bytes - active }
 }
 
 /// The rolled segments from the one that holds this offset.

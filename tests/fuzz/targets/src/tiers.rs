@@ -109,6 +109,7 @@ pub(crate) fn tier_answers() -> Vec<ToControlPlane> {
         epochs: epochs(),
         local_bytes: 9,
         untiered_bytes: 9,
+        untiered_base: FIRST,
         rolled: vec![rolled],
         rolled_count: 1,
         rolled_bytes: 9,

@@ -37,7 +37,7 @@ fn start_by_size(log: RemoteLog<'_>, limit: u64) -> Option<Offset> {
         return None;
     }
     let mut kept = survey.untiered_bytes;
-    let mut kept_from = survey.rolled.first().map_or(log.copied_end, |segment| segment.base);
+    let mut kept_from = survey.untiered_base;
     for segment in finished.ending_after(survey.log_start).rev().filter(|segment| log.agrees(segment)) {
         // The survey has the exact size from the local start on.
         if kept_from >= survey.local_start && segment.end <= survey.local_start {
