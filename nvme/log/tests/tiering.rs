@@ -70,7 +70,10 @@ fn local_retention_deletes_only_copied_segments_and_then_rolls() {
     let size = bench.log(slot).size() / 35;
     assert_eq!(bench.expire(slot, Tiering::Copying), [0, 0]);
     bench.node.store().set_tiered_end(slot, Offset(25));
-    assert_eq!(bench.log(slot).untiered(), Untiered { bytes: 15 * size, rolled_count: 1, rolled_bytes: 10 * size });
+    assert_eq!(
+        bench.log(slot).untiered(),
+        Untiered { base: Offset(20), bytes: 15 * size, rolled_count: 1, rolled_bytes: 10 * size }
+    );
     assert_eq!(bench.retain(slot, LogConfig { retention_bytes: Some(20 * size), ..copying(1 << 20) }), [0, 10]);
     assert_eq!(bench.expire(slot, Tiering::Copying), [0, 20]);
     let now = bench.node.now;

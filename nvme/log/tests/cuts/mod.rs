@@ -13,7 +13,7 @@ use nvme_device::sim::{Latency, SimOptions, Tear};
 use std::collections::BTreeMap;
 
 /// The ordinary test run has so many seeds. They reach every phase.
-const SEEDS: u64 = 30;
+const SEEDS: u64 = 40;
 
 /// Number of events by kind.
 #[derive(Debug, Default)]

@@ -151,7 +151,7 @@ impl Attempt {
 pub fn run(seed: u64, golden: &Golden, counts: &mut Counts) -> Result<(), String> {
     let mut random = Random::from_seed(seed);
     let first = Attempt::new(golden.medium.clone(), &mut random);
-    // Four formats and five phases: any 20 seeds in a row have each pair.
+    // Eight namespaces and five phases: any 40 seeds in a row have each pair.
     let (mut medium, phase) = first.cut(PHASES[seed as usize % PHASES.len()], &mut random)?;
     counts.add(name_of(golden.format, phase));
     for _ in 0..random.below(3) {
