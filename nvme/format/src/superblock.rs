@@ -11,7 +11,7 @@ use base::{BLOCK_SIZE, Block, NodeId, Uuid};
 const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXSB");
 /// The version of the whole media format. Each opening writes it, so that an older executable refuses the namespace: it
 /// would take newer records and blobs for damage. Version 2 has compacted logs, and version 3 has transactions. Version 4
-/// has extents that grow, and state in pages.
+/// has extents that grow, and state in pages. Version 5 has logs whose older records are remote.
 pub const MEDIA_FORMAT: u32 = 5;
 /// The oldest version that this code can read.
 const MEDIA_FORMAT_MIN: u32 = 1;
