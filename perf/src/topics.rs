@@ -101,10 +101,10 @@ pub(crate) fn topic_id(broker: SocketAddr, name: &str) -> nodes::Result<Uuid> {
 /// A request for the end offsets of a topic. Metadata may name a leader before that leader accepts requests, but this
 /// request fails until it does.
 pub fn end_offsets(name: &str, partitions: i32) -> ListOffsetsRequest {
-    offsets_at(name, partitions, LATEST)
+    offsets_request(name, partitions, LATEST)
 }
 
-pub fn offsets_at(name: &str, partitions: i32, timestamp: i64) -> ListOffsetsRequest {
+pub fn offsets_request(name: &str, partitions: i32, timestamp: i64) -> ListOffsetsRequest {
     let one = |index| ListOffsetsPartition { partition_index: index, timestamp, ..Default::default() };
     let partitions = (0..partitions).map(one).collect();
     let topic = ListOffsetsTopic { name: KafkaString::from(name), partitions, ..Default::default() };
@@ -115,7 +115,7 @@ pub fn offsets_at(name: &str, partitions: i32, timestamp: i64) -> ListOffsetsReq
 pub(crate) fn summed_offsets(broker: SocketAddr, name: &str, partitions: i32) -> nodes::Result<Range<i64>> {
     let mut connection = Connection::open(broker, PATIENCE)?;
     let mut sum_at = |timestamp| -> nodes::Result<i64> {
-        let response = connection.call(LIST_OFFSETS_VERSION, &offsets_at(name, partitions, timestamp))?;
+        let response = connection.call(LIST_OFFSETS_VERSION, &offsets_request(name, partitions, timestamp))?;
         let answers = response.topics.iter().flat_map(|topic| &topic.partitions);
         answers.map(|answer| succeeded("ListOffsets", Some(answer.error_code)).map(|()| answer.offset)).sum()
     };

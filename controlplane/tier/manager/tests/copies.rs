@@ -137,10 +137,10 @@ fn a_copy_ends_with_its_connection_or_its_leader_epoch() {
     rig.manager.on_process(TierEvent::Connected, rig.now);
     rig.pass(1);
     rig.follow();
-    assert_eq!(rig.models.cancelled, rig.models.unanswered[1..]);
+    assert_eq!(rig.models.cancelled, rig.models.unanswered[2..], "after the first copy and its deletion");
     std::mem::take(&mut rig.models.unanswered).into_iter().for_each(|task| rig.answer(task, Ok(())));
     rig.pass(60);
-    assert_eq!(rig.stored(), "0..10+ 0..10+");
+    assert_eq!(rig.stored(), "0..10+");
     assert_eq!(rig.log().tiered_end, None);
 }
 

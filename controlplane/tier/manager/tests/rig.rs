@@ -252,8 +252,9 @@ impl Models {
     fn run(&mut self, task: u64, segment: &RemoteSegment, state: SegmentState) -> Option<(u64, Result<(), String>)> {
         assert_eq!(self.catalog.partition(segment.partition).unwrap().state(segment.id), Some(state));
         assert!(self.lists.get(&segment.partition).is_none_or(|list| !list.contains(&segment.id)));
+        let is_damaged = state == SegmentState::CopyStarted && self.damaged == Some(segment.partition);
         match self.store {
-            Health::Works if self.damaged != Some(segment.partition) => Some((task, Ok(()))),
+            Health::Works if !is_damaged => Some((task, Ok(()))),
             Health::Works | Health::Fails => Some((task, Err("refused".to_owned()))),
             Health::LosesAnswers => {
                 self.unanswered.push(task);

@@ -8,7 +8,7 @@ use perf::loads::produce::{PRODUCE_VERSION, before_now, check_produced};
 use perf::nodes::{BrokerProcess, NODE_PATIENCE, Result, wait};
 use perf::perf_report::PerfReport;
 use perf::process::bytes_read;
-use perf::topics::{change_setting, offsets_at, prepare_topic};
+use perf::topics::{change_setting, offsets_request, prepare_topic};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ impl Backlog {
     /// Waits until the offsets of all partitions for this timestamp have this sum.
     fn wait_for_sum(&self, what: &str, timestamp: i64, sum: i64) -> Result<()> {
         let mut connection = Connection::open(self.broker, NODE_PATIENCE)?;
-        let request = offsets_at(&self.topic, self.partitions, timestamp);
+        let request = offsets_request(&self.topic, self.partitions, timestamp);
         wait::until(what, PATIENCE, || {
             let topics = connection.call(LIST_OFFSETS_VERSION, &request)?.topics;
             let offsets = topics.iter().flat_map(|topic| &topic.partitions).map(|answer| answer.offset);
