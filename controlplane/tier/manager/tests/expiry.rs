@@ -28,7 +28,8 @@ fn the_log_start_moves_before_objects_go_and_needs_no_store() {
     rig.log().refuses_moves = false;
     rig.pass(32);
     assert_eq!(rig.log().log_start, 30, "what is not copied stays");
-    assert_eq!(rig.status().topics["orders"].delete_lag_bytes, 3000 + 500 * rig.status().totals.copy_errors);
+    let failed_copies = rig.stored().matches("30..35-").count() as u64;
+    assert_eq!(rig.status().topics["orders"].delete_lag_bytes, 3000 + 500 * failed_copies);
     rig.models.store = Health::Works;
     rig.pass(64);
     assert_eq!(rig.stored(), "");
