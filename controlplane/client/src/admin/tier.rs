@@ -120,8 +120,10 @@ impl RemoteSizes {
         let ends = available_offsets(cluster, &whole, OffsetSpec::End)?;
         let KnownTopic { positions, catalog, .. } = self.known(metadata.id, id);
         read_values(cluster, positions, &ends, Some(deadline), &mut |value| {
-            if TierRecord::decode(value).is_ok_and(|record| record.partition().is_some_and(|it| it.topic == id)) {
-                catalog.apply_value(value);
+            if let Ok(record) = TierRecord::decode(value)
+                && record.partition().is_some_and(|it| it.topic == id)
+            {
+                catalog.apply_record(record);
             }
         })?;
         let size = |partition: &PartitionId| {

@@ -1,8 +1,11 @@
 //! A remote segment, and the state that is stored beside its batches.
 
-use base::{NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Uuid};
+use base::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Uuid};
 use link::EpochOffset;
 use serde::{Deserialize, Serialize};
+
+/// The leader epoch of all records that `pollux tier restore` writes.
+pub const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
 /// Each attempt to copy a segment has a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

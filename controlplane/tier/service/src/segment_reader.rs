@@ -10,7 +10,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
-use tier_format::{IndexKind, Layout};
+use tier_format::{IndexKind, Layout, ObjectError};
 use tier_link::RemoteSegment;
 
 const CACHE_BYTES: u64 = 32 << 20;
@@ -65,11 +65,15 @@ impl SegmentReader {
         Ok((!range.is_empty()).then(|| walk.into_run().joined(range)))
     }
 
-    /// The stored bytes of an index. They are verified if the segment has checksums.
-    pub async fn index(&mut self, kind: IndexKind) -> Result<Bytes, SegmentError> {
-        if kind == IndexKind::Transactions && !self.view.segment.may_have_aborts {
-            return Ok(Bytes::new());
-        }
-        drive(&mut self.executor, self.view.index_bytes(kind)).await
+    /// Reads an index, verifies it if the segment has checksums, and parses it.
+    pub async fn index<T>(
+        &mut self,
+        kind: IndexKind,
+        parse: impl FnOnce(Bytes) -> Result<T, ObjectError>,
+    ) -> Result<T, SegmentError> {
+        let is_empty = kind == IndexKind::Transactions && !self.view.segment.may_have_aborts;
+        let bytes =
+            if is_empty { Bytes::new() } else { drive(&mut self.executor, self.view.index_bytes(kind)).await? };
+        parse(bytes).map_err(|error| SegmentError::damaged(&self.view.index_key(kind), error))
     }
 }

@@ -19,11 +19,9 @@ impl SegmentRecords {
     pub fn load(context: &mut Context, only: Option<&[PartitionId]>) -> CommandResult<SegmentRecords> {
         let mut catalog = TierCatalog::default();
         let mut doubt = None;
-        let mut apply = |value: &[u8]| {
-            if let Err(error) = TierRecord::decode(value) {
-                doubt = Some(format!("{TIER_TOPIC} has a record that this release cannot read ({error})"));
-            }
-            catalog.apply_value(value);
+        let mut apply = |value: &[u8]| match TierRecord::decode(value) {
+            Ok(record) => catalog.apply_record(record),
+            Err(error) => doubt = Some(format!("{TIER_TOPIC} has a record that this release cannot read ({error})")),
         };
         match context.work("Reading the metadata", |cluster| read_tier_metadata(cluster, only, &mut apply))? {
             TierHistory::Missing => return Err(tiering_is_off()),

@@ -7,7 +7,7 @@ use std::fmt::{self, Display};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
-use tier_format::{Checksums, IndexKind, Layout, ObjectError, ObjectKind, SegmentName};
+use tier_format::{Checksums, Layout, ObjectKind, SegmentName};
 use tier_link::RemoteSegment;
 use tier_process::{ListedObject, StoreAccess, TierStore, layout_of};
 use tier_service::bucket::{Bucket, BucketError};
@@ -82,33 +82,18 @@ impl OpenStore {
     pub async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, SegmentError> {
         self.bucket.get(key, range).await.map_err(|error| match error {
             BucketError::Failed(why) => SegmentError::Unavailable(format!("reading {key}: {why}")),
-            BucketError::NotFound | BucketError::TooShort => unusable(key, error),
+            BucketError::NotFound | BucketError::TooShort => SegmentError::damaged(key, error),
         })
     }
 
     pub async fn checksums(&self, name: &SegmentName) -> Result<Checksums, SegmentError> {
         let key = self.layout.key_of(name, ObjectKind::Checksums);
-        Checksums::parse(&self.get(&key, None).await?, name.id).map_err(|error| unusable(&key, error))
+        Checksums::parse(&self.get(&key, None).await?, name.id).map_err(|error| SegmentError::damaged(&key, error))
     }
 
     pub fn reader(&self, segment: &RemoteSegment) -> SegmentReader {
         SegmentReader::new(self.bucket.clone(), self.layout, segment.clone())
     }
-
-    /// Reads an index, verifies it if the segment has checksums, and parses it.
-    pub async fn index<T>(
-        &self,
-        segment: &RemoteSegment,
-        kind: IndexKind,
-        parse: impl FnOnce(Bytes) -> Result<T, ObjectError>,
-    ) -> Result<T, SegmentError> {
-        let object = if self.layout == Layout::Aiven { ObjectKind::Indexes } else { ObjectKind::Index(kind) };
-        parse(self.reader(segment).index(kind).await?).map_err(|why| unusable(&self.layout.key(segment, object), why))
-    }
-}
-
-pub(crate) fn unusable(key: &str, reason: impl Display) -> SegmentError {
-    SegmentError::Damaged { key: key.to_owned(), reason: reason.to_string() }
 }
 
 pub(crate) fn failed(error: impl Display) -> CommandError {

@@ -8,9 +8,7 @@ use base::{LeaderEpoch, Offset, PartitionId};
 use link::{LogSurvey, TierCall, TierStep, TierToControlPlane};
 use nvme_log::{EpochStart, RestartState, Store};
 use std::collections::BTreeMap;
-
-/// The leader epoch of restored records.
-const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
+use tier_link::RESTORED_EPOCH;
 
 /// A call whose change is not durable yet.
 #[derive(Debug)]

@@ -24,7 +24,6 @@ pub(crate) const METADATA_TOPIC_SETTINGS: [(&str, RangeInclusive<i64>); 4] = [
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TierSettings {
-    pub enabled: bool,
     /// How often a leader looks for segments to copy and to delete.
     pub task_interval: Duration,
     /// The first and the longest pause after a failed task.
@@ -72,7 +71,6 @@ impl TierSettings {
             window_seconds: positive(&format!("manager.{kind}.quota.window.size.seconds")) as u32,
         };
         TierSettings {
-            enabled: broker.typed().remote_log_storage_system_enable,
             task_interval: interval("manager.task.interval.ms"),
             retry_backoff: interval("manager.task.retry.backoff.ms"),
             retry_backoff_max: interval("manager.task.retry.backoff.max.ms"),

@@ -90,8 +90,7 @@ impl TopicClient {
 
     /// The answer may have an error that is not retriable.
     pub fn search(&mut self, timestamp: i64) -> Result<ListOffsetsPartitionResponse> {
-        let mut request = perf::topics::end_offsets(self.topic, 1);
-        request.topics[0].partitions[0].timestamp = timestamp;
+        let request = perf::topics::offsets_request(self.topic, 1, timestamp);
         Ok(self.ask(9, &request, |it| it.topics[0].partitions[0].error_code)?.topics[0].partitions.remove(0))
     }
 

@@ -35,6 +35,11 @@ impl TierCatalog {
         }
     }
 
+    /// Like `apply_value`, for a caller that has decoded the value.
+    pub fn apply_record(&mut self, record: TierRecord) {
+        self.apply(record);
+    }
+
     /// `None` if the record changes nothing.
     pub(crate) fn apply(&mut self, record: TierRecord) -> Option<ListChange> {
         let partition = record.partition()?;

@@ -15,7 +15,7 @@ pub enum SegmentError {
 }
 
 impl SegmentError {
-    pub(crate) fn damaged(key: &str, reason: impl Display) -> SegmentError {
+    pub fn damaged(key: &str, reason: impl Display) -> SegmentError {
         SegmentError::Damaged { key: key.to_owned(), reason: reason.to_string() }
     }
 }

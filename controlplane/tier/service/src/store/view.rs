@@ -104,7 +104,7 @@ impl SegmentView {
         }
     }
 
-    fn index_key(&self, kind: IndexKind) -> String {
+    pub fn index_key(&self, kind: IndexKind) -> String {
         self.key(match self.store.options.layout {
             Layout::Aiven => ObjectKind::Indexes,
             Layout::Local => ObjectKind::Index(kind),

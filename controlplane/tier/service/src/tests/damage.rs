@@ -131,7 +131,7 @@ fn a_tool_reads_a_whole_segment_or_learns_the_damaged_key() {
         let segment = RemoteSegment { epochs: Vec::new(), end: Offset(i64::MAX), ..rig.add(&draft) };
         let read = || {
             let mut reader = SegmentReader::new(rig.bucket.clone(), rig.layout, segment.clone());
-            assert_eq!(parse_epochs(&finish(reader.index(IndexKind::Epochs))?).unwrap(), draft.state.epochs);
+            assert_eq!(parse_epochs(&finish(reader.index(IndexKind::Epochs, Ok))?).unwrap(), draft.state.epochs);
             std::iter::from_fn(|| finish(reader.next_batches()).transpose()).collect::<Result<Vec<_>, _>>()
         };
         assert!(read().unwrap().concat() == draft.log);

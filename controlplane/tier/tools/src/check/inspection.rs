@@ -2,7 +2,7 @@
 
 use super::report::{Problem, ProblemKind};
 use crate::inventory::{Inventory, StoredSegment};
-use crate::store::{LOGS_MAX, OpenStore, REQUESTS_MAX, failed, unusable};
+use crate::store::{LOGS_MAX, OpenStore, REQUESTS_MAX, failed};
 use bytes::Bytes;
 use commands::{CommandResult, Progress};
 use futures_util::{StreamExt, stream};
@@ -62,7 +62,7 @@ impl Inspection<'_> {
                 Some(checksums) => checksums.verify_manifest(&manifest),
                 None => Manifest::parse(&manifest).map(drop),
             };
-            verdict.map_err(|error| unusable(&object.key, error))?;
+            verdict.map_err(|error| SegmentError::damaged(&object.key, error))?;
         }
         let kinds = self.store.layout.objects().iter();
         let problems: Vec<_> = kinds.filter_map(|kind| self.compare(*kind, checksums.as_ref())).collect();
@@ -94,10 +94,10 @@ impl Inspection<'_> {
     }
 
     async fn read_everything(&self) -> Result<(), SegmentError> {
-        for kind in IndexKind::ALL {
-            self.store.index(self.segment, kind, |bytes| self.parse(kind, bytes)).await?;
-        }
         let mut reader = self.store.reader(self.segment);
+        for kind in IndexKind::ALL {
+            reader.index(kind, |bytes| self.parse(kind, bytes)).await?;
+        }
         while reader.next_batches().await?.is_some() {}
         Ok(())
     }

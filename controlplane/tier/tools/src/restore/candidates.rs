@@ -2,7 +2,7 @@
 
 use super::plan::Candidate;
 use crate::inventory::StoredSegment;
-use crate::store::{OpenStore, unusable};
+use crate::store::OpenStore;
 use base::{NodeId, Offset};
 use batch::{BATCH_HEADER_SIZE, BatchHeader};
 use tier_format::{IndexKind, Manifest, ObjectKind, OffsetIndex, SegmentName, TimeIndex, parse_epochs};
@@ -23,13 +23,13 @@ pub(super) async fn read_candidate(
         Some(object) => {
             let provenance = store.checksums(name).await?.provenance;
             if SegmentName::of(&provenance.segment) != *name {
-                return Err(unusable(&object.key, "it was written under another key"));
+                return Err(SegmentError::damaged(&object.key, "it was written under another key"));
             }
             (provenance.segment, Some(provenance.partition_count))
         }
         None => (segment_of_kafka(store, name, stored).await?, None),
     };
-    let history = store.index(&segment, IndexKind::Epochs, |bytes| parse_epochs(&bytes)).await?;
+    let history = store.reader(&segment).index(IndexKind::Epochs, |bytes| parse_epochs(&bytes)).await?;
     Ok(Candidate { segment, history, partition_count })
 }
 
@@ -45,7 +45,8 @@ async fn segment_of_kafka(
         partition: name.partition,
         base: name.base,
         end: name.base,
-        bytes: i32::try_from(log.bytes).map_err(|_| unusable(&log.key, "it is too long for a segment"))? as u32,
+        bytes: i32::try_from(log.bytes).map_err(|_| SegmentError::damaged(&log.key, "it is too long for a segment"))?
+            as u32,
         largest_timestamp: log.modified,
         epochs: Vec::new(),
         may_have_aborts: stored.object(ObjectKind::Index(IndexKind::Transactions)).is_some(),
@@ -56,7 +57,7 @@ async fn segment_of_kafka(
     let mut end = None;
     if let Some(object) = stored.object(ObjectKind::Manifest) {
         let bytes = store.get(&object.key, None).await?;
-        let manifest = Manifest::parse(&bytes).map_err(|error| unusable(&object.key, error))?;
+        let manifest = Manifest::parse(&bytes).map_err(|error| SegmentError::damaged(&object.key, error))?;
         segment.bytes = manifest.log_bytes;
         segment.may_have_aborts = manifest.index_place(IndexKind::Transactions).is_some();
         end = manifest.end;
@@ -65,14 +66,14 @@ async fn segment_of_kafka(
         Some(end) => end,
         None => end_of_last_batch(store, &segment, &log.key).await?,
     };
-    let times = store.index(&segment, IndexKind::Time, |bytes| TimeIndex::parse(bytes, name.base)).await?;
+    let times = store.reader(&segment).index(IndexKind::Time, |bytes| TimeIndex::parse(bytes, name.base)).await?;
     segment.largest_timestamp = times.largest_timestamp().unwrap_or(log.modified);
     Ok(segment)
 }
 
 /// Follows the headers from the last entry of the offset index on. The copy verifies these batches later.
 async fn end_of_last_batch(store: &OpenStore, segment: &RemoteSegment, key: &str) -> Result<Offset, SegmentError> {
-    let index = store.index(segment, IndexKind::Offset, |bytes| OffsetIndex::parse(bytes, segment.base)).await?;
+    let index = store.reader(segment).index(IndexKind::Offset, |bytes| OffsetIndex::parse(bytes, segment.base)).await?;
     let mut position = u64::from(index.position_before(Offset(i64::MAX)));
     let mut end = None;
     while position < u64::from(segment.bytes) {
@@ -82,7 +83,7 @@ async fn end_of_last_batch(store: &OpenStore, segment: &RemoteSegment, key: &str
         }
         let mut rest = &window[..];
         while let Some(header) = rest.first_chunk() {
-            let header = BatchHeader::from_bytes(header).map_err(|error| unusable(key, error))?;
+            let header = BatchHeader::from_bytes(header).map_err(|error| SegmentError::damaged(key, error))?;
             end = Some(Offset(header.base_offset.0.saturating_add(i64::from(header.last_offset_delta) + 1)));
             position += u64::from(header.size);
             rest = rest.get(header.size as usize..).unwrap_or_default();
@@ -91,6 +92,6 @@ async fn end_of_last_batch(store: &OpenStore, segment: &RemoteSegment, key: &str
     match end {
         None if position == 0 && segment.bytes == 0 => Ok(segment.base),
         Some(end) if position == u64::from(segment.bytes) && end > segment.base => Ok(end),
-        _ => Err(unusable(key, "its last batch is cut off, or has impossible offsets")),
+        _ => Err(SegmentError::damaged(key, "its last batch is cut off, or has impossible offsets")),
     }
 }

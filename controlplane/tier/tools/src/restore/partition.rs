@@ -3,10 +3,10 @@
 use super::candidates::NO_BROKER;
 use super::plan::{Plan, Step};
 use super::report::{RestoredPartition, UnfinishedTransaction};
-use super::rewriting::{RESTORED_EPOCH, Rewriter};
+use super::rewriting::Rewriter;
 use super::source::source_error;
 use super::target::{START_AGAIN, TargetTopic};
-use crate::store::{OpenStore, failed, unusable};
+use crate::store::{OpenStore, failed};
 use base::{Offset, PartitionId, Uuid};
 use batch::Batches;
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use commands::{CommandError, CommandResult, Progress};
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use tier_format::{IndexKind, ObjectKind, parse_producers};
-use tier_link::{EpochOffset, RemoteSegment, SegmentId, SegmentOrigin};
+use tier_link::{EpochOffset, RESTORED_EPOCH, RemoteSegment, SegmentId, SegmentOrigin};
 use tier_service::SegmentError;
 
 const LAST: SegmentOrigin = SegmentOrigin::Restored { is_last: true };
@@ -69,7 +69,8 @@ impl PartitionCopy<'_> {
         let Some(newest) = newest else { return Ok((0, Rewriter::default())) };
         let is_newest = |step| [Role::Inner, Role::Last].iter().any(|role| self.id(step, *role) == newest.id);
         let position = self.plan.steps.iter().position(is_newest).ok_or_else(|| self.source_has_changed())?;
-        let snapshot = self.target.store.index(newest, IndexKind::Producers, |bytes| parse_producers(&bytes)).await;
+        let snapshot =
+            self.target.store.reader(newest).index(IndexKind::Producers, |bytes| parse_producers(&bytes)).await;
         let producers = snapshot.map_err(|error| match error {
             SegmentError::Damaged { .. } => {
                 failed(format!("{error}; if an earlier run has used another store, {START_AGAIN}"))
@@ -142,7 +143,7 @@ impl PartitionCopy<'_> {
             Ok(reader.next_batches().await?.map(|batches| (batches, reader)))
         });
         verified
-            .map(move |batches| rewriter.rewrite(&batches?, step.end).map_err(|why| unusable(&key, why)))
+            .map(move |batches| rewriter.rewrite(&batches?, step.end).map_err(|why| SegmentError::damaged(&key, why)))
             .try_take_while(|piece| std::future::ready(Ok(!piece.is_empty())))
             .map_err(|error| source_error(step.source.id, error).to_string())
             .boxed_local()

@@ -3,14 +3,12 @@
 //! The new cluster hands out the same producer ids again. So the snapshots have only producers with an open
 //! transaction, and the last one, which followers load, is empty.
 
-use base::{LeaderEpoch, Offset, ProducerId, WallMillis};
+use base::{Offset, ProducerId, WallMillis};
 use batch::{BatchView, Batches, EndTransaction, stamp_offset};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use tier_format::PartitionHistory;
-use tier_link::{EpochOffset, IndexedAbort, SnapshotProducer};
-
-pub(super) const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
+use tier_link::{EpochOffset, IndexedAbort, RESTORED_EPOCH, SnapshotProducer};
 
 #[derive(Clone, Default)]
 pub(super) struct Rewriter {

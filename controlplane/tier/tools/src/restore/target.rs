@@ -1,6 +1,5 @@
 //! Adds segments to the new topic: objects in the cluster's store, and records in its metadata.
 
-use super::rewriting::RESTORED_EPOCH;
 use crate::metadata::{SegmentRecords, now};
 use crate::store::{OpenStore, failed};
 use base::{PartitionId, PartitionIndex, TopicId};
@@ -11,7 +10,7 @@ use commands::{CommandResult, Context};
 use futures_util::stream::LocalBoxStream;
 use std::cell::RefCell;
 use tier_format::{PartitionHistory, SegmentProvenance};
-use tier_link::RemoteSegment;
+use tier_link::{RESTORED_EPOCH, RemoteSegment};
 use tier_manager::{SegmentState, TIER_TOPIC, TierRecord, metadata_partition};
 use tier_service::copy::SegmentUpload;
 
