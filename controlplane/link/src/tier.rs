@@ -48,14 +48,14 @@ pub enum TierToControlPlane {
 /// The state of one replica's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSurvey {
-    /// It is durable, so objects before it may be deleted.
+    /// The durable log start. No crash lowers it, so the objects of earlier offsets may be deleted.
     pub log_start: Offset,
     pub local_start: Offset,
-    /// The last `TierStep::Tiered` that holds. A restart and a truncation before it forget it.
+    /// The end that `TierStep::Tiered` has set. `None` after a restart, or after a truncation below that end.
     pub tiered_end: Option<Offset>,
     pub last_stable_offset: Offset,
     pub end: Offset,
-    /// From the log start on.
+    /// The leader epochs from the log start on.
     pub epochs: Vec<EpochOffset>,
     pub local_bytes: u64,
     /// Bytes of all local segments that end after `tiered_end`, with the active one.

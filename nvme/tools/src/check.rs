@@ -351,7 +351,8 @@ fn check_state(
 fn given_up(blob: &PartitionBlob) -> Vec<GivenUpOffsets> {
     let mut offsets: Vec<GivenUpOffsets> = Vec::new();
     for range in blob.all_extents().flat_map(|extent| &extent.given_up).filter(|range| range.next > blob.local_start) {
-        let (from, to) = (range.first.max(blob.local_start).0, range.next.0);
+        let from = range.first.max(blob.local_start).0;
+        let to = range.next.0;
         match offsets.last_mut() {
             Some(last) if last.to == from => last.to = to,
             _ => offsets.push(GivenUpOffsets { partition: blob.id.to_string(), from, to }),

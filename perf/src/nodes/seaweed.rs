@@ -37,7 +37,7 @@ pub struct Seaweed {
     ports: Vec<u16>,
 }
 
-/// The executable: WEED, or the one that `.ci/run seaweedfs` installs.
+/// The path of SeaweedFS. The variable WEED overrides the path at which `.ci/run seaweedfs` installs it.
 fn program() -> Result<PathBuf> {
     let installed = || java::workspace().join("target/seaweedfs/bin/weed");
     let path = std::env::var_os("WEED").map_or_else(installed, PathBuf::from);

@@ -17,7 +17,7 @@ pub enum CoreToTier {
         partition: PartitionId,
         request: RemoteRequest,
     },
-    /// The core waits no longer, so the request needs no answer. Its downloads go on.
+    /// The core has stopped waiting for the answer to this request. The request's downloads go on.
     Abandon {
         id: u64,
     },

@@ -17,7 +17,7 @@ pub struct TierStatus {
     /// Records that were malformed or repeated, or did not fit the state of their segment.
     pub ignored_records: u64,
     pub oldest_pending_age: Duration,
-    /// These include topics that this node leads no longer.
+    /// The sums for all topics, also for those whose leaders have moved to other nodes.
     pub totals: TierCounters,
     pub topics: BTreeMap<String, TopicTierStatus>,
 }

@@ -86,7 +86,7 @@ impl SegmentLists {
         self.incomplete.remove(&partition);
     }
 
-    /// The lists still serve reads, but they no longer prove that a segment is missing.
+    /// Marks all lists as outdated. Such a list serves reads, but does not prove that a segment is missing.
     pub fn outdate(&mut self) {
         self.incomplete.clear();
         self.lists.values_mut().for_each(|list| list.is_current = false);

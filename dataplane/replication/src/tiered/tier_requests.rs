@@ -15,7 +15,7 @@ pub(crate) struct TierRequests {
     unsent: BTreeMap<u64, (PartitionId, RemoteRequest)>,
     arrivals: BTreeMap<PartitionId, u64>,
     last_arrival: u64,
-    /// By their ids. The partition is `None` if it waits no longer.
+    /// The partition of each unanswered request, by the request's id. `None` if the request was cancelled.
     open: BTreeMap<u64, Option<PartitionId>>,
 }
 

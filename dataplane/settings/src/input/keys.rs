@@ -25,7 +25,7 @@ pub(crate) enum Key {
     Port(String, &'static PolluxSetting),
     /// A setting of Kafka, by the written name, which may have the prefix of a listener.
     Kafka(&'static Setting, String),
-    /// A setting of the object store or of a plugin for tiered storage, by its whole name.
+    /// A setting of tiered storage. The name includes its prefix, as in `tier.store` or `rsm.config.dir`.
     Tier(String),
 }
 

@@ -54,7 +54,8 @@ pub fn note_continuity(partition: &mut Partition, continuity: Continuity) {
         Continuity::SuspectFromEnd => partition.end,
         Continuity::SuspectFromStart => Offset::ZERO,
     };
-    (partition.suspect, partition.changed) = (Some(suspect), true);
+    partition.suspect = Some(suspect);
+    partition.changed = true;
 }
 
 /// Gives up all local records, because none of them can be trusted. The remote ones stay.

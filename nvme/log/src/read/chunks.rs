@@ -58,7 +58,8 @@ pub fn on_device(
     let first = first.expect("bytes that are not in memory are on the device");
     let start = u64::from(first.position) / BLOCK * BLOCK;
     let end_max = (start + len_max as u64).min(extent.written()).max(first.end());
-    let (mut checks, mut end) = (Vec::new(), start);
+    let mut checks = Vec::new();
+    let mut end = start;
     for entry in (index..).map_while(|index| entries.get(index)) {
         if entry.end() > end_max || u64::from(entry.position) >= wanted.end {
             break;

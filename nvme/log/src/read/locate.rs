@@ -215,7 +215,8 @@ impl<'a> SearchedLog<'a> {
     }
 
     fn locate_time_in_part(self, at: WallMillis) -> Result<Option<Offset>, ReadPlan> {
-        let (log, local_start) = (self.bytes(), self.partition.local_start().max(self.offsets().start));
+        let log = self.bytes();
+        let local_start = self.partition.local_start().max(self.offsets().start);
         let first = log.index_of(local_start).unwrap_or(0);
         for (number, extent) in log.extents().iter().enumerate().skip(first) {
             if extent.largest().0 < at || extent.state().len == 0 {

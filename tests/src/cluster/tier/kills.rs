@@ -130,7 +130,8 @@ impl Campaign<'_> {
         let since = wall_millis();
         eventually(|| {
             let mut trimmed = self.client(TRIMMED);
-            let (copied, start) = (trimmed.offset(LAST_TIERED)?, trimmed.offset(LOG_START)?);
+            let copied = trimmed.offset(LAST_TIERED)?;
+            let start = trimmed.offset(LOG_START)?;
             ensure(start > 0 && copied >= start, "no remote segment is about to expire")?;
             let paused = PausedProcesses::begin(self.server.pids())?;
             let operation = wait::until(&format!("the next {kind:?}"), PAUSE_MAX, || {

@@ -1,4 +1,4 @@
-//! Where a leader's log has to start, and which remote segments it needs no longer.
+//! Where a leader's log has to start, and which remote segments the leader may delete.
 
 use super::remote_log::RemoteLog;
 use super::role::TopicPolicy;

@@ -1,4 +1,4 @@
-//! One downloaded range of a log. It begins at the border of a block.
+//! One downloaded range of a segment's log. It begins at a multiple of `BLOCK`, the size that one checksum covers.
 
 use super::cache::Download;
 use bytes::Bytes;

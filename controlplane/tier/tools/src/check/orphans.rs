@@ -17,7 +17,7 @@ use tier_service::bucket::Bucket;
 
 #[derive(Default)]
 pub(super) struct Orphans<'a> {
-    /// Those of each segment, in the order of deletion.
+    /// The orphans, grouped by segment. The objects of a group must be deleted in their order.
     groups: Vec<Vec<&'a ListedObject>>,
     pub recent_objects: usize,
     pub foreign_objects: usize,
