@@ -15,6 +15,7 @@ mod outputs;
 mod persister;
 mod share_partition;
 mod share_partitions;
+mod state_check;
 mod watchers;
 mod window;
 

@@ -4,6 +4,7 @@ use crate::limits::{DEAD_LETTER_RANGES_MAX, IDLE_TIME_MAX, RETRY_PAUSE, SHARE_PA
 use crate::logs::{LogBounds, ReadBatch, SharedLogs};
 use crate::outputs::{ShareOutputs, ShareToken, StartSearch};
 use crate::persister::{Persister, error_of_call};
+use crate::state_check::StateCheck;
 use crate::watchers::Watchers;
 use crate::window::Window;
 use crate::window::acquisition::Room;
@@ -57,8 +58,7 @@ pub(crate) struct SharePartition {
     settings: DeliverySettings,
     phase: Phase,
     persister: Persister,
-    /// The next call reads the stored state, and compares it with the window.
-    wants_check: bool,
+    check: StateCheck,
     letters: Letters,
     watchers: Watchers,
     /// Offsets from the next delivery on, and their exact bytes. Only newer batches have to be counted.
@@ -79,7 +79,7 @@ impl SharePartition {
             settings: consumer.settings,
             phase: Phase::Loading,
             persister: Persister::default(),
-            wants_check: false,
+            check: StateCheck::default(),
             letters: Letters::FreeAt(Monotonic::ZERO),
             watchers: Watchers::default(),
             counted_offsets: 0..0,
@@ -101,6 +101,9 @@ impl SharePartition {
 
     /// A request uses the share partition.
     pub(crate) fn on_request(&mut self, now: Monotonic, settings: DeliverySettings) {
+        if self.is_retired() && self.window().is_some() {
+            self.check.require();
+        }
         self.settings = settings;
         self.kept_until = Some(now + IDLE_TIME_MAX);
     }
@@ -112,7 +115,9 @@ impl SharePartition {
         index: EntryIndex,
         bytes_min: u32,
     ) -> ShareSupply {
-        self.wants_check |= consumer.adds_partitions && self.window().is_some();
+        if consumer.adds_partitions && self.window().is_some() {
+            self.check.want();
+        }
         let bytes = self.supply(context, bytes_min);
         self.watchers.add(Arc::clone(consumer), index, bytes_min, bytes);
         bytes.map_or(ShareSupply::Blocked, ShareSupply::Bytes)
@@ -134,7 +139,8 @@ impl SharePartition {
         let Phase::Active(window) = &mut self.phase else { return None };
         window.follow_log_start(context.bounds.start);
         let offsets = window.next_offset(Room::new(&self.settings, context.has_memory))?..context.bounds.end;
-        let is_open = self.offers_paused_until.is_none() && (offsets.is_empty() || window.secure_start());
+        let is_paused = self.offers_paused_until.is_some() || self.check.is_required();
+        let is_open = !is_paused && (offsets.is_empty() || window.secure_start());
         is_open.then_some(offsets)
     }
 
@@ -222,7 +228,7 @@ impl SharePartition {
         self.persister.free_at().filter(|_| match &self.phase {
             Phase::Loading => true,
             Phase::Searching(_) => false,
-            Phase::Active(window) => self.wants_check || window.has_changes(),
+            Phase::Active(window) => self.check.is_due() || window.has_changes(),
         })
     }
 
@@ -234,7 +240,7 @@ impl SharePartition {
     pub(crate) fn next_call(&mut self, context: &mut Context<'_>, id: u64) -> Option<ShareCall> {
         let is_due = |at: Option<Monotonic>| at.is_some_and(|at| at <= context.now);
         let task = if is_due(self.state_call_at()) {
-            let is_write = !std::mem::take(&mut self.wants_check) && self.window().is_some();
+            let is_write = !self.check.begin_call() && self.window().is_some();
             self.persister.begin(context.now, id, is_write);
             match &mut self.phase {
                 Phase::Active(window) if is_write => {
@@ -282,6 +288,7 @@ impl SharePartition {
                 if !window.agrees_with(state, &self.settings) {
                     return Err(ShareError::Fenced);
                 }
+                self.check.on_passed();
             }
             (ShareResult::Done, Phase::Active(window)) if self.persister.is_writing() => window.on_written(),
             (ShareResult::Failed { error_code, .. }, _) => return self.on_failure(context, error_of_call(error_code)),
@@ -360,8 +367,13 @@ impl SharePartition {
         self.is_retired() && self.window().is_none_or(|window| window.dead_letters().next().is_none())
     }
 
+    /// Whether the next request loads it again. A load would repeat the dead letters that are under way.
+    pub(crate) fn needs_load(&self) -> bool {
+        self.is_retired() && matches!(self.letters, Letters::FreeAt(_))
+    }
+
     /// Only dead letters keep it in memory. An operator may have changed the stored state since its last request.
-    pub(crate) fn is_retired(&self) -> bool {
+    fn is_retired(&self) -> bool {
         self.kept_until.is_none() && self.watchers.is_empty() && self.window().is_none_or(Window::is_restorable)
     }
 

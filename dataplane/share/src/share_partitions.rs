@@ -280,8 +280,8 @@ impl SharePartitions {
         partition: PartitionId,
     ) -> Result<ShareToken, ShareError> {
         let mut found = self.find(&consumer.group, partition);
-        let is_retired = |token: &mut ShareToken| self.entries.get(token.0).is_some_and(|it| it.share.is_retired());
-        if let Some(retired) = found.take_if(is_retired) {
+        let needs_load = |token: &mut ShareToken| self.entries.get(token.0).is_some_and(|it| it.share.needs_load());
+        if let Some(retired) = found.take_if(needs_load) {
             self.remove(retired, &ShareError::NotLoaded);
         }
         let Some(token) = found else {

@@ -77,6 +77,38 @@ fn unwritten_dead_letters_do_not_keep_a_group_from_its_new_offsets() {
     assert_eq!(queue.fetch(1, 9), [(0, 1, 1)]);
 }
 
+/// The group has lost its last session while the dead letter of offset 0 is under way. Offset 1 is available.
+fn retired_during_a_dead_letter() -> Queue {
+    let mut queue = Queue::of(&[1, 1]);
+    queue.settings.has_dead_letters = true;
+    queue.fetch(1, 1);
+    queue.send(1, &[(0..1, handoff::AcknowledgeKind::Reject)]);
+    queue.answer_next();
+    queue.end_turn();
+    queue.command(ShareCommand::Retire { group: queue.group.into() });
+    queue
+}
+
+#[test]
+fn a_new_session_does_not_repeat_a_dead_letter_that_is_under_way() {
+    let mut queue = retired_during_a_dead_letter();
+    assert_eq!(queue.fetch(2, 9), [(1, 1, 1)]);
+    assert_eq!(queue.letters.len(), 1);
+}
+
+#[test]
+fn a_dead_letter_under_way_does_not_keep_a_group_from_its_new_offsets() {
+    let mut queue = retired_during_a_dead_letter();
+    let _unanswered_letter = queue.calls.pop_front();
+    queue.stored = link::ShareState::default();
+    let early = queue.watch(2, 1);
+    queue.fail_next(ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(queue.acquire(early, 9), []);
+    queue.pass(LOCK);
+    queue.answer_all();
+    assert_eq!(queue.fetch(2, 9), [(0, 1, 1)]);
+}
+
 #[test]
 fn a_new_member_finds_changed_offsets_though_an_old_session_is_still_open() {
     for start in [None, Some(0), Some(3), Some(7)] {
