@@ -3,7 +3,7 @@
 
 use crate::multi_node::shared::Shared;
 use batch::{BatchView, Batches};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use transaction_model::{Checked, Violation};
 
@@ -70,8 +70,8 @@ struct KnownLog {
     /// The offset of each record that was sent, by its number.
     offsets: Vec<Option<i64>>,
     numbers: BTreeMap<i64, u64>,
-    /// The highest offset that DeleteRecords has asked for.
-    deleted_below: i64,
+    /// The offsets that DeleteRecords has asked for.
+    log_starts: BTreeSet<i64>,
 }
 
 pub struct NewRecord {
@@ -143,13 +143,15 @@ impl Ledger {
         self.logs.get(&log).and_then(|known| known.numbers.keys().next_back()).map_or(0, |last| last + 1)
     }
 
-    pub fn deleted_below(&self, log: Log) -> i64 {
-        self.logs.get(&log).map_or(0, |known| known.deleted_below)
+    /// The lowest log start that can explain why this offset is out of range. A higher one may lie after the end of a
+    /// deposed leader's log.
+    pub fn log_start_after(&self, log: Log, offset: i64) -> Option<i64> {
+        self.logs.get(&log)?.log_starts.range(offset + 1..).next().copied()
     }
 
     pub fn allow_deletion(&mut self, log: Log, below: i64) {
         let known = self.logs.entry(log).or_default();
-        known.deleted_below = known.deleted_below.max(below);
+        known.log_starts.insert(below);
     }
 
     /// Checks all batches of a replica, which may lack those before `remote_end`. Returns how many records the cleaner
@@ -162,7 +164,8 @@ impl Ledger {
         let known = self.logs.entry(log).or_default();
         let mut has_later_record = [false; KEYS as usize];
         let mut cleaned = 0;
-        for (offset, number) in known.numbers.range(known.deleted_below.max(remote_end)..).rev() {
+        let deleted_below = known.log_starts.last().copied().unwrap_or(0);
+        for (offset, number) in known.numbers.range(deleted_below.max(remote_end)..).rev() {
             let is_superseded = std::mem::replace(&mut has_later_record[(number % KEYS) as usize], true);
             match present.binary_search(offset) {
                 Ok(_) => {}
@@ -190,5 +193,14 @@ mod tests {
         assert!(ledger.audit(log, 0, &[]).is_err());
         ledger.allow_deletion(log, 6);
         assert_eq!(ledger.audit(log, 0, &[]), Ok(0));
+    }
+
+    #[test]
+    fn a_consumer_skips_one_deletion_at_a_time() {
+        let log = Log { topic: Topic::Trimmed, index: 0 };
+        let mut ledger = Ledger::default();
+        ledger.allow_deletion(log, 54);
+        ledger.allow_deletion(log, 69);
+        assert_eq!([1, 54, 69].map(|offset| ledger.log_start_after(log, offset)), [Some(54), Some(69), None]);
     }
 }

@@ -65,8 +65,10 @@ impl Consumer {
     fn on_partition(&mut self, log: Log, data: &PartitionData) -> Checked<bool> {
         let mut ledger = self.ledger.lock();
         let position = self.positions.entry(log).or_default();
-        if data.error_code == ErrorCode::OffsetOutOfRange.code() && *position < ledger.deleted_below(log) {
-            *position = ledger.deleted_below(log);
+        if data.error_code == ErrorCode::OffsetOutOfRange.code()
+            && let Some(log_start) = ledger.log_start_after(log, *position)
+        {
+            *position = log_start;
             return Ok(true);
         }
         for batch in Batches::new(data.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
