@@ -251,6 +251,10 @@ impl Allocations {
         })
     }
 
+    pub(crate) fn region(&self) -> &Region {
+        &self.shared.region
+    }
+
     /// Whether these bytes count towards the budget of this arena.
     pub fn holds(&self, bytes: &[u8]) -> bool {
         self.shared.region.contains(bytes)

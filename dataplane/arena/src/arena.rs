@@ -2,7 +2,7 @@
 
 use crate::allocations::{Allocations, GROWTH_UNIT};
 use crate::buffer::{Buffer, BufferRef, Parcel};
-use crate::dma::Dma;
+use crate::dma::{Dma, HUGEPAGE};
 use crate::pages::PAGES_MAX;
 use crate::region::Region;
 use base::{BLOCK_SIZE, CoreId};
@@ -51,6 +51,18 @@ impl Arena {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         Ok(Arena { owner, allocations: Rc::new(Allocations::growing(first, Region::anonymous(len)?, None)) })
+    }
+
+    /// A second arena for the same device, in transparent hugepages. The kernel passes such a buffer to the device in
+    /// one piece. None if the device takes only registered memory, or if the system refuses.
+    pub fn contiguous_sibling(&self, hugepages: usize) -> Option<Arena> {
+        let bytes = hugepages * HUGEPAGE;
+        let region = match self.region() {
+            own if own.is_registered() => return None,
+            own if own.is_mapped() => Region::contiguous(bytes).ok()?,
+            _ => Region::heap(bytes),
+        };
+        Some(Arena::new(self.owner, region))
     }
 
     /// An arena over memory from the heap, for tests, tools and the simulator.
@@ -123,6 +135,14 @@ mod tests {
     use super::*;
 
     const MIB: usize = 1 << 20;
+
+    #[test]
+    #[cfg_attr(miri, ignore)]
+    fn a_contiguous_sibling_begins_at_a_hugepage() {
+        let arena = Arena::new(CoreId(0), Region::anonymous(MIB).unwrap());
+        let all = arena.contiguous_sibling(2).unwrap().try_allocate(2 * HUGEPAGE).unwrap();
+        assert_eq!(all.as_ptr().addr() % HUGEPAGE, 0);
+    }
 
     #[test]
     #[cfg_attr(miri, ignore)]

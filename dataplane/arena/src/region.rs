@@ -92,6 +92,18 @@ impl Region {
         Ok(region)
     }
 
+    /// Transparent hugepages, or ordinary pages if the system has none. They take physical memory at once, because the
+    /// fault of a hugepage can take milliseconds.
+    pub(crate) fn contiguous(len: usize) -> io::Result<Region> {
+        assert!(len > 0 && len.is_multiple_of(HUGEPAGE), "{len} bytes are no whole hugepages");
+        let region = Region::aligned(len)?;
+        #[cfg(target_os = "linux")]
+        // SAFETY: the range is this region, and the advice changes no byte of it.
+        let _refused = unsafe { rustix::mm::madvise(region.base.as_ptr().cast(), len, Advice::LinuxHugepage) };
+        region.populate(0, len);
+        Ok(region)
+    }
+
     /// Whether these bytes lie in the region.
     pub(crate) fn contains(&self, bytes: &[u8]) -> bool {
         bytes.as_ptr().addr().wrapping_sub(self.base.addr().get()) < self.len
@@ -359,6 +371,7 @@ mod tests {
         let size = crate::ArenaSize { bytes: HUGEPAGE, oversized_max: 2 * HUGEPAGE };
         let arena = crate::Arena::for_device(base::CoreId(0), size, Some(device.clone())).unwrap();
         assert!(arena.allocate_oversized(2 * HUGEPAGE + 1).is_none());
+        assert!(arena.contiguous_sibling(1).is_none(), "the device could not reach it");
         drop((arena.allocate_oversized(1).unwrap(), arena.try_allocate(HUGEPAGE).unwrap()));
         assert_eq!(arena.touched_bytes(), 0, "no memory can go back to the system");
         let parcel = arena.allocate_oversized(2 * HUGEPAGE).unwrap().freeze().into_parcel();

@@ -10,9 +10,13 @@ pub const OVERSIZED_MAX: usize = 64 << 20;
 const ORDINARY_MAX: usize = 256 << 10;
 /// At most this part of an arena is kept free by `allocate_for_read`.
 const KEPT_PART: usize = 16;
+/// Room for about a dozen chunks of copies.
+const COPY_HUGEPAGES: usize = 2;
 
 pub struct Memory {
     arena: Arena,
+    /// For the reads of segments that tiered storage copies.
+    for_copies: Option<Arena>,
     /// An allocation failed since `take_shortage`.
     is_short: bool,
     /// Records were written or read since `take_use`.
@@ -21,7 +25,7 @@ pub struct Memory {
 
 impl Memory {
     pub fn new(arena: Arena) -> Memory {
-        Memory { arena, is_short: false, is_used: false }
+        Memory { arena, for_copies: None, is_short: false, is_used: false }
     }
 
     pub fn arena(&self) -> &Arena {
@@ -62,6 +66,16 @@ impl Memory {
         (self.arena.free_bytes() >= wanted).then(|| self.arena.try_allocate(len)).flatten()
     }
 
+    pub fn reserve_for_copies(&mut self) {
+        self.for_copies = self.arena.contiguous_sibling(COPY_HUGEPAGES);
+    }
+
+    /// As `allocate_for_read`, but uses the memory for copies while that has room.
+    pub fn allocate_for_copy(&mut self, len: usize, kept: usize) -> Option<Buffer> {
+        let own = self.for_copies.as_ref().and_then(|arena| arena.try_allocate(len));
+        own.or_else(|| self.allocate_for_read(len, kept))
+    }
+
     /// Encodes a record. Its change is applied already, so this must not fail: it uses the heap if the arena is full.
     pub fn encode(&mut self, record: &JournalRecordView<'_>) -> BufferRef {
         let Some(mut buffer) = self.allocate(record.encoded_len()) else {
@@ -100,6 +114,15 @@ mod tests {
         assert!(memory.allocate_large(2 << 20, 2 << 20).is_some() && !memory.take_shortage());
         let _all = memory.allocate(1 << 20).unwrap();
         assert!(memory.allocate_large(8192, 4096).is_some() && memory.take_shortage());
+    }
+
+    #[test]
+    fn copies_use_up_their_own_memory_before_that_of_the_log() {
+        let mut memory = Memory::new(Arena::heap(CoreId(0), 2 << 20));
+        memory.reserve_for_copies();
+        let taken: Vec<Buffer> = std::iter::from_fn(|| memory.allocate_for_copy(2 << 20, 0)).collect();
+        let is_of_log: Vec<bool> = taken.iter().map(|buffer| memory.arena().holds(buffer)).collect();
+        assert_eq!(is_of_log, [false, false, true]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Buffers for downloads and payloads. They are used again, because faulting in fresh pages costs more than filling them.
 
+use crate::memory::Memory;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,14 +16,14 @@ pub(crate) struct BufferPool(Arc<Mutex<Idle>>);
 #[derive(Default)]
 struct Idle {
     /// The buffer that came back last is at the end. It is the most likely to be in the processor's cache.
-    buffers: VecDeque<Vec<u8>>,
+    buffers: VecDeque<Memory>,
     bytes: usize,
     was_used: bool,
 }
 
 /// Returns to its pool when it is dropped.
 pub(crate) struct Buffer {
-    memory: Vec<u8>,
+    memory: Memory,
     length: usize,
     pool: Option<BufferPool>,
 }
@@ -31,12 +32,12 @@ impl BufferPool {
     /// The buffer may hold old bytes, so the caller has to fill all of it.
     pub fn take(&self, length: usize) -> Buffer {
         if !(POOLED_BYTES_MIN..=IDLE_BYTES_MAX).contains(&length) {
-            return Buffer { memory: vec![0; length], length, pool: None };
+            return Buffer { memory: Memory::zeroed(length), length, pool: None };
         }
         // The cache counts lengths, so a buffer is at most an eighth larger.
         let size = length.next_multiple_of(length.next_power_of_two() / 16);
         let reused = self.idle().take(size);
-        Buffer { memory: reused.unwrap_or_else(|| vec![0; size]), length, pool: Some(self.clone()) }
+        Buffer { memory: reused.unwrap_or_else(|| Memory::zeroed(size)), length, pool: Some(self.clone()) }
     }
 
     /// Frees the unused buffers if nobody has taken one since the last call.
@@ -53,14 +54,14 @@ impl BufferPool {
 }
 
 impl Idle {
-    fn take(&mut self, size: usize) -> Option<Vec<u8>> {
+    fn take(&mut self, size: usize) -> Option<Memory> {
         self.was_used = true;
         let at = self.buffers.iter().rposition(|memory| memory.len() == size)?;
         self.bytes -= size;
         self.buffers.remove(at)
     }
 
-    fn put(&mut self, memory: Vec<u8>) {
+    fn put(&mut self, memory: Memory) {
         self.bytes += memory.len();
         self.buffers.push_back(memory);
         while self.bytes > IDLE_BYTES_MAX {

@@ -9,6 +9,7 @@
 mod buffers;
 mod connection;
 mod credentials;
+mod memory;
 mod process;
 mod store;
 

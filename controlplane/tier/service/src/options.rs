@@ -5,8 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 use tier_format::Layout;
 
-/// A directory answers at once, and small chunks stay in the processor's cache until they are sent.
-const CHUNK_BYTES_DIRECTORY: u32 = 1 << 20;
+/// A directory answers at once, and small chunks stay in the processor's cache until they are sent. This size is
+/// the smallest that gets a hugepage.
+const CHUNK_BYTES_DIRECTORY: u32 = 2 << 20;
 const READ_AHEAD_DIRECTORY: u32 = 2;
 /// A server takes long for the first byte of each request, and limits the speed of each connection.
 const CHUNK_BYTES_NETWORK: u32 = 4 << 20;

@@ -104,7 +104,9 @@ impl Storage {
     }
 
     pub(crate) fn connect_to_tier(&mut self, core: CoreId, socket: Option<PathBuf>) {
-        self.tier = socket.map(|path| Box::new(TierConnection::new(core, path)));
+        let Some(path) = socket else { return };
+        self.store.reserve_for_copies();
+        self.tier = Some(Box::new(TierConnection::new(core, path)));
     }
 
     /// Returns whether the event is about a connection to a leader or to the tier process.

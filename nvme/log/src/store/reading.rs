@@ -151,6 +151,11 @@ impl Store {
         }
     }
 
+    /// Sets memory aside with which `read_segment` is faster. This can take milliseconds, so call it at the start.
+    pub fn reserve_for_copies(&mut self) {
+        self.resources.memory.reserve_for_copies();
+    }
+
     /// Reads from the rolled segment with exactly these offsets. One `LogEvent::SegmentRead` follows. It has
     /// `ReadError::Gone` if there is no such segment, or if the segment has fewer bytes.
     pub fn read_segment(&mut self, slot: LogSlot, offsets: Range<Offset>, request: SegmentRequest) -> ReadTicket {

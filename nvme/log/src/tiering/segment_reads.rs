@@ -261,7 +261,7 @@ impl SegmentReads {
         let chunk = match cached.and_then(|cached| Chunk::from_blocks(&layout, cached)) {
             Some(chunk) => chunk,
             None => {
-                let into = memory.allocate_for_read(blocks.bytes() as usize, LEFT_TO_APPENDS).ok_or(Halt::Memory)?;
+                let into = memory.allocate_for_copy(blocks.bytes() as usize, LEFT_TO_APPENDS).ok_or(Halt::Memory)?;
                 self.chunks.read(tenancy, &blocks, layout, into, now + self.time_max, requests)
             }
         };
