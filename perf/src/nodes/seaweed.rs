@@ -35,6 +35,8 @@ pub struct Seaweed {
     process: Option<Process>,
     scratch: tempfile::TempDir,
     ports: Vec<u16>,
+    /// Clients connect there instead of to the server.
+    relay: Option<SocketAddr>,
 }
 
 /// The path of SeaweedFS. The variable WEED overrides the path at which `.ci/run seaweedfs` installs it.
@@ -52,7 +54,7 @@ impl Seaweed {
         let credentials = json!([{ "accessKey": ACCESS_KEY, "secretKey": SECRET_KEY }]);
         let identity = json!({ "name": "test", "credentials": credentials, "actions": ["Admin"] });
         std::fs::write(scratch.path().join("s3.json"), json!({ "identities": [identity] }).to_string())?;
-        let mut seaweed = Seaweed { process: None, scratch, ports: free_ports(2 * SERVERS.len())? };
+        let mut seaweed = Seaweed { process: None, scratch, ports: free_ports(2 * SERVERS.len())?, relay: None };
         seaweed.start()?;
         Ok(seaweed)
     }
@@ -94,9 +96,13 @@ impl Seaweed {
         self.process.iter().map(Process::id).collect()
     }
 
-    /// The listener for S3.
+    /// The address for clients of S3.
     pub fn address(&self) -> SocketAddr {
-        (Ipv4Addr::LOCALHOST, self.ports[0]).into()
+        self.relay.unwrap_or((Ipv4Addr::LOCALHOST, self.ports[0]).into())
+    }
+
+    pub fn use_relay(&mut self, relay: SocketAddr) {
+        self.relay = Some(relay);
     }
 
     /// The settings, as `KEY=VALUE`, of a node of Pollux that stores its objects under this prefix.

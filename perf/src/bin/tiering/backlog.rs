@@ -95,6 +95,11 @@ impl Backlog {
         self.wait_for_sum("the copies", LATEST_TIERED, self.records as i64 - i64::from(self.partitions))
     }
 
+    /// Only a tier process that is ready answers a search by time. For this time, it downloads nothing and finds -1.
+    pub fn wait_for_tier_process(&self) -> Result<()> {
+        self.wait_for_sum("the tier process", i64::MAX, -i64::from(self.partitions))
+    }
+
     pub fn delete_locally(&self) -> Result<()> {
         change_setting(self.broker, &self.topic, "local.retention.bytes", "1")?;
         self.wait_for_sum("local retention", EARLIEST_LOCAL, self.records as i64)

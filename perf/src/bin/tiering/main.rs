@@ -6,6 +6,7 @@ mod backlog;
 mod directory;
 mod s3;
 mod setup;
+mod slow_link;
 
 use clap::{Parser, ValueEnum};
 use perf::nodes::Result;
@@ -17,6 +18,8 @@ enum Store {
     Directory,
     /// Read from SeaweedFS, with a consumer of Pollux and with curl
     S3,
+    /// The same over a simulated network with 2.5 Gbit/s and 20 ms
+    DistantS3,
 }
 
 /// Measures tiered storage, and says whether each requirement holds.
@@ -24,7 +27,7 @@ enum Store {
 /// POLLUX_BIN names the executable. The nodes and the stores keep their data in TMPDIR.
 #[derive(Parser)]
 struct Arguments {
-    #[arg(default_values = ["directory", "s3"])]
+    #[arg(default_values = ["directory", "s3", "distant-s3"])]
     stores: Vec<Store>,
     #[command(flatten)]
     setup: setup::Setup,
@@ -37,6 +40,7 @@ fn main() -> Result<ExitCode> {
         holds &= match store {
             Store::Directory => directory::run(&setup)?,
             Store::S3 => s3::run(&setup)?,
+            Store::DistantS3 => s3::run_over_slow_link(&setup)?,
         };
     }
     Ok(ExitCode::from(u8::from(!holds)))

@@ -2,6 +2,7 @@
 
 use crate::backlog::Backlog;
 use crate::setup::Setup;
+use crate::slow_link;
 use perf::compare::Comparison;
 use perf::nodes::seaweed::Seaweed;
 use perf::nodes::subject::Pollux;
@@ -11,9 +12,18 @@ use std::time::Instant;
 
 const SPEED_RATIO_MIN: f64 = 0.7;
 
-/// Returns whether the consumer is fast enough.
 pub fn run(setup: &Setup) -> Result<bool> {
-    let store = Seaweed::start_new()?;
+    compare(setup, &Seaweed::start_new()?)
+}
+
+pub fn run_over_slow_link(setup: &Setup) -> Result<bool> {
+    let mut store = Seaweed::start_new()?;
+    store.use_relay(slow_link::start(store.address())?);
+    compare(setup, &store)
+}
+
+/// Returns whether the consumer is fast enough.
+fn compare(setup: &Setup, store: &Seaweed) -> Result<bool> {
     let mut node = Pollux::start_new(&setup.broker_options(tiering_settings(), store.node_settings("tier")))?;
     let backlog = Backlog::write(node.address(), "backlog".to_owned(), setup)?;
     backlog.begin_copy()?;
@@ -21,13 +31,14 @@ pub fn run(setup: &Setup) -> Result<bool> {
     node.stop()?;
     let mut rounds = Vec::new();
     for number in setup.rounds() {
-        let plain = download(&store, &backlog, 1)?;
+        let plain = download(store, &backlog, 1)?;
         // A new process has an empty cache.
         node.start()?;
         backlog.wait_for_copy()?;
+        backlog.wait_for_tier_process()?;
         let consumer = backlog.consume(&node)?;
         node.stop()?;
-        let parallel = download(&store, &backlog, backlog.partitions)?;
+        let parallel = download(store, &backlog, backlog.partitions)?;
         println!("{number:2} curl {plain:.0} MB/s, in parallel {parallel:.0} MB/s, consumer {consumer:.2?}");
         rounds.extend((number > 0).then_some([plain, parallel, consumer.mb_per_second]));
     }
