@@ -29,9 +29,13 @@ impl Persister {
         self.acknowledgers.push(consumer);
     }
 
+    pub(crate) fn is_write_awaited(&self) -> bool {
+        !self.acknowledgers.is_empty()
+    }
+
     /// When the next call may begin. `None` while one is under way.
     pub(crate) fn free_at(&self) -> Option<Monotonic> {
-        self.open.is_none().then_some(if self.acknowledgers.is_empty() { self.paused_until } else { Monotonic::ZERO })
+        self.open.is_none().then_some(if self.is_write_awaited() { Monotonic::ZERO } else { self.paused_until })
     }
 
     pub(crate) fn open_call(&self) -> Option<u64> {

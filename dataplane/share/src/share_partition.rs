@@ -240,7 +240,7 @@ impl SharePartition {
     pub(crate) fn next_call(&mut self, context: &mut Context<'_>, id: u64) -> Option<ShareCall> {
         let is_due = |at: Option<Monotonic>| at.is_some_and(|at| at <= context.now);
         let task = if is_due(self.state_call_at()) {
-            let is_write = !self.check.begin_call() && self.window().is_some();
+            let is_write = !self.check.begin_call(self.persister.is_write_awaited()) && self.window().is_some();
             self.persister.begin(context.now, id, is_write);
             match &mut self.phase {
                 Phase::Active(window) if is_write => {

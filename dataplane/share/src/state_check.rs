@@ -2,9 +2,17 @@
 
 #[derive(Debug, Default)]
 pub(crate) struct StateCheck {
+    /// The next call is a check.
     is_wanted: bool,
-    /// Nothing is delivered until a check has passed.
-    is_required: bool,
+    /// Nothing is delivered until this check has passed.
+    required: Option<Required>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Required {
+    /// A check that is under way began too early.
+    NotBegun,
+    Begun,
 }
 
 impl StateCheck {
@@ -15,24 +23,26 @@ impl StateCheck {
 
     pub(crate) fn require(&mut self) {
         self.is_wanted = true;
-        self.is_required = true;
+        self.required = Some(Required::NotBegun);
     }
 
     pub(crate) fn is_required(&self) -> bool {
-        self.is_required
+        self.required.is_some()
     }
 
     pub(crate) fn is_due(&self) -> bool {
-        self.is_wanted || self.is_required
+        self.is_wanted || self.is_required()
     }
 
-    /// Returns whether the call that begins now has to be a check.
-    pub(crate) fn begin_call(&mut self) -> bool {
-        std::mem::take(&mut self.is_wanted) || self.is_required
+    /// Returns whether the call that begins now is a check. A repeated check gives way to a write that a client awaits.
+    pub(crate) fn begin_call(&mut self, is_write_awaited: bool) -> bool {
+        if let Some(required) = &mut self.required {
+            *required = Required::Begun;
+        }
+        std::mem::take(&mut self.is_wanted) || self.is_required() && !is_write_awaited
     }
 
-    /// A check that began before the latest request for one proves nothing.
     pub(crate) fn on_passed(&mut self) {
-        self.is_required &= self.is_wanted;
+        self.required.take_if(|required| *required == Required::Begun);
     }
 }

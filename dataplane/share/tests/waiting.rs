@@ -77,12 +77,12 @@ fn unwritten_dead_letters_do_not_keep_a_group_from_its_new_offsets() {
     assert_eq!(queue.fetch(1, 9), [(0, 1, 1)]);
 }
 
-/// The group has lost its last session while the dead letter of offset 0 is under way. Offset 1 is available.
+/// The group has lost its last session while the dead letter of offset 1 is under way. Offset 2 is available.
 fn retired_during_a_dead_letter() -> Queue {
-    let mut queue = Queue::of(&[1, 1]);
+    let mut queue = Queue::of(&[2, 1]);
     queue.settings.has_dead_letters = true;
-    queue.fetch(1, 1);
-    queue.send(1, &[(0..1, handoff::AcknowledgeKind::Reject)]);
+    queue.fetch(1, 2);
+    queue.send(1, &[(0..1, handoff::AcknowledgeKind::Accept), (1..2, handoff::AcknowledgeKind::Reject)]);
     queue.answer_next();
     queue.end_turn();
     queue.command(ShareCommand::Retire { group: queue.group.into() });
@@ -92,7 +92,7 @@ fn retired_during_a_dead_letter() -> Queue {
 #[test]
 fn a_new_session_does_not_repeat_a_dead_letter_that_is_under_way() {
     let mut queue = retired_during_a_dead_letter();
-    assert_eq!(queue.fetch(2, 9), [(1, 1, 1)]);
+    assert_eq!(queue.fetch(2, 9), [(2, 2, 1)]);
     assert_eq!(queue.letters.len(), 1);
 }
 
@@ -106,7 +106,28 @@ fn a_dead_letter_under_way_does_not_keep_a_group_from_its_new_offsets() {
     assert_eq!(queue.acquire(early, 9), []);
     queue.pass(LOCK);
     queue.answer_all();
-    assert_eq!(queue.fetch(2, 9), [(0, 1, 1)]);
+    assert_eq!(queue.fetch(2, 9), [(0, 2, 1)]);
+}
+
+#[test]
+fn a_failing_check_does_not_hold_back_the_answer_to_an_acknowledgement() {
+    let mut queue = retired_during_a_dead_letter();
+    queue.watch(2, 1);
+    queue.answer_next();
+    queue.send(1, &[(0..1, handoff::AcknowledgeKind::Accept)]);
+    let calls = std::iter::from_fn(|| queue.fail_next(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(calls.take(9).count(), 2);
+    assert_eq!(queue.confirmations().pop(), Some((1, Err(ShareError::CoordinatorAway))));
+}
+
+#[test]
+fn further_sessions_do_not_prolong_the_wait_for_a_check() {
+    let mut queue = retired_during_a_dead_letter();
+    let first = queue.watch(2, 1);
+    queue.answer_next();
+    queue.watch(NEWCOMER, 1);
+    queue.answer_next();
+    assert_eq!(queue.acquire(first, 9), [(2, 2, 1)]);
 }
 
 #[test]
