@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// 2.5 Gbit/s, for the responses of all connections together.
 const BYTES_PER_SECOND: f64 = 312.5e6;
-/// Each request waits so long.
+/// Each piece of a request waits so long. The request for a download is one piece.
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// A thread that wakes late may catch up by so much.
 const BURST: Duration = Duration::from_millis(5);
