@@ -12,7 +12,7 @@ const HOLDER_MAX: u64 = 16;
 /// The open lock file. It contains the holder's process id, for the error message of others that want the directory.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    _file: File,
+    file: File,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -45,13 +45,29 @@ impl DirectoryLock {
         }
         // The lock holds, also if a full file system has no room for the process id.
         let _named = file.set_len(0).and_then(|()| (&file).write_all(std::process::id().to_string().as_bytes()));
-        Ok(DirectoryLock { _file: file })
+        Ok(DirectoryLock { file })
+    }
+}
+
+impl Drop for DirectoryLock {
+    /// Closing is not enough. A child that another thread starts has a copy of the descriptor until its `exec`.
+    fn drop(&mut self) {
+        let _else_ends_with_the_file = self.file.unlock();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
+        let folder = tempfile::tempdir().unwrap();
+        let lock = DirectoryLock::take(folder.path()).unwrap();
+        let _as_in_a_new_child = lock.file.try_clone().unwrap();
+        drop(lock);
+        assert!(DirectoryLock::take(folder.path()).is_ok());
+    }
 
     #[test]
     fn a_second_holder_is_refused_and_told_of_the_first() {
