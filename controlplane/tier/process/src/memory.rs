@@ -5,20 +5,30 @@ use memmap2::MmapMut;
 use std::ops::{Deref, DerefMut, Range};
 
 const HUGEPAGE_BYTES: usize = 2 << 20;
+/// The heap would keep the memory of such buffers after they are freed.
+const MAPPED_BYTES_MIN: usize = 64 << 10;
 
 pub(crate) enum Memory {
     Heap(Vec<u8>),
-    /// The range begins at a hugepage. The rest of the mapping is never touched.
+    /// Only the range is ever touched.
     Mapped(MmapMut, Range<usize>),
 }
 
 impl Memory {
     pub fn zeroed(length: usize) -> Memory {
-        let mapped = if length >= HUGEPAGE_BYTES { Memory::map(length) } else { None };
+        let mapped = match length {
+            ..MAPPED_BYTES_MIN => None,
+            MAPPED_BYTES_MIN..HUGEPAGE_BYTES => Memory::in_pages(length),
+            HUGEPAGE_BYTES.. => Memory::in_hugepages(length),
+        };
         mapped.unwrap_or_else(|| Memory::Heap(vec![0; length]))
     }
 
-    fn map(length: usize) -> Option<Memory> {
+    fn in_pages(length: usize) -> Option<Memory> {
+        Some(Memory::Mapped(MmapMut::map_anon(length).ok()?, 0..length))
+    }
+
+    fn in_hugepages(length: usize) -> Option<Memory> {
         let mapping = MmapMut::map_anon(length + HUGEPAGE_BYTES).ok()?;
         let start = mapping.as_ptr().align_offset(HUGEPAGE_BYTES);
         // Ordinary pages are only slower.
@@ -57,6 +67,11 @@ impl DerefMut for Memory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn even_the_smallest_chunk_stays_off_the_heap() {
+        assert!(matches!(Memory::zeroed(tier_format::BLOCK_BYTES as usize), Memory::Mapped(..)));
+    }
 
     #[test]
     fn large_memory_begins_at_a_hugepage() {
